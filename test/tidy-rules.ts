@@ -3,30 +3,36 @@
  * the real tree, and on planted violations that they must catch.
  */
 
-/**
- * The layers, lowest first. A folder may import from earlier layers and from its own. Every `src/NAME/service/` is on
- * the layer `services`, whatever the layer of NAME.
- */
-export const LAYERS: readonly (readonly string[])[] = [
-  ['base'],
-  ['cluster'],
-  ['rpc'],
-  ['kv'],
-  ['plugin', 'auth', 'tenant', 'events'],
-  ['dist', 'inbox', 'retain', 'delayed', 'stream'],
-  ['stream', 'groups'],
-  ['mqtt'],
-  ['presence', 'rules'],
-  ['mqtt-client'],
-  ['connectors'],
-  ['telemetry'],
-  ['admin'],
-  ['api'],
-  ['config'],
-  ['services'],
-  ['node', 'api-client'],
-  ['loadgen'],
-  ['cli'],
+/** The broker's top-level folders, lowest first. A folder may import only from earlier ones. */
+export const LAYERS: readonly string[] = [
+  'base',
+  'cluster',
+  'rpc',
+  'kv',
+  'events',
+  'tenant',
+  'plugin',
+  'auth',
+  'dist',
+  'inbox',
+  'retain',
+  'delayed',
+  'stream',
+  'groups',
+  'mqtt',
+  'presence',
+  'rules',
+  'mqtt-client',
+  'connectors',
+  'telemetry',
+  'admin',
+  'api',
+  'config',
+  'services',
+  'api-client',
+  'node',
+  'loadgen',
+  'cli',
 ]
 /** The broker's modules that the console may import. At run time they import only each other. */
 const SHARED_WITH_CONSOLE = [
@@ -39,8 +45,8 @@ const SHARED_WITH_CONSOLE = [
   'src/base/secrets-csv.ts',
   'src/base/stray-characters.ts',
 ]
-/** Folders that others may import only through their index.ts. */
-const SERVICES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
+/** Folders that are imported through their index.ts. Only `services/NAME/` also sees the other files of NAME. */
+const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
 
 /** Code that a simulator replays from a seed: no clock, no randomness, no timers, no I/O of its own. */
 export const PURE: readonly string[] = [
@@ -68,7 +74,7 @@ export const PURE: readonly string[] = [
   'src/stream/store/',
   'src/rules/',
 ]
-const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/io/', 'src/rules/service/', 'src/rules/libraries.ts']
+const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/io/', 'src/rules/libraries.ts']
 
 /** Pure code that must also be synchronous. Folders with an asynchronous interface are excluded. */
 export const MACHINES: readonly string[] = PURE.filter((folder) => !/^src\/(base|kv\/(engine|range))\//.test(folder))
@@ -154,7 +160,7 @@ function checkWholeReads(path: string, text: string): string[] {
   return problems
 }
 
-/** Checks that imports go only to lower layers, and into a service only through its index.ts. */
+/** Checks that imports go only to lower layers, and into a store only through its index.ts. */
 export function checkImports(path: string, text: string): string[] {
   const problems: string[] = []
   for (const specifier of importsOf(text)) {
@@ -178,30 +184,30 @@ function checkLoaded(path: string, text: string): string[] {
     const isOfRoutes = /^(@sinclair\/typebox|src\/api\/(v1\/|define-route|schema)|src\/api-client\/contract)/.test(
       target,
     )
-    const isServer = ['api', 'services', 'node'].includes(layerOf(path))
+    const isServer = ['api', 'services', 'node'].includes(folderOf(path))
     // A command that needs the services loads them with `import()`, so that the other commands start without them.
-    const isOfServices = layerOf(target) === 'services' && !code.includes(`import('${specifier}')`)
+    const isOfServices = folderOf(target) === 'services' && !code.includes(`import('${specifier}')`)
     return (isOfRoutes || isOfServices) && !isServer ? [`${path}: may import only types from ${target}`] : []
   })
 }
 
 function checkDirection(path: string, target: string): string[] {
-  const from = layerOf(path)
-  const to = layerOf(target)
-  if (folderOf(path) === folderOf(target) && (from === to || from === 'services')) return []
+  const from = folderOf(path)
+  const to = folderOf(target)
+  if (from === to) return []
   if (from === 'console' && SHARED_WITH_CONSOLE.includes(target)) return []
   if (from === 'console' || to === 'console') {
     return [`${path}: imports ${target}; the console and the broker communicate only over HTTP`]
   }
   if (to === '') return [`${path}: imports ${target}, which is above all folders`]
-  const toRank = rankOf(to)
+  const toRank = LAYERS.indexOf(to)
   if (toRank < 0) return [`${path}: imports ${target}, a folder that is not in the layer table`]
-  if (from !== '' && rankOf(from) < 0) return [`${path}: is in a folder that is not in the layer table`]
-  if (from !== '' && toRank > rankOf(from)) return [`${path}: imports ${target}, which is above ${from}`]
-  if (isInDescriptorFolder(target) && from !== 'services') {
-    return [`${path}: imports ${target}; a descriptor is reached only through src/services/`]
+  if (from !== '' && LAYERS.indexOf(from) < 0) return [`${path}: is in a folder that is not in the layer table`]
+  if (from !== '' && toRank > LAYERS.indexOf(from)) return [`${path}: imports ${target}, which is above ${from}`]
+  if (to === 'services' && target.split('/').length > 3) {
+    return [`${path}: imports ${target}; a descriptor is reached only through src/services/index.ts`]
   }
-  if (SERVICES.includes(to) && target !== `src/${to}/index.ts`) {
+  if (STORES.includes(to) && target !== `src/${to}/index.ts` && !path.startsWith(`src/services/${to}/`)) {
     return [`${path}: imports ${target}; ${to} is reached only through src/${to}/index.ts`]
   }
   return []
@@ -311,19 +317,6 @@ export function importsOf(text: string): string[] {
 function folderOf(path: string): string {
   const parts = path.split('/')
   return parts.length > 2 ? parts[1]! : ''
-}
-
-function isInDescriptorFolder(path: string): boolean {
-  return /^src\/[^/]+\/service\//.test(path)
-}
-
-/** Returns the name under which the layer table lists a file. */
-function layerOf(path: string): string {
-  return isInDescriptorFolder(path) ? 'services' : folderOf(path)
-}
-
-function rankOf(folder: string): number {
-  return LAYERS.findIndex((layer) => layer.includes(folder))
 }
 
 function resolvePath(from: string, specifier: string): string {

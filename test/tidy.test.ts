@@ -10,6 +10,7 @@ import {
   checkText,
   checkWaits,
   importsOf,
+  LAYERS,
   MACHINES,
   PURE,
   stripComments,
@@ -30,6 +31,11 @@ describe('the source tree', () => {
     const code = sources.filter((path) => /\.tsx?$/.test(path))
     expect(code.length).toBeGreaterThan(10)
     expect(code.flatMap((path) => checkSource(path, readFileSync(path, 'utf8')))).toEqual([])
+  })
+
+  test('src/README.md lists the folders in the order of the layer table', () => {
+    const rows = [...readFileSync('src/README.md', 'utf8').matchAll(/^\| \[`([\w-]+)\/`\]/gm)].map(([, name]) => name)
+    expect(rows.reverse()).toEqual([...LAYERS, 'console'])
   })
 
   test('src has no import cycle', () => {
@@ -111,7 +117,8 @@ describe('planted violations of the layer table are caught', () => {
     ['src/mqtt/x.ts', "const a = await import('../api/index.ts')", 'above mqtt'],
     ['src/kv/x.ts', "import {\n  a,\n} from '../dist/index.ts'", 'above kv'],
     ['src/mqtt/x.ts', "import { a } from '../dist/client.ts'", 'only through src/dist/index.ts'],
-    ['src/dist/store/x.ts', "import { a } from '../../inbox/store/schema.ts'", 'only through src/inbox/index.ts'],
+    ['src/inbox/store/x.ts', "import { a } from '../../dist/store/schema.ts'", 'only through src/dist/index.ts'],
+    ['src/inbox/service/x.ts', "import type { A } from '../../admin/index.ts'", 'above inbox'],
     ['src/node/index.ts', "import '../retain/server.ts'", 'only through src/retain/index.ts'],
     ['src/node/x.ts', "import { a } from '../main.ts'", 'above all'],
     ['src/node/x.ts', "import { a } from '../util/a.ts'", 'not in the layer table'],
@@ -124,13 +131,13 @@ describe('planted violations of the layer table are caught', () => {
     ['src/cli/x.ts', "import { a } from '../api/v1/bans.ts'", 'only types'],
     ['src/admin/x.ts', "import { Type } from '@sinclair/typebox'", 'only types'],
     ['src/api/x.ts', "import { a } from '../console/format.ts'", 'only over HTTP'],
-    ['src/stream/x.ts', "import type { A } from './service/admin.ts'", 'above stream'],
+    ['src/stream/x.ts', "import type { A } from '../services/stream/admin.ts'", 'above stream'],
     ['src/stream/x.ts', "import { a } from '../api/define-route.ts'", 'above stream'],
     ['src/api/x.ts', "import type { A } from '../services/index.ts'", 'above api'],
-    ['src/admin/x.ts', "import type { A } from '../delayed/service/admin.ts'", 'above admin'],
-    ['src/stream/service/x.ts', "import type { A } from '../../node/services.ts'", 'above services'],
-    ['src/stream/service/x.ts', "import { a } from '../../inbox/client.ts'", 'only through src/inbox/index.ts'],
-    ['src/node/x.ts', "import { a } from '../stream/service/index.ts'", 'only through src/services/'],
+    ['src/admin/x.ts', "import type { A } from '../services/delayed/admin.ts'", 'above admin'],
+    ['src/services/stream/x.ts', "import type { A } from '../../node/services.ts'", 'above services'],
+    ['src/services/stream/x.ts', "import { a } from '../../inbox/client.ts'", 'only through src/inbox/index.ts'],
+    ['src/node/x.ts', "import { a } from '../services/stream/index.ts'", 'only through src/services/'],
     ['src/cli/x.ts', "import { a } from '../services/index.ts'", 'only types'],
     ['src/console/x.tsx', "import { a } from '../services/index.ts'", 'only over HTTP'],
     ['src/main.ts', "import { a } from './inbox/client.ts'", 'only through src/inbox/index.ts'],
@@ -139,11 +146,27 @@ describe('planted violations of the layer table are caught', () => {
     expect(checkImports(path, text).join('\n')).toContain(problem)
   })
 
+  test.each([
+    "import { a } from 'PATH'",
+    "import type { A } from 'PATH'",
+    "export type * from 'PATH'",
+    "type A = import('PATH').A",
+    "const a = await import('PATH')",
+  ])('no folder reaches a later one with %s', (line) => {
+    for (const [rank, from] of LAYERS.entries()) {
+      for (const to of LAYERS.slice(rank + 1)) {
+        const problems = checkImports(`src/${from}/x.ts`, line.replace('PATH', `../${to}/index.ts`))
+        expect(problems).toContain(`src/${from}/x.ts: imports src/${to}/index.ts, which is above ${from}`)
+      }
+    }
+  })
+
   test('allowed imports pass', () => {
-    const descriptor = "import { a } from '../store/verify.ts'\nimport { b } from '../../api/define-route.ts'"
-    expect(checkImports('src/delayed/service/x.ts', descriptor)).toEqual([])
+    const descriptor =
+      "import { a } from '../../delayed/store/schema.ts'\nimport { b } from '../../api/define-route.ts'"
+    expect(checkImports('src/services/delayed/x.ts', descriptor)).toEqual([])
     expect(checkImports('src/cli/x.ts', "const a = await import('../services/index.ts')")).toEqual([])
-    expect(checkImports('src/dist/client.ts', "import { a } from '../inbox/index.ts'")).toEqual([])
+    expect(checkImports('src/inbox/client.ts', "import { a } from '../dist/index.ts'")).toEqual([])
     expect(checkImports('src/dist/client.ts', "import { a } from './store/schema.ts'")).toEqual([])
     expect(checkImports('src/mqtt/x.ts', "import { a } from '../kv/range/range.ts'\nimport b from 'ws'")).toEqual([])
     expect(checkImports('src/main.ts', "import { a } from './cli/index.ts'")).toEqual([])

@@ -1,7 +1,7 @@
+import { globMatches } from '../base/glob.ts'
 import { hasWildcard, isShared, parseSharedFilter, topicMatches } from '../base/topic.ts'
 import type { AclSubject, TopicTemplate } from './acl-template.ts'
 import { filterCovers, filtersOverlap } from './filter-subset.ts'
-import { globMatches } from './glob.ts'
 import { deniesDelay, deniesGroup, deniesStream, isStreamRule } from './prefix-rules.ts'
 
 /**

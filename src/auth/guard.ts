@@ -1,6 +1,6 @@
 import { types } from 'node:util'
 import { errorMessage } from '../base/errors.ts'
-import { DEFAULT_TENANT } from '../base/ids.ts'
+import { DEFAULT_TENANT, isTenantName } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message, QoS } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
@@ -21,7 +21,7 @@ import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '..
 import type { LoginWait } from '../plugin/login-wait.ts'
 import { parseUserLimits } from '../tenant/user-limits.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
-import { isTenantName, UNAVAILABLE } from './identity.ts'
+import { UNAVAILABLE } from './identity.ts'
 import { LoginOwners } from './login-owners.ts'
 import type { OfflineLimits, UserDirectory } from './offline-limits.ts'
 

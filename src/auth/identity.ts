@@ -1,5 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
-import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
+import { DEFAULT_TENANT, isTenantName, type TenantId } from '../base/ids.ts'
 import type { AuthRequest, AuthResult, ClientCertificate } from '../plugin/contract.ts'
 
 /** A field of a certificate's subject (X.509 attribute CN, O or OU). */
@@ -28,13 +28,6 @@ export const NO_CERTIFICATE_MAPPING: CertificateMapping = { tenantFrom: 'none', 
  * checked. `user` is null for an anonymous client.
  */
 export type Claim = { ok: true; tenant: TenantId; user: string | null; proven: boolean } | { ok: false; reason: string }
-
-const TENANT = /^[\p{L}\p{N}_.:@-]{1,64}$/u
-
-/** A tenant name has up to 64 letters, digits and `_ . : @ -`, which are safe in keys, labels, paths and user names. */
-export function isTenantName(name: string): boolean {
-  return TENANT.test(name)
-}
 
 /** Throws INVALID_ARGUMENT unless the tenant in an operator's request is a valid name. */
 export function validateTenant(tenant: string): void {

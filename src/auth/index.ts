@@ -6,7 +6,6 @@ export { type ClientAuth, GuardedAuth, type GuardedAuthOptions } from './guard.t
 export {
   type CertificateField,
   type CertificateMapping,
-  isTenantName,
   NO_ENHANCED_AUTH,
   splitUserName,
   type UserNameReader,

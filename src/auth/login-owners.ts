@@ -1,7 +1,7 @@
 import { setBounded } from '../base/bounded-map.ts'
-import { DEFAULT_TENANT } from '../base/ids.ts'
+import { DEFAULT_TENANT, isTenantName } from '../base/ids.ts'
 import type { AuthRequest, AuthResult, ExtendedAuthResult } from '../plugin/contract.ts'
-import { isTenantName, splitUserName } from './identity.ts'
+import { splitUserName } from './identity.ts'
 
 const USERS_MAX = 100_000
 const NAME_LENGTH_MAX = 256

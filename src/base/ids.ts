@@ -13,3 +13,10 @@ export type InboxId = Brand<'InboxId'>
 export type RangeId = Brand<'RangeId'>
 /** The tenant of connections that do not specify one. */
 export const DEFAULT_TENANT = 'default' as TenantId
+
+const TENANT = /^[\p{L}\p{N}_.:@-]{1,64}$/u
+
+/** A tenant name has up to 64 letters, digits and `_ . : @ -`, which are safe in keys, labels, paths and user names. */
+export function isTenantName(name: string): boolean {
+  return TENANT.test(name)
+}

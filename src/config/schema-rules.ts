@@ -1,6 +1,5 @@
 /** The `rules` list of the configuration file. It has the same validator as the rules of the API. */
-import { isTenantName } from '../auth/identity.ts'
-import type { TenantId } from '../base/ids.ts'
+import { isTenantName, type TenantId } from '../base/ids.ts'
 import { isMapping } from '../base/mapping.ts'
 import type { GroupOption, OptionTable, RecordsOption, StringOption } from '../base/option.ts'
 import { ReservedTopics } from '../events/index.ts'

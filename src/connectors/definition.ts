@@ -1,8 +1,8 @@
 /** Parses, validates and masks connector definitions. The options of each type are in `<type>/definition.ts`. */
 
 import { unescape as unescapeUrl } from 'node:querystring'
-import { isTenantName } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
+import { isTenantName } from '../base/ids.ts'
 import { withoutValue } from '../base/io/yaml-document.ts'
 import { isMapping } from '../base/mapping.ts'
 import {

@@ -1,7 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
-import type { BrokerEvent, EventPlugin } from '../plugin/contract.ts'
 import { EVENTS, type EventLevel, type EventType } from './catalogue.ts'
+import type { BrokerEvent, EventPlugin } from './contract.ts'
 import type { DropCounters } from './drop-counters.ts'
 
 export interface EventLogOptions {

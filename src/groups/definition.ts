@@ -1,9 +1,8 @@
 /** Parses and validates the definitions of declared groups, for the configuration file, the API and backups. */
 
-import { isTenantName } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { GroupSettings } from '../base/group-settings.ts'
-import type { TenantId } from '../base/ids.ts'
+import { isTenantName, type TenantId } from '../base/ids.ts'
 import type { MapOption, OptionTable, OptionValues } from '../base/option.ts'
 import { filterProblem, invalidOptions, type OptionProblem, quoted, readOptions } from '../base/option-mapping.ts'
 import type { GroupDefinition } from './contract.ts'

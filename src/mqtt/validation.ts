@@ -1,6 +1,5 @@
 /** Checks the fields of gRPC requests. Every function throws INVALID_ARGUMENT with the name of the field. */
-import { isTenantName } from '../auth/index.ts'
-import type { TenantId } from '../base/ids.ts'
+import { isTenantName, type TenantId } from '../base/ids.ts'
 import type { QoS } from '../base/message.ts'
 import { isValidTopicFilter } from '../base/topic.ts'
 import type { Message } from '../rpc/generated/message.ts'

@@ -19,11 +19,12 @@ import type {
   ThrottlePlugin,
   UserPropertiesPlugin,
 } from '../plugin/contract.ts'
-import { noRedirect, unlimited } from '../plugin/defaults.ts'
+import { noRedirect } from '../plugin/defaults.ts'
 import { type GuardOptions, PluginGuard } from '../plugin/guard.ts'
 import { adoptPlugin, loadPlugin, type PluginKind } from '../plugin/loader.ts'
 import { SubBrokerDispatcher } from '../plugin/sub-broker.ts'
 import { guardUserProperties } from '../plugin/user-properties.ts'
+import { unlimited } from '../tenant/plugins.ts'
 import { Quotas } from '../tenant/quota/quotas.ts'
 import { type ConfiguredSettings, SettingsSource } from '../tenant/settings-source.ts'
 import { type AuthProviders, type AuthProvidersOptions, startAuthProviders } from './auth-providers.ts'

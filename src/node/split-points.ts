@@ -1,6 +1,5 @@
-import { isTenantName } from '../auth/identity.ts'
 import type { Clock } from '../base/clock.ts'
-import { DEFAULT_TENANT, type InboxId, type TenantId } from '../base/ids.ts'
+import { DEFAULT_TENANT, type InboxId, isTenantName, type TenantId } from '../base/ids.ts'
 import { KEY_SPACE_NAMES } from '../base/key-spaces.ts'
 import { isShared, isValidTopicFilter, isValidTopicName } from '../base/topic.ts'
 import { STATEFUL_ROLES } from '../cluster/roles.ts'

@@ -2,9 +2,11 @@ import type { Clock } from '../base/clock.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message, QoS } from '../base/message.ts'
-import type { EventType } from '../events/catalogue.ts'
-import type { TenantSettings } from '../tenant/settings.ts'
 import type { UserLimits } from '../tenant/user-limits.ts'
+
+export type { BrokerEvent, EventPlugin } from '../events/contract.ts'
+export type { SettingsPlugin, ThrottlePlugin } from '../tenant/plugins.ts'
+export type { TenantSettings } from '../tenant/settings.ts'
 
 /** The argument of the factory function that a plugin module exports. */
 export interface PluginContext {
@@ -204,45 +206,6 @@ export type ExtendedAuthResult =
   | { result: 'continue'; data: Uint8Array | null }
   | { result: 'accepted'; identity: Identity; data: Uint8Array | null }
   | { result: 'refused'; reasonCode: number; reason: string }
-
-/** A plugin that overrides tenant settings. The broker polls the plugin for the settings of every tenant in use. */
-export interface SettingsPlugin {
-  /**
-   * Returns the overrides for a tenant; absent keys keep their configured value. Must be synchronous, so serve it from
-   * memory.
-   */
-  provide(tenant: TenantId): Partial<TenantSettings> | null
-}
-
-export type { TenantSettings }
-
-/** An event about a client or a message. The types are listed in docs/events.md. */
-export interface BrokerEvent {
-  type: EventType
-  tenant: TenantId
-  clientId: string
-  /** When the event occurred, as Unix time in ms. */
-  timeMs: number
-  reasonCode: number
-  detail: Readonly<Record<string, string | number | boolean>>
-}
-
-/** Receives events. It must not throw or block. */
-export interface EventPlugin {
-  readonly name: string
-  /** The event types to receive; null for all. */
-  readonly types: readonly string[] | null
-  report(event: BrokerEvent): void
-  stop?(): Promise<void>
-}
-
-/**
- * Decides whether a tenant may use more of a resource. Called on CONNECT, on SUBSCRIBE and periodically, never per
- * message.
- */
-export interface ThrottlePlugin {
-  hasResource(tenant: TenantId, resource: string): boolean
-}
 
 /**
  * Redirects connecting clients to another server, with MQTT 5 reason code 0x9C (use another server) or 0x9D (server

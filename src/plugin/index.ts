@@ -1,3 +1,3 @@
 export * from './contract.ts'
-export { noRedirect, unlimited } from './defaults.ts'
+export { noRedirect } from './defaults.ts'
 export { SubBrokerDispatcher } from './sub-broker.ts'

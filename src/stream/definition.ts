@@ -1,8 +1,7 @@
 /** Parses and validates stream definitions, for the configuration file, the API and backups. */
 
-import { isTenantName } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { TenantId } from '../base/ids.ts'
+import { isTenantName, type TenantId } from '../base/ids.ts'
 import type { MapOption, OptionTable, OptionValues } from '../base/option.ts'
 import { filterProblem, invalidOptions, type OptionProblem, quoted, readOptions } from '../base/option-mapping.ts'
 import type { StreamDefinition } from './contract.ts'

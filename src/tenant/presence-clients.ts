@@ -1,5 +1,5 @@
-import { globMatches } from '../auth/glob.ts'
 import type { Clock } from '../base/clock.ts'
+import { globMatches } from '../base/glob.ts'
 import type { TenantId } from '../base/ids.ts'
 import { sameSetting, type TenantSettings } from './settings.ts'
 

@@ -2,12 +2,16 @@ import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../base/errors.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
-import type { SettingsPlugin } from '../plugin/contract.ts'
-import type { PluginFailure, PluginGuard } from '../plugin/guard.ts'
 import { withGroupFallbacks } from './group-limits.ts'
+import type { SettingsPlugin } from './plugins.ts'
 import type { PrefixSetting } from './prefixes.ts'
 import { RETAINING, retainMost } from './retaining-settings.ts'
 import { defaultSettings, parseSettings, sameSetting, sameSettings, type TenantSettings } from './settings.ts'
+
+interface PluginFailure {
+  reason: 'throw' | 'shape'
+  message: string
+}
 
 /** Overrides from the configuration, by tenant. The entry `default` applies to all tenants. */
 export type ConfiguredSettings = { readonly [tenant: string]: Partial<TenantSettings> }
@@ -23,7 +27,9 @@ export interface SettingsSourceOptions {
   configured: ConfiguredSettings
   plugin: SettingsPlugin | null
   /** Counts the calls to the settings plugin and reports its failures. */
-  guard?: Pick<PluginGuard, 'record'>
+  guard?: {
+    record(call: string, caller: { tenant: TenantId; clientId: string }, failure: PluginFailure | null): void
+  }
   logger: Logger
   /** Maximum number of tenants whose settings are cached. The oldest entry is evicted first. */
   tenantsMax?: number
@@ -310,7 +316,7 @@ export class SettingsSource {
    * Reports a plugin failure. Logs only when the count is a power of two, because a broken plugin fails on every
    * refresh.
    */
-  #reportFailure(tenant: TenantId, reason: PluginFailure, problem: string): void {
+  #reportFailure(tenant: TenantId, reason: PluginFailure['reason'], problem: string): void {
     if (this.#reporting) return
     this.#reporting = true
     this.#options.guard?.record('provide', { tenant, clientId: '' }, { reason, message: problem })

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
-import { type CertificateMapping, isTenantName, NO_CERTIFICATE_MAPPING, readClaim } from '../../src/auth/identity.ts'
+import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim } from '../../src/auth/identity.ts'
 import { NoAuth } from '../../src/auth/none.ts'
+import { isTenantName } from '../../src/base/ids.ts'
 import { isLoopback } from '../../src/base/io/loopback.ts'
 import { authRequest } from '../plugin/helpers.ts'
 

@@ -20,6 +20,12 @@ function interfacesOf(declarations: string, kind: string): [string, string[]][] 
 export function recordPluginTypes(release: Installation, tenantSettings: readonly string[]): Facts {
   const declarations = declarationsOf(release, 'plugin/contract')
   const facts: Facts = new Map([['type TenantSettings', [...tenantSettings]], ...interfacesOf(declarations, 'type')])
+  for (const [, names, file] of declarations.matchAll(/^export type \{ (.*) \} from '(.*)\.[jt]s'/gm)) {
+    const exported = names!.split(', ').map((name) => `type ${name}`)
+    for (const [subject, members] of interfacesOf(declarationsOf(release, `plugin/${file}`), 'type')) {
+      if (exported.includes(subject)) facts.set(subject, members)
+    }
+  }
   facts.set('types aliases', declarations.match(/(?<=^export type )\w+/gm)!)
   return facts
 }

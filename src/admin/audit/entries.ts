@@ -8,8 +8,8 @@
  *
  * Each entry is an {@link AuditEntry}, kept as JSON in the record store.
  */
-import { isTenantName } from '../../auth/identity.ts'
 import type { AuditedCall } from '../../base/audit.ts'
+import { isTenantName } from '../../base/ids.ts'
 import { maskTokens } from '../../base/token-masking.ts'
 
 export const OPERATORS_LOG = ''

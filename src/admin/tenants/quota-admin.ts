@@ -1,6 +1,5 @@
-import { isTenantName } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
+import { isTenantName, type TenantId } from '../../base/ids.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
 import { limitOf, type Quotas, RESOURCES, type Resource, type SettingsSource } from '../../tenant/index.ts'

@@ -1,5 +1,5 @@
-import { isTenantName } from '../../auth/identity.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { isTenantName } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { isRuleTag } from '../../cluster/tags.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'

@@ -1,11 +1,10 @@
-import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
+import { DEFAULT_TENANT, isTenantName, type TenantId } from '../../base/ids.ts'
 import { describeStatus, type HttpClientResponse, isRedirect } from '../../base/io/http-client.ts'
 import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import type { AuthRequest, AuthResult, Identity, Permissions } from '../../plugin/contract.ts'
 import { RequestDeclined } from '../../plugin/guard.ts'
 import { parseUserLimits } from '../../tenant/user-limits.ts'
 import { isReasonCode } from '../guard.ts'
-import { isTenantName } from '../identity.ts'
 import { readGrant } from '../permissions-parser.ts'
 
 /**

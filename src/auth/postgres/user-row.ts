@@ -1,7 +1,6 @@
-import type { TenantId } from '../../base/ids.ts'
+import { isTenantName, type TenantId } from '../../base/ids.ts'
 import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import { parseUserLimits, type UserLimits } from '../../tenant/user-limits.ts'
-import { isTenantName } from '../identity.ts'
 import {
   hexPbkdf2Hash,
   parseStoredPassword,

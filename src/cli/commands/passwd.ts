@@ -1,4 +1,5 @@
 import { generateSecret } from '../../auth/generated-secret.ts'
+import { isTenantName } from '../../base/ids.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
 import { readNewPassword } from '../prompt.ts'
@@ -16,7 +17,7 @@ export interface PasswdFlags extends Pick<ConfigFlags, 'config'> {
 
 /** Adds, updates or deletes a user in the users file of `plugins.auth: file`. */
 export async function passwd(flags: PasswdFlags): Promise<number> {
-  const { isTenantName, deleteUser, setPassword, userNameReader } = await import('../../auth/index.ts')
+  const { deleteUser, setPassword, userNameReader } = await import('../../auth/index.ts')
   const readName = userNameReader(configuredTenantFromUser(flags))
   const name = flags.tenant === undefined ? readName(flags.user) : { tenant: flags.tenant, user: flags.user }
   const shown = `${name.tenant}/${name.user}`

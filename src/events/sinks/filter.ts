@@ -1,7 +1,7 @@
-import { globMatches } from '../../auth/glob.ts'
-import { isTenantName } from '../../auth/identity.ts'
-import type { BrokerEvent } from '../../plugin/contract.ts'
+import { globMatches } from '../../base/glob.ts'
+import { isTenantName } from '../../base/ids.ts'
 import { EVENTS, type EventType } from '../catalogue.ts'
+import type { BrokerEvent } from '../contract.ts'
 import type { SinkOptions } from './options.ts'
 
 /**

@@ -3,10 +3,16 @@ import type { TenantId } from '../../base/ids.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
 import { encodeDisallowed, topicMatches } from '../../base/topic.ts'
-import type { BrokerAccess, BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
+import type { BrokerEvent, EventPlugin } from '../contract.ts'
 import { EventFilter } from './filter.ts'
 import { SinkCounts } from './metrics.ts'
 import type { SinkOptions } from './options.ts'
+
+/** The part of the running broker that a topic sink needs. */
+interface Publisher {
+  /** Publishes a QoS 0 message. Resolves with the number of receivers. */
+  publish(tenant: TenantId, topic: string, payload: Uint8Array): Promise<number>
+}
 
 /**
  * Publishes events as QoS 0 messages with a JSON payload. For example, `client.connected` goes to
@@ -23,7 +29,7 @@ export class TopicSink implements EventPlugin, MetricSource {
   readonly #filter: EventFilter
   readonly #rate: TokenBucket
   readonly #counts = new SinkCounts()
-  #broker: BrokerAccess | null = null
+  #broker: Publisher | null = null
   #publishing = false
 
   constructor(name: string, options: SinkOptions, clock: Clock) {
@@ -36,7 +42,7 @@ export class TopicSink implements EventPlugin, MetricSource {
   }
 
   /** Starts publishing events to MQTT topics. Events emitted before this call are counted as lost. */
-  serve(broker: BrokerAccess): void {
+  serve(broker: Publisher): void {
     this.#broker = broker
   }
 

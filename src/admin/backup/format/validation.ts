@@ -1,6 +1,6 @@
 /** The checks that several types of record share, and the check of the records' order. */
-import { isTenantName } from '../../../auth/identity.ts'
 import { asBuffer } from '../../../base/binary.ts'
+import { isTenantName } from '../../../base/ids.ts'
 import type { Message } from '../../../base/message.ts'
 import { isValidTopicName } from '../../../base/topic.ts'
 import { ByteReader } from '../../../mqtt/codec/byte-reader.ts'

@@ -1,5 +1,5 @@
-import { isTenantName, splitUserName } from '../../../auth/identity.ts'
-import { DEFAULT_TENANT } from '../../../base/ids.ts'
+import { splitUserName } from '../../../auth/identity.ts'
+import { DEFAULT_TENANT, isTenantName } from '../../../base/ids.ts'
 import { quoteVisibly } from '../../../base/stray-characters.ts'
 import { userWarnings } from '../../typing-warnings.ts'
 import type { UserInput } from '../user-input.ts'

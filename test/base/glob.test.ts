@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
-import { globMatches } from '../../src/auth/glob.ts'
+import { globMatches } from '../../src/base/glob.ts'
 
 test('a star matches any run of characters, like the equivalent regular expression', () => {
   const texts = fc.string({ unit: fc.constantFrom('a', 'b', '.'), maxLength: 8 })
