@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { PROBLEMS } from '../../src/api/problems.ts'
+import { markdownTable } from '../config/markdown.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 
 const PAGE = 'docs/http-api.md'
@@ -27,14 +28,9 @@ beforeAll(async () => {
 })
 afterAll(() => broker?.stop())
 
-function table(header: readonly string[], rows: readonly (readonly string[])[]): string {
-  const line = (cells: readonly string[]) => `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`
-  return [line(header), `|${'---|'.repeat(header.length)}`, ...rows.map(line)].join('\n')
-}
-
 function errorTable(): string {
   const rows = Object.entries(PROBLEMS).map(([code, { status, title }]) => [String(status), `\`${code}\``, title])
-  return table(['Status', 'Code', 'Meaning'], rows)
+  return markdownTable(['Status', 'Code', 'Meaning'], rows)
 }
 
 function routeRow(method: string, path: string, operation: Operation): string[] {
@@ -43,7 +39,11 @@ function routeRow(method: string, path: string, operation: Operation): string[] 
     .filter((parameter) => parameter.in === 'query')
     .map(({ name, required }) => (required ? `**\`${name}\`**` : `\`${name}\``))
   const route = `\`${method.toUpperCase()} ${path.replace('/api/v1', '')}\``
-  return [route, clusterWide ? `${role}, cluster-wide token` : role, query.join(', '), summary]
+  return [
+    route,
+    clusterWide ? `${role}, cluster-wide token` : role,
+    query.length === 0 ? summary : `${summary} Query: ${query.join(', ')}.`,
+  ]
 }
 
 function routeSection(tag: string, { paths }: OpenApiDocument): string {
@@ -52,7 +52,7 @@ function routeSection(tag: string, { paths }: OpenApiDocument): string {
       .filter(([, operation]) => operation.tags[0] === tag)
       .map(([method, operation]) => routeRow(method, path, operation)),
   )
-  return `### ${tag[0]!.toUpperCase()}${tag.slice(1)}\n\n${table(['Route', 'Role', 'Query', 'Description'], rows)}`
+  return `### ${tag[0]!.toUpperCase()}${tag.slice(1)}\n\n${markdownTable(['Route', 'Role', 'Description'], rows)}`
 }
 
 test('the error and route tables of the manual are current', async () => {

@@ -88,54 +88,100 @@ function examplesOf(command: Command): string[] {
   return [...helpText(command).matchAll(/^ {2}\$ (.*)$/gm)].map(([, line]) => line!)
 }
 
-/** Leaves out the examples that show only the command's name, only add an output option, or are repeated by a subcommand. */
+/** The options that are neither usual nor shared. */
+function specificOptions(command: Command): Option[] {
+  return command.options.filter((option) => !isAmong([...usualOptions, ...sharedOptions], option))
+}
+
+/** Selects the examples that show more than the usage does: a combination of options, or the syntax of a value or the shell. */
 function usefulExamples(command: Command): string[] {
-  const all = examplesOf(command)
-  const below = command.commands.flatMap(examplesOf)
-  return all.filter((line) => {
-    const plain = line.replace(/ --(json|watch)$/, '')
-    return plain !== pathOf(command) && !below.includes(line) && (plain === line || !all.includes(plain))
-  })
+  const flags = specificOptions(command).flatMap(({ short, long }) => [short, long])
+  return examplesOf(command)
+    .filter((line) => !command.commands.some((subcommand) => line.startsWith(pathOf(subcommand))))
+    .filter((line) => /['=|<>&]/.test(line) || line.split(' ').filter((word) => flags.includes(word)).length > 1)
+}
+
+/** Whether a subcommand is an item in its parent's section, because it has too little for a section of its own. */
+function isListItem(command: Command): boolean {
+  const content = [...command.commands, ...specificOptions(command), ...usefulExamples(command)]
+  return command.parent !== program && content.length === 0
+}
+
+/** The shared options that a top-level command and all its subcommands take. */
+function familyOptions(top: Command): Option[] {
+  if (top.commands.length === 0) return []
+  const runnable = withSubcommands(top).filter((command) => !isOnlyParent(command))
+  return sharedOptions.filter((option) => runnable.every(({ options }) => isAmong(options, option)))
+}
+
+function usageOf(command: Command): string {
+  return help.commandUsage(command).replace(/ \[(options|command)\]/g, '')
+}
+
+/** Names the shared options of a command, and its differences from the usual ones. */
+function commonOptionsNotes(command: Command, top: Command): string[] {
+  const ofFamily = familyOptions(top)
+  const shared = command.options.filter((option) => isAmong(sharedOptions, option) && !isAmong(ofFamily, option))
+  return [
+    ...(shared.length === 0 ? [] : [`Takes ${names(shared)}.`]),
+    ...(command === top && ofFamily.length > 0 ? [`All \`${top.name()}\` commands take ${names(ofFamily)}.`] : []),
+    ...usualOptionsNote(command),
+  ]
 }
 
 /** Writes the sections of the commands in page order, and remembers what they have described. */
 class Sections {
   /** The commands whose sections describe an option, by its flags and description. */
   private readonly described = new Map<string, Command[]>()
+  /** The latest description of each argument of the current top-level command, by name. */
+  private readonly argumentTexts = new Map<string, string>()
 
   /** Returns the sections of a top-level command and its subcommands. */
   of(top: Command): string[] {
-    const family = withSubcommands(top)
-    const argumentTexts = new Map<string, string>()
-    return family.flatMap((command) => {
-      const argumentRows = command.registeredArguments.flatMap((argument) => {
-        const text = markdownText(help.argumentDescription(argument))
-        if (text === '' || argumentTexts.get(argument.name()) === text) return []
-        argumentTexts.set(argument.name(), text)
-        return [[`\`${argument.name()}\``, text]]
-      })
-      const shared = command.options.filter((option) => isAmong(sharedOptions, option))
-      const others = command.options.filter((option) => !shared.includes(option) && !isAmong(usualOptions, option))
-      const borrowed = this.borrow(others, family)
-      const own = others.filter((option) => ![...borrowed.values()].flat().includes(option))
-      for (const option of own) this.described.set(optionRow(option).join(), [...this.describers(option), command])
+    this.argumentTexts.clear()
+    return withSubcommands(top).flatMap((command) => (isListItem(command) ? [] : this.section(command, top)))
+  }
 
-      const usage = help.commandUsage(command).replace(/ \[(options|command)\]/g, '')
-      const notes = [
-        ...(usage === pathOf(command) ? [] : [`Usage: \`${usage}\`.`]),
-        ...(shared.length === 0 ? [] : [`Takes ${names(shared)}.`]),
-        ...[...borrowed].map(([source, options]) => `As in ${link(source)}: ${names(options)}.`),
-        ...usualOptionsNote(command),
-      ]
-      const rows = [...argumentRows, ...own.map(optionRow)]
-      const examples = usefulExamples(command)
-      return [
-        `### ${pathOf(command)}`,
-        markdownText(command.description()),
-        ...(notes.length === 0 ? [] : [notes.join(' ')]),
-        ...(rows.length === 0 ? [] : [rows.map(([name, text]) => `- ${name}: ${text}`).join('\n')]),
-        ...(examples.length === 0 ? [] : [['```sh', ...examples, '```'].join('\n')]),
-      ]
+  private section(command: Command, top: Command): string[] {
+    const specific = specificOptions(command)
+    const borrowed = this.borrow(specific, withSubcommands(top))
+    const own = specific.filter((option) => ![...borrowed.values()].flat().includes(option))
+    for (const option of own) this.described.set(optionRow(option).join(), [...this.describers(option), command])
+
+    const notes = [
+      ...(usageOf(command) === pathOf(command) ? [] : [`Usage: \`${usageOf(command)}\`.`]),
+      ...commonOptionsNotes(command, top),
+      ...[...borrowed].map(([source, options]) => `As in ${link(source)}: ${names(options)}.`),
+    ]
+    const rows = [...this.newArguments(command), ...own.map((option) => `- ${optionRow(option).join(': ')}`)]
+    const examples = usefulExamples(command)
+    const items = command.commands.filter(isListItem).map((subcommand) => this.listItem(subcommand, top))
+    return [
+      `### ${pathOf(command)}`,
+      markdownText(command.description()),
+      notes.join(' '),
+      rows.join('\n'),
+      examples.length === 0 ? '' : ['```sh', ...examples, '```'].join('\n'),
+      items.length === 0
+        ? ''
+        : items.length === command.commands.length
+          ? 'Subcommands:'
+          : 'Subcommands, besides those below:',
+      items.join('\n'),
+    ].filter((block) => block !== '')
+  }
+
+  private listItem(command: Command, top: Command): string {
+    const text = [markdownText(command.description()), ...commonOptionsNotes(command, top)].join(' ')
+    return [`- \`${usageOf(command)}\`: ${text}`, ...this.newArguments(command)].join('\n  ')
+  }
+
+  private newArguments(command: Command): string[] {
+    return command.registeredArguments.flatMap((argument) => {
+      const text = markdownText(help.argumentDescription(argument))
+      if (text === '' || this.argumentTexts.get(argument.name()) === text) return []
+      this.argumentTexts.set(argument.name(), text)
+      return [`- \`${argument.name()}\`: ${text}`]
     })
   }
 
@@ -167,7 +213,7 @@ function reference(): string {
     '## Common options',
     `Every command takes these *usual options*, unless its section says otherwise. The first ${nodeOptions.length} [select a node](#selecting-a-node).`,
     markdownTable(['option', 'description'], usualOptions.map(optionRow)),
-    'A command takes the following options if its section names them. An argument that several subcommands share is described at the first.',
+    'The following options apply where they are named. An argument that several subcommands share is described at the first.',
     markdownTable(['option', 'description'], sharedOptions.map(optionRow)),
     ...grouped.flatMap(({ title, commands }) => [
       `## ${title}`,
@@ -183,10 +229,13 @@ test('docs/cli.md is current', async () => {
   await expect(`${introduction}\n\n${reference()}\n`).toMatchFileSnapshot('../../docs/cli.md')
 })
 
-test("a command's section names each of its options, except the usual ones", () => {
-  const sections = reference().split('\n### ')
+test("a command's section or list item names each of its options, except the usual ones and those of its family", () => {
+  const entries = reference().split(/\n(?:### |- `)(?=flockmq )/)
+  const entryOf = (command: Command) =>
+    entries.find((text) => text.startsWith(`${pathOf(command)}\n`) || text.startsWith(`${usageOf(command)}\``))!
   const missing = program.commands.flatMap(withSubcommands).flatMap((command) => {
-    const section = sections.find((text) => text.startsWith(`${pathOf(command)}\n`))!
+    const top = program.commands.find((other) => withSubcommands(other).includes(command))!
+    const section = entryOf(command).concat(/All `\S+` commands take [^.]+/.exec(entryOf(top))?.[0] ?? '')
     return command.options
       .filter((option) => !isAmong(usualOptions, option))
       .filter(({ flags, long }) => !section.includes(`\`${flags}\``) && !section.includes(`\`${long}\``))

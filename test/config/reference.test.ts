@@ -8,13 +8,13 @@ import {
   type Reload,
   type ScalarOption,
 } from '../../src/base/option.ts'
-import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
+import { formatInteger } from '../../src/base/option-value.ts'
 import { exampleFile } from '../../src/config/index.ts'
 import { INPUT_ROOT } from '../../src/config/input-schema.ts'
 import { isScalar } from '../../src/config/keys.ts'
 import { scalar } from '../../src/config/print.ts'
 import { SETTINGS } from '../../src/tenant/index.ts'
-import { markdownNames, markdownTable, markdownText } from './markdown.ts'
+import { markdownNames, markdownTable, markdownText, markdownValues } from './markdown.ts'
 
 const INTRODUCTION = `# Configuration reference
 
@@ -23,40 +23,22 @@ const INTRODUCTION = `# Configuration reference
 Every configuration key, by section. [Configuration](configuration.md) explains the sources of a value, units, variables and secrets.
 The key \`port\` in the section \`api\` is \`api: { port: 9000 }\` in YAML, \`--set api.port=9000\` on the command line, and
 \`FLOCKMQ_API_PORT=9000\` in the environment. \`NAME\` stands for a name of your choice, and \`INDEX\` for a position in a list, from 0.
+Each secret has a second key, ending in \`File\`, for the path of a file to read it from. The file of a list has one item per line.
 
 A changed key needs a restart, unless its section, or one that contains it, says that a [reload](configuration.md#changes-without-a-restart) applies it. Where a reload
 applies "a new path", setting or unsetting the key still needs a restart.`
 
-function typeOf(spec: ScalarOption): string {
-  if (isSecret(spec)) return spec.type === 'list' ? 'list of secrets' : 'secret'
-  switch (spec.type) {
-    case 'boolean':
-      return 'boolean'
-    case 'integer': {
-      const unit = spec.unit === undefined || spec.unit === 'count' ? 'integer' : spec.unit
-      return `${unit}, ${formatInteger(spec, spec.min)} to ${formatInteger(spec, spec.max)}`
-    }
-    case 'list':
-      return spec.choices ? describeAllowed(spec) : 'list'
-    case 'mapping':
-      return 'mapping'
-    case 'string':
-      return spec.allowed ?? (spec.path && !spec.keywords ? 'path' : 'string')
-    default:
-      return describeAllowed(spec)
-  }
-}
-
 function defaultOf(spec: ScalarOption): string {
   if (spec.required) return 'required'
-  if (spec.default === null) return spec.absent === undefined ? 'unset' : `unset: ${markdownText(spec.absent)}`
+  if (spec.default === null)
+    return spec.absent === undefined || spec.absent === 'none' ? 'unset' : `unset: ${markdownText(spec.absent)}`
   return `\`${spec.type === 'integer' ? formatInteger(spec, spec.default) : scalar(spec.default)}\``
 }
 
 type Section = GroupOption | MapOption | RecordsOption
 type Key = [name: string, spec: ScalarOption]
 
-/** A section refers to an earlier one only if that saves this many rows. */
+/** A section refers to an earlier one only if that saves this many rows, or its whole table. */
 const BORROWED_ROWS_MIN = 2
 
 function names(keys: readonly Key[]): string {
@@ -64,7 +46,12 @@ function names(keys: readonly Key[]): string {
 }
 
 function row([name, spec]: Key): string[] {
-  return [`\`${name}\``, typeOf(spec), defaultOf(spec), markdownText(spec.sentence)]
+  return [
+    isSecret(spec) ? `\`${name}\`, \`${name}File\`` : `\`${name}\``,
+    markdownValues(spec),
+    defaultOf(spec),
+    markdownText(spec.sentence),
+  ]
 }
 
 function reloadNotes(section: Section, keys: readonly Key[], inherited?: Reload): string[] {
@@ -92,6 +79,8 @@ class Sections {
     const path = spec.type === 'map' ? `${key}.NAME` : spec.type === 'records' ? `${key}.INDEX` : key
     const options = Object.entries(spec.type === 'group' ? spec.options : spec.entries)
     const keys = options.filter((entry): entry is Key => isScalar(entry[1]))
+    // The key for a secret's file shares the row of the secret.
+    const withRows = keys.filter(([, option]) => !('secretName' in option))
     const hasDefaults = spec.type === 'map' && Object.keys(spec.default).length > 0
     const summary = [
       markdownText(spec.sentence),
@@ -101,7 +90,7 @@ class Sections {
     return [
       `${key.includes('.') ? '###' : '##'} ${path}${suffix}`,
       summary.join(' '),
-      ...(key === 'tenants' ? [tenantKeys(keys)] : this.describe(path + suffix, keys)),
+      ...(key === 'tenants' ? [tenantKeys(keys)] : this.describe(path + suffix, withRows)),
       ...options.flatMap(([name, option]) =>
         isScalar(option) ? [] : this.of(`${path}.${name}`, option, suffix, reload),
       ),
@@ -120,16 +109,16 @@ class Sections {
   private describe(title: string, keys: readonly Key[]): string[] {
     const [similar] = [...this.rowsByTitle]
       .map(([source, rows]) => ({ source, same: keys.filter((key) => rows.has(row(key).join())) }))
-      .filter(({ same }) => same.length >= BORROWED_ROWS_MIN)
-      // A secret and its file are found in many unrelated sections.
-      .filter(({ same }) => !same.every(([name, spec]) => isSecret(spec) || name.endsWith('File')))
+      .filter(({ same }) => same.length >= BORROWED_ROWS_MIN || (same.length === 1 && keys.length === 1))
       .sort((a, b) => b.same.length - a.same.length)
     const rows = keys.filter((key) => !similar?.same.includes(key)).map(row)
     this.rowsByTitle.set(title, new Set(rows.map((cells) => cells.join())))
     const anchor = similar?.source.toLowerCase().replace(/[.()]/g, '').replaceAll(' ', '-')
     return [
-      ...(similar ? [`${names(similar.same)} are as in [${similar.source}](#${anchor}).`] : []),
-      ...(rows.length === 0 ? [] : [markdownTable(['key', 'type', 'default', 'description'], rows)]),
+      ...(similar
+        ? [`${names(similar.same)} ${similar.same.length === 1 ? 'is' : 'are'} as in [${similar.source}](#${anchor}).`]
+        : []),
+      ...(rows.length === 0 ? [] : [markdownTable(['key', 'values', 'default', 'description'], rows)]),
     ]
   }
 }
@@ -137,7 +126,7 @@ class Sections {
 /** The tenant settings have their own generated page. */
 function tenantKeys(keys: readonly Key[]): string {
   expect(keys.map(([name]) => name)).toEqual(Object.keys(SETTINGS))
-  return `[Tenant settings](tenant-settings.md) describes the keys: ${names(keys)}.`
+  return '[Tenant settings](tenant-settings.md) lists the keys.'
 }
 
 test('docs/configuration-reference.md is current', async () => {

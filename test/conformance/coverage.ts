@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs'
+import { markdownText } from '../config/markdown.ts'
 import { OFTEN_FAILED, PAHO, REASONS, STATEMENTS } from './statements.ts'
 
 /** A test of this folder: `[tag] [tag] what it proves`. */
@@ -42,31 +43,13 @@ export function render(tests: readonly NamedTest[]): string {
   return [
     INTRODUCTION,
     summary(tests),
-    ...table(
-      ['Version', 'Statement', 'Beginning', 'Why it has no test'],
-      STATEMENTS.filter(({ id }) => id in REASONS).map(({ id, words }) =>
-        row([id.startsWith('v3:') ? '3.1.1' : '5.0', id.replace('v3:', ''), words, REASONS[id]!]),
-      ),
-    ),
-    '\n## Tests',
+    ...[...new Set(Object.values(REASONS))].map(untestedItem),
+    '\n## Tests\n',
+    LEGEND,
     ...[...new Set(tests.map(({ file }) => file))].flatMap((file) => [
-      `\n### ${groupOf(file)}\n`,
-      ...table(['Test', 'MQTT 5.0', 'MQTT 3.1.1'], testsIn(tests, file).map(testRow)),
+      `\n### ${file.replace('.test.ts', '')}\n`,
+      ...tests.filter((test) => test.file === file).map(testItem),
     ]),
-    '\n## Common broker mistakes\n',
-    ...table(
-      ['Item', 'Tests'],
-      OFTEN_FAILED.map((text, index) => row([text, linksTo(tests, `fails:${index + 1}`)])),
-    ),
-    "\n## Scenarios of Eclipse Paho's interoperability suites\n",
-    ...table(
-      ['Version', 'Equivalent Paho test', 'Tests'],
-      (['paho3', 'paho5'] as const).flatMap((suite) =>
-        PAHO[suite].map((name) =>
-          row([suite === 'paho3' ? '3.1.1' : '5.0', `\`${name}\``, linksTo(tests, `${suite}:${name}`)]),
-        ),
-      ),
-    ),
     '',
   ].join('\n')
 }
@@ -103,6 +86,9 @@ bugs is planted in a copy of the broker, and each must make a named test fail.
 ## Coverage
 `
 
+const LEGEND = `Each test names its statements, and the equivalent scenario of Eclipse Paho's interoperability suites. A name without a version is the same in
+MQTT 5.0 and 3.1.1. The tests in bold cover ${OFTEN_FAILED.length} common broker mistakes, which \`test/conformance/statements.ts\` lists.`
+
 function summary(tests: readonly NamedTest[]): string {
   const tested = STATEMENTS.filter(({ id }) => !(id in REASONS)).length
   const reasons = STATEMENTS.length - tested
@@ -110,39 +96,39 @@ function summary(tests: readonly NamedTest[]): string {
   return `Of the ${STATEMENTS.length} statements, ${tested} are checked by the ${tests.length} [tests](#tests), of which ${passed} pass. A broker test cannot check the other ${reasons}:\n`
 }
 
-function testRow({ title, result }: NamedTest, index: number): string {
-  const ids = (prefix: string) =>
-    tagsOf(title)
-      .filter((tag) => tag.startsWith(prefix))
-      .map((tag) => tag.replace('v3:', ''))
-      .join(', ')
-  const failure = result === 'passed' ? '' : ` (**${result}**)`
-  return row([`${index + 1}. ${plainTitle(title)}${failure}`, ids('MQTT-'), ids('v3:')])
+function untestedItem(reason: string): string {
+  return `- ${statementIds(Object.keys(REASONS).filter((id) => REASONS[id] === reason))}: ${reason}`
 }
 
-/** Returns links to the tests that have a tag. */
-function linksTo(tests: readonly NamedTest[], tag: string): string {
-  const links = tests
-    .filter(({ title }) => tagsOf(title).includes(tag))
-    .map((test) => {
-      const group = groupOf(test.file)
-      return `[${group}-${testsIn(tests, test.file).indexOf(test) + 1}](#${group})`
-    })
-  return links.join(', ')
+function testItem({ title, result }: NamedTest): string {
+  const tags = tagsOf(title)
+  const scenarios = byVersion(withPrefix(tags, 'paho5:'), withPrefix(tags, 'paho3:'))
+  const references = [statementIds(tags), scenarios && `Paho ${scenarios}`].filter((text) => text !== '')
+  const text = markdownText(plainTitle(title)).replace(/^[#+]/, '\\$&')
+  return [
+    `- ${withPrefix(tags, 'fails:').length > 0 ? `**${text}**` : text}`,
+    ...(references.length === 0 ? [] : [`(${references.join('; ')})`]),
+    ...(result === 'passed' ? [] : [result.toUpperCase()]),
+  ].join(' ')
 }
 
-function testsIn(tests: readonly NamedTest[], file: string): NamedTest[] {
-  return tests.filter((test) => test.file === file)
+function statementIds(tags: readonly string[]): string {
+  return byVersion(
+    tags.filter((tag) => tag.startsWith('MQTT-')),
+    withPrefix(tags, 'v3:'),
+  )
 }
 
-function groupOf(file: string): string {
-  return file.replace('.test.ts', '')
+/** Lists the names for MQTT 5.0 and 3.1.1, only once if they are the same. */
+function byVersion(five: readonly string[], three: readonly string[]): string {
+  if (five.join() === three.join()) return five.join(', ')
+  return Object.entries({ '5.0': five, '3.1.1': three })
+    .filter(([, names]) => names.length > 0)
+    .map(([version, names]) => `${version}: ${names.join(', ')}`)
+    .join('; ')
 }
 
-function table(head: readonly string[], rows: readonly string[]): string[] {
-  return [row(head), row(head.map(() => '---')), ...rows]
-}
-
-function row(cells: readonly string[]): string {
-  return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`
+/** Returns the tags that have a prefix, without it. */
+function withPrefix(tags: readonly string[], prefix: string): string[] {
+  return tags.filter((tag) => tag.startsWith(prefix)).map((tag) => tag.slice(prefix.length))
 }

@@ -71,15 +71,20 @@ function codeList(words: readonly string[]): string {
   return words.map((word) => `\`${word}\``).join(', ')
 }
 
+/** The types whose reasons have a section of their own. */
+const REASON_LINKS: Record<string, string> = {
+  'client.refused': '[connection reasons](#connection-reasons)',
+  'client.disconnected': '[connection reasons](#connection-reasons)',
+  'message.dropped': '[drop reasons](#drop-reasons)',
+}
+
 function typeTable(): string {
-  const rows = Object.entries(EVENTS).map(([type, spec]) => [
-    codeList([type]),
-    'perMessage' in spec ? 'per message' : spec.level,
-    spec.sentence,
-    codeList('reasons' in spec ? spec.reasons : []),
-    codeList(Object.keys('detail' in spec ? spec.detail : {})),
-  ])
-  return markdownTable(['Type', 'Log level', 'Meaning', 'Reasons', 'Other detail fields'], rows)
+  const rows = Object.entries(EVENTS).map(([type, spec]) => {
+    const fields = Object.keys('detail' in spec ? spec.detail : {}).map((name) => codeList([name]))
+    if ('reasons' in spec) fields.push(`\`reason\` (${REASON_LINKS[type] ?? codeList(spec.reasons)})`)
+    return [codeList([type]), 'perMessage' in spec ? 'per message' : spec.level, spec.sentence, fields.join(', ')]
+  })
+  return markdownTable(['Type', 'Log level', 'Meaning', 'Detail fields'], rows)
 }
 
 function connectionReasonTable(): string {

@@ -9,12 +9,16 @@ import { PROTOCOL_SETTINGS } from '../../src/tenant/settings-protocol.ts'
 import type { SettingTable } from '../../src/tenant/settings-table.ts'
 import { TENANT_SETTINGS } from '../../src/tenant/settings-tenant.ts'
 import { withGeneratedBlocks } from '../config/generated-page.ts'
-import { markdownTable, markdownText } from '../config/markdown.ts'
+import { markdownTable, markdownText, markdownValues } from '../config/markdown.ts'
 
 const PAGE = 'docs/tenant-settings.md'
 const TABLES = { protocol: PROTOCOL_SETTINGS, client: CLIENT_SETTINGS, tenant: TENANT_SETTINGS, quotas: QUOTA_SETTINGS }
 
+/** The page states this once for all quotas, with their default. */
+const NO_LIMIT = '; 0 = no limit.'
+
 function settingsTable(settings: SettingTable): string {
+  const areQuotas = settings === QUOTA_SETTINGS
   const rows = Object.entries(settings).map(([name, option]) => {
     const value =
       option.type === 'integer'
@@ -22,10 +26,14 @@ function settingsTable(settings: SettingTable): string {
         : option.type === 'list'
           ? '[]'
           : String(option.default)
-    const gate = option.gate === undefined ? '' : ` Feature gate: \`${option.gate}\`.`
-    return [`\`${name}\``, `\`${value}\``, describeAllowed(option), markdownText(option.sentence) + gate]
+    const allowed = option.type === 'list' ? describeAllowed(option) : markdownValues(option)
+    const gate = option.gate === undefined ? '' : ` Gate: \`${option.gate}\`.`
+    const description = markdownText(option.sentence) + gate
+    if (!areQuotas) return [`\`${name}\``, `\`${value}\``, allowed, description]
+    expect([value, description]).toEqual(['0', expect.stringContaining(NO_LIMIT)])
+    return [`\`${name}\``, allowed, description.replace(NO_LIMIT, '.')]
   })
-  return markdownTable(['Setting', 'Default', 'Values', 'Description'], rows)
+  return markdownTable(['Setting', ...(areQuotas ? [] : ['Default']), 'Values', 'Description'], rows)
 }
 
 test('the reference lists every setting with its default, range and description', async () => {
