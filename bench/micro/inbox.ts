@@ -13,7 +13,7 @@ import { createInbox, type Feed, type InsertTarget, type SessionHandle } from '.
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import { ClusterOfOne, LEASE_PORTS } from '../../test/support/cluster-of-one.ts'
-import { realScheduler } from '../../test/support/scheduler.ts'
+import { readParts, realScheduler } from '../../test/support/scheduler.ts'
 
 const TENANT = 'bench' as TenantId
 const SESSIONS = 10_000
@@ -24,6 +24,7 @@ const common = { clock: systemClock, random: systemRandom, defer, log: silentLog
 const store = new Store({ isOpen: () => true, ...common, engine: new MemoryEngine(), storeId: 'n1' })
 const inbox = createInbox({
   scheduler: realScheduler(),
+  ...readParts(),
   ...common,
   node: 'n1',
   others: { peers: new ClusterOfOne('n1', systemClock).peers, led: () => store.led('inbox') },

@@ -5,6 +5,8 @@ import type { Gate } from '../base/feature-gates.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import { PRESENCE_GATE, type PresenceState } from '../base/presence.ts'
+import type { ReadBudget } from '../base/read-budget.ts'
+import type { ReadScheduler } from '../base/read-scheduler.ts'
 import type { Scheduler } from '../base/scheduler.ts'
 import { shortLived } from '../base/slab.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
@@ -58,6 +60,7 @@ import {
   WILL_LISTENER,
   WILL_SENDER,
 } from './features.ts'
+import { FeedScheduler } from './feed/feed-scheduler.ts'
 import { GroupFeed } from './feed/group-feed.ts'
 import { MemberFeeds, type MemberFeedsOptions } from './feed/member-feeds.ts'
 import { PacketIdBarrier } from './feed/packet-id-barrier.ts'
@@ -65,7 +68,6 @@ import type { FeedUpdate } from './feed/remote/codec.ts'
 import { Qos0Forwarder } from './feed/remote/qos0-forwarder.ts'
 import { FeedWatchClient } from './feed/remote/watch-client.ts'
 import { FeedWatchServer } from './feed/remote/watch-server.ts'
-import { FeedScheduler } from './feed/scheduler.ts'
 import { SessionFeed } from './feed/session-feed.ts'
 import type { InboxRanges, RunningFeed } from './feed/types.ts'
 import { FullQueues } from './full-queues.ts'
@@ -113,6 +115,8 @@ export interface InboxStoreClientOptions {
   random?: Random
   defer: (callback: () => void) => void
   scheduler: Scheduler
+  readScheduler: ReadScheduler
+  readBudget: ReadBudget
   log: Logger
   /** The id of this node. */
   node: string
@@ -185,6 +189,8 @@ export class InboxStoreClient implements Inbox {
     random = systemRandom,
     defer,
     scheduler,
+    readScheduler,
+    readBudget,
     log,
     node,
     others,
@@ -219,6 +225,8 @@ export class InboxStoreClient implements Inbox {
       defer,
       log,
       node,
+      readScheduler,
+      readBudget,
       watches,
       busyMs: () => others.peers.busyMs?.() ?? 0,
       isOpen,

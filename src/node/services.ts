@@ -7,6 +7,8 @@ import type { HybridClock } from '../base/hlc.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { ReadBudget } from '../base/read-budget.ts'
+import { ReadScheduler } from '../base/read-scheduler.ts'
 import { Scheduler } from '../base/scheduler.ts'
 import { ConnectorReceiver } from '../connectors/queue/receiver.ts'
 import { createDist, type DistService } from '../dist/index.ts'
@@ -104,6 +106,8 @@ export interface ServiceOptions {
   defer?: (callback: () => void) => void
   /** The scheduler's budget for live messages in one event loop turn. */
   turnMsMax?: number
+  /** The memory for the messages that queues and streams read ahead of their consumers. */
+  readBytesMax?: number
 }
 
 type ScheduledOptions = ServiceOptions & { defer: (callback: () => void) => void; scheduler: Scheduler }
@@ -216,6 +220,8 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   // entries are identified by it.
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
+  const readScheduler = new ReadScheduler({ clock, defer, delay })
+  const readBudget = new ReadBudget(options.readBytesMax)
   const inbox = createInbox({
     serve,
     clock,
@@ -225,6 +231,8 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     node,
     incarnations,
     scheduler,
+    readScheduler,
+    readBudget,
     leases: options.leases,
     others: { peers, led: () => ranges.led('inbox') },
     isOpen: (gate) => ranges.isOpen(gate),
@@ -248,6 +256,8 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     log,
     defer,
     scheduler,
+    readScheduler,
+    readBudget,
     delay,
     ranges,
     serve,

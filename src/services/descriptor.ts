@@ -11,6 +11,8 @@ import type { KeySpaceName } from '../base/key-spaces.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import type { QueueingDelay } from '../base/queueing-delay.ts'
+import type { ReadBudget } from '../base/read-budget.ts'
+import type { ReadScheduler } from '../base/read-scheduler.ts'
 import type { Scheduler } from '../base/scheduler.ts'
 import type { PeerConfigurations } from '../base/store-outcomes.ts'
 import type { Config, LoadedConfig } from '../config/index.ts'
@@ -86,6 +88,8 @@ export interface ServiceContext {
   /** Schedules a callback for the next event loop iteration. */
   defer(callback: () => void): void
   scheduler: Scheduler
+  readScheduler: ReadScheduler
+  readBudget: ReadBudget
   delay: QueueingDelay
   ranges: ServiceRanges
   /** Like `ranges.serve`, but the ranges also report their queueing delay to admission control. */

@@ -11,6 +11,7 @@ import { type ChaosOptions, chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
 import { SimulatedEngine } from '../sim/simulated-engine.ts'
 import { ClusterOfOne } from '../support/cluster-of-one.ts'
+import { readParts } from '../support/scheduler.ts'
 import { SimLinks } from './feed/links.ts'
 import { Device, Fleet, Publisher } from './fleet.ts'
 import { GroupFleet } from './fleet-group.ts'
@@ -68,6 +69,7 @@ const apart: Setup = ({ chaos, observer }, watcher) => {
     clock,
     defer,
     scheduler: new Scheduler({ clock, defer }),
+    ...readParts(clock, defer),
     log: silentLogger,
     node: 'store',
     others: others('store'),

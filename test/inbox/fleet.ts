@@ -15,6 +15,7 @@ import type { InboxObserver } from '../../src/inbox/observer.ts'
 import { InboxStoreClient, type OtherInboxes } from '../../src/inbox/store-client.ts'
 import type { World } from '../sim/world.ts'
 import { ClusterOfOne } from '../support/cluster-of-one.ts'
+import { readParts } from '../support/scheduler.ts'
 import { TENANT } from './harness.ts'
 
 const LIMITS: InboxLimits = { messagesMax: 100_000, bytesMax: 10 ** 9, dropPolicy: 'oldest', filtersMax: 10 }
@@ -48,6 +49,7 @@ export class Fleet implements WillPublisher {
       clock: world.clock,
       defer: world.defer,
       scheduler: new Scheduler(world),
+      ...readParts(world.clock, world.defer),
       log: silentLogger,
       node: 'n1',
       others,

@@ -35,7 +35,7 @@ import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import type { Peers } from '../../src/rpc/index.ts'
 import { ClusterOfOne, LEASE_PORTS } from '../support/cluster-of-one.ts'
-import { realScheduler } from '../support/scheduler.ts'
+import { readParts, realScheduler } from '../support/scheduler.ts'
 
 export const TENANT = 'acme' as TenantId
 export const START_MS = 1_700_000_000_000
@@ -196,6 +196,7 @@ export class World implements WillPublisher {
     this.inbox = createInbox({
       // This clock runs so fast that a scan does one step per turn.
       scheduler: realScheduler({ monotonic: () => readings++ }),
+      ...readParts(clock),
       serve: (coprocessor, observer, serving) => {
         this.observer = observer as InboxObserver
         this.ranges = this.store.serve(checkingShortLived(coprocessor), observer, { initialSplits, ...serving })

@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
+import { ReadBudget } from '../../src/base/read-budget.ts'
 import type { SessionHandle } from '../../src/inbox/contract.ts'
-import { ReadAheadBudget } from '../../src/inbox/feed/core/read-ahead.ts'
-import { QueueReadScheduler } from '../../src/inbox/feed/read-scheduler.ts'
-import type { FeedScheduler } from '../../src/inbox/feed/scheduler.ts'
+import type { FeedScheduler } from '../../src/inbox/feed/feed-scheduler.ts'
 import { type Grown, SessionFeed } from '../../src/inbox/feed/session-feed.ts'
 import type { Command, InboxQueryResult, Query, Response, TrimCommand } from '../../src/inbox/store/command.ts'
 import { encodeEntry } from '../../src/inbox/store/queue-entry-codec.ts'
 import { inboxStart, nameOf } from '../../src/inbox/store/schema.ts'
+import { readParts } from '../support/scheduler.ts'
 import { until } from '../support/wait.ts'
 import { Client, message, TENANT } from './harness.ts'
 
@@ -39,13 +39,12 @@ function feedOn(ranges: object): { feed: SessionFeed; client: Client } {
   const host = {
     ranges: { leader: () => 'n1', ...ranges },
     listen: (each: SessionFeed) => each.resync(),
-    options: { node: 'n2', clock: { now: () => 0, after: () => () => {} } },
-    environment: { isOpen: () => true, budget: new ReadAheadBudget() },
+    options: { node: 'n2', clock: { now: () => 0, after: () => () => {} }, ...readParts() },
+    environment: { isOpen: () => true, budget: new ReadBudget() },
     nowMs: () => 0,
     wake: () => {},
     tickLater: () => {},
     closed: () => {},
-    pages: new QueueReadScheduler({ after: () => () => {} }),
   } as unknown as FeedScheduler
   const client = new Client()
   const feed = new SessionFeed(host, nameOf(key), owner, { credit: 10, bytesMax: 1_000_000 }, client)

@@ -1,4 +1,6 @@
 import { type Clock, systemClock } from '../../src/base/clock.ts'
+import { ReadBudget } from '../../src/base/read-budget.ts'
+import { ReadScheduler } from '../../src/base/read-scheduler.ts'
 import { Scheduler } from '../../src/base/scheduler.ts'
 
 /** Returns a scheduler that runs on the real event loop. */
@@ -21,4 +23,13 @@ export class Loop {
   get planned(): number {
     return this.#next.length
   }
+}
+
+/** Returns what the queue feeds and stream readers of a process share. By default, reads start on the real event loop. */
+export function readParts(
+  clock: Pick<Clock, 'monotonic' | 'after'> = systemClock,
+  defer: (callback: () => void) => void = setImmediate,
+  delay = { longestMs: () => 0 },
+): { readScheduler: ReadScheduler; readBudget: ReadBudget } {
+  return { readScheduler: new ReadScheduler({ clock, defer, delay }), readBudget: new ReadBudget() }
 }

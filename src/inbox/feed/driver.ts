@@ -4,8 +4,8 @@ import { unqueuedEntry } from '../store/queue-entry-codec.ts'
 import { keyOf, parseStart } from '../store/schema.ts'
 import type { FeedEffect, LossReason, Proposal, Timer } from './core/effects.ts'
 import type { FeedMachine } from './core/machine.ts'
+import type { FeedScheduler } from './feed-scheduler.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
-import type { FeedScheduler } from './scheduler.ts'
 
 /**
  * Drives a machine of `core/`: passes it inputs with the time, and executes its effects. The driver owns the timers,

@@ -7,8 +7,8 @@ import { nameOf } from '../store/schema.ts'
 import type { Consumer } from './core/consumer.ts'
 import { type GroupEffect, GroupMachine } from './core/group-machine.ts'
 import { FeedDriver } from './driver.ts'
+import type { FeedScheduler } from './feed-scheduler.ts'
 import type { PacketIdBarrier } from './packet-id-barrier.ts'
-import type { FeedScheduler } from './scheduler.ts'
 
 /** What the feeds of one member have in common. `member-feeds.ts` implements it. */
 export interface Membership extends Feed {

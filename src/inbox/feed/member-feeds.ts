@@ -4,9 +4,9 @@ import type { OpenedResponse } from '../store/command.ts'
 import { partitionOfSequence, partitionStart, sequenceBase } from '../store/partitions.ts'
 import { isTransientMember, nameOf } from '../store/schema.ts'
 import { Consumer, type SharedWindow } from './core/consumer.ts'
+import type { FeedScheduler } from './feed-scheduler.ts'
 import { GroupFeed, type Membership } from './group-feed.ts'
 import type { PacketIdBarrier } from './packet-id-barrier.ts'
-import type { FeedScheduler } from './scheduler.ts'
 import type { RunningFeed } from './types.ts'
 
 /** Delay in ms before a member tries again to read a partition that has ended, or does not list it. */

@@ -1,9 +1,18 @@
 import { unreachable } from '../../base/assert.ts'
+import type { ScheduledRead } from '../../base/read-scheduler.ts'
 import type { FeedOptions, FeedSink, SessionHandle } from '../contract.ts'
 import { type SessionEffect, SessionMachine } from './core/session-machine.ts'
 import { FeedDriver } from './driver.ts'
+import type { FeedScheduler } from './feed-scheduler.ts'
 import type { FeedUpdate } from './remote/codec.ts'
-import type { FeedScheduler } from './scheduler.ts'
+
+/**
+ * What a read counts in the read scheduler. Under load, about 128 entries then start per event loop turn, which take a few
+ * milliseconds to read and send. The maximum lets two full pages overlap in the smallest window.
+ */
+const COST_BYTES = { read: 2_048, entry: 512, max: 128 * 1024 }
+
+type QueueRead = { entries: number; finished: Promise<void> }
 
 export type Grown = Extract<FeedUpdate, { type: 'grown' }>
 
@@ -73,13 +82,9 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
         if (effect.isLocal || !this.isOpen) return void this.#readPosition(effect.isLocal)
         // After a leader change, all open feeds of the range read again. They take turns, so that live commands do not
         // queue behind a query for each session.
-        return this.#inTurn((done) => {
-          if (!this.isOpen) return 0
-          void this.#readPosition(false).finally(done)
-          return 1
-        })
+        return this.#inTurn(() => (this.isOpen ? { entries: 1, finished: this.#readPosition(false) } : null))
       case 'read-page':
-        return this.#inTurn((done) => this.#readPage(done))
+        return this.#inTurn(() => this.#readPage())
       case 'allow':
         return this.scheduler.allow(this, effect.upTo)
       case 'blocked':
@@ -89,8 +94,18 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
     }
   }
 
-  #inTurn(begin: (done: () => void) => number): void {
-    this.scheduler.pages.add({ tenant: this.owner.tenant, source: this.scheduler.ranges.leader(this.key), begin })
+  /** Schedules one read. The queues of each leader have their own window, so that a slow node delays no other. */
+  #inTurn(begin: () => QueueRead | null): void {
+    const source = this.scheduler.ranges.leader(this.key)
+    let hasBegun = false
+    const beginRead = (): ScheduledRead | null => {
+      const read = hasBegun ? null : begin()
+      hasBegun = true
+      if (read === null) return null
+      const bytes = Math.min(COST_BYTES.max, COST_BYTES.read + read.entries * COST_BYTES.entry)
+      return { source, bytes, finished: read.finished }
+    }
+    this.scheduler.options.readScheduler.add(`queues/${source}`, { tenant: this.owner.tenant, beginRead })
   }
 
   #readPosition(here: boolean): Promise<void> {
@@ -106,13 +121,12 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
     )
   }
 
-  #readPage(done: () => void): number {
+  #readPage(): QueueRead | null {
     const page = this.machine.beginPage(this.scheduler.nowMs())
-    if (page === null) return 0
+    if (page === null) return null
     const { key } = this
-    this.scheduler.ranges
+    const finished = this.scheduler.ranges
       .query(key, { type: 'entries', key, incarnation: this.owner.incarnation, ...page })
-      .finally(done)
       .then(
         (response) => {
           this.machine.pageRead(response, this.scheduler.nowMs())
@@ -120,6 +134,6 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
         },
         (error: unknown) => this.retryLater(error, () => this.machine.retryPage()),
       )
-    return Math.min(page.limit, page.to - page.from + 1)
+    return { entries: Math.min(page.limit, page.to - page.from + 1), finished }
   }
 }

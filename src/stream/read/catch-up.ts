@@ -1,13 +1,15 @@
+import type { ScheduledRead } from '../../base/read-scheduler.ts'
 import type { PartitionPage, StreamRecord, StreamRef } from '../contract.ts'
 import { nextSpan, offsetsBetween, Span } from '../span.ts'
 import { compact } from './memory.ts'
-import type { ScheduledRead } from './scheduler.ts'
 import type { Follower, Tail, TailParts } from './tail.ts'
 
 /** Pages start small and double, so that a short gap or a stalled client costs little. */
 const PAGE_BYTES_FIRST = 16 * 1024
 const PAGE_BYTES_MIN = 4 * 1024
 const PAGE_BYTES_MAX = 1024 * 1024
+/** The least that a read counts in the scheduler's window, to account for its fixed cost. */
+const READ_BYTES_MIN = 16 * 1024
 /** The most that the scan for a filter counts in the scheduler's window. */
 const SCAN_BYTES_MAX = 256 * 1024
 /** A page has at most one record for each this many bytes of its size. */
@@ -157,7 +159,7 @@ export class CatchUp {
     )
     // A filter can make the leader scan much more than it returns.
     const scanBytes = this.#filter === null ? 0 : Math.min(lane.examined, end - start) * BYTES_PER_MESSAGE
-    const bytes = Math.max(bytesMax, Math.min(scanBytes, SCAN_BYTES_MAX))
+    const bytes = Math.max(READ_BYTES_MIN, bytesMax, Math.min(scanBytes, SCAN_BYTES_MAX))
     return { source: store.leader(this.#stream, partition), bytes, finished, stalled: () => tail.suspend() }
   }
 
@@ -190,6 +192,6 @@ export class CatchUp {
 
   #account(bytes: number): void {
     this.#bytes += bytes
-    this.#parts.memory.bufferedBytes += bytes
+    this.#parts.memory.budget.streamBytes += bytes
   }
 }

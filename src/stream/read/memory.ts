@@ -1,9 +1,8 @@
 import { NO_BYTES } from '../../base/message.ts'
+import type { ReadBudget } from '../../base/read-budget.ts'
 import type { StreamRecord } from '../contract.ts'
 import { recordBytes } from '../span.ts'
 
-/** Maximum memory of the records that a node's readers have buffered. */
-const BUFFERED_BYTES_MAX = 64 * 1024 * 1024
 /** The memory of one more reference to a shared record. */
 const REFERENCE_BYTES = 16
 
@@ -20,36 +19,37 @@ export interface MemoryHolder {
   evict(): void
 }
 
-/** Accounts for the records that the readers of a node hold, and evicts buffers when they exceed the limit. */
+/** Charges the records that readers hold to the read budget, and evicts buffers when they exceed it. */
 export class ReaderMemory {
-  bufferedBytes = 0
+  readonly budget: ReadBudget
   /** The number of partition spans that readers are catching up on. */
   spans = 0
   activity = 0
   readonly #holders: () => Iterable<MemoryHolder>
 
-  constructor(holders: () => Iterable<MemoryHolder>) {
+  constructor(budget: ReadBudget, holders: () => Iterable<MemoryHolder>) {
+    this.budget = budget
     this.#holders = holders
   }
 
   /** The page size at which all spans fit, with two pages each and the overhead of decoded records. */
   get pageBytes(): number {
-    return BUFFERED_BYTES_MAX / 4 / this.spans
+    return this.budget.streamBytesMax / 4 / this.spans
   }
 
   hold(record: SharedRecord): void {
-    this.bufferedBytes += REFERENCE_BYTES + (record.holders++ === 0 ? record.bytes : 0)
+    this.budget.streamBytes += REFERENCE_BYTES + (record.holders++ === 0 ? record.bytes : 0)
   }
 
   release(record: SharedRecord): void {
-    this.bufferedBytes -= REFERENCE_BYTES + (--record.holders === 0 ? record.bytes : 0)
+    this.budget.streamBytes -= REFERENCE_BYTES + (--record.holders === 0 ? record.bytes : 0)
   }
 
   /** Above the limit, frees a quarter of it, beginning with the readers that have consumed nothing for the longest. */
   trim(): void {
-    if (this.bufferedBytes <= BUFFERED_BYTES_MAX) return
+    if (this.budget.streamBytes <= this.budget.streamBytesMax) return
     for (const holder of [...this.#holders()].sort((a, b) => a.lastActive - b.lastActive)) {
-      if (this.bufferedBytes <= 0.75 * BUFFERED_BYTES_MAX) return
+      if (this.budget.streamBytes <= 0.75 * this.budget.streamBytesMax) return
       holder.evict()
     }
   }

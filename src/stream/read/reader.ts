@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { Fifo } from '../../base/fifo.ts'
+import type { ReadRequester, ReadScheduler, ScheduledRead } from '../../base/read-scheduler.ts'
 import type { ReaderOptions, StreamPosition, StreamReader, StreamRecord, TakenRecord } from '../contract.ts'
 import { offsetsBetween } from '../span.ts'
 import { stampOf } from '../stamp.ts'
@@ -7,14 +8,13 @@ import { CatchUp, type CatchUpOwner } from './catch-up.ts'
 import type { Feed } from './feed.ts'
 import type { MemoryHolder, SharedRecord } from './memory.ts'
 import { MergedFifo } from './merged-fifo.ts'
-import type { CatchUpScheduler, ReadRequester, ScheduledRead } from './scheduler.ts'
 import type { Tail, TailParts } from './tail.ts'
 
 /** Maximum memory of the live records that one reader buffers. An empty buffer accepts a record of any size. */
 const LIVE_BYTES_MAX = 2 * 1024 * 1024
 
 export interface ReaderParts extends TailParts {
-  scheduler: Pick<CatchUpScheduler, 'add'>
+  readScheduler: ReadScheduler
   missed(reader: Reader, count: number): void
   closed(reader: Reader): void
 }
@@ -196,7 +196,8 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
   requestTurn(): void {
     if (this.#hasTurn) return
     this.#hasTurn = true
-    this.#parts.scheduler.add(this)
+    // A turn reads from the leaders of several partitions, so all streams share one window.
+    this.#parts.readScheduler.add('streams', this)
   }
 
   beginRead(bytesMax: number): ScheduledRead | null {

@@ -1,8 +1,10 @@
-import type { Random } from '../../base/clock.ts'
+import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { ReadBudget } from '../../base/read-budget.ts'
+import type { ReadScheduler } from '../../base/read-scheduler.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { Peers } from '../../rpc/index.ts'
 import type { StreamCatalog } from '../catalog/index.ts'
@@ -22,12 +24,14 @@ import { LongPolls } from './long-poll.ts'
 import { ReaderMemory } from './memory.ts'
 import { collectReaders, type ReaderGroup } from './metrics.ts'
 import { Reader, type ReaderParts } from './reader.ts'
-import { CatchUpScheduler, type SchedulerParts } from './scheduler.ts'
 
 /** Minimum time between two warnings about failed reads of a stream. */
 const WARNING_INTERVAL_MS = 10_000
 
-export interface ReaderServiceOptions extends SchedulerParts {
+export interface ReaderServiceOptions {
+  clock: Clock
+  readScheduler: ReadScheduler
+  readBudget: ReadBudget
   store: Pick<StreamStore, 'status' | 'seek' | 'read' | 'watch' | 'localNextOffset' | 'leader'>
   catalog: Pick<StreamCatalog, 'get' | 'watch'>
   peers: Peers
@@ -50,7 +54,6 @@ interface Group extends ReaderGroup {
 export class StreamReaders implements MetricSource {
   readonly #options: ReaderServiceOptions
   readonly #groups = new Map<string, Group>()
-  readonly #scheduler: CatchUpScheduler
   readonly #locator: Locator
   readonly #parts: ReaderParts
   #unwatch: (() => void) | null = null
@@ -58,18 +61,17 @@ export class StreamReaders implements MetricSource {
   #isStopped = false
 
   constructor(options: ReaderServiceOptions) {
-    const { store, peers, clock, random, defer } = options
+    const { store, peers, clock, random, defer, readScheduler, readBudget } = options
     this.#options = options
-    this.#scheduler = new CatchUpScheduler(options)
     this.#locator = new Locator(store)
     this.#parts = {
       store,
       clock,
       random,
       defer,
-      scheduler: this.#scheduler,
+      readScheduler,
       longPolls: new LongPolls(peers, store, clock),
-      memory: new ReaderMemory(() => [...this.#groups.values()].flatMap(({ readers }) => [...readers])),
+      memory: new ReaderMemory(readBudget, () => [...this.#groups.values()].flatMap(({ readers }) => [...readers])),
       missed: (reader, count) => this.#reportMissed(reader, count),
       readFailed: (stream, partition, error) => this.#reportFailure(stream, partition, error),
       closed: (reader) => {
@@ -111,7 +113,6 @@ export class StreamReaders implements MetricSource {
   stop(): void {
     this.#isStopped = true
     this.#unwatch?.()
-    this.#scheduler.stop()
     this.#updateAll()
   }
 
@@ -121,9 +122,8 @@ export class StreamReaders implements MetricSource {
       .filter((stream) => this.#groupOf(stream) === undefined)
       .map(({ tenant, name }) => ({ tenant, name, readers: new Set<Reader>(), counts: { delivered: 0, missed: 0 } }))
     collectReaders(sink, [...this.#groups.values(), ...unread], this.#options.clock.now())
-    const { bufferedBytes } = this.#parts.memory
     const bytesHelp = 'Approximate memory of the records that stream readers have buffered'
-    sink.gauge('flockmq_stream_reader_buffered_bytes', bytesHelp, bufferedBytes)
+    sink.gauge('flockmq_stream_reader_buffered_bytes', bytesHelp, this.#options.readBudget.streamBytes)
     sink.counter('flockmq_stream_reader_retries_total', 'Failed reads for stream readers', this.#failures)
   }
 

@@ -8,7 +8,7 @@ import { createInbox } from '../../../src/inbox/index.ts'
 import type { InboxObserver } from '../../../src/inbox/observer.ts'
 import type { RangeObserver } from '../../../src/kv/range/coprocessor.ts'
 import { LEASE_PORTS } from '../../support/cluster-of-one.ts'
-import { realScheduler } from '../../support/scheduler.ts'
+import { readParts, realScheduler } from '../../support/scheduler.ts'
 import { Client, LIMITS, message, TENANT, World, will } from '../harness.ts'
 import { SimLinks } from './links.ts'
 
@@ -51,6 +51,7 @@ class Apart {
     }
     this.mqttNode = createInbox({
       scheduler: realScheduler(this.store.clock),
+      ...readParts(this.store.clock),
       serve: (_coprocessor, observer) => {
         this.observer = observer as RangeObserver<never> as InboxObserver
         return counted

@@ -1,12 +1,12 @@
 /** Scripts of inputs and the effects that they cause, without a driver. */
 import { describe, expect, test } from 'vitest'
 import type { InboxId } from '../../../src/base/ids.ts'
+import { ReadBudget } from '../../../src/base/read-budget.ts'
 import type { FeedEntry, SessionHandle } from '../../../src/inbox/contract.ts'
 import { Consumer } from '../../../src/inbox/feed/core/consumer.ts'
 import type { Proposal } from '../../../src/inbox/feed/core/effects.ts'
 import { GroupMachine } from '../../../src/inbox/feed/core/group-machine.ts'
 import type { FeedEnvironment } from '../../../src/inbox/feed/core/machine.ts'
-import { ReadAheadBudget } from '../../../src/inbox/feed/core/read-ahead.ts'
 import { SessionMachine } from '../../../src/inbox/feed/core/session-machine.ts'
 import type { OpenedResponse, Response } from '../../../src/inbox/store/command.ts'
 import { decodeEntry, encodeEntry } from '../../../src/inbox/store/queue-entry-codec.ts'
@@ -17,7 +17,7 @@ const owner: SessionHandle = { tenant: TENANT, inbox: 'c' as InboxId, incarnatio
 const options = { credit: 20, bytesMax: 1_000_000, isClient: true }
 const environment: FeedEnvironment = {
   node: 'n1',
-  budget: new ReadAheadBudget(),
+  budget: new ReadBudget(),
   nodeIncarnation: () => 1,
   isOpen: () => true,
   isMember: () => false,

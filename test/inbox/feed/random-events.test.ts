@@ -4,15 +4,16 @@ import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import type { InboxId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, SessionHandle } from '../../../src/inbox/contract.ts'
+import { FeedScheduler, type FeedSchedulerOptions } from '../../../src/inbox/feed/feed-scheduler.ts'
 import type { GroupFeed } from '../../../src/inbox/feed/group-feed.ts'
 import { MemberFeeds } from '../../../src/inbox/feed/member-feeds.ts'
 import { PacketIdBarrier } from '../../../src/inbox/feed/packet-id-barrier.ts'
-import { FeedScheduler, type FeedSchedulerOptions } from '../../../src/inbox/feed/scheduler.ts'
 import { SessionFeed } from '../../../src/inbox/feed/session-feed.ts'
 import type { Command, Effect, Query, Response } from '../../../src/inbox/store/command.ts'
 import { decodeQueueState, type QueueState } from '../../../src/inbox/store/records.ts'
 import { groupInbox, inboxStart, KIND_QUEUE_STATE, nameOf, withKind } from '../../../src/inbox/store/schema.ts'
 import { seeds } from '../../sim/seeds.ts'
+import { readParts } from '../../support/scheduler.ts'
 import { LIMITS, message, TENANT, TestClock } from '../harness.ts'
 import { Lone } from '../lone.ts'
 
@@ -61,6 +62,7 @@ class Trial implements FeedSink {
       ranges: { leader: () => 'n1', mutateWith: this.#mutate.bind(this), query },
       clock: this.clock,
       defer: (callback: () => void) => this.#lanes.deferred.push(callback),
+      ...readParts(this.clock, (callback) => this.#lanes.deferred.push(callback)),
       log: silentLogger,
       node: 'n1',
       nodeIncarnation: () => 1,
@@ -121,7 +123,7 @@ class Trial implements FeedSink {
     this.#close()
     await this.#settle(() => this.#departures + this.#receipts + this.#held.length === 0)
     expect(this.queue.messages).toBeGreaterThanOrEqual(tail - this.#acknowledged.size)
-    expect([this.#departures, this.#receipts, this.scheduler.budget.usedBytes]).toEqual([0, 0, 0])
+    expect([this.#departures, this.#receipts, this.scheduler.options.readBudget.queueBytes]).toEqual([0, 0, 0])
   }
 
   async #settle(isDone: () => boolean): Promise<void> {

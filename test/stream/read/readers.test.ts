@@ -3,7 +3,6 @@ import { partitionOf } from '../../../src/base/connector-inbox.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { MetricLabels } from '../../../src/base/metrics.ts'
-import { Scheduler } from '../../../src/base/scheduler.ts'
 import { topicMatches } from '../../../src/base/topic.ts'
 import type { Stream, StreamRecord } from '../../../src/stream/contract.ts'
 import { FilterIndex } from '../../../src/stream/read/filter-index.ts'
@@ -11,6 +10,7 @@ import { StreamReaders } from '../../../src/stream/read/readers.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { World } from '../../sim/world.ts'
 import { ClusterOfOne } from '../../support/cluster-of-one.ts'
+import { readParts } from '../../support/scheduler.ts'
 import { Consumer, offsetsOf } from './consumer.ts'
 import { ModelStore } from './model-store.ts'
 
@@ -29,8 +29,7 @@ function setUp(seed = 1) {
     clock,
     random,
     defer: (callback) => void clock.after(0, callback),
-    scheduler: new Scheduler({ clock, defer: (callback) => void clock.after(0, callback) }),
-    delay: { longestMs: () => seen.delayMs },
+    ...readParts(clock, (callback) => void clock.after(0, callback), { longestMs: () => seen.delayMs }),
     events: { report: (type, _tenant, client, _code, detail) => void seen.events.push({ type, client, ...detail }) },
     log: { ...silentLogger, warn: () => void seen.warnings++ },
   })

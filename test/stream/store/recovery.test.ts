@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { Scheduler } from '../../../src/base/scheduler.ts'
 import { planRecovery, recoveryWrites } from '../../../src/kv/store/offline/unsafe-recovery.ts'
 import { StreamObserver } from '../../../src/stream/observer.ts'
 import { StreamReaders } from '../../../src/stream/read/readers.ts'
@@ -10,6 +9,7 @@ import { StreamStoreClient } from '../../../src/stream/store-client.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
 import { ClusterOfOne, EXISTING_KEY_SPACE } from '../../support/cluster-of-one.ts'
+import { readParts } from '../../support/scheduler.ts'
 import { Consumer } from '../read/consumer.ts'
 import { messageOf, STREAM } from './harness.ts'
 
@@ -74,8 +74,7 @@ test.each(['record', 'split'])(
       clock,
       random,
       defer: (callback) => void clock.after(0, callback),
-      scheduler: new Scheduler({ clock, defer: (callback) => void clock.after(0, callback) }),
-      delay: { longestMs: () => 0 },
+      ...readParts(clock, (callback) => void clock.after(0, callback)),
       events: { report() {} },
       log: silentLogger,
     })

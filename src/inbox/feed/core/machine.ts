@@ -1,10 +1,10 @@
 import { assert } from '../../../base/assert.ts'
 import type { Gate } from '../../../base/feature-gates.ts'
 import { type Message, remainingExpirySeconds } from '../../../base/message.ts'
+import type { ReadBudget } from '../../../base/read-budget.ts'
 import type { FeedEntry, FeedOptions } from '../../contract.ts'
 import type { Response } from '../../store/command.ts'
 import type { LossReason, Outbox, Proposal, Timer } from './effects.ts'
-import type { ReadAheadBudget } from './read-ahead.ts'
 
 /** The options that a machine may read. The others have side effects, so only the driver calls them. */
 export type FeedSettings = Omit<FeedOptions, 'blocked' | 'denied' | 'absent' | 'packetIds'>
@@ -12,7 +12,7 @@ export type FeedSettings = Omit<FeedOptions, 'blocked' | 'denied' | 'absent' | '
 /** What a machine may know about its node. */
 export interface FeedEnvironment {
   readonly node: string
-  readonly budget: ReadAheadBudget
+  readonly budget: ReadBudget
   nodeIncarnation(): number
   isOpen(gate: Gate): boolean
   /** Whether the connection has a feed for the group. */

@@ -1,11 +1,12 @@
 import { STALL_MS } from '../../../base/client-activity.ts'
 import { FIRST_LIMIT } from '../../../base/client-window.ts'
 import { messageBytes } from '../../../base/message.ts'
+import type { ReadBudget } from '../../../base/read-budget.ts'
 import type { FeedEntry } from '../../contract.ts'
 import type { MemberDemand } from '../../store/command.ts'
 import { SEQUENCES_MAX } from '../../store/queue-entry-codec.ts'
 import type { Consumer } from './consumer.ts'
-import { ENTRY_BYTES, ReadAhead, type ReadAheadBudget } from './read-ahead.ts'
+import { availableBytes, ENTRY_BYTES, ReadAhead } from './read-ahead.ts'
 
 /** Approximate maximum bytes of a group's messages in flight to one member. They may all wait in this node's memory. */
 const IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024
@@ -14,11 +15,11 @@ const IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024
 export class MemberWindow {
   readonly fetched: ReadAhead
   readonly #consumer: Consumer
-  readonly #budget: ReadAheadBudget
+  readonly #budget: ReadBudget
   /** A moving average of the memory per entry. */
   #entryBytes = ENTRY_BYTES
 
-  constructor(consumer: Consumer, budget: ReadAheadBudget) {
+  constructor(consumer: Consumer, budget: ReadBudget) {
     this.#consumer = consumer
     this.#budget = budget
     this.fetched = new ReadAhead(budget)
@@ -61,7 +62,7 @@ export class MemberWindow {
     if (this.#isSilent(nowMs)) return 0
     const size = this.#consumer.storage.size(nowMs)
     const { bytes } = this.fetched
-    const fitting = Math.floor((bytes + this.#budget.available(bytes, size)) / this.#entryBytes)
+    const fitting = Math.floor((bytes + availableBytes(this.#budget, bytes, size)) / this.#entryBytes)
     return Math.max(1, Math.min(size, fitting))
   }
 }

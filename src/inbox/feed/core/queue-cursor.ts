@@ -1,6 +1,7 @@
+import type { ReadBudget } from '../../../base/read-budget.ts'
 import type { InboxQueryResult } from '../../store/command.ts'
 import { decodeEntry, packetIdOf } from '../../store/queue-entry-codec.ts'
-import type { ReadAheadBudget, SizedEntry } from './read-ahead.ts'
+import type { SizedEntry } from './read-ahead.ts'
 import { SessionBuffer } from './session-buffer.ts'
 
 type QueuePosition = Extract<InboxQueryResult, { type: 'feed' }>
@@ -24,9 +25,9 @@ export class QueueCursor {
   #staleUpTo = 0
   /** Created for the first entry, because most devices receive few messages. */
   #buffer: SessionBuffer | null = null
-  readonly #budget: ReadAheadBudget
+  readonly #budget: ReadBudget
 
-  constructor(budget: ReadAheadBudget) {
+  constructor(budget: ReadBudget) {
     this.#budget = budget
   }
 

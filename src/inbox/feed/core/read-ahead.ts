@@ -1,8 +1,8 @@
 import { Fifo } from '../../../base/fifo.ts'
+import type { ReadBudget } from '../../../base/read-budget.ts'
 import type { FeedEntry } from '../../contract.ts'
 
-/** Memory for the entries that all feeds of a process hold ahead of their consumers, and for those of one feed. */
-const BUDGET_BYTES = 64 * 1024 * 1024
+/** Maximum memory of the entries that one feed holds ahead of its consumer. It is at most a quarter of the budget. */
 const FEED_BYTES_MAX = 8 * 1024 * 1024
 /** Approximate memory of a decoded entry, without its stored bytes. */
 export const ENTRY_BYTES = 400
@@ -13,26 +13,21 @@ export interface SizedEntry {
 }
 
 /**
- * The memory that all read-ahead shares. Half is only for consumers that have shown a rate, so that a fleet of slow
- * devices cannot starve a back end.
+ * Returns how many more bytes a feed may take, given what it holds and the size of its storage window. Half of the
+ * queues' memory is only for consumers that have shown a rate, so that a fleet of slow devices cannot starve a back end.
  */
-export class ReadAheadBudget {
-  usedBytes = 0
-
-  /** Returns how many more bytes a feed may take, given what it holds and the size of its storage window. */
-  available(heldBytes: number, window: number): number {
-    const budget = window > 0 ? BUDGET_BYTES : BUDGET_BYTES / 2
-    return Math.min(FEED_BYTES_MAX - heldBytes, budget - this.usedBytes)
-  }
+export function availableBytes(budget: ReadBudget, heldBytes: number, window: number): number {
+  const sharedMax = window > 0 ? budget.queueBytesMax : budget.queueBytesMax / 2
+  return Math.min(Math.min(FEED_BYTES_MAX, budget.bytesMax / 4) - heldBytes, sharedMax - budget.queueBytes)
 }
 
 /** Entries that wait in memory for a consumer, and count against the budget. */
 export class ReadAhead {
   bytes = 0
   readonly #entries = new Fifo<SizedEntry>()
-  readonly #budget: ReadAheadBudget
+  readonly #budget: ReadBudget
 
-  constructor(budget: ReadAheadBudget) {
+  constructor(budget: ReadBudget) {
     this.#budget = budget
   }
 
@@ -64,6 +59,6 @@ export class ReadAhead {
 
   #charge(bytes: number): void {
     this.bytes += bytes
-    this.#budget.usedBytes += bytes
+    this.#budget.queueBytes += bytes
   }
 }

@@ -1,4 +1,5 @@
-import { ReadAhead, type ReadAheadBudget, type SizedEntry } from './read-ahead.ts'
+import type { ReadBudget } from '../../../base/read-budget.ts'
+import { availableBytes, ReadAhead, type SizedEntry } from './read-ahead.ts'
 
 /** A feed may always keep this many newly appended entries, if the budget allows. That saves reading a burst back. */
 const APPENDED_MIN = 1_024
@@ -15,9 +16,9 @@ const APPENDED_MIN = 1_024
 export class SessionBuffer {
   readonly ready: ReadAhead
   readonly #appended: ReadAhead
-  readonly #budget: ReadAheadBudget
+  readonly #budget: ReadBudget
 
-  constructor(budget: ReadAheadBudget) {
+  constructor(budget: ReadBudget) {
     this.#budget = budget
     this.ready = new ReadAhead(budget)
     this.#appended = new ReadAhead(budget)
@@ -33,7 +34,7 @@ export class SessionBuffer {
     const { length, bytes } = this.#appended
     if (length > 0 && sized.entry.sequence !== this.firstAppended + length) return
     if (length >= Math.max(APPENDED_MIN, window)) return
-    if (sized.bytes <= this.#budget.available(bytes + this.ready.bytes, window)) this.#appended.push(sized)
+    if (sized.bytes <= availableBytes(this.#budget, bytes + this.ready.bytes, window)) this.#appended.push(sized)
   }
 
   /** Makes the appended entries ready that follow `loadedUpTo`, up to `window`. Returns the new `loadedUpTo`. */

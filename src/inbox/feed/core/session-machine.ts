@@ -34,7 +34,7 @@ import {
   transition,
 } from './machine.ts'
 import { QueueCursor } from './queue-cursor.ts'
-import { ENTRY_BYTES, type SizedEntry } from './read-ahead.ts'
+import { availableBytes, ENTRY_BYTES, type SizedEntry } from './read-ahead.ts'
 import { SentEntries } from './sent-entries.ts'
 import { STORAGE_WINDOW_MAX } from './storage-window.ts'
 
@@ -268,7 +268,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     const ahead = Math.max(FIRST_WINDOW, window)
     if (to < from || ready.length > ahead / 2 || this.#isPaused(nowMs)) return null
     const credit = ready.length === 0 && this.#sent.hasCredit() ? limit - inFlight.size : 0
-    if (this.#environment.budget.available(ready.bytes, window) >= PAGE_BYTES + PAGE_ENTRIES * ENTRY_BYTES) {
+    if (availableBytes(this.#environment.budget, ready.bytes, window) >= PAGE_BYTES + PAGE_ENTRIES * ENTRY_BYTES) {
       return { from, to, limit: Math.min(PAGE_ENTRIES, credit + ahead - ready.length), bytesMax: PAGE_BYTES }
     }
     const bytesMax = Math.min(PAGE_BYTES, this.#sent.freeBytes)

@@ -2,11 +2,11 @@ import type { Clock } from '../../base/clock.ts'
 import { coalesce } from '../../base/coalesce.ts'
 import type { Gate } from '../../base/feature-gates.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { ReadBudget } from '../../base/read-budget.ts'
+import type { ReadScheduler } from '../../base/read-scheduler.ts'
 import type { InboxKey } from '../contract.ts'
 import type { LeaseWatch } from '../leases/contract.ts'
 import type { FeedEnvironment } from './core/machine.ts'
-import { ReadAheadBudget } from './core/read-ahead.ts'
-import { QueueReadScheduler } from './read-scheduler.ts'
 import type { FeedWatchClient, WatchingFeed } from './remote/watch-client.ts'
 import type { DelayedWriter, InboxRanges, RunningFeed } from './types.ts'
 
@@ -14,6 +14,8 @@ export interface FeedSchedulerOptions {
   ranges: InboxRanges
   clock: Clock
   defer: (callback: () => void) => void
+  readScheduler: ReadScheduler
+  readBudget: ReadBudget
   log: Logger
   /** The id of this node. */
   node: string
@@ -59,8 +61,6 @@ const RETRY_MS = 500
  */
 export class FeedScheduler {
   readonly ranges: InboxRanges
-  readonly pages: QueueReadScheduler
-  readonly budget = new ReadAheadBudget()
   readonly environment: FeedEnvironment
   readonly options: FeedSchedulerOptions
   #woken = new Set<RunningFeed>()
@@ -70,11 +70,10 @@ export class FeedScheduler {
 
   constructor(options: FeedSchedulerOptions) {
     const { node, nodeIncarnation, isOpen, isMember } = options
-    this.environment = { node, nodeIncarnation, isOpen, isMember, budget: this.budget }
+    this.environment = { node, nodeIncarnation, isOpen, isMember, budget: options.readBudget }
     this.options = options
     this.#runSoon = coalesce(options.defer, () => this.runWoken())
     this.ranges = options.ranges
-    this.pages = new QueueReadScheduler(options.clock)
   }
 
   /**
@@ -182,7 +181,6 @@ export class FeedScheduler {
 
   stop(): void {
     this.tickAll()
-    this.pages.stop()
     this.options.watches.stop()
     this.#stopTick?.()
     this.#stopTick = null

@@ -1,0 +1,29 @@
+/** The size of the budget in a process with enough memory. */
+const READ_BYTES_MAX = 96 * 1024 * 1024
+
+/**
+ * The memory for the messages that a process has read ahead of its consumers. Queues and streams each have a third
+ * reserved and share the rest, so stalled consumers of one kind cannot starve the other.
+ */
+export class ReadBudget {
+  readonly bytesMax: number
+  queueBytes = 0
+  streamBytes = 0
+
+  constructor(bytesMax = READ_BYTES_MAX) {
+    this.bytesMax = bytesMax
+  }
+
+  get queueBytesMax(): number {
+    return this.#leftBy(this.streamBytes)
+  }
+
+  get streamBytesMax(): number {
+    return this.#leftBy(this.queueBytes)
+  }
+
+  #leftBy(otherBytes: number): number {
+    const reserved = this.bytesMax / 3
+    return Math.max(reserved, this.bytesMax - Math.max(reserved, otherBytes))
+  }
+}
