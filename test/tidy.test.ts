@@ -45,7 +45,7 @@ describe('the source tree', () => {
 
   test("the feeds' machines reach no clock, scheduler or range client", () => {
     const allowed =
-      /^\.\/|\/store\/|\/base\/(?!clock|scheduler|logging|io\/)|^\.\.\/\.\.\/(contract|errors|features)\.ts$/
+      /^\.\/|\/store\/|\/base\/(?!clock|(read-)?scheduler|logging|io\/)|^\.\.\/\.\.\/(contract|errors|features)\.ts$/
     const imports = filesOf('src/inbox/feed/core').flatMap((path) => importsOf(readFileSync(path, 'utf8')))
     expect(imports.filter((specifier) => !allowed.test(specifier))).toEqual([])
   })
