@@ -21,7 +21,7 @@ import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '..
 import type { LoginWait } from '../plugin/login-wait.ts'
 import { parseUserLimits } from '../tenant/user-limits.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
-import { UNAVAILABLE } from './identity.ts'
+import { type ClaimedLogin, UNAVAILABLE } from './identity.ts'
 import { LoginOwners } from './login-owners.ts'
 import type { OfflineLimits, UserDirectory } from './offline-limits.ts'
 
@@ -41,6 +41,8 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation'>, Met
   /** Absent if no client has limits of its own. */
   readonly offlineLimits?: OfflineLimits
   authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult>
+  /** Reads credentials without verifying them. Returns null if the provider cannot. */
+  claimedLogin?(request: AuthRequest): ClaimedLogin | null
   authenticateExtended?(request: ExtendedAuthRequest): Promise<ExtendedAuthResult>
   /** Returns the `listener` to store with a will or a delayed message for {@link mayPublishWill}, or '' for none. */
   storedListener?(listener: string, identity: Identity): string
@@ -48,7 +50,7 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation'>, Met
 }
 
 /** A built-in provider also receives the tenant to which the login is attributed: see {@link LoginOwners}. */
-interface BuiltInAuth {
+interface BuiltInAuth extends Pick<ClientAuth, 'claimedLogin'> {
   /** False if the provider's options rule out {@link Identity.ownsClientId}. */
   readonly bindsClientIds?: boolean
   readonly directory?: UserDirectory
@@ -115,6 +117,15 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
       this.#owners.learn(request, result)
       return this.#guarded(request, result)
     })
+  }
+
+  claimedLogin(request: AuthRequest): ClaimedLogin | null {
+    try {
+      return (this.#trusted && (this.#plugin as BuiltInAuth).claimedLogin?.(request)) || null
+    } catch {
+      // A malformed token or an unreadable user record also fails the login, which reports it.
+      return null
+    }
   }
 
   /**

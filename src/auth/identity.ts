@@ -29,6 +29,14 @@ export const NO_CERTIFICATE_MAPPING: CertificateMapping = { tenantFrom: 'none', 
  */
 export type Claim = { ok: true; tenant: TenantId; user: string | null; proven: boolean } | { ok: false; reason: string }
 
+/** Who credentials name, before they are verified. */
+export interface ClaimedLogin {
+  tenant: string
+  user: string
+  /** The only client id with which they are accepted, or null if there is none. */
+  boundClientId: string | null
+}
+
 /** Throws INVALID_ARGUMENT unless the tenant in an operator's request is a valid name. */
 export function validateTenant(tenant: string): void {
   if (isTenantName(tenant)) return

@@ -11,7 +11,7 @@ import type {
 import type { LoginWait } from '../plugin/login-wait.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import type { ClientAuth, GuardedAuth } from './guard.ts'
-import { NO_ENHANCED_AUTH } from './identity.ts'
+import { type ClaimedLogin, NO_ENHANCED_AUTH } from './identity.ts'
 import { OfflineLimits } from './offline-limits.ts'
 import type { PasswordChecker } from './passwords/checker.ts'
 
@@ -70,6 +70,10 @@ export class ListenerAuth implements ClientAuth {
 
   authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult> {
     return this.#providerOf(request.listener).authenticate(request, wait)
+  }
+
+  claimedLogin(request: AuthRequest): ClaimedLogin | null {
+    return this.#providerOf(request.listener).claimedLogin(request)
   }
 
   async authenticateExtended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {

@@ -58,7 +58,13 @@ export const LISTENER_OPTIONS = {
     type: 'list',
     default: [],
     sentence:
-      'Browser origins allowed to connect, such as https://example.org. An empty list allows all on ws and wss, and none on http and https.',
+      'Browser origins allowed to connect, such as https://example.org, or * for all. An empty list allows all on ws and wss, and none on http and https.',
+  },
+  publishByGet: {
+    type: 'boolean',
+    default: false,
+    sentence:
+      'On http and https, lets `GET /TOPIC?payload=VALUE` publish, and a query log in. Anything that fetches such a URL publishes, also a link preview.',
   },
   trustedProxies: {
     type: 'list',

@@ -156,6 +156,7 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
       const keys = under(`${key}.tls`, 'minVersion', 'maxVersion', 'ciphers', 'recordBytesMax', 'resumptionSeconds')
       unused.push([keys, `on a listener of type ${type}`])
     }
+    if (!servesHttp(type)) unused.push([under(key, 'publishByGet'), `on a listener of type ${type}`])
     if (type === 'unix') unused.push([under(key, 'host', 'port'), 'on a listener of type unix'])
     if (connectionsMax !== null && connectionsMax > mqtt.limits.connectionsMax) {
       unused.push([under(key, 'connectionsMax'), `above mqtt.limits.connectionsMax (${mqtt.limits.connectionsMax})`])

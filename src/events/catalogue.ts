@@ -98,6 +98,21 @@ export const EVENTS = {
     detail: { ...CONNECTION, ...CLOSE, connectedMs: 'number' },
   },
   'client.authenticated-again': { level: 'debug', sentence: 'Client re-authenticated', detail: CONNECTION },
+  'http.refused': {
+    level: 'info',
+    sentence: 'HTTP request refused',
+    reasons: ['malformed', 'unsupported', 'too-large', 'timeout', 'origin', 'unavailable'],
+    detail: {
+      status: 'number',
+      method: 'string',
+      topic: 'string',
+      address: 'string',
+      listener: 'string',
+      user: 'string',
+      claimedTenant: 'string',
+      message: 'string',
+    },
+  },
   'client.pinged': { level: 'debug', sentence: 'PINGREQ received' },
   'client.slow': {
     level: 'warn',

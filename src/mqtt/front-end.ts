@@ -118,7 +118,9 @@ export class MqttServer implements MetricSource {
     this.#aclRevocation = new AclRevocation(this.#connections, this.#services)
     const forHttp = listeners.filter(({ type }) => servesHttp(type))
     this.#http =
-      forHttp.length === 0 ? null : new HttpDeviceServer(forHttp, this.#services, () => this.#unavailability())
+      forHttp.length === 0
+        ? null
+        : new HttpDeviceServer(forHttp, this.#services, options.heldBytesMax, () => this.#unavailability())
   }
 
   /** Opens the listeners and starts accepting clients. */

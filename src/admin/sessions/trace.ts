@@ -51,7 +51,8 @@ export class Trace implements EventPlugin {
   }
 
   report({ tenant, ...event }: BrokerEvent): void {
-    if (tenant !== this.#tenant || !this.#matches(event)) return
+    // A client that has not logged in belongs to the tenant that it claims, as in the recent events.
+    if ((tenant || event.detail.claimedTenant) !== this.#tenant || !this.#matches(event)) return
     this.#events.push({ sequence: ++this.#sequence, ...event })
     this.#bytes += bytesOf(event)
     // When the trace buffer is full, drop its older half, because shifting the array for every event would cost more

@@ -5,7 +5,14 @@ import type { RecordReader } from '../../kv/records/index.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../../plugin/contract.ts'
 import type { LoginWait } from '../../plugin/login-wait.ts'
 import { FilePermissions, type FileSubject } from '../file-permissions.ts'
-import { BAD_CREDENTIALS, type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused } from '../identity.ts'
+import {
+  BAD_CREDENTIALS,
+  type CertificateMapping,
+  type ClaimedLogin,
+  NO_CERTIFICATE_MAPPING,
+  readClaim,
+  refused,
+} from '../identity.ts'
 import type { UserDirectory } from '../offline-limits.ts'
 import { DEFAULT_COST_MS, parseStoredPassword } from '../password.ts'
 import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from '../passwords/checker.ts'
@@ -79,6 +86,14 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
     }
     if (request.password === null) return BAD_CREDENTIALS
     return this.#checkPassword(accounts, { by: 'password', ...subject }, request, wait)
+  }
+
+  claimedLogin(request: AuthRequest): ClaimedLogin | null {
+    const { certificates, tenantFromUser } = this.#options
+    const claim = readClaim(request, certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING, tenantFromUser)
+    if (!claim.ok || claim.user === null || !this.#accounts?.records.loaded) return null
+    const { tenant, user } = claim
+    return { tenant, user, boundClientId: this.#accounts.find(tenant, user)?.clientId ?? null }
   }
 
   /**

@@ -3,17 +3,14 @@ import { errorMessage } from '../../base/errors.ts'
 import { DEFAULT_TENANT, isTenantName, type TenantId } from '../../base/ids.ts'
 import type { AuthResult } from '../../plugin/contract.ts'
 import { parseUserLimits } from '../../tenant/user-limits.ts'
-import { refused } from '../identity.ts'
+import { type ClaimedLogin, refused } from '../identity.ts'
 import { ALL_PERMISSIONS } from '../none.ts'
 import { readGrant } from '../permissions-parser.ts'
 import type { JwtOptions } from './options.ts'
 
 /** Builds a client's identity from the claims of a token whose signature and validity period are already verified. */
 export function readIdentity(payload: JWTPayload, clientId: string, options: JwtOptions): AuthResult {
-  const text = (claim: string): string | null => {
-    const value = claimOf(payload, claim)
-    return typeof value === 'string' || typeof value === 'number' ? String(value) : null
-  }
+  const text = (claim: string) => textOf(payload, claim)
   const tenant = options.tenantClaim === null ? DEFAULT_TENANT : text(options.tenantClaim)
   if (tenant === null || !isTenantName(tenant))
     return refused(0x87, `the token has no valid tenant in claim "${options.tenantClaim}"`)
@@ -44,6 +41,21 @@ export function readIdentity(payload: JWTPayload, clientId: string, options: Jwt
   } catch (error) {
     return refused(0x87, `claim "${options.limitsClaim}" of the token: ${errorMessage(error)}`)
   }
+}
+
+/** Returns who the claims of an unverified token name. */
+export function readClaimedLogin(payload: JWTPayload, options: JwtOptions): ClaimedLogin {
+  const { tenantClaim, userClaim, clientIdClaim } = options
+  return {
+    tenant: tenantClaim === null ? DEFAULT_TENANT : (textOf(payload, tenantClaim) ?? ''),
+    user: textOf(payload, userClaim) ?? '',
+    boundClientId: clientIdClaim === null ? null : textOf(payload, clientIdClaim),
+  }
+}
+
+function textOf(payload: JWTPayload, claim: string): string | null {
+  const value = claimOf(payload, claim)
+  return typeof value === 'string' || typeof value === 'number' ? String(value) : null
 }
 
 /**

@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import { decodeProtectedHeader, errors, type JWTHeaderParameters, type JWTPayload, jwtVerify } from 'jose'
+import { decodeJwt, decodeProtectedHeader, errors, type JWTHeaderParameters, type JWTPayload, jwtVerify } from 'jose'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { describeStatus, HttpClient } from '../../base/io/http-client.ts'
@@ -14,8 +14,8 @@ import type {
   ExtendedAuthRequest,
   ExtendedAuthResult,
 } from '../../plugin/contract.ts'
-import { refused } from '../identity.ts'
-import { readIdentity } from './claims.ts'
+import { type ClaimedLogin, refused } from '../identity.ts'
+import { readClaimedLogin, readIdentity } from './claims.ts'
 import { RemoteKeys } from './jwks.ts'
 import { SigningKeys, signedBy } from './key-revocation.ts'
 import { FileKeys, KEY_SET_BYTES_MAX, type Key, type KeySource, secretKey } from './keys.ts'
@@ -104,9 +104,14 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   }
 
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
-    const { username, password } = request
-    const token = this.#options.tokenFrom === 'username' ? username : password && Buffer.from(password).toString()
+    const token = this.#tokenOf(request)
     return token ? this.#authenticateToken(token, request) : refused(0x86, 'a token is required')
+  }
+
+  /** Throws if the token is malformed. */
+  claimedLogin(request: AuthRequest): ClaimedLogin | null {
+    const token = this.#tokenOf(request)
+    return token ? readClaimedLogin(decodeJwt(token), this.#options) : null
   }
 
   /** Handles MQTT 5 enhanced authentication. The authentication data is the JWT, so the exchange has a single step. */
@@ -123,6 +128,10 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     const help = 'JWTs presented by clients, by result.'
     sink.counter('flockmq_auth_tokens_total', help, this.#accepted, { result: 'accepted' })
     sink.counter('flockmq_auth_tokens_total', help, this.#refused, { result: 'refused' })
+  }
+
+  #tokenOf({ username, password }: AuthRequest): string | null {
+    return this.#options.tokenFrom === 'username' ? username : password && Buffer.from(password).toString()
   }
 
   async #authenticateToken(token: string, request: AuthRequest): Promise<AuthResult> {

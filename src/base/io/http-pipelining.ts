@@ -32,10 +32,14 @@ export function pipelineOf(socket: Duplex): RequestPipeline | undefined {
 export class RequestPipeline {
   /** The number of consecutive requests that arrived before the previous one was answered. */
   pipelined = 0
+  /** True while the parser has seen the start of a request, but not the end of its headers. */
+  isInHeaders = false
   readonly #socket: Duplex
   readonly #parse: (bytes: Buffer) => void
   readonly #onData = (bytes: Buffer): void => this.#receive(bytes)
   #unanswered: IncomingMessage | null = null
+  /** The request whose body is being parsed. It may already be answered. */
+  #incomplete: IncomingMessage | null = null
   #held = NO_BYTES
   /** The unparsed bytes of a body with a Content-Length. */
   #bodyBytes = 0
@@ -68,6 +72,8 @@ export class RequestPipeline {
     if (this.#unanswered !== null) return void this.#socket.destroy()
     const { headers } = response.req
     this.#unanswered = response.req
+    this.#incomplete = response.req
+    this.isInHeaders = false
     this.#bodyBytes = headers['transfer-encoding'] === undefined ? Number(headers['content-length'] ?? 0) : 0
     // The next request waits for a turn of the event loop, so that one connection cannot keep the loop busy.
     response.once('close', () => setImmediate(() => this.#answered()))
@@ -83,7 +89,12 @@ export class RequestPipeline {
   #receive(bytes: Buffer): void {
     const socket = this.#socket
     this.#held = this.#held.length === 0 ? bytes : Buffer.concat([this.#held, bytes])
-    while (this.#held.length > 0 && socket.writable && this.#unanswered?.complete !== true) this.#parse(this.#next())
+    while (this.#held.length > 0 && socket.writable && this.#unanswered?.complete !== true) {
+      const next = this.#next()
+      this.isInHeaders ||= this.#incomplete === null && next.some((byte) => byte !== LF && byte !== CR)
+      this.#parse(next)
+      if (this.#incomplete?.complete) this.#incomplete = null
+    }
     // A connection that is closing answers nothing more. An empty view would keep the whole read in memory.
     if (!socket.writable || this.#held.length === 0) this.#held = NO_BYTES
     else if (this.#held.length > HELD_BYTES_MAX) socket.pause().unshift(this.#takeHeld())

@@ -1,7 +1,9 @@
 import { STATUS_CODES } from 'node:http'
 import type { Clock } from '../../base/clock.ts'
 import { RequestPipeline } from '../../base/io/http-pipelining.ts'
+import { NO_BYTES } from '../../base/message.ts'
 import type { Transport } from '../listener/index.ts'
+import { LINGER_MS_MAX } from '../listener/socket-transport.ts'
 import type { Exchange } from './exchange.ts'
 import { problemResponse, RequestRefused, type Response, SAFETY_HEADERS } from './responses.ts'
 import { TransportStream } from './transport-stream.ts'
@@ -10,9 +12,16 @@ import { TransportStream } from './transport-stream.ts'
  * Time from a response to the next request's last header. It exceeds the 60 s after which common proxies close an idle
  * connection, so that they never send a request on a closing one.
  */
-export const IDLE_MS = 75_000
-/** Time from a request's headers until the client has taken its response. */
+const IDLE_MS = 75_000
+/** Time from a request's headers until the client has taken its response, or a download has begun. */
 const REQUEST_MS = 60_000
+/** A larger response is a download. It is written in slices, so that no connection copies the whole payload. */
+const SLICE_BYTES = 16 * 1024
+/**
+ * Maximum time without progress in a download. The socket and a TLS process hide progress behind about 256 KiB of
+ * buffers, which a modem at 1 KB/s empties in this time. The end of a download gets as long to leave those buffers.
+ */
+const STALL_MS = LINGER_MS_MAX
 /** Maximum consecutive requests of a connection that has never logged in, or whose credentials are refused. */
 const ANONYMOUS_REQUESTS_MAX = 4
 /** The unread body of a refused request is skipped up to this size. A larger one closes the connection. */
@@ -24,6 +33,8 @@ export interface RequestHandler {
   readonly hasLoggedIn: boolean
   /** Never rejects. */
   respond(exchange: Exchange): Promise<Response>
+  /** Called when the connection itself ends a request. `exchange` is null if its headers could not be read. */
+  refused(refusal: RequestRefused, exchange: Exchange | null): void
   /** Called for each response that is sent. */
   responded(status: number): void
   closed(): void
@@ -82,6 +93,7 @@ export class HttpConnection {
     if (current?.request.complete || current?.response.headersSent) return this.#finish()
     if (!this.stream.writable) return
     this.#acceptsRequests = false
+    this.#handler.refused(refusal, current)
     const { status, headers, body } = problemResponse(refusal)
     const fields = Object.entries({ 'Content-Length': body.length, Connection: 'close', ...SAFETY_HEADERS, ...headers })
     const lines = [`HTTP/1.1 ${status} ${STATUS_CODES[status]}`, ...fields.map((field) => field.join(': '))]
@@ -108,7 +120,7 @@ export class HttpConnection {
   }
 
   /** Resolves when the transport has taken the response, or has closed. */
-  #send(exchange: Exchange, { status, headers, body }: Response): Promise<void> {
+  async #send(exchange: Exchange, { status, headers, body }: Response): Promise<void> {
     const { request, response, declaredBytes } = exchange
     const isUnread = !request.complete && (declaredBytes ?? Number.POSITIVE_INFINITY) > SKIPPED_BYTES_MAX
     this.#anonymousRequests = this.#handler.hasLoggedIn && status !== 401 ? 0 : this.#anonymousRequests + 1
@@ -116,12 +128,22 @@ export class HttpConnection {
     // After a 503, a new connection may reach a node that works.
     const isLast = isUnread || isAnonymous || status === 503 || !this.#acceptsRequests
     if (isLast) response.setHeader('Connection', 'close')
+    else if (response.shouldKeepAlive) response.setHeader('Keep-Alive', `timeout=${Math.floor(this.#idleMs / 1000)}`)
     response.writeHead(status, { 'Content-Length': body.length, ...SAFETY_HEADERS, ...headers })
     this.#handler.responded(status)
-    return new Promise((resolve) => {
-      this.#onSent = resolve
-      response.end(body, resolve)
-    })
+    let rest = request.method === 'HEAD' || status === 304 ? NO_BYTES : body
+    const isDownload = rest.length > SLICE_BYTES
+    if (isDownload) this.stream.lingerMs = STALL_MS
+    do {
+      if (isDownload) this.#setDeadline(STALL_MS, () => this.#onStalled(exchange))
+      const slice = rest.subarray(0, SLICE_BYTES)
+      rest = this.stream.isDisconnected ? NO_BYTES : rest.subarray(SLICE_BYTES)
+      await new Promise<void>((resolve) => {
+        this.#onSent = resolve
+        if (rest.length === 0) response.end(slice, resolve)
+        else response.write(slice, () => resolve())
+      })
+    } while (rest.length > 0 && this.stream.writable)
   }
 
   /**
@@ -135,11 +157,22 @@ export class HttpConnection {
     else if (!isServing && (!this.#pipeline.hasInput || stream.writableEnded)) stream.destroy()
   }
 
+  get #idleMs(): number {
+    return this.#handler.hasLoggedIn ? IDLE_MS : this.#connectTimeoutMs
+  }
+
   #awaitRequest(): void {
-    this.#setDeadline(this.#handler.hasLoggedIn ? IDLE_MS : this.#connectTimeoutMs, () => {
-      this.#finish()
-      this.#setDeadline(this.#connectTimeoutMs, () => this.stream.destroy())
+    this.#setDeadline(this.#idleMs, () => {
+      // An idle client would take a 408 for the response to its next request.
+      if (!this.#pipeline.isInHeaders) this.#finish()
+      else this.refuse(new RequestRefused(408, `The headers did not end within ${Math.floor(this.#idleMs / 1000)} s`))
+      this.#setDeadline(this.stream.lingerMs ?? this.#connectTimeoutMs, () => this.stream.destroy())
     })
+  }
+
+  #onStalled(exchange: Exchange): void {
+    this.#handler.refused(new RequestRefused(408, `The download made no progress for ${STALL_MS / 1000} s`), exchange)
+    this.stream.destroy()
   }
 
   #onLate({ request, response }: Exchange): void {

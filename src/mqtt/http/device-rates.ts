@@ -48,7 +48,7 @@ export class DeviceRates {
       this.#services.events.report('tenant.quota', tenant, clientId, reasonCode, { resource: setting, limit })
     }
     const refusal = new RequestRefused(429, `The client has exceeded ${setting} (${limit})`, reasonCode)
-    refusal.retryAfterSeconds = Math.ceil(waitMs / 1000)
+    refusal.headers['Retry-After'] = String(Math.ceil(waitMs / 1000))
     throw refusal
   }
 }

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { type FairPool, type Share, tenantHolder } from '../../base/fair-pool.ts'
 import { REASON } from '../codec/index.ts'
+import type { Device } from './login.ts'
 import { RequestRefused } from './responses.ts'
 
 /** The first buffer for a body. It doubles as bytes arrive, so a declared length alone reserves little. */
@@ -12,9 +13,12 @@ const REQUEST_BYTES = 2048
 export class Exchange {
   readonly request: IncomingMessage
   readonly response: ServerResponse
+  /** The sender, once the request has logged in. */
+  device: Device | null = null
   readonly #expectsContinue: boolean
   readonly #memory: FairPool
   readonly #shares: Share[] = []
+  readonly #onRelease: (() => void)[] = []
 
   constructor(request: IncomingMessage, response: ServerResponse, expectsContinue: boolean, memory: FairPool) {
     this.request = request
@@ -72,13 +76,21 @@ export class Exchange {
     })
   }
 
-  /** Reserves memory for a payload that the client may read slowly. Throws OVERLOADED if the tenant has none left. */
-  holdResponse(tenant: string, bytes: number): void {
-    const evict = () => void this.request.socket.destroy()
-    this.#shares.push(this.#memory.take(tenantHolder(tenant), REQUEST_BYTES + bytes, evict))
+  /** Reserves memory for a publish without a body. Throws OVERLOADED if the tenant has none left. */
+  reserve(tenant: string, bytes: number): void {
+    this.#shares.push(this.#memory.take(tenantHolder(tenant), REQUEST_BYTES + bytes))
+  }
+
+  abort(): void {
+    this.request.socket.destroy()
+  }
+
+  onRelease(callback: () => void): void {
+    this.#onRelease.push(callback)
   }
 
   release(): void {
-    for (const share of this.#shares) share.release()
+    for (const share of this.#shares.splice(0)) share.release()
+    for (const callback of this.#onRelease.splice(0)) callback()
   }
 }

@@ -1,11 +1,25 @@
+import type { IncomingMessage } from 'node:http'
+import { listsOrigin } from '../listener/handshake.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { TrustedProxies } from '../listener/trusted-proxies.ts'
 import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'
+import type { Downloads } from './downloads.ts'
 import type { Exchange } from './exchange.ts'
-import type { ConnectionLogin } from './login.ts'
+import type { ConnectionLogin, Device } from './login.ts'
 import { DevicePublisher, type PublisherServices } from './publisher.ts'
-import { readPublishOptions, readTarget } from './request.ts'
+import { Query } from './query.ts'
+import { entityTagOf, selectPart } from './ranges.ts'
+import { reportRefusal, type Sender } from './refusal-events.ts'
+import {
+  type Credentials,
+  isPublish,
+  readClientId,
+  readCredentials,
+  readPublishOptions,
+  readTarget,
+  splitUrl,
+} from './request.ts'
 import {
   jsonResponse,
   MESSAGE_HEADERS,
@@ -16,7 +30,7 @@ import {
   type Response,
   refusalOf,
   refusedAs,
-  retainedResponse,
+  retainedHeaders,
 } from './responses.ts'
 import { type RetainedServices, readRetained } from './retained.ts'
 
@@ -27,6 +41,7 @@ export interface Peer {
   readonly socket: ConnectionInfo
   readonly login: ConnectionLogin
   readonly origins: readonly string[]
+  readonly publishByGet: boolean
   readonly proxies: TrustedProxies
 }
 
@@ -34,12 +49,14 @@ export interface Peer {
 export class DeviceHandler {
   readonly #services: HandlerServices
   readonly #unavailability: () => Refusal | null
+  readonly #downloads: Downloads
   readonly #publisher: DevicePublisher
 
   /** @param unavailability returns why this process takes no requests, or null if it does */
-  constructor(services: HandlerServices, unavailability: () => Refusal | null) {
+  constructor(services: HandlerServices, downloads: Downloads, unavailability: () => Refusal | null) {
     this.#services = services
     this.#unavailability = unavailability
+    this.#downloads = downloads
     this.#publisher = new DevicePublisher(services)
   }
 
@@ -51,43 +68,96 @@ export class DeviceHandler {
       const refusal = refusalOf(error)
       if (refusal === null)
         this.#services.log.error({ err: error, listener: peer.socket.listener }, 'HTTP request failed')
+      // A connection that has already sent a refusal has also reported it.
+      else if (!exchange.request.socket.writableEnded) this.report(refusal, exchange, peer)
       return problemResponse(refusal ?? new RequestRefused(500, "Internal error: see the broker's log"))
     } finally {
       peer.login.endArrival()
     }
   }
 
+  /** Shows a refusal in the log and in traces. `exchange` is null if the request's headers could not be read. */
+  report(refusal: RequestRefused, exchange: Exchange | null, peer: Peer): void {
+    reportRefusal(this.#services.events, refusal, exchange?.request ?? null, () => senderOf(exchange, peer))
+  }
+
   async #route(exchange: Exchange, peer: Peer): Promise<Response> {
     const { request } = exchange
-    const { method, headers } = request
     checkOrigin(exchange, peer.origins)
-    if (method === 'OPTIONS') return PREFLIGHT
-    if (method !== 'POST' && method !== 'GET' && method !== 'HEAD') {
-      throw new RequestRefused(405, 'Use POST to publish, or GET to read a retained message')
+    if (request.method === 'OPTIONS') {
+      // Load balancers check with OPTIONS. A browser's preflight must succeed, or its page could not read the 503.
+      if (request.headers['access-control-request-method'] === undefined) await this.#checkAvailable()
+      return PREFLIGHT
     }
-    const target = readTarget(request)
-    const { topic } = target
+    const { topic, query } = readTarget(request.url)
+    const publishes = isPublish(request.method, query, peer.publishByGet)
+    if (publishes && request.method === 'GET') checkDeliberate(request)
+    await this.#checkAvailable()
+    if (topic === '') {
+      if (publishes) throw new RequestRefused(400, 'The URL path must name a topic, as in /sensors/1')
+      return jsonResponse({ status: 'ok' })
+    }
+    const credentials = credentialsOf(request, query, peer)
+    const device = await peer.login.authenticate(clientOf(exchange, peer), credentials, readClientId(query))
+    exchange.device = device
+    const { scheduler } = this.#services
+    scheduler.begin()
+    if (scheduler.exhausted()) await scheduler.turn('live', device.tenant)
+    if (!publishes) return await this.#download(exchange, device, topic)
+    const options = readPublishOptions(request, query)
+    if (options.payload !== null) exchange.reserve(device.tenant, options.payload.length)
+    const payload = options.payload ?? (await exchange.readBody(device.tenant, this.#publisher.packetBytesMax(device)))
+    // The device may have been shut out while its body arrived.
+    return publishedResponse(await this.#publisher.publish(peer.login.current(), topic, options, payload))
+  }
+
+  async #checkAvailable(): Promise<void> {
     // A node that has just started gets a moment to receive the cluster's metadata, as for a CONNECT.
     await this.#services.exclusions.loading()
     const unavailability = this.#unavailability()
     if (unavailability !== null) throw refusedAs(unavailability)
-    if (topic === '') {
-      if (method === 'POST') throw new RequestRefused(400, 'The URL path must name a topic, as in /sensors/1')
-      return jsonResponse({ status: 'ok' })
-    }
-    const options = method === 'POST' ? readPublishOptions(target, headers) : null
-    const device = await peer.login.authenticate(clientOf(exchange, peer), headers.authorization, target.clientId)
-    const { scheduler, clock } = this.#services
-    scheduler.begin()
-    if (scheduler.exhausted()) await scheduler.turn('live', device.tenant)
-    if (options === null) {
-      const message = await readRetained(this.#services, device, topic)
-      exchange.holdResponse(device.tenant, message.payload.length)
-      return retainedResponse(message, clock.now())
-    }
-    const payload = await exchange.readBody(device.tenant, this.#publisher.packetBytesMax(device))
-    // The device may have been shut out while its body arrived.
-    return publishedResponse(await this.#publisher.publish(peer.login.current(), topic, options, payload))
+  }
+
+  async #download(exchange: Exchange, device: Device, topic: string): Promise<Response> {
+    const message = await readRetained(this.#services, this.#downloads, device, topic)
+    const tag = entityTagOf(message.payload)
+    const { status, headers, start, end } = selectPart(exchange.request, tag, message.payload.length)
+    const body = this.#downloads.hold(device.tenant, tag, message.payload, exchange).subarray(start, end)
+    return { status, headers: Object.assign(headers, retainedHeaders(message, this.#services.clock.now())), body }
+  }
+}
+
+/** A device that can only call a URL cannot set a header either, so its listener takes credentials from the query. */
+function credentialsOf({ headers }: IncomingMessage, query: Query, { publishByGet }: Peer): Credentials {
+  return readCredentials(headers.authorization, publishByGet ? query : null)
+}
+
+/** Identifies the sender of a refused request by those parts of it that are valid. */
+function senderOf(exchange: Exchange | null, peer: Peer): Sender {
+  if (exchange?.device) {
+    const { socket, tenant, identity, clientId } = exchange.device
+    return { socket, tenant, claimedTenant: tenant, user: identity.user, clientId }
+  }
+  const query = new Query(splitUrl(exchange?.request.url)?.query ?? '')
+  const credentials = exchange && ifValid(() => credentialsOf(exchange.request, query, peer))
+  const clientId = ifValid(() => readClientId(query))
+  const socket = exchange === null ? peer.socket : clientOf(exchange, peer)
+  return peer.login.claimedSender(socket, credentials ?? { username: null, password: null }, clientId)
+}
+
+function ifValid<Value>(read: () => Value): Value | null {
+  try {
+    return read()
+  } catch {
+    return null
+  }
+}
+
+/** Refuses a GET that a browser sends for an image, a link or a prefetch. It has no Origin header to check. */
+function checkDeliberate({ headers }: IncomingMessage): void {
+  const isFromPage = (headers['sec-fetch-site'] ?? 'none') !== 'none' || headers.referer !== undefined
+  if ((isFromPage && headers.origin === undefined) || headers['sec-purpose'] !== undefined) {
+    throw new RequestRefused(403, 'A link, image or prefetch of a web page cannot publish')
   }
 }
 
@@ -98,7 +168,7 @@ export class DeviceHandler {
 function checkOrigin({ request, response }: Exchange, origins: readonly string[]): void {
   const { origin } = request.headers
   if (origin === undefined) return
-  if (!origins.includes(origin)) throw new RequestRefused(403, 'The origin is not in the listener option "origins"')
+  if (!listsOrigin(origins, origin)) throw new RequestRefused(403, 'The origin is not in the listener option "origins"')
   response.setHeader('Access-Control-Allow-Origin', origin)
   response.setHeader('Access-Control-Expose-Headers', `${MESSAGE_HEADERS}, Retry-After`)
 }

@@ -4,7 +4,7 @@ import { wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import { withoutToken } from '../../base/token-masking.ts'
-import type { AuthResult, Identity, TenantSettings } from '../../plugin/index.ts'
+import type { AuthRequest, AuthResult, Identity, TenantSettings } from '../../plugin/index.ts'
 import { LoginWait } from '../../plugin/login-wait.ts'
 import { withUserLimits } from '../../tenant/index.ts'
 import { BUSY, type Ticket } from '../admission/index.ts'
@@ -15,7 +15,8 @@ import type { ConnectionInfo } from '../listener/index.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'
-import { type Credentials, isClientId, readCredentials } from './request.ts'
+import type { Sender } from './refusal-events.ts'
+import { type Credentials, isClientId } from './request.ts'
 import { RequestRefused, refusedAs } from './responses.ts'
 
 /** Maximum time that a connection reuses a login. A webhook or database reports no changes, so it must be asked again. */
@@ -79,21 +80,18 @@ export class ConnectionLogin {
   }
 
   /** Rejects with {@link RequestRefused}. */
-  async authenticate(
-    socket: ConnectionInfo,
-    authorization: string | undefined,
-    clientId: string | null,
-  ): Promise<Device> {
+  async authenticate(socket: ConnectionInfo, credentials: Credentials, clientId: string | null): Promise<Device> {
     const { auth, clock } = this.#services
     const key = createHash('sha256')
-      .update(JSON.stringify([authorization, clientId, socket.remoteAddress]))
+      .update(JSON.stringify([credentials.username, clientId, socket.remoteAddress]))
+      .update(credentials.password ?? '')
       .digest('base64')
     const last = this.#last
     const isKnown = last?.key === key
     if (!isKnown || last.generation !== auth.generation || clock.monotonic() >= last.untilMs) {
       this.#last = null
       const { generation } = auth
-      const claim = this.#claimOf(socket, readCredentials(authorization), clientId)
+      const claim = this.#claimOf(socket, credentials, clientId)
       const identity = await this.#logIn(claim, !isKnown)
       // The password is needed no longer.
       this.#last = {
@@ -136,12 +134,36 @@ export class ConnectionLogin {
     this.#ticket = null
   }
 
-  /** The default client id is the user name, or else the certificate's. A token must not become one, because rules and ACLs pass ids on. */
+  /** Returns who a request that has not logged in claims to be from. */
+  claimedSender(socket: ConnectionInfo, credentials: Credentials, given: string | null): Sender {
+    const { auth } = this.#services
+    const claim = this.#claimOf(socket, credentials, given)
+    const named =
+      auth.claimedLogin?.(authRequestOf(claim)) ??
+      userNameReader(auth.tenantFromUser)(withoutToken(claim.username ?? ''))
+    return {
+      socket,
+      tenant: '' as TenantId,
+      claimedTenant: socket.certificateTenant ?? named.tenant,
+      user: withoutToken(named.user),
+      clientId: claim.isAssigned ? '' : claim.clientId,
+    }
+  }
+
+  /**
+   * The default client id is the one that the credentials are bound to, or else the user name, or else the
+   * certificate's. A token must not become one, because rules and ACLs pass ids on.
+   */
   #claimOf(socket: ConnectionInfo, { username, password }: Credentials, given: string | null): Claim {
     const { auth, assignClientId } = this.#services
     const user =
       username !== null && withoutToken(username) === username && userNameReader(auth.tenantFromUser)(username).user
-    const name = socket.certificateClientId ?? given ?? (user || socket.certificate?.commonName) ?? ''
+    const name =
+      socket.certificateClientId ??
+      given ??
+      auth.claimedLogin?.(authRequestOf({ socket, username, password, clientId: '' }))?.boundClientId ??
+      (user || socket.certificate?.commonName) ??
+      ''
     const isAssigned = !isClientId(name)
     return { socket, username, password, clientId: isAssigned ? assignClientId() : name, isAssigned }
   }
@@ -204,26 +226,13 @@ export class ConnectionLogin {
     })
   }
 
-  async #verify({ socket, clientId, username, password }: Claim, wait: LoginWait): Promise<AuthResult> {
+  async #verify(claim: Claim, wait: LoginWait): Promise<AuthResult> {
     const { admission, auth, clock } = this.#services
-    const { remoteAddress: address, listener } = socket
     const startedMs = clock.monotonic()
-    const response = auth.authenticate(
-      {
-        protocol: PROTOCOL,
-        clientId,
-        username,
-        password,
-        address,
-        listener,
-        certificate: toClientCertificate(socket),
-        userProperties: [],
-      },
-      wait,
-    )
+    const response = auth.authenticate(authRequestOf(claim), wait)
     const result = await response
     if (response instanceof Promise && !wait.hasBegun) admission.loginTook(clock.monotonic() - startedMs)
-    return applyCertificate(result, socket)
+    return applyCertificate(result, claim.socket)
   }
 
   #checkRate(tenant: TenantId): Promise<Refusal | null> {
@@ -269,4 +278,10 @@ export class ConnectionLogin {
     } as const
     this.#services.clientEvents.refused(client, { reasonCode, reason, initiator: 'broker' })
   }
+}
+
+function authRequestOf({ socket, clientId, username, password }: Omit<Claim, 'isAssigned'>): AuthRequest {
+  const { remoteAddress: address, listener } = socket
+  const certificate = toClientCertificate(socket)
+  return { protocol: PROTOCOL, clientId, username, password, address, listener, certificate, userProperties: [] }
 }

@@ -18,7 +18,7 @@ export type PublisherServices = Services<
 
 const OPEN = { state: 'open' } as const
 
-/** Takes the body of a POST through the publish stage, as the origin `device`. */
+/** Takes the payload of a request through the publish stage, as the origin `device`. */
 export class DevicePublisher {
   readonly #services: PublisherServices
   readonly #rates: DeviceRates
@@ -77,7 +77,9 @@ export class DevicePublisher {
       throw refused(REASON.QOS_NOT_SUPPORTED, `The tenant's maximum QoS is ${settings.maximumQos}`)
     }
     if (retain && !settings.retainEnabled) throw refused(REASON.RETAIN_NOT_SUPPORTED, 'Retained messages are disabled')
-    const properties = contentType === null ? NO_BYTES : encodeForwarded({ contentType })
+    const forwarded = { userProperties: options.userProperties, ...(contentType !== null && { contentType }) }
+    const properties =
+      contentType === null && options.userProperties.length === 0 ? NO_BYTES : encodeForwarded(forwarded)
     const timestamp = hlc.next(clock.now())
     const message = {
       topic: slot.entry.topic,

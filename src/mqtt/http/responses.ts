@@ -12,8 +12,8 @@ export interface Response {
   body: Uint8Array
 }
 
-export const METHODS = 'GET, HEAD, POST'
-export const MESSAGE_HEADERS = 'MQTT-QoS, MQTT-Content-Type, MQTT-Expiry-Seconds'
+export const METHODS = 'GET, HEAD, POST, PUT'
+export const MESSAGE_HEADERS = 'MQTT-QoS, MQTT-Content-Type, MQTT-Expiry-Seconds, ETag, Accept-Ranges, Content-Range'
 
 /** Every response has these, because it may contain what a client chose. A browser must not run, embed or cache it. */
 export const SAFETY_HEADERS = {
@@ -50,7 +50,8 @@ export class RequestRefused extends Error {
   readonly status: number
   /** The reason code that an MQTT 5 client would get, or null if the problem exists only in HTTP. */
   readonly reasonCode: number | null
-  retryAfterSeconds = 1
+  /** Further headers of the response. */
+  readonly headers: Record<string, string> = {}
 
   constructor(status: number, message: string, reasonCode: number | null = null) {
     super(message)
@@ -77,11 +78,11 @@ export function refusalOf(error: unknown): RequestRefused | null {
 }
 
 /** Formats a refusal as an RFC 9457 problem. */
-export function problemResponse({ status, message, reasonCode, retryAfterSeconds }: RequestRefused): Response {
-  const headers: Record<string, string> = { 'Content-Type': 'application/problem+json' }
+export function problemResponse({ status, message, reasonCode, headers: further }: RequestRefused): Response {
+  const headers: Record<string, string> = { 'Content-Type': 'application/problem+json', ...further }
   if (status === 401) headers['WWW-Authenticate'] = 'Basic realm="FlockMQ", charset="UTF-8"'
   if (status === 405) headers.Allow = METHODS
-  if (status === 429 || status === 503) headers['Retry-After'] = String(retryAfterSeconds)
+  if (status === 429 || status === 503) headers['Retry-After'] ??= '1'
   const problem = { title: STATUS_CODES[status], status, detail: boundedReason(message) }
   return { status, headers, body: jsonLine(reasonCode === null ? problem : { reasonCode, ...problem }) }
 }
@@ -95,7 +96,7 @@ export function publishedResponse(receivers: number): Response {
   return jsonResponse({ reasonCode, reason: reasonName(reasonCode) })
 }
 
-export function retainedResponse(message: Message, nowMs: number): Response {
+export function retainedHeaders(message: Message, nowMs: number): Record<string, string> {
   const { contentType } = decodeForwarded(message.properties)
   const isShown = contentType !== undefined && contentType.length <= CONTENT_TYPE_CHARS_MAX
   const headers: Record<string, string> = {
@@ -105,7 +106,7 @@ export function retainedResponse(message: Message, nowMs: number): Response {
   if (isShown) headers['MQTT-Content-Type'] = contentType.replace(/[^ -~]|%/gu, encodeURIComponent)
   const expirySeconds = remainingExpirySeconds(message, nowMs)
   if (expirySeconds !== NO_EXPIRY) headers['MQTT-Expiry-Seconds'] = String(expirySeconds)
-  return { status: 200, headers, body: message.payload }
+  return headers
 }
 
 /** The response to a browser's CORS preflight request. */
@@ -114,7 +115,7 @@ export const PREFLIGHT: Response = {
   headers: {
     Allow: METHODS,
     'Access-Control-Allow-Methods': METHODS,
-    'Access-Control-Allow-Headers': 'Authorization, Content-Type',
+    'Access-Control-Allow-Headers': 'Authorization, Content-Type, Range, If-Range, If-Match, If-None-Match',
     'Access-Control-Max-Age': '600',
   },
   body: NO_BYTES,

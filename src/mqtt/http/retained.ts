@@ -3,13 +3,19 @@ import { isShared } from '../../base/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { Services } from '../services.ts'
 import { isUndecided } from '../subscriptions/acl-checks.ts'
+import type { Downloads } from './downloads.ts'
 import type { Device } from './login.ts'
 import { RequestRefused, refusedAs } from './responses.ts'
 
 export type RetainedServices = Services<'events' | 'retain' | 'router' | 'table' | 'traffic'>
 
 /** Returns a topic's retained message, with the permissions and rates of a subscription to that topic. */
-export async function readRetained(services: RetainedServices, device: Device, topic: string): Promise<Message> {
+export async function readRetained(
+  services: RetainedServices,
+  downloads: Downloads,
+  device: Device,
+  topic: string,
+): Promise<Message> {
   const { events, retain, router, table } = services
   const { tenant, clientId } = device
   const { permissions } = device.identity
@@ -31,7 +37,7 @@ export async function readRetained(services: RetainedServices, device: Device, t
     throw refusedAs({ reasonCode: REASON.QUOTA_EXCEEDED, reason: `The tenant has exceeded its quota ${name}Max` })
   }
   charge('retainMatchesPerSecond', 1)
-  const message = await retain.get(tenant, topic)
+  const message = await downloads.read(tenant, () => retain.get(tenant, topic))
   const traffic = services.traffic.of(tenant)
   traffic.retainReads++
   if (message === null) throw new RequestRefused(404, 'The topic has no retained message')

@@ -17,7 +17,8 @@ import type { Ticket } from '../admission/index.ts'
 import type { ConnectionInfo, ListenerOptions, Transport } from '../listener/index.ts'
 import { TrustedProxies } from '../listener/trusted-proxies.ts'
 import type { Refusal } from '../session/effects.ts'
-import { HttpConnection, IDLE_MS, type RequestHandler } from './connection.ts'
+import { HttpConnection, type RequestHandler } from './connection.ts'
+import { Downloads } from './downloads.ts'
 import { Exchange } from './exchange.ts'
 import { DeviceHandler, type HandlerServices, type Peer } from './handler.ts'
 import { ConnectionLogin, type LoginServices } from './login.ts'
@@ -25,12 +26,12 @@ import { RequestRefused } from './responses.ts'
 
 /** Maximum size of the URL and the headers together. It fits a large JWT. */
 const HEADER_BYTES_MAX = 16 * 1024
-/** Maximum payload bytes of all pending requests and responses of a process. */
+/** Maximum payload bytes of all pending publishes of a process. Downloads get as much again. */
 const PAYLOAD_BYTES_MAX = 128 * 1024 * 1024
 
 type ParseError = NodeJS.ErrnoException & { reason?: string }
 
-interface HttpListener extends Pick<Peer, 'origins' | 'proxies'> {
+interface HttpListener extends Pick<Peer, 'origins' | 'publishByGet' | 'proxies'> {
   /** The number of responses by status. */
   readonly responses: Map<number, number>
 }
@@ -41,29 +42,30 @@ export class HttpDeviceServer implements MetricSource {
   readonly #parser: Server
   readonly #listeners = new Map<string, HttpListener>()
   readonly #connections = new Map<Duplex, HttpConnection>()
-  readonly #memory = new FairPool({
-    capacity: PAYLOAD_BYTES_MAX,
-    reserve: 0,
-    refusal: 'Too many HTTP payloads are pending on this node',
-  })
+  readonly #memory: FairPool
 
-  /** @param unavailability returns why this process takes no requests, or null if it does */
+  /**
+   * @param heldBytesMax the process's budget for the buffers of clients, from which that for payloads is derived
+   * @param unavailability returns why this process takes no requests, or null if it does
+   */
   constructor(
     listeners: readonly ListenerOptions[],
     services: HandlerServices & LoginServices,
+    heldBytesMax: number,
     unavailability: () => Refusal | null,
   ) {
     this.#services = services
-    this.#handler = new DeviceHandler(services, unavailability)
-    for (const { name, origins = [], trustedProxies = [] } of listeners) {
+    const capacity = Math.min(PAYLOAD_BYTES_MAX, Math.max(heldBytesMax / 2, 4 * services.limits.packetBytesMax))
+    this.#memory = new FairPool({ capacity, reserve: 0, refusal: 'Too many HTTP payloads are pending on this node' })
+    this.#handler = new DeviceHandler(services, new Downloads(capacity, services.clock), unavailability)
+    for (const { name, origins = [], publishByGet = false, trustedProxies = [] } of listeners) {
       const proxies = new TrustedProxies(name, trustedProxies)
-      this.#listeners.set(name, { origins, proxies, responses: new Map([[200, 0]]) })
+      this.#listeners.set(name, { origins, publishByGet, proxies, responses: new Map([[200, 0]]) })
     }
     // A device that writes its request by hand often omits the Host header, which has no use here.
     this.#parser = createServer({
       maxHeaderSize: HEADER_BYTES_MAX,
       requireHostHeader: false,
-      keepAliveTimeout: IDLE_MS,
       ...PIPELINE_OPTIONS,
     })
     this.#parser.on('request', (request, response) => this.#serve(request, response, false))
@@ -74,14 +76,15 @@ export class HttpDeviceServer implements MetricSource {
   }
 
   accept(transport: Transport, socket: ConnectionInfo, ticket: Ticket | null): void {
-    const { origins, proxies, responses } = this.#listeners.get(socket.listener)!
+    const { responses, ...options } = this.#listeners.get(socket.listener)!
     const login = new ConnectionLogin(this.#services, ticket)
-    const peer = { socket, login, origins, proxies }
+    const peer = { socket, login, ...options }
     const handler: RequestHandler = {
       get hasLoggedIn() {
         return login.hasLoggedIn
       },
       respond: (exchange) => this.#handler.respond(exchange, peer),
+      refused: (refusal, exchange) => this.#handler.report(refusal, exchange, peer),
       responded: (status) => void responses.set(status, (responses.get(status) ?? 0) + 1),
       closed: () => {
         login.endArrival()

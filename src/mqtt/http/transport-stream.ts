@@ -10,6 +10,8 @@ type Written = () => void
 export class TransportStream extends Duplex {
   /** True once the transport has closed. */
   isDisconnected = false
+  /** Replaces the time that the transport gives its pending output after the stream has ended. */
+  lingerMs: number | undefined
   readonly #transport: Transport
   #isFull = false
   #isHeld = false
@@ -52,7 +54,7 @@ export class TransportStream extends Duplex {
   }
 
   override _final(ended: () => void): void {
-    if (!this.isDisconnected) this.#transport.end()
+    if (!this.isDisconnected) this.#transport.end(undefined, this.lingerMs)
     ended()
   }
 

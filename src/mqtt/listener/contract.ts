@@ -39,8 +39,9 @@ export interface Transport {
    * Sends the pending output and `buffer`, and then closes the connection. If closing does not finish within a timeout,
    * the connection is destroyed. Input that arrives meanwhile is discarded, unless the caller sets {@link onData}
    * again.
+   * @param lingerMs replaces that timeout, up to `LINGER_MS_MAX`. A WebSocket ignores it.
    */
-  end(buffer?: Buffer): void
+  end(buffer?: Buffer, lingerMs?: number): void
   /** Closes immediately and drops pending output. */
   destroy(): void
   setNoDelay(on: boolean): void
@@ -146,9 +147,11 @@ export interface ListenerOptions {
   tls: TlsOptions
   /**
    * Origins from which browsers may open a WebSocket. Absent or empty allows all, but none for HTTP requests.
-   * Clients that send no origin are always accepted.
+   * `*` allows all. Clients that send no origin are always accepted.
    */
   origins?: readonly string[]
+  /** Whether an HTTP GET with the parameter `payload` publishes. */
+  publishByGet?: boolean
   /** Addresses and CIDR ranges of the proxies whose `X-Forwarded-For` and `tls.fromProxy` are trusted. Absent or empty trusts none. */
   trustedProxies?: readonly string[]
 }

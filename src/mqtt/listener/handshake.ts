@@ -114,3 +114,8 @@ const QUOTED_CHARS_MAX = 100
 export function quoted(text: string): string {
   return `"${text.length > QUOTED_CHARS_MAX ? `${text.slice(0, QUOTED_CHARS_MAX)}...` : text}"`
 }
+
+/** Whether the listener option `origins` names a browser's origin, or has `*`. */
+export function listsOrigin(origins: readonly string[], origin: string): boolean {
+  return origins.includes(origin) || origins.includes('*')
+}

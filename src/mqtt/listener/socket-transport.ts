@@ -11,6 +11,8 @@ import type { Transport } from './contract.ts'
  * Time in ms that the peer gets to read the last bytes and close its side, after this side has ended the connection.
  */
 export const LINGER_MS = 2_000
+/** The longest such time that a caller may request. */
+export const LINGER_MS_MAX = 300_000
 
 const ignoreData = (_buffer: Buffer) => {}
 const ignoreClose = (_error: Error | null) => {}
@@ -65,7 +67,7 @@ export class SocketTransport implements Transport {
     this.flow()
   }
 
-  end(buffer?: Buffer): void {
+  end(buffer?: Buffer, lingerMs = LINGER_MS): void {
     if (buffer !== undefined) this.write(buffer)
     if (this.ended) return
     this.shutDown()
@@ -73,7 +75,7 @@ export class SocketTransport implements Transport {
     this.onData = ignoreData
     this.#paused = false
     this.start()
-    this.#awaitClose()
+    this.#awaitClose(lingerMs)
   }
 
   destroy(): void {
@@ -117,17 +119,17 @@ export class SocketTransport implements Transport {
   #peerEnded(): void {
     const socket = this.#socket!
     if (socket.writableLength === 0 && !('encrypted' in socket)) this.destroy()
-    else this.#awaitClose()
+    else this.#awaitClose(LINGER_MS)
   }
 
   /**
-   * Starts the timer that destroys the socket if it has not finished closing after `LINGER_MS`. Called once either end
+   * Starts the timer that destroys the socket if it has not finished closing after `lingerMs`. Called once either end
    * has closed the connection.
    */
-  #awaitClose(): void {
+  #awaitClose(lingerMs: number): void {
     this.ended = true
     if (this.#linger !== null || this.#socket?.destroyed) return
-    this.#linger = setTimeout(() => this.destroy(), LINGER_MS)
+    this.#linger = setTimeout(() => this.destroy(), lingerMs)
     this.#linger.unref()
   }
 }

@@ -6,7 +6,7 @@ import { errorMessage } from '../../base/errors.ts'
 import { PIPELINE_OPTIONS, pipelineOf, RequestPipeline } from '../../base/io/http-pipelining.ts'
 import { ws } from '../../base/io/libraries.ts'
 import type { ListenerOptions } from './contract.ts'
-import { type Handshake, quoted, recordFailure } from './handshake.ts'
+import { type Handshake, listsOrigin, quoted, recordFailure } from './handshake.ts'
 import { LINGER_MS } from './socket-transport.ts'
 import { TrustedProxies } from './trusted-proxies.ts'
 
@@ -127,7 +127,7 @@ export class WsStage {
         reason: `the client requested the URL path ${quoted(path)}, but the listener serves "${this.#path}"`,
       }
     const { origin } = request.headers
-    if (origin !== undefined && this.#origins.length > 0 && !this.#origins.includes(origin)) {
+    if (origin !== undefined && this.#origins.length > 0 && !listsOrigin(this.#origins, origin)) {
       return { status: '403 Forbidden', reason: `the origin ${quoted(origin)} is not in the listener option "origins"` }
     }
     const offered = request.headers['sec-websocket-protocol']?.split(',').map((name) => name.trim()) ?? []

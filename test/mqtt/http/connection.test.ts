@@ -14,13 +14,20 @@ import { until } from '../../support/wait.ts'
 const post = (body: string, length = body.length) =>
   `POST /a HTTP/1.1\r\nHost: a\r\nContent-Length: ${length}\r\n\r\n${body}`
 
-function open({ hasLoggedIn = true, capacity = 1_000_000, login = Promise.resolve() } = {}) {
+function open({
+  hasLoggedIn = true,
+  capacity = 1_000_000,
+  login = Promise.resolve(),
+  response = jsonResponse({}),
+} = {}) {
   const seen = {
     output: '',
     isEnded: false,
     isPaused: false,
     isClosed: false,
     isBlocked: false,
+    lingerMs: undefined as number | undefined,
+    refusals: [] as string[],
     bodies: [] as string[],
   }
   const memory = new FairPool({ capacity, reserve: 0, refusal: 'full' })
@@ -35,7 +42,7 @@ function open({ hasLoggedIn = true, capacity = 1_000_000, login = Promise.resolv
     },
     pause: () => void (seen.isPaused = true),
     resume: () => void (seen.isPaused = false),
-    end: () => void (seen.isEnded = true),
+    end: (_, lingerMs) => void Object.assign(seen, { isEnded: true, lingerMs }),
     destroy: () => transport.onClose(null),
     setNoDelay: () => {},
   }
@@ -48,7 +55,7 @@ function open({ hasLoggedIn = true, capacity = 1_000_000, login = Promise.resolv
     try {
       await login
       seen.bodies.push(String(await exchange.readBody('acme', 500_000)))
-      return jsonResponse({})
+      return response
     } catch (error) {
       return problemResponse(refusalOf(error)!)
     }
@@ -58,7 +65,13 @@ function open({ hasLoggedIn = true, capacity = 1_000_000, login = Promise.resolv
   )
   const connection: HttpConnection = new HttpConnection(
     transport,
-    { hasLoggedIn, respond, responded: () => {}, closed: () => void (seen.isClosed = true) },
+    {
+      hasLoggedIn,
+      respond,
+      refused: ({ message }) => void seen.refusals.push(message),
+      responded: () => {},
+      closed: () => void (seen.isClosed = true),
+    },
     { clock: { after } as Clock, connectTimeoutMs: 10_000 },
     (stream) => parser.emit('connection', stream),
   )
@@ -72,6 +85,8 @@ function open({ hasLoggedIn = true, capacity = 1_000_000, login = Promise.resolv
     connection,
     statuses: () => [...seen.output.matchAll(/^HTTP\/1.1 (\d+)/gm)].map(([, status]) => Number(status)),
     send: (text: string) => step(() => transport.onData(Buffer.from(text))),
+    deadline: () => deadline,
+    drain: () => step(() => transport.onDrain()),
     disconnect: () => step(() => transport.onClose(null)),
     expire: (expectedMs: number) => {
       expect(deadline.ms).toBe(expectedMs)
@@ -84,14 +99,48 @@ test('unfinished headers end at the connect timeout, and an idle connection late
   const slow = open({ hasLoggedIn: false })
   await slow.send('POST /a HT')
   await slow.expire(10_000)
-  expect(slow.seen.isEnded).toBe(true)
+  expect([slow.seen.isEnded, slow.statuses(), slow.seen.refusals.length]).toEqual([true, [408], 1])
 
   const idle = open()
-  await idle.send(post('x'))
+  await idle.send(`${post('x')}\r\n`)
   expect(idle.seen).toMatchObject({ isEnded: false, isPaused: false })
   await idle.expire(75_000)
-  expect(idle.seen.isEnded).toBe(true)
+  expect([idle.seen.isEnded, idle.statuses()]).toEqual([true, [200]])
 })
+
+test.each([
+  [true, 75],
+  [false, 10],
+])('Keep-Alive states the time for the next headers (logged in: %s)', async (hasLoggedIn, seconds) => {
+  const { send, seen, expire, statuses } = open({ hasLoggedIn })
+  await send(post('x'))
+  expect(seen.output.match(/^Keep-Alive.*/gm)).toEqual([`Keep-Alive: timeout=${seconds}`])
+  await nextTurn()
+  await send('POST /a HT')
+  await expire(seconds * 1000)
+  expect(statuses()).toEqual([200, 408])
+})
+
+test.each(['reads', 'stalls', 'leaves'])(
+  'progress renews the deadline of a download whose client then %s',
+  async (client) => {
+    const response = jsonResponse(['x'.repeat(100_000)])
+    const { send, seen, drain, deadline, expire, disconnect, memory } = open({ response })
+    seen.isBlocked = true
+    await send(post('x').replace('1.1', '1.0'))
+    expect(seen.output.length).toBeLessThan(20_000)
+    const first = deadline()
+    await drain()
+    expect(deadline()).not.toBe(first)
+    if (client === 'reads') {
+      seen.isBlocked = false
+      await drain()
+      expect([seen.output.endsWith(String(response.body)), seen.lingerMs]).toEqual([true, 300_000])
+    } else await (client === 'stalls' ? expire(300_000) : disconnect())
+    expect([seen.isClosed, memory.used]).toEqual([client !== 'reads', 0])
+    expect(seen.refusals).toEqual(client === 'stalls' ? ['The download made no progress for 300 s'] : [])
+  },
+)
 
 test('a slow body gets 408, is not published when it completes, and frees its memory', async () => {
   const { send, expire, statuses, seen, memory, disconnect } = open()

@@ -33,11 +33,14 @@ beforeAll(async () => {
   writeFileSync(usersFile, `users: [{ name: filed, password: "${passwordHash}", limits: { networks: [10.0.0.0/8] } }]`)
   const tls = { ...authority.issue('server', '/CN=localhost'), ca: authority.ca.cert, userFromCert: 'cn' } as const
   broker = await startBroker({
+    node: { name: 'n1' },
     log: { level: 'error' },
     mqtt: {
       limits: { packetBytesMax: 200_000, tlsProcessesMax: 0 },
       listeners: {
         http: { type: 'http', port: 0, origins: ['https://app.test'], trustedProxies: ['127.0.0.1'] },
+        urls: { type: 'http', port: 0, publishByGet: true, origins: ['*'] },
+        anyPage: { type: 'ws', port: 0, origins: ['*'] },
         https: { type: 'https', port: 0, tls },
         proxied: { type: 'http', port: 0, proxyProtocol: 'required' },
         tokens: { type: 'http', port: 0, auth: 'jwt' },
@@ -48,7 +51,7 @@ beforeAll(async () => {
     },
     plugins: {
       auth: 'builtin',
-      authJwt: { secret: JWT_SECRET, algorithms: ['HS256'], limitsClaim: 'limits' },
+      authJwt: { secret: JWT_SECRET, algorithms: ['HS256'], limitsClaim: 'limits', clientIdClaim: 'device' },
       events: [{ name: 'recorder', types: ['client.refused'], report: (event) => void events.push(event) }],
     },
   })
@@ -200,6 +203,72 @@ describe('publishing and reading', () => {
   })
 })
 
+describe('fixed senders', () => {
+  test('PUT, a character set as the coding, and appended parameters are accepted', async () => {
+    const packets = await subscribe('hook')
+    await send('PUT /hook?qos=&clientId=&event=up&token=t', { body: 'x', headers: { 'content-encoding': 'UTF-8' } })
+    await until(() => expect(packets.map(({ properties }) => properties?.userProperties)).toEqual([{ event: 'up' }]))
+  })
+
+  test('a GET publishes only with a payload, and a HEAD never', async () => {
+    const packets = await subscribe('url')
+    const options = { listener: 'urls', user: null, agent: keepAlive() }
+    const url = '/url?username=alice&password=secret'
+    expect(await statusOf(`HEAD ${url}&payload=head`, options)).toBe(405)
+    expect(await statusOf(`GET ${url}`, options)).toBe(404)
+    expect(await statusOf(`GET ${url}s&payload=wrong`, options)).toBe(401)
+    expect(await statusOf(`GET ${url}&payload=a+b&retain&id=7`, options)).toBe(200)
+    expect((await send(`GET ${url}`, options)).body).toBe('a b')
+    const received = () => packets.map(({ payload, properties }) => [String(payload), properties?.userProperties])
+    await until(() => expect(received()).toEqual([['a b', { id: '7' }]]))
+  })
+
+  test('the bound client id is the default, also after it changes', async () => {
+    await addUser('bound', { roles: ['device'], clientId: 'b1' })
+    const options = { user: 'bound', agent: keepAlive() }
+    expect(await statusOf('POST /devices/b1/a', options)).toBe(200)
+    await api('PUT', '/tenants/default/users/bound', { clientId: 'b2' })
+    await until(async () => expect(await statusOf('POST /devices/b2/a', options)).toBe(200))
+    expect(await statusOf('POST /devices/b1/a?clientId=b1', options)).toBe(403)
+  })
+
+  test('a trace shows refusals before and after the login, without the query', async () => {
+    await addUser('traced', { clientId: 't1' }, 'watched')
+    const { id } = JSON.parse(await api('POST', '/tenants/watched/traces', { client: 't1' }))
+    const user = 'watched/traced'
+    for (const line of ['POST /a/+?key=hidden', 'DELETE /a&key=hidden', 'POST /a?qos=hidden'])
+      await send(line, { user })
+    await send('POST /a', { user, body: 'x'.repeat(200_000) })
+    const trace = await api('GET', `/tenants/watched/traces/${id}`)
+    expect(JSON.parse(trace).events).toMatchObject(
+      [400, 405, 400, 413].map((status) => ({ type: 'http.refused', detail: { status, user: 'traced' } })),
+    )
+    expect(trace).not.toContain('hidden')
+  })
+
+  test('a download resumes, unless the message has changed', async () => {
+    await send('PUT /image?retain', { body: 'abcdef' })
+    const etag = (await send('HEAD /image?nocache=1')).headers.etag!
+    const headers = { range: 'bytes=4-', 'if-range': etag }
+    expect(await send('GET /image', { headers })).toMatchObject({ status: 206, body: 'ef' })
+    expect(await send('GET /image', { headers: { 'if-none-match': etag } })).toMatchObject({ status: 304, body: '' })
+    await send('PUT /image?retain', { body: 'ABCDEF' })
+    expect(await send('GET /image', { headers })).toMatchObject({ status: 200, body: 'ABCDEF' })
+    const beyond = await send('GET /image', { headers: { range: 'bytes=6-' } })
+    expect(beyond).toMatchObject({ status: 416, headers: { 'content-range': 'bytes */6' } })
+  })
+
+  test('the origin * admits every page, also to a WebSocket', async () => {
+    const origin = 'https://any.test'
+    const response = await send('POST /a', { listener: 'urls', headers: { origin } })
+    expect(response).toMatchObject({ status: 200, headers: { 'access-control-allow-origin': origin } })
+    const options = { username: 'alice', password: 'secret', wsOptions: { origin }, reconnectPeriod: 0 }
+    const client = await connectAsync(`ws://127.0.0.1:${addressOf('anyPage').port}/mqtt`, options, false)
+    expect(client.connected).toBe(true)
+    await client.endAsync()
+  })
+})
+
 describe('bad input', () => {
   test.each<[string, number, string, Options?]>([
     ['POST /', 400, 'must name a topic'],
@@ -211,10 +280,15 @@ describe('bad input', () => {
     ['GET /$share/g/a', 400, 'shared subscription'],
     ['POST /a?qos=3', 400, 'from 0 to 2'],
     ['POST /a?qos=1&qos=0', 400, 'more than once'],
-    ['POST /a?retian', 400, 'Unknown query parameter'],
+    ['GET /a?retain', 400, 'A read takes only'],
+    ['GET /a?temp=1', 400, 'A read takes only', { listener: 'urls' }],
+    ['GET /a?payload=1', 405, 'publishByGet'],
+    ['GET /a?payload=1', 403, 'web page', { listener: 'urls', headers: { 'sec-fetch-site': 'cross-site' } }],
+    ['GET /a?username=alice&password=secret', 401, 'user name is required', { user: null }],
+    ['PUT /a', 400, 'resumed', { headers: { 'content-range': 'bytes 1-1/2' } }],
     ['POST /a?retain=yes', 400, 'true, false'],
     ['POST /a?expirySeconds=-1', 400, 'integer'],
-    ['POST /a?clientId=', 400, '1 to 1024 bytes'],
+    ['POST /a?clientId=%00', 400, '1 to 1024 bytes'],
     ['POST /$delayed/soon/a', 400, 'delay'],
     ['POST /a', 401, 'user name is required', { user: null }],
     ['POST /a', 401, 'bad user name or password', { user: 'alice:wrong' }],
@@ -222,7 +296,7 @@ describe('bad input', () => {
     ['POST /$SYS/broker/uptime', 403, 'reserved'],
     ['POST /a', 403, 'origins', { headers: { origin: 'https://other.test' } }],
     ['GET /api/v1/tenants', 404, 'no retained message'],
-    ['PUT /a', 405, 'Use POST'],
+    ['DELETE /a', 405, 'Use POST'],
     ['POST /a', 413, 'packetBytesMax', { body: 'x'.repeat(200_000) }],
     ['POST /a', 415, 'coding', { headers: { 'content-encoding': 'gzip' } }],
   ])('%s gets %i: %s', async (line, status, detail, options) => {
@@ -291,9 +365,12 @@ describe('access', () => {
     await until(() => expect(events.at(-1)).toMatchObject({ detail }))
   })
 
-  test('a Bearer token is verified once per connection, and can have networks', async () => {
+  test('a Bearer token is verified once per connection, and can have a client id and networks', async () => {
     const bearer = (claims: object): Options => {
-      const parts = [{ alg: 'HS256' }, { sub: 'jwt', exp: 4e9, permissions: { publish: ['a'] }, ...claims }]
+      const parts = [
+        { alg: 'HS256' },
+        { sub: 'jwt', device: 'j1', exp: 4e9, permissions: { publish: ['a'] }, ...claims },
+      ]
       const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')
       const authorization = `Bearer ${signed}.${createHmac('sha256', JWT_SECRET).update(signed).digest('base64url')}`
       return { user: null, listener: 'tokens', headers: { authorization }, agent }
@@ -422,4 +499,12 @@ describe('networks', () => {
     expect(limits).toEqual({ connectionsMax: 2, networks: ['10.0.0.0/8', 'fd00::/8'] })
     expect(await api('GET', '/tenants/from/user-export?format=mosquitto')).toContain('limited to networks')
   })
+})
+
+test("a drained node fails HAProxy's default check, but not a browser's preflight", async () => {
+  const check = async (headers = '') => (await raw(`OPTIONS / HTTP/1.0\r\n${headers}\r\n`)).slice(9, 12)
+  expect(await check()).toBe('200')
+  await api('POST', '/drain/n1', { force: true })
+  await until(async () => expect(await check()).toBe('503'))
+  expect(await check('Origin: https://app.test\r\nAccess-Control-Request-Method: PUT\r\n')).toBe('200')
 })

@@ -30,6 +30,7 @@ const TYPES: Record<EventType, string> = {
   'client.authenticated-again': 'Re-authenticated',
   'client.slow': 'Slow consumer',
   'client.banned': 'Banned for flapping',
+  'http.refused': 'HTTP request refused',
   'session.stopped': 'Session ended',
   'subscribe.acknowledged': 'Subscribed',
   'unsubscribe.acknowledged': 'Unsubscribed',

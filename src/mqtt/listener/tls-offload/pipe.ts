@@ -1,4 +1,5 @@
 import type { Transport } from '../contract.ts'
+import { LINGER_MS_MAX } from '../socket-transport.ts'
 import type { Stream } from './stream.ts'
 
 /**
@@ -20,7 +21,8 @@ export function bridge(client: Transport, node: Stream): void {
   node.onDrain = () => client.resume()
   node.onClose = () => client.destroy()
   node.onEnd = () => {
-    client.end()
+    // The node resets the stream when its own timeout for closing has passed.
+    client.end(undefined, LINGER_MS_MAX)
     // While the connection is closing, keep passing the client's input on to the broker, because it may still contain a
     // DISCONNECT.
     client.onData = toNode

@@ -117,10 +117,10 @@ export class Stream implements Transport {
     if (this.#held.length > 0 || this.#other === 'ending') this.#carrier.defer(() => this.#flow())
   }
 
-  end(buffer?: Buffer): void {
+  end(buffer?: Buffer, lingerMs = LINGER_MS): void {
     if (this.#own !== 'open') return
     if (buffer !== undefined) this.write(buffer)
-    this.#cancelLinger = this.#carrier.clock.after(LINGER_MS, () => this.destroy())
+    this.#cancelLinger = this.#carrier.clock.after(lingerMs, () => this.destroy())
     this.finish(null)
   }
 
