@@ -139,9 +139,12 @@ mqtt:
       # Maximum concurrent connections on this listener. (an integer from 1 to 10000000) If unset: only
       # mqtt.limits.connectionsMax applies.
       #connectionsMax:
-      # Browser origins allowed to connect, such as https://example.org. An empty list allows all on ws and
-      # wss, and none on http and https.
+      # Browser origins allowed to connect, such as https://example.org, or * for all. An empty list allows
+      # all on ws and wss, and none on http and https.
       #origins: []
+      # On http and https, lets `GET /TOPIC?payload=VALUE` publish, and a query log in. Anything that fetches
+      # such a URL publishes, also a link preview.
+      #publishByGet: false
       # IP addresses or CIDR ranges of the proxies that are trusted for X-Forwarded-For (on ws, wss, http and
       # https) and for `tls.fromProxy`.
       #trustedProxies: []

@@ -504,7 +504,7 @@ describe('networks', () => {
 test("a drained node fails HAProxy's default check, but not a browser's preflight", async () => {
   const check = async (headers = '') => (await raw(`OPTIONS / HTTP/1.0\r\n${headers}\r\n`)).slice(9, 12)
   expect(await check()).toBe('200')
-  await api('POST', '/drain/n1', { force: true })
+  await api('POST', '/drain/n1', {})
   await until(async () => expect(await check()).toBe('503'))
   expect(await check('Origin: https://app.test\r\nAccess-Control-Request-Method: PUT\r\n')).toBe('200')
 })

@@ -240,6 +240,19 @@ test('end times out if the other side never reads', () => {
   expect([node.reported, client.reported]).toEqual(Array(2).fill(['released', 'closed null']))
 })
 
+test('a longer time for closing lets a slow reader get the rest', () => {
+  const rig = new Rig()
+  const [node, client] = rig.open()
+  client.stream.pause()
+  node.stream.end(NOISE, 2 * LINGER_MS)
+  rig.settle()
+  rig.clock.advance(LINGER_MS)
+  rig.settle()
+  client.stream.resume()
+  rig.settle()
+  expect(client.bytes).toBe(NOISE.length)
+})
+
 test('a closed stream gets one asynchronous onClose and no further data', () => {
   const rig = new Rig()
   const [node, client] = rig.open()
