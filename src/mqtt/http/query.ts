@@ -9,6 +9,8 @@ import { RequestRefused } from './responses.ts'
 const USER_PROPERTIES_MAX = 256
 /** A second `?`, from a sender that appends its query to a URL which has one. In free text it is an ordinary character. */
 const APPENDED_QUERY = /((?:^|&)(?:(?:qos|retain|expirySeconds)(?:=\w*)?|payload)?)\?/g
+/** The same after a name, which reaches the log and must not take the appended parameters there. */
+const APPENDED_TO_NAME = /((?:^|&)(?:clientId|username)=[^&?]*)\?(?=[\w-]+=)/g
 /** Characters for which a subscriber may close its connection (MQTT 5, 1.5.4). */
 const FORBIDDEN_CHARACTERS = /[\p{Cc}\p{Noncharacter_Code_Point}]/gu
 const CREDENTIAL_PART = /passw|pass(?:phrase|code)|pwd|secret|token|credential|signature|authori[sz]|authentic/i
@@ -20,7 +22,8 @@ export class Query {
   readonly #parameters: [name: string, value: Buffer][] = []
 
   constructor(text: string) {
-    for (const pair of text.replace(APPENDED_QUERY, '$1&').replaceAll('+', ' ').split('&')) {
+    const joined = text.replace(APPENDED_QUERY, '$1&').replace(APPENDED_TO_NAME, '$1&')
+    for (const pair of joined.replaceAll('+', ' ').split('&')) {
       const [name = '', value = ''] = pair.split(/=(.*)/s, 2)
       if (name !== '') this.#parameters.push([percentDecoded(name).toString(), percentDecoded(value)])
     }

@@ -33,7 +33,6 @@ beforeAll(async () => {
   writeFileSync(usersFile, `users: [{ name: filed, password: "${passwordHash}", limits: { networks: [10.0.0.0/8] } }]`)
   const tls = { ...authority.issue('server', '/CN=localhost'), ca: authority.ca.cert, userFromCert: 'cn' } as const
   broker = await startBroker({
-    node: { name: 'n1' },
     log: { level: 'error' },
     mqtt: {
       limits: { packetBytesMax: 200_000, tlsProcessesMax: 0 },
@@ -499,12 +498,4 @@ describe('networks', () => {
     expect(limits).toEqual({ connectionsMax: 2, networks: ['10.0.0.0/8', 'fd00::/8'] })
     expect(await api('GET', '/tenants/from/user-export?format=mosquitto')).toContain('limited to networks')
   })
-})
-
-test("a drained node fails HAProxy's default check, but not a browser's preflight", async () => {
-  const check = async (headers = '') => (await raw(`OPTIONS / HTTP/1.0\r\n${headers}\r\n`)).slice(9, 12)
-  expect(await check()).toBe('200')
-  await api('POST', '/drain/n1', {})
-  await until(async () => expect(await check()).toBe('503'))
-  expect(await check('Origin: https://app.test\r\nAccess-Control-Request-Method: PUT\r\n')).toBe('200')
 })

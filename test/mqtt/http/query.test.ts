@@ -8,6 +8,7 @@ test.each([
   ['&&a&b=&=c&d==', ['a:', 'b:', 'd:=']],
   ['hum=40%&unit=%B0C&a%00=%0A%EF%BF%BF', ['hum:40%', 'unit:\ufffdC', 'a\ufffd:\ufffd\ufffd']],
   ['qos=1?event=up&?a=b?', ['event:up', 'a:b?']],
+  ['clientId=a?token=x&clientId=b?', ['clientId:a', 'clientId:b?']],
   ['passengers=3&author=a&p=1013', ['passengers:3', 'author:a', 'p:1013']],
   ['PASSWORD=x&api_key=x&apikey=x&accessToken=x&X-Auth=x&%70ass=x&PASSKEY=x&user=x&u=x&p=x', []],
   ['a=1?token=x&b=1;pw=x&c=http://a:x@b/&d=eyJhbGciOiJIUzI1NiJ9.e30.x&password%3Dx', []],
