@@ -7,6 +7,8 @@ import { startBroker, type TestBroker } from '../support/broker.ts'
 
 const PAGE = 'docs/http-api.md'
 const MARKER = '<!-- The rest of this page is generated: npx vitest run test/api/reference.test.ts -u -->'
+/** The words by which the summary of a route for one tenant differs from that for all tenants. */
+const SCOPE_WORDS = / (of|in|and) (all tenants|one tenant|the cluster)| (a tenant's|the cluster's|the)\b/g
 
 interface Operation {
   tags: [string]
@@ -33,26 +35,42 @@ function errorTable(): string {
   return markdownTable(['Status', 'Code', 'Meaning'], rows)
 }
 
-function routeRow(method: string, path: string, operation: Operation): string[] {
-  const { summary, parameters = [], 'x-role': role = 'none', 'x-over-tenant': clusterWide } = operation
+interface Route {
+  /** The method and the path. */
+  name: string
+  tag: string
+  role: string
+  description: string
+}
+
+function routeOf(method: string, path: string, operation: Operation): Route {
+  const { tags, summary, parameters = [], 'x-role': role = 'none', 'x-over-tenant': clusterWide } = operation
   const query = parameters
     .filter((parameter) => parameter.in === 'query')
     .map(({ name, required }) => (required ? `**\`${name}\`**` : `\`${name}\``))
-  const route = `\`${method.toUpperCase()} ${path.replace('/api/v1', '')}\``
-  return [
-    route,
-    clusterWide ? `${role}, cluster-wide token` : role,
-    query.length === 0 ? summary : `${summary} Query: ${query.join(', ')}.`,
-  ]
+  return {
+    name: `${method.toUpperCase()} ${path.replace('/api/v1', '')}`,
+    tag: tags[0],
+    role: clusterWide ? `${role}, cluster-wide token` : role,
+    description: query.length === 0 ? summary : `${summary} Query: ${query.join(', ')}.`,
+  }
 }
 
-function routeSection(tag: string, { paths }: OpenApiDocument): string {
-  const rows = Object.entries(paths).flatMap(([path, methods]) =>
-    Object.entries(methods)
-      .filter(([, operation]) => operation.tags[0] === tag)
-      .map(([method, operation]) => routeRow(method, path, operation)),
-  )
-  return `### ${tag[0]!.toUpperCase()}${tag.slice(1)}\n\n${markdownTable(['Route', 'Role', 'Description'], rows)}`
+/** Whether a route does for one tenant what another does for all. */
+function isTenantVariant(route: Route, ofAll: Route): boolean {
+  const unscoped = ({ role, description }: Route) => role + description.replaceAll(SCOPE_WORDS, '')
+  return route.name === ofAll.name.replace(' ', ' /tenants/{tenant}') && unscoped(route) === unscoped(ofAll)
+}
+
+function routeSection(tag: string, routes: readonly Route[]): string[] {
+  const rows = routes
+    .filter((route) => route.tag === tag && !routes.some((other) => isTenantVariant(route, other)))
+    .map((route) => {
+      const variants = [route, ...routes.filter((other) => isTenantVariant(other, route))]
+      return [variants.map(({ name }) => `\`${name}\``).join(', '), route.role, route.description]
+    })
+  if (rows.length === 0) return []
+  return [`### ${tag[0]!.toUpperCase()}${tag.slice(1)}`, markdownTable(['Route', 'Role', 'Description'], rows)]
 }
 
 test('the error and route tables of the manual are current', async () => {
@@ -60,12 +78,16 @@ test('the error and route tables of the manual are current', async () => {
   expect(Object.keys(document.paths).length).toBeGreaterThan(30)
   const parts = readFileSync(PAGE, 'utf8').split(MARKER)
   expect(parts).toHaveLength(2)
+  const routes = Object.entries(document.paths).flatMap(([path, methods]) =>
+    Object.entries(methods).map(([method, operation]) => routeOf(method, path, operation)),
+  )
   const blocks = [
     parts[0] + MARKER,
     errorTable(),
     '## Routes',
-    'Paths are relative to `/api/v1`, except for the probes. Required query parameters are in bold.',
-    ...document.tags.map(({ name }) => routeSection(name, document)),
+    'Paths are relative to `/api/v1`, except for the probes. Required query parameters are in bold. The second route in a row does the same for one tenant.',
+    ...document.tags.flatMap(({ name }) => routeSection(name, routes)),
   ]
+  expect(routes.filter(({ name }) => !blocks.some((block) => block.includes(`\`${name}\``)))).toEqual([])
   await expect(`${blocks.join('\n\n')}\n`).toMatchFileSnapshot(`../../${PAGE}`)
 })

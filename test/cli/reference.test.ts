@@ -20,6 +20,8 @@ const sharedOptions = [
   new Option('--yes', 'do not ask for confirmation'),
   new Option('--exact', 'accept names and topics that look mistyped, such as with a trailing space'),
 ]
+/** The arguments that are described once. */
+const COMMON_ARGUMENTS: Record<string, string> = { client: 'client id', node: 'node name or id' }
 /** A section refers to an unrelated command only if that saves this many descriptions. */
 const BORROWED_OPTIONS_MIN = 4
 
@@ -58,9 +60,12 @@ function pathOf(command: Command): string {
   return command.parent ? `${pathOf(command.parent)} ${command.name()}` : 'flockmq'
 }
 
+function topOf(command: Command): Command {
+  return command.parent === program ? command : topOf(command.parent!)
+}
+
 function link(command: Command): string {
-  const path = pathOf(command)
-  return `[\`${path.replace('flockmq ', '')}\`](#${path.replaceAll(' ', '-')})`
+  return `[\`${pathOf(command).replace('flockmq ', '')}\`](#flockmq-${topOf(command).name()})`
 }
 
 function withSubcommands(command: Command): Command[] {
@@ -75,7 +80,7 @@ function usualOptionsNote(command: Command): string[] {
   const present = usualOptions.filter((option) => isAmong(accepted, option))
   const missing = usualOptions.filter(({ long }) => !accepted.some((option) => option.long === long))
   if (missing.length === 0) return []
-  if (present.length === 0) return ['The usual options do not apply.']
+  if (present.length === 0) return ['Takes no usual options.']
   if (missing.length < present.length) return [`Takes the usual options except ${names(missing)}.`]
   return [`Of the usual options, takes only ${names(present)}.`]
 }
@@ -93,18 +98,17 @@ function specificOptions(command: Command): Option[] {
   return command.options.filter((option) => !isAmong([...usualOptions, ...sharedOptions], option))
 }
 
-/** Selects the examples that show more than the usage does: a combination of options, or the syntax of a value or the shell. */
+/** Selects the examples that show more than the usage does: options that work together, a pipe or a special syntax. */
 function usefulExamples(command: Command): string[] {
   const flags = specificOptions(command).flatMap(({ short, long }) => [short, long])
-  return examplesOf(command)
-    .filter((line) => !command.commands.some((subcommand) => line.startsWith(pathOf(subcommand))))
-    .filter((line) => /['=|<>&]/.test(line) || line.split(' ').filter((word) => flags.includes(word)).length > 1)
-}
-
-/** Whether a subcommand is an item in its parent's section, because it has too little for a section of its own. */
-function isListItem(command: Command): boolean {
-  const content = [...command.commands, ...specificOptions(command), ...usefulExamples(command)]
-  return command.parent !== program && content.length === 0
+  const shown = new Set<string>()
+  return examplesOf(command).filter((line) => {
+    if (command.commands.some((subcommand) => line.startsWith(pathOf(subcommand)))) return false
+    const used = line.split(' ').filter((word) => flags.includes(word))
+    const isUseful = /[=|&$%(]/.test(line) || used.filter((flag) => !shown.has(flag)).length > 1
+    if (isUseful) for (const flag of used) shown.add(flag)
+    return isUseful
+  })
 }
 
 /** The shared options that a top-level command and all its subcommands take. */
@@ -114,12 +118,21 @@ function familyOptions(top: Command): Option[] {
   return sharedOptions.filter((option) => runnable.every(({ options }) => isAmong(options, option)))
 }
 
+/** Whether an option of an `update` command differs from that of `create` only by having no default. */
+function isAsInCreate(command: Command, option: Option): boolean {
+  const create = command.parent!.commands.find((sibling) => sibling.name() === 'create')
+  if (command.name() !== 'update' || !create) return false
+  const described = create.options.map((other) => optionRow(other).join())
+  return described.some((text) => text.replace(/ \(default: [^)]+\)/, '') === optionRow(option).join())
+}
+
 function usageOf(command: Command): string {
   return help.commandUsage(command).replace(/ \[(options|command)\]/g, '')
 }
 
 /** Names the shared options of a command, and its differences from the usual ones. */
-function commonOptionsNotes(command: Command, top: Command): string[] {
+function commonOptionsNotes(command: Command): string[] {
+  const top = topOf(command)
   const ofFamily = familyOptions(top)
   const shared = command.options.filter((option) => isAmong(sharedOptions, option) && !isAmong(ofFamily, option))
   return [
@@ -136,50 +149,42 @@ class Sections {
   /** The latest description of each argument of the current top-level command, by name. */
   private readonly argumentTexts = new Map<string, string>()
 
-  /** Returns the sections of a top-level command and its subcommands. */
+  /** Returns the section of a top-level command, which has an entry for itself and for each subcommand. */
   of(top: Command): string[] {
     this.argumentTexts.clear()
-    return withSubcommands(top).flatMap((command) => (isListItem(command) ? [] : this.section(command, top)))
+    return [`### ${pathOf(top)}`, ...withSubcommands(top).map((command) => this.entry(command))]
   }
 
-  private section(command: Command, top: Command): string[] {
+  private entry(command: Command): string {
     const specific = specificOptions(command)
-    const borrowed = this.borrow(specific, withSubcommands(top))
-    const own = specific.filter((option) => ![...borrowed.values()].flat().includes(option))
+    const borrowed = this.borrow(specific, withSubcommands(topOf(command)))
+    const rest = specific.filter((option) => ![...borrowed.values()].flat().includes(option))
+    const ofCreate = rest.filter((option) => isAsInCreate(command, option))
+    const own = rest.filter((option) => !ofCreate.includes(option))
     for (const option of own) this.described.set(optionRow(option).join(), [...this.describers(option), command])
 
-    const notes = [
-      ...(usageOf(command) === pathOf(command) ? [] : [`Usage: \`${usageOf(command)}\`.`]),
-      ...commonOptionsNotes(command, top),
+    const summary = [
+      ...(usageOf(command) === pathOf(topOf(command)) ? [] : [`**\`${usageOf(command)}\`**:`]),
+      markdownText(command.description()),
+      ...commonOptionsNotes(command),
       ...[...borrowed].map(([source, options]) => `As in ${link(source)}: ${names(options)}.`),
+      ...(ofCreate.length === 0 ? [] : [`As in \`create\`, without defaults: ${names(ofCreate)}.`]),
     ]
     const rows = [...this.newArguments(command), ...own.map((option) => `- ${optionRow(option).join(': ')}`)]
     const examples = usefulExamples(command)
-    const items = command.commands.filter(isListItem).map((subcommand) => this.listItem(subcommand, top))
     return [
-      `### ${pathOf(command)}`,
-      markdownText(command.description()),
-      notes.join(' '),
-      rows.join('\n'),
-      examples.length === 0 ? '' : ['```sh', ...examples, '```'].join('\n'),
-      items.length === 0
-        ? ''
-        : items.length === command.commands.length
-          ? 'Subcommands:'
-          : 'Subcommands, besides those below:',
-      items.join('\n'),
-    ].filter((block) => block !== '')
-  }
-
-  private listItem(command: Command, top: Command): string {
-    const text = [markdownText(command.description()), ...commonOptionsNotes(command, top)].join(' ')
-    return [`- \`${usageOf(command)}\`: ${text}`, ...this.newArguments(command)].join('\n  ')
+      summary.join(' '),
+      ...(rows.length === 0 ? [] : [rows.join('\n')]),
+      ...(examples.length === 0 ? [] : [['```sh', ...examples, '```'].join('\n')]),
+    ].join('\n\n')
   }
 
   private newArguments(command: Command): string[] {
     return command.registeredArguments.flatMap((argument) => {
       const text = markdownText(help.argumentDescription(argument))
-      if (text === '' || this.argumentTexts.get(argument.name()) === text) return []
+      const obvious = ['', `${topOf(command).name().replace(/s$/, '')} name`]
+      if (obvious.includes(text) || COMMON_ARGUMENTS[argument.name()] === text) return []
+      if (this.argumentTexts.get(argument.name()) === text) return []
       this.argumentTexts.set(argument.name(), text)
       return [`- \`${argument.name()}\`: ${text}`]
     })
@@ -211,10 +216,11 @@ function reference(): string {
     '## Commands',
     markdownTable(['group', 'commands'], index),
     '## Common options',
-    `Every command takes these *usual options*, unless its section says otherwise. The first ${nodeOptions.length} [select a node](#selecting-a-node).`,
+    `Every command takes these *usual options*, unless its entry says otherwise. The first ${nodeOptions.length} [select a node](#selecting-a-node).`,
     markdownTable(['option', 'description'], usualOptions.map(optionRow)),
-    'The following options apply where they are named. An argument that several subcommands share is described at the first.',
+    'The following options apply where they are named.',
     markdownTable(['option', 'description'], sharedOptions.map(optionRow)),
+    `The argument \`client\` is a ${COMMON_ARGUMENTS.client}, and \`node\` a ${COMMON_ARGUMENTS.node}. Any other that several subcommands share is described at the first.`,
     ...grouped.flatMap(({ title, commands }) => [
       `## ${title}`,
       ...commands.flatMap((command) => sections.of(command)),
@@ -229,13 +235,12 @@ test('docs/cli.md is current', async () => {
   await expect(`${introduction}\n\n${reference()}\n`).toMatchFileSnapshot('../../docs/cli.md')
 })
 
-test("a command's section or list item names each of its options, except the usual ones and those of its family", () => {
-  const entries = reference().split(/\n(?:### |- `)(?=flockmq )/)
+test("a command's entry names each of its options, except the usual ones and those of its family", () => {
+  const entries = reference().split(/\n(?:### |\*\*`)(?=flockmq )/)
   const entryOf = (command: Command) =>
-    entries.find((text) => text.startsWith(`${pathOf(command)}\n`) || text.startsWith(`${usageOf(command)}\``))!
+    entries.findLast((text) => text.startsWith(`${pathOf(command)}\n`) || text.startsWith(`${usageOf(command)}\``))!
   const missing = program.commands.flatMap(withSubcommands).flatMap((command) => {
-    const top = program.commands.find((other) => withSubcommands(other).includes(command))!
-    const section = entryOf(command).concat(/All `\S+` commands take [^.]+/.exec(entryOf(top))?.[0] ?? '')
+    const section = entryOf(command).concat(/All `\S+` commands take [^.]+/.exec(entryOf(topOf(command)))?.[0] ?? '')
     return command.options
       .filter((option) => !isAmong(usualOptions, option))
       .filter(({ flags, long }) => !section.includes(`\`${flags}\``) && !section.includes(`\`${long}\``))

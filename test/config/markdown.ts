@@ -17,14 +17,14 @@ export function markdownNames(names: readonly string[]): string {
   return new Intl.ListFormat('en-GB').format(names.map((name) => `\`${name}\``))
 }
 
-/** Describes the values that an option allows, for a table cell. */
-export function markdownValues(spec: ScalarOption): string {
+/** Describes the values that an option allows, for a table cell. Omits a unit that is in the option's name. */
+export function markdownValues(name: string, spec: ScalarOption): string {
   if (isSecret(spec)) return spec.type === 'list' ? 'list of secrets' : 'secret'
   switch (spec.type) {
     case 'integer': {
-      const max = formatInteger(spec, spec.max)
-      const unit = spec.unit === undefined || spec.unit === 'count' ? '' : ` ${spec.unit}`
-      return `${formatInteger(spec, spec.min)} to ${max}${max.endsWith('B') ? unit.replace(' bytes', '') : unit}`
+      const range = `${formatInteger(spec, spec.min)} to ${formatInteger(spec, spec.max)}`
+      const { unit = 'count' } = spec
+      return unit === 'count' || name.toLowerCase().includes(unit.replaceAll(' ', '')) ? range : `${range} ${unit}`
     }
     case 'choice':
       return spec.choices.map((choice) => `\`${choice}\``).join(', ')

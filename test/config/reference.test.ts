@@ -48,7 +48,7 @@ function names(keys: readonly Key[]): string {
 function row([name, spec]: Key): string[] {
   return [
     isSecret(spec) ? `\`${name}\`, \`${name}File\`` : `\`${name}\``,
-    markdownValues(spec),
+    markdownValues(name, spec),
     defaultOf(spec),
     markdownText(spec.sentence),
   ]

@@ -86,8 +86,9 @@ bugs is planted in a copy of the broker, and each must make a named test fail.
 ## Coverage
 `
 
-const LEGEND = `Each test names its statements, and the equivalent scenario of Eclipse Paho's interoperability suites. A name without a version is the same in
-MQTT 5.0 and 3.1.1. The tests in bold cover ${OFTEN_FAILED.length} common broker mistakes, which \`test/conformance/statements.ts\` lists.`
+const LEGEND = `A statement without a version has the same id in MQTT 5.0 and 3.1.1.
+The tests in bold cover ${OFTEN_FAILED.length} common broker mistakes. The tests also cover ${PAHO.paho5.length} scenarios of Eclipse Paho's interoperability suite for 5.0, and ${PAHO.paho3.length} for 3.1.1.
+\`test/conformance/statements.ts\` lists the mistakes and scenarios, and each test's title in the source names those that it covers.`
 
 function summary(tests: readonly NamedTest[]): string {
   const tested = STATEMENTS.filter(({ id }) => !(id in REASONS)).length
@@ -102,25 +103,19 @@ function untestedItem(reason: string): string {
 
 function testItem({ title, result }: NamedTest): string {
   const tags = tagsOf(title)
-  const scenarios = byVersion(withPrefix(tags, 'paho5:'), withPrefix(tags, 'paho3:'))
-  const references = [statementIds(tags), scenarios && `Paho ${scenarios}`].filter((text) => text !== '')
+  const ids = statementIds(tags)
   const text = markdownText(plainTitle(title)).replace(/^[#+]/, '\\$&')
   return [
     `- ${withPrefix(tags, 'fails:').length > 0 ? `**${text}**` : text}`,
-    ...(references.length === 0 ? [] : [`(${references.join('; ')})`]),
+    ...(ids === '' ? [] : [`(${ids})`]),
     ...(result === 'passed' ? [] : [result.toUpperCase()]),
   ].join(' ')
 }
 
+/** Lists the statements among the tags by version, or once if both versions have the same ids. */
 function statementIds(tags: readonly string[]): string {
-  return byVersion(
-    tags.filter((tag) => tag.startsWith('MQTT-')),
-    withPrefix(tags, 'v3:'),
-  )
-}
-
-/** Lists the names for MQTT 5.0 and 3.1.1, only once if they are the same. */
-function byVersion(five: readonly string[], three: readonly string[]): string {
+  const five = tags.filter((tag) => tag.startsWith('MQTT-'))
+  const three = withPrefix(tags, 'v3:')
   if (five.join() === three.join()) return five.join(', ')
   return Object.entries({ '5.0': five, '3.1.1': three })
     .filter(([, names]) => names.length > 0)

@@ -88,16 +88,20 @@ function typeTable(): string {
 }
 
 function connectionReasonTable(): string {
-  const rows = Object.entries(REASON).flatMap(([name, code]) => {
-    const reasons = [refusalEventReason(code), disconnectEventReason(code)].map((word) =>
-      word === 'internal' ? '' : codeList([word]),
-    )
-    const isAlias = Object.entries(REASON).find(([, other]) => other === code)![0] !== name
-    if (isAlias || reasons.join('') === '') return []
-    const hex = code.toString(16).toUpperCase().padStart(2, '0')
-    return [[`0x${hex} ${name.toLowerCase().replaceAll('_', ' ')}`, ...reasons]]
-  })
-  return markdownTable(['Reason code', '`client.refused`', '`client.disconnected`'], rows)
+  const codes = [...new Set(Object.values(REASON))]
+  const reasons = new Set(codes.flatMap((code) => [refusalEventReason(code), disconnectEventReason(code)]))
+  reasons.delete('internal')
+  const hex = (code: number) => `0x${code.toString(16).toUpperCase().padStart(2, '0')}`
+  const rows = [...reasons].map((reason) => [
+    codeList([reason]),
+    ...[refusalEventReason, disconnectEventReason].map((reasonOf) =>
+      codes
+        .filter((code) => reasonOf(code) === reason)
+        .map(hex)
+        .join(', '),
+    ),
+  ])
+  return markdownTable(['Reason', '`client.refused`', '`client.disconnected`'], rows)
 }
 
 /** Each drop reason is described by the comment next to it in the catalogue. */

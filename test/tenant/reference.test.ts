@@ -26,7 +26,7 @@ function settingsTable(settings: SettingTable): string {
         : option.type === 'list'
           ? '[]'
           : String(option.default)
-    const allowed = option.type === 'list' ? describeAllowed(option) : markdownValues(option)
+    const allowed = option.type === 'list' ? describeAllowed(option) : markdownValues(name, option)
     const gate = option.gate === undefined ? '' : ` Gate: \`${option.gate}\`.`
     const description = markdownText(option.sentence) + gate
     if (!areQuotas) return [`\`${name}\``, `\`${value}\``, allowed, description]
