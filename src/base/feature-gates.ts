@@ -76,6 +76,7 @@ export const FEATURE_GATES = {
   'declared-groups': '0.5.0',
   'key-handover': '0.5.0',
   'home-copyset': '0.5.0',
+  'withdrawn-commands': '0.5.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -33,6 +33,11 @@ export interface Message {
   timestamp: number
   /** Client id of the publisher. Used for No Local and for per-publisher ordering. */
   publisher: string
+  /**
+   * Set only for the command of a request (feature gate `withdrawn-commands`). It expires this many ms, from 1 to 1,000,
+   * before the end of `expirySeconds`. Unlike other messages, it is then not retransmitted either.
+   */
+  withdrawEarlyMs?: number
 }
 
 const FORMAT = 1
@@ -56,7 +61,7 @@ export function messageBytes(message: Message): number {
  * Encodes a message at `offset`, and returns the offset after it. Numbers are big endian. The layout is:
  *
  *     format u8 | flags u8 | timestamp f64 | expiry u32 (0xFFFFFFFF: none) |
- *     topic length u16 | publisher length u16 | properties length u32 | reserved u16 |
+ *     topic length u16 | publisher length u16 | properties length u32 | withdrawEarlyMs u16 (0: none) |
  *     topic | publisher | properties | payload
  */
 export function writeMessage(target: Buffer, offset: number, message: Message): number {
@@ -70,6 +75,7 @@ export function writeMessage(target: Buffer, offset: number, message: Message): 
   header.setUint16(14, topicBytes)
   header.setUint16(16, publisherBytes)
   header.setUint32(18, message.properties.length)
+  header.setUint16(22, message.withdrawEarlyMs ?? 0)
   target.set(headerBytes, offset)
   let at = offset + HEADER_BYTES + topicBytes + publisherBytes
   if (message.properties.length > 0) target.set(message.properties, at)
@@ -90,7 +96,7 @@ export function readMessage(source: Buffer, start = 0, end = source.length): Mes
   const propertiesAt = publisherAt + source.readUInt16BE(start + 16)
   const payloadAt = propertiesAt + source.readUInt32BE(start + 18)
   if (payloadAt > end) throw new BrokerError('STORAGE_FAILED', 'Cannot read a stored message: it is truncated')
-  return {
+  const message: Message = {
     topic: source.toString('utf8', topicAt, publisherAt),
     payload: source.subarray(payloadAt, end),
     qos: (flags & 3) as QoS,
@@ -100,6 +106,19 @@ export function readMessage(source: Buffer, start = 0, end = source.length): Mes
     timestamp: source.readDoubleBE(start + 2),
     publisher: source.toString('utf8', publisherAt, propertiesAt),
   }
+  return setWithdrawal(message, source.readUInt16BE(start + 22))
+}
+
+/** Sets {@link Message.withdrawEarlyMs}, unless it is 0, and returns the message. */
+export function setWithdrawal(message: Message, earlyMs: number): Message {
+  if (earlyMs !== 0) message.withdrawEarlyMs = earlyMs
+  return message
+}
+
+/** Whether the message is the command of a request whose timeout has passed. */
+export function isWithdrawn({ withdrawEarlyMs, timestamp, expirySeconds }: Message, nowMs: number): boolean {
+  if (withdrawEarlyMs === undefined || expirySeconds < 0) return false
+  return nowMs >= hlcToMs(timestamp) + expirySeconds * 1000 - withdrawEarlyMs
 }
 
 /** Decodes only the topic of the stored message at `start`. */
@@ -118,6 +137,7 @@ export function topicStartsWith(source: Buffer, start: number, prefix: Uint8Arra
 /** Returns the seconds until the message expires: 0 if it has expired, NO_EXPIRY if it never does. */
 export function remainingExpirySeconds(message: Message, nowMs: number): number {
   if (message.expirySeconds < 0) return NO_EXPIRY
+  if (isWithdrawn(message, nowMs)) return 0
   const waited = Math.floor((nowMs - hlcToMs(message.timestamp)) / 1000)
   const left = message.expirySeconds - Math.max(0, waited)
   return left > 0 ? left : 0

@@ -1,6 +1,6 @@
 /** Builds the message of `set`, `otherwise` or `publish`. A field that the action does not give is shared, not copied. */
 import { isUtf8 } from 'node:buffer'
-import type { Message } from '../base/message.ts'
+import { type Message, setWithdrawal } from '../base/message.ts'
 import { decodeForwarded, encodeForwarded } from '../mqtt/codec/index.ts'
 import { NO_PAYLOAD } from './errors.ts'
 import type { Expression } from './expression.ts'
@@ -27,7 +27,7 @@ export function rewrite(scope: Scope, fields: CompiledFields, topic: string, del
   const payload = fields.payload === null || deletes ? old.payload : payloadOf(scope, fields)
   const mayChangeFormat = payload !== old.payload && old.properties.length > 0
   const keepsProperties = fields.userProperties.length === 0 && !mayChangeFormat
-  return {
+  const message: Message = {
     topic,
     payload,
     qos: old.qos,
@@ -37,6 +37,7 @@ export function rewrite(scope: Scope, fields: CompiledFields, topic: string, del
     timestamp: old.timestamp,
     publisher: old.publisher,
   }
+  return fields.expirySeconds === null ? setWithdrawal(message, old.withdrawEarlyMs ?? 0) : message
 }
 
 export function topicOf(scope: Scope, fields: CompiledFields): string {

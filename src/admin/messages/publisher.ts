@@ -4,7 +4,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { FairPool, remoteHolder } from '../../base/fair-pool.ts'
 import type { HybridClock } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { Message } from '../../base/message.ts'
+import { type Message, setWithdrawal } from '../../base/message.ts'
 import { decodeForwarded, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import { packetBytes, type Router } from '../../mqtt/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
@@ -46,9 +46,17 @@ export class ApiPublisher {
     this.#parts = parts
   }
 
-  /** @param byTenantToken whether the caller's token is restricted to the tenant, which excludes it from the reserve */
-  async publish(tenant: TenantId, given: PublishedMessage, byTenantToken = false): Promise<PublishResponse> {
-    const message = this.accept(tenant, given)
+  /**
+   * @param byTenantToken whether the caller's token is restricted to the tenant, which excludes it from the reserve
+   * @param withdrawEarlyMs see {@link Message.withdrawEarlyMs}
+   */
+  async publish(
+    tenant: TenantId,
+    given: PublishedMessage,
+    byTenantToken = false,
+    withdrawEarlyMs = 0,
+  ): Promise<PublishResponse> {
+    const message = setWithdrawal(this.accept(tenant, given), withdrawEarlyMs)
     const bytes = message.payload.length + message.properties.length + MESSAGE_BYTES
     const share = this.#waiting.take(remoteHolder(tenant, byTenantToken), bytes)
     try {

@@ -1,3 +1,4 @@
+import type { Clock } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import {
@@ -27,6 +28,7 @@ const GRACE_MS = 3_000
 export interface RequestRouterParts {
   peers: Pick<Peers, 'node' | 'request' | 'handleRequests'>
   registry: ServiceRegistry
+  clock: Pick<Clock, 'now'>
   /** Null if this node has no `mqtt` role. */
   requester: Pick<Requester, 'request'> | null
   /** Whether this node refuses publishes because it is slow. */
@@ -86,7 +88,8 @@ export class RequestRouter {
     return new Promise((resolve, reject) => {
       const cancel = (): void => call.cancel()
       const options = { deadlineMs: request.timeoutMs + GRACE_MS }
-      const call = this.#parts.peers.request(node, REQUESTS, request, options, (error, outcome) => {
+      const forwarded: CommandRequest = { forwardedAtMs: this.#parts.clock.now(), ...request }
+      const call = this.#parts.peers.request(node, REQUESTS, forwarded, options, (error, outcome) => {
         signal.removeEventListener('abort', cancel)
         if (error === null) resolve(outcome!)
         else reject(signal.aborted ? signal.reason : error)

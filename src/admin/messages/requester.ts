@@ -28,6 +28,8 @@ export interface CommandRequest {
   /** The topic on which an MQTT 3 device replies. If null, the command gets a Response Topic and Correlation Data. */
   replyTopic: string | null
   timeoutMs: number
+  /** The cluster time at which another node forwarded the request. The timeout counts from then. */
+  forwardedAtMs?: number
 }
 
 /** The reply, or else the topic on which none arrived, and whether the command matched a subscription. */
@@ -38,6 +40,8 @@ export interface RequesterParts {
   topics: Pick<Router['topics'], 'fitsLimits'>
   publisher: Pick<ApiPublisher, 'publish'>
   clock: Clock
+  /** Whether the feature gate `withdrawn-commands` is open. */
+  canWithdraw(): boolean
 }
 
 /** Limits the requests that wait for a reply, and divides them between tenants. */
@@ -73,13 +77,15 @@ export class Requester {
   /** Rejects with the signal's reason when that aborts. Everything is freed by the time the promise settles. */
   async request(request: CommandRequest, signal: AbortSignal): Promise<RequestOutcome> {
     signal.throwIfAborted()
-    const { table, publisher, clock } = this.#parts
+    const { table, publisher, clock, canWithdraw } = this.#parts
     const { tenant, holder, replyTopic, timeoutMs } = request
     const command = commandOf(request)
     const topic = replyTopic ?? command.responseTopic!
     this.#checkTopic(request, topic)
     const cleanups = [this.#waiting.take(request).release]
-    const deadlineMs = clock.monotonic() + timeoutMs
+    const transitMs = Math.max(0, clock.now() - (request.forwardedAtMs ?? Number.POSITIVE_INFINITY))
+    const waitMs = Math.max(0, timeoutMs - transitMs)
+    const deadlineMs = clock.monotonic() + waitMs
     let stage: 'queued' | 'subscribing' | 'publishing' | 'published' | 'ended' = 'queued'
     let isMatched = false
     try {
@@ -93,10 +99,13 @@ export class Requester {
         const publish = (error: Error | null): void => {
           if (stage !== 'subscribing') return
           if (error !== null) return reject(error)
+          const leftMs = Math.floor(deadlineMs - clock.monotonic())
+          if (leftMs <= 0) return expire()
           stage = 'publishing'
-          // A device that was offline must not carry out a command whose caller has already received a timeout.
-          command.expirySeconds ??= Math.max(1, Math.ceil((deadlineMs - clock.monotonic()) / 1_000))
-          publisher.publish(tenant, command, !holder.isOperator).then(({ reasonCode }) => {
+          const { expirySeconds, withdrawEarlyMs } = lifetimeOf(request, leftMs)
+          command.expirySeconds = expirySeconds
+          const earlyMs = canWithdraw() ? withdrawEarlyMs : 0
+          publisher.publish(tenant, command, !holder.isOperator, earlyMs).then(({ reasonCode }) => {
             if (stage === 'publishing') stage = 'published'
             isMatched = reasonCode !== REASON.NO_MATCHING_SUBSCRIBERS
           }, reject)
@@ -112,7 +121,7 @@ export class Requester {
         }
         const abort = (): void => reject(signal.reason)
         signal.addEventListener('abort', abort)
-        cleanups.push(clock.after(timeoutMs, expire), () => signal.removeEventListener('abort', abort))
+        cleanups.push(clock.after(waitMs, expire), () => signal.removeEventListener('abort', abort))
         if (replyTopic === null) start()
         else cleanups.push(this.#enqueue(`${tenant}\0${topic}`, start))
       })
@@ -155,6 +164,20 @@ function commandOf({ command, replyTopic }: CommandRequest): PublishedMessage {
     throw invalid('"replyTopic" cannot be combined with "responseTopic" or Correlation Data')
   }
   return message
+}
+
+/**
+ * A device must not get a command whose caller has received a timeout, so the command carries its own deadline, and needs
+ * nothing more from this node. With an expiry of 0, or one that outlasts the request, it is an ordinary message.
+ */
+function lifetimeOf(
+  { command, timeoutMs }: CommandRequest,
+  leftMs: number,
+): { expirySeconds: number; withdrawEarlyMs: number } {
+  const given = command.expirySeconds ?? null
+  if (given !== null && (given === 0 || given * 1_000 > timeoutMs)) return { expirySeconds: given, withdrawEarlyMs: 0 }
+  const expirySeconds = Math.min(given ?? Number.POSITIVE_INFINITY, Math.ceil(leftMs / 1_000))
+  return { expirySeconds, withdrawEarlyMs: Math.max(1, expirySeconds * 1_000 - leftMs) }
 }
 
 /** A reply needs no Correlation Data on a topic that only one request uses at a time. */

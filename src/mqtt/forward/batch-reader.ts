@@ -41,6 +41,7 @@ export class BatchReader {
   retain = false
   force = false
   expirySeconds = NO_EXPIRY
+  withdrawEarlyMs = 0
   propertiesStart = 0
   propertiesEnd = 0
   // The following fields describe the current record of a forwarded batch if it holds consecutive raw QoS 0 PUBLISH
@@ -99,6 +100,7 @@ export class BatchReader {
     this.retain = (flags & FLAG.retain) !== 0
     this.force = (flags & FLAG.force) !== 0
     this.expirySeconds = (flags & FLAG.expiry) === 0 ? NO_EXPIRY : this.#uint32()
+    this.withdrawEarlyMs = (flags & FLAG.withdraw) === 0 ? 0 : this.#uint16()
     this.propertiesStart = this.propertiesEnd = 0
     if ((flags & FLAG.properties) !== 0) {
       this.#sized()

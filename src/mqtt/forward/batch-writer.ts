@@ -12,7 +12,7 @@
  *     topic   = 1 u8 | length u32 | block
  *     block   = kind u8 | tenant | topic name | filter count u16 | matched filter ... | [group name]
  *     message = 2 u8 | flags u8 | topic's number u16 | timestamp f64 | [publisher] | [expiry u32] |
- *               [length u32 | properties] | length u32 | payload
+ *               [withdrawEarlyMs u16] | [length u32 | properties] | length u32 | payload
  *     packets = 3 u8 | flags u8 | topic's number u16 | timestamp f64 | [publisher] | MQTT version u8 | count u16 |
  *               length u32 | PUBLISH ...
  *
@@ -27,12 +27,12 @@ import type { Publication } from '../routing/publication.ts'
 export const FORMAT = 1
 export const HEADER_BYTES = 10
 export const RECORD = { topic: 1, message: 2, packets: 3 } as const
-export const FLAG = { qos: 3, retain: 4, publisher: 8, expiry: 16, properties: 32, force: 64 } as const
+export const FLAG = { qos: 3, retain: 4, publisher: 8, expiry: 16, properties: 32, force: 64, withdraw: 128 } as const
 export const KIND = { nodes: 0, group: 1, ordered: 2 } as const
 
 const TOPIC_BYTES = 5
 /** Maximum bytes of a message's record in a forwarding batch, excluding publisher, properties and payload. */
-const MESSAGE_BYTES = 12 + 2 + 4 + 4 + 4
+const MESSAGE_BYTES = 12 + 2 + 4 + 2 + 4 + 4
 const PACKETS_BYTES = 12 + 2 + 1 + 2 + 4
 /** Maximum distinct topics in one batch, because messages refer to their topic by a 16-bit index. */
 const TOPICS_MAX = 65_535
@@ -107,14 +107,16 @@ export class BatchWriter {
    */
   add(topic: BatchTopic, publication: Publication, force = false): void {
     this.#reserve(this.sizeOf(topic, publication))
-    const { qos, retain, originalExpirySeconds, properties } = publication
+    const { qos, retain, originalExpirySeconds, withdrawEarlyMs, properties } = publication
     let flags: number = qos
     if (retain) flags |= FLAG.retain
     if (originalExpirySeconds >= 0) flags |= FLAG.expiry
     if (properties.length > 0) flags |= FLAG.properties
+    if (withdrawEarlyMs !== 0) flags |= FLAG.withdraw
     if (force) flags |= FLAG.force
     this.#head(RECORD.message, flags, topic, publication.timestamp, publication.publisher)
     if (originalExpirySeconds >= 0) this.#uint32(originalExpirySeconds)
+    if (withdrawEarlyMs !== 0) this.#uint16(withdrawEarlyMs)
     if (properties.length > 0) this.#sized(properties, 0, properties.length)
     this.#sized(publication.payloadBuffer, publication.payloadStart, publication.payloadEnd)
     this.messages++

@@ -7,7 +7,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { Message, QoS } from '../../base/message.ts'
+import { type Message, type QoS, setWithdrawal } from '../../base/message.ts'
 import type { DropReason } from '../../events/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
@@ -414,5 +414,6 @@ function messageIn(reader: BatchReader, topic: string, publisher: string): Messa
   const { batch, qos, retain, expirySeconds, timestamp } = reader
   const payload = Buffer.from(batch.subarray(reader.start, reader.end))
   const properties = Buffer.from(batch.subarray(reader.propertiesStart, reader.propertiesEnd))
-  return { topic, payload, qos, retain, properties, expirySeconds, timestamp, publisher }
+  const message: Message = { topic, payload, qos, retain, properties, expirySeconds, timestamp, publisher }
+  return setWithdrawal(message, reader.withdrawEarlyMs)
 }

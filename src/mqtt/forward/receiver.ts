@@ -236,6 +236,7 @@ export class Receiver {
     publication.retain = reader.retain
     publication.expirySeconds = expiry
     publication.originalExpirySeconds = reader.expirySeconds
+    publication.withdrawEarlyMs = reader.withdrawEarlyMs
     if (topic.names.group !== null) {
       const outcome = this.#toMember(topic, outcomes === null || reader.force)
       if (outcomes !== null) outcomes.push(outcome)

@@ -6,7 +6,7 @@
  * packet already has the right format, it serves as the template (bench: `pairs`, `fan-out`).
  */
 import { Buffer } from 'node:buffer'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../base/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../base/message.ts'
 import { utf8Length, writeUtf8 } from '../../base/utf8.ts'
 import {
   copyBytes,
@@ -57,6 +57,8 @@ export class Publication implements PublicationSource {
    */
   expirySeconds = NO_EXPIRY
   originalExpirySeconds = NO_EXPIRY
+  /** See {@link Message.withdrawEarlyMs}. It is 0 for an ordinary message. */
+  withdrawEarlyMs = 0
   timestamp = 0
   publisher = ''
   /**
@@ -128,6 +130,7 @@ export class Publication implements PublicationSource {
     this.retain = message.retain
     this.expirySeconds = expirySeconds
     this.originalExpirySeconds = message.expirySeconds
+    this.withdrawEarlyMs = message.withdrawEarlyMs ?? 0
     this.#message = message
   }
 
@@ -156,7 +159,7 @@ export class Publication implements PublicationSource {
       timestamp: this.timestamp,
       publisher: this.publisher,
     }
-    return this.#message
+    return setWithdrawal(this.#message, this.withdrawEarlyMs)
   }
 
   loadPublication(): Publication {
@@ -209,6 +212,7 @@ export class Publication implements PublicationSource {
     this.publisher = publisher
     this.timestamp = timestamp
     this.redirected = false
+    this.withdrawEarlyMs = 0
     this.#message = null
     for (let i = 0; i < 4; i++) this.#templates[i]!.valid = false
   }

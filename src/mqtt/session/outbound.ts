@@ -11,7 +11,7 @@
  * Source: MQTT 5.0 4.3 (QoS), 4.9 (flow control), 3.3.2.3.4 (topic alias).
  */
 import { Fifo } from '../../base/fifo.ts'
-import { type Message, NO_EXPIRY, remainingExpirySeconds } from '../../base/message.ts'
+import { isWithdrawn, type Message, NO_EXPIRY, remainingExpirySeconds } from '../../base/message.ts'
 import { isPresenceState, isPresenceTopic, withCurrentTopic } from '../../base/presence.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
 import { BurstCopier, PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
@@ -246,6 +246,9 @@ export class Outbound {
     const publication = isPresenceTopic(given.topic) ? onCurrentTopic(given) : given
     const qos = publication.qos < target.qos ? publication.qos : target.qos
     const retain = publication.retain && target.retainAsPublished
+    if (publication.withdrawEarlyMs !== 0 && isWithdrawn(publication.message(), this.#options.nowMs())) {
+      return this.#options.dropped(1, 'expired', publication.topic, qos)
+    }
     if (qos > 0 && (this.room <= 0 || this.#isFull(publication.payloadBytes))) {
       this.#enqueue(publication.message(), qos, retain, target)
       return
@@ -501,18 +504,14 @@ export class Outbound {
   }
 
   #sendEntry(feed: Feed, entry: FeedEntry): void {
-    if (entry.released) {
-      if (entry.packetId >= OTHER_IDS && this.#options.persistent) this.#ids.reserve(entry.packetId, RESERVED)
-      const { packetId, sequence } = entry
-      this.#entries.set(packetId, { feed, sequence, state: AWAITS_PUBCOMP, taken: false, received: false })
-      this.inFlight++
-      return this.#sendPubrel(entry.packetId)
-    }
+    if (entry.released) return this.#release(feed, entry)
     const message = withCurrentTopic(entry.message!)
     const expiry = this.#remainingSeconds(message)
-    if (expiry === 0 && !entry.dup) {
+    if (expiry === 0 && (!entry.dup || message.withdrawEarlyMs !== undefined)) {
       this.#options.dropped(1, 'expired', message.topic, entry.qos)
-      if (entry.qos > 0) feed.acknowledge(entry.sequence)
+      // The client may hold this packet id. Without a PUBREL, it would take the id's next message for a duplicate.
+      if (entry.qos === 2 && entry.dup && entry.packetId !== 0) this.#release(feed, entry)
+      else if (entry.qos > 0) feed.acknowledge(entry.sequence)
       return
     }
     if (this.#isSuperseded(message)) {
@@ -537,6 +536,16 @@ export class Outbound {
     if (bytes === 0 && entry.qos > 0) return this.#finish(id, this.#entries.get(id)!)
     this.#noteStored(bytes)
     if (entry.dup) this.#options.traffic.resent++
+  }
+
+  /** Continues the QoS 2 exchange of an earlier connection with its PUBREL, as if a PUBREC had just arrived. */
+  #release(feed: Feed, { packetId, sequence, released }: FeedEntry): void {
+    if (packetId >= OTHER_IDS && this.#options.persistent) this.#ids.reserve(packetId, RESERVED)
+    const state = released ? AWAITS_PUBCOMP : AWAITS_PUBREC
+    const outstanding: Outstanding = { feed, sequence, state, taken: false, received: false }
+    this.#entries.set(packetId, outstanding)
+    this.inFlight++
+    this.#onEntryPubrec(packetId, outstanding, false)
   }
 
   /** Updates the traffic counters after sending a message from storage, that is, a queued or a retained message. */

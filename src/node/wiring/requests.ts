@@ -10,10 +10,13 @@ import type { NodeParts } from './parts.ts'
 export function wireRequests(parts: NodeParts, publisher: ApiPublisher): ApiRoute[] {
   const { config, cluster, ranges, services, clock } = parts
   const { table, router } = services.parts
+  const canWithdraw = (): boolean => ranges.meta.state.isOpen('withdrawn-commands')
   const requests = new RequestRouter({
     peers: cluster.peers,
     registry: cluster.registry,
-    requester: parts.mqtt === null ? null : new Requester({ table, topics: router.topics, publisher, clock }),
+    clock,
+    requester:
+      parts.mqtt === null ? null : new Requester({ table, topics: router.topics, publisher, clock, canWithdraw }),
     isEvicted: () => ranges.isEvicted(),
   })
   return requestRoutes(requests, messageBodyBytes(config.mqtt.limits.packetBytesMax))

@@ -15,22 +15,30 @@ function requestOf(tenant: string, fields: Partial<CommandRequest> = {}): Comman
 }
 
 /** A node that confirms subscriptions on request, and acknowledges no publish. */
-function setup() {
+function setup(canWithdraw = true) {
   const world = new World({ seed: 1 })
   const subscribers = new Map<object, (error: Error | null) => void>()
   const expiries: (number | null)[] = []
+  const earlyMs: (number | undefined)[] = []
   const requester = new Requester({
+    canWithdraw: () => canWithdraw,
     clock: world.clock,
     topics: { fitsLimits: () => true },
     table: {
       subscribe: (_tenant, _topic, subscriber, _options, done) => void subscribers.set(subscriber, done),
       unsubscribe: (_tenant, _topic, subscriber) => void subscribers.delete(subscriber),
     },
-    publisher: { publish: (_tenant, { expirySeconds }) => new Promise(() => expiries.push(expirySeconds)) },
+    publisher: {
+      publish: (_tenant, { expirySeconds }, _byTenantToken, withdrawEarlyMs) => {
+        expiries.push(expirySeconds)
+        earlyMs.push(withdrawEarlyMs)
+        return new Promise(() => {})
+      },
+    },
   })
   const send = (request: CommandRequest, signal = NEVER): Promise<unknown> =>
     requester.request(request, signal).catch(({ code, message }: BrokerError) => `${code}: ${message}`)
-  return { world, subscribers, expiries, requester, send }
+  return { world, subscribers, expiries, earlyMs, requester, send }
 }
 
 test('a command is published only once its subscription is routed, and expires with the request', async () => {
@@ -42,6 +50,22 @@ test('a command is published only once its subscription is routed, and expires w
   expect(expiries).toEqual([6])
   expect(await world.resolve(outcome)).toMatch(/^TIMEOUT: .* after 10 s: .* may still be delivered$/)
   expect(subscribers.size).toBe(0)
+})
+
+test.each([
+  { given: {}, transitMs: 0, isOpen: true, published: [10, 1] },
+  { given: {}, transitMs: 4_300, isOpen: true, published: [6, 300] },
+  { given: {}, transitMs: 4_300, isOpen: false, published: [6, 0] },
+  { given: {}, transitMs: 10_000, isOpen: true, published: [] },
+  { given: { expirySeconds: 0 }, transitMs: 0, isOpen: true, published: [0, 0] },
+  { given: { expirySeconds: 2 }, transitMs: 300, isOpen: true, published: [2, 1] },
+  { given: { expirySeconds: 10 }, transitMs: 300, isOpen: true, published: [10, 300] },
+  { given: { expirySeconds: 11 }, transitMs: 300, isOpen: true, published: [11, 0] },
+])('the expiry and withdrawal of a command with a timeout of 10 s: %j', ({ given, transitMs, isOpen, published }) => {
+  const { world, subscribers, expiries, earlyMs, send } = setup(isOpen)
+  void send(requestOf('a', { command: { topic: 'command', ...given }, forwardedAtMs: world.clock.now() - transitMs }))
+  for (const confirm of subscribers.values()) confirm(null)
+  expect([...expiries, ...earlyMs]).toEqual(published)
 })
 
 test('a request that times out in its queue or before its subscription publishes nothing', async () => {
@@ -74,6 +98,7 @@ test('a request skips the nodes of an older release', async () => {
   const tried: string[] = []
   const router = new RequestRouter({
     requester: null,
+    clock: { now: () => 0 },
     isEvicted: () => false,
     registry: { instances: () => ['a', 'b'].map((id) => ({ id, node: id, weight: 1, draining: false })) as never },
     peers: {

@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { connectAsync, type IClientOptions, type IPublishPacket, type MqttClient } from 'mqtt'
+import { connect, connectAsync, type IClientOptions, type IPublishPacket, type MqttClient } from 'mqtt'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { run } from '../../../src/cli/index.ts'
 import { RangeNode } from '../../../src/node/range-node.ts'
@@ -146,6 +146,60 @@ test('a timeout names the topic, and whether the command had a subscriber', asyn
     body: { code: 'NO_REPLY', detail: expect.stringMatching(/^No reply on "mute\/reply" within 0.2 s: check that/) },
   })
   expect((await unanswered(n1, { topic: 'nobody' })).body.detail).toMatch(/no subscription matches .* "nobody"$/)
+})
+
+const GATES = ([4, 5] as const).flatMap((version) =>
+  ([1, 2] as const).flatMap((qos) =>
+    ['', '$share/g/'].flatMap((share) => ['dead', 'closed'].map((link) => ({ version, qos, share, link }))),
+  ),
+)
+
+test.concurrent.for(GATES)('a command is withdrawn when its request times out: %j', async (gate, context) => {
+  const { version, qos, share, link } = gate
+  const topic = `gate-${GATES.indexOf(gate)}`
+  const open = ({ port }: TestBroker): MqttClient => {
+    const session = { clientId: topic, clean: false, properties: { sessionExpiryInterval: 600 } }
+    const client = connect(`mqtt://127.0.0.1:${port}`, { protocolVersion: version, reconnectPeriod: 0, ...session })
+    context.onTestFinished(() => client.endAsync(true))
+    return client
+  }
+  const before = open(n2)
+  await before.subscribeAsync(share + topic, { qos })
+  let lost = ''
+  if (link === 'closed') await before.endAsync()
+  else {
+    before.stream.unpipe()
+    before.stream.on('data', (bytes) => (lost += bytes)).resume()
+  }
+  await until('a command is in flight or queued', async () => {
+    const { body } = await unanswered(gateway, { topic, qos, payload: 'withdrawn' })
+    return body.code === 'NO_REPLY' && (link === 'closed' || lost.includes('withdrawn'))
+  })
+  await Promise.all([
+    unanswered(gateway, { topic, qos, payload: 'kept', expirySeconds: 600 }),
+    unanswered(gateway, { topic, qos, payload: 'withdrawn' }),
+  ])
+  const received = new Set<string>()
+  open(n1).on('message', (_topic, payload) => received.add(String(payload)))
+  await http(n1, 'POST /tenants/default/publish', { topic, qos, payload: 'last' })
+  await until('the other messages arrive', () => received.has('kept') && received.has('last'))
+  expect([...received].sort()).toEqual(['kept', 'last'])
+})
+
+test("a clean group member's command does not pass to another member after the timeout", async () => {
+  const { client } = await device('$share/g/door')
+  let lost = ''
+  client.stream.unpipe()
+  client.stream.on('data', (bytes) => (lost += bytes)).resume()
+  await until('a command is in flight', async () => {
+    await unanswered(n1, { topic: 'door', payload: 'withdrawn' })
+    return lost.includes('withdrawn')
+  })
+  await http(n1, 'POST /tenants/default/publish', { topic: 'door', qos: 1, payload: 'ordinary' })
+  const other = await device('$share/g/door')
+  client.stream.destroy()
+  await other.received(1)
+  expect(String(other.commands[0]!.payload)).toBe('ordinary')
 })
 
 test('a caller that leaves frees its subscription on the other node', async () => {

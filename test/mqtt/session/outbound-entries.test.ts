@@ -1,6 +1,7 @@
 import { ok } from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
+import { setWithdrawal } from '../../../src/base/message.ts'
 import { encodePresence } from '../../../src/base/presence.ts'
 import type { Feed, FeedEntry } from '../../../src/inbox/index.ts'
 import type { Packet } from '../../../src/mqtt/codec/index.ts'
@@ -59,6 +60,32 @@ const show = (packets: readonly Packet[]) =>
     if (packet.type !== 'publish') return `${packet.type} ${'packetId' in packet ? packet.packetId : ''}`
     return `${packet.payload} ${packet.packetId}${packet.dup ? ' dup' : ''}${packet.retain ? ' retain' : ''}`
   })
+
+describe('the command of a request that times out after 700 ms', () => {
+  const message = setWithdrawal(messageOf({ payload: 'open', qos: 2, timestamp: 0, expirySeconds: 1 }), 300)
+
+  test.each([
+    [699, ['open 2 dup', 'open 0'], []],
+    [700, [], [1]],
+  ])('after %i ms, its retransmission and its live delivery send %j', (nowMs, packets, acknowledged) => {
+    const { outbound, target, feed } = setup({ nowMs: () => nowMs })
+    outbound.deliverEntries(feed, [entryOf(1, { message, dup: true })])
+    const live = new Publication()
+    live.fromMessage(message)
+    outbound.deliver(live, { qos: 0, subscriptionIds: [] } as never)
+    expect([show(target.take()), feed.acknowledged]).toEqual([packets, acknowledged])
+  })
+
+  test('frees the QoS 2 packet id that the client may hold, once that is stored', () => {
+    const { outbound, target, feed, drops } = setup({ nowMs: () => 700 })
+    outbound.deliverEntries(feed, [entryOf(1, { message, qos: 2, dup: true }), entryOf(2, { message, qos: 2 })])
+    expect([target.take(), feed.acknowledged, drops]).toEqual([[], [2], ['expired', 'expired']])
+    feed.pending[0]!.done(null)
+    expect(show(target.take())).toEqual(['pubrel 2'])
+    outbound.onPubcomp(2)
+    expect([feed.acknowledged, outbound.inFlight]).toEqual([[2, 1], 0])
+  })
+})
 
 describe('entries of a queue', () => {
   test('keep their packet id, DUP and RETAIN, and are acknowledged to the feed', () => {

@@ -3,7 +3,7 @@ import type { Reader, Type } from 'protobufjs'
 import { asBuffer } from '../../../base/binary.ts'
 import { errorMessage } from '../../../base/errors.ts'
 import { protobuf } from '../../../base/io/libraries.ts'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../../base/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../../base/message.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 import { schemaOf, withDefaults } from '../../../rpc/services/schema.ts'
 import { BLOCK_RECORDS_MAX } from './blocks.ts'
@@ -147,13 +147,17 @@ function copyFields({ name, schema }: RecordType, decoded: object): BackupRecord
 }
 
 function toProto(message: Message): proto.Message {
-  return { ...message, expirySeconds: message.expirySeconds === NO_EXPIRY ? null : message.expirySeconds }
+  return {
+    withdrawEarlyMs: 0,
+    ...message,
+    expirySeconds: message.expirySeconds === NO_EXPIRY ? null : message.expirySeconds,
+  }
 }
 
 /** Converts the decoded message of a record of the given type. Throws if the record has none. */
 export function messageOf(type: string, message: proto.Message | null): Message {
   if (!message) throw damaged(`a ${type} record has no message`)
-  return {
+  const decoded: Message = {
     topic: message.topic,
     payload: bytesOf(message.payload),
     qos: message.qos as QoS,
@@ -163,6 +167,7 @@ export function messageOf(type: string, message: proto.Message | null): Message 
     timestamp: message.timestamp,
     publisher: message.publisher,
   }
+  return setWithdrawal(decoded, message.withdrawEarlyMs)
 }
 
 function bytesOf(bytes: Uint8Array): Uint8Array {

@@ -35,6 +35,9 @@ export async function restoreBatch(
   for (const record of records) sequence.add(record)
   if (options.tenant !== undefined) checkScope(format, records, options.tenant)
   for (const gate of format.stages.flatMap((stage) => stage.requiredGates?.(records) ?? [])) checkGate(parts, gate)
+  if (!parts.meta.state.isOpen('withdrawn-commands')) {
+    for (const record of records) if ('message' in record) delete record.message?.withdrawEarlyMs
+  }
   const report = new RestoreReport(format)
   const step: RestoreStep = { parts, records, isCivil: parts.meta.state.isOpen(CIVIL_TIME_GATE), options, report }
   if (step.isCivil) step.records = await inClusterTime(step)
