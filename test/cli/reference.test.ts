@@ -6,7 +6,7 @@ import { withNode } from '../../src/cli/common-options.ts'
 import { createProgram } from '../../src/cli/program.ts'
 import { markdownNames, markdownTable, markdownText } from '../config/markdown.ts'
 
-const MARKER = '<!-- The rest of this page is generated.'
+const MARKER = '<!-- The rest of this page is generated'
 const program = createProgram(() => {})
 const help = program.createHelp()
 /** The options that select a node. Most commands have all of them. */

@@ -56,17 +56,14 @@ export function render(tests: readonly NamedTest[]): string {
 
 const INTRODUCTION = `# MQTT conformance
 
-FlockMQ supports MQTT 3.1, 3.1.1 and 5.0. This page lists each test with the normative statements of MQTT 5.0 and 3.1.1 that it
-checks, by their ids in the specifications. The project wrote these tests itself; they are not a certification.
+FlockMQ supports MQTT 3.1, 3.1.1 and 5.0. This page lists each test with the ids of the normative statements that it checks.
+The project wrote these tests itself; they are not a certification.
 
 The tests in \`test/conformance\` send hand-built packets to a complete broker over TCP and WebSocket, and validate every
 packet that comes back. Their client shares no code with the broker. To check the tests themselves, a list of one-line
 bugs is planted in a copy of the broker, and each must make a named test fail.
 
-| Command | Purpose |
-| --- | --- |
-| \`npm run conformance:table\` | Runs the suite and regenerates this page. Edit \`test/conformance/coverage.ts\`, not the page. |
-| \`npm run conformance:mutations\` | Plants the bugs one at a time. Takes several minutes. |
+\`npm run conformance:table\` runs the suite and regenerates this page. \`npm run conformance:mutations\` plants the bugs, which takes several minutes.
 
 ## Where the specification leaves a choice
 

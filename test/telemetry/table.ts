@@ -12,6 +12,8 @@ export interface Row {
 const PAGE = readFileSync('docs/metrics.md', 'utf8')
 const ROW = /^\| `(flockmq_\w+)`(?: \{([\w, ]*)\})?(?: \((\w+)\))? \| ([^|]+) \|$/gm
 const SECTION_LABELS = /^Unless a row gives its own, the labels are \{(.+)\}\.$/m
+/** The endings of help texts that the page omits: it says once that leaders report stored data, and a row names its labels. */
+const IMPLIED_ENDING = /(,? in (ranges|the partitions) that this node leads|, by (\w+ and )?\w+)$/
 
 const sections = PAGE.split('\n## Metric reference\n')[1]!
   .split('\n### ')
@@ -36,6 +38,6 @@ export const SECTIONS: readonly string[] = sections.slice(1).map(({ title }) => 
 /** Returns the page with the given help texts, by metric name, in place of the current descriptions. */
 export function pageWithHelp(help: ReadonlyMap<string, string>): string {
   return PAGE.replace(ROW, (row, name: string, _labels, _type, meaning: string) => {
-    return `${row.slice(0, -`${meaning} |`.length)}${help.get(name) ?? meaning} |`
+    return `${row.slice(0, -`${meaning} |`.length)}${help.get(name)?.replace(IMPLIED_ENDING, '') ?? meaning} |`
   })
 }
