@@ -59,7 +59,8 @@ export function reportRefusal(
     address: socket.remoteAddress,
     listener: socket.listener,
     user,
-    claimedTenant,
+    // Unreadable input names no tenant, so the default tenant must not see its address.
+    claimedTenant: request === null ? '' : claimedTenant,
     message: boundedReason(message),
   })
 }
