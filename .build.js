@@ -23,6 +23,7 @@ const THREADS = [
 const PROCESSES = {
   'loadgen/fleet/main': 'src/loadgen/fleet/main.ts',
   'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts',
+  'node/launch-main': 'src/node/launch-main.ts',
   'node/repair/probe-main': 'src/node/repair/probe-main.ts',
   'node/workers/main': 'src/node/workers/main.ts',
 }
@@ -42,18 +43,22 @@ const BUNDLED = {
 const MANIFEST = JSON.parse(readFileSync('package.json', 'utf8'))
 const INSTALLED = Object.keys({ ...MANIFEST.dependencies, ...MANIFEST.optionalDependencies })
 
-const NODE = 'node --max-semi-space-size=32 --initial-heap-size=256'
+const IS_WINDOWS = process.platform === 'win32'
+const NODE_ON_WINDOWS = 'node --max-semi-space-size=32 --initial-heap-size=256'
+/** Runs src/node/launch-main.ts, without the user's preloads or debugger. `$0` may be a symbolic link. */
+const PLAN = `NODE_OPTIONS= NODE_EXTRA_CA_CERTS= node --no-warnings -e 'require(path.join(fs.realpathSync(process.argv[1]), "../node/launch-main.js"))' -- "$0" "$NODE_OPTIONS"`
+/** Only long-running commands repay that extra process. The others keep V8's defaults, which follow a container's limit. */
+const SET_HEAP_FLAGS = `heap_flags=; case $1 in start|cluster|backup|restore|bench) eval "$(${PLAN})";; esac`
 /** Debian's /bin/sh drops variables with `-` or `.` in their names. This passes them on to src/main.ts, from Linux's copy. */
 const KEEP_VARIABLES = `LAUNCHER_FLOCKMQ_VARIABLES="$(exec 2>/dev/null; grep -z '^FLOCKMQ_[^=]*[^A-Za-z0-9_=][^=]*=' /proc/$$/environ | base64)"`
 /**
- * The first lines of build/main.js. V8 accepts the heap flags only at startup, and BusyBox has no `env -S` to pass them
- * in a shebang. So the second line is both a shell command that starts Node.js and a JavaScript no-op. Windows has no
- * /bin/sh: there, npm copies the flags from the shebang into its own launcher.
+ * The first lines of build/main.js. V8 accepts the heap flags only at startup, and they depend on the memory limit. So
+ * the second line is both a shell command that starts Node.js and a JavaScript no-op. Windows has no /bin/sh: there, npm
+ * copies fixed flags from the shebang into its own launcher.
  */
-const LAUNCHER =
-  process.platform === 'win32'
-    ? `#!/usr/bin/env -S ${NODE}`
-    : `#!/bin/sh\n':' //; ${KEEP_VARIABLES} exec ${NODE} -- "$0" "$@"`
+const LAUNCHER = IS_WINDOWS
+  ? `#!/usr/bin/env -S ${NODE_ON_WINDOWS}`
+  : `#!/bin/sh\n':' //; ${SET_HEAP_FLAGS}; ${KEEP_VARIABLES} exec node $heap_flags -- "$0" "$@"`
 
 /**
  * build/index.cjs, the entry for `require('flockmq')`. It loads the ES module with Node.js's own loader, so both entries
@@ -100,6 +105,9 @@ async function bundle() {
   })
   checkRelativeUrls(output)
   chmodSync('build/main.js', 0o755)
+  // The npm scripts run "build/flockmq", which every system's shell finds. Windows cannot execute main.js.
+  if (IS_WINDOWS) writeFileSync('build/flockmq.cmd', `@${NODE_ON_WINDOWS} "%~dp0main.js" %*\r\n`)
+  else writeFileSync('build/flockmq', '#!/bin/sh\nexec "$(dirname "$0")/main.js" "$@"\n', { mode: 0o755 })
   writeFileSync('build/build-id', `${idOf(output)}\n`)
   writeFileSync('build/index.cjs', REQUIRE_ENTRY)
   const packages = packagesIn([...output, ...browserOutput])

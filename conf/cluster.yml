@@ -43,12 +43,13 @@ store:
   # Storage engine. 'auto' uses RocksDB, or LMDB on platforms without a RocksDB binary. An existing data
   # directory keeps its engine. 'memory' loses all state on exit. (one of auto, rocksdb, lmdb, memory)
   #engine: auto
-  # Size of the block cache (RocksDB only). Each kind of data gets a fixed share of it, and at most 4 GiB.
-  # (bytes from 4MiB to 1024GiB)
+  # Size of the block cache (RocksDB only). Each kind of data gets a fixed share of it, and at most 4 GiB. The
+  # default is lower with less than 1 GiB of memory. (bytes from 4MiB to 1024GiB)
   #cacheBytes: 64MiB
   # Memory for memtables (RocksDB only). The write-ahead log grows to about five times this size, and by 512
   # MiB more with streams. Below 32MiB, streams keep far more files open. With gigabytes of queued messages, a
-  # larger value reduces disk writes. (bytes from 4MiB to 1GiB)
+  # larger value reduces disk writes. The default is lower with less than 1 GiB of memory. (bytes from 4MiB to
+  # 1GiB)
   #memtableBytes: 52MiB
   # Maximum bytes per second that this node sends to copy replicas to other nodes. Lower it if copies saturate
   # the network. (bytes from 1MiB to 1024GiB)
@@ -238,12 +239,12 @@ mqtt:
     # counting towards the limit after one second. (an integer from 1 to 100000)
     #handshakesMax: 256
     # Maximum helper processes that handle TLS during connection storms, so that handshakes do not delay
-    # messages. They start on demand; 0 disables them. (an integer from 0 to 16) If unset: 2, or 0 on a single
-    # core.
+    # messages. They start on demand; 0 disables them. (an integer from 0 to 16) If unset: 2, fewer with less
+    # than 1 GiB of memory, and 0 on a single core.
     #tlsProcessesMax:
     # Maximum concurrent slow password hashes of each process. Each takes a thread, and by default 32 MiB and
     # about 100 ms. (an integer from 1 to 64) If unset: all cores but one, divided by node.workers, with at
-    # most one per 512 MiB of memory and at least 2.
+    # most one per 512 MiB of memory and at least 2 (1 below 480 MiB).
     #passwordHashesMax:
     # Maximum unsent bytes per connection. Above it, QoS 0 messages to that client are dropped and QoS 1 and 2
     # messages wait. (bytes from 64KiB to 1GiB)
@@ -251,7 +252,7 @@ mqtt:
     # Resident memory of the node and its TLS processes above which new connections are refused. Cached pages
     # of mapped files, such as the LMDB database, do not count. Connections are also refused above 75% of the
     # JavaScript heap limit (--max-old-space-size). (bytes from 64MiB to 1024GiB) If unset: 75% of the memory
-    # of the machine or container.
+    # of the machine or container, and at least 224 MiB.
     #processBytesMax:
     # Maximum bytes in the input and output buffers of all connections. Above it, the connections with the
     # largest buffers are closed. (bytes from 16MiB to 1024GiB) If unset: 25% of the memory of the machine or

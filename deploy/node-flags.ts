@@ -1,5 +1,5 @@
-/**
- * The Node.js flags that a broker runs with, which make garbage collection less frequent. The benchmarks use this
- * list, and a test checks that every deployment file has the same flags.
- */
-export const NODE_FLAGS: readonly string[] = ['--max-semi-space-size=32', '--initial-heap-size=256']
+import { AMPLE_PLAN } from '../src/base/memory-plan.ts'
+import { heapFlags } from '../src/node/launch-settings.ts'
+
+/** The Node.js flags that the `flockmq` command gives a node with ample memory. The benchmarks use them. */
+export const NODE_FLAGS: readonly string[] = heapFlags(AMPLE_PLAN)

@@ -33,5 +33,5 @@ EXPOSE 1883 8083 8091 7946/tcp 7946/udp 7947
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
     CMD ["node", "-e", "const { FLOCKMQ_NODE_DATA: data, FLOCKMQ_API_PORT: port = 8091 } = process.env; const urls = [`http://127.0.0.1:${port}`, `https://127.0.0.1:${port}`]; try { urls.unshift(/^http.*/m.exec(fs.readFileSync(`${data}/flockmq.pid`))[0]) } catch {}; const probe = (url = urls.shift() ?? process.exit(1)) => (url.startsWith('https') ? https : http).get(`${url}/healthz`, { rejectUnauthorized: false }, ({ statusCode }) => process.exit(statusCode === 200 ? 0 : 1)).on('error', () => probe()); probe()"]
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["node", "--max-semi-space-size=32", "--initial-heap-size=256", "/opt/flockmq/build/main.js"]
+ENTRYPOINT ["/opt/flockmq/build/main.js"]
 CMD ["start"]

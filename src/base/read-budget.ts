@@ -1,5 +1,4 @@
-/** The size of the budget in a process with enough memory. */
-const READ_BYTES_MAX = 96 * 1024 * 1024
+import { AMPLE_PLAN } from './memory-plan.ts'
 
 /**
  * The memory for the messages that a process has read ahead of its consumers. Queues and streams each have a third
@@ -10,7 +9,7 @@ export class ReadBudget {
   queueBytes = 0
   streamBytes = 0
 
-  constructor(bytesMax = READ_BYTES_MAX) {
+  constructor(bytesMax = AMPLE_PLAN.readBytesMax) {
     this.bytesMax = bytesMax
   }
 

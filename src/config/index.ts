@@ -2,6 +2,7 @@ import { existsSync, realpathSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
 import { join, resolve, sep } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
+import { planMemory } from '../base/memory-plan.ts'
 import { parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
 import { checksPasswords } from './auth-providers.ts'
 import { configObject, readConfigFile } from './config-file.ts'
@@ -61,15 +62,6 @@ export interface InspectedConfig extends LoadedConfig {
   knowsDataDirectory: boolean
 }
 
-/**
- * The default maximum number of child processes that terminate TLS. One takes the clients that reconnect after a
- * restart, which leaves the other for later surges of connections.
- */
-const TLS_PROCESSES = 2
-/** The memory that `node.workers: auto` requires per worker: for its heap and clients, and a share of the main process. */
-const WORKER_BYTES = 512 * 2 ** 20
-/** The memory that the default of `passwordHashesMax` requires per hash: twice what the most expensive one takes. */
-const HASH_BYTES = 512 * 2 ** 20
 const PREFIX = 'FLOCKMQ_'
 /**
  * The environment variable that names the configuration file, like the `--config` flag. It does not map to a
@@ -105,6 +97,7 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
     layers.addSetting(text)
   const { values, origins, changed, hidden, ambiguous, unresolved } = layers.build()
   const config = complete(values as unknown as Config, request.machine)
+  applyMemoryPlan(config, request.machine, origins)
   const problems = layers.problems()
   for (const [key, problem] of unresolved) {
     if (only === undefined || only.some((prefix) => key.startsWith(prefix))) problems.push(problem)
@@ -121,7 +114,7 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
     ...moved,
     ...keepVerifiersFromSecret(config, layers, request.file),
     ...ofRules.warnings,
-    ...findWarnings(config, withoutDefaultHashes(changed, config, request.machine)).filter(isIndependent),
+    ...findWarnings(config, withoutPlanned(changed, config, request.machine)).filter(isIndependent),
   ]
   return { ...result, warnings, problems: [...problems, ...checkRules(config).filter(isIndependent)] }
 }
@@ -200,12 +193,6 @@ function isServiceLink(name: string, text: string): boolean {
   )
 }
 
-/**
- * Lower bound for the default of the memory limit `processBytesMax`. That default is a fraction of the available
- * memory, which in a tiny container would be less than an idle broker uses.
- */
-const PROCESS_BYTES_MIN = 256 * 1024 * 1024
-const HELD_BYTES_MIN = 64 * 1024 * 1024
 const DEFAULT_PORTS: Record<ListenerConfig['type'], number> = {
   tcp: 1883,
   tls: 8883,
@@ -228,15 +215,7 @@ function complete(config: Config, machine: Machine): Config {
     // Remove the brackets from an IPv6 address that is written as in a URL, such as `[::1]`.
     address.host &&= address.host.replace(/^\[(.*:.*)\]$/, '$1')
   }
-  if ((config.node.workers as number | 'auto') === 'auto') {
-    const fitting = Math.min(WORKERS_MAX, machine.cores, Math.floor(machine.memoryBytes / WORKER_BYTES))
-    config.node.workers = config.node.roles.includes('mqtt') ? Math.max(1, fitting) : 1
-  }
   config.rpc.host ??= config.cluster.host
-  config.mqtt.limits.processBytesMax ??= Math.max(PROCESS_BYTES_MIN, Math.floor(machine.memoryBytes * 0.75))
-  config.mqtt.limits.heldBytesMax ??= Math.max(HELD_BYTES_MIN, Math.floor(machine.memoryBytes * 0.25))
-  config.mqtt.limits.tlsProcessesMax ??= machine.cores > 1 ? TLS_PROCESSES : 0
-  config.mqtt.limits.passwordHashesMax ??= defaultHashesMax(config, machine)
   for (const listener of Object.values(config.mqtt.listeners)) {
     listener.port ??= DEFAULT_PORTS[listener.type]
     if (listener.type === 'ws' || listener.type === 'wss') listener.path ??= '/mqtt'
@@ -244,13 +223,27 @@ function complete(config: Config, machine: Machine): Config {
   return config
 }
 
-function defaultHashesMax({ node }: Config, machine: Machine): number {
-  const hashes = Math.min(64, machine.cores - 1, machine.memoryBytes / HASH_BYTES)
-  return Math.max(2, Math.floor(hashes / node.workers))
+/** Fills in the defaults that depend on the memory limit. */
+function applyMemoryPlan({ node, mqtt, store }: Config, machine: Machine, origins: LoadedConfig['origins']): void {
+  if ((node.workers as number | 'auto') === 'auto') {
+    node.workers = node.roles.includes('mqtt') ? Math.min(WORKERS_MAX, planMemory(machine).workers) : 1
+  }
+  const plan = planMemory(machine, node.workers)
+  for (const key of ['processBytesMax', 'heldBytesMax', 'tlsProcessesMax', 'passwordHashesMax'] as const) {
+    mqtt.limits[key] ??= plan[key]
+  }
+  for (const key of ['cacheBytes', 'memtableBytes'] as const) {
+    if ((origins.get(`store.${key}`) ?? 'default') === 'default') store[key] = plan[key]
+  }
 }
 
-/** `config print` writes out the computed `passwordHashesMax`, which must not count as a change of that key. */
-function withoutDefaultHashes(changed: ReadonlySet<string>, config: Config, machine: Machine): ReadonlySet<string> {
-  if (config.mqtt.limits.passwordHashesMax !== defaultHashesMax(config, machine)) return changed
-  return new Set([...changed].filter((key) => key !== 'mqtt.limits.passwordHashesMax'))
+/** `config print` writes out the computed defaults, which must not count as changes of their keys. */
+function withoutPlanned(changed: ReadonlySet<string>, config: Config, machine: Machine): ReadonlySet<string> {
+  const plan = planMemory(machine, config.node.workers)
+  const isPlanned: Record<string, boolean> = {
+    'mqtt.limits.passwordHashesMax': config.mqtt.limits.passwordHashesMax === plan.passwordHashesMax,
+    'store.cacheBytes': config.store.cacheBytes === plan.cacheBytes,
+    'store.memtableBytes': config.store.memtableBytes === plan.memtableBytes,
+  }
+  return new Set([...changed].filter((key) => !isPlanned[key]))
 }

@@ -55,7 +55,7 @@ export const LIMIT_OPTIONS = {
   tlsProcessesMax: {
     type: 'integer',
     default: null,
-    absent: '2, or 0 on a single core',
+    absent: '2, fewer with less than 1 GiB of memory, and 0 on a single core',
     min: 0,
     max: 16,
     unit: 'count',
@@ -65,7 +65,8 @@ export const LIMIT_OPTIONS = {
   passwordHashesMax: {
     type: 'integer',
     default: null,
-    absent: 'all cores but one, divided by node.workers, with at most one per 512 MiB of memory and at least 2',
+    absent:
+      'all cores but one, divided by node.workers, with at most one per 512 MiB of memory and at least 2 (1 below 480 MiB)',
     min: 1,
     max: 64,
     unit: 'count',
@@ -86,7 +87,7 @@ export const LIMIT_OPTIONS = {
     type: 'integer',
     reload: 'always',
     default: null,
-    absent: '75% of the memory of the machine or container',
+    absent: '75% of the memory of the machine or container, and at least 224 MiB',
     min: 64 * MIB,
     max: 1024 * 1024 * MIB,
     unit: 'bytes',

@@ -17,7 +17,8 @@ export const STORE_OPTIONS = {
     min: 4 * MIB,
     max: 1024 * 1024 * MIB,
     unit: 'bytes',
-    sentence: 'Size of the block cache (RocksDB only). Each kind of data gets a fixed share of it, and at most 4 GiB.',
+    sentence:
+      'Size of the block cache (RocksDB only). Each kind of data gets a fixed share of it, and at most 4 GiB. The default is lower with less than 1 GiB of memory.',
   },
   memtableBytes: {
     type: 'integer',
@@ -26,7 +27,7 @@ export const STORE_OPTIONS = {
     max: 1024 * MIB,
     unit: 'bytes',
     sentence:
-      'Memory for memtables (RocksDB only). The write-ahead log grows to about five times this size, and by 512 MiB more with streams. Below 32MiB, streams keep far more files open. With gigabytes of queued messages, a larger value reduces disk writes.',
+      'Memory for memtables (RocksDB only). The write-ahead log grows to about five times this size, and by 512 MiB more with streams. Below 32MiB, streams keep far more files open. With gigabytes of queued messages, a larger value reduces disk writes. The default is lower with less than 1 GiB of memory.',
   },
   copyBytesPerSecond: {
     type: 'integer',

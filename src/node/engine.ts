@@ -6,6 +6,7 @@ import type { Config } from '../config/index.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import { MemoryEngine } from '../kv/engine/memory/engine.ts'
 import type { NodeContext } from './contract.ts'
+import { memoryPlan } from './memory-limits.ts'
 
 type DiskEngine = 'rocksdb' | 'lmdb'
 /** The store's configuration, and the node's memory limit if it serves clients. */
@@ -86,7 +87,9 @@ export async function openEngine(
 async function openRocks<Shared extends { path: string }>(shared: Shared, options: StoreOptions) {
   const { RocksEngine } = await import('../kv/engine/rocksdb/engine.ts')
   const { cacheBytes, memtableBytes, processBytesMax = 0 } = options
-  return await RocksEngine.open({ ...shared, tuning: { cacheBytes, memtableBytes, processBytesMax } })
+  const { readCacheBytes, isTight } = memoryPlan()
+  const tuning = { cacheBytes, memtableBytes, readCacheBytes, processBytesMax }
+  return await RocksEngine.open({ tuning, ...shared, ...(isTight && { prefetchFromBytes: Number.POSITIVE_INFINITY }) })
 }
 
 async function openLmdb<Shared extends { path: string }>(shared: Shared) {

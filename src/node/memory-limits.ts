@@ -1,6 +1,7 @@
 import { totalmem } from 'node:os'
 import { getHeapStatistics } from 'node:v8'
-import { lowestLimit, type ReadText, readOrEmpty } from './cgroup.ts'
+import { type MemoryPlan, planMemory } from '../base/memory-plan.ts'
+import { cores, lowestLimit, type ReadText, readOrEmpty } from './cgroup.ts'
 
 const MIB = 1024 * 1024
 /**
@@ -38,6 +39,10 @@ export function oldGenerationBytesMax(heapLimit: number, flags: string): number 
 export function memoryBytes(): number {
   // `process.constrainedMemory()` returns 0 or a huge number if there is no memory limit.
   return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY, cgroupBytesMax(readOrEmpty))
+}
+
+export function memoryPlan(): MemoryPlan {
+  return planMemory({ memoryBytes: memoryBytes(), cores: cores() })
 }
 
 /** The lowest memory limit of this process's control group and its ancestors. */

@@ -36,6 +36,7 @@ import { SuccessionFile } from './data-dir/succession-file.ts'
 import { exitOnDiskFailure } from './engine.ts'
 import { connectionsBeside, connectionsWithin, openFilesMax, storeFilesWithin } from './fd-limit.ts'
 import { hasStoredData } from './has-data.ts'
+import { memoryPlan } from './memory-limits.ts'
 import { LastCopy } from './mend/last-copy.ts'
 import { apiTokens, mqttOptions } from './options.ts'
 import { CONFIGURED_MS_MAX } from './pending-definitions.ts'
@@ -438,6 +439,7 @@ function openRanges(
     fatal,
     hangMs: config.store.hangMs,
     copyBytesPerSecond: config.store.copyBytesPerSecond,
+    storeLimits: { deferredBytesMax: memoryPlan().deferredBytesMax },
     scrubIntervalMs: config.store.scrubIntervalMs,
     filesMax,
     usage,
@@ -456,7 +458,10 @@ function startNodeServices(
   clientsLog: Logger,
   bans: BanList,
 ): Services {
+  const { matchCacheBytes, readBytesMax } = memoryPlan()
   return startServices({
+    matchCacheBytes,
+    readBytesMax,
     clock,
     hlc: clock.hlc,
     random: systemRandom,

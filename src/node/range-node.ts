@@ -42,6 +42,7 @@ import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { StoreLinks } from '../kv/remote/store-links.ts'
 import type { RepairPort } from '../kv/store/lifecycle/repair-port.ts'
+import type { StoreLimits } from '../kv/store/limits.ts'
 import { SCRUB_INTERVAL_MS } from '../kv/store/scrub/contract.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
@@ -70,6 +71,7 @@ export interface RangeNodeOptions {
   repair?: RepairPort | undefined
   /** While a disk write has been in flight for longer than this many ms, the node reports that its disk is stalled. */
   hangMs: number
+  storeLimits?: Partial<StoreLimits>
   /** The bandwidth limit for outgoing snapshots. Default 256 MiB/s. */
   copyBytesPerSecond?: number
   /** The time between the starts of two passes of the scrub. Default one minute. */
@@ -441,6 +443,7 @@ export class RangeNode implements MetricSource {
       defer,
       fatal,
       pressureLimits,
+      limits: this.#options.storeLimits ?? {},
       lossy,
       repair: this.#options.repair,
       clock,

@@ -6,6 +6,7 @@ import type { Health } from '../base/health.ts'
 import type { HybridClock } from '../base/hlc.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
+import { AMPLE_PLAN } from '../base/memory-plan.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { ReadBudget } from '../base/read-budget.ts'
 import { ReadScheduler } from '../base/read-scheduler.ts'
@@ -60,8 +61,6 @@ import { routeEventReporter } from './route-events.ts'
 import { NodeRouteGc } from './route-gc.ts'
 import { Wills } from './wills.ts'
 
-/** Approximate size limit of the cache from topics to matching routes. */
-const MATCH_CACHE_BYTES_MAX = 128 * 1024 * 1024
 const LOADING_ROUTES = { part: 'dist', message: 'The node is still loading subscriptions into its routing table' }
 
 export interface ServiceOptions {
@@ -89,6 +88,8 @@ export interface ServiceOptions {
   matches?: boolean
   /** The node's packet size limit, for the messages that rules make. */
   packetBytesMax?: number
+  /** Approximate size limit of the cache from topics to matching routes. Default: that of a large host. */
+  matchCacheBytes?: number
   /** Whether to refuse clients and publishes until the cluster has finished a restore. */
   awaitsRestore?: boolean
   others: RemoteMqttServers
@@ -392,13 +393,13 @@ function rowsOf(
 
 function startDist(
   serve: RangeLayer['serve'],
-  { clock, random, plugins, defer, scheduler, ranges }: ScheduledOptions,
+  { clock, random, plugins, defer, scheduler, ranges, matchCacheBytes }: ScheduledOptions,
 ): DistService {
   return createDist({
     serve,
     defer,
     scheduler,
-    cacheBytesMax: MATCH_CACHE_BYTES_MAX,
+    cacheBytesMax: matchCacheBytes ?? AMPLE_PLAN.matchCacheBytes,
     seed: random.below(2 ** 31),
     leased: { leases: ranges.matchLeases, clock },
     changed: routeEventReporter(plugins.events),

@@ -267,7 +267,7 @@ describe('systemd', () => {
     'systemd-analyze accepts the unit and rates it as hardened (skipped without systemd)',
     () => {
       // systemd-analyze requires the executable to exist, so use this machine's Node.js.
-      const file = writtenAs('flockmq.service', unit.replaceAll('/usr/bin/node', process.execPath))
+      const file = writtenAs('flockmq.service', unit.replaceAll(/(?<=^Exec(Start|Stop)=-?)\/\S+/gm, process.execPath))
       const { status, output } = run('verify', file)
       // Ignore messages about other units on this machine.
       expect(output.split('\n').filter((line) => line.includes('flockmq'))).toEqual([])

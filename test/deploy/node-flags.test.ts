@@ -3,11 +3,13 @@ import { expect, test } from 'vitest'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 
 test.each([
-  'package.json',
-  '.build.js',
-  'deploy/systemd/flockmq.service',
-  'deploy/docker/Dockerfile',
-  'docs/deployment.md',
-])('%s has the Node.js flags that the benchmarks use', (path) => {
-  expect(readFileSync(path, 'utf8').replaceAll('", "', ' ')).toContain(NODE_FLAGS.join(' '))
+  ['package.json', '"start": "\\"build/flockmq\\" start"'],
+  ['deploy/systemd/flockmq.service', 'ExecStart=/opt/flockmq/build/main.js start'],
+  ['deploy/docker/Dockerfile', 'ENTRYPOINT ["/opt/flockmq/build/main.js"]'],
+])('%s starts a node through the launcher, which sets the heap flags', (path, command) => {
+  expect(readFileSync(path, 'utf8')).toContain(command)
+})
+
+test('the launcher for Windows has the flags of a large host', () => {
+  expect(readFileSync('.build.js', 'utf8')).toContain(NODE_FLAGS.join(' '))
 })

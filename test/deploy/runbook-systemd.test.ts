@@ -19,7 +19,7 @@ afterAll(() => {
 /** Moves the host's paths into the test's directory, and drops the change of user. */
 function local(text: string): string {
   return text
-    .replaceAll(/\/usr\/bin\/node .*?main\.js/g, 'flockmq')
+    .replaceAll(/(\/usr\/bin\/node |^|(?<=; ))\/opt\/flockmq\/build\/main\.js/g, 'flockmq')
     .replaceAll(/-o flockmq -g flockmq |runuser -u flockmq -- /g, '')
     .replaceAll(/(?<=[ =])\/(?=etc\/|var\/)/g, `${root}/`)
     .replaceAll('/opt/flockmq', resolve('.'))

@@ -40,8 +40,8 @@ test.skipIf(!hasBusybox && !process.env.CI)(
     symlinkSync(await builtMain(), link)
     expect(readFileSync(link, 'utf8').split('\n', 1)).toEqual(['#!/bin/sh'])
     const env = { ...process.env, NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(PRINT_ARGUMENTS)}` }
-    const args = ['pub', '-m', 'two words', '', '$HOME']
-    for (const [program, ...rest] of [[link], ['busybox', 'sh', link]]) {
+    const args = ['start', '-m', 'two words', '', '$HOME']
+    for (const [program, ...rest] of [[link], ['busybox', 'sh', link], ['build/flockmq']]) {
       const output = execFileSync(program!, [...rest, ...args], { env, encoding: 'utf8' })
       expect(JSON.parse(output)).toEqual([NODE_FLAGS, args])
     }

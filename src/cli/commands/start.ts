@@ -1,13 +1,16 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { NETWORK_PART, STANDBY_PART } from '../../base/health.ts'
+import { collectBuffersEarly } from '../../base/io/buffer-collector.ts'
 import type { Logger } from '../../base/logging.ts'
+import { MEMORY_BYTES_MIN } from '../../base/memory-plan.ts'
 import type { Config } from '../../config/index.ts'
 import type { ConfigSource, RunningNode } from '../../node/contract.ts'
 import { LOG_FILE, openDataDirectory } from '../../node/data-dir/data-dir.ts'
 import type { DirectoryLock } from '../../node/data-dir/lock.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
 import { withKubernetesZone } from '../../node/kubernetes-zone.ts'
+import { memoryBytes, memoryPlan } from '../../node/memory-limits.ts'
 import { version } from '../../node/version.ts'
 import { notifyParent } from '../daemon.ts'
 import { nodeListeningAt } from '../default-ports.ts'
@@ -73,6 +76,7 @@ async function runNode(
   const { config, warnings } = configSource.initial
   warnAboutEnvironment(config, dataDir.lock, log)
   for (const warning of warnings) log.warn({}, `Configuration: ${warning}`)
+  if (memoryPlan().isTight) collectBuffersEarly()
   const { startNode } = await import('../../node/index.ts')
   const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version(), refuse, configSource }
   const publish = ({ listeners }: RunningNode) =>
@@ -238,6 +242,12 @@ function warnAboutEnvironment(config: Config, lock: DirectoryLock, log: Logger):
     log.warn({}, 'File locking is not available: nothing stops another container from using this data directory')
   }
   if (process.getuid?.() === 0) log.warn({}, 'Running as root: use an unprivileged user instead')
+  if (memoryBytes() < MEMORY_BYTES_MIN) {
+    log.warn(
+      { memoryBytes: memoryBytes(), requiredBytes: MEMORY_BYTES_MIN },
+      'Memory limit is below the supported minimum: raise it to 256 MiB, or the kernel may kill the node under load',
+    )
+  }
   const filesMax = openFilesMax()
   if (filesMax < Math.min(config.mqtt.limits.connectionsMax, 10_000)) {
     log.warn(

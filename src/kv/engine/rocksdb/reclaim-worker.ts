@@ -7,6 +7,7 @@ import { readdir, statfs } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parentPort, workerData } from 'node:worker_threads'
 import binding, { type Columns } from 'rocksdb/binding.js'
+import { collectYoungBuffers } from '../../../base/io/buffer-collector.ts'
 import { isBulk } from '../../../base/key-spaces.ts'
 import { keyAfter } from '../bytes.ts'
 import { diskSpace } from '../disk/disk-space.ts'
@@ -77,6 +78,7 @@ async function measure(name: ColumnName, bytesMax: number): Promise<number | nul
         if (bytes >= end) return keyAfter(rows.at(-2)!)
       }
     })
+    collectYoungBuffers()
   }
   return bytes <= bytesMax ? bytes : null
 }

@@ -1,0 +1,28 @@
+/** The parts of the memory plan that V8 and the C library accept only when a process starts. */
+import type { MemoryPlan } from '../base/memory-plan.ts'
+
+const MIB = 1024 * 1024
+
+/**
+ * By default, glibc keeps freed memory in up to eight arenas per core of the host, and stops returning large blocks to
+ * the kernel once it has seen a few. Other C libraries ignore these variables.
+ */
+const TIGHT_MALLOC = { MALLOC_ARENA_MAX: 2, MALLOC_MMAP_THRESHOLD_: 128 * 1024 }
+
+/** Returns the heap flags of Node.js, without those that `nodeOptions`, the value of NODE_OPTIONS, already has. */
+export function heapFlags(plan: MemoryPlan, nodeOptions = ''): string[] {
+  const flags = { 'max-semi-space-size': plan.semiSpaceBytes / MIB, 'initial-heap-size': plan.initialHeapBytes / MIB }
+  return Object.entries(flags)
+    .filter(([name, value]) => value > 0 && !nodeOptions.replaceAll('_', '-').includes(`--${name}`))
+    .map(([name, value]) => `--${name}=${value}`)
+    .concat(plan.isTight ? ['--expose-gc'] : [])
+}
+
+/** Returns the shell commands that the launcher in .build.js evaluates. Variables that are set keep their values. */
+export function launchScript(plan: MemoryPlan, nodeOptions: string): string {
+  const variables = Object.entries(plan.isTight ? TIGHT_MALLOC : {})
+  return [
+    ...variables.map(([name, value]) => `export ${name}="\${${name}:-${value}}"`),
+    `heap_flags='${heapFlags(plan, nodeOptions).join(' ')}'`,
+  ].join('\n')
+}
