@@ -264,8 +264,9 @@ class BrokerEnd implements Transport {
     while (!this.#paused && !this.#ended) {
       const next = this.#unread.shift()
       if (next === undefined) return this.#inputEnded ? this.#close() : undefined
-      this.#line.machine.budget?.chargeRead(next)
       const size = next.copy(shared)
+      if (size < next.length) this.#unread.unshift(next.subarray(size))
+      this.#line.machine.budget?.chargeRead(next.subarray(0, size))
       this.onData(shared.subarray(0, size))
       shared.fill(0xa5, 0, size)
     }
