@@ -8,6 +8,9 @@ export interface Warned {
   warnings?: string[]
 }
 
+/** Returns the warnings for a rule on these source networks, if a proxy hides the clients' addresses. */
+export type NetworkWarnings = (networks: readonly string[]) => string[]
+
 /** Maximum warnings of one record or one imported file. */
 export const WARNINGS_MAX = 20
 

@@ -1,7 +1,7 @@
 import type { BanList, FlappingOptions } from '../auth/index.ts'
 import type { QueueingDelay } from '../base/queueing-delay.ts'
 import type { ListConsumers } from './admission/index.ts'
-import type { Metadata } from './lifecycle/exclusions.ts'
+import type { AddressObserver, Metadata } from './lifecycle/exclusions.ts'
 import type { UserConnections } from './lifecycle/user-connections.ts'
 import type { CertificatesInUse } from './listener/certificate-reloader.ts'
 import type { Handoff, ListenerOptions } from './listener/index.ts'
@@ -36,6 +36,7 @@ export type MqttParts = Services<
   inbox: { readonly filling?: { consumers: ListConsumers } }
   /** The bans of the cluster. If absent, no client is banned. */
   bans?: BanList
+  addresses?: AddressObserver
   /** Counts the users' connections in the cluster. If absent, only those of this process count. */
   userConnections?: UserConnections
   /** Whether this node has the cluster metadata yet. */

@@ -392,7 +392,7 @@ export class MqttServer implements MetricSource {
       stopping: () => this.#stopping,
       leavesWills: () => this.#leavesWills,
       flapping,
-      exclusions: new Exclusions(parts.bans ?? null, parts.metadata, parts.barriers),
+      exclusions: new Exclusions(parts.bans ?? null, parts.metadata, parts.barriers, parts.addresses),
       presenceClients: new PresenceClients(parts.clock),
     }
     return {

@@ -36,6 +36,7 @@ import { SuccessionFile } from './data-dir/succession-file.ts'
 import { exitOnDiskFailure } from './engine.ts'
 import { connectionsBeside, connectionsWithin, openFilesMax, storeFilesWithin } from './fd-limit.ts'
 import { hasStoredData } from './has-data.ts'
+import { HiddenAddresses } from './hidden-addresses.ts'
 import { memoryPlan } from './memory-limits.ts'
 import { LastCopy } from './mend/last-copy.ts'
 import { apiTokens, mqttOptions } from './options.ts'
@@ -288,9 +289,10 @@ async function serve(
   const reloader = createReloader({ ...parts, context, configured, logLevels, listening, api: () => starting })
   metrics.push(connectors.metrics)
   const adminRoutes = [...configRoutes(reloader), ...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes]
+  const hidden = new HiddenAddresses(parts)
   adminRoutes.push(
     ...connectors.routes,
-    ...banRoutes(new BanAdmin(ranges.records, bans, civilClock(clock))),
+    ...banRoutes(new BanAdmin(ranges.records, bans, civilClock(clock), (networks) => hidden.warnings(networks))),
     ...audit.routes,
   )
   const { routes: monitorRoutes, usage } = startMonitor(parts, rangeAdmin, stops)
@@ -373,7 +375,7 @@ function watchDamage({ served: { engine, files }, restarts, stops }: Assembly, c
 
 /** Returns null if this node has no mqtt role. */
 function createMqttServer(
-  { config, services, ranges, plugins, clock }: Omit<NodeParts, 'mqtt'>,
+  { config, cluster, services, ranges, plugins, clock, log }: Omit<NodeParts, 'mqtt'>,
   own: Pick<
     MqttParts,
     'bans' | 'balancer' | 'log' | 'node' | 'handoff' | 'certificatesInUse' | 'ticketSecrets' | 'connectionsFitting'
@@ -388,7 +390,11 @@ function createMqttServer(
     // A restore may have begun while the node was down.
     arrival: () => ranges.currentMetadata.arrival(),
   }
-  return new MqttServer({ ...services.parts, ...plugins, metadata, clients, clock, ...own }, mqttOptions(config))
+  const addresses = new HiddenAddresses({ config, cluster, log })
+  return new MqttServer(
+    { ...services.parts, ...plugins, metadata, addresses, clients, clock, ...own },
+    mqttOptions(config),
+  )
 }
 
 /** Returns what the TLS listeners of a node's main process and of its workers have in common. */

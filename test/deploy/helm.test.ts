@@ -114,6 +114,21 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     expect(schemes).toEqual(Array(6).fill(scheme))
   })
 
+  test.each([
+    [{ service: { type: 'LoadBalancer' } }, 'Cluster'],
+    [{ service: { type: 'NodePort', externalTrafficPolicy: 'Local' } }, undefined],
+    [
+      {
+        service: { type: 'NodePort' },
+        config: { mqtt: { listeners: { tcp: { proxyProtocol: 'required' }, ws: { trustedProxies: ['10.0.0.1'] } } } },
+      },
+      undefined,
+    ],
+  ])('with %j, the traffic policy that nodes warn of is %s', async (values, policy) => {
+    const { env } = podOf(await render(values)).spec.containers[0]
+    expect(env.find(({ name }: Document) => name === 'K8S_EXTERNAL_TRAFFIC_POLICY')?.value).toBe(policy)
+  })
+
   test('generates secrets and a users file that `config check` accepts', async () => {
     const all = await render()
     const secret = secretOf(all)

@@ -58,7 +58,7 @@ config: {}
 service:
   type: ClusterIP
   annotations: {}
-  # For LoadBalancer and NodePort. Local preserves the clients' addresses.
+  # For LoadBalancer and NodePort. Local preserves the clients' addresses, which source networks and address bans need.
   externalTrafficPolicy: Cluster
   # PreferDualStack or RequireDualStack accepts clients over both IPv4 and IPv6.
   ipFamilyPolicy: ""

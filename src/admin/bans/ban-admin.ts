@@ -14,7 +14,7 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
-import { banWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
+import { banWarnings, type NetworkWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 
 export type BanInfo = Ban & Warned
 
@@ -49,11 +49,13 @@ const PRUNED_MAX = RECORD_LIMITS.batchMax / 2
  */
 export class BanAdmin {
   readonly #records: RecordStore
+  readonly #networkWarnings: NetworkWarnings
   readonly #bans: BanList
   readonly #clock: Clock
 
-  constructor(records: RecordStore, bans: BanList, clock: Clock) {
+  constructor(records: RecordStore, bans: BanList, clock: Clock, networkWarnings: NetworkWarnings = () => []) {
     this.#records = records
+    this.#networkWarnings = networkWarnings
     this.#bans = bans
     this.#clock = clock
   }
@@ -69,7 +71,7 @@ export class BanAdmin {
       bans.push(...page.records.map(decodeBan).filter((ban) => !isExpired(ban, nowMs)))
       next = page.next
     } while (next !== null && bans.length < limit)
-    return { bans: bans.map(infoOf), next: next?.name ?? null }
+    return { bans: bans.map((ban) => this.#infoOf(ban)), next: next?.name ?? null }
   }
 
   /** Creates a ban, or replaces the reason and expiry of an existing one. */
@@ -84,7 +86,7 @@ export class BanAdmin {
       const message = `Cannot add the ban: ${ownerOf(target)} already has ${BAN_LIMITS.bansMax} bans; delete some, or ban a range`
       throw new BrokerError('QUOTA_EXCEEDED', message)
     }
-    return infoOf(decodeBan(write))
+    return this.#infoOf(decodeBan(write))
   }
 
   /** Deletes a ban and returns it. Throws NOT_FOUND if there is none. */
@@ -100,10 +102,10 @@ export class BanAdmin {
     await this.#records.write([{ ...key, value: null }])
     return ban
   }
-}
 
-function infoOf(ban: Ban): BanInfo {
-  return withWarnings(ban, banWarnings(ban))
+  #infoOf(ban: Ban): BanInfo {
+    return withWarnings(ban, ban.kind === 'address' ? this.#networkWarnings([ban.value]) : banWarnings(ban))
+  }
 }
 
 function ownerOf({ tenant }: BanTarget): string {

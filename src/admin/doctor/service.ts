@@ -24,7 +24,7 @@ export interface DoctorParts {
   members(): readonly Member[]
   facts(): Promise<rpc.NodeFacts>
   /** Returns the notices about the whole cluster, which every node has alike. */
-  sharedNotices(): rpc.Notice[]
+  sharedNotices(): Promise<rpc.Notice[]>
   bundlePart(): Promise<BundlePart>
   /** Returns the cluster's ranges, stores and feature gates. */
   clusterPart(): Promise<BundlePart>
@@ -57,7 +57,7 @@ export class Doctor implements rpc.DoctorRpc {
 
   async report(): Promise<DoctorReport> {
     const nodes = await Promise.all(this.#members().map((member) => this.#examineMember(member)))
-    return diagnose(nodes, this.#parts.sharedNotices(), this.#parts.wall.now())
+    return diagnose(nodes, await this.#parts.sharedNotices(), this.#parts.wall.now())
   }
 
   async bundle(): Promise<Bundle> {

@@ -10,7 +10,7 @@ import {
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { parseUserLimits } from '../../tenant/user-limits.ts'
-import { roleWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
+import { type NetworkWarnings, roleWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type Ceiling, withinCeiling } from './ceiling.ts'
 import { type NameQuery, scanOf } from './paging.ts'
 import { hasLimits, hasNetworks, type LimitsGate, type UserInput } from './user-input.ts'
@@ -38,11 +38,13 @@ const USERS_PAGE = 500
 /** Manages the roles of `plugins.auth: builtin`. */
 export class RoleAdmin {
   readonly #records: RecordStore
+  readonly #networkWarnings: NetworkWarnings
   readonly #requireLimitsGate: LimitsGate | undefined
 
-  constructor(records: RecordStore, requireLimitsGate?: LimitsGate) {
+  constructor(records: RecordStore, requireLimitsGate?: LimitsGate, networkWarnings: NetworkWarnings = () => []) {
     this.#requireLimitsGate = requireLimitsGate
     this.#records = records
+    this.#networkWarnings = networkWarnings
   }
 
   /**
@@ -51,7 +53,7 @@ export class RoleAdmin {
    */
   list(tenant: string, query: NameQuery): RoleList {
     const { records, next } = this.#records.scan(scanOf('roles', tenant, query))
-    const roles = records.filter(({ name }) => name !== DEFAULT_ROLE).map((record) => infoOf(decodeRole(record)))
+    const roles = records.filter(({ name }) => name !== DEFAULT_ROLE).map((record) => this.#infoOf(decodeRole(record)))
     if (query.after === undefined && DEFAULT_ROLE.startsWith(query.prefix ?? '')) {
       roles.unshift(this.show(tenant, DEFAULT_ROLE))
     }
@@ -61,7 +63,7 @@ export class RoleAdmin {
   find(tenant: string, name: string): RoleInfo | null {
     validateName('role name', name)
     const record = this.#records.get({ table: 'roles', tenant, name })
-    if (record !== null) return infoOf(decodeRole(record))
+    if (record !== null) return this.#infoOf(decodeRole(record))
     if (name !== DEFAULT_ROLE) return null
     return { tenant, name, rules: [{ effect: 'allow', action: 'both', topics: ['#'] }], initial: true }
   }
@@ -96,7 +98,7 @@ export class RoleAdmin {
       if (isOverLimit) {
         throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${tenant}" already has ${ROLES_PER_TENANT_MAX} roles`)
       }
-      if (conflicts.length === 0) return infoOf(decodeRole(write))
+      if (conflicts.length === 0) return this.#infoOf(decodeRole(write))
     }
     throw new BrokerError('CONFLICT', `The role "${name}" is being changed by other requests: retry`)
   }
@@ -129,8 +131,9 @@ export class RoleAdmin {
     } while (after !== undefined)
     return null
   }
-}
 
-function infoOf(role: Role): RoleInfo {
-  return withWarnings({ ...role, initial: role.initial === true }, roleWarnings(role))
+  #infoOf(role: Role): RoleInfo {
+    const warnings = [...this.#networkWarnings(role.limits?.networks ?? []), ...roleWarnings(role)]
+    return withWarnings({ ...role, initial: role.initial === true }, warnings)
+  }
 }

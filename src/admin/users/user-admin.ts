@@ -25,7 +25,7 @@ import {
   type UserLimits,
   withUserLimits,
 } from '../../tenant/user-limits.ts'
-import { userWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
+import { type NetworkWarnings, userWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type Ceiling, withinCeiling } from './ceiling.ts'
 import type { ConflictPolicy } from './files/formats.ts'
 import { type NameQuery, scanOf } from './paging.ts'
@@ -100,6 +100,7 @@ export interface UserAdminOptions {
   /** Whether the text before a `/` in a login is the tenant. Default: true. */
   tenantFromUser?: boolean
   requireLimitsGate?: LimitsGate
+  networkWarnings?: NetworkWarnings
   passwords?: Pick<PasswordChecker, 'passwordSet'>
 }
 
@@ -121,6 +122,7 @@ const BATCH_BYTES = RECORD_LIMITS.batchBytesMax - 2 * RECORD_LIMITS.valueBytesMa
 export class UserAdmin {
   readonly tenantFromUser: boolean
   readonly #records: RecordStore
+  readonly #networkWarnings: NetworkWarnings
   readonly #clock: Clock
   readonly #active: boolean
   readonly #usersMax: number
@@ -139,6 +141,7 @@ export class UserAdmin {
     usersMax = USERS_MAX,
     tenantFromUser = true,
     requireLimitsGate,
+    networkWarnings = () => [],
     passwords,
   }: UserAdminOptions) {
     this.#passwords = passwords
@@ -146,6 +149,7 @@ export class UserAdmin {
     this.#usersMax = usersMax
     this.tenantFromUser = tenantFromUser
     this.#records = records
+    this.#networkWarnings = networkWarnings
     this.#clock = clock
     this.#active = active
     this.#hashes = new WorkPool({ clock, runningMax: 1, waitingMax: 100, waitMsMax: 10_000 })
@@ -153,7 +157,7 @@ export class UserAdmin {
 
   list(tenant: string, query: NameQuery): UserList {
     const { records, next } = this.#records.scan(scanOf('users', tenant, query))
-    const users = records.map((record) => infoOf(decodeUser(record)))
+    const users = records.map((record) => this.#infoOf(decodeUser(record)))
     return {
       users,
       next: next?.name ?? null,
@@ -167,7 +171,7 @@ export class UserAdmin {
   show(tenant: string, name: string, settings?: TenantSettings): UserInfo & { effectiveLimits?: UserLimits } {
     const { user } = this.#require(tenant, name)
     const limits = new TenantPolicies(this.#records, tenant).limitsOf(user)
-    return { ...infoOf(user), ...(limits && { effectiveLimits: effectiveLimitsOf(limits, settings) }) }
+    return { ...this.#infoOf(user), ...(limits && { effectiveLimits: effectiveLimitsOf(limits, settings) }) }
   }
 
   async create(
@@ -183,7 +187,7 @@ export class UserAdmin {
     if (isOverLimit) throw this.#overLimit(tenant, 1)
     if (conflicts.length === 0) {
       this.#addVerifier(tenant, hashed)
-      return { ...infoOf(user), active: this.#active }
+      return { ...this.#infoOf(user), active: this.#active }
     }
     throw new BrokerError(
       'CONFLICT',
@@ -201,7 +205,7 @@ export class UserAdmin {
       const { conflicts } = await this.#records.write([{ ...encodeUser(user), expected: stored.version }])
       if (conflicts.length > 0) continue
       this.#addVerifier(tenant, hashed)
-      return infoOf(user)
+      return this.#infoOf(user)
     }
     throw contended(input.name)
   }
@@ -419,6 +423,11 @@ export class UserAdmin {
     if (stored !== null) return stored
     throw new BrokerError('NOT_FOUND', `There is no user "${name}" in tenant "${tenant}"`)
   }
+
+  #infoOf({ passwordHash, ...user }: User): UserInfo {
+    const warnings = [...this.#networkWarnings(user.limits?.networks ?? []), ...userWarnings(user)]
+    return withWarnings({ ...user, hasPassword: passwordHash !== null }, warnings)
+  }
 }
 
 function* batchesOf(inputs: readonly UserInput[]): Generator<readonly UserInput[]> {
@@ -437,10 +446,6 @@ function effectiveLimitsOf(limits: ClientLimits, settings: TenantSettings | unde
   if (settings === undefined) return effective
   for (const name of CAPPED_LIMITS) if (name in effective) effective[name] = withUserLimits(settings, limits)[name]
   return effective
-}
-
-function infoOf({ passwordHash, ...user }: User): UserInfo {
-  return withWarnings({ ...user, hasPassword: passwordHash !== null }, userWarnings(user))
 }
 
 function contended(name: string): BrokerError {

@@ -30,7 +30,7 @@ export const DELETED = object({ deleted: field('string', 'The name of what was d
 /** An object with the given fields, and with `warnings` if it has any. */
 export function warned<Fields extends TProperties>(properties: Fields) {
   const description =
-    'Probable typing errors, such as a trailing space. The text applies as it is. Absent if there are none.'
+    'Probable mistakes, such as a trailing space. The text applies as it is. Absent if there are none.'
   return object({ ...properties, warnings: Type.Optional(list(TEXT, description)) })
 }
 

@@ -140,6 +140,7 @@ function formatBans(bans: readonly Ban[]): string {
     ]
   })
   return (
-    formatTable([['TENANT', 'KIND', 'VALUE', 'EXPIRES', 'REASON'], ...rows]) + formatWarnings(bans.flatMap(banWarnings))
+    formatTable([['TENANT', 'KIND', 'VALUE', 'EXPIRES', 'REASON'], ...rows]) +
+    formatWarnings([...new Set(bans.flatMap((ban) => ban.warnings ?? banWarnings(ban)))])
   )
 }

@@ -125,6 +125,8 @@ function formatRoles(roles: readonly RoleInfo[]): string {
     limits ? [[markStray(name), formatLimitPairs(limits).join(' ')]] : [],
   )
   const limitsTable = limited.length === 0 ? '' : `\n${formatTable([['ROLE', 'LIMITS'], ...limited])}`
-  const warnings = roles.flatMap((role) => roleWarnings(role).map((warning) => `${markStray(role.name)}: ${warning}`))
+  const warnings = roles.flatMap((role) =>
+    (role.warnings ?? roleWarnings(role)).map((warning) => `${markStray(role.name)}: ${warning}`),
+  )
   return formatTable([['ROLE', 'EFFECT', 'ACTION', 'TOPIC'], ...rows]) + limitsTable + formatWarnings(warnings)
 }

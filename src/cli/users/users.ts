@@ -179,6 +179,7 @@ async function addUser(flags: UserFlags, login: string): Promise<number> {
     body: { name, ...password, ...accessOf(flags), ...limits },
   }).catch((error: Error) => failWithAdvice(error, secret))
   if (user.roles.length === 0) await warnOfFullAccess(target, tenant)
+  if (!flags.json && user.warnings) process.stderr.write(formatWarnings(user.warnings))
   if (secret === null) return show(flags, user, () => `created ${tenant}/${name}\n${user.active ? '' : INACTIVE}`)
   if (!user.active) printFailure(`warning: ${INACTIVE.trimEnd()}`)
   return showSecret(formatSecret(flags, user, secret), `created ${tenant}/${name}`)
@@ -294,6 +295,6 @@ function formatUsers(users: readonly UserInfo[]): string {
   ])
   return (
     formatTable([['USER', 'ROLES', 'STATE', 'PASSWORD', 'CLIENT ID', ...(hasLimits ? ['LIMITS'] : [])], ...rows]) +
-    formatWarnings(users.flatMap(userWarnings))
+    formatWarnings([...new Set(users.flatMap((user) => user.warnings ?? userWarnings(user)))])
   )
 }

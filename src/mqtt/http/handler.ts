@@ -177,6 +177,7 @@ function checkOrigin({ request, response }: Exchange, origins: readonly string[]
 function clientOf({ request }: Exchange, { socket, proxies }: Peer): ConnectionInfo {
   const forwardedFor = request.headers['x-forwarded-for']
   if (typeof forwardedFor !== 'string') return socket
+  if (proxies.ignores(socket.remoteAddress, forwardedFor)) return { ignoresForwardedFor: true, ...socket }
   const remoteAddress = proxies.clientAddress(socket.remoteAddress, forwardedFor)
   return remoteAddress === socket.remoteAddress ? socket : { ...socket, remoteAddress, remotePort: 0 }
 }

@@ -31,6 +31,11 @@ export interface Metadata {
   arrival(): Promise<void> | null
 }
 
+/** Is notified of each authenticated client, with the networks to which it is limited. */
+export interface AddressObserver {
+  loggedIn(socket: ConnectionInfo, networks: readonly string[] | undefined): void
+}
+
 interface Connecting {
   readonly clientId: string
   readonly socket: ConnectionInfo
@@ -44,12 +49,14 @@ export class Exclusions {
   readonly #bans: BanList | null
   readonly #metadata: Metadata
   readonly #barriers: Barriers | undefined
+  readonly #addresses: AddressObserver | undefined
   /** The clients that were admitted while the metadata was missing. */
   readonly #early = new WeakSet<Connecting>()
   /** The listeners that use TLS, by name. */
   #listeners = new Map<string, Listener>()
 
-  constructor(bans: BanList | null, metadata: Metadata, barriers?: Barriers) {
+  constructor(bans: BanList | null, metadata: Metadata, barriers?: Barriers, addresses?: AddressObserver) {
+    this.#addresses = addresses
     this.#barriers = barriers
     this.#bans = bans
     this.#metadata = metadata
@@ -83,6 +90,7 @@ export class Exclusions {
    */
   admit(client: Connecting, identity: Identity): Refusal | null {
     if (this.#metadata.missing) this.#early.add(client)
+    this.#addresses?.loggedIn(client.socket, currentLimits(identity)?.networks)
     return this.#bans?.missing ? NOT_LOADED : this.check(client, identity)
   }
 

@@ -58,6 +58,8 @@ export interface ConnectionInfo {
   readonly remoteAddress: string
   /** The client's port, or 0 if it is unknown. */
   readonly remotePort: number
+  /** True if `X-Forwarded-For` came from a peer that is no trusted proxy. */
+  readonly ignoresForwardedFor?: boolean | undefined
   /** True if the connection uses TLS. */
   readonly secure: boolean
   /** The client's certificate, verified by the listener or by a trusted proxy, or null if there is none. */

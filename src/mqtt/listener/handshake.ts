@@ -10,6 +10,7 @@ export interface Origin {
   readonly acceptedAtMs: number
   remoteAddress: string
   remotePort: number
+  ignoresForwardedFor?: boolean | undefined
   certificate: CertificateInfo | RejectedCertificate | null
 }
 

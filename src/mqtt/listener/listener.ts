@@ -529,6 +529,7 @@ export class OpenListener implements Listener {
       acceptedAtMs,
       handshakeMs: this.#tls === null ? 0 : Math.round(this.#context.clock.monotonic() - acceptedAtMs),
     }
+    if (origin.ignoresForwardedFor) Object.assign(info, { ignoresForwardedFor: true })
     this.#handler(transport, claims === null ? info : Object.assign(info, claims), ticket)
   }
 

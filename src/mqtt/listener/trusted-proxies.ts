@@ -30,6 +30,11 @@ export class TrustedProxies {
     return isIP(address) !== 0 && this.#ranges.check(address, familyOf(address))
   }
 
+  /** Whether the header names another client than the peer, and is not believed. */
+  ignores(peer: string, forwardedFor: string): boolean {
+    return !this.has(peer) && forwardedFor.trim() !== peer
+  }
+
   /**
    * Returns the client's address. Each proxy appends the address of its own peer, so the header is read from the right and only
    * while the hop that wrote the entry is trusted. Whatever is further left may have been written by the client.

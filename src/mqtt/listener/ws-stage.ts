@@ -107,6 +107,7 @@ export class WsStage {
     const handshake = this.#handshakes.get(socket)
     const forwardedFor = headers['x-forwarded-for']
     if (handshake === undefined || typeof forwardedFor !== 'string') return
+    handshake.ignoresForwardedFor = this.#proxies.ignores(handshake.remoteAddress, forwardedFor)
     const address = this.#proxies.clientAddress(handshake.remoteAddress, forwardedFor)
     if (address === handshake.remoteAddress) return
     handshake.remoteAddress = address

@@ -6,6 +6,7 @@ import { PAGE_MAX } from '../../admin/ranges/range-collector.ts'
 import type { Api, ApiRoute } from '../../api/index.ts'
 import { doctorRoutes } from '../../api/v1/doctor.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
+import { civilNow } from '../../base/civil-time.ts'
 import { wallClock } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
 import { CERTIFICATE_PART } from '../../base/health.ts'
@@ -13,9 +14,11 @@ import { maskConfig } from '../../config/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { Notice } from '../../rpc/generated/doctor.ts'
 import type { ServingContext } from '../contract.ts'
+import { addressRuleWarnings } from '../doctor/address-rules.ts'
 import { readLogFile } from '../doctor/log-file.ts'
 import { certificatesOf, hostsOf, platform, resourcesOf } from '../doctor/machine.ts'
 import { checkPorts, memberTargets } from '../doctor/ports.ts'
+import { HiddenAddresses } from '../hidden-addresses.ts'
 import type { ConfigReloader } from '../reloader.ts'
 import { connectionsOf, type NodeParts } from './parts.ts'
 
@@ -46,7 +49,11 @@ export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
     doctors: cluster.services.client(DOCTOR_SERVICE),
     members: cluster.members,
     wall: wallClock(clock),
-    sharedNotices: () => sharedNotices(status()),
+    sharedNotices: async () => {
+      const hidden = new HiddenAddresses(parts)
+      const messages = await addressRuleWarnings(hidden, parts.config, parts.ranges.records, civilNow(clock))
+      return [...sharedNotices(status()), ...messages.map((message) => warning('addresses', message))]
+    },
     facts: async () => {
       const members = cluster.memberList.withWorkers()
       const clusterId = cluster.underlay.cluster?.id ?? null

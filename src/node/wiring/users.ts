@@ -9,6 +9,7 @@ import { usesAuth } from '../../config/auth-providers.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { QUEUE_LIMITS_GATE, SEND_WINDOW_GATE, USER_NETWORKS_GATE } from '../../tenant/index.ts'
 import { CAPPED_LIMITS_GATE } from '../../tenant/user-limits.ts'
+import { HiddenAddresses } from '../hidden-addresses.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Returns the routes for users, roles and tokens, and makes the gRPC services accept stored tokens. */
@@ -18,10 +19,14 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
   const clock = civilClock(parts.clock)
   const tokens = new Tokens(records, clock)
   cluster.rpcAccess.useStoredTokens(tokens)
+  const hidden = new HiddenAddresses({ config, cluster, log: parts.log })
+  const listeners = hidden.listeners('builtin')
+  const networkWarnings = (networks: readonly string[]): string[] => hidden.warnings(networks, listeners)
   const users = new UserAdmin({
     records,
     clock,
     requireLimitsGate,
+    networkWarnings,
     passwords: plugins.passwords,
     active: usesAuth(config, 'builtin'),
     tenantFromUser: config.plugins.tenantFromUser,
@@ -30,7 +35,7 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
   return userRoutes({
     records,
     users,
-    roles: new RoleAdmin(records, requireLimitsGate),
+    roles: new RoleAdmin(records, requireLimitsGate, networkWarnings),
     tokens,
     settings: plugins.settings,
     storesCappedLimits: () => parts.ranges.meta.state.isOpen(CAPPED_LIMITS_GATE),

@@ -260,3 +260,17 @@ log:
 {{- if not $ports }}{{ fail "config.mqtt.listeners has no enabled listener with a port" }}{{ end -}}
 {{- toYaml $ports -}}
 {{- end -}}
+
+{{/* The listeners on which the service hides the clients' addresses, and no header restores them. Empty if there are none. */}}
+{{- define "flockmq.hidesAddresses" -}}
+{{- $names := list -}}
+{{- if and (ne .Values.service.type "ClusterIP") (eq .Values.service.externalTrafficPolicy "Cluster") -}}
+{{- range $name, $listener := (include "flockmq.config" . | fromYaml).mqtt.listeners -}}
+{{- $type := dig "type" (eq $name "ws" | ternary "ws" "tcp") $listener -}}
+{{- $hasHeader := or (eq (toString $listener.proxyProtocol) "required") (and $listener.trustedProxies (regexMatch "^(ws|http)" $type)) -}}
+{{- $isLocal := or (eq $type "unix") (has $listener.host (list "127.0.0.1" "::1" "localhost")) -}}
+{{- if and (dig "enabled" true $listener) (not $isLocal) (not $hasHeader) }}{{ $names = append $names $name }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- join ", " $names -}}
+{{- end -}}

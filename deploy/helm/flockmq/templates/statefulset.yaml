@@ -122,6 +122,10 @@ spec:
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             - { name: K8S_CREDENTIALS, value: /etc/flockmq/kubernetes }
             {{- end }}
+            {{- if include "flockmq.hidesAddresses" $ }}
+            # Makes the node warn of rules on source networks.
+            - { name: K8S_EXTERNAL_TRAFFIC_POLICY, value: Cluster }
+            {{- end }}
             {{- with $set.roles }}
             - { name: FLOCKMQ_NODE_ROLES, value: {{ join "," . | quote }} }
             {{- if not (has "mqtt" .) }}

@@ -56,8 +56,8 @@ function serve(order: Extract<TlsProcessCommand, { type: 'client' }>, socket: So
   }
   stagesByListener.get(listener)!.begin(accepted, {
     started: () => void sendToNode(id, { type: 'started' }),
-    opened(transport, { remoteAddress, remotePort, certificate }) {
-      if (sendToNode(id, { type: 'opened', remoteAddress, remotePort, certificate })) {
+    opened(transport, { remoteAddress, remotePort, ignoresForwardedFor, certificate }) {
+      if (sendToNode(id, { type: 'opened', remoteAddress, remotePort, ignoresForwardedFor, certificate })) {
         return bridge(transport, channel.open(id, nothing))
       }
       transport.destroy()

@@ -177,7 +177,7 @@ export class TlsProcess {
 
   #opened(
     id: number,
-    { remoteAddress, remotePort, certificate }: Extract<TlsControlMessage, { type: 'opened' }>,
+    { remoteAddress, remotePort, ignoresForwardedFor, certificate }: Extract<TlsControlMessage, { type: 'opened' }>,
   ): void {
     const pending = this.#pending.get(id)
     if (pending === undefined) return this.#channel.put(id, KIND.RESET)
@@ -187,7 +187,7 @@ export class TlsProcess {
       released()
       this.#endIfDone()
     })
-    outcome.opened(stream, { acceptedAtMs, remoteAddress, remotePort, certificate })
+    outcome.opened(stream, { acceptedAtMs, remoteAddress, remotePort, ignoresForwardedFor, certificate })
   }
 
   #fail(id: number, failure: HandshakeFailure, reason: string | null, remoteAddress?: string): void {
