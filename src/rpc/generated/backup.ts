@@ -269,6 +269,6 @@ export interface Message {
   timestamp: number
   /** The client id of the publisher, or empty if there is none. */
   publisher: string
-  /** The command of a request is withdrawn this many ms before the end of `expiry_seconds`. 0 for other messages. */
-  withdrawEarlyMs: number
+  /** The command of a request is withdrawn this many ms before the end of `expiry_seconds`. Absent for other messages. */
+  withdrawEarlyMs: number | null
 }

@@ -148,7 +148,7 @@ function copyFields({ name, schema }: RecordType, decoded: object): BackupRecord
 
 function toProto(message: Message): proto.Message {
   return {
-    withdrawEarlyMs: 0,
+    withdrawEarlyMs: null,
     ...message,
     expirySeconds: message.expirySeconds === NO_EXPIRY ? null : message.expirySeconds,
   }
@@ -167,7 +167,7 @@ export function messageOf(type: string, message: proto.Message | null): Message 
     timestamp: message.timestamp,
     publisher: message.publisher,
   }
-  return setWithdrawal(decoded, message.withdrawEarlyMs)
+  return setWithdrawal(decoded, message.withdrawEarlyMs ?? 0)
 }
 
 function bytesOf(bytes: Uint8Array): Uint8Array {
