@@ -15,7 +15,7 @@ import { BrokerWorld } from './world.ts'
 
 describe('under faults', () => {
   test('every record is read once and in order through splits, merges, moves and expiry', async () => {
-    const counts = await runStreams(1, { nodes: 4, durationMs: RUNS_LONG_TESTS ? 6_000 : 3_000 })
+    const counts = await runStreams(2, { nodes: 4, durationMs: RUNS_LONG_TESTS ? 6_000 : 3_000 })
     expect(counts.streamRepeatedAfterFailure).toBe(0)
     for (const name of [
       'segment split',
