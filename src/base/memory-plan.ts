@@ -8,8 +8,8 @@ const MIB = 1024 * 1024
 export const MEMORY_BYTES_MIN = 256 * MIB
 /** Below this limit, memory is tight. */
 const TIGHT_BYTES = 480 * MIB
-/** From this limit on, every cache and buffer has its full size. A virtual machine of 1 GiB reports a little more. */
-const AMPLE_BYTES = 928 * MIB
+/** From this limit on, every cache and buffer has its full size. */
+const AMPLE_BYTES = 960 * MIB
 /** The memory per worker: for its heap and clients, and a share of the main process. */
 const WORKER_BYTES = 512 * MIB
 /** The memory per concurrent password hash: twice what the most expensive one takes. */
@@ -37,6 +37,8 @@ export interface MemoryPlan {
   matchCacheBytes: number
   /** The messages that queues and streams have read ahead of their consumers. */
   readBytesMax: number
+  /** The storage writes of a tenant that may be pending before its publishers are paused. */
+  pendingBytesMax: number
   /** The writes that a range defers. */
   deferredBytesMax: number
 }
@@ -66,6 +68,7 @@ export function planMemory({ memoryBytes, cores }: { memoryBytes: number; cores:
     readCacheBytes: between(2, 32) * MIB,
     matchCacheBytes: between(4, 128) * MIB,
     readBytesMax: between(8, 96) * MIB,
+    pendingBytesMax: between(2, 32) * MIB,
     deferredBytesMax: between(2, 16) * MIB,
   }
 }

@@ -7,7 +7,9 @@ const MIB = 1024 * 1024
  * By default, glibc keeps freed memory in up to eight arenas per core of the host, and stops returning large blocks to
  * the kernel once it has seen a few. Other C libraries ignore these variables.
  */
-const TIGHT_MALLOC = { MALLOC_ARENA_MAX: 2, MALLOC_MMAP_THRESHOLD_: 128 * 1024 }
+const TIGHT_MALLOC = { MALLOC_ARENA_MAX: 2, MALLOC_MMAP_THRESHOLD_: 32 * 1024 }
+/** These let the old generation grow less between collections, and enable base/io/buffer-collector.ts. */
+const TIGHT_FLAGS = ['--heap-growing-percent=10', '--expose-gc']
 
 /** Returns the heap flags of Node.js, without those that `nodeOptions`, the value of NODE_OPTIONS, already has. */
 export function heapFlags(plan: MemoryPlan, nodeOptions = ''): string[] {
@@ -15,7 +17,7 @@ export function heapFlags(plan: MemoryPlan, nodeOptions = ''): string[] {
   return Object.entries(flags)
     .filter(([name, value]) => value > 0 && !nodeOptions.replaceAll('_', '-').includes(`--${name}`))
     .map(([name, value]) => `--${name}=${value}`)
-    .concat(plan.isTight ? ['--expose-gc'] : [])
+    .concat(plan.isTight ? TIGHT_FLAGS : [])
 }
 
 /** Returns the shell commands that the launcher in .build.js evaluates. Variables that are set keep their values. */

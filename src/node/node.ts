@@ -464,10 +464,8 @@ function startNodeServices(
   clientsLog: Logger,
   bans: BanList,
 ): Services {
-  const { matchCacheBytes, readBytesMax } = memoryPlan()
   return startServices({
-    matchCacheBytes,
-    readBytesMax,
+    memory: memoryPlan(),
     clock,
     hlc: clock.hlc,
     random: systemRandom,

@@ -6,7 +6,7 @@ import type { Health } from '../base/health.ts'
 import type { HybridClock } from '../base/hlc.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
-import { AMPLE_PLAN } from '../base/memory-plan.ts'
+import { AMPLE_PLAN, type MemoryPlan } from '../base/memory-plan.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { ReadBudget } from '../base/read-budget.ts'
 import { ReadScheduler } from '../base/read-scheduler.ts'
@@ -88,8 +88,8 @@ export interface ServiceOptions {
   matches?: boolean
   /** The node's packet size limit, for the messages that rules make. */
   packetBytesMax?: number
-  /** Approximate size limit of the cache from topics to matching routes. Default: that of a large host. */
-  matchCacheBytes?: number
+  /** The sizes of caches and buffers. Default: those of a large host. */
+  memory?: MemoryPlan
   /** Whether to refuse clients and publishes until the cluster has finished a restore. */
   awaitsRestore?: boolean
   others: RemoteMqttServers
@@ -107,8 +107,6 @@ export interface ServiceOptions {
   defer?: (callback: () => void) => void
   /** The scheduler's budget for live messages in one event loop turn. */
   turnMsMax?: number
-  /** The memory for the messages that queues and streams read ahead of their consumers. */
-  readBytesMax?: number
 }
 
 type ScheduledOptions = ServiceOptions & { defer: (callback: () => void) => void; scheduler: Scheduler }
@@ -222,7 +220,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   let nodeIncarnation = 0
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const readScheduler = new ReadScheduler({ clock, defer, delay })
-  const readBudget = new ReadBudget(options.readBytesMax)
+  const readBudget = new ReadBudget(options.memory?.readBytesMax)
   const inbox = createInbox({
     serve,
     clock,
@@ -307,6 +305,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
     isEvicted: () => ranges.isEvicted?.() === true,
     isCaughtUp: () => ranges.isCaughtUp?.() !== false,
     packetBytesMax: options.packetBytesMax,
+    pendingBytesMax: options.memory?.pendingBytesMax,
     auth: plugins.auth,
     table,
     node,
@@ -393,13 +392,13 @@ function rowsOf(
 
 function startDist(
   serve: RangeLayer['serve'],
-  { clock, random, plugins, defer, scheduler, ranges, matchCacheBytes }: ScheduledOptions,
+  { clock, random, plugins, defer, scheduler, ranges, memory = AMPLE_PLAN }: ScheduledOptions,
 ): DistService {
   return createDist({
     serve,
     defer,
     scheduler,
-    cacheBytesMax: matchCacheBytes ?? AMPLE_PLAN.matchCacheBytes,
+    cacheBytesMax: memory.matchCacheBytes,
     seed: random.below(2 ** 31),
     leased: { leases: ranges.matchLeases, clock },
     changed: routeEventReporter(plugins.events),

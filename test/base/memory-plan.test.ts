@@ -23,11 +23,11 @@ function fullBytes(plan: MemoryPlan): number {
   return [
     ...[IDLE, CLIENTS, plan.passwordHashesMax * HASH, plan.tlsProcessesMax * TLS_PROCESS],
     ...[3 * plan.semiSpaceBytes, GARBAGE_BYTES, ...rocksdb],
-    ...[plan.readCacheBytes, plan.matchCacheBytes, plan.readBytesMax, plan.deferredBytesMax],
+    ...[plan.readCacheBytes, plan.matchCacheBytes, plan.readBytesMax, plan.pendingBytesMax, plan.deferredBytesMax],
   ].reduce((sum, bytes) => sum + bytes)
 }
 
-test.each([256, 320, 384, 479, 480, 512, 640, 768, 927, 928, 1024, 2048, 65_536])(
+test.each([256, 320, 384, 479, 480, 512, 640, 768, 959, 960, 1024, 2048, 65_536])(
   'the parts fit in %i MiB, with any number of cores',
   (mebibytes) => {
     for (const cores of [1, 2, 64]) {
@@ -63,12 +63,13 @@ test.each([
     readCacheBytes: 32 * MIB,
     matchCacheBytes: 128 * MIB,
     readBytesMax: 96 * MIB,
+    pendingBytesMax: 32 * MIB,
     deferredBytesMax: 16 * MIB,
   })
 })
 
 test.each([
-  [256, '', '--max-semi-space-size=2 --expose-gc'],
+  [256, '', '--max-semi-space-size=2 --heap-growing-percent=10 --expose-gc'],
   [512, '', '--max-semi-space-size=4'],
   [1024, '', '--max-semi-space-size=32 --initial-heap-size=256'],
   [1024, '--max_semi_space_size=64', '--initial-heap-size=256'],

@@ -22,6 +22,8 @@ import type { Topics } from './topics.ts'
 const NO_RECEIVERS: readonly Receiver[] = []
 
 export interface DispatcherParts extends SessionReceiverParts {
+  /** See {@link TenantBackpressure}. */
+  pendingBytesMax?: number | undefined
   /** The services' kinds of receivers, besides sessions. */
   receivers: readonly Receiver[]
   /** The plugins that receive routed messages like subscribers (sub-brokers), by name. */
@@ -64,7 +66,7 @@ export class Dispatcher {
   #spare: Publication | null = null
 
   constructor(parts: DispatcherParts, stage: Stage, heavy: WriteWindow) {
-    this.backlog = new TenantBackpressure(heavy)
+    this.backlog = new TenantBackpressure(heavy, parts.pendingBytesMax)
     this.#parts = parts
     this.#stage = stage
     this.#topics = stage.topics

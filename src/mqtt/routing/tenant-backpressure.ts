@@ -1,4 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
+import { AMPLE_PLAN } from '../../base/memory-plan.ts'
 import type { WriteWindow } from '../../base/write-window.ts'
 
 /**
@@ -8,14 +9,8 @@ import type { WriteWindow } from '../../base/write-window.ts'
  */
 const SHARED_MAX = 1_024
 /**
- * The limit on a tenant's pending storage writes while no other tenant is writing on this node. Each command counts as
- * 1, plus its payload size in KiB. The limit is only a quarter of a Raft proposal queue, because other nodes share that
- * queue.
- */
-const ALONE_MAX = 32_768
-/**
- * How much a tenant must write, with no other tenant writing in between, to get the higher backpressure limit {@link
- * ALONE_MAX}. Each command counts as 1, plus its payload size in KiB. This takes a few seconds at full speed.
+ * How much a tenant must write, with no other tenant writing in between, to get the higher backpressure limit.
+ * Each command counts as 1, plus its payload size in KiB. This takes a few seconds at full speed.
  */
 const ALONE_AFTER = 262_144
 
@@ -26,6 +21,11 @@ const ALONE_AFTER = 262_144
  */
 export class TenantBackpressure {
   readonly heavy: Pick<WriteWindow, 'add' | 'remove'>
+  /**
+   * The limit while no other tenant is writing on this node. It is at most a quarter of a Raft proposal queue, because
+   * other nodes share that queue.
+   */
+  readonly #aloneMax: number
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
   /**
@@ -34,7 +34,8 @@ export class TenantBackpressure {
    */
   #run = ALONE_AFTER
 
-  constructor(heavy: TenantBackpressure['heavy']) {
+  constructor(heavy: TenantBackpressure['heavy'], pendingBytesMax = AMPLE_PLAN.pendingBytesMax) {
+    this.#aloneMax = pendingBytesMax / 1024
     this.heavy = heavy
   }
 
@@ -48,7 +49,7 @@ export class TenantBackpressure {
     this.#last = tenant
     const total = (this.#sizes.get(tenant) ?? 0) + size
     this.#sizes.set(tenant, total)
-    return total > (this.#run < ALONE_AFTER ? SHARED_MAX : ALONE_MAX)
+    return total > (this.#run < ALONE_AFTER ? SHARED_MAX : this.#aloneMax)
   }
 
   /** Removes a finished or failed storage write from its tenant's backlog. */
