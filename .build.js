@@ -47,8 +47,8 @@ const IS_WINDOWS = process.platform === 'win32'
 const NODE_ON_WINDOWS = 'node --max-semi-space-size=32 --initial-heap-size=256'
 /** Runs src/node/launch-main.ts, without the user's preloads or debugger. `$0` may be a symbolic link. */
 const PLAN = `NODE_OPTIONS= NODE_EXTRA_CA_CERTS= node --no-warnings -e 'require(path.join(fs.realpathSync(process.argv[1]), "../node/launch-main.js"))' -- "$0" "$NODE_OPTIONS"`
-/** Only long-running commands repay that extra process. The others keep V8's defaults, which follow a container's limit. */
-const SET_HEAP_FLAGS = `heap_flags=; case $1 in start|cluster|backup|restore|bench) eval "$(${PLAN})";; esac`
+/** Only long-running commands repay that extra process. For the others, V8 starts with a small heap. */
+const SET_HEAP_FLAGS = `heap_flags=--max-semi-space-size=32; case $1 in start|cluster|backup|restore|bench) eval "$(${PLAN})";; esac`
 /** Debian's /bin/sh drops variables with `-` or `.` in their names. This passes them on to src/main.ts, from Linux's copy. */
 const KEEP_VARIABLES = `LAUNCHER_FLOCKMQ_VARIABLES="$(exec 2>/dev/null; grep -z '^FLOCKMQ_[^=]*[^A-Za-z0-9_=][^=]*=' /proc/$$/environ | base64)"`
 /**

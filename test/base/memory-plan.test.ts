@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { GARBAGE_BYTES } from '../../src/base/io/buffer-collector.ts'
+import { nominalHeapBytes } from '../../src/base/io/heap-limits.ts'
 import { type MemoryPlan, planMemory } from '../../src/base/memory-plan.ts'
 import { loadConfig } from '../../src/config/index.ts'
 import { COLUMN_NAMES, openOptions } from '../../src/kv/engine/rocksdb/tuning.ts'
@@ -75,6 +76,11 @@ test.each([
   [1024, '--max_semi_space_size=64', '--initial-heap-size=256'],
 ])('%i MiB and NODE_OPTIONS="%s" give the flags %s', (mebibytes, nodeOptions, flags) => {
   expect(heapFlags(planOf(mebibytes), nodeOptions).join(' ')).toBe(flags)
+})
+
+test.each([256, 512, 1024])('the heap flags for %i MiB do not change the limits of parsed files', (mebibytes) => {
+  const plan = planOf(mebibytes)
+  expect(nominalHeapBytes(256 * MIB + 3 * plan.semiSpaceBytes, heapFlags(plan))).toBe(352 * MIB)
 })
 
 test('a setting overrides the plan, even if it repeats the default of a large host', () => {

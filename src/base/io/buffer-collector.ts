@@ -3,12 +3,12 @@
  * heap flag limits them: V8 lets 32 to 64 MiB accumulate in each thread before it collects.
  */
 import { getHeapStatistics } from 'node:v8'
+import { type Pace, restMs } from '../rest.ts'
 
 /** The growth of a thread's buffers that starts a collection. */
 export const GARBAGE_BYTES = 8 * 1024 * 1024
 const CHECK_MS = 20
-/** A full collection is followed by a pause of this many times its duration. */
-const PAUSE_FACTOR = 5
+const FULL_COLLECTIONS: Pace = { share: 0.15, msMin: 0, msMax: 1_000 }
 
 /** Exists only with `--expose-gc`, which the launcher passes if memory is tight. Without it, this module does nothing. */
 const collect = globalThis.gc as ((options?: { type: 'minor' }) => void) | undefined
@@ -32,7 +32,7 @@ export function collectBuffersEarly(): void {
     // Most buffers die young. Only those that survive a minor collection need a full one.
     if (isOver && wasOver && startMs >= fullFromMs) {
       collect()
-      fullFromMs = performance.now() + PAUSE_FACTOR * (performance.now() - startMs)
+      fullFromMs = performance.now() + restMs(FULL_COLLECTIONS, performance.now() - startMs)
       leastBytes = Number.POSITIVE_INFINITY
     } else if (isOver) collectYoungBuffers()
     wasOver = isOver

@@ -1,4 +1,5 @@
 import { getHeapStatistics } from 'node:v8'
+import { AMPLE_PLAN } from '../memory-plan.ts'
 
 /**
  * Limits on a file that is parsed as a whole, such as a users file. They follow the size of the heap, so that a large
@@ -12,7 +13,18 @@ export interface ParseLimits {
 
 export const RAISE_HEAP = 'the limit follows the heap size, which --max-old-space-size in NODE_OPTIONS raises'
 
-export function parseLimits(heapBytes = getHeapStatistics().heap_size_limit): ParseLimits {
+/**
+ * Returns the heap limit, counting a young generation that the launcher has reduced at its full size. A parsed file ends
+ * up in the old generation, so that reduction must not lower the limits.
+ */
+export function nominalHeapBytes(limit = getHeapStatistics().heap_size_limit, flags = process.execArgv): number {
+  const semiSpace = /.*--max-semi-space-size=(\d+)/.exec(flags.join(' '))
+  return semiSpace === null
+    ? limit
+    : limit + 3 * Math.max(0, AMPLE_PLAN.semiSpaceBytes - Number(semiSpace[1]) * 2 ** 20)
+}
+
+export function parseLimits(heapBytes = nominalHeapBytes()): ParseLimits {
   return { bytesMax: Math.floor(heapBytes / 16), itemsMax: Math.floor(heapBytes / 1024) }
 }
 
