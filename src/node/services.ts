@@ -292,8 +292,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
   })
   const redeliver: Router['redeliver'] = (...unfinished) => router.redeliver(...unfinished)
   const meters = running.flatMap(({ usage }) => usage ?? [])
-  const parts = { ...options, dist, table, inbox, meters, redeliver }
-  const joined = connectMqttServers(options.others, parts)
+  const joined = connectMqttServers(options.others, { ...options, dist, table, inbox, meters, redeliver })
   const router = new Router({
     dist,
     inbox,
