@@ -70,6 +70,8 @@ const SCANS_RESERVED = 2
  * cannot keep the node busy.
  */
 const REUSE_FACTOR = 5
+/** A scan may have been slow only because it waited for a range, so the reuse has a limit. */
+const REUSE_MS_MAX = 10_000
 /**
  * The result of a session search is cached only if it was expensive, meaning that its scan took at least this many ms.
  */
@@ -120,11 +122,11 @@ export class SessionSearch {
       share.release()
       this.#running.delete(key)
     })
-    if (search.scanMs >= REUSE_SCAN_MS_MIN) this.#keep(key, tenant, result, search.scanMs * REUSE_FACTOR)
+    if (search.scanMs >= REUSE_SCAN_MS_MIN) this.#keep(key, tenant, result, search.scanMs)
     return result
   }
 
-  #keep(key: string, tenant: TenantId, result: SearchResult, forMs: number): void {
+  #keep(key: string, tenant: TenantId, result: SearchResult, scanMs: number): void {
     if (this.#finished.size >= REUSED_MAX) {
       const owners = [...this.#finished.values()].map((each) => each.tenant)
       const victim = chooseOwnerToEvict(owners, tenant) ?? tenant
@@ -132,6 +134,7 @@ export class SessionSearch {
       if (oldest === undefined) return
       this.#finished.delete(oldest[0])
     }
+    const forMs = Math.min(scanMs * REUSE_FACTOR, REUSE_MS_MAX)
     this.#finished.set(key, { tenant, result, untilMs: this.#options.clock.monotonic() + forMs })
   }
 }

@@ -107,7 +107,7 @@ describe('a search of endless stored sessions', () => {
     }
   }
 
-  test('stops, marks the ranking as partial, and shares its result', async () => {
+  test('stops, marks the ranking as partial, and shares its result for at most 10 s', async () => {
     const { world, pages, search } = setUp()
     const both = Promise.all([search.search(acme, ranking), search.search(acme, ranking)])
     await world.run(10_000)
@@ -119,6 +119,9 @@ describe('a search of endless stored sessions', () => {
     })
     expect([second, await search.search(acme, ranking)]).toEqual([first, first])
     expect(pages).toHaveLength(8)
+    await world.run(9_000)
+    await Promise.all([search.search(acme, ranking), world.run(10_000)])
+    expect(pages).toHaveLength(16)
   })
 
   test('keeps scans for the operator when tenants use all of theirs', async () => {
