@@ -15,7 +15,11 @@ const APPENDED_TO_NAME = /((?:^|&)(?:clientId|username)=[^&?]*)\?(?=[\w-]+=)/g
 const FORBIDDEN_CHARACTERS = /[\p{Cc}\p{Noncharacter_Code_Point}]/gu
 const CREDENTIAL_PART = /passw|pass(?:phrase|code)|pwd|secret|token|credential|signature|authori[sz]|authentic/i
 /** These count only as whole words, because `passengers` and `author` are data. */
-const CREDENTIAL_WORD = /^(?:[a-z]*key|auth|bearer|hmac|jwt|login|pass|psk|pw|sig|user|username)$/i
+const CREDENTIAL_WORD = /^(?:[a-z]*key|auth|bearer|hmac|jwt|pass|psk|pw|sig)$/i
+/** A user name may be a token. These count only as whole names, because `user_id` and `lastLogin` are data. */
+const LOGIN_NAME = /^(?:login|user(?:[-_]?name)?)$/i
+/** Keys that identify data. Any other key may be a secret. */
+const DATA_KEY = /^(?:idempotency|issue|message|object|partition|sort)[-_]?key$/i
 
 export class Query {
   /** In their order, with repetitions. */
@@ -49,8 +53,10 @@ export class Query {
 
   /** Returns the parameters that are neither `known` nor look like credentials. */
   userProperties(known: readonly string[]): [string, string][] {
-    // Senders that were made for InfluxDB log in with `u` and `p`.
-    const omitted = this.has('u') && this.has('p') ? [...known, 'u', 'p'] : known
+    // Senders that were made for InfluxDB log in with `u` and `p`. From a meter, they are the voltage and the power.
+    const pair = this.#parameters.filter(([name]) => name === 'u' || name === 'p')
+    const isReading = !this.has('db') && pair.every(([, value]) => /^-?[\d.]+$/.test(value.toString()))
+    const omitted = this.has('u') && this.has('p') && !isReading ? [...known, 'u', 'p'] : known
     const others = this.#parameters.filter(([name]) => !omitted.includes(name))
     if (others.length > USER_PROPERTIES_MAX) {
       throw new RequestRefused(400, `The query has more than ${USER_PROPERTIES_MAX} user properties`)
@@ -72,6 +78,11 @@ export function percentDecoded(text: string): Buffer {
 function hasCredentials(pair: string): boolean {
   if (maskTokens(pair) !== pair || /:\/\/[^/@]*@/.test(pair)) return true
   const names = pair.split(/[?&;]/).flatMap((part) => (part.includes('=') ? part.split('=', 1) : []))
-  const wordsOf = (name: string) => name.split(/[^A-Za-z]|(?<=[a-z])(?=[A-Z])/)
-  return names.some((name) => CREDENTIAL_PART.test(name) || wordsOf(name).some((word) => CREDENTIAL_WORD.test(word)))
+  return names.some(isCredentialName)
+}
+
+function isCredentialName(name: string): boolean {
+  if (DATA_KEY.test(name)) return false
+  const words = name.split(/[^A-Za-z]|(?<=[a-z])(?=[A-Z])/)
+  return CREDENTIAL_PART.test(name) || LOGIN_NAME.test(name) || words.some((word) => CREDENTIAL_WORD.test(word))
 }

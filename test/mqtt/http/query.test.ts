@@ -10,6 +10,10 @@ test.each([
   ['qos=1?event=up&?a=b?', ['event:up', 'a:b?']],
   ['clientId=a?token=x&clientId=b?', ['clientId:a', 'clientId:b?']],
   ['passengers=3&author=a&p=1013', ['passengers:3', 'author:a', 'p:1013']],
+  ['user_id=7&lastLogin=1&idempotency_key=a', ['user_id:7', 'lastLogin:1', 'idempotency_key:a']],
+  ['u=229.8&p=-1500', ['u:229.8', 'p:-1500']],
+  ['db=a&u=1&p=1234&user_name=x&user_key=x', ['db:a']],
+  ['retian&QoS=1', ['retian:', 'QoS:1']],
   ['PASSWORD=x&api_key=x&apikey=x&accessToken=x&X-Auth=x&%70ass=x&PASSKEY=x&user=x&u=x&p=x', []],
   ['a=1?token=x&b=1;pw=x&c=http://a:x@b/&d=eyJhbGciOiJIUzI1NiJ9.e30.x&password%3Dx', []],
 ])('the user properties of ?%s', (text, expected) => {
