@@ -47,11 +47,12 @@ test('X-Forwarded-For from a public address is no evidence of a proxy', () => {
   expect(hidden.warnings(OFFICE)).toEqual([])
 })
 
-test('doctor names the users of a file, and bans until they expire', async () => {
+test('doctor names the users of a file, and readable bans until they expire', async () => {
   const path = writtenAs('users.yml', 'users:\n  - name: a\n  - name: b\n    limits: { networks: [10.0.0.0/8] }\n')
   const { hidden, config } = setup('Cluster', ['plugins.auth=file', `plugins.authFile.path=${path}`])
   const records = new MemoryRecords()
   await records.write([
+    { table: 'bans', tenant: 'a', name: 'unreadable', value: Buffer.from('{') },
     encodeBan({ tenant: 't', kind: 'address', value: '10.0.0.1', reason: '', createdMs: 1, expiresMs: 9 }),
   ])
   const at = (nowMs: number) => addressRuleWarnings(hidden, config, records, nowMs)

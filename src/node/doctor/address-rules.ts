@@ -68,7 +68,13 @@ async function* storedRules(
   let after: RecordPosition | null = null
   for (let pages = 0; pages < PAGES_MAX && records.loaded; pages++) {
     const page = records.scan({ table, after, limit: PAGE })
-    yield* page.records.map(ruleOf)
+    for (const record of page.records) {
+      try {
+        yield ruleOf(record)
+      } catch {
+        // An unreadable record has no rule, and must not fail the whole diagnosis.
+      }
+    }
     after = page.next
     if (after === null) return
     await yieldToEventLoop()
