@@ -6,6 +6,7 @@ import { connect, connectAsync, type IClientOptions, type IPublishPacket, type M
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { run } from '../../../src/cli/index.ts'
 import { RangeNode } from '../../../src/node/range-node.ts'
+import { fewerInCi } from '../../suite/long.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
@@ -148,11 +149,12 @@ test('a timeout names the topic, and whether the command had a subscriber', asyn
   expect((await unanswered(n1, { topic: 'nobody' })).body.detail).toMatch(/no subscription matches .* "nobody"$/)
 })
 
-const GATES = ([4, 5] as const).flatMap((version) =>
-  ([1, 2] as const).flatMap((qos) =>
-    ['', '$share/g/'].flatMap((share) => ['dead', 'closed'].map((link) => ({ version, qos, share, link }))),
+const ALL_GATES = ([4, 5] as const).flatMap((version) =>
+  ['', '$share/g/'].flatMap((share) =>
+    ['dead', 'closed'].flatMap((link) => ([1, 2] as const).map((qos) => ({ version, qos, share, link }))),
   ),
 )
+const GATES = fewerInCi(ALL_GATES, 2)
 
 test.concurrent.for(GATES)('a command is withdrawn when its request times out: %j', async (gate, context) => {
   const { version, qos, share, link } = gate
