@@ -11,7 +11,7 @@ import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { PAHO, Program, skips } from './programs.ts'
 
-const PAGE = readFileSync('docs/groups.md', 'utf8')
+const PAGE = readFileSync('docs/groups.md', 'utf8').split('\n## Work queues\n')[1]!
 const QUEUE = `/tenants/default/queues/${encodeURIComponent('$share/workers/jobs/#')}`
 const TOPICS = [1, 2, 3, 4, 5, 6].map((device) => `jobs/${device}`)
 
