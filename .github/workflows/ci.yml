@@ -21,7 +21,7 @@ jobs:
   test:
     name: ${{ github.event_name == 'workflow_dispatch' && 'npm run test:all' || '.ci/run' }}
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ github.event_name == 'workflow_dispatch' && 240 || 45 }}
+    timeout-minutes: ${{ github.event_name == 'workflow_dispatch' && 360 || 45 }}
     container:
       # .ci/install uses Debian's packages. Some tests mount small disks or cut networks, and all need their orphans reaped.
       image: node:20-bookworm
