@@ -1,4 +1,4 @@
-/** Checks that a connector kind is its folder plus its entry in src/connectors/kinds.ts. */
+/** Checks that a connector kind is its folder, its entry in src/connectors/kinds.ts and its feature gate. */
 import { execFile } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -94,6 +94,8 @@ async function buildWithKind(): Promise<string> {
   writeFileSync(join(folder, 'table/driver.ts'), DRIVER)
   const registered = readFileSync(join(folder, 'kinds.ts'), 'utf8').replace('KINDS = {', '$& table: TABLE_KIND,')
   writeFileSync(join(folder, 'kinds.ts'), `import { TABLE_KIND } from './table/kind.ts'\n${registered}`)
+  const gates = join(root, 'src/base/feature-gates.ts')
+  writeFileSync(gates, readFileSync(gates, 'utf8').replace('FEATURE_GATES = {', "$& 'table-connector': '0.5.0',"))
   await promisify(execFile)(process.execPath, ['.build.js'], { cwd: root })
   return root
 }
