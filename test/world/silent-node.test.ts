@@ -57,7 +57,7 @@ async function cluster() {
     } as unknown as LoginServices
     const socket = { listener: 'http', remoteAddress: '127.0.0.1', certificate: null, certificateTenant: null }
     return new ConnectionLogin(services, null)
-      .authenticate(socket as ConnectionInfo, `Basic ${btoa(`${user}:pw`)}`, clientId)
+      .authenticate(socket as ConnectionInfo, { username: user, password: Buffer.from('pw') }, clientId)
       .then(
         () => 200,
         ({ status }: RequestRefused) => status,
