@@ -352,11 +352,9 @@ export class ClusterNode {
       return host === null ? id : identityOf(host).name
     }
     const { apart, skewed } = this.peers.clocks
-    // A comparison with a dead node is never repeated, so it would outlast the correction of this node's clock.
-    const current = [...skewed].filter(([id]) => this.underlay.member(id)?.state !== 'dead')
     const messages = [
       ...Array.from(apart, ([id, aheadMs]) => describeRefusedClock(nameOf(id), aheadMs)),
-      ...current.map(([id, aheadMs]) => describeClockSkew(nameOf(id), aheadMs)),
+      ...Array.from(skewed, ([id, aheadMs]) => describeClockSkew(nameOf(id), aheadMs)),
     ]
     return messages.map((message) => ({ part: 'clock', message }))
   }

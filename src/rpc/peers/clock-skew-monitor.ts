@@ -11,7 +11,7 @@ import { ClockSync } from './clock-sync.ts'
  */
 export class ClockSkewMonitor implements PeerClocks {
   readonly apart = new Map<NodeId, number>()
-  readonly skewed = new Map<NodeId, number>()
+  readonly #skews = new Map<NodeId, number>()
   readonly #watchers = new Set<() => void>()
   readonly #log: Logger
   #cluster: { clock: ClusterClock; sync: ClockSync } | null = null
@@ -27,6 +27,11 @@ export class ClockSkewMonitor implements PeerClocks {
 
   stop(): void {
     this.#cluster?.sync.stop()
+  }
+
+  /** Without a link, a comparison is not repeated, so it would outlast the correction of either clock. */
+  get skewed(): ReadonlyMap<NodeId, number> {
+    return new Map([...this.#skews].filter(([node]) => this.#cluster?.sync.reaches(node)))
   }
 
   wallOffsetOf(node: NodeId): number | null {
@@ -57,7 +62,7 @@ export class ClockSkewMonitor implements PeerClocks {
 
   /** Forgets the clock skew recorded for a node that was removed from the cluster. */
   forget(host: NodeId): void {
-    this.skewed.delete(host)
+    this.#skews.delete(host)
     this.#cluster?.sync.forget(host)
     if (this.apart.delete(host)) this.#notify()
   }
@@ -79,7 +84,7 @@ export class ClockSkewMonitor implements PeerClocks {
     const { clock, sync } = this.#cluster
     if (time === undefined) {
       sync.forget(host)
-      this.skewed.delete(host)
+      this.#skews.delete(host)
       if (wallMs > 0) clock.observeWall(wallMs)
     } else {
       sync.nodes.add(host)
@@ -88,11 +93,11 @@ export class ClockSkewMonitor implements PeerClocks {
   }
 
   #noteSkew(host: NodeId, aheadMs: number): void {
-    const wasSkewed = this.skewed.has(host)
+    const wasSkewed = this.#skews.has(host)
     if (Math.abs(aheadMs) > CLOCK_SKEW_MS_MAX) {
-      this.skewed.set(host, Math.round(aheadMs))
+      this.#skews.set(host, Math.round(aheadMs))
       if (!wasSkewed) this.#log.warn({ host, aheadMs: Math.round(aheadMs) }, describeClockSkew(host, aheadMs))
-    } else if (this.skewed.delete(host)) {
+    } else if (this.#skews.delete(host)) {
       this.#log.info({ host }, `The clock of node "${host}" is in sync with this node's again`)
     }
   }

@@ -136,6 +136,11 @@ export class ClockSync {
     return isRecent ? reading.offsetMs : null
   }
 
+  /** Whether a node takes part in the rounds. An idle link connects on the first request. */
+  reaches(node: NodeId): boolean {
+    return ['open', 'idle'].includes(this.#peers.linkState(node, CLOCK.kind))
+  }
+
   forget(node: NodeId): void {
     this.nodes.delete(node)
     this.#readings.delete(node)
@@ -156,7 +161,7 @@ export class ClockSync {
     if (this.#next === null || this.#isRunning) return
     const { resolve } = this.#next
     this.#next = null
-    const nodes = [...this.nodes].filter((node) => ['open', 'idle'].includes(this.#peers.linkState(node, CLOCK.kind)))
+    const nodes = [...this.nodes].filter((node) => this.reaches(node))
     if (nodes.length === 0) return resolve()
     this.#isRunning = true
     const awaited = nodes.filter((node) => !this.isSkipped(node))

@@ -63,7 +63,7 @@ function nodes(names: readonly string[], upgraded: readonly string[] = []) {
     all.map(({ name, peers }) =>
       names.filter((to) => to !== name && peers.linkState(to as NodeId, 'raft') === 'open').join(),
     )
-  return { all, run, open }
+  return { all, run, open, wires }
 }
 
 test('only the node whose clock is days ahead loses its links, until its clock is corrected', () => {
@@ -123,6 +123,21 @@ test('a node whose wall clock is days ahead adopts cluster time, keeps its links
     expect.stringContaining('The wall clock of node "n2" is 259200 s ahead of'),
     'The clock of node "n2" is in sync with this node\'s again',
   ])
+})
+
+test('skew is not reported for an unreachable node, whose clock cannot be compared again', () => {
+  const { all, run, open, wires } = nodes(['n1', 'n2', 'n3'], ['n1', 'n2', 'n3'])
+  const n1 = all[0]!
+  n1.clock.establish()
+  run(3_000)
+  n1.process.skewMs = 120_000
+  run(3_000)
+  expect([...n1.peers.clocks.skewed.keys()].sort()).toEqual(['n2', 'n3'])
+  wires.partition(['n1'], ['n3'])
+  n1.process.skewMs = 0
+  run(30_000)
+  expect(open()[0]).toBe('n2')
+  expect([...n1.peers.clocks.skewed]).toEqual([])
 })
 
 test('two nodes that have no cluster time yet link only once one of them has it', () => {
