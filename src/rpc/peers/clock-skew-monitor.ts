@@ -29,7 +29,7 @@ export class ClockSkewMonitor implements PeerClocks {
     this.#cluster?.sync.stop()
   }
 
-  /** Without a link, a comparison is not repeated, so it would outlast the correction of either clock. */
+  /** Omits unreachable nodes. Their skew cannot be measured again, so it may be outdated. */
   get skewed(): ReadonlyMap<NodeId, number> {
     return new Map([...this.#skews].filter(([node]) => this.#cluster?.sync.reaches(node)))
   }

@@ -136,7 +136,7 @@ export class ClockSync {
     return isRecent ? reading.offsetMs : null
   }
 
-  /** Whether a node takes part in the rounds. An idle link connects on the first request. */
+  /** Whether clock requests can be sent to a node. An idle link connects on the first request. */
   reaches(node: NodeId): boolean {
     return ['open', 'idle'].includes(this.#peers.linkState(node, CLOCK.kind))
   }
