@@ -1,5 +1,5 @@
 /** The releases, oldest first. Two of them call themselves 0.2.0. The last one is not released yet. */
-export const GATE_RELEASES = ['0.1.0', '0.2.0-early', '0.2.0-late', '0.3.0', '0.4.0', '0.5.0'] as const
+export const GATE_RELEASES = ['0.1.0', '0.2.0-early', '0.2.0-late', '0.3.0', '0.4.0', '0.5.0', '0.6.0'] as const
 export type GateRelease = (typeof GATE_RELEASES)[number]
 
 /**
@@ -77,6 +77,8 @@ export const FEATURE_GATES = {
   'key-handover': '0.5.0',
   'home-copyset': '0.5.0',
   'withdrawn-commands': '0.5.0',
+
+  'job-rules': '0.6.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -90,3 +90,6 @@ export const QUEUE_UPKEEP = 'queue-upkeep'
  * an ordered group of clean members a queue, through a `join` without a member.
  */
 export const KEY_HANDOVER = 'key-handover'
+
+/** Feature gate for the pause between dead letters, their own bound, and declared groups that require acknowledgements. */
+export const JOB_RULES = 'job-rules'
