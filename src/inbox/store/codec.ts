@@ -29,6 +29,7 @@ import type {
   RestoredSession,
   TrimCommand,
 } from './command.ts'
+import { readExtension, writeExtension } from './extensions.ts'
 import { readFailureReason, writeFailureReason } from './failure-record.ts'
 import { readDeclaration, readProgress, writeDeclaration, writeProgress } from './group-record.ts'
 import { PARTITIONS_MAX } from './partitions.ts'
@@ -102,6 +103,8 @@ const COUNTING_INSERT = 128
  */
 const ADMITTED_INSERT = 160
 const TIMED_INSERT = 192
+/** This code and a `CommandExtension` precede the type code of a command that has one (feature gate `job-rules`). */
+const EXTENSION = 127
 const DEPTH_BITS = 31
 const DEPTH_MAX = Math.log2(PARTITIONS_MAX)
 /** A flag of limits that end with their origin (feature gate `queue-upkeep`). */
@@ -167,6 +170,10 @@ export function encodeCommands(commands: readonly Command[]): Uint8Array {
   for (const command of commands) {
     const message = messageOf(command)
     if (message !== null && message !== messages[messageIndex]) messageIndex++
+    if (command.extension !== undefined) {
+      writer.u8(EXTENSION)
+      writeExtension(writer, 'CommandExtension', command.extension)
+    }
     if (command.type !== 'insert' || !command.countsDrops) writer.u8(TYPE_NUMBERS.get(command.type)!)
     else if (command.limitsAtMs === undefined) writer.u8(COUNTING_INSERT + (command.depth ?? 0))
     else if (command.limitsAtMs === limitsAtMs) writer.u8(ADMITTED_INSERT + (command.depth ?? 0))
@@ -514,7 +521,9 @@ export function decodeCommands(entry: Uint8Array): Command[] {
   const commands: Command[] = []
   let limitsAtMs = 0
   for (let left = reader.varint(); left > 0; left--) {
-    const code = reader.u8()
+    const first = reader.u8()
+    const extension = first === EXTENSION ? readExtension(reader, 'CommandExtension') : undefined
+    const code = extension === undefined ? first : reader.u8()
     const depth = code & DEPTH_BITS
     const isInsert = code >= COUNTING_INSERT && code - depth <= TIMED_INSERT && depth <= DEPTH_MAX
     const type = isInsert ? 'insert' : TYPES[code]
@@ -526,6 +535,7 @@ export function decodeCommands(entry: Uint8Array): Command[] {
       if (code >= ADMITTED_INSERT) command.limitsAtMs = limitsAtMs
       if (depth > 0) command.depth = depth
     }
+    if (extension !== undefined) command.extension = extension
     commands.push(command)
   }
   reader.end()

@@ -28,6 +28,7 @@ import type {
 } from '../contract.ts'
 import type { FillingResult } from '../filling/ranking.ts'
 import type { ExportQuery, ExportResult } from './export-types.ts'
+import type { CommandExtension } from './extensions.ts'
 import type { Failure, FailureReason } from './failure-record.ts'
 import type { Declaration, MemberProgress } from './group-record.ts'
 import type { Holder } from './holders.ts'
@@ -41,7 +42,12 @@ import type { TimerKind } from './schema.ts'
  * session or shared subscription by its key prefix (see `schema.ts`), and decides which range runs the command. Every
  * command is safe to retry: it is idempotent by nature, or has a sequence number.
  */
-export type Command =
+export type Command = FixedCommand & {
+  /** Further fields, as a protobuf message. Set it only once the feature gate `job-rules` is enabled. */
+  extension?: CommandExtension
+}
+
+type FixedCommand =
   | AttachCommand
   | DetachCommand
   | { type: 'remove'; key: Uint8Array; incarnation: number | null }

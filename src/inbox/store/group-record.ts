@@ -2,6 +2,7 @@ import { BinaryWriter } from '../../base/binary.ts'
 import type { OrderBy } from '../../base/group-order.ts'
 import type { GroupSettings } from '../../base/group-settings.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import { type GroupExtension, readExtension, writeExtension } from './extensions.ts'
 import { type Pin, readPin, writePin } from './failure-record.ts'
 import { type Handover, readHandover, writeHandover } from './handover-record.ts'
 import { decodeSubscription, encodeSubscription, open } from './records.ts'
@@ -42,6 +43,8 @@ export interface SharedGroupRecord {
   handover?: Handover
   /** Set in every partition of a declared group (feature gate `declared-groups`). */
   declared?: Declaration
+  /** Further fields, as a protobuf message. Only a command with an extension may create it (feature gate `job-rules`). */
+  extension?: GroupExtension
 }
 
 /** What a queue stores of its definition, besides its limits and its order. */
@@ -157,6 +160,7 @@ const HAS_ORDER_BY = 4
 const DIVIDED = 8
 const DECLARED = 16
 const HANDOVER = 32
+const EXTENSION = 64
 const ATTEMPTS = 128
 
 export function writeDeclaration(writer: BinaryWriter, declared: Declaration): void {
@@ -204,6 +208,7 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
     (division ? DIVIDED : 0) |
     (group.pins || group.members.some(({ openedAtMs }) => openedAtMs) ? ATTEMPTS : 0) |
     (group.handover ? HANDOVER : 0) |
+    (group.extension ? EXTENSION : 0) |
     (declared ? DECLARED : 0)
   if (flags === 0 && group.members.every(({ waiting }) => waiting === 0)) return writer.finish()
   for (const { waiting, waitsFrom } of group.members) {
@@ -223,6 +228,7 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
     writer.varint(group.pins?.length ?? 0)
     for (const pin of group.pins ?? []) writePin(writer, pin)
   }
+  if (group.extension) writeExtension(writer, 'GroupExtension', group.extension)
   if (!group.followsDemand) return writer.finish()
   for (const { progress = 'steady', stalledCredit = 0, awaitedAcks = 0 } of group.members) {
     writeProgress(writer, progress)
@@ -276,6 +282,7 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
     const pins = reader.list(readPin)
     if (pins.length > 0) group.pins = pins
   }
+  if ((flags & EXTENSION) !== 0) group.extension = readExtension(reader, 'GroupExtension')
   if ((flags & FOLLOWS_DEMAND) === 0) return group
   group.followsDemand = true
   for (const member of group.members) {

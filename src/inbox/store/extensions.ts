@@ -1,0 +1,44 @@
+/**
+ * Encodes the protobuf messages that extend commands and records. To add a field, declare it in `inbox_store.proto` and
+ * run `npm run proto`. A field that was not set is absent after decoding.
+ */
+import type { BinaryWriter } from '../../base/binary.ts'
+import { errorMessage } from '../../base/errors.ts'
+import type * as proto from '../../rpc/generated/inbox-store.ts'
+import { schemaOf } from '../../rpc/services/schema.ts'
+import { damaged, type RecordReader } from './wire.ts'
+
+export type CommandExtension = Partial<proto.CommandExtension>
+export type GroupExtension = Partial<proto.GroupExtension>
+
+interface Extensions {
+  CommandExtension: CommandExtension
+  GroupExtension: GroupExtension
+}
+
+type Type = ReturnType<ReturnType<typeof schemaOf>['lookupType']>
+
+const types: Partial<Record<keyof Extensions, Type>> = {}
+
+function typeNamed(name: keyof Extensions): Type {
+  return (types[name] ??= schemaOf('flockmq/inbox/v1/inbox_store.proto').lookupType(`flockmq.inbox.v1.${name}`))
+}
+
+export function writeExtension<Name extends keyof Extensions>(
+  writer: BinaryWriter,
+  name: Name,
+  extension: Extensions[Name],
+): void {
+  const type = typeNamed(name)
+  writer.bytes(type.encode(type.fromObject(extension)).finish())
+}
+
+export function readExtension<Name extends keyof Extensions>(reader: RecordReader, name: Name): Extensions[Name] {
+  const type = typeNamed(name)
+  const bytes = reader.bytes()
+  try {
+    return type.toObject(type.decode(bytes), { longs: Number, enums: String })
+  } catch (error) {
+    throw damaged(`its ${name} cannot be decoded (${errorMessage(error)})`)
+  }
+}
