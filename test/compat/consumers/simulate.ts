@@ -1,0 +1,173 @@
+/** Runs one scenario. builds.ts replaces `BrokerWorld` and `settle` with a release's own, so use only what all releases have. */
+import { seededRandom } from '../../../src/base/clock.ts'
+import type { TenantId } from '../../../src/base/ids.ts'
+import { type Attempt, NEVER, Worker } from '../../chaos/consumers/worker.ts'
+import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from '../../world/scripted-client.ts'
+import { settle } from '../../world/settled-cluster.ts'
+import { BrokerWorld } from '../../world/world.ts'
+import type { Outcome } from './losses.ts'
+import type { ConsumerPlan, Scenario } from './scenario.ts'
+
+const FILTERS = { session: 'data', group: '$share/g/data', 'ordered group': '$oshare/g/data' }
+const PUBLISHERS = 10
+const PUBLISH_STEP_MS = 250
+const RECONNECT_MS = 1_000
+/** A message is timely if it is handled within this time after the load has ended and the last consumer has joined. */
+const TIMELY_MS = 20_000
+/** A run ends when no new message was handled for this long, or at the latest after {@link DRAIN_MS_MAX}. */
+const QUIET_MS = 40_000
+const DRAIN_MS_MAX = 1_000_000
+
+export async function simulate(scenario: Scenario): Promise<Outcome> {
+  const it = await startCluster(scenario)
+  const { world } = it
+  const handled = new Set<number>()
+  const consumers = scenario.consumers.map((_, index) => new Consumer(it, scenario, index, handled))
+  const publishers: ScriptedClient[] = []
+  for (let i = 0; i < PUBLISHERS; i++) publishers.push(await connected(it, it.up[0]!, { id: `p${i}`, keepalive: 0 }))
+  let published = 0
+  const publish = async (messages: number, seconds: number) => {
+    const first = published
+    const steps = (seconds * 1_000) / PUBLISH_STEP_MS
+    for (let step = 1; step <= steps; step++) {
+      for (; published < first + (messages * step) / steps; published++)
+        void publishers[published % PUBLISHERS]!.publish('data', String(published), { qos: scenario.qos })
+      await world.run(PUBLISH_STEP_MS)
+    }
+  }
+
+  if (scenario.backlog > 0) {
+    const client = await world.resolve(consumers[0]!.connect())
+    client.onClosed = () => {}
+    client.leave('disconnect')
+    await world.run(1_000)
+    await publish(scenario.backlog, 2)
+    await world.run(2_000)
+  }
+  for (const consumer of consumers) {
+    const { joinsMs } = consumer.plan
+    if (joinsMs === undefined) await world.resolve(consumer.connect())
+    else consumer.connectAfter(joinsMs)
+  }
+  const joinedMs = world.elapsedMs + Math.max(...scenario.consumers.map(({ joinsMs = 0 }) => joinsMs))
+  for (const [messages, seconds] of scenario.load) await publish(messages, seconds)
+
+  /** Returns whether any new message was handled. */
+  const drain = async (ms: number) => {
+    const before = handled.size
+    const endMs = world.elapsedMs + ms
+    await world.runUntil(() => handled.size === published || world.elapsedMs >= endMs, ms)
+    return handled.size > before
+  }
+  await drain(Math.max(0, joinedMs - world.elapsedMs) + TIMELY_MS)
+  const timely = consumers.map(({ count }) => count)
+  for (let ms = 0; ms < DRAIN_MS_MAX; ms += QUIET_MS) if (!(await drain(QUIET_MS))) break
+
+  const newestFrom = published - Math.min(published, scenario.limit) / 2
+  return {
+    total: handled.size,
+    newest: scenario.policy === 'oldest' ? [...handled].filter((number) => number >= newestFrom).length : 0,
+    consumers: consumers.map(({ disconnects, heldMax }, index) => ({ timely: timely[index]!, disconnects, heldMax })),
+  }
+}
+
+async function startCluster({ nodes, limit, policy }: Scenario): Promise<BrokerWorld> {
+  const it = new BrokerWorld({ seed: 1, nodes })
+  if (nodes > 1) await settle(it)
+  else {
+    it.start(it.machines[0]!)
+    await it.untilReady()
+  }
+  it.wires.delayMs = 1
+  Object.assign(it.world.network.options, { delayMsMin: 0.1, delayMsMax: 0.1 })
+  for (const { node } of it.up) {
+    node!.settings.set(TENANT as TenantId, {
+      queueOrderedGroups: true,
+      queueMessagesMax: limit,
+      queueDropPolicy: policy,
+      groupQueueMessagesMax: limit,
+      groupQueueDropPolicy: policy,
+    })
+  }
+  return it
+}
+
+/** A client with a persistent session, which reconnects whenever its connection ends. */
+class Consumer {
+  readonly plan: ConsumerPlan
+  /** The number of messages that it was the first to acknowledge. */
+  count = 0
+  disconnects = 0
+  heldMax = 0
+  readonly #it: BrokerWorld
+  readonly #scenario: Scenario
+  readonly #index: number
+  readonly #handled: Set<number>
+
+  constructor(it: BrokerWorld, scenario: Scenario, index: number, handled: Set<number>) {
+    this.plan = scenario.consumers[index]!
+    this.#it = it
+    this.#scenario = scenario
+    this.#index = index
+    this.#handled = handled
+  }
+
+  connectAfter(ms: number): void {
+    const { world } = this.#it
+    world.clock.after(ms, () => void this.connect().catch((error) => world.fail(error)))
+  }
+
+  async connect(): Promise<ScriptedClient> {
+    const { world, up } = this.#it
+    const { version, window, keepAliveSeconds: keepalive = 0 } = this.plan
+    const name = `c${this.#index}`
+    const client = new ScriptedClient(this.#it, up[(this.#index + 1) % up.length]!, version)
+    const attempts: Attempt<number>[] = []
+    // Each build draws differently from the world's randomness, so the job times have their own.
+    const around = { now: () => world.elapsedMs, later: world.clock.after, random: seededRandom(this.#index + 1) }
+    const worker = new Worker({ name, habits: this.plan, around, attempts, crash: () => client.leave('cut') })
+    client.acknowledges = false
+    client.onPublish = ({ qos, messageId, payload }) => {
+      const number = Number(String(payload))
+      worker.receive(number, qos, () => {
+        client.send({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: messageId! })
+        if (!this.#handled.has(number)) this.count++
+        this.#handled.add(number)
+      })
+      this.heldMax = Math.max(this.heldMax, worker.heldMax)
+    }
+    client.onClosed = () => {
+      if (worker.endedMs !== NEVER) return
+      worker.end()
+      this.disconnects++
+      this.connectAfter(RECONNECT_MS)
+    }
+    const properties = { ...PERSISTENT_SESSION.properties, ...(window && { receiveMaximum: window }) }
+    const connack = await client.connect(name, { clean: false, keepalive, ...(version === 5 && { properties }) })
+    if (connack.code !== 0) throw new Error(`The CONNECT of ${name} was refused with ${connack.code}`)
+    if (keepalive > 0) this.#keepAlive(client, keepalive * 1_000, attempts)
+    if (connack.present) return client
+    const { code } = await client.subscribe(FILTERS[this.#scenario.queue], this.#scenario.qos)
+    if (code !== this.#scenario.qos) throw new Error(`The SUBSCRIBE of ${name} was refused with ${code}`)
+    return client
+  }
+
+  /** Pings once per interval. Like mqtt.js, it closes the connection unless it reads the response within half an interval. */
+  #keepAlive(client: ScriptedClient, intervalMs: number, attempts: readonly Attempt<number>[]): void {
+    const { clock } = this.#it.world
+    clock.after(intervalMs, () => {
+      if (client.closed) return
+      let isRead = () => false
+      client.onPacket = ({ cmd }) => {
+        if (cmd !== 'pingresp') return
+        const ahead = attempts.at(-1)
+        isRead = () => !this.plan.blocks || ahead?.finishedMs !== NEVER
+      }
+      client.send({ cmd: 'pingreq' })
+      clock.after(intervalMs / 2, () => {
+        if (!isRead()) client.leave('cut')
+      })
+      this.#keepAlive(client, intervalMs, attempts)
+    })
+  }
+}
