@@ -4,6 +4,12 @@
 export interface CommandExtension {
   /** In `declare`: the group requires acknowledgements. */
   requireAcks: boolean
+  /** In `member-fail`: a job becomes a dead letter only if this partition's pause has ended, and then begins the next. */
+  checksPause: boolean
+  /** In `member-fail`: the root partition's decision on whether a job may become a dead letter. */
+  isPaused: boolean | null
+  /** In `member-fail`: the entry stays with its member, unless it becomes a dead letter. */
+  keepsAssigned: boolean
 }
 
 /** The fields of a group's record that follow its fixed layout (feature gate `job-rules`). Each partition has its own. */
@@ -12,4 +18,8 @@ export interface GroupExtension {
   requireAcks: boolean
   /** The number of messages that were deleted after a delivery at QoS 0. */
   sentAtQos0: number
+  /** The length of the latest pause between dead letters. Absent if a job has succeeded since it began. */
+  pauseMs: number
+  /** The time at which that pause ends. */
+  pausedUntilMs: number
 }
