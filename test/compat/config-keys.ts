@@ -13,6 +13,7 @@ const SAMPLES = [
   '/sample',
   'sha256:4096',
   'jobs:topic',
+  'topic',
 ]
 /** The value for a key such as `api.tokenFile`, which names a file with the value of `api.token`. */
 const SECRET_FILE = 'test/compat/sample-secret.txt'
@@ -20,6 +21,8 @@ const SECRET_FILE = 'test/compat/sample-secret.txt'
 const CONNECTOR = `connectors.${NAME}`
 /** Rules are a list of objects, which no sample value fits. The routes for rules declare the same fields. */
 const RULES = 'rules'
+/** One variable sets this whole mapping, so its entries are not keys. */
+const TENANT_CAS = 'tenantCas'
 /** A variable that no build knows. Its error proves that `config check` names the variables that it rejects. */
 const UNKNOWN = 'FLOCKMQ_NO_SUCH_KEY'
 
@@ -28,7 +31,8 @@ export async function schemaKeys(flockmq: Installation): Promise<Map<string, Sch
   const walk = (schema: Schema, path: string[]): [string, Schema][] => {
     const { properties, additionalProperties } = schema
     if (properties) return Object.entries(properties).flatMap(([name, each]) => walk(each, [...path, name]))
-    if (typeof additionalProperties === 'object') return walk(additionalProperties, [...path, NAME])
+    if (typeof additionalProperties === 'object' && path.at(-1) !== TENANT_CAS)
+      return walk(additionalProperties, [...path, NAME])
     return [[path.join('.'), schema]]
   }
   return new Map(walk(JSON.parse(await flockmq.output(['config', 'schema'])), []))

@@ -33,10 +33,11 @@ import {
   tokenFileOf,
   UNRELEASED,
 } from './data-directory.ts'
+import { DEPOT_USER, deadLettersOf, PACKERS, PARCELS } from './depot.ts'
 import { Installation } from './installation.ts'
 import { door, MILL_SETTINGS, millUser, OWNER_LIMITS } from './mill.ts'
 import { LINE_MEMBERS, ORDERS, PLANT_SETTINGS, plantUser } from './plant.ts'
-import { hasOwners, hasRules, hasStreams, isFirst, RELEASES } from './release.ts'
+import { hasDeclaredGroups, hasOwners, hasRules, hasStreams, isFirst, RELEASES } from './release.ts'
 
 const text = ({ payload }: IPublishPacket) => payload.toString()
 
@@ -294,6 +295,21 @@ describe.each(CASES)('the %s of release %s', (kind, release, engine) => {
       expect(messages.map(text)).toEqual([door(true), door(false)])
     })
   })
+
+  test.runIf(hasDeclaredGroups(release))(
+    'a declared group keeps its settings, its jobs and its dead letter',
+    async () => {
+      expect(await node.call('GET', PACKERS.route)).toMatchObject({ orderKey: 'topic', attemptsMax: 3, window: 1 })
+      expect(await deadLettersOf(node)).toMatchObject([{ reason: 'rejected', message: { payload: PARCELS.rejected } }])
+      const worker = await Client.connect(node.mqttPort, 'third', DEPOT_USER)
+      const jobs = consume(worker)
+      await worker.subscribe(PACKERS.filter, 1)
+      await received(jobs, PARCELS.waiting.at(-1)!)
+      await current.output(['groups', 'dead-letters', 'retry', 'packers', '--all', '--tenant', 'depot', '--data', data])
+      await received(jobs, PARCELS.rejected)
+      expect(jobs.map(text)).toEqual([...PARCELS.waiting, PARCELS.rejected])
+    },
+  )
 
   describe.skipIf(isFirst(release))('administration', () => {
     const reasonCode = async (clientId: string, options?: ConnectOptions) =>

@@ -6,10 +6,11 @@ import type { NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 import { type Command, writeAdministration } from './administration.ts'
 import { Client, type ConnectOptions, NEVER } from './client.ts'
+import { writeDepot } from './depot.ts'
 import type { Installation } from './installation.ts'
 import { writeMill } from './mill.ts'
 import { connectPlant, writePlant } from './plant.ts'
-import { fixtureOf, hasOwners, hasRules, hasStreams, isFirst, type Release } from './release.ts'
+import { fixtureOf, hasDeclaredGroups, hasOwners, hasRules, hasStreams, isFirst, type Release } from './release.ts'
 
 export const ENGINES = ['rocksdb', 'lmdb'] as const
 export const archiveOf = (release: Release, engine: string): string => fixtureOf(release, `${engine}.tar.gz`)
@@ -73,6 +74,7 @@ export async function recordDataDirectory(
   if (hasOwners(name)) await writeMill(first, flockmq)
   await first.kill('SIGTERM')
   const second = await start()
+  if (hasDeclaredGroups(name)) await writeDepot(second, flockmq)
   await writeInFlightState(second)
   if (hasRules(name)) await connectPlant(second)
   if (!isFirst(name) && engine === BACKUP_ENGINE) await flockmq(['backup', backupOf(name)])

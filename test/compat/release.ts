@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path'
 import { Installation } from './installation.ts'
 
 /** The released commits, oldest first. */
-export const RELEASES = ['a8d99db', '50485092', 'fa4c17ad', '68417114', 'd8d05977'] as const
+export const RELEASES = ['a8d99db', '50485092', 'fa4c17ad', '68417114', 'd8d05977', 'ed383d02'] as const
 export type Release = (typeof RELEASES)[number]
 
 /** The first release has no stored users, tokens or bans, no connectors, no backups and no library entry. */
@@ -18,6 +18,9 @@ export const hasRules = (release: Release): boolean => RELEASES.indexOf(release)
 
 /** The owners of sessions and the limits of users came with the fifth release. */
 export const hasOwners = (release: Release): boolean => RELEASES.indexOf(release) >= 4
+
+/** Declared groups came with the sixth release. */
+export const hasDeclaredGroups = (release: Release): boolean => RELEASES.indexOf(release) >= 5
 
 /** The path of a file that was recorded from a release. */
 export const fixtureOf = (release: Release, name: string): string => `test/compat/released/${release}/${name}`
