@@ -63,8 +63,16 @@ export function formatSession(session: SessionInfo, nowMs: number): string {
       `${formatNumber(bytesIn, formatBytes)} in, ${formatNumber(bytesOut, formatBytes)} out, ${formatNumber(lost)} messages lost`,
     ],
     ['messages', `${formatNumber(messagesIn)} in, ${formatNumber(messagesOut)} out`],
+    ...backpressureLines(session),
   ]
   return lines.map(([name, value]) => formatLine(`${name!.padEnd(12)}${value}`)).join('')
+}
+
+function backpressureLines({ backpressure }: SessionInfo): string[][] {
+  if (!backpressure) return []
+  const { reason, description, queue } = backpressure
+  const line = ['publishes', `held by backpressure (${reason}): ${description}`]
+  return queue === null ? [line] : [line, ['  queue', markStray(queue)]]
 }
 
 function certificateLines({ certificate }: SessionInfo): string[][] {

@@ -365,7 +365,7 @@ export class MqttServer implements MetricSource {
   #createServices(): DriverServices {
     const parts = this.#parts
     const options = this.#options
-    const counters = new Counters(parts.traffic)
+    const counters = new Counters(parts.traffic, parts.clock)
     const { defer = (callback: () => void) => void setImmediate(callback), run = randomBytes(8).toString('hex') } =
       parts
     const flapping = new FlapGuard(options.flapping)

@@ -29,15 +29,21 @@ interface Fields {
   messages: readonly MessageInput[]
 }
 
-type LegacySession = Omit<OpenSession, 'messagesIn' | 'messagesOut' | 'certificate'>
+type LegacySession = Omit<OpenSession, 'messagesIn' | 'messagesOut' | 'certificate' | 'backpressure'>
 
 function toLegacySession(client: Client): LegacySession {
-  const { messagesIn: _in, messagesOut: _out, certificate: _certificate, ...session } = fromClient(client)
+  const {
+    messagesIn: _in,
+    messagesOut: _out,
+    certificate: _certificate,
+    backpressure: _held,
+    ...session
+  } = fromClient(client)
   return session
 }
 
 function fromLegacySession(session: LegacySession): Client {
-  return toClient({ messagesIn: null, messagesOut: null, certificate: null, ...session })
+  return toClient({ messagesIn: null, messagesOut: null, certificate: null, backpressure: null, ...session })
 }
 
 /** Maps the name of each legacy JSON request to the type of its response. */

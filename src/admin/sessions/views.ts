@@ -7,7 +7,7 @@ import { formatUnixMs } from '../../base/clock.ts'
 import type { InboxHead } from '../../inbox/index.ts'
 import { type CollectedSession, cutMergedPage } from '../../mqtt/merge-pages.ts'
 import type { StoredTenant } from '../../rpc/generated/diagnostics.ts'
-import type { ClientCertificate } from '../../rpc/generated/mqtt.ts'
+import type { ClientBackpressure, ClientCertificate } from '../../rpc/generated/mqtt.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 
 export interface SessionInfo {
@@ -54,6 +54,8 @@ export interface SessionInfo {
   lost: number | null
   /** The verified certificate of the current connection, if any. */
   certificate: ClientCertificate | null
+  /** Why the broker holds the client's publishes now, if it does. */
+  backpressure: ClientBackpressure | null
 }
 
 export interface SessionList {
@@ -132,6 +134,7 @@ export function sessionOf({ client, open, node, head }: CollectedSession, nameOf
     messagesOut: open.messagesOut,
     lost: open.lost + (queued?.droppedMessages ?? 0),
     certificate: open.certificate,
+    backpressure: open.backpressure,
   }
 }
 
@@ -161,5 +164,6 @@ function storedSession(head: InboxHead, nameOf: (id: string) => string): Session
     messagesOut: null,
     lost: head.droppedMessages ?? 0,
     certificate: null,
+    backpressure: null,
   }
 }

@@ -77,6 +77,14 @@ export const SESSION = object({
     }),
     'The verified certificate of the current connection, if any. Fields that a proxy does not report are empty.',
   ),
+  backpressure: nullable(
+    object({
+      reason: field('string', 'A name such as `queue-full`. Later releases may add names.'),
+      description: field('string', 'The reason as a sentence.'),
+      queue: orNull('string', 'The client id or shared filter of the queue that causes it, if any.'),
+    }),
+    "Why the broker holds the client's publishes now. null if it does not, or if its node runs an earlier release.",
+  ),
 })
 export const SESSIONS = object({ sessions: list(SESSION), next: NEXT, silent: SILENT })
 export const ENDED = object({

@@ -28,6 +28,7 @@ import {
 } from '../codec/index.ts'
 import type { Transport } from '../listener/index.ts'
 import type { Services } from '../services.ts'
+import { Backpressure, type BackpressureControl, type BackpressureReason, type HoldScope } from './backpressure.ts'
 import type { Client } from './client-info.ts'
 import { ClientRateLimiter } from './rate-limiter.ts'
 import type { ReadControl, RequestLimit } from './read-control.ts'
@@ -109,8 +110,10 @@ export interface AckWriter {
   writeAck(type: number, packetId: number, reasonCode: number): void
 }
 
-export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
+export class Connection implements ReadControl, BackpressureControl, RequestLimit, AckWriter, Step {
   readonly output: WriteBuffer
+  /** Allocated by a hold, and dropped by the periodic check after the last release. */
+  backpressure: Backpressure | null = null
   readonly #transport: Transport
   readonly #reader: FrameReader
   readonly #client: SessionHandler
@@ -128,12 +131,6 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
   #parsing = false
   #pendingSubscribes = 0
   #pendingRequests = 0
-  #pausedForRequests = false
-  /**
-   * The number of conditions that currently block parsing of the client's publishes: one for each pending SUBSCRIBE,
-   * and one while the publish rate limit is exceeded.
-   */
-  #holds = 0
   /** Enforces the tenant's per-client limits on publishes and bytes read. Null if neither limit is set. */
   #rateLimiter: ClientRateLimiter | null = null
   #overRate = false
@@ -194,6 +191,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
    * `client.slow` when the unsent output nears its limit, and not again until it has fully drained.
    */
   checkOutput(): void {
+    if (this.backpressure?.isHeld === false) this.backpressure = null
     if (this.output.unsentBytes > 0) this.#drained()
     const { unsentBytes } = this.output
     if (unsentBytes === 0) this.#slow = false
@@ -258,6 +256,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
   closed(): void {
     this.#open = false
     this.#client.quota.release(this)
+    this.backpressure?.close()
+    this.backpressure = null
     this.#pauses = 1
     this.output.close()
   }
@@ -309,6 +309,16 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
       return packet.type === 'disconnect' && packet.reasonCode === REASON.SUCCESS
     }
     return null
+  }
+
+  hold(reason: BackpressureReason, queue?: string, scope: HoldScope = 'reads'): void {
+    if (!this.#open) return
+    this.backpressure ??= new Backpressure(this, this.#services.counters.backpressure)
+    this.backpressure.hold(reason, queue, scope)
+  }
+
+  release(reason: BackpressureReason, scope: HoldScope = 'reads'): void {
+    this.backpressure?.release(reason, scope)
   }
 
   pause(): void {
@@ -364,13 +374,11 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
    */
   subscribeBegan(filters: number): void {
     this.#pendingSubscribes++
-    this.#holds++
     this.requestBegan(filters)
   }
 
   subscribeEnded(filters: number): void {
     this.#pendingSubscribes--
-    this.#holds--
     this.requestEnded(filters)
     if (this.#pendingSubscribes > 0 || !this.#pausedForSubscribes) return
     this.#pausedForSubscribes = false
@@ -379,16 +387,13 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
 
   requestBegan(size: number): void {
     this.#pendingRequests += size
-    if (this.#pendingRequests < REQUESTS_MAX || this.#pausedForRequests) return
-    this.#pausedForRequests = true
-    this.pause()
+    if (this.#pendingRequests >= REQUESTS_MAX && !this.backpressure?.has('client-writes')) this.hold('client-writes')
   }
 
   requestEnded(size: number): void {
     this.#pendingRequests -= size
-    if (!this.#pausedForRequests || this.#pendingRequests > REQUESTS_MAX / 2) return
-    this.#pausedForRequests = false
-    this.resume()
+    if (this.#pendingRequests <= REQUESTS_MAX / 2 && this.backpressure?.has('client-writes'))
+      this.release('client-writes')
   }
 
   /**
@@ -480,7 +485,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
         break
       }
       if (reader.first >> 4 === PACKET.PUBLISH && this.#open) {
-        if ((this.#holds > 0 || this.#client.quota.slowed) && this.#mustWait(reader)) break
+        if ((this.#pendingSubscribes > 0 || this.#overRate || this.#client.quota.slowed) && this.#mustWait(reader))
+          break
         this.#inbound!.onPublish(reader)
       } else {
         this.#onOther(reader)
@@ -507,7 +513,6 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
     if (this.#rateLimiter === null) return PACKETS_PER_CHECK
     const left = this.#rateLimiter.published(publishes)
     if (left >= 1) return Math.min(PACKETS_PER_CHECK, left)
-    if (!this.#overRate) this.#holds++
     this.#overRate = true
     return 1
   }
@@ -517,17 +522,14 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
    * one of its SUBSCRIBEs is pending, so that the message can match the new subscription.
    */
   #mustWait(reader: FrameReader): boolean {
-    if (this.#overRate && (this.#rateLimiter === null || this.#rateLimiter.published(0) >= 1)) {
-      this.#overRate = false
-      this.#holds--
-    }
+    this.#overRate &&= this.#rateLimiter !== null && this.#rateLimiter.published(0) < 1
     if (this.#pendingSubscribes > 0) {
       this.#pausedForSubscribes = true
       this.pause()
     } else if (this.#overRate) {
       if (this.#rateLimiter!.exceeded()) return true
     } else if (this.#client.quota.slowed) {
-      this.pause()
+      this.hold('tenant-rate')
       this.#client.quota.hold(this)
     } else return false
     reader.unread()

@@ -2,8 +2,8 @@ import { TokenBucket } from '../../base/token-bucket.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Services } from '../services.ts'
+import type { BackpressureControl } from './backpressure.ts'
 import type { Client } from './client-info.ts'
-import type { ReadControl } from './read-control.ts'
 
 type RateSettings = Pick<TenantSettings, 'publishesPerSecondMax' | 'publishRatePolicy' | 'readBytesPerSecondMax'>
 
@@ -17,18 +17,23 @@ const REPORT_INTERVAL_MS = 60_000
  */
 export class ClientRateLimiter {
   readonly #client: Client
-  readonly #reads: ReadControl
+  readonly #link: BackpressureControl
   readonly #services: Services<'clock' | 'events'>
   readonly #settings: RateSettings
   readonly #publishes: TokenBucket | null
   readonly #bytes: TokenBucket | null
   #reportedAtMs = Number.NEGATIVE_INFINITY
 
-  constructor(client: Client, reads: ReadControl, services: Services<'clock' | 'events'>, settings: RateSettings) {
+  constructor(
+    client: Client,
+    link: BackpressureControl,
+    services: Services<'clock' | 'events'>,
+    settings: RateSettings,
+  ) {
     const nowMs = services.clock.monotonic()
     const allow = (perSecond: number) => (perSecond === 0 ? null : new TokenBucket(perSecond, nowMs))
     this.#client = client
-    this.#reads = reads
+    this.#link = link
     this.#services = services
     this.#settings = settings
     this.#publishes = allow(settings.publishesPerSecondMax)
@@ -71,9 +76,9 @@ export class ClientRateLimiter {
   }
 
   #pause(bucket: TokenBucket): void {
-    this.#reads.pause()
+    this.#link.hold('client-rate')
     const { clock } = this.#services
-    clock.after(bucket.waitMs(clock.monotonic()), () => this.#reads.resume())
+    clock.after(bucket.waitMs(clock.monotonic()), () => this.#link.release('client-rate'))
   }
 
   #report(resource: string, limit: number): void {

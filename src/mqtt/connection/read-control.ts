@@ -1,6 +1,9 @@
 import type { ClientCloser } from './client-info.ts'
 
-/** Pauses and resumes reading from one client. Calls nest: reads continue once every `pause` has had its `resume`. */
+/**
+ * Pauses reading from one client, to keep its packets in order. Calls nest: reads continue once every `pause` has had its
+ * `resume`. A limit that slows a publisher uses `BackpressureControl` instead.
+ */
 export interface ReadControl {
   pause(): void
   resume(): void

@@ -8,7 +8,7 @@ import { senderOf } from '../routing/sender.ts'
 import type { Services } from '../services.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import type { HeldPublish } from './packet-loader.ts'
-import { type AckServices, type PublishAcks, type Publisher, reportOnly } from './publish-acks.ts'
+import { type AckLink, type AckServices, type PublishAcks, type Publisher, reportOnly } from './publish-acks.ts'
 import { Qos2Inbound } from './qos2-inbound.ts'
 import { WaitingPublishes } from './waiting-publishes.ts'
 
@@ -28,7 +28,7 @@ export class HeldPublishes {
   /** True once a held publish has entered the publish stage, which may forward it to other nodes. */
   hasForwarded = false
   readonly #client: Publisher
-  readonly #link: Source
+  readonly #link: AckLink
   readonly #acks: PublishAcks
   readonly #services: HeldServices
   /** Handles the QoS 2 publishes of a persistent session. Null until the client sends its first QoS 2 publish. */
@@ -40,7 +40,7 @@ export class HeldPublishes {
    */
   #noLease: { error: Error; untilMs: number } | null = null
 
-  constructor(client: Publisher, link: Source, acks: PublishAcks, services: HeldServices) {
+  constructor(client: Publisher, link: AckLink, acks: PublishAcks, services: HeldServices) {
     this.#client = client
     this.#link = link
     this.#acks = acks
@@ -61,13 +61,13 @@ export class HeldPublishes {
   /** Holds a publish until its authorization is decided. A null decision means that the authorizer failed. */
   awaitAuthorization(held: HeldPublish, decision: null | Promise<PublishDecision>): void {
     const { message, packetId } = held
-    this.#link.pause()
+    this.#link.hold('authorization')
     void Promise.resolve(decision).then((granted) => {
       if (this.#client.session.state === 'closed') return
       if (granted === null) return this.#authorizerFailed(message)
       if (granted) this.publish(held, false)
       else this.deny(message, packetId)
-      this.#link.resume()
+      this.#link.release('authorization')
     })
   }
 
@@ -85,7 +85,7 @@ export class HeldPublishes {
     const { clock, router } = this.#services
     const noLease = this.#noLease
     if (noLease !== null && clock.monotonic() < noLease.untilMs) return this.#refuse(held, noLease.error)
-    this.#link.pause()
+    this.#link.hold('routing-table')
     router.awaitMatchLease(this.#client.tenant, held.message, (error) => {
       if (this.#client.session.state === 'closed') return
       if (error === null) this.publish(held, true)
@@ -93,7 +93,7 @@ export class HeldPublishes {
         this.#noLease = { error, untilMs: clock.monotonic() + NO_LEASE_MS }
         this.#refuse(held, error)
       }
-      this.#link.resume()
+      this.#link.release('routing-table')
     })
   }
 
@@ -102,10 +102,10 @@ export class HeldPublishes {
    * the subscribers that are known so far.
    */
   awaitFirstRoutes(held: HeldPublish): void {
-    this.#link.pause()
+    this.#link.hold('routing-table')
     this.#services.dist.awaitMatchLease(this.#client.tenant, held.message.payload.length, () => {
       this.publish(held, false)
-      this.#link.resume()
+      this.#link.release('routing-table')
     })
   }
 
@@ -177,8 +177,8 @@ export class HeldPublishes {
     } else router.pass('client', client.tenant, message, context, done)
     // Each held publish ends a run of parsing, so the connection never reaches its own check of the budget.
     if (!scheduler.exhausted() || !router.topics.hasRules(client.tenant, message.topic)) return
-    this.#link.pause()
-    scheduler.add('live', { tenant: client.tenant, resume: () => this.#link.resume() })
+    this.#link.hold('heavy-publish')
+    scheduler.add('live', { tenant: client.tenant, resume: () => this.#link.release('heavy-publish') })
   }
 
   #refuse({ message: { qos, topic, payload }, packetId }: HeldPublish, error: Error): void {
@@ -190,13 +190,13 @@ export class HeldPublishes {
   /**
    * Handles a publish for which the authorizer failed, and so gave no decision. A QoS 0 message is dropped. For QoS 1
    * and 2, the connection is closed without an acknowledgement, so that the client resends the message. The caller must
-   * have paused reads.
+   * hold the client.
    */
   #authorizerFailed({ topic, qos, payload }: Message): void {
     const { tenant, clientId } = this.#client
     if (qos === 0) {
       this.#services.events.drop('unavailable', tenant, clientId, topic, qos)
-      return this.#link.resume()
+      return this.#link.release('authorization')
     }
     const error = new BrokerError('UNAVAILABLE', 'Authorization is temporarily unavailable')
     this.#services.clientEvents.published(this.#client, { topic, qos, bytes: payload.length }, error, 0)

@@ -3,6 +3,7 @@ import { IdSet } from '../../base/id-set.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
 import { LINGER_MS } from '../../kv/client/client.ts'
 import { encodeWithin, type FrameReader, PACKET, REASON } from '../codec/index.ts'
+import type { BackpressureControl } from '../connection/backpressure.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { AckWriter } from '../connection/connection.ts'
 import type { ReadControl, RequestLimit } from '../connection/read-control.ts'
@@ -43,7 +44,7 @@ export type AckServices = Services<'clock' | 'counters' | 'events' | 'inbox' | '
 }
 
 /** The part of a connection that acknowledgements need: flow control, and its output. */
-export interface AckLink extends ReadControl, RequestLimit, AckWriter {
+export interface AckLink extends ReadControl, BackpressureControl, RequestLimit, AckWriter {
   readonly output: Pick<WriteBuffer, 'append'>
 }
 
@@ -82,8 +83,6 @@ export class PublishAcks {
   #pendingPublishes = 0
   /** Called when the last pending publish of a closed connection has succeeded or failed. */
   #onSettled: (() => void) | null = null
-  /** True while reads are paused because too many of the client's publishes are unacknowledged. */
-  #pausedForAcks = false
   #pendingBytes = 0
   /** The monotonic time at which a publish last had its outcome. The first publish does not count as sporadic. */
   #settledMs = Number.POSITIVE_INFINITY
@@ -109,7 +108,7 @@ export class PublishAcks {
 
   /** True while reads are paused at the in-flight limits. */
   get isAtLimit(): boolean {
-    return this.#pausedForAcks
+    return this.#link.backpressure?.has('in-flight') === true
   }
 
   /** True once no further publish of this connection can be acknowledged. */
@@ -169,7 +168,7 @@ export class PublishAcks {
     if (this.#queueFull !== null) return true
     if (this.#isBurstNew && this.#pendingPublishes >= BURST_PUBLISHES && this.waiting?.isEmpty !== false) {
       reader.unread()
-      this.#link.pause()
+      this.#link.hold('burst')
       this.#cancelBurstWait = this.#services.clock.after(BURST_WAIT_MS, () => this.#continueBurst())
       return true
     }
@@ -181,8 +180,7 @@ export class PublishAcks {
       // Pause reads instead of disconnecting a client with too many unacknowledged publishes: MQTT 3.x has no Receive
       // Maximum, and many MQTT 5 clients ignore it.
       reader.unread()
-      if (!this.#pausedForAcks) this.#link.pause()
-      this.#pausedForAcks = true
+      if (!this.isAtLimit) this.#link.hold('in-flight')
       this.waiting?.readsPaused()
       return true
     }
@@ -196,13 +194,11 @@ export class PublishAcks {
     if (this.#cancelBurstWait === null) return
     this.#cancelBurstWait()
     this.#cancelBurstWait = null
-    this.#link.resume()
+    this.#link.release('burst')
   }
 
   resumeIfBelowLimits(): void {
-    if (!this.#pausedForAcks || !this.#mayResumeReads()) return
-    this.#pausedForAcks = false
-    this.#link.resume()
+    if (this.isAtLimit && this.#mayResumeReads()) this.#link.release('in-flight')
   }
 
   /** Records a QoS 1 or 2 PUBLISH that was just read, so that a retransmission of a refused one is recognized. */

@@ -1,9 +1,10 @@
 import { QueueFull } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import { type Message, messageBytes } from '../../base/message.ts'
+import type { BackpressureReason } from '../connection/backpressure.ts'
 import type { PublishContext, Published, Source } from '../routing/publish-completion.ts'
 import type { Services } from '../services.ts'
-import type { PublishAcks, Publisher } from './publish-acks.ts'
+import type { AckLink, PublishAcks, Publisher } from './publish-acks.ts'
 
 export interface WaitingPublish {
   message: Message
@@ -21,18 +22,16 @@ export interface WaitingPublish {
 export class WaitingPublishes implements Source {
   bytes = 0
   readonly #client: Publisher
-  readonly #link: Source
+  readonly #link: AckLink
   readonly #acks: PublishAcks
   readonly #services: Services<'clock' | 'router'>
   readonly #publishes = new Fifo<WaitingPublish>()
   /** The queue that was last waited for. */
   #full: QueueFull | null = null
   #cancelWait: (() => void) | null = null
-  /** Nothing is released while this is above 0: storage is slow, or the first publish waits for its turn. */
-  #pauses = 0
-  #isReleasing = false
+  #isDraining = false
 
-  constructor(client: Publisher, link: Source, acks: PublishAcks, services: Services<'clock' | 'router'>) {
+  constructor(client: Publisher, link: AckLink, acks: PublishAcks, services: Services<'clock' | 'router'>) {
     this.#client = client
     this.#link = link
     this.#acks = acks
@@ -62,18 +61,17 @@ export class WaitingPublishes implements Source {
 
   /** Refuses all waiting publishes. The error shows that no subscriber has them. */
   failAll(): void {
-    this.#cancelWait?.()
-    this.#cancelWait = null
+    this.#endWait()
     while (!this.isEmpty) this.#shift().done(this.#full, 0)
   }
 
-  pause(): void {
-    this.#pauses++
+  hold(reason: BackpressureReason, queue?: string): void {
+    this.#link.hold(reason, queue, 'waiting')
   }
 
-  resume(): void {
-    this.#pauses--
-    this.#release()
+  release(reason: BackpressureReason): void {
+    this.#link.release(reason, 'waiting')
+    this.#drain()
   }
 
   requestBegan(size: number): void {
@@ -90,23 +88,36 @@ export class WaitingPublishes implements Source {
   }
 
   readonly #retry = (): void => {
-    this.#cancelWait?.()
-    this.#cancelWait = null
-    this.#release()
+    this.#endWait()
+    this.#drain()
   }
 
-  #release(): void {
-    if (this.#isReleasing) return
-    this.#isReleasing = true
-    while (!this.isEmpty && this.#pauses === 0 && this.#cancelWait === null) {
+  #endWait(): void {
+    if (this.#cancelWait === null) return
+    this.#cancelWait()
+    this.#cancelWait = null
+    this.#link.release('queue-full', 'waiting')
+  }
+
+  #drain(): void {
+    if (this.#isDraining) return
+    this.#isDraining = true
+    const { router } = this.#services
+    const { tenant } = this.#client
+    while (!this.isEmpty && !this.#link.backpressure?.stops('waiting')) {
       const publish = this.#publishes.peek()!
-      this.pause()
-      this.#services.router.awaitTurn(this.#client.tenant, publish.message, (error) => {
+      let hadTurn = false
+      let reason: BackpressureReason | null = null
+      router.awaitTurn(tenant, publish.message, (error) => {
+        hadTurn = true
         if (this.#publishes.peek() === publish) this.#passFirst(publish, error)
-        this.resume()
+        if (reason !== null) this.release(reason)
       })
+      if (hadTurn) continue
+      reason = router.hasMatchLease(tenant) ? 'heavy-publish' : 'routing-table'
+      this.hold(reason)
     }
-    this.#isReleasing = false
+    this.#isDraining = false
   }
 
   #passFirst(publish: WaitingPublish, error: Error | null): void {
@@ -130,6 +141,7 @@ export class WaitingPublishes implements Source {
       waits = true
       this.#full = error
       this.#cancelWait = error.wait(this.#retry)
+      this.hold('queue-full', error.owner)
       this.readsPaused()
     })
     return !waits

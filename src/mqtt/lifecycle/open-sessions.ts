@@ -248,6 +248,7 @@ export class OpenSessions {
       messagesOut: driver.sentMessages,
       lost: driver.lostMessages,
       certificate: describeCertificate(toClientCertificate(socket)),
+      backpressure: driver.backpressure?.describe() ?? null,
     }
   }
 }

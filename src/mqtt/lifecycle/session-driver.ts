@@ -182,6 +182,10 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     return this.#inbound?.hasForwarded ?? false
   }
 
+  get backpressure(): Connection['backpressure'] {
+    return this.#connection.backpressure
+  }
+
   get readBytes(): number {
     return this.#connection.readBytes
   }

@@ -1,10 +1,13 @@
+import type { Clock } from '../../base/clock.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { BackpressureMetrics } from './backpressure-metrics.ts'
 import { DISCONNECT_REASONS, disconnectEventReason, REFUSAL_REASONS, refusalEventReason } from './disconnect-reasons.ts'
 import type { TenantTraffic } from './tenant-metrics.ts'
 
 /** Node-wide MQTT metrics, kept as plain fields and read at scrape time. Message counts are sums over all tenants. */
 export class Counters implements MetricSource {
   readonly dropped = { 'slow-consumer': 0, 'too-large': 0, 'queue-full': 0, expired: 0, quota: 0 }
+  readonly backpressure: BackpressureMetrics
   malformed = 0
   takeovers = 0
   keepAliveTimeouts = 0
@@ -19,7 +22,8 @@ export class Counters implements MetricSource {
   readonly #refused = new Map<string, number>(REFUSAL_REASONS.map((reason) => [reason, 0]))
   readonly #disconnected = new Map<string, number>(DISCONNECT_REASONS.map((reason) => [reason, 0]))
 
-  constructor(traffic: TenantTraffic) {
+  constructor(traffic: TenantTraffic, clock: Pick<Clock, 'monotonic'>) {
+    this.backpressure = new BackpressureMetrics(clock)
     this.#traffic = traffic
   }
 
@@ -66,6 +70,7 @@ export class Counters implements MetricSource {
     const latencyHelp = 'Time from sending a QoS 1 or 2 PUBLISH until the client acknowledges it (sampled)'
     sink.histogram('flockmq_mqtt_acknowledgement_seconds', latencyHelp, acknowledgements)
     this.#collectLosses(sink)
+    this.backpressure.collect(sink)
     sink.counter(
       'flockmq_mqtt_turn_deferrals_total',
       'Socket reads deferred to a later event loop iteration so that other work can run',

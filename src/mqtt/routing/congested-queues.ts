@@ -19,12 +19,10 @@ export class CongestedQueues {
     this.#clock = clock
   }
 
-  /** Whether a publisher must pause. A queue's own consumer never does, because its acknowledgements must be read. */
-  slows(tenant: TenantId, targets: readonly InsertTarget[], publisher: string): boolean {
-    return (
-      this.#queues.size > 0 &&
-      targets.some(({ inbox }) => inbox !== publisher && this.#queues.has(`${tenant}\0${inbox}`))
-    )
+  /** Returns the queue that holds a publisher. It never holds its own consumer, whose acknowledgements must be read. */
+  find(tenant: TenantId, targets: readonly InsertTarget[], publisher: string): InboxId | undefined {
+    if (this.#queues.size === 0) return undefined
+    return targets.find(({ inbox }) => inbox !== publisher && this.#queues.has(`${tenant}\0${inbox}`))?.inbox
   }
 
   /** Records that a queue is congested, and calls `resume` when the period ends. */

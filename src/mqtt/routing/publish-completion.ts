@@ -2,6 +2,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Dedup, WhenFull } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainReservation } from '../../retain/index.ts'
+import type { BackpressureReason } from '../connection/backpressure.ts'
 import { LIGHT_WRITES_MAX } from './heavy-publishes.ts'
 import type { TenantBackpressure } from './tenant-backpressure.ts'
 
@@ -15,8 +16,8 @@ export type Published = (error: Error | null, matched: number) => void
 export interface Source {
   requestBegan(size: number): void
   requestEnded(size: number): void
-  pause(): void
-  resume(): void
+  hold(reason: BackpressureReason, queue?: string): void
+  release(reason: BackpressureReason): void
 }
 
 /**
@@ -124,10 +125,11 @@ export class PublishCompletion {
    * Counts a storage write caused by a publish, so that one publisher cannot fill the Raft proposal queue that all
    * tenants share. Reads from the publisher's socket slow down if its tenant has many pending writes, or if it does not
    * wait for acknowledgements.
-   * @param mustPause whether the publisher pauses until the write has finished, whatever the tenant's backlog
+   * @param strainsQuota whether the tenant's pending writes have reserved too much of a storage quota
+   * @param congested the name of a congested queue that the write goes to
    * @returns a function to call when the write has finished or failed
    */
-  storing(tenant: TenantId, commands: number, bytes: number, mustPause = false): () => void {
+  storing(tenant: TenantId, commands: number, bytes: number, strainsQuota = false, congested?: string): () => void {
     const { source } = this.context
     const backlog = this.#backlog
     this.#writes += commands
@@ -135,14 +137,16 @@ export class PublishCompletion {
     if (surplus > 0) backlog.heavy.add(tenant, surplus)
     if (source === undefined) return surplus > 0 ? () => backlog.heavy.remove(tenant, surplus) : ignore
     const size = commands + (bytes >> 10)
-    const isOver = backlog.add(tenant, size) || mustPause
-    if (isOver) source.pause()
+    let reason: BackpressureReason | null = backlog.add(tenant, size) ? 'tenant-writes' : null
+    if (congested !== undefined) reason = 'queue-congested'
+    else if (strainsQuota) reason = 'storage-quota'
+    if (reason !== null) source.hold(reason, congested)
     if (!this.waits) source.requestBegan(size)
     return () => {
       backlog.remove(tenant, size)
       if (surplus > 0) backlog.heavy.remove(tenant, surplus)
       if (!this.waits) source.requestEnded(size)
-      if (isOver) source.resume()
+      if (reason !== null) source.release(reason)
     }
   }
 

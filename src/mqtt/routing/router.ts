@@ -205,11 +205,11 @@ export class Router {
     else run()
   }
 
-  /** Pauses a connection's reads, and returns true, if its next message is heavy and must wait for earlier writes. */
-  holdsBack(tenant: TenantId, topic: string, reads: Pick<Source, 'pause' | 'resume'>): boolean {
+  /** Holds a publisher, and returns true, if its next message is heavy and must wait for earlier writes. */
+  holdsBack(tenant: TenantId, topic: string, source: Source): boolean {
     if (!this.#heavy.isFull(tenant) || !this.#isHeavy(tenant, topic)) return false
-    reads.pause()
-    this.#heavy.wait(tenant, () => reads.resume())
+    source.hold('heavy-publish')
+    this.#heavy.wait(tenant, () => source.release('heavy-publish'))
     return true
   }
 

@@ -202,8 +202,10 @@ export class SessionReceiver implements Receiver {
       message.qos > 0 || this.#parts.settings.of(tenant).queueQos0 || (groups.length > 0 && targets.some(isDeclared))
     const reserved = message.qos > 0 ? bytes : 0
     const mustPause = reserved > 0 && use.totals.persistentSessionBytes.reserve(reserved)
-    const isSlowed = this.#congested.slows(tenant, targets, message.publisher)
-    const stored = isLogged ? completion.storing(tenant, copies, message.payload.length, mustPause || isSlowed) : null
+    const slowedBy = this.#congested.find(tenant, targets, message.publisher)
+    const stored = isLogged
+      ? completion.storing(tenant, copies, message.payload.length, mustPause, slowedBy && ownerNameOf(slowedBy))
+      : null
     const { receipts } = this.#parts
     // A QoS 0 copy for a persistent session is forwarded to the client's node, and the publisher's acknowledgement
     // waits for that node's confirmation. An `early` acknowledgement, sent before the message is on disk, does not
@@ -254,7 +256,7 @@ export class SessionReceiver implements Receiver {
         if (error !== null)
           reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, targets.length)
         const congested = results?.indexOf('congested') ?? -1
-        const staysPaused = isSlowed && congested >= 0 && stored !== null
+        const staysPaused = slowedBy !== undefined && congested >= 0 && stored !== null
         if (congested >= 0) this.#congested.add(tenant, targets[congested]!.inbox, staysPaused ? stored : ignore)
         if (!staysPaused) stored?.()
       },

@@ -112,6 +112,18 @@ export interface Client {
   messagesOut: number | null
   /** The client's verified certificate. Absent if it has none, or its node runs an earlier release. */
   certificate: ClientCertificate | null
+  /** Absent if nothing holds the client's publishes, or its node runs an earlier release. */
+  backpressure: ClientBackpressure | null
+}
+
+/** Why the broker holds a client's publishes. */
+export interface ClientBackpressure {
+  /** A name such as `queue-full`. Later releases may add names. */
+  reason: string
+  /** The reason as a sentence. */
+  description: string
+  /** The client id or shared filter of the queue that causes it, if any. */
+  queue: string | null
 }
 
 /** A client certificate. Fields that a proxy does not report are empty. */

@@ -15,7 +15,7 @@ const PACKET_BYTES = 64
 
 /** A publisher that is paused until its tenant is within its quotas again. */
 export interface PausedPublisher {
-  resume(): void
+  release(reason: 'tenant-rate'): void
 }
 
 /** One tenant's resource usage and remaining quota on this node. */
@@ -191,7 +191,7 @@ export class TenantQuotaUsage {
     for (const next of this.#held) {
       if (this.slowed) return
       this.#held.delete(next)
-      next.resume()
+      next.release('tenant-rate')
     }
   }
 }

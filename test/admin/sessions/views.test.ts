@@ -25,6 +25,7 @@ const open = (client: string, fields: Partial<OpenSession> = {}): OpenSession =>
   messagesIn: 8,
   messagesOut: 9,
   certificate: null,
+  backpressure: null,
   lost: 0,
   ...fields,
 })

@@ -114,7 +114,7 @@ function twoNodes() {
 function currentNodes() {
   const { n1, n2, mqtt } = twoNodes()
   // The JSON requests carry no message counts or certificates.
-  const open = { ...session, messagesIn: null, messagesOut: null, certificate: null }
+  const open = { ...session, messagesIn: null, messagesOut: null, certificate: null, backpressure: null }
   const sessions = {
     find: () => open,
     page: async () => ({ sessions: [open], until: client }),

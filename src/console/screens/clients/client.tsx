@@ -52,6 +52,7 @@ export function ClientPage({ client }: { client: string }): VNode {
           <>
             <SilentNodes nodes={silent} />
             {session?.state !== 'online' && <Absence of={of} hasSession={session !== undefined} />}
+            {session?.backpressure && <Backpressure {...session.backpressure} />}
             {session && <Summary session={session} rate={rate} />}
             <Tabs
               label="Client"
@@ -109,6 +110,14 @@ function Absence({ of: { tenant, client }, hasSession }: { of: ClientKey; hasSes
           <Text value={causeOf(last.detail) ?? UNKNOWN} max={500} />.
         </>
       )}
+    </Notice>
+  )
+}
+
+function Backpressure({ reason, description, queue }: NonNullable<Session['backpressure']>): VNode {
+  return (
+    <Notice tone="warn" title={`Publishes are held by backpressure (${reason}).`}>
+      {description} {queue !== null && <Text value={`Queue: ${queue}`} max={500} />}
     </Notice>
   )
 }
