@@ -12,4 +12,6 @@ export interface GroupSettings {
   ackTimeoutSeconds: number
   /** 0 means no limit. */
   attemptsMax: number
+  /** Whether the group refuses subscriptions at QoS 0, and sends every message at QoS 1 (feature gate `job-rules`). */
+  requireAcks: boolean
 }

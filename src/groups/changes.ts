@@ -10,7 +10,7 @@ import { BrokerError } from '../base/errors.ts'
 import { orderKeyOf, orderOf } from '../base/group-order.ts'
 import { invalidOptions, quoted } from '../base/option-mapping.ts'
 import type { Dist } from '../dist/index.ts'
-import { type DeclaredQueues, groupInbox, groupRoute, type QueueClient } from '../inbox/index.ts'
+import { type DeclaredQueues, groupInbox, groupRoute, JOB_RULES, type QueueClient } from '../inbox/index.ts'
 import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH } from '../kv/catalog/changes.ts'
 import type { CatalogCopy } from '../kv/catalog/copy.ts'
 import { keyOf, type Named } from '../kv/catalog/kind.ts'
@@ -45,6 +45,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     const before = stored ?? this.#inheritedBy(group)
     const definition = parseGroupDefinition(group.tenant, group.name, input, before)
     if (stored !== null) checkSameFilter(definition, stored)
+    if (definition.requireAcks) await this.#meta.requireGate(JOB_RULES, 'A group cannot require acknowledgements yet')
     await this.#checkBacklogFits(definition, before)
     if (stored === null) {
       const id = randomName(this.#parts.random, ID_LENGTH)
@@ -113,6 +114,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
       bytesMax: settings.groupQueueBytesMax,
       dropPolicy: settings.groupQueueDropPolicy,
       orderKey: orderKeyOf(orderOf({ group: name, ordered: false }, settings)),
+      requireAcks: settings.groupRequireAcks && settings.maximumQos > 0,
     }
   }
 

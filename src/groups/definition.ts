@@ -81,6 +81,12 @@ export const GROUP_OPTIONS = {
     unit: 'count',
     sentence: 'Failed deliveries after which a message becomes a dead letter; 0 = no limit.',
   },
+  requireAcks: {
+    type: 'boolean',
+    default: null,
+    absent: "the tenant's groupRequireAcks when the group is created",
+    sentence: 'Whether the group refuses subscriptions at QoS 0, and sends every message at QoS 1.',
+  },
 } as const satisfies OptionTable
 
 /** The `groups` section of the configuration. */
@@ -96,7 +102,10 @@ export const GROUPS_OPTION = {
 export type GroupOptions = OptionValues<typeof GROUP_OPTIONS>
 
 /** The settings that a new group takes from its tenant, unless it states them. */
-export type InheritedSettings = Pick<GroupSettings, 'messagesMax' | 'bytesMax' | 'dropPolicy' | 'orderKey'>
+export type InheritedSettings = Pick<
+  GroupSettings,
+  'messagesMax' | 'bytesMax' | 'dropPolicy' | 'orderKey' | 'requireAcks'
+>
 
 export function isGroupName(name: string): boolean {
   return /^[\w.:@-]{1,128}$/.test(name) && !/^\.+$/.test(name)

@@ -5,7 +5,6 @@
  *     groups-deleted   <id>              the same for a deleted group whose queue and route may still exist
  *     groups-retired   <tenant>/<name>   the filter of a deleted group that a configuration file once defined
  */
-import { isMapping } from '../base/mapping.ts'
 import { DECLARED_GROUPS } from '../inbox/index.ts'
 import type { CatalogKind } from '../kv/catalog/kind.ts'
 import type { DeclaredGroup, GroupDefinition } from './contract.ts'
@@ -28,12 +27,13 @@ export const GROUP_KIND: CatalogKind<GroupRecord> = {
   encode(record) {
     const { name, id, version, createdMs, state, declaredBy, wasConfigured } = record
     const fields = { name, id, version, createdMs, state, declaredBy, wasConfigured, ...optionsOf(record) }
-    return Buffer.from(JSON.stringify(fields))
+    // A group that does not need the feature gate `job-rules` keeps its earlier format.
+    return Buffer.from(JSON.stringify({ ...fields, requireAcks: record.requireAcks || undefined }))
   },
   decode(value) {
     try {
-      const record: GroupRecord = JSON.parse(new TextDecoder().decode(value))
-      if (!isMapping(record) || !isComplete(record)) return null
+      const record: GroupRecord = { requireAcks: false, ...JSON.parse(new TextDecoder().decode(value)) }
+      if (!isComplete(record)) return null
       return { ...record, ...parseGroupDefinition(record.tenant, record.name, optionsOf(record), record) }
     } catch {
       return null

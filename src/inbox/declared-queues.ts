@@ -1,11 +1,13 @@
+import type { Gate } from '../base/feature-gates.ts'
 import { orderByOf } from '../base/group-order.ts'
 import type { GroupSettings } from '../base/group-settings.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { SharedFilter } from '../base/topic.ts'
 import type { DeclaredGroups, GroupKey, InboxLimits } from './contract.ts'
+import { JOB_RULES } from './features.ts'
 import type { InboxRanges } from './feed/types.ts'
 import { throughPartitions } from './partitions/tree.ts'
-import type { DeclareCommand, Response } from './store/command.ts'
+import type { Command, DeclareCommand, Response } from './store/command.ts'
 import { groupInbox, inboxStart, nameOf } from './store/schema.ts'
 
 type ResponseOf<Type> = Extract<Response, { type: Type }>
@@ -13,13 +15,15 @@ type ResponseOf<Type> = Extract<Response, { type: Type }>
 /** The queues of declared groups. The catalog changes them through this class, and keeps its settings current. */
 export class DeclaredQueues implements DeclaredGroups {
   readonly #ranges: Pick<InboxRanges, 'mutate'>
+  readonly #isOpen: (gate: Gate) => boolean
   readonly #changed: (queue: string) => void
   /** By tenant and group name. */
   readonly #known = new Map<TenantId, Map<string, { filter: string; settings: GroupSettings }>>()
 
   /** @param changed called with the name of a queue after its settings have changed */
-  constructor(ranges: Pick<InboxRanges, 'mutate'>, changed: (queue: string) => void) {
+  constructor(ranges: Pick<InboxRanges, 'mutate'>, isOpen: (gate: Gate) => boolean, changed: (queue: string) => void) {
     this.#ranges = ranges
+    this.#isOpen = isOpen
     this.#changed = changed
   }
 
@@ -50,7 +54,7 @@ export class DeclaredQueues implements DeclaredGroups {
     version: number,
   ): Promise<ResponseOf<'declared' | 'outdated'>> {
     const partitions = await throughPartitions(rootOf(group), (key) =>
-      this.#ranges.mutate(key, declareCommand(key, settings, version)),
+      this.#ranges.mutate(key, declareCommand(key, settings, version, this.#isOpen(JOB_RULES))),
     )
     const responses = partitions.map(({ result }) => result as ResponseOf<'declared' | 'outdated'>)
     return responses.find(({ type }) => type === 'outdated') ?? responses[0]!
@@ -68,14 +72,20 @@ export class DeclaredQueues implements DeclaredGroups {
   }
 }
 
-export function declareCommand(key: Uint8Array, settings: GroupSettings, version: number): DeclareCommand {
-  const { messagesMax, bytesMax, dropPolicy, orderKey, window, ackTimeoutSeconds, attemptsMax } = settings
+export function declareCommand(
+  key: Uint8Array,
+  settings: GroupSettings,
+  version: number,
+  hasJobRules = false,
+): Command & DeclareCommand {
+  const { messagesMax, bytesMax, dropPolicy, orderKey, window, ackTimeoutSeconds, attemptsMax, requireAcks } = settings
   return {
     type: 'declare',
     key,
     declared: { version, window, ackTimeoutSeconds, attemptsMax },
     limits: { messagesMax, bytesMax, dropPolicy, queueQos0: true, filtersMax: 0 },
     orderBy: orderByOf(orderKey) ?? null,
+    ...((hasJobRules || requireAcks) && { extension: { requireAcks } }),
   }
 }
 

@@ -204,7 +204,7 @@ export class InboxStoreClient implements Inbox {
     this.#random = random
     this.#ownership = new SessionOwnership({ ranges, clock, random, scheduler, leases: leases.holder })
     this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, node })
-    this.declared = new DeclaredQueues(ranges, (name) => {
+    this.declared = new DeclaredQueues(ranges, isOpen, (name) => {
       for (const feed of [...(observer.groups.get(name) ?? [])]) feed.membership.renew?.()
     })
     const reviews = new LimitReviews(ranges)

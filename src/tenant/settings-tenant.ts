@@ -199,6 +199,14 @@ export const TENANT_SETTINGS = {
     sentence:
       'Whether an ordered group of only clean sessions gets a queue, which keeps its order when members change.',
   },
+  groupRequireAcks: {
+    type: 'boolean',
+    default: false,
+    gate: 'job-rules',
+    live: true,
+    sentence:
+      'Whether a newly declared group requires acknowledgements, unless its definition says otherwise or maximumQos is 0.',
+  },
   groupPartitionsMax: {
     type: 'integer',
     default: 32,

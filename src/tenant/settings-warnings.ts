@@ -43,6 +43,7 @@ const SHARED_ONLY: readonly SettingName[] = [
   'orderedGroups',
   'groupOrderKeys',
   'queueOrderedGroups',
+  'groupRequireAcks',
   'groupPartitionsMax',
   'sharedSubscriptionsMax',
 ]

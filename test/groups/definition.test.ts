@@ -4,7 +4,13 @@ import { loadConfig } from '../../src/config/index.ts'
 import { parseGroupDefinition } from '../../src/groups/definition.ts'
 import { GROUP_KIND } from '../../src/groups/records.ts'
 
-const INHERITED = { messagesMax: 7, bytesMax: 65_536, dropPolicy: 'refuse', orderKey: 'topic' } as const
+const INHERITED = {
+  messagesMax: 7,
+  bytesMax: 65_536,
+  dropPolicy: 'refuse',
+  orderKey: 'topic',
+  requireAcks: true,
+} as const
 const parse = (input: unknown, name = 'jobs') => parseGroupDefinition('a' as TenantId, name, input, INHERITED)
 
 test('omitted settings come from the tenant or the defaults, and values may have units', () => {

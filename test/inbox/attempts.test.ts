@@ -22,6 +22,7 @@ const SETTINGS: GroupSettings = {
   window: 32,
   ackTimeoutSeconds: 0,
   attemptsMax: 2,
+  requireAcks: false,
 }
 
 const memberOf = (id: string) => ({ key, member: transientMember(id), connection: transientConnection(id, id) })

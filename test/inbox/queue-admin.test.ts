@@ -329,7 +329,14 @@ describe('problems', () => {
     const { world, put, join, troubled } = setUp()
     const { owner, queue } = await join(group, 'a')
     const key = inboxStart(TENANT, queue.inbox)
-    const settings = { orderKey: 'none', window: 32, ackTimeoutSeconds: 120, attemptsMax: 5, ...LARGE } as const
+    const settings = {
+      orderKey: 'none',
+      window: 32,
+      ackTimeoutSeconds: 120,
+      attemptsMax: 5,
+      requireAcks: false,
+      ...LARGE,
+    } as const
     await world.ranges.mutate(key, declareCommand(key, settings, 1))
     await put(queue, 'x')
     await world.advance(60_000)

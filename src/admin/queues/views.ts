@@ -14,6 +14,8 @@ const NOT_STORED = {
   droppedPerSecond: null,
   dropped: null,
   partitions: null,
+  sentAtQos0: null,
+  ackTimeoutSeconds: null,
 }
 
 export interface QueueView
@@ -37,6 +39,8 @@ export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>): Qu
   return {
     ...shown,
     stored: true,
+    sentAtQos0: report.sentAtQos0 ?? null,
+    ackTimeoutSeconds: report.ackTimeoutSeconds ?? null,
     partitions: report.partitions.length,
     members: members.map((each) => ({ ...each, node: each.node && names.of(each.node) })),
   }
@@ -57,6 +61,7 @@ export function unstoredViews(reports: readonly (LocalGroup & { node: string })[
       stuck: false,
       refusing: false,
       deadLetters: 0,
+      usesQos0: false,
       ...NOT_STORED,
     }
     groups.set(name, group)

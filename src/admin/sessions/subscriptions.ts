@@ -16,6 +16,8 @@ export interface SubscriptionsOptions {
   mqtt: MqttServiceClient
   inbox: Pick<InboxClient, 'head' | 'subscriptions' | 'subscribe' | 'unsubscribe'>
   clock: Clock
+  /** Returns why a subscription would be refused, where the reason code from the session's node would not show it. */
+  problemOf?(tenant: TenantId, subscription: AdminSubscription): string | null
 }
 
 /** Maps SUBACK reason codes to error codes. All others become INVALID_ARGUMENT. */
@@ -57,6 +59,9 @@ export class SessionSubscriptions implements ClusterSubscriptions {
   /** Subscribes as if the client had sent a SUBSCRIBE. Resolves with the granted subscription. */
   async add(tenant: TenantId, client: string, subscription: AdminSubscription): Promise<SubscriptionInfo> {
     const { mqtt, inbox } = this.#options
+    const failure = `Cannot subscribe client "${client}" to "${subscription.filter}"`
+    const problem = this.#options.problemOf?.(tenant, subscription)
+    if (problem) throw new BrokerError('INVALID_ARGUMENT', `${failure}. ${problem}`)
     const reasonCode = await this.#onlineOrOffline(
       tenant,
       client,
@@ -64,7 +69,7 @@ export class SessionSubscriptions implements ClusterSubscriptions {
       (head) => inbox.subscribe(head, subscription),
     )
     if (reasonCode >= 0x80) {
-      const message = `Cannot subscribe client "${client}" to "${subscription.filter}": ${reasonName(reasonCode)}`
+      const message = `${failure}: ${reasonName(reasonCode)}`
       throw new BrokerError(CODES[reasonCode] ?? 'INVALID_ARGUMENT', message)
     }
     const { filter, noLocal, retainAsPublished, subscriptionId } = subscription

@@ -45,6 +45,15 @@ export const QUEUE = object({
   ),
   refusing: field('boolean', 'true while the queue is full and refuses publishers.'),
   deadLetters: field('integer', 'Stored messages of a declared group that have used up their attempts.'),
+  sentAtQos0: orNull(
+    'integer',
+    "Messages that left a group's queue without an acknowledgement, because they were sent at QoS 0.",
+  ),
+  usesQos0: field(
+    'boolean',
+    'true if `sentAtQos0` rose in the last 24 hours, and the group does not require acknowledgements.',
+  ),
+  ackTimeoutSeconds: orNull('integer', 'The setting of a declared group. null for any other queue.'),
   consumers: field('integer', 'Connected consumers.'),
   unacknowledged: orNull(
     'integer',
@@ -75,13 +84,13 @@ export function queueRoutes(queues: QueueAdmin) {
   return [
     route('GET /queue-problems', {
       tag,
-      summary: 'List the queues of all tenants that are stuck, refuse publishers or have dead letters.',
+      summary: 'List the queues of all tenants that are stuck, refuse publishers, have dead letters or use QoS 0.',
       result: PROBLEMS,
       handle: () => queues.problems(null),
     }),
     route('GET /tenants/{tenant}/queue-problems', {
       tag,
-      summary: "List a tenant's queues that are stuck, refuse publishers or have dead letters.",
+      summary: "List a tenant's queues that are stuck, refuse publishers, have dead letters or use QoS 0.",
       result: PROBLEMS,
       handle: ({ params }) => queues.problems(params.tenant),
     }),

@@ -23,6 +23,7 @@ interface SettingFlags extends TenantFlags {
   window?: number
   attempts?: number
   ackTimeout?: number
+  requireAcks?: boolean
   maxMessages?: number
   maxSize?: number
   dropPolicy?: Group['dropPolicy']
@@ -98,17 +99,29 @@ function withSettings(command: Command): Command {
         ackTimeoutSeconds,
       ),
     )
+    .option('--require-acks', help('refuse subscriptions at QoS 0, and send every message at QoS 1', null))
+    .option('--no-require-acks', 'allow QoS 0, at which a message is deleted as soon as it is sent')
     .addOption(integer('--max-messages <n>', 'maximum queued messages', messagesMax))
     .addOption(integer('--max-size <bytes>', 'maximum size of the queue, such as 1Gi', bytesMax))
     .addOption(new Option('--drop-policy <policy>', help('what the full queue does', null)).choices(dropPolicy.choices))
 }
 
-function settingsOf({ orderKey, window, attempts, ackTimeout, maxMessages, maxSize, dropPolicy }: SettingFlags) {
+function settingsOf({
+  orderKey,
+  window,
+  attempts,
+  ackTimeout,
+  requireAcks,
+  maxMessages,
+  maxSize,
+  dropPolicy,
+}: SettingFlags) {
   return {
     orderKey,
     window,
     attemptsMax: attempts,
     ackTimeoutSeconds: ackTimeout,
+    requireAcks,
     messagesMax: maxMessages,
     bytesMax: maxSize,
     dropPolicy,

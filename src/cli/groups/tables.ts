@@ -33,7 +33,10 @@ export function formatGroup(group: Group): string {
     ...(declaredBy.length === 0 ? [] : [['defined in', `the configuration file of ${declaredBy.join(', ')}`]]),
     ...settingRows(group),
   ]
-  return (queue === null ? formatTable(definition) : formatQueue(queue, definition)) + formatWarnings(warningsOf(group))
+  return (
+    (queue === null ? formatTable(definition) : formatQueue(queue, group.tenant, definition)) +
+    formatWarnings(warningsOf(group))
+  )
 }
 
 export function formatCreated(group: Group): string {
@@ -83,6 +86,7 @@ function settingRows(group: Group): string[][] {
     ['window', String(group.window)],
     ['attempts', String(group.attemptsMax || 'unlimited')],
     ['ack timeout', group.ackTimeoutSeconds === 0 ? 'none' : `${group.ackTimeoutSeconds}s`],
+    ['acks', group.requireAcks ? 'required' : 'optional'],
     ['limit', `${formatMessageCount(group.messagesMax)} or ${formatBytes(group.bytesMax)}`],
     ['drop policy', group.dropPolicy],
   ]

@@ -83,7 +83,7 @@ async function showOne(queue: string, flags: QueueFlags): Promise<number> {
     'GET /tenants/{tenant}/queues/{queue}',
     requestFor('show a queue', queue, flags),
   )
-  return show(flags, result, () => formatQueue(result))
+  return show(flags, result, () => formatQueue(result, flags.tenant))
 }
 
 async function peek(

@@ -7,21 +7,49 @@ export type Problems = Result<'GET /queue-problems'>
 type Queue = Omit<Problems['queues'][number], 'tenant'>
 
 /** Returns a queue's state as one word, for a table. */
-export function formatState({ stuck, refusing, deadLetters }: Queue): string {
-  return [stuck && 'stuck', refusing && 'refusing', deadLetters > 0 && 'dead-letters'].filter(Boolean).join(',') || '-'
+export function formatState({ stuck, refusing, deadLetters, usesQos0 }: Queue): string {
+  return (
+    [stuck && 'stuck', refusing && 'refusing', deadLetters > 0 && 'dead-letters', usesQos0 && 'qos0']
+      .filter(Boolean)
+      .join(',') || '-'
+  )
 }
 
 /** Explains a queue's problems. Returns an empty string if it has none. */
-export function describeProblems(queue: Queue): string {
+export function describeProblems(queue: Queue, tenant: string): string {
   const { stuck, refusing, deadLetters, consumers, messages, oldestAgeSeconds } = queue
   const cause = consumers === 0 ? 'no consumer is connected' : 'no consumer acknowledges'
   return [
     refusing && 'full, refusing publishers',
     stuck && `stuck, ${cause} (${messages} queued, oldest ${formatAge(oldestAgeSeconds! * 1_000)})`,
+    stuck && consumers > 0 && describeTimeout(queue, tenant),
     deadLetters > 0 && formatDeadLetterCount(deadLetters),
+    queue.usesQos0 && describeQos0(queue, tenant),
   ]
     .filter(Boolean)
     .join('; ')
+}
+
+/** Names the setting that takes messages back from a group's consumers, unless the group is known to have it. */
+function describeTimeout(queue: Queue, tenant: string): string {
+  const { consumers, unacknowledged, ackTimeoutSeconds } = queue
+  if (queue.kind !== 'group' || !unacknowledged || ackTimeoutSeconds) return ''
+  const cause = `${consumers} connected ${consumers === 1 ? 'consumer holds' : 'consumers hold'} ${unacknowledged} unacknowledged`
+  return ackTimeoutSeconds === 0
+    ? `${cause}, and the group sets no ack timeout: run ${updateCommand(queue, tenant, '--ack-timeout 2m')}, with a time above your longest job`
+    : `${cause}: the tenant setting ackTimeoutSeconds limits for how long`
+}
+
+function describeQos0(queue: Queue, tenant: string): string {
+  const remedy =
+    queue.ackTimeoutSeconds === null
+      ? 'publish and subscribe with QoS 1, or declare the group with --require-acks'
+      : `subscribe with QoS 1, and run ${updateCommand(queue, tenant, '--require-acks')}`
+  return `${queue.sentAtQos0} sent at QoS 0 and deleted without an acknowledgement: ${remedy}`
+}
+
+function updateCommand({ name }: Queue, tenant: string, flag: string): string {
+  return `\`flockmq groups update ${name.split('/')[1]} ${flag}${tenant === 'default' ? '' : ` --tenant ${tenant}`}\``
 }
 
 export function formatDeadLetterCount(count: number): string {
@@ -30,7 +58,9 @@ export function formatDeadLetterCount(count: number): string {
 
 /** Returns one line for each queue, which starts with `prefix`. */
 export function formatProblems({ queues, more }: Problems, prefix: string): string {
-  const lines = queues.map((queue) => `${markStray(queue.name)} of tenant ${queue.tenant}: ${describeProblems(queue)}`)
+  const lines = queues.map(
+    (queue) => `${markStray(queue.name)} of tenant ${queue.tenant}: ${describeProblems(queue, queue.tenant)}`,
+  )
   if (more && lines.length > 0) lines.push('further queues may have problems')
   return lines.map((line) => prefix + formatLine(line)).join('')
 }

@@ -31,6 +31,7 @@ export function formatQueues({ queues, more, indexing, silent }: QueueList, tena
 /** @param heading the rows above the statistics */
 export function formatQueue(
   queue: Result<'GET /tenants/{tenant}/queues/{queue}'>,
+  tenant: string,
   heading: string[][] = [[queue.kind, markStray(queue.name)]],
 ): string {
   const { messages, messagesMax, bytes, bytesMax, inPerSecond, outPerSecond, droppedPerSecond } = queue
@@ -45,10 +46,11 @@ export function formatQueue(
           `${formatRate(inPerSecond)} in, ${formatRate(outPerSecond)} out, ${formatRate(droppedPerSecond)} dropped`,
         ],
         ['dropped', formatNumber(queue.dropped)],
+        ...(queue.sentAtQos0 ? [['sent at QoS 0', String(queue.sentAtQos0)]] : []),
         ...((queue.partitions ?? 1) > 1 ? [['partitions', String(queue.partitions)]] : []),
       ]
     : [['messages', `${messages}, in memory only: no member has a persistent session`]]
-  const problems = describeProblems(queue)
+  const problems = describeProblems(queue, tenant)
   if (problems !== '') contents.unshift(['state', problems])
   const members = queue.members.map(({ client, persistent, node, unacknowledged }) => {
     return [markStray(client), persistent ? 'persistent' : 'clean', node ?? '(offline)', formatNumber(unacknowledged)]

@@ -104,6 +104,12 @@ function collectQueue(sink: MetricSink, tenant: string, queue: WholeQueue): void
       "Messages that are assigned to a group's members",
       queue.unacknowledged,
     )
+    sink.counter(
+      'flockmq_queue_sent_at_qos0_total',
+      'Messages that left a group without an acknowledgement, because they were sent at QoS 0',
+      queue.sentAtQos0 ?? 0,
+      labels,
+    )
   }
   sink.counter('flockmq_queue_appended_total', 'Messages added to the queue', queue.appended, labels)
   sink.counter('flockmq_queue_dropped_total', 'Messages dropped because the queue was full', queue.dropped, labels)

@@ -1,21 +1,43 @@
-/** Finds the queues that need an operator: those that refuse publishers, are stuck, or have dead letters. */
+/** Finds the queues that need an operator: those that refuse publishers, are stuck, have dead letters, or use QoS 0. */
 import type { TenantId } from '../../base/ids.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
+import { qos0AtMsOf } from '../store/group-record.ts'
+import { readGroup } from '../store/query.ts'
 import { refusesMessages } from '../store/refusal.ts'
+import { keyOf } from '../store/schema.ts'
 import { type BacklogIndex, kindOf, tenantOf } from './backlog-index.ts'
 import { readReport } from './report.ts'
 import type { TrackedQueue } from './tracked-queue.ts'
-import { PROBLEMS_MAX, type ProblemsResult, QUEUE_KINDS, type QueueProblems, type QueueReport } from './types.ts'
+import {
+  isRecentQos0,
+  PROBLEMS_MAX,
+  type ProblemsResult,
+  QUEUE_KINDS,
+  type QueueProblems,
+  type QueueReport,
+} from './types.ts'
 
 type Ranked = Pick<QueueReport, 'kind' | 'messages' | keyof QueueProblems>
 
-export function hasProblem({ stuck = false, refusing = false, deadLetters = 0 }: Partial<QueueProblems>): boolean {
-  return stuck || refusing || deadLetters > 0
+export function hasProblem({
+  stuck = false,
+  refusing = false,
+  deadLetters = 0,
+  usesQos0 = false,
+}: Partial<QueueProblems>): boolean {
+  return stuck || refusing || deadLetters > 0 || usesQos0
 }
 
-/** Puts refusing queues first, because they affect other subscribers. Groups follow, so that devices cannot hide them. */
+/**
+ * Puts refusing queues first, because they affect other subscribers. Groups follow, so that devices cannot hide them. The
+ * use of QoS 0 may be intended, so it comes last.
+ */
 export function worstFirst(a: Ranked, b: Ranked): number {
-  const rank = ({ refusing, kind }: Ranked): number => (refusing ? 0 : kind === 'group' ? 1 : 2)
+  const rank = ({ refusing, kind, stuck, deadLetters }: Ranked): number => {
+    if (refusing) return 0
+    if (kind === 'session') return 2
+    return stuck || deadLetters ? 1 : 3
+  }
   return rank(a) - rank(b) || b.messages - a.messages
 }
 
@@ -26,7 +48,8 @@ export function suspectsAmong(queues: readonly TrackedQueue[], nowMs: number): T
       const kind = kindOf(queue.name)
       const { messages, deadLetters = 0 } = queue.state
       const refusing = refusesMessages(queue.state, null, nowMs)
-      return { queue, kind, messages, deadLetters, refusing, stuck: queue.lacksProgress(kind, nowMs) }
+      const usesQos0 = isRecentQos0(queue.qos0AtMs ?? 0, nowMs)
+      return { queue, kind, messages, usesQos0, deadLetters, refusing, stuck: queue.lacksProgress(kind, nowMs) }
     })
     .filter(hasProblem)
     .sort(worstFirst)
@@ -40,6 +63,9 @@ export function readProblems(
   { boundary, nowMs }: QueryContext,
 ): ProblemsResult {
   const indexed = QUEUE_KINDS.flatMap((kind) => index.within(boundary, kind, tenant ?? undefined))
+  for (const queue of indexed) {
+    if (kindOf(queue.name) === 'group') queue.qos0AtMs ??= qos0AtMsOf(readGroup(reader, keyOf(queue.name)))
+  }
   const suspects = suspectsAmong(indexed, nowMs)
   const queues = suspects.slice(0, PROBLEMS_MAX).flatMap(({ name }) => {
     const report = readReport(index, name, reader, nowMs)

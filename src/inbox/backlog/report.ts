@@ -1,7 +1,7 @@
 import { hlcToMs } from '../../base/hlc.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import type { Division, SharedGroupRecord } from '../store/group-record.ts'
+import { type Division, qos0AtMsOf, type SharedGroupRecord } from '../store/group-record.ts'
 import { childrenOf, partitionIn } from '../store/partitions.ts'
 import { readGroup, readQueueState, readSession } from '../store/query.ts'
 import { decodeEntry } from '../store/queue-entry-codec.ts'
@@ -21,7 +21,7 @@ import {
 } from '../store/schema.ts'
 import type { BacklogIndex } from './backlog-index.ts'
 import { fillOf, TrackedQueue } from './tracked-queue.ts'
-import { type QueueMember, type QueueReport, STUCK_SECONDS } from './types.ts'
+import { isRecentQos0, type QueueMember, type QueueReport, STUCK_SECONDS } from './types.ts'
 
 /** Reads the current state of a queue, or returns null if it does not exist. It corrects what a scan put in the index. */
 export function readReport(index: BacklogIndex, name: string, reader: Reader, nowMs: number): QueueReport | null {
@@ -61,6 +61,9 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
     refusing: refusesMessages(state, null, nowMs),
     deadLetters: state.deadLetters ?? 0,
     deadLetterBytes: state.deadLetterBytes ?? 0,
+    usesQos0: isRecentQos0(qos0AtMsOf(group), nowMs),
+    ...(group && { sentAtQos0: group.extension?.sentAtQos0 ?? 0 }),
+    ...(group?.declared && { ackTimeoutSeconds: group.declared.ackTimeoutSeconds }),
     consumers,
     unacknowledged: isGroup ? members.reduce((sum, member) => sum + member.unacknowledged!, 0) : null,
     members,
@@ -102,12 +105,16 @@ function sessionMember(key: Uint8Array, reader: Reader): QueueMember {
 }
 
 function groupMembers({ members }: SharedGroupRecord): QueueMember[] {
-  // The client id of a silent clean member is not stored.
-  const named = members.filter((member) => member.connection !== '' || !isTransientMember(member))
-  return named.map((member) => ({
-    client: isTransientMember(member) ? transientClientOf(member.connection) : member.inbox,
-    persistent: !isTransientMember(member),
-    node: member.connection === '' ? null : member.node,
-    unacknowledged: member.assigned,
-  }))
+  return members.flatMap((member) => {
+    const connection = member.silentConnection ?? member.connection
+    const persistent = !isTransientMember(member)
+    // Before the feature gate `job-rules`, the client id of a silent clean member was not stored.
+    if (connection === '' && !persistent) return []
+    return {
+      client: persistent ? member.inbox : transientClientOf(connection),
+      persistent,
+      node: connection === '' ? null : member.node,
+      unacknowledged: member.assigned,
+    }
+  })
 }

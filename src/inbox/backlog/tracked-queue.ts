@@ -31,6 +31,8 @@ export class TrackedQueue {
   firstSequence = 0
   /** The timestamp of the first message, or null if it must be read again. */
   oldestTimestamp: number | null = null
+  /** As in {@link QueueChange}, or 0. Null until a change is recorded or the group's record is read. */
+  qos0AtMs: number | null = null
   /** When a message was last consumed, the first one arrived, or the session connected. Null until a change is recorded. */
   #waitingSinceMs: number | null = null
   #period = 0
@@ -46,7 +48,11 @@ export class TrackedQueue {
     this.state = state
   }
 
-  record(state: QueueState, { evicted, rejected, discarded, hasRetried }: QueueChange, nowMs: number): void {
+  record(
+    state: QueueState,
+    { evicted, rejected, discarded, hasRetried, qos0AtMs = 0 }: QueueChange,
+    nowMs: number,
+  ): void {
     const appended = Math.max(0, state.tail - this.state.tail)
     const removed = this.state.messages + appended - state.messages
     const consumed = Math.max(0, removed - evicted - discarded)
@@ -61,6 +67,7 @@ export class TrackedQueue {
     if (hasRetried) this.firstSequence = 0
     if (state.messages === 0) this.firstSequence = state.tail + 1
     this.state = state
+    this.qos0AtMs = qos0AtMs
     this.isLive = true
   }
 

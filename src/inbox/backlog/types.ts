@@ -8,6 +8,8 @@ export type QueueSort = (typeof QUEUE_SORTS)[number]
 
 /** A group or a connected session is stuck once its messages have waited this long without any acknowledgement. */
 export const STUCK_SECONDS = 60
+/** A group is listed as a problem for this long after it has sent a queued message at QoS 0. */
+const QOS0_WARNING_MS = 24 * 3_600_000
 /** Maximum queues in a list of problems. */
 export const PROBLEMS_MAX = 20
 
@@ -54,6 +56,12 @@ export interface QueueProblems {
   /** True while the queue is full and refuses publishers. */
   refusing: boolean
   deadLetters: number
+  /** True if a group has recently sent a queued message at QoS 0, and still does not require acknowledgements. */
+  usesQos0: boolean
+}
+
+export function isRecentQos0(atMs: number, nowMs: number): boolean {
+  return atMs > 0 && nowMs - atMs < QOS0_WARNING_MS
 }
 
 /** A leader of an earlier release reports no problems. */
@@ -75,6 +83,10 @@ export interface QueueReport extends QueueRates, Partial<QueueProblems> {
   fill: number
   oldestAgeSeconds: number
   dropped: number
+  /** The messages that have left a group without an acknowledgement, because they were sent at QoS 0. */
+  sentAtQos0?: number
+  /** Set only for a declared group. */
+  ackTimeoutSeconds?: number
   /** The number of connected consumers. */
   consumers: number
   /** The messages that are assigned to a group's members. Null for a session, whose node alone knows what it has sent. */

@@ -39,6 +39,7 @@ export function wholeQueue(partitions: QueueReport[]): WholeQueue {
   for (const other of others) {
     for (const field of SUMMED) merged[field] = Math.round(10 * (merged[field]! + other[field]!)) / 10
     merged.oldestAgeSeconds = Math.max(merged.oldestAgeSeconds, other.oldestAgeSeconds)
+    merged.sentAtQos0 = (merged.sentAtQos0 ?? 0) + (other.sentAtQos0 ?? 0)
     merged.deadLetterBytes = (merged.deadLetterBytes ?? 0) + (other.deadLetterBytes ?? 0)
     for (const { client, unacknowledged } of other.members) {
       const member = members.get(client)
@@ -63,6 +64,7 @@ function problemsOf(partitions: readonly QueueReport[]): QueueProblems {
   const waiting = partitions.filter(({ messages }) => messages > 0)
   return {
     stuck: waiting.length > 0 && waiting.every(({ stuck }) => stuck),
+    usesQos0: partitions.some(({ usesQos0 }) => usesQos0),
     refusing: partitions.some(({ refusing }) => refusing),
     deadLetters: partitions.reduce((sum, { deadLetters = 0 }) => sum + deadLetters, 0),
   }

@@ -39,5 +39,12 @@ export function storedDeclaration(reader: Reader, key: GroupKey): (GroupSettings
   if (group?.declared === undefined || queue === null) return null
   const { messagesMax, bytesMax, dropPolicy } = wholeLimitsOf(queue, group)
   const orderKey = orderKeyOf(declaredOrderOf(group) ?? undefined)
-  return { messagesMax, bytesMax, dropPolicy, orderKey, ...group.declared }
+  return {
+    messagesMax,
+    bytesMax,
+    dropPolicy,
+    orderKey,
+    requireAcks: group.extension?.requireAcks === true,
+    ...group.declared,
+  }
 }

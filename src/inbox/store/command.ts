@@ -565,7 +565,7 @@ export type Response =
       type: 'planned'
       members: Pick<JoinCommand, 'member' | 'incarnation' | 'options'>[]
       limits: InboxLimits
-      definition?: Pick<DeclareCommand, 'declared' | 'orderBy'>
+      definition?: Pick<DeclareCommand, 'declared' | 'orderBy'> & Pick<Command, 'extension'>
     }
   | (HasChildren & { type: 'declared'; incarnation: number })
   /** The queue has seen a later definition, or a later deletion. */
@@ -792,6 +792,8 @@ export interface QueueChange {
   discarded: number
   /** Set if dead letters have returned to the queue, possibly before its first message. */
   hasRetried?: true
+  /** When a group that does not require acknowledgements last sent a message at QoS 0. */
+  qos0AtMs?: number
 }
 
 /** A will is due and must be published. */

@@ -4,7 +4,7 @@
  * A queue's versions only rise, also from a deleted definition to the next one, and `undeclare` leaves a tombstone with
  * its version. So a late command can neither bring a deleted group back, nor delete the messages of its successor.
  */
-import type { DeclareCommand, Response, UndeclareCommand } from './command.ts'
+import type { Command, DeclareCommand, Response, UndeclareCommand } from './command.ts'
 import { REVOKED } from './discard.ts'
 import { endGroup, offlineMember, openGroup, openOrCreateGroup } from './group.ts'
 import { assignAll, setOrder } from './group-assign.ts'
@@ -15,7 +15,10 @@ import { isTransientMember } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /** Creates the partition if it does not exist. Otherwise it keeps its messages and members. */
-export function declare(txn: InboxTxn, { key, declared, limits, orderBy }: DeclareCommand): Response {
+export function declare(
+  txn: InboxTxn,
+  { key, declared, limits, orderBy, extension }: Command & DeclareCommand,
+): Response {
   const inbox = txn.inbox(key)
   const tombstone = inbox.undeclared.get()
   const versionMin = inbox.group.get()?.declared?.version ?? (tombstone?.version ?? 0) + 1
@@ -23,6 +26,8 @@ export function declare(txn: InboxTxn, { key, declared, limits, orderBy }: Decla
   if (tombstone !== null) inbox.undeclared.set(null)
   const opened = openOrCreateGroup(txn, key, limits)
   opened.group.declared = declared
+  if (extension !== undefined)
+    opened.group.extension = { ...opened.group.extension, requireAcks: extension.requireAcks === true }
   applyGroupLimits(opened, limits)
   if (orderBy !== declaredOrderOf(opened.group)) {
     setOrder(txn, opened, orderBy !== null, orderBy ?? undefined)

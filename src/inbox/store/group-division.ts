@@ -83,7 +83,13 @@ export function divide(opened: GroupContext, { step, depth }: DivideCommand): Re
     type: 'planned',
     members,
     limits: wholeLimitsOf(queue, group),
-    ...(group.declared && { definition: { declared: group.declared, orderBy: declaredOrderOf(group) } }),
+    ...(group.declared && {
+      definition: {
+        declared: group.declared,
+        orderBy: declaredOrderOf(group),
+        ...(group.extension && { extension: { requireAcks: group.extension.requireAcks === true } }),
+      },
+    }),
   }
 }
 

@@ -151,6 +151,8 @@ export interface GroupMember {
   awaitedAcks?: number
   /** The client's Maximum Packet Size, or 0 if it has none. Stored only in a group with a `handover`. */
   packetBytesMax?: number
+  /** The connection of a member that has timed out, while its client is still connected (feature gate `job-rules`). */
+  silentConnection?: string | undefined
 }
 
 const VERSION = 1
@@ -181,6 +183,24 @@ export function readProgress(reader: RecordReader): MemberProgress {
   const progress = PROGRESS[reader.u8()]
   if (progress === undefined) throw damaged("a group member's progress has an unknown code")
   return progress
+}
+
+/** Returns when a group last sent a message at QoS 0. Returns 0 if it never did, or now requires acknowledgements. */
+export function qos0AtMsOf(group: SharedGroupRecord | null): number {
+  return group?.extension?.requireAcks ? 0 : (group?.extension?.qos0AtMs ?? 0)
+}
+
+function writeGroupExtension(writer: BinaryWriter, { extension, members }: SharedGroupRecord): void {
+  const hasSilent = members.some(({ silentConnection }) => silentConnection !== undefined)
+  const silentConnections = hasSilent ? members.map(({ silentConnection = '' }) => silentConnection) : []
+  writeExtension(writer, 'GroupExtension', { ...extension, silentConnections })
+}
+
+function readGroupExtension(reader: RecordReader, group: SharedGroupRecord): void {
+  const { silentConnections = [], ...extension } = readExtension(reader, 'GroupExtension')
+  group.extension = extension
+  for (const [i, member] of group.members.entries())
+    if (silentConnections[i]) member.silentConnection = silentConnections[i]
 }
 
 export function encodeGroup(group: SharedGroupRecord): Buffer {
@@ -228,7 +248,7 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
     writer.varint(group.pins?.length ?? 0)
     for (const pin of group.pins ?? []) writePin(writer, pin)
   }
-  if (group.extension) writeExtension(writer, 'GroupExtension', group.extension)
+  if (group.extension) writeGroupExtension(writer, group)
   if (!group.followsDemand) return writer.finish()
   for (const { progress = 'steady', stalledCredit = 0, awaitedAcks = 0 } of group.members) {
     writeProgress(writer, progress)
@@ -282,7 +302,7 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
     const pins = reader.list(readPin)
     if (pins.length > 0) group.pins = pins
   }
-  if ((flags & EXTENSION) !== 0) group.extension = readExtension(reader, 'GroupExtension')
+  if ((flags & EXTENSION) !== 0) readGroupExtension(reader, group)
   if ((flags & FOLLOWS_DEMAND) === 0) return group
   group.followsDemand = true
   for (const member of group.members) {

@@ -14,9 +14,9 @@ export function sessionHolders(session: Session | null): readonly Holder[] {
   return session?.attached ? [{ node: session.node, nodeIncarnation: session.nodeIncarnation }] : NO_HOLDERS
 }
 
-/** Whether a node serves the member. A clean one is listed without a connection while it is silent. */
+/** Whether a node serves the member. It is listed without a connection while it is silent. */
 export function hasHolder(member: GroupMember): boolean {
-  return member.connection !== '' || isTransientMember(member)
+  return member.connection !== '' || member.silentConnection !== undefined || isTransientMember(member)
 }
 
 /** Returns each node incarnation once, however many of the group's members it serves. */

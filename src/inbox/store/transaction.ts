@@ -11,6 +11,7 @@ import {
   encodeGroup,
   encodeGroupTombstone,
   type GroupTombstone,
+  qos0AtMsOf,
   type SharedGroupRecord,
 } from './group-record.ts'
 import { groupHolders, type Holder, sessionHolders } from './holders.ts'
@@ -490,6 +491,8 @@ export class InboxTxn {
       const { name, queue, evicted, rejected, discarded } = inbox
       if (queue.isChanged && !inbox.isConnector)
         changes.push({ name, queue: queue.get(), evicted, rejected, discarded })
+      const qos0AtMs = queue.isChanged && inbox.isGroup ? qos0AtMsOf(inbox.group.get()) : 0
+      if (qos0AtMs > 0) changes.at(-1)!.qos0AtMs = qos0AtMs
       if (inbox.hasRetried) changes.at(-1)!.hasRetried = true
       if (inbox.reportsHolders) this.effects.push({ type: 'holders', name: inbox.name, holders: inbox.holders() })
     }

@@ -110,6 +110,8 @@ export interface FilterRequest {
   retainHandling: number
   /** The SUBACK reason code if this topic filter of a SUBSCRIBE has already been refused, and 0 otherwise. */
   refusal: number
+  /** Explains that refusal to an MQTT 5 client. */
+  reason?: string
   /** The value of the SUBSCRIBE's user property `stream-offset`. */
   streamOffset?: string
 }

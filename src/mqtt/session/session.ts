@@ -205,7 +205,7 @@ export class Session {
         if (code === null) return this.#end(refusal, `${reason}: reconnect and try again`)
         reasonCodes.push(code)
       }
-      const reasons = outcomes.flatMap(({ reason }) => reason ?? [])
+      const reasons = outcomes.flatMap(({ request, reason }) => reason ?? request.reason ?? [])
       const explains = reasons.length > 0 && this.connect!.properties.requestProblemInformation !== false // [MQTT-3.1.2-29]
       const properties = explains ? { reasonString: boundedReason([...new Set(reasons)].join('; ')) } : {}
       this.#emit({ type: 'send', packet: { type: 'suback', packetId, reasonCodes, properties } })

@@ -10,6 +10,7 @@ import { REASON } from '../codec/index.ts'
 import type { FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { type AdminSubscription, checkAdminSubscription } from '../session/subscriptions.ts'
+import { groupQosProblem } from './declared-groups.ts'
 import type { SessionRoutes } from './session-routes.ts'
 import {
   locateStream,
@@ -57,6 +58,8 @@ export class StoredSubscriptions {
     const request = checkAdminSubscription(subscription, true, settings)
     const { filter, options, refusal } = request
     if (refusal !== 0) return refusal
+    if (groupQosProblem(this.#inbox.declared, head.tenant, subscription, settings) !== null)
+      return REASON.IMPLEMENTATION_SPECIFIC_ERROR
     const stored = await this.#inbox.subscriptions(head)
     const known = stored.find((each) => each.filter === filter)
     const isStream = known === undefined ? settings.streamReplay && namesStream(filter) : known.position !== undefined

@@ -28,7 +28,13 @@ import { queueRoutes } from '../../api/v1/queues.ts'
 import { clientRoutes, tenantsRoute } from '../../api/v1/sessions.ts'
 import { civilClock } from '../../base/civil-time.ts'
 import { systemRandom } from '../../base/clock.ts'
-import { MQTT_SERVICE, type MqttServiceClient, MqttServiceServer, serveLegacyMqtt } from '../../mqtt/index.ts'
+import {
+  groupQosProblem,
+  MQTT_SERVICE,
+  type MqttServiceClient,
+  MqttServiceServer,
+  serveLegacyMqtt,
+} from '../../mqtt/index.ts'
 import { startDist, startInbox } from './data-services.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -44,7 +50,13 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const inbox = startInbox(parts)
 
   const sessions = new SessionAdmin({ mqtt, names, inbox, clock })
-  const subscriptions = new SessionSubscriptions({ mqtt, inbox, clock })
+  const subscriptions = new SessionSubscriptions({
+    mqtt,
+    inbox,
+    clock,
+    problemOf: (tenant, subscription) =>
+      groupQosProblem(parts.services.parts.inbox.declared, tenant, subscription, parts.plugins.settings.of(tenant)),
+  })
   serveMqtt(parts, subscriptions)
   const explain = new Explain({
     control,

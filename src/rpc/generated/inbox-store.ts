@@ -4,6 +4,10 @@
 export interface CommandExtension {
   /** In `declare`: the group requires acknowledgements. */
   requireAcks: boolean
+  /** In `member-trim`: how many of its entries were sent at QoS 0. */
+  sentAtQos0: number
+  /** In `member-timeout`: the client is still connected, and `member-close` will follow when it leaves. */
+  staysConnected: boolean
   /** In `member-fail`: a job becomes a dead letter only if this partition's pause has ended, and then begins the next. */
   checksPause: boolean
   /** In `member-fail`: the root partition's decision on whether a job may become a dead letter. */
@@ -18,6 +22,10 @@ export interface GroupExtension {
   requireAcks: boolean
   /** The number of messages that were deleted after a delivery at QoS 0. */
   sentAtQos0: number
+  /** When that number last rose. */
+  qos0AtMs: number
+  /** For each member, its connection if it has timed out and is still connected. Empty if that applies to none. */
+  silentConnections: readonly string[]
   /** The length of the latest pause between dead letters. Absent if a job has succeeded since it began. */
   pauseMs: number
   /** The time at which that pause ends. */

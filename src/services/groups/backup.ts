@@ -8,7 +8,7 @@ import { BrokerError, nullIfNotFound } from '../../base/errors.ts'
 import type { GroupCatalog } from '../../groups/catalog.ts'
 import { type DeclaredGroup, groupKeyOf } from '../../groups/contract.ts'
 import { GROUP_KIND, optionsOf } from '../../groups/records.ts'
-import { groupInbox } from '../../inbox/index.ts'
+import { groupInbox, JOB_RULES } from '../../inbox/index.ts'
 
 export type DeclaredGroupRecord = SectionRecord<'declaredGroup'>
 
@@ -55,7 +55,11 @@ export const GROUP_BACKUP: BackupStage<{ groups: GroupCatalog }> = {
         step.add({ type: 'declaredGroup', tenant: group.tenant, name: group.name, value })
       }),
   },
-  requiredGates: (records) => (ofType(records, 'declaredGroup').length > 0 ? [gate] : []),
+  requiredGates(records) {
+    const groups = ofType(records, 'declaredGroup')
+    if (groups.some(({ value }) => decode(value)?.requireAcks)) return [gate, JOB_RULES]
+    return groups.length > 0 ? [gate] : []
+  },
   async restore(step, { groups }) {
     for (const record of ofType(step.records, 'declaredGroup')) await restoreGroup(step, groups, record)
     if (step.options.replace && !step.options.dryRun) await admitBacklogs(step, groups)

@@ -16,7 +16,8 @@ function describe(option: { sentence: string; default: unknown; absent?: string;
 }
 
 function settingsWith<Name extends 'integer' | 'string'>(numeric: Name | readonly Name[]) {
-  const { messagesMax, bytesMax, dropPolicy, orderKey, window, ackTimeoutSeconds, attemptsMax } = GROUP_OPTIONS
+  const { messagesMax, bytesMax, dropPolicy, orderKey, window, ackTimeoutSeconds, attemptsMax, requireAcks } =
+    GROUP_OPTIONS
   return {
     messagesMax: field(numeric, describe(messagesMax)),
     bytesMax: field(numeric, describe(bytesMax)),
@@ -25,6 +26,7 @@ function settingsWith<Name extends 'integer' | 'string'>(numeric: Name | readonl
     window: field(numeric, describe(window)),
     ackTimeoutSeconds: field(numeric, describe(ackTimeoutSeconds)),
     attemptsMax: field(numeric, describe(attemptsMax)),
+    requireAcks: field('boolean', describe(requireAcks)),
   }
 }
 

@@ -67,6 +67,7 @@ export class GroupViews {
       window,
       ackTimeoutSeconds,
       attemptsMax,
+      requireAcks,
       state,
     } = group
     const queue = msMax > 0 ? await within(clock, msMax, this.#read(group)) : null
@@ -82,6 +83,7 @@ export class GroupViews {
       window,
       ackTimeoutSeconds,
       attemptsMax,
+      requireAcks,
       state,
       createdAt: formatEventTime(clock, group.createdMs),
       declaredBy: group.declaredBy.map((node) => names.of(node)),

@@ -4,13 +4,13 @@ import { useState } from 'preact/hooks'
 import { call, type Result, useTenant } from '../../api/index.ts'
 import { formatOption } from '../../options.ts'
 import { navigate } from '../../router.ts'
-import { FormDialog, naming, Select, Text, TextField, toast } from '../../ui/index.ts'
+import { Checkbox, FormDialog, naming, Select, Text, TextField, toast } from '../../ui/index.ts'
 
 export type Group = Result<'GET /tenants/{tenant}/declared-groups'>['groups'][number]
 
 type TextKey = 'orderKey' | 'window' | 'attemptsMax' | 'ackTimeoutSeconds' | 'messagesMax' | 'bytesMax'
 /** The settings that the user has entered. The API parses their units, and supplies or keeps the others. */
-type Changes = { [Key in TextKey]?: string } & { dropPolicy?: Group['dropPolicy'] }
+type Changes = { [Key in TextKey]?: string } & { dropPolicy?: Group['dropPolicy']; requireAcks?: boolean }
 
 export const DROP_POLICIES = {
   oldest: 'Drop the oldest',
@@ -21,7 +21,7 @@ const ORDER_KEYS = ['none', 'publisher', 'topic', 'level1', 'level2', 'level3']
 const OF_TENANT = 'Tenant’s setting'
 
 function withoutBlanks(changes: Changes): Changes {
-  return Object.fromEntries(Object.entries(changes).filter(([, text]) => text.trim() !== ''))
+  return Object.fromEntries(Object.entries(changes).filter(([, value]) => String(value).trim() !== ''))
 }
 
 export function CreateDialog({
@@ -34,7 +34,7 @@ export function CreateDialog({
   const tenant = useTenant()
   const [name, setName] = useState(existing?.name ?? '')
   const [filter, setFilter] = useState(existing?.filter ?? '')
-  const [changes, setChanges] = useState<Changes>({})
+  const [changes, setChanges] = useState<Changes>({ requireAcks: true })
   const create = async () => {
     const body = { name, filter, ...withoutBlanks(changes) }
     await call('POST /tenants/{tenant}/declared-groups', { params: { tenant }, body })
@@ -131,6 +131,12 @@ function Fields({
         <TextField label="Maximum messages" placeholder={OF_TENANT} {...bind('messagesMax')} />
         <TextField label="Maximum size" placeholder={OF_TENANT} hint="Such as 512MiB." {...bind('bytesMax', 'bytes')} />
       </div>
+      <Checkbox
+        label="Require acknowledgements"
+        hint="Refuses workers that subscribe with QoS 0, and sends every message with QoS 1."
+        value={changes.requireAcks ?? group?.requireAcks ?? false}
+        onChange={(requireAcks) => onChange({ ...changes, requireAcks })}
+      />
       <Select<string>
         label="When full"
         options={Object.entries(group === null ? { '': OF_TENANT, ...DROP_POLICIES } : DROP_POLICIES)}

@@ -62,7 +62,7 @@ export function GroupPage({ name }: { name: string }): VNode {
 export function State({ group: { state, queue } }: { group: Group }): VNode {
   if (state === 'starting') return <Badge tone="info">Starting</Badge>
   if (queue === null) return <Badge tone="bad">Unavailable</Badge>
-  if (queue.stuck || queue.refusing || queue.deadLetters > 0) return <ProblemBadges queue={queue} />
+  if (queue.stuck || queue.refusing || queue.usesQos0 || queue.deadLetters > 0) return <ProblemBadges queue={queue} />
   return <Badge tone="ok">Collecting</Badge>
 }
 
@@ -105,6 +105,7 @@ function Settings({ group }: { group: Group }): VNode {
           ['Window', formatCount(group.window)],
           ['Attempts', attemptsMax || 'Unlimited'],
           ['Acknowledgement timeout', ackTimeoutSeconds === 0 ? 'None' : formatDuration(ackTimeoutSeconds * 1_000)],
+          ['Acknowledgements', group.requireAcks ? 'Required' : 'Optional'],
           ['Limit', `${plural(group.messagesMax, 'message')} or ${formatBytes(group.bytesMax)}`],
           ['When full', DROP_POLICIES[group.dropPolicy]],
           ['Created', <Time at={group.createdAt} />],

@@ -9,16 +9,18 @@ import type { Queue } from './common.tsx'
 const EVERY_MS = 10_000
 const LISTED_MAX = 5
 
-export function ProblemBadges({ queue: { stuck, refusing, deadLetters } }: { queue: Queue }): VNode {
+export function ProblemBadges({ queue: { stuck, refusing, deadLetters, usesQos0 } }: { queue: Queue }): VNode {
   return (
     <>
       {stuck && <Badge tone="bad">Stuck</Badge>} {refusing && <Badge tone="bad">Refusing</Badge>}{' '}
+      {usesQos0 && <Badge tone="warn">QoS 0</Badge>}{' '}
       {deadLetters > 0 && <Badge tone="warn">{plural(deadLetters, 'dead letter')}</Badge>}
     </>
   )
 }
 
-export function ProblemNotices({ queue: { stuck, refusing, consumers } }: { queue: Queue }): VNode {
+export function ProblemNotices({ queue }: { queue: Queue }): VNode {
+  const { stuck, refusing, consumers, usesQos0, sentAtQos0, ackTimeoutSeconds } = queue
   return (
     <>
       {stuck && (
@@ -26,6 +28,15 @@ export function ProblemNotices({ queue: { stuck, refusing, consumers } }: { queu
           {consumers === 0
             ? 'Messages are waiting, and no consumer is connected.'
             : 'Its consumers are connected, but acknowledge nothing. Restart those that hang.'}
+          {consumers > 0 &&
+            ackTimeoutSeconds === 0 &&
+            ' The group sets no acknowledgement timeout. Set one, so that unacknowledged messages are sent again.'}
+        </Notice>
+      )}
+      {usesQos0 && (
+        <Notice tone="warn" title={`${plural(sentAtQos0!, 'message')} left without an acknowledgement.`}>
+          A message that is sent with QoS 0 is lost if its consumer stops. Subscribe with QoS 1, and{' '}
+          {ackTimeoutSeconds === null ? 'declare' : 'edit'} the group to require acknowledgements.
         </Notice>
       )}
       {refusing && (
