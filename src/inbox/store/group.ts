@@ -349,7 +349,11 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
     division.assignedAtMs = 0
   const ended = assignOrEnd(txn, found.opened)
   if (ended !== null || command.demand === undefined) return doneOrEnded(ended)
-  return { type: 'member-trimmed', load: loadOf(found.opened.queue, hasSpareMember(found.opened, found.member)) }
+  return {
+    type: 'member-trimmed',
+    load: loadOf(found.opened.queue, hasSpareMember(found.opened, found.member)),
+    ...(found.opened.group.extension?.pauseMs !== undefined && { hasPause: true }),
+  }
 }
 
 /** Moves the keys whose holds have timed out, or ends a queue that no member has rejoined. A timer with a number ends the wait of that suspect instead. */
