@@ -633,6 +633,9 @@ groups:
   #   ackTimeoutSeconds: 0
   #   # Failed deliveries after which a message becomes a dead letter; 0 = no limit. (an integer from 0 to 100)
   #   attemptsMax: 5
+  #   # Whether the group refuses subscriptions at QoS 0, and sends every message at QoS 1. If unset: the tenant's
+  #   # groupRequireAcks when the group is created.
+  #   requireAcks:
 
 # Rules that change, check or react to messages, in their running order. See docs/rules.md.
 #rules: []
@@ -826,6 +829,9 @@ tenants:
     #groupOrderKeys: []
     # Whether an ordered group of only clean sessions gets a queue, which keeps its order when members change.
     #queueOrderedGroups: false
+    # Whether a newly declared group requires acknowledgements, unless its definition says otherwise or
+    # maximumQos is 0.
+    #groupRequireAcks: false
     # Maximum partitions into which a busy group's queue is divided. Lowering it merges none. (an integer from
     # 1 to 32)
     #groupPartitionsMax: 32

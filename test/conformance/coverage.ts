@@ -80,6 +80,11 @@ bugs is planted in a copy of the broker, and each must make a named test fail.
 | Overlapping subscriptions | A client gets one copy, with the highest QoS and all subscription identifiers. The tenant setting \`overlappingSubscriptions\` can select one copy per identifier. |
 | Very large packets | More than 16,384 filters or user properties in a packet other than PUBLISH are refused with 0x97. |
 
+## One optional departure
+
+A declared group that [requires acknowledgements](groups.md#required-acknowledgements) sends every message at QoS 1, even if it was published at QoS 0 or its member had subscribed at QoS 0 earlier.
+The specification demands the lower of those two levels (MQTT-3.8.4-8 and MQTT-4.8.2-3 in 5.0, MQTT-3.8.4-6 in 3.1.1). No other subscription is affected.
+
 ## Coverage
 `
 
