@@ -2,31 +2,28 @@ import { ClientActivity, STALL_MS } from './client-activity.ts'
 
 /** A message should wait about this many ms at the client before its job begins. */
 const WAIT_MS = 2_000
-/**
- * Even a window that must not open holds what its client finishes in this many ms. Other members would gain nothing from
- * those messages, and a smaller window costs a fast client's node a third of its throughput.
- */
-const BRIEF_MS = 100
 /** The limit of a new connection. */
 export const FIRST_LIMIT = 32
 const LIMIT_MIN = 4
 /** The largest factor by which one measurement raises the limit. */
 const GROWTH_MAX = 16
+/** The factor by which a filling queue raises the limit of a client that runs its whole window in parallel. */
+const PRESSED_GROWTH = 8
 /** A new client that is silent soon gets this many messages, which fit a batch of a thousand. */
 export const BATCH_LIMIT = 1_024
 /** The longest silence that counts as the time for a job. It bounds the wait for a probe. */
 const JOB_MS_MAX = 30_000
 
 /**
- * How fast a window opens. A silent client is probed after `probeMs`. A new one is probed after `firstProbeMs` and then
- * every `stepMs`, by the factor `step`, up to {@link BATCH_LIMIT}. Long jobs raise the limit by at most `growth`.
+ * How fast a window opens. A new client that is silent for `batchMs` gets {@link BATCH_LIMIT}. Any other silence doubles
+ * the limit after `probeMs`. One measurement of long jobs raises it by at most the factor `growth`.
  */
 export const OPENING = {
   /** No other client could take the messages. */
-  alone: { firstProbeMs: STALL_MS, stepMs: 0, step: 32, probeMs: 4_000, growth: 2 },
+  alone: { batchMs: STALL_MS, probeMs: 4_000, growth: 2 },
   /** A group has so many messages that a whole batch leaves enough for other members. */
-  deep: { firstProbeMs: 2_100, stepMs: 250, step: 2, probeMs: 4_000, growth: 2 },
-  shallow: { firstProbeMs: 10_000, stepMs: 10_000, step: 2, probeMs: 10_000, growth: 1.25 },
+  deep: { batchMs: 2_800, probeMs: 4_000, growth: 2 },
+  shallow: { batchMs: 30_000, probeMs: 10_000, growth: 1.25 },
 }
 
 /** A message that filled the window, with the counts at that time. */
@@ -46,8 +43,9 @@ interface Timed {
  */
 export class ClientWindow {
   readonly activity = new ClientActivity()
-  /** Null while the window must not open. */
-  opening: (typeof OPENING)['alone'] | null
+  opening: (typeof OPENING)['alone']
+  /** While the queue is filling: the ms of work that the client may hold. Otherwise 0. */
+  pressedMs = 0
   #limit = FIRST_LIMIT
   /** The raised limit during a probe, or 0. */
   #probed = 0
@@ -92,32 +90,36 @@ export class ClientWindow {
     // If even the smallest window has this latency, the jobs have become longer.
     this.#jobMs = timed.inFlight <= LIMIT_MIN ? latencyMs : Math.min(this.#jobMs, latencyMs)
     const limit = Math.floor(timed.inFlight * this.#factor(timed, latencyMs, Math.max(this.#jobMs, silenceMs)))
-    const closedMax = Math.max(this.#limit, Math.floor((timed.inFlight * BRIEF_MS) / latencyMs))
-    this.#limit = Math.max(LIMIT_MIN, this.opening === null ? Math.min(closedMax, limit) : limit)
+    this.#limit = Math.max(LIMIT_MIN, limit)
   }
 
   /** Raises the limit if the window is full and the client has been silent for long enough. */
   probe(inFlight: number, nowMs: number): void {
-    if (this.opening === null || inFlight < this.limit) return
-    const { firstProbeMs, stepMs, step, probeMs } = this.opening
+    if (inFlight < this.limit) return
+    const { batchMs, probeMs } = this.opening
     const silenceMs = this.activity.silenceMs(nowMs)
-    const isNew = this.#jobMs === null
-    const isOpening = isNew && this.limit < BATCH_LIMIT
     const usualMs = Math.max(probeMs, 2 * Math.min(Math.max(this.activity.stallMs, this.#jobMs ?? 0), JOB_MS_MAX))
-    if (silenceMs < (isNew ? firstProbeMs : usualMs)) return
-    if (nowMs - this.#probedMs < (isOpening ? stepMs : silenceMs / 2)) return
-    this.#probed = isOpening ? Math.min(step * this.limit, BATCH_LIMIT) : 2 * this.limit
+    const mayBatch = this.#jobMs === null && silenceMs >= batchMs
+    if (!mayBatch && silenceMs < usualMs) return
+    if (mayBatch && this.limit < BATCH_LIMIT) this.#probed = BATCH_LIMIT
+    else if (nowMs - this.#probedMs >= silenceMs / 2) this.#probed = 2 * this.limit
+    else return
     this.#probedMs = nowMs
   }
 
   #factor({ inFlight, acknowledged }: Timed, latencyMs: number, jobMs: number): number {
     // Long jobs vary by more than `WAIT_MS`, and that must not count as waiting.
     const targetMs = jobMs + Math.max(WAIT_MS, jobMs)
-    const growth = 2 * inFlight <= FIRST_LIMIT ? 2 : (this.opening?.growth ?? 1)
+    const growth = 2 * inFlight <= FIRST_LIMIT ? 2 : this.opening.growth
+    const hasOvertaken = this.#acknowledged - acknowledged < inFlight / 2
     // One short job that has overtaken most of the window does not make the client fast.
-    const isFast = latencyMs < WAIT_MS / 2 && this.#acknowledged - acknowledged >= inFlight / 2
-    const factorMax = isFast ? GROWTH_MAX : growth
+    const factorMax = latencyMs < WAIT_MS / 2 && !hasOvertaken ? GROWTH_MAX : growth
     // If the message has hardly waited, the client works on its whole window at a time, and its capacity is unknown.
-    return jobMs >= 0.9 * latencyMs ? factorMax : Math.min(factorMax, targetMs / latencyMs)
+    const hasWaited = jobMs < 0.9 * latencyMs
+    const factor = hasWaited ? Math.min(factorMax, targetMs / latencyMs) : factorMax
+    if (this.pressedMs === 0) return factor
+    if (hasOvertaken) return PRESSED_GROWTH
+    // Acknowledgements in order may also be the batch of a serial client, whose latency would grow with its window.
+    return hasWaited ? factor : Math.max(factor, Math.min(PRESSED_GROWTH, this.pressedMs / latencyMs))
   }
 }

@@ -623,6 +623,8 @@ export interface FeedOptions {
   isClient?: boolean
   /** True if the client or its user has stated `credit`, which is otherwise only a ceiling. */
   isWindowStated?: boolean
+  /** The client's keep-alive, or 0 for none. It bounds how far a filling queue opens an estimated window. */
+  keepAliveSeconds?: number
   /** Whether every entry that was pushed has left this node. Their bytes then cannot block a silent client's feed. */
   isDrained?: () => boolean
   /** Called when a session's delivery cannot continue, because the client has omitted the acknowledgement of this id. */

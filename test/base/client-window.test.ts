@@ -78,16 +78,3 @@ test("a batch is recognized although Nagle's algorithm delays all but its first 
   for (let id = 1; id <= 1_000; id++) window.acknowledged(id, 1_025 - id, id === 1 ? 610 : 650)
   expect([window.activity.batch, window.activity.isBatching]).toEqual([1_024, true])
 })
-
-test.each([
-  [10, 320],
-  [50, 64],
-  [100, 32],
-  [900, 32],
-])('beside a spare member, a client that finishes 32 messages in %i ms gets a window of %i', (tookMs, limit) => {
-  const window = new ClientWindow()
-  window.opening = null
-  for (let id = 1; id <= 32; id++) window.sent(id, id, 0)
-  for (let id = 1; id <= 32; id++) window.acknowledged(id, 33 - id, (tookMs * id) / 32)
-  expect(window.limit).toBe(limit)
-})

@@ -19,6 +19,8 @@ export interface Habits extends WorkHabits<number> {
   version?: 4 | 5
   packetBytesMax?: number
   clean?: boolean
+  /** The consumer sends no pings, so it must acknowledge within this time. Default: none. */
+  keepAliveSeconds?: number
   machine?: Machine
 }
 
@@ -92,7 +94,7 @@ export class TrialConsumer {
     const { filter = 'data', qos = 1, window, clean = false, packetBytesMax = 1 << 20 } = habits
     const limits = { maximumPacketSize: packetBytesMax, ...(window && { receiveMaximum: window }) }
     const fields = version === 5 ? { properties: { ...(clean ? {} : PERSISTENT_SESSION.properties), ...limits } } : {}
-    const { present } = await this.client.connect(id, { clean, keepalive: 0, ...fields })
+    const { present } = await this.client.connect(id, { clean, keepalive: habits.keepAliveSeconds ?? 0, ...fields })
     if (!present && !this.client.closed) await this.client.subscribe(filter, qos)
   }
 }

@@ -5,6 +5,7 @@ import type { TenantId } from '../../src/base/ids.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { fewerInCi } from '../suite/long.ts'
 import { ConsumerTrial, type Habits } from './consumer-trial.ts'
+import { divide } from './partitions.ts'
 import { connected, TENANT } from './scripted-client.ts'
 
 const GROUP = '$share/g/data'
@@ -40,6 +41,55 @@ describe('a stated window', () => {
     expect(worker.held).toBe(window)
     await trial.wait(5_000)
     expect([worker.held, worker.heldMax]).toEqual([window, window])
+  })
+
+  const KINDS = [
+    { filter: GROUP },
+    { filter: 'data' },
+    { filter: '$oshare/g/data' },
+    { filter: GROUP, isDivided: true },
+    { filter: '$oshare/g/data', isDivided: true },
+    { filter: GROUP, declared: { orderKey: 'none' as const, window: 6_000 } },
+    { filter: GROUP, declared: { orderKey: 'publisher' as const, window: 6_000 }, isDivided: true },
+  ]
+
+  test.each(fewerInCi([false, true].flatMap((isLive) => KINDS.map((kind) => ({ ...kind, isLive })))))(
+    'of 6,000 fills batches that no single command assigns: %j',
+    async ({ filter, declared, isDivided, isLive }) => {
+      const trial = await ConsumerTrial.start(1, { queueMessagesMax: 20_000 })
+      const { world } = trial.it
+      const node = trial.leader.node!
+      const batch = isDivided ? 6_000 : 3_000
+      const habits = { filter, batch, window: declared ? 65_535 : 6_000 }
+      if (declared)
+        await world.resolve(node.services.parts.groups.create(TENANT as TenantId, 'g', { filter: 'data', ...declared }))
+      await trial.register('c', habits)
+      if (isDivided) await world.resolve(divide(node, TENANT, filter, 0, 0))
+      if (isLive) await trial.connect('c', habits)
+      await trial.publish(2 * batch, 50_000)
+      if (!isLive) await trial.connect('c', habits)
+      expect(await trial.msUntil()).toBeLessThan(3_000)
+    },
+  )
+
+  test('fills a batch beside a member that is slow and steady', async () => {
+    const trial = await ConsumerTrial.start()
+    await trial.connect('slow', { filter: GROUP, window: 5, workMs: 200 })
+    const { done } = await trial.connect('batch', { filter: GROUP, window: 400, batch: 200 })
+    await publishBursts(trial, 300, 100)
+    await trial.wait(2_000)
+    expect(done).toHaveLength(200)
+  })
+
+  test('fills a batch with what another member leaves behind', { tags: 'long' }, async () => {
+    const trial = await ConsumerTrial.start(1, { queueMessagesMax: 20_000 })
+    const habits = { filter: GROUP, window: 6_000, batch: 6_000 }
+    const leaving = await trial.connect('a', habits)
+    await trial.connect('b', habits)
+    await trial.publish(6_000, 50_000)
+    await trial.wait(20_000)
+    leaving.client.leave('cut')
+    expect(await trial.msUntil()).toBeLessThan(6_000)
   })
 
   test('applies to retained messages and streams, and 65,535 states nothing', async () => {
@@ -106,7 +156,7 @@ describe('an estimate that is stuck at 4', () => {
     ),
   )('does not overflow the queue of %s with %o', async (filter, settings, bytes) => {
     const trial = await startStuck(settings)
-    await trial.connect('c', { filter, workMs: [1_500, 2_500], parallel: Infinity })
+    await trial.connect('c', { filter, workMs: [400, 600], parallel: Infinity })
     await publishBursts(trial, 600, 48, bytes)
     await trial.msUntil()
     expect(trial.done.size).toBe(600)
@@ -161,11 +211,39 @@ test.each(
   },
 )
 
-test("a member's estimate does not open while another member has capacity", async () => {
-  const trial = await ConsumerTrial.start()
-  const estimated = await trial.connect('a', { filter: GROUP, lateMs: 400 })
-  await trial.connect('b', { filter: GROUP, lateMs: 400, window: 1_000 })
-  await trial.publish(1_000, 400)
-  await trial.msUntil()
-  expect(estimated.heldMax).toBe(32)
+describe('a slow client leaves a burst in its queue', () => {
+  test.each(fewerInCi([1_000, 10_000]))('and gets the newest messages, with a limit of %i', async (limit) => {
+    const trial = await ConsumerTrial.start(1, { queueMessagesMax: limit })
+    const { worker, done } = await trial.connect('c', { workMs: 50 })
+    await trial.publish(2 * limit)
+    await trial.wait(5_000)
+    worker.habits.workMs = 0
+    await trial.wait(5_000)
+    expect(done.filter((payload) => payload >= 1.5 * limit)).toHaveLength(limit / 2)
+  })
+
+  test.each(fewerInCi([1_000, 10_000]))('for a worker that joins later, with a limit of %i', async (limit) => {
+    const trial = await ConsumerTrial.start(1, { queueMessagesMax: limit })
+    await trial.connect('slow', { filter: GROUP, workMs: 100 })
+    await trial.publish(0.6 * limit)
+    await trial.wait(5_000)
+    const fast = await trial.connect('fast', { filter: GROUP })
+    await trial.wait(3_000)
+    expect(fast.done.length).toBeGreaterThan(0.6 * limit - 200)
+  })
+
+  test.each(
+    fewerInCi<[Habits, number, number]>([
+      [{ filter: GROUP }, 10, 700],
+      [{}, 10, 700],
+      [{}, 60, 7_000],
+    ]),
+  )('so that %o can read a PINGRESP within half a keep-alive of %i s', async (habits, keepAliveSeconds, count) => {
+    const trial = await ConsumerTrial.start(1, { queueMessagesMax: Math.round(count / 0.7) })
+    const consumer = await trial.connect('c', { ...habits, workMs: 50, keepAliveSeconds })
+    await trial.publish(count)
+    await publishBursts(trial, 24 * keepAliveSeconds, 24)
+    expect(consumer.client.closed).toBe(false)
+    expect(50 * consumer.heldMax).toBeLessThan(400 * keepAliveSeconds)
+  })
 })

@@ -1,6 +1,6 @@
 /** Shares a group's messages by the speed that each member's node reports (feature gate `delivery-windows`). */
 import type { MemberDemand } from './command.ts'
-import { capacityOf, type GroupContext, isOrdered, onlineMembers } from './group-entries.ts'
+import { capacityOf, type GroupContext } from './group-entries.ts'
 import type { GroupMember } from './group-record.ts'
 
 /**
@@ -42,11 +42,9 @@ export function totalCapacity(opened: GroupContext, online: readonly GroupMember
   return total
 }
 
-/** Whether a member that acknowledges steadily could take the next message instead of `member`. */
-export function hasSpareMember(opened: GroupContext, member: GroupMember): boolean {
-  if (isOrdered(opened) || member.waiting > 0) return false
-  const online = onlineMembers(opened.group)
-  return online.some((other) => other !== member && isSteady(other) && capacityOf(opened, other, online.length) > 0)
+/** Counts the queued messages that no member has. */
+export function unassignedCount({ queue, group }: GroupContext): number {
+  return group.members.reduce((rest, { assigned }) => rest - assigned, queue.messages)
 }
 
 /** Returns the member with the least unacknowledged work that has capacity. Equal members take turns. */

@@ -39,7 +39,7 @@ import { admit } from './fencing.ts'
 import { assignAll, returnEntries, setOrder, takeOffline } from './group-assign.ts'
 import { recordFailures } from './group-attempts.ts'
 import { decline } from './group-decline.ts'
-import { hasSpareMember, recordDemand } from './group-demand.ts'
+import { recordDemand, unassignedCount } from './group-demand.ts'
 import { applyGroupLimits, applyShare, childrenField, divide, newDivision } from './group-division.ts'
 import {
   assignedTo,
@@ -351,7 +351,7 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
   if (ended !== null || command.demand === undefined) return doneOrEnded(ended)
   return {
     type: 'member-trimmed',
-    load: loadOf(found.opened.queue, hasSpareMember(found.opened, found.member)),
+    load: loadOf(found.opened.queue, unassignedCount(found.opened)),
     ...(found.opened.group.extension?.pauseMs !== undefined && { hasPause: true }),
   }
 }

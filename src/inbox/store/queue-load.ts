@@ -6,13 +6,13 @@ export interface QueueLoad {
   messages: number
   /** The used part of the message limit or of the byte limit, whichever is larger. Dead letters reduce both limits. */
   fill: number
-  /** True if another member of an unordered group could take a message now. */
-  hasSpareMember: boolean
+  /** The messages of a group that no member has. A leader of release 0.5.0 omits it. */
+  unassigned?: number
 }
 
-export function loadOf(queue: QueueState, hasSpareMember = false): QueueLoad {
+export function loadOf(queue: QueueState, unassigned = 0): QueueLoad {
   const { tail, messages, bytes, limits } = queue
   const messagesMax = Math.max(1, limits.messagesMax - (storedMessages(queue) - messages))
   const bytesMax = Math.max(1, limits.bytesMax - (storedBytes(queue) - bytes))
-  return { tail, messages, fill: Math.max(messages / messagesMax, bytes / bytesMax), hasSpareMember }
+  return { tail, messages, fill: Math.max(messages / messagesMax, bytes / bytesMax), unassigned }
 }

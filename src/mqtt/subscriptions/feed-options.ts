@@ -15,12 +15,14 @@ export class ClientFeedOptions implements FeedOptions {
   readonly bytesMax: number
   readonly isClient = true
   readonly isWindowStated: boolean
+  readonly keepAliveSeconds: number
   readonly #client: Client
   readonly #sender: ClientSender
 
   constructor(client: Client, sender: ClientSender) {
     this.credit = Math.min(client.session.agreement!.clientReceiveMaximum, FEED_CREDIT_MAX)
     this.isWindowStated = client.session.agreement!.isWindowStated
+    this.keepAliveSeconds = client.session.agreement!.keepAliveSeconds
     this.bytesMax = sender.outputBytesMax
     this.#client = client
     this.#sender = sender

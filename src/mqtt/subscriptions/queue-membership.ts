@@ -167,6 +167,7 @@ export class QueueMembership {
       credit: Math.min(session.agreement!.clientReceiveMaximum, FEED_CREDIT_MAX),
       isClient: true,
       isWindowStated: session.agreement!.isWindowStated,
+      keepAliveSeconds: session.agreement!.keepAliveSeconds,
       bytesMax: outputBytesMax,
       packetIds: outbound.groupIds,
       subscription: () => this.#options,

@@ -1,30 +1,24 @@
-import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { QueuePressure } from '../../../src/inbox/feed/core/queue-pressure.ts'
 
-const LIMIT = 1_000
-const load = (tail: number, messages: number) => ({ tail, messages, fill: messages / LIMIT, hasSpareMember: false })
-
-test('the window covers all of a queue that has grown to half of its limit, in whatever steps', () => {
-  fc.assert(
-    fc.property(fc.array(fc.integer({ min: 0, max: LIMIT })), (depths) => {
-      const pressure = new QueuePressure()
-      let tail = 0
-      for (const messages of [0, ...depths]) {
-        tail += Math.max(0, messages - (pressure.load?.messages ?? 0))
-        pressure.report(load(tail, messages))
-        if (messages >= LIMIT / 2) expect(pressure.extra).toBeGreaterThanOrEqual(messages)
-        if (messages < LIMIT / 4) expect(pressure.extra).toBe(0)
-      }
-    }),
-  )
+test.each([
+  ['30 s of acknowledgements', 0, 0.5, 100, 600],
+  ['no more with a long keep-alive', 600, 1, 100, 600],
+  ['those of a third of a short keep-alive', 15, 0.5, 100, 100],
+  ['no more than has arrived', 0, 1, 1, 30],
+  ['nothing for a standing backlog', 0, 1, 0, 0],
+  ['nothing below a quarter of the limit', 0, 0.24, 100, 0],
+])('a client that acknowledges 20 a second may hold %s', (_name, keepAliveSeconds, fill, arrivalsPerSecond, window) => {
+  const pressure = new QueuePressure(keepAliveSeconds)
+  for (let second = 0; second < 100; second++)
+    pressure.report({ tail: second * arrivalsPerSecond, messages: 10_000 * fill, fill }, 20 * second, 1_000 * second)
+  expect(pressure.window).toBe(window)
 })
 
-test('a full queue opens the window only for new messages', () => {
+test('what a client acknowledged before its queue began to fill opens nothing', () => {
   const pressure = new QueuePressure()
-  const extras = [load(1_000, 1_000), load(1_000, 990), load(1_050, 1_000), load(1_050, 800)].map((each) => {
-    pressure.report(each)
-    return pressure.extra
-  })
-  expect(extras).toEqual([0, 0, 100, 0])
+  pressure.report({ tail: 0, messages: 0, fill: 0 }, 0, 0)
+  pressure.report({ tail: 9_000, messages: 0, fill: 0 }, 9_000, 1_000)
+  pressure.report({ tail: 18_000, messages: 8_990, fill: 0.9 }, 9_010, 2_000)
+  expect(pressure.window).toBe(10)
 })

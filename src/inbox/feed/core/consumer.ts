@@ -21,8 +21,10 @@ export class Consumer {
   /** The unacknowledged entries by sequence number, in the order in which they were sent. The feed chooses the values. */
   readonly inFlight = new Map<number, number>()
   acknowledgedCount = 0
+  /** Those of the acknowledged entries that the broker dropped instead of sending them. */
+  #skippedCount = 0
   readonly #estimate: ClientWindow
-  readonly #pressure = new QueuePressure()
+  readonly #pressure: QueuePressure
   readonly #options: FeedOptions
   readonly #sharers: readonly Consumer[] | undefined
   readonly #base: number
@@ -32,6 +34,7 @@ export class Consumer {
     this.#estimate = shared?.window.client ?? new ClientWindow()
     this.client = this.#estimate.activity
     this.#options = options
+    this.#pressure = new QueuePressure(options.keepAliveSeconds)
     this.#sharers = shared?.window.consumers
     this.#base = shared?.base ?? 0
   }
@@ -46,7 +49,22 @@ export class Consumer {
 
   /** Maximum entries in flight at the moment. */
   get limit(): number {
-    return Math.min(this.#options.credit, this.#stated ?? this.#estimate.limit + this.#extra)
+    return Math.min(this.#options.credit, this.#stated ?? Math.max(this.#estimate.limit, this.#pressedWindow))
+  }
+
+  /** The limit without what a filling queue adds to it. */
+  get usualLimit(): number {
+    return Math.min(this.#options.credit, this.#stated ?? this.#estimate.limit)
+  }
+
+  /** Whether a stated window has free places. */
+  get isBelowStated(): boolean {
+    return this.#stated !== null && this.held < this.limit
+  }
+
+  /** The queue's latest report, or null before the first. */
+  get load(): QueueLoad | null {
+    return this.#pressure.load
   }
 
   /** Whether only the estimate keeps the client from getting more. The feed must then follow its queue's load. */
@@ -56,12 +74,12 @@ export class Consumer {
 
   /** Whether the client must get its whole window, because it is stated or the queue is under pressure. */
   get needsWholeWindow(): boolean {
-    return this.#stated !== null || this.#extra > 0
+    return this.#stated !== null || this.#pressure.isFilling
   }
 
   /** Whether the queue is growing towards its limits. */
   get isPressed(): boolean {
-    return this.#pressure.extra > 0
+    return this.#pressure.isFilling
   }
 
   get #stated(): number | null {
@@ -69,19 +87,20 @@ export class Consumer {
     return declared?.window ?? (isClient && !isWindowStated ? null : credit)
   }
 
-  get #extra(): number {
-    if (this.#sharers === undefined) return this.#pressure.extra
-    let extra = 0
-    for (const sharer of this.#sharers) extra += sharer.#pressure.extra
-    return extra
+  get #pressedWindow(): number {
+    if (this.#sharers === undefined) return this.#pressure.window
+    let window = 0
+    for (const sharer of this.#sharers) window += sharer.#pressure.window
+    return window
   }
 
-  loadReported(load: QueueLoad): void {
-    this.#pressure.report(load)
+  loadReported(load: QueueLoad, nowMs: number): void {
+    this.#pressure.report(load, this.acknowledgedCount - this.#skippedCount, nowMs)
+    const isFilling = this.#sharers?.some((sharer) => sharer.#pressure.isFilling) ?? this.#pressure.isFilling
+    this.#estimate.pressedMs = isFilling ? this.#pressure.periodMs : 0
     if (this.#sharers === undefined) return
-    const messages = this.#sharers.reduce((sum, sharer) => sum + (sharer.#pressure.load?.messages ?? 0), 0)
-    if (load.hasSpareMember) this.#estimate.opening = null
-    else this.#estimate.opening = messages >= 2 * BATCH_LIMIT ? OPENING.deep : OPENING.shallow
+    const messages = this.#sharers.reduce((sum, sharer) => sum + (sharer.load?.messages ?? 0), 0)
+    this.#estimate.opening = messages >= 2 * BATCH_LIMIT ? OPENING.deep : OPENING.shallow
   }
 
   probe(nowMs: number): void {
@@ -102,6 +121,7 @@ export class Consumer {
     else this.#estimate.acknowledged(this.#base + sequence, this.held, nowMs)
     this.inFlight.delete(sequence)
     this.acknowledgedCount++
+    if (isSkipped) this.#skippedCount++
     this.storage.acknowledged(nowMs)
     return value
   }

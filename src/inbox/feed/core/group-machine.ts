@@ -613,7 +613,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.#proposals--
     if (sequences.length === 0) this.#emptyTrims--
     this.#consumer.storage.committed(tookMs)
-    if (typeof response === 'object' && response?.type === 'member-trimmed') this.#consumer.loadReported(response.load)
+    if (typeof response === 'object' && response?.type === 'member-trimmed')
+      this.#consumer.loadReported(response.load, nowMs)
     if (error !== null && !this.isClosed) {
       this.#demand.invalidate()
       this.outbox.wantsRun = true

@@ -1,3 +1,4 @@
+import { STALL_MS } from '../../../base/client-activity.ts'
 import { DELIVERY_WINDOWS } from '../../features.ts'
 import type { MemberDemand } from '../../store/command.ts'
 import { ASSIGN_MAX } from '../../store/group-entries.ts'
@@ -19,6 +20,8 @@ const CHECK_MS = 100
 const DORMANT_MS = 10_000
 /** A member that its estimated window holds back reports at this interval in ms, to get the queue's load in response. */
 const LOAD_MS = 500
+/** A silent member whose window is not full repeats its request at growing intervals, up to this many ms. */
+const REPEAT_MS_MAX = 5_000
 
 /** Decides how many entries a member requests from its group, and when the group needs a new report. */
 export class Demand {
@@ -28,6 +31,7 @@ export class Demand {
   credit = 0
   #progress: MemberDemand['progress'] | null = 'steady'
   #reportedMs = Number.NEGATIVE_INFINITY
+  #addedAtReport = 0
   readonly #environment: FeedEnvironment
   readonly #options: FeedSettings
   readonly #consumer: Consumer
@@ -67,6 +71,7 @@ export class Demand {
   report(credit: number, returned: readonly number[], isOrdered: boolean, nowMs: number): MemberDemand {
     this.credit = credit
     this.#reportedMs = nowMs
+    this.#addedAtReport = this.window.addedCount
     this.#progress = this.window.progress(nowMs, isOrdered)
     return { credit, progress: this.#progress, returned }
   }
@@ -82,8 +87,21 @@ export class Demand {
       this.#progress !== this.window.progress(nowMs, isOrdered) ||
       (credit > this.credit && this.#assigned.size >= this.credit && this.#progress !== 'steady') ||
       credit > 2 * this.credit ||
-      (credit < this.credit && this.window.fetched.length > 0)
+      (credit < this.credit && this.window.fetched.length > 0) ||
+      this.#isRepeatDue(credit, nowMs)
     )
+  }
+
+  /**
+   * One command assigns at most {@link ASSIGN_MAX} entries, and a client may acknowledge nothing until it has more. So
+   * a member repeats its request until its window is full: promptly while that takes entries from a backlog.
+   */
+  #isRepeatDue(credit: number, nowMs: number): boolean {
+    const { held, limit, load, client } = this.#consumer
+    if (held === 0 || held >= limit || this.#assigned.size >= credit) return false
+    if (this.window.addedCount > this.#addedAtReport && load?.unassigned !== 0) return true
+    const silenceMs = client.silenceMs(nowMs)
+    return silenceMs >= STALL_MS && nowMs - this.#reportedMs >= Math.min(REPEAT_MS_MAX, silenceMs / 2)
   }
 
   /** @param isIsolating true if entries wait because of a suspect */

@@ -14,6 +14,8 @@ const IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024
 /** Holds the entries that a group has assigned to a member ahead of its client, and decides how many it should get. */
 export class MemberWindow {
   readonly fetched: ReadAhead
+  /** The number of entries that the group has assigned so far. */
+  addedCount = 0
   readonly #consumer: Consumer
   readonly #budget: ReadBudget
   /** A moving average of the memory per entry. */
@@ -28,6 +30,7 @@ export class MemberWindow {
   add(entry: FeedEntry): void {
     const bytes = entry.message === null ? 0 : messageBytes(entry.message)
     this.#entryBytes += (ENTRY_BYTES + bytes - this.#entryBytes) / 8
+    this.addedCount++
     this.fetched.push({ entry, bytes })
   }
 
@@ -40,8 +43,10 @@ export class MemberWindow {
 
   /** An ordered group admits new members despite a stalled one, so there it must have no unsent entries. */
   progress(nowMs: number, isOrdered: boolean): MemberDemand['progress'] {
-    const { client, held } = this.#consumer
+    const { client, held, isBelowStated, load } = this.#consumer
     const isStalled = isOrdered ? this.#isSilent(nowMs) && this.fetched.length === 0 : client.isStalled(held, nowMs)
+    // An unordered group withholds entries from a stalled member, but a stated window takes those that no other can.
+    if (isStalled && !isOrdered && isBelowStated && (load?.unassigned ?? 0) > 0) return 'batching'
     return isStalled ? 'stalled' : client.isBatching ? 'batching' : 'steady'
   }
 

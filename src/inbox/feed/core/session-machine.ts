@@ -156,9 +156,9 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     this.#lazySent?.assertInvariants()
   }
 
-  completed(proposal: Proposal, outcome: Outcome): void {
+  completed(proposal: Proposal, outcome: Outcome, nowMs: number): void {
     const { command } = proposal
-    if (command.type === 'trim') this.#trimCompleted(command, outcome)
+    if (command.type === 'trim') this.#trimCompleted(command, outcome, nowMs)
     else if (command.type === 'received') this.#receiptCompleted(proposal, command.sequence, outcome)
   }
 
@@ -428,8 +428,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   }
 
   #windowSize(nowMs: number): number {
-    const { storage, limit } = this.#sent.consumer
-    const wanted = Math.max(FIRST_WINDOW, 2 * limit, storage.size(nowMs))
+    const { storage, usualLimit } = this.#sent.consumer
+    const wanted = Math.max(FIRST_WINDOW, 2 * usualLimit, storage.size(nowMs))
     return Math.min(wanted, STORAGE_WINDOW_MAX, reservableOf(this.#messagesMax))
   }
 
@@ -447,7 +447,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     this.outbox.propose(command)
   }
 
-  #trimCompleted(command: TrimCommand, { error, response, tookMs }: Outcome): void {
+  #trimCompleted(command: TrimCommand, { error, response, tookMs }: Outcome, nowMs: number): void {
     const { consumer, trims } = this.#sent
     consumer.storage.committed(tookMs)
     if (trims.pending !== command) return
@@ -463,7 +463,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
       this.#cursor.extend(response.window ?? command.window, response.droppedTo)
       this.#messagesMax = response.messagesMax ?? this.#messagesMax
       this.#floor = command.floor
-      if (response.load !== undefined) consumer.loadReported(response.load)
+      if (response.load !== undefined) consumer.loadReported(response.load, nowMs)
     }
     if (trims.waiting > 0) this.outbox.wantsTick = true
     this.outbox.push({ type: 'run' })
