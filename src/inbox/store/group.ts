@@ -271,6 +271,7 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
     }
   }
   member.connection = command.connection
+  member.silentConnection &&= undefined
   member.attachment = command.attachment
   member.node = command.node
   member.nodeIncarnation = command.nodeIncarnation
@@ -298,10 +299,12 @@ export function closeMember(
 ): Response {
   const isTransient = isTransientMember({ inbox: command.member })
   const hasTimedOut = command.type === 'member-timeout'
+  if (!hasTimedOut) forgetSilentConnection(txn, command)
   const mayBeSilent = isTransient && !hasTimedOut
   const found = findMember(txn, command) ?? (mayBeSilent ? findMember(txn, { ...command, connection: '' }) : null)
   if (found === null) return 'none'
   const { opened, member } = found
+  if (!isTransient && member.connection === '') return 'done'
   if (isTransient) {
     // A silent member stays listed without its connection, because an undeclared queue ends with its last member.
     if (!hasTimedOut || opened.group.declared !== undefined) return closeTransient(txn, opened, member)
@@ -309,8 +312,20 @@ export function closeMember(
     if (onlineMembers(opened.group).length === 1) return 'conflict'
   }
   takeOffline(txn, opened, member, hasTimedOut)
+  if (command.extension?.staysConnected) {
+    opened.group.extension ??= {}
+    member.silentConnection = command.connection
+  }
   assignAll(txn, opened)
   return 'done'
+}
+
+/** Records that a silent member's client has left. The command names no connection if the client's node was fenced. */
+function forgetSilentConnection(txn: InboxTxn, { key, member: name, connection }: Member): void {
+  const member = openGroup(txn, key)?.group.members.find((each) => each.inbox === name)
+  if (member?.silentConnection === undefined || (connection !== '' && connection !== member.silentConnection)) return
+  member.silentConnection = undefined
+  txn.inbox(key).reportsHolders = true
 }
 
 /**
@@ -331,10 +346,16 @@ function doneOrEnded(endedIncarnation: number | null): Response {
   return endedIncarnation === null ? 'done' : { type: 'left', endedIncarnation }
 }
 
-export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response {
+export function trimMember(txn: InboxTxn, command: Command & MemberTrimCommand): Response {
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
   const unassigned = endEntries(txn, found.opened, found.member, command.sequences)
+  // A repeated command deletes nothing, and so counts nothing.
+  countQos0(
+    txn,
+    found.opened.group,
+    Math.min(command.extension?.sentAtQos0 ?? 0, command.sequences.length - unassigned.length),
+  )
   if (command.demand !== undefined) {
     for (const sequence of unassigned) endReturned(txn, found.opened, sequence)
     returnListed(txn, found.opened, found.member, command.demand.returned)
@@ -354,6 +375,12 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
     load: loadOf(found.opened.queue, unassignedCount(found.opened)),
     ...(found.opened.group.extension?.pauseMs !== undefined && { hasPause: true }),
   }
+}
+
+function countQos0(txn: InboxTxn, group: SharedGroupRecord, count: number): void {
+  if (count === 0) return
+  const sentAtQos0 = (group.extension?.sentAtQos0 ?? 0) + count
+  group.extension = { ...group.extension, sentAtQos0, qos0AtMs: Math.floor(txn.nowMs) }
 }
 
 /** Moves the keys whose holds have timed out, or ends a queue that no member has rejoined. A timer with a number ends the wait of that suspect instead. */

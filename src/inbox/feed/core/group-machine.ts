@@ -18,8 +18,9 @@ import { BY_PUBLISHER, type OrderBy } from '../../../base/group-order.ts'
 import type { Message, QoS } from '../../../base/message.ts'
 import type { DeclineReason, FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
-import { GROUP_SELECTION, KEY_HANDOVER } from '../../features.ts'
+import { GROUP_SELECTION, JOB_RULES, KEY_HANDOVER } from '../../features.ts'
 import type {
+  Command,
   FailedDelivery,
   Member,
   MemberOpenCommand,
@@ -116,6 +117,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   readonly #assigned = new Map<number, number>()
   #acknowledged: number[] = []
   /** The number of `member-open` and `member-trim` commands in flight. */
+  /** How many entries of the next trim were sent at QoS 0. */
+  #sentAtQos0 = 0
   #proposals = 0
   /** Those of them that are trims without an acknowledgement. A silent client is not waiting for these. */
   #emptyTrims = 0
@@ -411,7 +414,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
       const sentMs = attempts === null ? nowMs : attempts.send(entry, nowMs)
       if (sentMs === null) break
       if (entry.qos > 0) consumer.sent(entry.sequence, entry.qos === 1 ? sentMs : NO_TIMEOUT, nowMs)
-      else if (entry.sequence > 0) this.#skip(entry.sequence, nowMs)
+      else if (entry.sequence > 0) {
+        this.#sentAtQos0++
+        this.#skip(entry.sequence, nowMs)
+      }
       count++
     }
     if (count === 0) return false
@@ -444,6 +450,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
 
   #take(entry: FeedEntry, nowMs: number, clusterMs: number): void {
     const { sequence } = entry
+    // This also covers a member that subscribed at QoS 0 before the group required acknowledgements.
+    if (entry.qos === 0 && this.#options.declared?.requireAcks) entry.qos = 1
     this.#batch.release(sequence - 1)
     this.#batch.taken(sequence)
     if (hasExpired(entry.message, clusterMs)) {
@@ -597,8 +605,11 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   #trim(nowMs: number, returned: readonly number[] = [], credit?: number): void {
     // The feature gate may have opened since this member joined, and no change of the settings reports that.
     this.renew(nowMs)
-    const command: MemberTrimCommand = { type: 'member-trim', ...this.#member, sequences: this.#acknowledged }
+    const command: Command & MemberTrimCommand = { type: 'member-trim', ...this.#member, sequences: this.#acknowledged }
     this.#acknowledged = []
+    if (this.#sentAtQos0 > 0 && this.#config.environment.isOpen(JOB_RULES))
+      command.extension = { sentAtQos0: this.#sentAtQos0 }
+    this.#sentAtQos0 = 0
     if (command.sequences.length === 0) this.#emptyTrims++
     for (const sequence of returned) this.#assigned.delete(sequence)
     if (this.#demand.isReported) {
@@ -609,7 +620,11 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.outbox.propose(command)
   }
 
-  #trimCompleted({ sequences, demand }: MemberTrimCommand, { error, response, tookMs }: Outcome, nowMs: number): void {
+  #trimCompleted(
+    { sequences, demand, extension }: Command & MemberTrimCommand,
+    { error, response, tookMs }: Outcome,
+    nowMs: number,
+  ): void {
     this.#proposals--
     if (sequences.length === 0) this.#emptyTrims--
     this.#consumer.storage.committed(tookMs)
@@ -621,6 +636,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
       // The returned entries may still be assigned to this member. The response to `member-open` lists them.
       if (demand !== undefined && demand.returned.length > 0) this.resync(nowMs)
       for (const sequence of sequences) this.#queueForTrim(sequence)
+      this.#sentAtQos0 += extension?.sentAtQos0 ?? 0
       return
     }
     if (response === 'edited') return this.lost(response, nowMs)
@@ -733,7 +749,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.#dropUnsent()
     this.#opens.clear()
     const type = this.#config.environment.isOpen(KEY_HANDOVER) ? 'member-timeout' : 'member-close'
-    this.outbox.propose({ type, ...this.#member })
+    const staysConnected = this.#config.environment.isOpen(JOB_RULES)
+    this.outbox.propose({ type, ...this.#member, ...(staysConnected && { extension: { staysConnected } }) })
   }
 
   /** Records that the client has acknowledged a message of any partition. A silent member then rejoins. */
