@@ -62,6 +62,8 @@ const commands: EachType<Command> = {
     { type: 'dead-letters', key, incarnation: 300, action: 'return', from: 2, to: 9 },
     '010001 2a 057400633100 01 ac02 02 09',
   ],
+  'begin-pause': [{ type: 'begin-pause', key }, '010001 31 057400633100'],
+  'end-pause': [{ type: 'end-pause', key }, '010001 32 057400633100'],
   'member-fail': [
     {
       type: 'member-fail',

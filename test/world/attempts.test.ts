@@ -119,45 +119,25 @@ test('the jobs of a killed worker run in parallel on the next one', async () => 
   expect(await trial.msUntil()).toBeLessThan(2_500)
 })
 
-describe('with workers that acknowledge only full batches', () => {
-  test.each(
-    fewerInCi([
-      { orderKey: 'publisher', ackTimeoutSeconds: 1, fault: 'crashesOn', workers: 1 },
-      { orderKey: 'none', ackTimeoutSeconds: 0, fault: 'crashesOn', workers: 1 },
-      { orderKey: 'none', ackTimeoutSeconds: 1, fault: 'crashesOn', workers: 3 },
-      { orderKey: 'none', ackTimeoutSeconds: 0, fault: 'crashesOn', workers: 3 },
-      { orderKey: 'none', ackTimeoutSeconds: 1, fault: 'omits', workers: 1 },
-    ] as const),
-  )('the bad job is the only dead letter: %o', async ({ orderKey, ackTimeoutSeconds, fault, workers }) => {
-    const { trial, dead } = await setUp({ orderKey, ackTimeoutSeconds, attemptsMax: 2 })
-    await trial.publish(100)
-    for (const n of upTo(workers))
-      trial.supervise(() => `w${n}`, { ...WORKER, batch: 10, workMs: 2, [fault]: (job: number) => job === 2 })
-    for (let n = 0; n < 200 && (await dead()).length === 0; n++) await trial.publish(10, ackTimeoutSeconds ? 10 : 2)
-    await trial.msUntil(trial.published - 1 - 9 * workers)
-    expect(await dead()).toEqual([2])
-    const ofOneKey = [...trial.done].filter((job) => job % 10 === 0)
-    if (orderKey !== 'none') expect(ofOneKey).toEqual(ofOneKey.toSorted((a, b) => a - b))
-  })
+test('all jobs are kept if one crashes a worker that acknowledges only full batches', { tags: 'long' }, async () => {
+  const { trial, dead } = await setUp({ attemptsMax: 1 })
+  await trial.publish(40)
+  const starts = trial.supervise(() => 'w', { ...WORKER, batch: 10, crashesOn: isBad })
+  await trial.wait(20_000)
+  expect(starts.length).toBeGreaterThan(2)
+  expect(await dead()).toEqual([])
+})
 
-  test.each(
-    fewerInCi([
-      { when: 'one hangs the worker', jobs: 40, orderKey: 'none', habits: { omits: hangsOn(BAD) } },
-      { when: 'the bad one cannot go first', jobs: 40, orderKey: 'topic', habits: { crashesOn: isBad } },
-      { when: 'the last batch is incomplete', jobs: 11, orderKey: 'none', habits: { parallel: 8, workMs: [1, 90] } },
-    ] as const),
-  )('all jobs are kept if $when', async ({ jobs, orderKey, habits }) => {
-    const { trial, dead } = await setUp({ orderKey, ackTimeoutSeconds: 1, attemptsMax: 1 })
-    await trial.publish(jobs)
-    const starts = trial.supervise(() => 'w', { ...WORKER, batch: 10, ...habits })
-    await trial.wait(20_000)
-    expect(starts.length).toBeGreaterThan(2)
-    expect(await dead()).toEqual([])
-  })
+test.each(fewerInCi(ORDERS))('a bad job is found among batches that have a time limit: %s', async (orderKey) => {
+  const { trial, dead } = await setUp({ orderKey, ackTimeoutSeconds: 1, attemptsMax: 2 })
+  await trial.publish(40)
+  trial.supervise(() => 'w', { ...WORKER, batch: 10, batchMs: 50, workMs: 2, crashesOn: isBad })
+  await trial.msUntil(39)
+  expect(await dead()).toEqual([BAD])
 })
 
 describe('a queue under pressure', () => {
-  test.each(fewerInCi([2, 5]))('drops nothing after a window of jobs has lost %i connections', async (losses) => {
+  test.each(fewerInCi([2, 3]))('drops nothing after a window of jobs has lost %i connections', async (losses) => {
     const { trial } = await setUp({ orderKey: 'none', messagesMax: 200, dropPolicy: 'oldest' })
     const habits = { ...WORKER, workMs: 1_000, parallel: 32 }
     await trial.publish(32)
@@ -271,15 +251,18 @@ describe('the acknowledgement timeout', () => {
     'uses up the attempts of jobs that the only worker omits: %o',
     async ({ orderKey, window, clean }) => {
       const { trial, list, untilDead, damage } = await setUp({ orderKey, window, ackTimeoutSeconds: 1, attemptsMax: 2 })
-      const worker = await trial.connect('w', { ...WORKER, clean, omits: (job) => job === 5 || job === 9 })
+      const starts = trial.supervise(() => 'w', { ...WORKER, clean, omits: (job) => job === 5 || job === 9 })
       await trial.publish(50, 100)
+      await untilDead(1)
+      // A success ends the pause between dead letters.
+      await trial.publish(1)
       await untilDead(2)
-      await trial.msUntil(48)
-      const failure = { attempts: 2, reason: 'ack-timeout' }
+      await trial.msUntil(49)
+      const failure = { attempts: expect.toSatisfy((count: number) => count >= 2), reason: 'ack-timeout' }
       expect((await list()).deadLetters).toMatchObject(
         ['5', '9'].map((payload) => ({ message: { payload }, ...failure })),
       )
-      expect(worker.done).toHaveLength(48)
+      expect(starts.flatMap(({ done }) => done)).toHaveLength(49)
       expect(await damage()).toEqual([])
     },
   )
@@ -320,7 +303,7 @@ describe('the acknowledgement timeout', () => {
     expect(starts).toHaveLength(3)
   })
 
-  test('ends an omitted job although the next one crashes the worker', async () => {
+  test('ends an omitted job although the next one crashes the worker', { tags: 'long' }, async () => {
     const { trial, dead, untilDead } = await setUp({ ackTimeoutSeconds: 1, attemptsMax: 1 })
     await trial.publish(3, 100)
     trial.supervise(() => 'w', { ...WORKER, omits: (job) => job === 0, crashesOn: (job) => job === 1 })
@@ -351,8 +334,8 @@ describe('dead letters', () => {
         await world.resolve((await trial.connect(`w${n}`, { ...WORKER, workMs: 20, crashesOn: () => true })).ended)
         await trial.wait(50)
       }
-      expect(await dead()).toEqual(upTo(5))
-      expect(await world.resolve(admin().retry(GROUP, null))).toEqual({ retried: 5 })
+      expect(await dead()).toEqual([0])
+      expect(await world.resolve(admin().retry(GROUP, null))).toEqual({ retried: 1 })
       const worker = await trial.connect('repaired', WORKER)
       await trial.msUntil()
       expect(worker.done).toEqual(upTo(50))

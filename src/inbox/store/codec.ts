@@ -91,6 +91,8 @@ const TYPES: readonly Command['type'][] = [
   'member-fail',
   'review-limits',
   'drop-expired',
+  'begin-pause',
+  'end-pause',
 ]
 /**
  * The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). Its depth is
@@ -263,6 +265,8 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
     case 'sweep':
     case 'sweep-inbox':
     case 'drop-expired':
+    case 'begin-pause':
+    case 'end-pause':
     case 'retire':
       return
     case 'enter':
@@ -629,6 +633,8 @@ function readCommand(
     case 'sweep':
     case 'sweep-inbox':
     case 'drop-expired':
+    case 'begin-pause':
+    case 'end-pause':
     case 'retire':
       return { type, key }
     case 'enter':

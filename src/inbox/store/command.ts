@@ -111,6 +111,7 @@ type FixedCommand =
   | ReviewLimitsCommand
   /** Deletes some of a queue's expired entries (feature gate `queue-upkeep`). */
   | { type: 'drop-expired'; key: Uint8Array }
+  | DeadLetterPauseCommand
   /** Deletes the queue of a connector's partition. */
   | { type: 'retire'; key: Uint8Array }
   | DiscardCommand
@@ -464,6 +465,14 @@ export interface MemberFailCommand extends Member {
   type: 'member-fail'
   reason: FailureReason
   deliveries: readonly FailedDelivery[]
+  /** With `keepsAssigned`, the response is `dropped` if the member no longer has the entry. */
+  extension?: CommandExtension
+}
+
+/** Changes a group's pause between dead letters (feature gate `job-rules`). `begin-pause` is a `conflict` during one. */
+export interface DeadLetterPauseCommand {
+  type: 'begin-pause' | 'end-pause'
+  key: Uint8Array
 }
 
 export interface FailedDelivery {
@@ -554,7 +563,7 @@ export type Response =
   | (PublishNumber & { type: 'number' })
   | { type: 'trimmed'; droppedTo: number; window?: number; messagesMax?: number; load?: QueueLoad }
   /** The response to a `member-trim` with a demand. Earlier releases treat it as `done`. */
-  | { type: 'member-trimmed'; load: QueueLoad }
+  | { type: 'member-trimmed'; load: QueueLoad; hasPause?: true }
   | (HasChildren & { type: 'joined'; incarnation: number; created: boolean })
   | (HasChildren & { type: 'left'; endedIncarnation: number | null })
   | (HasChildren & { type: 'limited' })

@@ -3,6 +3,7 @@ import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/rang
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type { Command, Effect, InboxQueryResult, Query, Response } from './command.ts'
 import { configure, retire } from './connector.ts'
+import { changePause } from './dead-letter-pause.ts'
 import { discard, explainConflict, isFeedRevoked } from './discard.ts'
 import { sweep, sweepInbox, swept } from './fence-cleanup.ts'
 import { enter, exit, fence, routed } from './fencing.ts'
@@ -172,6 +173,9 @@ function apply(txn: InboxTxn, command: Command): Response {
       return confirmRefusal(txn, command.key, command.incarnation)
     case 'review-limits':
       return reviewLimits(txn, command)
+    case 'begin-pause':
+    case 'end-pause':
+      return changePause(txn, command)
     case 'drop-expired':
       return expireEntries(txn, command.key)
     case 'set-limits':

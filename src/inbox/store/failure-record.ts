@@ -19,7 +19,7 @@ export interface Failure {
   attempts: number
   /** Those of them in which the client had reached the message, and left it unacknowledged for too long. */
   stalls: number
-  /** True once it has stalled a client that was not waiting for a batch. */
+  /** Only nodes of release 0.5.0 set and read this. */
   isSingledOut: boolean
   /** True once only a new connection can show whether the message is bad: see `suspect-pins.ts`. */
   needsNewConnection: boolean

@@ -5,7 +5,9 @@
  * A rolling deployment ends older connections only.
  */
 import type { FailedDelivery, MemberFailCommand, Response } from './command.ts'
+import { beginPause } from './dead-letter-pause.ts'
 import { moveToDeadLetters, newFailure } from './dead-letters.ts'
+import type { CommandExtension } from './extensions.ts'
 import { CHANCE_FAILURES_MAX, type Failure, type FailureReason } from './failure-record.ts'
 import { assignmentsOf, type GroupContext, isOnline, orderingKeyIn, putReturned } from './group-entries.ts'
 import type { GroupMember } from './group-record.ts'
@@ -17,14 +19,15 @@ export function recordFailures(
   txn: InboxTxn,
   opened: GroupContext,
   member: GroupMember,
-  { reason, deliveries }: MemberFailCommand,
+  { reason, deliveries, extension = {} }: MemberFailCommand,
 ): Response {
+  const { keepsAssigned } = extension
   const { inbox, queue, group } = opened
   const attemptsMax = group.declared?.attemptsMax || Number.POSITIVE_INFINITY
   const assignments = assignmentsOf(opened, member)
   let isComplete = true
   // Other members get the entries first. The member's next trim restores its credit.
-  if (reason !== 'rejected') member.credit = 0
+  if (reason !== 'rejected' && !keepsAssigned) member.credit = 0
   for (const delivery of deliveries) {
     const { sequence } = delivery
     const value = assignments.packetId(sequence) === 0 ? txn.entry(inbox, queue.incarnation, sequence) : undefined
@@ -34,10 +37,13 @@ export function recordFailures(
       isComplete = false
       continue
     }
+    const failure = nextFailure(txn, member, reason, delivery, previous)
+    const isExhausted = delivery.wasIsolated && failure.attempts >= attemptsMax
+    const isAttempt = failure.attempts > (previous?.attempts ?? 0)
+    const isDead = reason === 'rejected' || (isExhausted && maySetAside(txn, opened, extension, isAttempt))
     assignments.delete(sequence)
     member.assigned--
-    const failure = nextFailure(txn, member, reason, delivery, previous)
-    if (reason === 'rejected' || (delivery.wasIsolated && failure.attempts >= attemptsMax)) {
+    if (isDead) {
       moveToDeadLetters(txn, opened, sequence, failure)
       continue
     }
@@ -45,11 +51,29 @@ export function recordFailures(
     const key = orderingKeyIn(group, value)
     txn.putEntry(inbox, queue.incarnation, sequence, suspect)
     txn.addUsage(queue, 0, suspect.length - value.length)
-    putReturned(txn, opened, sequence, key)
+    if (keepsAssigned) {
+      // The assignment stores the entry's size, which has changed.
+      assignments.add(sequence, suspect.length, group.followsDemand === true)
+      member.assigned++
+    } else putReturned(txn, opened, sequence, key)
     if (reason === 'connection-lost' && (delivery.wasIsolated || failure.needsNewConnection))
       pinSuspect(txn, opened, sequence, key, failure)
   }
+  if (keepsAssigned && deliveries.every(({ sequence }) => assignments.packetId(sequence) === undefined))
+    return 'dropped'
   return { type: 'failed', isComplete, hasOthers: group.members.some((other) => other !== member && isOnline(other)) }
+}
+
+/** Whether an entry without attempts left becomes a dead letter now. This may begin a pause. */
+function maySetAside(
+  txn: InboxTxn,
+  { group }: GroupContext,
+  { checksPause, isPaused }: CommandExtension,
+  isAttempt: boolean,
+): boolean {
+  // Commands from before the feature gate `job-rules` know no pause.
+  if (!checksPause && isPaused === undefined) return true
+  return isAttempt && (checksPause ? beginPause(group, txn.nowMs) : !isPaused)
 }
 
 function nextFailure(

@@ -19,7 +19,7 @@ export class GroupWorker implements WorkerConnection {
   }
 
   disconnect(): void {
-    const reason = "Too many messages were not acknowledged within their group's timeout: reconnect to continue"
+    const reason = "A message was not acknowledged within its group's timeout: reconnect to continue"
     void this.#client.disconnect(REASON.SERVER_BUSY, reason)
   }
 }

@@ -5,7 +5,7 @@
  *     assigned ─► fetched ─► batch ─► in flight ─► acknowledged ─► trimmed
  *
  * Invariants:
- * - Entries are sent in the order of their assignment, except by `Attempts.chooseFirst`. None is sent while it is in flight.
+ * - Entries are sent in the order of their assignment. None is sent while it is in flight, except by `Attempts.repeat`.
  * - A QoS 2 entry, and every entry behind it, waits in the batch until its packet id is committed.
  * - An entry is trimmed only after it was acknowledged, has expired, or was sent at QoS 0.
  * - A silent or closed member holds no unsent entry. Their packet ids are freed with its next list, or when it closes.
@@ -23,6 +23,7 @@ import type {
   Command,
   FailedDelivery,
   Member,
+  MemberFailCommand,
   MemberOpenCommand,
   MemberTrimCommand,
   OpenedResponse,
@@ -35,6 +36,7 @@ import { NO_TIMEOUT } from './ack-timeout.ts'
 import { Bindings } from './bindings.ts'
 import type { Consumer } from './consumer.ts'
 import { type LossReason, Outbox, type Proposal, type Timer } from './effects.ts'
+import { FailureReports } from './failure-reports.ts'
 import { Listing } from './listing.ts'
 import {
   type FeedEnvironment,
@@ -45,7 +47,7 @@ import {
   type Transitions,
   transition,
 } from './machine.ts'
-import { Attempts, type Overdue } from './member-attempts.ts'
+import { Attempts, HANDOVER_TIMEOUTS, type Overdue } from './member-attempts.ts'
 import { MemberBatch } from './member-batch.ts'
 import { Demand } from './member-demand.ts'
 
@@ -82,7 +84,7 @@ export type GroupEffect =
   | { type: 'free-packet-ids'; packetIds: number[] }
   | { type: 'denied'; entry: FeedEntry; reason: DeclineReason }
   | { type: 'timed-out'; count: number }
-  /** The client hangs, or its timed-out deliveries fill its Receive Maximum. */
+  /** The client must lose its deliveries that have timed out. */
   | { type: 'disconnect' }
   /** The driver calls `fallSilent` for all partitions. */
   | { type: 'silent'; held: number }
@@ -110,6 +112,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   readonly #consumer: Consumer
   readonly #demand: Demand
   readonly #batch: MemberBatch
+  readonly #reports: FailureReports
   readonly #listing = new Listing(this.outbox)
   readonly #bindings = new Bindings(this.outbox)
   #state: State = 'opening'
@@ -137,11 +140,12 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   #attempts: Attempts | null = null
 
   constructor(config: GroupMachineConfig) {
-    const { environment, options, consumer } = config
+    const { environment, options, consumer, key, parent } = config
     this.#config = config
     this.#options = options
     this.#consumer = consumer
     this.#demand = new Demand(environment, options, consumer, this.#assigned)
+    this.#reports = new FailureReports(this.outbox, environment, key, parent === null ? null : parent.#reports)
     this.#batch = new MemberBatch(this.outbox, options.bytesMax)
   }
 
@@ -176,6 +180,11 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   /** How long an ordering key waits for a member, or undefined if the group does not hand over keys. */
   get #handoverTimeoutMs(): number | undefined {
     if (this.orderBy === undefined || !this.#config.environment.isOpen(KEY_HANDOVER)) return undefined
+    return this.#timeoutMs * (this.#options.declared === undefined ? 1 : HANDOVER_TIMEOUTS)
+  }
+
+  /** The group's timeout, whichever setting supplies it, or 0. */
+  get #timeoutMs(): number {
     return this.#options.silenceMs || this.#options.ackTimeoutMs || 0
   }
 
@@ -212,7 +221,9 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
         else if (entry !== undefined) this.#bindCompleted(proposal, command.packetId, outcome)
         return
       case 'member-fail':
-        return this.#failCompleted(outcome, nowMs)
+        return this.#failCompleted(command, outcome, nowMs)
+      case 'begin-pause':
+        return this.#reports.decided(proposal, outcome)
       case 'member-decline':
         if (outcome.response === 'dropped') {
           this.outbox.push({
@@ -406,7 +417,6 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const credit = this.#demand.isReported ? this.#options.credit : Number.POSITIVE_INFINITY
     // During an isolation, every partition fills its batch for the same free places in the window.
     const limit = attempts === null ? credit : Math.min(credit - attempts.lostPlaces, this.#demand.limit)
-    attempts?.chooseFirst(this.#batch.entries, this.orderBy, nowMs)
     let count = 0
     for (const entry of this.#batch.entries) {
       // A resent entry does not wait here, because the connection must reserve its packet id.
@@ -554,6 +564,9 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (!this.#assigned.has(sequence)) this.#assigned.set(sequence, 0)
     this.#queueForTrim(sequence)
     this.outbox.wantsRun = true
+    if (this.#attempts === null) return
+    if (!isSkipped) this.#reports.hasSucceeded = true
+    this.#expelIfCopiesRemain(sequence)
   }
 
   #queueForTrim(sequence: number): void {
@@ -583,8 +596,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.#consumer.probe(nowMs)
     const isOrdered = this.orderBy !== undefined
     const attempts = this.#followDeclaration(nowMs)
-    const failed = attempts?.takeOverdue(isOrdered, nowMs)
-    if (failed) return this.#timedOut(attempts!, failed, nowMs)
+    const failed = attempts?.takeOverdue(isOrdered, this.#options.credit, nowMs)
+    if (failed) return this.#timedOut(failed, nowMs)
     const overdue =
       isOrdered || attempts !== null ? [] : demand.ackTimeout.takeOverdue(this.#options.ackTimeoutMs ?? 0, nowMs)
     if (overdue.length > 0) {
@@ -628,8 +641,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.#proposals--
     if (sequences.length === 0) this.#emptyTrims--
     this.#consumer.storage.committed(tookMs)
-    if (typeof response === 'object' && response?.type === 'member-trimmed')
+    if (typeof response === 'object' && response?.type === 'member-trimmed') {
       this.#consumer.loadReported(response.load, nowMs)
+      this.#reports.trimmed(response.hasPause === true, nowMs)
+    }
     if (error !== null && !this.isClosed) {
       this.#demand.invalidate()
       this.outbox.wantsRun = true
@@ -666,7 +681,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const worker = declared && this.#options.worker
     if (worker === undefined) return this.#attempts
     this.#attempts ??= new Attempts(worker.isolation, this.#consumer, nowMs)
-    this.#attempts.timeoutMs = declared!.ackTimeoutSeconds * 1_000
+    this.#attempts.timeoutMs = this.#timeoutMs
     return this.#attempts
   }
 
@@ -681,31 +696,59 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
         { sequence, earlier: 0, ageMs: 0, wasIsolated: false, hasStalled: false, isSingledOut: false },
       ])
     this.outbox.wantsRun = true
+    this.#expelIfCopiesRemain(sequence)
   }
 
   /** A silent member pauses until it acknowledges or the timeout has passed again, unless it is the only one. */
-  #timedOut(attempts: Attempts, { deliveries, isSilent }: Overdue, nowMs: number): void {
-    this.outbox.push({ type: 'timed-out', count: deliveries.length })
+  #timedOut(overdue: Overdue, nowMs: number): void {
+    if (overdue.action === 'disconnect') return this.#expel()
     this.tick(nowMs)
-    this.#fail('ack-timeout', deliveries)
-    this.#demand.credit = 0
-    if (isSilent) this.outbox.startTimer('pause', attempts.timeoutMs)
-    if (isSilent && this.orderBy !== undefined) {
-      this.fallSilent()
-      for (const [sequence, packetId] of this.#assigned) if (packetId === 0) this.#assigned.delete(sequence)
+    if (overdue.action === 'keep') {
+      if (this.#config.environment.isOpen(JOB_RULES)) return this.#fail('ack-timeout', overdue.deliveries, true)
+      return this.#repeat(overdue.deliveries[0].sequence, false)
     }
-    if (attempts.needsReconnect(this.#options.credit)) this.outbox.push({ type: 'disconnect' })
+    this.outbox.push({ type: 'timed-out', count: overdue.deliveries.length })
+    this.#fail('ack-timeout', overdue.deliveries)
+    this.#demand.credit = 0
+    if (overdue.isSilent) this.outbox.startTimer('pause', this.#timeoutMs)
   }
 
-  #fail(reason: FailureReason, deliveries: FailedDelivery[]): void {
+  #repeat(sequence: number, isRecorded: boolean): void {
+    const entry = this.#attempts!.repeat(sequence, isRecorded, this.#options.credit)
+    if (entry !== null) this.outbox.push({ type: 'deliver', entries: [entry] })
+  }
+
+  /** The client would run its further copies of a finished job after the later jobs of that key. */
+  #expelIfCopiesRemain(sequence: number): void {
+    if (this.#attempts!.hasCopies(sequence) && this.orderBy !== undefined) this.#expel()
+  }
+
+  #expel(): void {
+    this.#options.worker!.isolation.isExpelled = true
+    this.outbox.push({ type: 'timed-out', count: this.#consumer.held })
+    this.outbox.push({ type: 'disconnect' })
+  }
+
+  #fail(reason: FailureReason, deliveries: FailedDelivery[], keepsAssigned = false): void {
     if (deliveries.length === 0) return
-    for (const { sequence } of deliveries) this.#assigned.delete(sequence)
-    this.outbox.propose({ type: 'member-fail', ...this.#member, reason, deliveries })
+    const command: MemberFailCommand = { type: 'member-fail', ...this.#member, reason, deliveries }
+    if (keepsAssigned) command.extension = { keepsAssigned }
+    else for (const { sequence } of deliveries) this.#assigned.delete(sequence)
+    this.#reports.fail(command, this.#attempts!.isLastAttempt(deliveries, this.#options.declared?.attemptsMax ?? 0))
   }
 
   /** The command is not repeated. Entries that are still assigned are listed, and then sent again. */
-  #failCompleted({ response }: Outcome, nowMs: number): void {
+  #failCompleted({ deliveries, extension }: MemberFailCommand, { response }: Outcome, nowMs: number): void {
     const failed = typeof response === 'object' && response?.type === 'failed' ? response : null
+    if (extension?.keepsAssigned) {
+      const { sequence } = deliveries[0]!
+      if (!this.isOnline || !this.#consumer.inFlight.has(sequence)) return
+      if (response !== 'dropped') return this.#repeat(sequence, failed !== null)
+      this.#assigned.delete(sequence)
+      this.#attempts!.abandon(sequence)
+      this.outbox.wantsRun = true
+      return
+    }
     if (!failed?.isComplete) this.resync(nowMs)
     if (!failed?.hasOthers && this.outbox.isRunning('pause')) this.#endPause(nowMs)
   }
@@ -764,13 +807,17 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   /** Leaves the group. The command is retried until it is committed, or until the connection has joined again. */
   close(nowMs: number): void {
     if (this.isClosed) return
-    const failed = this.#attempts !== null && this.#options.worker!.isLost ? this.#attempts.lost(nowMs) : []
+    const attempts = this.#attempts
+    const isExpelled = attempts !== null && this.#options.worker!.isolation.isExpelled
+    const isLost = attempts !== null && this.#options.worker!.isLost
+    const failed = isExpelled ? attempts.expelled(nowMs) : isLost ? attempts.lost(nowMs) : []
     this.#unbindUnsent()
     this.#end('left')
     if (this.#acknowledged.length > 0) this.#trim(nowMs)
-    this.#fail('connection-lost', failed)
+    this.#fail(isExpelled ? 'ack-timeout' : 'connection-lost', failed)
     this.outbox.push({ type: 'departing', count: 1 })
-    this.#departure = this.outbox.propose({ type: 'member-close', ...this.#member })
+    this.#departure = { type: 'propose', command: { type: 'member-close', ...this.#member } }
+    this.#reports.depart(this.#departure)
   }
 
   lost(reason: LossReason, nowMs: number): void {

@@ -5,10 +5,8 @@
  *     normal ──► draining ──► alone ──► normal
  *                    └──────────┴──► lifted ──► normal (at the next acknowledgement)
  *
- * A worker that waits for a full batch would never acknowledge, so a silence *lifts* the isolation. So does a queue under
- * pressure, except for an entry that keeps failing: that one costs more work than its isolation.
+ * A worker that waits for a full batch would never acknowledge, so a silence *lifts* the isolation.
  */
-import { CHANCE_FAILURES_MAX } from '../../store/failure-record.ts'
 
 /** The least difference between the stamps of two deliveries, in ms. */
 const STAMP_STEP = 0.001
@@ -19,8 +17,6 @@ export interface Participant {
   readonly inFlight: ReadonlyMap<number, number>
   /** True if an entry in flight was skipped by the client, and will time out. */
   readonly awaitsTimeout: boolean
-  /** True if the queue is growing towards its limits. */
-  readonly isPressed: boolean
 }
 
 interface Job {
@@ -44,23 +40,16 @@ export class Isolation {
   reached = Number.NEGATIVE_INFINITY
   /** The deliveries that have timed out. MQTT cannot recall them, so they still count against the Receive Maximum. */
   abandoned = 0
-  /** True once the client has acknowledged an entry without having any other. It does not wait for full batches. */
-  acknowledgesSingly = false
+  /** Until this time, a suspect is in its grace period, and no timeout closes the connection. */
+  graceUntilMs = Number.NEGATIVE_INFINITY
+  /** True once a timeout is closing the connection. */
+  isExpelled = false
   #state = NORMAL
   #stamp = Number.NEGATIVE_INFINITY
-  /** Whether the client held nothing before the latest delivery. */
-  #wasEmpty = false
-  /** Under pressure, entries with up to this many failures are not isolated. */
-  #tolerated = CHANCE_FAILURES_MAX
   /** The job at which the client fell silent, and whether no other one can be the cause. */
   #stuckOn: (Job & { isCertain: boolean }) | null = null
   /** The stamp of the latest entry that was sent alone. */
   #aloneStamp = Number.NEGATIVE_INFINITY
-
-  /** True before the connection's first delivery. */
-  get isNew(): boolean {
-    return this.#stamp === Number.NEGATIVE_INFINITY && this.#held === 0
-  }
 
   get #held(): number {
     let held = 0
@@ -75,7 +64,6 @@ export class Isolation {
 
   /** Returns the time of a delivery, made unique so that it also gives the order. */
   stamp(nowMs: number): number {
-    this.#wasEmpty = !this.acknowledgesSingly && this.abandoned + this.#held === 0
     this.#stamp = Math.max(nowMs, this.#stamp + STAMP_STEP)
     if (this.#state.name === 'alone') this.#aloneStamp = this.#stamp
     return this.#stamp
@@ -88,13 +76,14 @@ export class Isolation {
   request(owner: Participant, sequence: number, failures: number, silenceMs: number, nowMs: number): void {
     const state = this.#state
     const isFree = state.name === 'normal' || (state.name === 'lifted' && failures > state.failures)
-    if (!isFree || this.#yieldsToPressure(failures)) return
+    if (!isFree) return
     this.#state = { name: 'draining', owner, sequence, failures, sinceMs: nowMs, silenceMs, withholds: true }
   }
 
   /** Whether an entry may be sent. If so, the caller must send it. */
   admits(owner: Participant, sequence: number, nowMs: number): boolean {
     const state = this.#state
+    if (this.isExpelled) return false
     if (state.name === 'normal' || state.name === 'lifted') return true
     if (isJob(state, owner, sequence) && this.#held === 0) {
       this.#state = { ...state, name: 'alone', sinceMs: nowMs, withholds: false }
@@ -109,21 +98,19 @@ export class Isolation {
     const state = this.#state
     if (!('withholds' in state) || !state.withholds) return
     const isSilent = nowMs - Math.max(state.sinceMs, this.activeMs) >= state.silenceMs
-    const mayAwaitBatch = isSilent && ![...this.participants].some(({ awaitsTimeout }) => awaitsTimeout)
-    if (!mayAwaitBatch && !this.#yieldsToPressure(state.failures)) return
-    if (!mayAwaitBatch) this.#aloneStamp = Number.NEGATIVE_INFINITY
+    if (!isSilent || [...this.participants].some(({ awaitsTimeout }) => awaitsTimeout)) return
     this.#state = { name: 'lifted', failures: state.failures }
     this.activeMs = nowMs
   }
 
-  #yieldsToPressure(failures: number): boolean {
-    return failures <= this.#tolerated && [...this.participants].some(({ isPressed }) => isPressed)
+  /** Whether this entry is the only one in flight, and others must wait for it. */
+  isolates(owner: Participant, sequence: number): boolean {
+    return this.#state.name === 'alone' && isJob(this.#state, owner, sequence)
   }
 
   /** Whether the client can be working on no other entry, including those that have timed out. */
   isAlone(owner: Participant, sequence: number): boolean {
-    const isIsolated = this.#state.name === 'alone' && isJob(this.#state, owner, sequence)
-    return isIsolated && (this.#stuckOn === null || this.hangsOn(owner, sequence))
+    return this.isolates(owner, sequence) && (this.#stuckOn === null || this.hangsOn(owner, sequence))
   }
 
   /** Unlike {@link isAlone}, this stays true after a silence has lifted the isolation. */
@@ -131,13 +118,8 @@ export class Isolation {
     return owner.inFlight.get(sequence) === this.#aloneStamp
   }
 
-  /**
-   * @param stamp undefined if the entry had timed out
-   * @param failures its failed deliveries. It was good, so others with as many probably are too.
-   */
-  acknowledged(stamp: number | undefined, failures: number, nowMs: number): void {
-    if (this.#wasEmpty && stamp === this.#stamp) this.acknowledgesSingly = true
-    this.#tolerated = Math.max(this.#tolerated, failures)
+  /** @param stamp undefined if the entry had timed out */
+  acknowledged(stamp: number | undefined, nowMs: number): void {
     this.activeMs = nowMs
     this.#stuckOn = null
     if (stamp !== undefined && stamp > this.reached && stamp <= this.#stamp) this.reached = stamp

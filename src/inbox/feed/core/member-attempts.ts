@@ -2,31 +2,38 @@
  * Finds the failed deliveries of one partition of a declared group. `store/group-attempts.ts` counts them.
  *
  * An entry times out if the client acknowledges nothing for the timeout, or has skipped the entry for that long. One that
- * waits behind others at a working client never does. It then leaves the window, and may be sent again as a new PUBLISH.
+ * waits behind others at a working client never does. MQTT cannot recall a delivery, so in an ordered group a timeout
+ * closes the connection before any entry moves.
  *
- * A client that waits for a full batch is as silent as one that hangs. A timeout is therefore an attempt only for an entry
- * that is *singled out*: it has stalled a client that acknowledges singly, or was skipped although it was sent alone.
+ * A slow job would never finish that way. A suspect that was sent alone therefore gets a *grace period*, in which it stays
+ * with its client. Each timeout in it is an attempt and sends the entry again, in case the client has omitted the PUBACK.
  */
-import { type OrderBy, orderingKey } from '../../../base/group-order.ts'
 import type { FeedEntry } from '../../contract.ts'
 import type { FailedDelivery } from '../../store/command.ts'
-import type { Failure } from '../../store/failure-record.ts'
+import { CHANCE_FAILURES_MAX, type Failure } from '../../store/failure-record.ts'
 import { NO_TIMEOUT } from './ack-timeout.ts'
 import type { Consumer } from './consumer.ts'
 import type { Isolation, Participant } from './isolation.ts'
 
 /** A silent client is disconnected after this many timeouts in a row that are no attempt of any job. */
 const FUTILE_TIMEOUTS_MAX = 4
+/** A grace period lasts one timeout for each earlier failure of its entry, within these bounds. */
+const GRACE_TIMEOUTS_MIN = 8
+const GRACE_TIMEOUTS_MAX = 64
+/** The store takes a key from a member only after this many timeouts. Its node has disconnected it long before. */
+export const HANDOVER_TIMEOUTS = 2 * GRACE_TIMEOUTS_MAX
 /** The silence that lifts an entry's first isolation, its factor for each further one, and its maximum. */
 const FIRST_SILENCE_MS = 10_000
 const SILENCE_FACTOR = 6
 const SILENCE_MS_MAX = 3_600_000
 
-export interface Overdue {
-  deliveries: FailedDelivery[]
-  /** False if the client has only skipped these entries. */
-  isSilent: boolean
-}
+export type Overdue =
+  /** The entries have left the window. `isSilent` is false if the client has only skipped them. */
+  | { action: 'return'; deliveries: FailedDelivery[]; isSilent: boolean }
+  /** The entry is in its grace period. */
+  | { action: 'keep'; deliveries: [FailedDelivery] }
+  /** {@link Attempts.expelled} describes the failures once the connection has closed. */
+  | { action: 'disconnect' }
 
 export class Attempts implements Participant {
   readonly inFlight: Map<number, number>
@@ -40,6 +47,8 @@ export class Attempts implements Participant {
   readonly #skippedMs = new Map<number, number>()
   /** The deliveries that have timed out, and that the client may still acknowledge. */
   readonly #abandoned = new Map<number, { copies: number; wasSkipped: boolean }>()
+  /** The latest suspect that was sent alone, until it is acknowledged. `timedOutMs` is null before its grace period. */
+  #alone: { entry: FeedEntry; timedOutMs: number | null; attempts: number } | null = null
   #futileTimeouts = 0
   #futileAtMs = Number.NEGATIVE_INFINITY
 
@@ -56,17 +65,13 @@ export class Attempts implements Participant {
     return this.timeoutMs > 0 && this.#skippedMs.size > 0
   }
 
-  get isPressed(): boolean {
-    return this.#consumer.isPressed
-  }
-
   get withholds(): boolean {
     return this.#isolation.withholds
   }
 
-  /** False if the tenant's limit for silent members of ordered groups applies instead. */
+  /** False while the client has a QoS 2 delivery from before the declaration, which cannot time out here. */
   get handlesSilence(): boolean {
-    return this.timeoutMs > 0 || this.withholds
+    return this.#movable().length === this.inFlight.size
   }
 
   /** The places in the client's Receive Maximum that only a reconnect or a late acknowledgement frees. */
@@ -74,38 +79,37 @@ export class Attempts implements Participant {
     return this.#isolation.abandoned
   }
 
-  needsReconnect(receiveMaximum: number): boolean {
-    return this.lostPlaces > receiveMaximum / 2 || this.#futileTimeouts >= FUTILE_TIMEOUTS_MAX
+  /** Whether the client has unacknowledged deliveries of this entry that have timed out. */
+  hasCopies(sequence: number): boolean {
+    return this.#abandoned.size > 0 && this.#abandoned.has(sequence)
   }
 
-  /**
-   * Isolates a connection's first entry, to learn whether the client acknowledges singly. An entry that has stalled
-   * without being singled out gives that place to another, so that each job of a batch is tried alone in turn.
-   * @param entries the unsent entries, which this may reorder
-   */
-  chooseFirst(entries: FeedEntry[], orderBy: OrderBy | undefined, nowMs: number): void {
-    const head = entries[0]
-    if (!this.#isolation.isNew || head?.qos !== 1 || head.dup) return
-    const { sequence, failure } = head
-    if (isSuspect(failure)) {
-      if (!failure.isSingledOut) entries.unshift(...entries.splice(leastStalled(entries, orderBy), 1))
-      this.#isolate(entries[0]!.sequence, failure, nowMs)
-    } else if (this.timeoutMs > 0) {
-      this.#isolation.request(this, sequence, 0, Math.min(FIRST_SILENCE_MS, this.timeoutMs / 4), nowMs)
-    }
+  /** Whether these failures, which this object has just described, may use up the attempts of an entry. */
+  isLastAttempt(deliveries: readonly FailedDelivery[], attemptsMax: number): boolean {
+    if (attemptsMax === 0 || this.#alone === null) return false
+    return this.#alone.attempts >= attemptsMax && deliveries.some(({ wasIsolated }) => wasIsolated)
   }
 
   /** Returns the time to record for an entry that the caller must now send, or null if the entry must wait. */
-  send({ sequence, qos, dup, failure }: FeedEntry, nowMs: number): number | null {
-    if (!dup && qos === 1 && isSuspect(failure)) this.#isolate(sequence, failure, nowMs)
+  send(entry: FeedEntry, nowMs: number): number | null {
+    const { sequence, qos, dup, failure } = entry
+    if (!dup && qos === 1 && this.#isSuspect(failure)) {
+      const silenceMs = Math.min(this.timeoutMs || SILENCE_MS_MAX, FIRST_SILENCE_MS * SILENCE_FACTOR ** failure.stalls)
+      this.#isolation.request(this, sequence, failure.deliveries, silenceMs, nowMs)
+    }
     if (!dup && !this.#isolation.admits(this, sequence, nowMs)) return null
-    if (qos === 1 && failure !== undefined) this.#failures.set(sequence, failure)
+    if (qos === 1 && failure !== undefined) {
+      this.#failures.set(sequence, failure)
+      if (this.#isolation.isolates(this, sequence))
+        this.#alone = { entry, timedOutMs: null, attempts: failure.attempts }
+    }
     return this.#isolation.stamp(nowMs)
   }
 
-  #isolate(sequence: number, { deliveries, stalls }: Failure, nowMs: number): void {
-    const silenceMs = Math.min(this.timeoutMs || SILENCE_MS_MAX, FIRST_SILENCE_MS * SILENCE_FACTOR ** stalls)
-    this.#isolation.request(this, sequence, deliveries, silenceMs, nowMs)
+  /** One lost connection is usually a killed worker. Isolation makes workers serial, which a filling queue can least afford. */
+  #isSuspect(failure: Failure | undefined): failure is Failure {
+    if (failure === undefined) return false
+    return failure.stalls > 0 || failure.deliveries > (this.#consumer.isPressed ? CHANCE_FAILURES_MAX : 1)
   }
 
   /**
@@ -120,13 +124,15 @@ export class Attempts implements Participant {
       if (--abandoned.copies === 0) this.#abandoned.delete(sequence)
       this.#isolation.abandoned--
     }
-    const failures = this.#failures.size > 0 ? (this.#failures.get(sequence)?.deliveries ?? 0) : 0
+    if (this.#alone?.entry.sequence === sequence) {
+      if (this.#alone.timedOutMs !== null) this.#isolation.graceUntilMs = nowMs
+      this.#alone = null
+    }
     this.#forget(sequence)
     if (isUnsent) return true
     this.#futileTimeouts = 0
     // The acknowledgement may be that of an earlier copy, and then says nothing about the entries sent since.
-    const isAmbiguous = this.#abandoned.size > 0 && this.#abandoned.has(sequence)
-    this.#isolation.acknowledged(isAmbiguous ? undefined : stamp, failures, nowMs)
+    this.#isolation.acknowledged(this.hasCopies(sequence) ? undefined : stamp, nowMs)
     return true
   }
 
@@ -139,27 +145,70 @@ export class Attempts implements Participant {
       const isAlone = this.#isolation.isAlone(this, sequence)
       const wasLifted = !isAlone && this.#isolation.wasSentAlone(this, sequence)
       const isLate = wasLifted && this.timeoutMs > 0 && nowMs - this.inFlight.get(sequence)! >= this.timeoutMs
-      if (!isLate) return this.#describe(sequence, isAlone, wasLifted, false, nowMs)
+      if (!isLate) return this.#describe(sequence, isAlone, wasLifted, nowMs)
       this.#isolation.fellSilent()
       return this.#describeTimeout(sequence, nowMs)
     })
   }
 
-  /** Removes the entries that have timed out from the window. A silent member of an ordered group loses all of them. */
-  takeOverdue(isOrdered: boolean, nowMs: number): Overdue | null {
-    const overdue = this.timeoutMs === 0 ? [] : this.#movable().filter((sequence) => this.#isOverdue(sequence, nowMs))
-    this.#isolation.liftIfDue(nowMs)
-    if (overdue.length === 0) return null
+  /** Describes the entries that have stalled a connection which the broker has closed for a timeout. */
+  expelled(nowMs: number): FailedDelivery[] {
+    return this.#overdue(nowMs)
+      .filter((sequence) => this.#hasStalled(sequence))
+      .map((sequence) => this.#describeTimeout(sequence, nowMs))
+  }
+
+  /** Returns what the caller must do about the entries that have timed out. */
+  takeOverdue(isOrdered: boolean, receiveMaximum: number, nowMs: number): Overdue | null {
+    const isolation = this.#isolation
+    const overdue = this.#overdue(nowMs)
+    isolation.liftIfDue(nowMs)
+    const alone = this.#alone !== null && overdue.includes(this.#alone.entry.sequence) ? this.#alone : null
+    if (nowMs < isolation.graceUntilMs)
+      return alone !== null && nowMs - (alone.timedOutMs ?? nowMs) >= this.timeoutMs ? this.#keep(nowMs) : null
     const isSilent = overdue.some((sequence) => !this.#skippedMs.has(sequence))
-    if (isSilent) this.#isolation.fellSilent()
+    if (isSilent) isolation.fellSilent()
+    const lacksPlaces = this.lostPlaces + overdue.length > receiveMaximum / 2
+    if (lacksPlaces || (isOrdered && overdue.length > 0) || this.#futileTimeouts >= FUTILE_TIMEOUTS_MAX) {
+      if (alone?.timedOutMs !== null || !this.#isToBlame(alone.entry.sequence)) return { action: 'disconnect' }
+      const timeouts = Math.min(Math.max(alone.entry.failure!.deliveries, GRACE_TIMEOUTS_MIN), GRACE_TIMEOUTS_MAX)
+      isolation.graceUntilMs = nowMs + timeouts * this.timeoutMs
+      return this.#keep(nowMs)
+    }
+    if (overdue.length === 0) return null
     const deliveries = overdue.map((sequence) => this.#describeTimeout(sequence, nowMs))
-    for (const sequence of isSilent && isOrdered ? this.#movable() : overdue) this.#abandon(sequence)
+    for (const sequence of overdue) this.abandon(sequence)
     if (deliveries.some(({ wasIsolated }) => wasIsolated)) this.#futileTimeouts = 0
     else if (isSilent && nowMs - this.#futileAtMs >= this.timeoutMs) {
       this.#futileTimeouts++
       this.#futileAtMs = nowMs
     }
-    return { deliveries, isSilent }
+    return { action: 'return', deliveries, isSilent }
+  }
+
+  #keep(nowMs: number): Overdue {
+    this.#alone!.timedOutMs = nowMs
+    return { action: 'keep', deliveries: [this.#describe(this.#alone!.entry.sequence, true, true, nowMs)] }
+  }
+
+  /**
+   * Returns an entry in its grace period, which the caller must send again, or null if the client has no place for it.
+   * @param isRecorded true if the store has counted the timeout
+   */
+  repeat(sequence: number, isRecorded: boolean, receiveMaximum: number): FeedEntry | null {
+    const failure = this.#failures.get(sequence)
+    if (failure === undefined || this.#alone?.entry.sequence !== sequence) return null
+    if (isRecorded) this.#failures.set(sequence, { ...failure, deliveries: failure.deliveries + 1 })
+    if (this.#consumer.held + this.lostPlaces >= receiveMaximum) return null
+    this.#addCopy(sequence)
+    return { ...this.#alone.entry }
+  }
+
+  /** Removes an entry from the window, although the client may still acknowledge it. */
+  abandon(sequence: number): void {
+    this.#addCopy(sequence)
+    this.inFlight.delete(sequence)
+    this.#forget(sequence)
   }
 
   /** Called when the member has dropped its unsent entries. */
@@ -172,6 +221,10 @@ export class Attempts implements Participant {
     return [...this.inFlight.keys()].filter((sequence) => this.inFlight.get(sequence) !== NO_TIMEOUT)
   }
 
+  #overdue(nowMs: number): number[] {
+    return this.timeoutMs === 0 ? [] : this.#movable().filter((sequence) => this.#isOverdue(sequence, nowMs))
+  }
+
   #isOverdue(sequence: number, nowMs: number): boolean {
     const { reached, activeMs, withholds } = this.#isolation
     const stamp = this.inFlight.get(sequence)!
@@ -180,41 +233,36 @@ export class Attempts implements Participant {
     return nowMs - this.#skippedMs.get(sequence)! >= this.timeoutMs
   }
 
+  /** False for an entry that has only waited behind another. */
+  #hasStalled(sequence: number): boolean {
+    return this.#skippedMs.has(sequence) || this.#isolation.isStuckOn(this, sequence)
+  }
+
   /** Entries that were sent after a lift cannot have delayed the suspect, so its timeout counts in that case too. */
-  #describeTimeout(sequence: number, nowMs: number): FailedDelivery {
-    const isolation = this.#isolation
-    const isSkipped = this.#skippedMs.has(sequence)
-    const wasSentAlone = isolation.wasSentAlone(this, sequence)
-    const hasStalled = isSkipped || isolation.isStuckOn(this, sequence)
-    const needsNoBatch = isolation.acknowledgesSingly || this.#consumer.limit === 1 || (isSkipped && wasSentAlone)
-    const isSingledOut = (hasStalled && needsNoBatch) || this.#failures.get(sequence)?.isSingledOut === true
-    const isToBlame = isSingledOut && wasSentAlone && (this.#wasSkipped(sequence) || isolation.hangsOn(this, sequence))
-    return this.#describe(sequence, isToBlame, hasStalled, isSingledOut, nowMs)
+  #isToBlame(sequence: number): boolean {
+    if (this.#alone?.entry.sequence !== sequence || !this.#isolation.wasSentAlone(this, sequence)) return false
+    return this.#wasSkipped(sequence) || this.#isolation.hangsOn(this, sequence)
   }
 
   #wasSkipped(sequence: number): boolean {
     return this.#skippedMs.has(sequence) || this.#abandoned.get(sequence)?.wasSkipped === true
   }
 
-  #describe(
-    sequence: number,
-    isToBlame: boolean,
-    hasStalled: boolean,
-    isSingledOut: boolean,
-    nowMs: number,
-  ): FailedDelivery {
-    const failure = this.#failures.get(sequence)
-    const ageMs = Math.max(0, Math.ceil(nowMs - this.inFlight.get(sequence)!))
-    const wasIsolated = isToBlame && isSuspect(failure)
-    return { sequence, earlier: failure?.deliveries ?? 0, ageMs, wasIsolated, hasStalled, isSingledOut }
+  #describeTimeout(sequence: number, nowMs: number): FailedDelivery {
+    return this.#describe(sequence, this.#isToBlame(sequence), this.#hasStalled(sequence), nowMs)
   }
 
-  #abandon(sequence: number): void {
+  #describe(sequence: number, wasIsolated: boolean, hasStalled: boolean, nowMs: number): FailedDelivery {
+    const earlier = this.#failures.get(sequence)?.deliveries ?? 0
+    const ageMs = Math.max(0, Math.ceil(nowMs - this.inFlight.get(sequence)!))
+    if (wasIsolated && this.#alone !== null) this.#alone.attempts++
+    return { sequence, earlier, ageMs, wasIsolated, hasStalled, isSingledOut: false }
+  }
+
+  #addCopy(sequence: number): void {
     const copies = (this.#abandoned.get(sequence)?.copies ?? 0) + 1
     this.#abandoned.set(sequence, { copies, wasSkipped: this.#wasSkipped(sequence) })
     this.#isolation.abandoned++
-    this.inFlight.delete(sequence)
-    this.#forget(sequence)
   }
 
   #forget(sequence: number): void {
@@ -222,22 +270,4 @@ export class Attempts implements Participant {
     if (this.#skippedMs.size > 0) this.#skippedMs.delete(sequence)
     this.#isolation.release(this, sequence)
   }
-}
-
-/** One lost connection is usually a killed worker. Isolating its whole window would make all other workers serial. */
-function isSuspect(failure: Failure | undefined): failure is Failure {
-  return failure !== undefined && failure.deliveries > (failure.reason === 'connection-lost' ? 1 : 0)
-}
-
-/** Returns the index of the first entry with the fewest stalls, among those that follow no other of their ordering key. */
-function leastStalled(entries: readonly FeedEntry[], orderBy: OrderBy | undefined): number {
-  const stallsAt = (index: number): number => entries[index]!.failure?.stalls ?? 0
-  const keys = new Set<string | number>()
-  let least = 0
-  for (const [index, { qos, dup, message }] of entries.entries()) {
-    const key = orderBy === undefined || message === null ? index : orderingKey(orderBy, message)
-    if (qos === 1 && !dup && !keys.has(key) && stallsAt(index) < stallsAt(least)) least = index
-    keys.add(key)
-  }
-  return least
 }
