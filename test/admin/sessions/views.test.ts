@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { mergeTenants, sessionOf } from '../../../src/admin/sessions/views.ts'
 import { seededRandom } from '../../../src/base/clock.ts'
 import { compareUtf8, TopKStrings } from '../../../src/base/top-k.ts'
+import { formatSession } from '../../../src/cli/session-tables.ts'
 import type { InboxHead } from '../../../src/inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../../src/mqtt/index.ts'
 import { mergePages } from '../../../src/mqtt/merge-pages.ts'
@@ -117,4 +118,13 @@ test('tenants are summed up to the end of the shortest page', () => {
   // The first node has not reported `d` yet.
   expect(shown(5)).toEqual({ tenants: [a, b, c], next: 'c' })
   expect(shown(2)).toEqual({ tenants: [a, b], next: 'b' })
+})
+
+test('sessions show names the backpressure that holds a client, and its queue', () => {
+  const shown = (backpressure: OpenSession['backpressure']) =>
+    formatSession(sessionOf({ client: 'c', open: open('c', { backpressure }), node: 'n1', head: null }, nameOf), 1_000)
+  expect(shown({ reason: 'queue-full', description: 'Full.', queue: '$share/g/t' })).toBe(
+    `${shown(null)}publishes   held by backpressure (queue-full): Full.\n  queue     $share/g/t\n`,
+  )
+  expect(shown({ reason: 'client-rate', description: 'Fast.', queue: null })).toMatch(/\(client-rate\): Fast\.\n$/)
 })
