@@ -126,7 +126,8 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
       if (before.dropPolicy === 'oldest' && next[key] >= before[key]) continue
       const queue = await this.#parts.inbox.queues.report({ tenant: next.tenant, inbox: groupInbox(groupKeyOf(next)) })
       if (queue === null) return
-      const size = queue[unit] + (unit === 'messages' ? queue.deadLetters : (queue.deadLetterBytes ?? 0))
+      const dead = unit === 'messages' ? queue.deadLetters : (queue.deadLetterBytes ?? 0)
+      const size = queue[unit] + (queue.hasJobRules ? 0 : dead)
       if (size <= next[key]) continue
       const problem = `${next[key]} would drop a part of the ${size} ${unit} that are stored; give a higher limit, or drain or purge the queue first`
       throw invalidOptions('group', [{ key, problem }])

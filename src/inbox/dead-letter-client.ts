@@ -15,6 +15,12 @@ const PAGE_BYTES = 1024 * 1024
  */
 const RETURNED_MAX = 10_000
 
+interface Edited {
+  messages: number
+  /** True if a retry has left dead letters, because the queue has no space for them. */
+  isFull: boolean
+}
+
 type Partition = QueueReport & { key: Uint8Array; base: number }
 
 /** Lists and edits a declared group's dead letters, from any node. Sequence numbers include the partition. */
@@ -46,29 +52,28 @@ export class DeadLetterClient {
     return { entries, more: false }
   }
 
-  /** Retries or deletes one dead letter, or all if `sequence` is null. Returns how many there were. */
-  async edit(group: GroupKey, edit: 'retry' | 'delete', sequence: number | null): Promise<number> {
-    let messages = 0
+  /** Retries or deletes one dead letter, or all if `sequence` is null. */
+  async edit(group: GroupKey, edit: 'retry' | 'delete', sequence: number | null): Promise<Edited> {
+    const edited = { messages: 0, isFull: false }
     for (const { key, base, incarnation, appended, deadLetters } of await this.#partitions(group)) {
       const [from, to] = sequence === null ? [1, appended] : [sequence - base, sequence - base]
       if (from < 1 || to > appended) continue
       const action = edit === 'delete' ? edit : sequence === null && deadLetters! > RETURNED_MAX ? 'append' : 'return'
-      messages += await this.#inSteps({ type: 'dead-letters', key, incarnation, action, from, to })
+      await this.#inSteps({ type: 'dead-letters', key, incarnation, action, from, to }, edited)
     }
-    return messages
+    return edited
   }
 
   /** Each step continues behind the previous one, so a message that fails again meanwhile is not retried twice. */
-  async #inSteps(command: DeadLettersCommand): Promise<number> {
-    let messages = 0
+  async #inSteps(command: DeadLettersCommand, edited: Edited): Promise<void> {
     for (let from: number | null = command.from; from !== null; ) {
       const step: DeadLettersCommand = { ...command, from }
       const response = await this.#ranges.mutate(step.key, step, { independent: true })
       if (typeof response !== 'object' || response.type !== 'dead-letters') break
-      messages += response.messages
+      edited.messages += response.messages
+      if (response.isFull) edited.isFull = true
       from = response.next
     }
-    return messages
   }
 
   /** Returns the partitions that have dead letters. A parent, whose messages are older, precedes its children. */

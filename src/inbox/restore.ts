@@ -1,7 +1,9 @@
 import type { InboxKey, InboxSubscription } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
 import type { RestoreCommand, RestoreOutcome, RestoreResponse } from './store/command.ts'
+import { RELEASED_VALUE } from './store/queue-entry-codec.ts'
 import { inboxStart } from './store/schema.ts'
+import { StoredMessages } from './stored-messages.ts'
 
 /**
  * One part of a session or queue that is being restored: some of its subscriptions and queued messages. A queue may
@@ -25,6 +27,8 @@ export class InboxRestorer {
    * request. Its retry joins the first attempt, because each attempt holds all of the subscriptions in memory.
    */
   readonly #finishing = new Map<string, Promise<RestoreOutcome>>()
+  /** What the queue that spans several requests had before. A restore has one such queue at a time. */
+  #compared: { id: string; stored: Promise<StoredMessages>; isPending: boolean } | null = null
 
   constructor(ranges: InboxRanges) {
     this.#ranges = ranges
@@ -43,6 +47,41 @@ export class InboxRestorer {
       this.#finishing.get(id) ?? this.#restore(key, part, addRoutes).finally(() => this.#finishing.delete(id))
     this.#finishing.set(id, pending)
     return pending
+  }
+
+  /**
+   * Restores one part of a group's or connector's queue, without the messages that the queue still has. It needs the
+   * feature gate `queue-admin`.
+   * @returns the outcome, and the number of messages that were left out
+   */
+  async merge(key: InboxKey, part: RestorePart): Promise<{ outcome: RestoreOutcome; present: number }> {
+    const stored = await this.#storedIn(key, part)
+    let present = 0
+    const entries = part.entries.map((entry) => {
+      if (!stored.match(entry)) return entry
+      present++
+      // An entry without a message only advances the restore mark, so a later run skips it even after its delivery.
+      return { sequence: entry.sequence, packetId: 0, member: '', value: RELEASED_VALUE }
+    })
+    return { outcome: await this.#restore(key, { ...part, isFirst: false, entries }), present }
+  }
+
+  async #storedIn({ tenant, inbox }: InboxKey, part: RestorePart): Promise<StoredMessages> {
+    if (part.isFirst && part.isLast && part.entries.length === 0) return new StoredMessages()
+    const id = JSON.stringify([part.backup, tenant, inbox])
+    let compared = this.#compared
+    // Reading a long queue can outlast the request, whose retry then joins it.
+    if (compared?.id !== id || (part.isFirst && !compared.isPending)) {
+      compared = { id, stored: StoredMessages.read(this.#ranges, inboxStart(tenant, inbox)), isPending: true }
+      if (!part.isLast) this.#compared = compared
+    }
+    try {
+      const stored = await compared.stored
+      compared.isPending = false
+      return stored
+    } finally {
+      if ((part.isLast || compared.isPending) && this.#compared === compared) this.#compared = null
+    }
   }
 
   async #restore({ tenant, inbox }: InboxKey, part: RestorePart, addRoutes?: AddRoutes): Promise<RestoreOutcome> {

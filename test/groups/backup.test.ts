@@ -53,7 +53,7 @@ test('groups without members are restored with their messages, once', async () =
   const first = await restoreTo(target, file)
   expect(first).toMatchObject({ restored: { declaredGroup: 1, queued: 4 }, skipped: { declaredGroup: 1 } })
   expect(await restoreTo(target, file)).toMatchObject({ present: { declaredGroup: 1, queued: 4 } })
-  expect(await restoreTo(source, file)).toMatchObject({ present: { declaredGroup: 2 }, skipped: { queued: 4 } })
+  expect(await restoreTo(source, file)).toMatchObject({ present: { declaredGroup: 2, queued: 4 } })
   for (const broker of [source, target]) {
     for (const name of ['a', 'b']) expect(await drain(broker, name)).toEqual(['1', '2', 'end'])
   }

@@ -73,8 +73,8 @@ test('a group is declared, and its dead letters are reported, listed and retried
   const listed = await cli('groups dead-letters list g --limit 2 --tenant acme')
   expect(listed).toMatch(/ 1 +rejected +worker +jobs\/2 +secret.*\n.*--after 2\n$/)
   expect(listed).not.toContain('\x1b')
-  expect(await cli('groups dead-letters retry g 2 --tenant acme')).toBe(
-    'returned 1 dead letter to the queue of group g\n',
+  expect(await cli('groups dead-letters retry g 2 --tenant acme')).toMatch(
+    /^returned 1 dead letter to the queue of group g\nLater jobs have overtaken .*--attempts 0/,
   )
   const queued = await send('GET', `/tenants/acme/queues/${encodeURIComponent('$share/g/jobs/#')}/messages`)
   expect(await queued.json()).toMatchObject({ messages: [{ message: { topic: 'jobs/2' } }] })

@@ -151,16 +151,50 @@ describe('attempts', () => {
   })
 })
 
+describe.each(['oldest', 'newest', 'refuse'] as const)(
+  'dead letters with their own limits and the policy %s',
+  (dropPolicy) => {
+    function withFullDeadLetters(): Group {
+      const settings = { ...SETTINGS, messagesMax: 4, dropPolicy }
+      const group = withRejected([...'abcd'], [1, 2], settings)
+      group.open('w')
+      group.fail('w', 'rejected', [3, 4])
+      group.run({ ...declareCommand(key, settings, 1), extension: {} })
+      return group
+    }
+
+    test('leave the whole queue to new jobs, and drop their oldest at the limit', () => {
+      const group = withFullDeadLetters()
+      expect(group.put(...'efgh')).toBe('ok')
+      expect(group.queue).toMatchObject({ messages: 4, deadLetters: 4, dropped: 0 })
+      group.open('w')
+      group.fail('w', 'rejected', [5, 6])
+      expect(group.queue).toMatchObject({ messages: 2, deadLetters: 4, dropped: 2 })
+      expect(group.edit('delete', 3, 6)).toMatchObject({ messages: 4 })
+    })
+
+    test('are retried only as far as the queue has space', () => {
+      const group = withFullDeadLetters()
+      group.put(...'efg')
+      expect(group.edit('return')).toMatchObject({ messages: 1, next: null, isFull: true })
+      expect(group.queue).toMatchObject({ messages: 4, deadLetters: 3, dropped: 0 })
+    })
+  },
+)
+
 describe('dead letters', () => {
   test.each([
     ['refuse', 'full'],
     ['newest', 'dropped'],
     ['oldest', 'ok'],
-  ] as const)('count against the limits, and the policy %s never drops them', (dropPolicy, response) => {
-    const group = withRejected([...'abcd'], [1, 2], { messagesMax: 4, dropPolicy })
-    expect(group.put('e')).toBe(response)
-    expect(group.queue).toMatchObject({ messages: 2, deadLetters: 2 })
-  })
+  ] as const)(
+    'count against the limits before the gate job-rules, and the policy %s never drops them',
+    (dropPolicy, response) => {
+      const group = withRejected([...'abcd'], [1, 2], { messagesMax: 4, dropPolicy })
+      expect(group.put('e')).toBe(response)
+      expect(group.queue).toMatchObject({ messages: 2, deadLetters: 2 })
+    },
+  )
 
   test('can fill a group that has no member, which then reports its drops', () => {
     const group = withRejected([...'abcd'], [1, 2], { messagesMax: 4 })

@@ -335,7 +335,7 @@ describe('dead letters', () => {
         await trial.wait(50)
       }
       expect(await dead()).toEqual([0])
-      expect(await world.resolve(admin().retry(GROUP, null))).toEqual({ retried: 1 })
+      expect(await world.resolve(admin().retry(GROUP, null))).toMatchObject({ retried: 1 })
       const worker = await trial.connect('repaired', WORKER)
       await trial.msUntil()
       expect(worker.done).toEqual(upTo(50))
@@ -372,7 +372,7 @@ describe('dead letters', () => {
     expect(last.sequence).toBeGreaterThan(10 ** 13)
     expect(await world.resolve(admin().delete(GROUP, 1))).toEqual({ deleted: 1 })
     await expect(world.resolve(admin().retry(GROUP, 1))).rejects.toThrow('Group "jobs" has no dead letter 1')
-    expect(await world.resolve(admin().retry(GROUP, last.sequence))).toEqual({ retried: 1 })
+    expect(await world.resolve(admin().retry(GROUP, last.sequence))).toMatchObject({ retried: 1 })
     const worker = await trial.connect('next', WORKER)
     await trial.msUntil(1)
     expect(worker.done).toEqual([Number(last.message.payload)])

@@ -74,6 +74,10 @@ test.each(['none', 'publisher'])(
     await trial.wait(300)
     const admin = new DeadLetterAdmin(parts.inbox.deadLetters, world.clock)
     const { deadLetters } = await world.resolve(admin.list(group, { after: 0, limit: 10 }, false))
-    expect([member.got, deadLetters]).toMatchObject([['small'], [{ sequence: 1, reason: 'too-large' }]])
+    expect([member.got, deadLetters]).toMatchObject([['small'], []])
+    const large = await connected(trial.it, trial.follower, { id: `${orderKey}-large` })
+    await world.resolve(large.subscribe(`$share/${orderKey}/${orderKey}`))
+    await trial.wait(300)
+    expect(large.got).toEqual(['x'.repeat(100)])
   },
 )

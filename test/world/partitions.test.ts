@@ -3,6 +3,7 @@ import type { IConnectPacket, IPublishPacket } from 'mqtt-packet'
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
 import { MemberFeeds } from '../../src/inbox/feed/member-feeds.ts'
+import { type ExportPosition, encodeEntry, type RestoredEntry } from '../../src/inbox/index.ts'
 import { PartitionRouter } from '../../src/inbox/partitions/router.ts'
 import { parseStart } from '../../src/inbox/store/schema.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
@@ -184,6 +185,43 @@ test('planted bug: a retransmission that skips the ancestors arrives twice', { t
     insert.call(this, { ...command, dedup: command.dedup && { ...command.dedup, isFirstAttempt: true } }, ...rest)
   })
   expect(await retransmitAfterDivision()).toBeGreaterThan(12)
+})
+
+test('a restore that is interrupted and repeated adds only what no partition has', async () => {
+  const group = new Group('$share/g/j/#')
+  const member = await group.join('m')
+  await group.intoFour()
+  member.leave('disconnect')
+  await it.world.resolve(group.publish(await group.devices(16), 0, 3))
+  const { exporter, restorer, queues } = it.up[0]!.node!.services.parts.inbox
+  const entries: RestoredEntry[] = []
+  let position: ExportPosition | null = null
+  do {
+    const page: Awaited<ReturnType<typeof exporter.page>> = await it.world.resolve(
+      exporter.page('shared', group.tenant, position),
+    )
+    for (const { entry } of page.inboxes.flatMap((each) => each.entries))
+      entries.push({ sequence: entry.sequence, packetId: 0, member: '', value: encodeEntry(entry.message!, entry) })
+    position = page.next
+  } while (position !== null)
+  const root = parseStart(partitionKey(group.tenant, group.name, 0))
+  const { incarnation } = (await group.report())!
+  expect(await it.world.resolve(queues.discard({ ...root, incarnation }, null))).toBeGreaterThan(0)
+  const part = {
+    backup: 'b',
+    replace: true,
+    isFirst: true,
+    isLast: false,
+    session: null,
+    subscriptions: [],
+    extension: { keepsPlaces: true },
+  }
+  await it.world.resolve(restorer.restore(root, { ...part, entries: [] }))
+  for (const count of [2, 30, 48, 48])
+    await it.world.resolve(restorer.merge(root, { ...part, entries: entries.slice(0, count) }))
+  await group.join('m')
+  await it.world.run(1_000)
+  expect(group.byTopic()).toEqual(upTo(16).map(() => upTo(3)))
 })
 
 test('a member that hangs holds one window of all partitions together, and the others get the rest', async () => {

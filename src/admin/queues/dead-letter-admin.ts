@@ -14,6 +14,10 @@ export interface DeadLetterView {
   message: MessageOutput
 }
 
+const OVERTAKEN =
+  'Later jobs have overtaken the retried ones, which now run out of order. Where order matters most, give the group `--attempts 0` (`attemptsMax: 0`), so that a failing job keeps its place.'
+const QUEUE_FULL = 'The queue is full, so some dead letters were kept. Retry them once it has space.'
+
 /** Lists, retries and deletes the dead letters of declared groups. A `sequence` of null means all of them. */
 export class DeadLetterAdmin {
   readonly #deadLetters: DeadLetterClient
@@ -38,17 +42,28 @@ export class DeadLetterAdmin {
     return { deadLetters, next: more ? String(entries.at(-1)!.sequence) : null }
   }
 
-  async retry(group: GroupKey, sequence: number | null): Promise<{ retried: number }> {
-    return { retried: await this.#edit(group, 'retry', sequence) }
+  async retry(group: GroupKey, sequence: number | null): Promise<{ retried: number; warnings: string[] }> {
+    const { messages, isFull } = await this.#edit(group, 'retry', sequence)
+    return { retried: messages, warnings: [...(messages > 0 ? [OVERTAKEN] : []), ...(isFull ? [QUEUE_FULL] : [])] }
   }
 
   async delete(group: GroupKey, sequence: number | null): Promise<{ deleted: number }> {
-    return { deleted: await this.#edit(group, 'delete', sequence) }
+    return { deleted: (await this.#edit(group, 'delete', sequence)).messages }
   }
 
-  async #edit(group: GroupKey, edit: 'retry' | 'delete', sequence: number | null): Promise<number> {
-    const count = await this.#deadLetters.edit(group, edit, sequence)
-    if (count > 0 || sequence === null) return count
+  async #edit(
+    group: GroupKey,
+    edit: 'retry' | 'delete',
+    sequence: number | null,
+  ): Promise<{ messages: number; isFull: boolean }> {
+    const edited = await this.#deadLetters.edit(group, edit, sequence)
+    if (edited.isFull && edited.messages === 0) {
+      throw new BrokerError(
+        'CONFLICT',
+        `The queue of group ${quote(group.group)} is full, so its dead letters were kept: retry once it has space, or raise its limits`,
+      )
+    }
+    if (edited.messages > 0 || sequence === null) return edited
     throw new BrokerError(
       'NOT_FOUND',
       `Group ${quote(group.group)} has no dead letter ${sequence}: it may have been retried or deleted`,

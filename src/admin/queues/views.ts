@@ -33,6 +33,7 @@ export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>): Qu
     appended: _appended,
     firstSequence: _first,
     deadLetterBytes: _bytes,
+    hasJobRules: _rules,
     members,
     ...shown
   } = report

@@ -71,9 +71,10 @@ async function retry(name: string, sequence: string | null, flags: EditFlags): P
     sequence === null
       ? await apiRequest(flags, `POST ${PATH}/retry`, { to, params: { tenant, name }, msMax: CHANGE_MS_MAX })
       : await apiRequest(flags, `POST ${PATH}/{sequence}/retry`, { to, params: { tenant, name, sequence } })
-  return show(flags, result, () =>
-    formatLine(`returned ${formatDeadLetterCount(result.retried)} to the queue of group ${name}`),
-  )
+  // A node of an earlier release sends no warnings.
+  const { retried, warnings = [] } = result
+  const lines = [`returned ${formatDeadLetterCount(retried)} to the queue of group ${name}`, ...warnings]
+  return show(flags, result, () => lines.map((line) => formatLine(line)).join(''))
 }
 
 async function remove(name: string, sequence: string | null, flags: EditFlags): Promise<number> {

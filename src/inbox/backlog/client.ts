@@ -4,7 +4,7 @@ import type { TenantId } from '../../base/ids.ts'
 import { parseSharedFilter } from '../../base/topic.ts'
 import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { InboxKey } from '../contract.ts'
-import { QUEUE_ADMIN, QUEUE_UPKEEP } from '../features.ts'
+import { JOB_RULES, QUEUE_ADMIN, QUEUE_UPKEEP } from '../features.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import { readPartitions, wholeQueue } from '../partitions/reports.ts'
 import { groupInbox, inboxStart, pageBounds } from '../store/schema.ts'
@@ -100,7 +100,8 @@ export class QueueClient {
   async discard(queue: InboxKey & { incarnation: number }, sequence: number | null): Promise<number> {
     this.#checkGate()
     const key = inboxStart(queue.tenant, queue.inbox)
-    const command = { type: 'discard', key, incarnation: queue.incarnation, sequence } as const
+    const reset = sequence === null && this.#isOpen(JOB_RULES) && { extension: { resetsRestore: true } }
+    const command = { type: 'discard', key, incarnation: queue.incarnation, sequence, ...reset } as const
     let messages = 0
     for (let steps = 0; steps < PURGE_STEPS_MAX; steps++) {
       const response = await this.#ranges.mutate(key, command, { independent: true })

@@ -64,6 +64,7 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
     usesQos0: isRecentQos0(qos0AtMsOf(group), nowMs),
     ...(group && { sentAtQos0: group.extension?.sentAtQos0 ?? 0 }),
     ...(group?.declared && { ackTimeoutSeconds: group.declared.ackTimeoutSeconds }),
+    ...(state.hasJobRules && { hasJobRules: true }),
     consumers,
     unacknowledged: isGroup ? members.reduce((sum, member) => sum + member.unacknowledged!, 0) : null,
     members,

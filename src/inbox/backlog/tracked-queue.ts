@@ -1,5 +1,5 @@
 import type { QueueChange } from '../store/command.ts'
-import { type QueueState, storedBytes, storedMessages } from '../store/records.ts'
+import { limitedBytes, limitedMessages, type QueueState } from '../store/records.ts'
 import { type QueueKind, type QueueRates, STUCK_SECONDS } from './types.ts'
 
 /** Rates cover the current period and the one before it. */
@@ -11,8 +11,8 @@ const FULL_SCORE = 10_000
 export function fillOf(queue: QueueState): number {
   const { limits } = queue
   return Math.max(
-    storedMessages(queue) / Math.max(1, limits.messagesMax),
-    storedBytes(queue) / Math.max(1, limits.bytesMax),
+    limitedMessages(queue) / Math.max(1, limits.messagesMax),
+    limitedBytes(queue) / Math.max(1, limits.bytesMax),
   )
 }
 

@@ -79,6 +79,8 @@ export interface QueueReport extends QueueRates, Partial<QueueProblems> {
   bytes: number
   /** Dead letters count against the limits, but are not part of `messages` and `bytes`. */
   deadLetterBytes?: number
+  /** Set if dead letters do not count against the limits. */
+  hasJobRules?: true
   bytesMax: number
   fill: number
   oldestAgeSeconds: number

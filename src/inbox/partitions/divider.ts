@@ -15,7 +15,7 @@ import { isOnline } from '../store/group-entries.ts'
 import { type SharedGroupRecord, WHOLE_SHARE } from '../store/group-record.ts'
 import { partitionIn, partitionStart, rootInbox } from '../store/partitions.ts'
 import { readGroup, readQueueState } from '../store/query.ts'
-import { type QueueState, storedBytes, storedMessages } from '../store/records.ts'
+import { limitedBytes, limitedMessages, type QueueState } from '../store/records.ts'
 import { inboxStart, keyOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import { readPartitions } from './reports.ts'
 
@@ -191,7 +191,7 @@ export class GroupDivider {
     const reports = await readPartitions(ranges, root)
     if (reports[0]?.division === undefined) return reports
     const { messagesMax, bytesMax } = reports[0].division
-    const used = reports.map((each) => Math.max(storedMessages(each) / messagesMax, storedBytes(each) / bytesMax))
+    const used = reports.map((each) => Math.max(limitedMessages(each) / messagesMax, limitedBytes(each) / bytesMax))
     const total = used.reduce((sum, each) => sum + each)
     const changes = reports.flatMap(({ division }, i) => {
       const part = total > 1 ? used[i]! / total : used[i]! + (1 - total) / reports.length

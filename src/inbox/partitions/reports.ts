@@ -8,7 +8,7 @@ import {
   type WholeQueue,
 } from '../backlog/types.ts'
 import type { InboxRanges } from '../feed/types.ts'
-import { storedBytes } from '../store/records.ts'
+import { limitedBytes, limitedMessages } from '../store/records.ts'
 import { throughPartitions } from './tree.ts'
 
 const SUMMED = [
@@ -48,12 +48,13 @@ export function wholeQueue(partitions: QueueReport[]): WholeQueue {
   }
   const { messagesMax, bytesMax } = division
   const problems = problemsOf(partitions)
+  const usage = { ...merged, ...problems }
   return {
     ...merged,
     ...problems,
     messagesMax,
     bytesMax,
-    fill: Math.max((merged.messages + problems.deadLetters) / messagesMax, storedBytes(merged) / bytesMax),
+    fill: Math.max(limitedMessages(usage) / messagesMax, limitedBytes(usage) / bytesMax),
     members: [...members.values()].sort(liveFirst),
     partitions,
   }

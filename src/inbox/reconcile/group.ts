@@ -3,7 +3,7 @@ import type { Reader } from '../../kv/range/coprocessor.ts'
 import { under } from '../../kv/range/reconcile.ts'
 import { newDivision } from '../store/group-division.ts'
 import { orderingKeyIn } from '../store/group-entries.ts'
-import { type GroupMember, type SharedGroupRecord, WHOLE_SHARE } from '../store/group-record.ts'
+import { type GroupMember, type SharedGroupRecord, unclaimedBacklog, WHOLE_SHARE } from '../store/group-record.ts'
 import { childrenOf, firstDepth, PARTITIONS_MAX, partitionIn, partitionInbox, rootInbox } from '../store/partitions.ts'
 import { readSession } from '../store/query.ts'
 import type { QueueState } from '../store/records.ts'
@@ -69,7 +69,10 @@ function countPlacements(
   hasLoss: boolean,
 ): Set<number> {
   const entries = partStart(start, queue.incarnation, PART_ENTRY)
-  const found = new Map(group.members.map(({ inbox }) => [inbox as string, { assigned: 0, waiting: 0 }]))
+  const unclaimed = group.unclaimed ?? unclaimedBacklog(0, 0)
+  const found = new Map(
+    [...group.members, unclaimed].map(({ inbox }) => [inbox as string, { assigned: 0, waiting: 0 }]),
+  )
   const placed = new Set<number>()
   let returned = 0
   for (const { key, member, isReturned, sequences } of parts.placements) {
@@ -96,6 +99,8 @@ function countPlacements(
     `The shared subscription counts ${group.returned} messages awaiting redelivery, but ${returned} are stored`,
   )
   group.returned = returned
+  unclaimed.waiting = found.get(unclaimed.inbox)!.waiting
+  if (unclaimed.waiting > 0) group.unclaimed = unclaimed
   for (const member of group.members) {
     const counts = found.get(member.inbox)!
     pass.expect(
@@ -110,6 +115,7 @@ function countPlacements(
 /** A partition's depth follows from the children that it has. The next member's connection sets the real limits. */
 function rebuildGroup(reader: Reader, start: Buffer, queue: QueueState): SharedGroupRecord {
   const group: SharedGroupRecord = { members: subscribersOf(reader, start), turn: 0, returned: 0 }
+  if (queue.hasJobRules) group.extension = {}
   const { tenant, inbox } = parseStart(start)
   const partition = partitionIn(inbox)
   const exists = (child: number) =>

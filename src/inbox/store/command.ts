@@ -155,6 +155,7 @@ export interface BacklogState extends ConnectorBacklog, HasChildren {
 /** Deletes one message of a queue, or all if `sequence` is null (feature gate `queue-admin`). */
 export interface DiscardCommand extends InboxRef {
   type: 'discard'
+  extension?: CommandExtension
   sequence: number | null
 }
 
@@ -170,6 +171,7 @@ export interface DeadLettersCommand extends InboxRef {
 /** Restores a session or queue from a backup. A large one is split into parts, with one command for each. */
 export interface RestoreCommand {
   type: 'restore'
+  extension?: CommandExtension
   key: Uint8Array
   /** The id of the backup. */
   backup: string
@@ -554,8 +556,8 @@ export type Response =
   | AttachResponse
   | RestoreResponse
   | { type: 'discarded'; messages: number; more: boolean }
-  /** `next` is the `from` of the next step, or null after the last one. */
-  | { type: 'dead-letters'; messages: number; next: number | null }
+  /** `next` is the `from` of the next step, or null after the last one. `isFull`: a retry ended at the queue's limits. */
+  | { type: 'dead-letters'; messages: number; next: number | null; isFull?: true }
   /** `isComplete` is false if a listed entry stays assigned. `hasOthers` is true if another member is connected. */
   | { type: 'failed'; isComplete: boolean; hasOthers: boolean }
   | { type: 'subscribed'; outcomes: SubscribeOutcome[] }

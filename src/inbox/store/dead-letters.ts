@@ -1,6 +1,7 @@
 /**
  * The messages that a declared group no longer delivers (feature gate `declared-groups`). A dead letter keeps its
- * sequence number and counts against the queue's limits, so neither storing nor retrying it needs further space.
+ * sequence number. With the feature gate `job-rules`, the group's limits apply to its jobs and to its dead letters
+ * separately. Before that, they apply to both together.
  */
 import type { DeadLettersCommand, Response } from './command.ts'
 import { FAILURE_CLIENT_LENGTH_MAX, type Failure, type FailureReason } from './failure-record.ts'
@@ -40,14 +41,42 @@ export function newFailure(txn: InboxTxn, member: GroupMember, reason: FailureRe
 export function moveToDeadLetters(txn: InboxTxn, opened: GroupContext, sequence: number, failure: Failure): void {
   const { inbox, queue } = opened
   const value = txn.entry(inbox, queue.incarnation, sequence)!
-  putDeadLetter(txn, opened, sequence, withFailure(value, failure))
+  const deadLetter = withFailure(value, failure)
+  if (queue.hasJobRules) dropOldest(txn, opened, deadLetter.length)
+  putDeadLetter(txn, opened, sequence, deadLetter)
   txn.removeEntry(inbox, queue, sequence, value.length)
   inbox.discarded++
   txn.effects.push({ type: 'dead-letter', key: inbox.key, sequence, failure })
 }
 
+/** Makes space for a dead letter of this size. Above a lowered limit, it frees no more than the new one takes. */
+function dropOldest(txn: InboxTxn, opened: GroupContext, bytes: number): void {
+  const { inbox, queue, group } = opened
+  const limits = group.division ?? queue.limits
+  const messagesMax = Math.max(limits.messagesMax, queue.deadLetters ?? 0)
+  const bytesMax = Math.max(limits.bytesMax, queue.deadLetterBytes ?? 0)
+  const end = deadLetterKey(opened, queue.tail + 1)
+  let count = 0
+  while (queue.deadLetters && (queue.deadLetters >= messagesMax || queue.deadLetterBytes! + bytes > bytesMax)) {
+    const [oldest] = txn.scan({ start: deadLetterKey(opened, group.deadLettersFrom ?? 0), end }, 1)
+    if (oldest === undefined) break
+    group.deadLettersFrom = sequenceOf(oldest.key)
+    deleteDeadLetter(txn, opened, group.deadLettersFrom)
+    count++
+  }
+  if (count === 0) return
+  txn.effects.push({ type: 'dropped', key: inbox.key, reason: 'full-oldest', count })
+  txn.count.drops += count
+  queue.dropped += count
+}
+
+export function hasDeadLetter(txn: InboxTxn, opened: GroupContext, sequence: number): boolean {
+  return Boolean(opened.queue.deadLetters) && txn.get(deadLetterKey(opened, sequence)) !== undefined
+}
+
 export function putDeadLetter(txn: InboxTxn, opened: GroupContext, sequence: number, value: Uint8Array): void {
   txn.put(deadLetterKey(opened, sequence), value)
+  if (sequence < (opened.group.deadLettersFrom ?? 0)) opened.group.deadLettersFrom = sequence
   countDeadLetters(txn, opened.queue, 1, value.length)
 }
 
@@ -70,6 +99,8 @@ export function editDeadLetters(txn: InboxTxn, opened: GroupContext, command: De
     const rows = next > command.to ? [] : txn.scan({ start: deadLetterKey(opened, next), end }, SCAN_ENTRIES)
     if (rows.length === 0) return { type: 'dead-letters', messages, next: null }
     for (const { key, value } of rows) {
+      if (command.action !== 'delete' && !fitsQueue(opened.queue, value))
+        return { type: 'dead-letters', messages, next: null, isFull: true }
       const sequence = sequenceOf(key)
       txn.delete(key)
       countDeadLetters(txn, opened.queue, -1, -value.length)
@@ -81,6 +112,12 @@ export function editDeadLetters(txn: InboxTxn, opened: GroupContext, command: De
     }
   }
   return { type: 'dead-letters', messages, next }
+}
+
+/** A retry must not overfill the queue, because the next publish would drop the excess. */
+function fitsQueue({ hasJobRules, messages, bytes, limits }: QueueState, deadLetter: Uint8Array): boolean {
+  if (!hasJobRules || messages === 0) return true
+  return messages < limits.messagesMax && bytes + deadLetter.length <= limits.bytesMax
 }
 
 function requeue(txn: InboxTxn, opened: GroupContext, sequence: number, deadLetter: Uint8Array): void {

@@ -35,7 +35,7 @@ export function explainConflict(txn: InboxTxn, { key, member }: Member, response
   return members.some(({ inbox, credit }) => inbox === member && credit === REVOKED) ? 'edited' : response
 }
 
-export function discard(txn: InboxTxn, { key, incarnation, sequence }: DiscardCommand): Response {
+export function discard(txn: InboxTxn, { key, incarnation, sequence, extension }: DiscardCommand): Response {
   const inbox = txn.inbox(key)
   const queue = inbox.queue.get()
   if (queue === null || queue.incarnation !== incarnation || inbox.isConnector) return 'none'
@@ -45,6 +45,8 @@ export function discard(txn: InboxTxn, { key, incarnation, sequence }: DiscardCo
   if (group === null) deletion.fromSession(sequence)
   else deletion.fromGroup({ inbox, queue, group }, sequence)
   inbox.queue.set(queue)
+  const mark = extension?.resetsRestore && group !== null ? inbox.restoreMark.get() : null
+  if (mark !== null) inbox.restoreMark.set({ ...mark, sequence: 0 })
   inbox.discarded += before - queue.messages
   for (const connection of deletion.connections) txn.effects.push({ type: 'edited', name: inbox.name, connection })
   return { type: 'discarded', messages: deletion.messages, more: deletion.more }

@@ -10,6 +10,7 @@ import { endGroup, offlineMember, openGroup, openOrCreateGroup } from './group.t
 import { assignAll, setOrder } from './group-assign.ts'
 import { applyGroupLimits, childrenField, declaredOrderOf } from './group-division.ts'
 import { type GroupContext, isOnline, onlineMembers } from './group-entries.ts'
+import { offerUnclaimed } from './group-unclaimed.ts'
 import { childrenOf, firstDepth } from './partitions.ts'
 import { isTransientMember } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
@@ -28,7 +29,10 @@ export function declare(
   opened.group.declared = declared
   if (extension !== undefined)
     opened.group.extension = { ...opened.group.extension, requireAcks: extension.requireAcks === true }
+  if (extension !== undefined) opened.queue.hasJobRules = true
   applyGroupLimits(opened, limits)
+  // A member may have gained a permission without connecting again.
+  if (opened.group.unclaimed?.waiting) offerUnclaimed(txn, opened)
   if (orderBy !== declaredOrderOf(opened.group)) {
     setOrder(txn, opened, orderBy !== null, orderBy ?? undefined)
     // The members open again, because they may have sent their handover terms before the queue was ordered.

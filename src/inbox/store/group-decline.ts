@@ -3,21 +3,23 @@
  *
  * The connected members are tried in the order of their rendezvous scores. An entry carries the id of that order, so its
  * *round* begins again when the order changes. If all decline, it waits in the backlog of an offline member until any
- * member connects.
+ * member connects. A declared group keeps it in any case: see `group-unclaimed.ts`.
  */
 import { hashText } from '../../base/hash.ts'
 import type { Command, Response } from './command.ts'
 import { moveToDeadLetters, newFailure } from './dead-letters.ts'
-import { assignmentsOf, type GroupContext, isOnline, isOrdered, orderingKeyIn } from './group-entries.ts'
+import { assignmentsOf, type GroupContext, isOnline, isOrdered, orderingKeyIn, putReturned } from './group-entries.ts'
 import { addToBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
-import { byRendezvous } from './rendezvous.ts'
+import { addUnclaimed } from './group-unclaimed.ts'
+import { avoidMember, ownerOf } from './key-owners.ts'
+import { byRendezvous, hashKey } from './rendezvous.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /** Maximum declined entries that wait for offline members. One command moves them all when a member connects. */
 const WAITING_FOR_OFFLINE_MAX = 10_000
 
-/** Returns `dropped` if no member is left for the entry. A declared group keeps it as a dead letter instead. */
+/** Returns `dropped` if no member is left for the entry. Before the feature gate `job-rules`, a declared group makes it a dead letter. */
 export function decline(
   txn: InboxTxn,
   opened: GroupContext,
@@ -33,12 +35,22 @@ export function decline(
   if (!isOrdered(opened)) online.sort((a, b) => Number(a.progress === 'stalled') - Number(b.progress === 'stalled'))
   const round = Buffer.alloc(5)
   round.writeInt32BE(hashText(online.map(({ connection }) => connection).join('\0')), 1)
-  const untried = assignments.isInRound(sequence, round) ? online.slice(online.indexOf(member)) : online
+  const isInRound = assignments.isInRound(sequence, round)
+  const untried = isInRound ? online.slice(online.indexOf(member)) : online
   assignments.delete(sequence)
   member.assigned--
   if (member.awaitedAcks) member.awaitedAcks--
-  const next = untried.find((other) => other !== member) ?? offlineMember(ranked)
+  if (queue.hasJobRules && group.handover !== undefined) {
+    if (!isTooLarge) avoidMember(group, member, hashKey(key))
+    // The entry moves with its key, which keeps their order.
+    if (!isInRound && ownerOf(group, online, hashKey(key)) !== member) {
+      putReturned(txn, opened, sequence, key)
+      return 'done'
+    }
+  }
+  const next = untried.find((other) => other !== member) ?? (queue.hasJobRules ? undefined : offlineMember(ranked))
   if (next !== undefined) addToBacklog(txn, opened, next, sequence, round)
+  else if (queue.hasJobRules) addUnclaimed(txn, opened, sequence, round)
   else if (group.declared !== undefined) {
     moveToDeadLetters(txn, opened, sequence, newFailure(txn, member, isTooLarge ? 'too-large' : 'not-authorized'))
   } else {

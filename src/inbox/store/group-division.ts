@@ -120,7 +120,9 @@ function holdsOlder(txn: InboxTxn, opened: GroupContext, division: Division): bo
   const isOlder = ({ key }: { key: Uint8Array }): boolean => sequenceOf(key) <= division.cut
   const isWaiting =
     (unplacedCount(opened.group) > 0 && returnedEntries(txn, opened, 1).some(isOlder)) ||
-    online.some((member) => member.waiting > 0 && waitingFor(txn, opened, member, 1).some(isOlder))
+    [...online, opened.group.unclaimed].some(
+      (backlog) => backlog?.waiting && waitingFor(txn, opened, backlog, 1).some(isOlder),
+    )
   division.assignedAtMs = isWaiting ? 0 : division.assignedAtMs || Math.ceil(txn.nowMs)
   if (isWaiting) return true
   const { handover } = opened.group
@@ -139,7 +141,7 @@ function holdsOlder(txn: InboxTxn, opened: GroupContext, division: Division): bo
 function wouldDelayChild(opened: GroupContext): boolean {
   const { handover, members, returned } = opened.group
   if (handover === undefined) return false
-  if (handover.timeoutMs === 0) return true
+  if (handover.timeoutMs === 0 || opened.group.unclaimed?.waiting) return true
   const distributed = members.reduce((sum, { assigned }) => sum + assigned, returned)
   const overdue = opened.queue.window - 2 * distributed - OVERDUE_SLACK
   const entries = [

@@ -102,8 +102,8 @@ export function assignmentsOf({ inbox, queue }: GroupContext, member: GroupMembe
  * Counts the messages of a shared subscription that await redelivery, because a member left them unacknowledged, and
  * that are not yet reserved for another member.
  */
-export function unplacedCount({ returned, members }: SharedGroupRecord): number {
-  return returned - members.reduce((sum, { waiting }) => sum + waiting, 0)
+export function unplacedCount({ returned, members, unclaimed }: SharedGroupRecord): number {
+  return returned - members.reduce((sum, { waiting }) => sum + waiting, unclaimed?.waiting ?? 0)
 }
 
 export function returnedEntries(

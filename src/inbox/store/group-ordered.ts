@@ -16,7 +16,7 @@ import {
   putReturned,
   unplacedCount,
 } from './group-entries.ts'
-import type { GroupMember, SharedGroupRecord } from './group-record.ts'
+import type { Backlog, GroupMember, SharedGroupRecord } from './group-record.ts'
 import { isHeld } from './key-holds.ts'
 import { divertIfTooLarge, ownerOf } from './key-owners.ts'
 import { hashKey, rendezvous } from './rendezvous.ts'
@@ -34,7 +34,7 @@ type Row = { key: Uint8Array; value: Uint8Array }
 export function addToBacklog(
   txn: InboxTxn,
   opened: GroupContext,
-  member: GroupMember,
+  member: Backlog,
   sequence: number,
   value: Uint8Array,
 ): void {
@@ -100,13 +100,15 @@ export function returnBacklog(txn: InboxTxn, opened: GroupContext, member: Group
  * longest backlog. Returns false if all backlogs are empty.
  */
 export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): boolean {
-  if (opened.group.members.length === 0) return false
-  const longest = longestBacklog(opened.group)
-  const [first] = longest.waiting === 0 ? [] : waitingFor(txn, opened, longest, 1)
+  return opened.group.members.length > 0 && dropOldestOf(txn, opened, longestBacklog(opened.group))
+}
+
+export function dropOldestOf(txn: InboxTxn, opened: GroupContext, backlog: Backlog): boolean {
+  const [first] = backlog.waiting === 0 ? [] : waitingFor(txn, opened, backlog, 1)
   if (first === undefined) return false
   const sequence = sequenceOf(first.key)
-  removeFromBacklog(txn, opened, longest, first.key)
-  longest.waitsFrom = sequence + 1
+  removeFromBacklog(txn, opened, backlog, first.key)
+  backlog.waitsFrom = sequence + 1
   return txn.removeEntry(opened.inbox, opened.queue, sequence)
 }
 
@@ -149,7 +151,7 @@ export function isDeclined(value: Uint8Array): boolean {
   return value[0] === 0
 }
 
-export function waitingFor(txn: InboxTxn, opened: GroupContext, member: GroupMember, limit?: number): Row[] {
+export function waitingFor(txn: InboxTxn, opened: GroupContext, member: Backlog, limit?: number): Row[] {
   const backlog = backlogPrefix(opened, member)
   return txn.scan({ start: sequenceKey(backlog, member.waitsFrom), end: after(backlog) }, limit)
 }
@@ -157,7 +159,7 @@ export function waitingFor(txn: InboxTxn, opened: GroupContext, member: GroupMem
 export function removeFromBacklog(
   txn: InboxTxn,
   { inbox, group }: GroupContext,
-  member: GroupMember,
+  member: Backlog,
   key: Uint8Array,
 ): void {
   txn.delete(key)
@@ -166,20 +168,21 @@ export function removeFromBacklog(
   member.waiting--
 }
 
-export function returnFromBacklog(txn: InboxTxn, opened: GroupContext, member: GroupMember, { key, value }: Row): void {
+export function returnFromBacklog(txn: InboxTxn, opened: GroupContext, member: Backlog, { key, value }: Row): void {
   removeFromBacklog(txn, opened, member, key)
   putReturned(txn, opened, sequenceOf(key), isDeclined(value) ? '' : Buffer.from(value).toString())
 }
 
-export function backlogPrefix({ inbox, queue }: GroupContext, member: GroupMember): Buffer {
+export function backlogPrefix({ inbox, queue }: GroupContext, member: Backlog): Buffer {
   return textKey(partStart(inbox.key, queue.incarnation, PART_RETURNED), `${member.inbox}\0`)
 }
 
 /** Returns the key prefixes of a group's returned entries, and of each member's backlog. */
-export function waitingLists(opened: GroupContext): { prefix: Buffer; member: GroupMember | null }[] {
+export function waitingLists(opened: GroupContext): { prefix: Buffer; member: Backlog | null }[] {
   const { inbox, queue, group } = opened
   if (group.returned === 0) return []
-  const waiting = group.members.filter((member) => member.waiting > 0)
+  const waiting: Backlog[] = group.members.filter((member) => member.waiting > 0)
+  if (group.unclaimed?.waiting) waiting.push(group.unclaimed)
   return [
     { prefix: partStart(inbox.key, queue.incarnation, PART_RETURNED), member: null },
     ...waiting.map((member) => ({ prefix: backlogPrefix(opened, member), member })),

@@ -6,6 +6,7 @@ import { type GroupExtension, readExtension, writeExtension } from './extensions
 import { type Pin, readPin, writePin } from './failure-record.ts'
 import { type Handover, readHandover, writeHandover } from './handover-record.ts'
 import { decodeSubscription, encodeSubscription, open } from './records.ts'
+import { GROUP_MARK } from './schema.ts'
 import { damaged, type RecordReader } from './wire.ts'
 
 /** An index in this list is the stored code. */
@@ -43,6 +44,10 @@ export interface SharedGroupRecord {
   handover?: Handover
   /** Set in every partition of a declared group (feature gate `declared-groups`). */
   declared?: Declaration
+  /** The jobs that all members have declined. `returned` includes them. See `group-unclaimed.ts`. */
+  unclaimed?: Backlog
+  /** The search for the oldest dead letter starts here, behind the keys of those that were dropped. */
+  deadLettersFrom?: number
   /** Further fields, as a protobuf message. Only a command with an extension may create it (feature gate `job-rules`). */
   extension?: GroupExtension
 }
@@ -153,6 +158,16 @@ export interface GroupMember {
   packetBytesMax?: number
   /** The connection of a member that has timed out, while its client is still connected (feature gate `job-rules`). */
   silentConnection?: string | undefined
+  /** One bit for each bucket of ordering keys in which the connection lacked a permission. See `key-owners.ts`. */
+  deniedBuckets?: number
+}
+
+/** A list of waiting entries: those of a member, or the unclaimed ones. */
+export type Backlog = Pick<GroupMember, 'inbox' | 'waiting' | 'waitsFrom' | 'waitsBefore'>
+
+/** Its name is that of a clean member without a connection id, which no real member has. */
+export function unclaimedBacklog(waiting: number, waitsFrom: number): Backlog {
+  return { inbox: GROUP_MARK, waiting, waitsFrom }
 }
 
 const VERSION = 1
@@ -190,15 +205,35 @@ export function qos0AtMsOf(group: SharedGroupRecord | null): number {
   return group?.extension?.requireAcks ? 0 : (group?.extension?.qos0AtMs ?? 0)
 }
 
-function writeGroupExtension(writer: BinaryWriter, { extension, members }: SharedGroupRecord): void {
+function writeGroupExtension(
+  writer: BinaryWriter,
+  { extension, members, unclaimed, deadLettersFrom }: SharedGroupRecord,
+): void {
   const hasSilent = members.some(({ silentConnection }) => silentConnection !== undefined)
   const silentConnections = hasSilent ? members.map(({ silentConnection = '' }) => silentConnection) : []
-  writeExtension(writer, 'GroupExtension', { ...extension, silentConnections })
+  const fields: GroupExtension = { ...extension, silentConnections }
+  if (unclaimed?.waiting) {
+    fields.unclaimed = unclaimed.waiting
+    fields.unclaimedFrom = unclaimed.waitsFrom
+  }
+  if (deadLettersFrom) fields.deadLettersFrom = deadLettersFrom
+  if (members.some((each) => each.deniedBuckets)) fields.deniedBuckets = members.map((each) => each.deniedBuckets ?? 0)
+  writeExtension(writer, 'GroupExtension', fields)
 }
 
 function readGroupExtension(reader: RecordReader, group: SharedGroupRecord): void {
-  const { silentConnections = [], ...extension } = readExtension(reader, 'GroupExtension')
+  const {
+    silentConnections = [],
+    unclaimed,
+    unclaimedFrom = 0,
+    deadLettersFrom,
+    deniedBuckets = [],
+    ...extension
+  } = readExtension(reader, 'GroupExtension')
   group.extension = extension
+  if (unclaimed) group.unclaimed = unclaimedBacklog(unclaimed, unclaimedFrom)
+  if (deadLettersFrom) group.deadLettersFrom = deadLettersFrom
+  for (const [i, buckets] of deniedBuckets.entries()) group.members[i]!.deniedBuckets = buckets
   for (const [i, member] of group.members.entries())
     if (silentConnections[i]) member.silentConnection = silentConnections[i]
 }

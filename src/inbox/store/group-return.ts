@@ -3,10 +3,9 @@
 import { deleteDeadLetter } from './dead-letters.ts'
 import { assignedTo, assignmentsOf, type GroupContext, isOrdered, unassign } from './group-entries.ts'
 import { returnFrom } from './group-legacy-order.ts'
-import { backlogPrefix, removeFromBacklog } from './group-ordered.ts'
+import { removeWaiting } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import { assignedKeyHash } from './key-holds.ts'
-import { PART_RETURNED, partStart, sequenceKey } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /**
@@ -40,24 +39,14 @@ export function returnListed(
 export function endReturned(txn: InboxTxn, opened: GroupContext, sequence: number): void {
   const { inbox, queue, group } = opened
   if (txn.entry(inbox, queue.incarnation, sequence) === undefined) return deleteDeadLetter(txn, opened, sequence)
-  const key = sequenceKey(partStart(inbox.key, queue.incarnation, PART_RETURNED), sequence)
-  if (txn.get(key) !== undefined) {
-    txn.delete(key)
-    group.returned--
-  } else if (!group.members.some((member) => takeFrom(txn, opened, member, sequence))) return
-  txn.removeEntry(inbox, queue, sequence)
+  if (removeWaiting(txn, opened, sequence) || group.members.some((member) => takeFrom(opened, member, sequence)))
+    txn.removeEntry(inbox, queue, sequence)
 }
 
-function takeFrom(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequence: number): boolean {
+function takeFrom(opened: GroupContext, member: GroupMember, sequence: number): boolean {
   // A QoS 2 delivery that has begun must be completed.
-  if (member.assigned > 0 && assignmentsOf(opened, member).packetId(sequence) === 0) {
-    assignmentsOf(opened, member).delete(sequence)
-    member.assigned--
-    return true
-  }
-  if (member.waiting === 0) return false
-  const key = sequenceKey(backlogPrefix(opened, member), sequence)
-  if (txn.get(key) === undefined) return false
-  removeFromBacklog(txn, opened, member, key)
+  if (member.assigned === 0 || assignmentsOf(opened, member).packetId(sequence) !== 0) return false
+  assignmentsOf(opened, member).delete(sequence)
+  member.assigned--
   return true
 }

@@ -55,7 +55,9 @@ import { beginJoining } from './group-legacy-order.ts'
 import { rebalanceBacklogs, returnBacklog } from './group-ordered.ts'
 import { type GroupMember, NO_MEMBER, type SharedGroupRecord, UNCHANGED } from './group-record.ts'
 import { endReturned, returnListed } from './group-return.ts'
+import { offerUnclaimed } from './group-unclaimed.ts'
 import { assignedKeyHash, recordProgress, setTimer } from './key-holds.ts'
+import { forgetDenials } from './key-owners.ts'
 import { childrenOf } from './partitions.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import { loadOf } from './queue-load.ts'
@@ -264,6 +266,8 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   if (member.connection !== command.connection) {
     if (opened.group.declared !== undefined) member.openedAtMs = Math.floor(txn.nowMs)
     returnEntries(txn, opened, member)
+    forgetDenials(opened.group, member)
+    offerUnclaimed(txn, opened)
     if (opened.group.followsDemand) {
       member.progress = 'steady'
       member.awaitedAcks = 0

@@ -24,8 +24,37 @@ export function ownerOf(group: SharedGroupRecord, online: readonly GroupMember[]
   return chooseOwner(group, fitting, keyHash)
 }
 
-function chooseOwner(group: SharedGroupRecord, candidates: readonly GroupMember[], keyHash: number): GroupMember {
+function chooseOwner(group: SharedGroupRecord, members: readonly GroupMember[], keyHash: number): GroupMember {
+  const candidates = members.some(wasDenied) ? permitted(members, keyHash) : members
   return pinnedMember(pinOfKey(group, keyHash), candidates) ?? rendezvousByHash(keyHash, candidates)
+}
+
+function wasDenied({ deniedBuckets = 0 }: GroupMember): boolean {
+  return deniedBuckets !== 0
+}
+
+/** Returns the members that have lacked no permission in the key's bucket, or all if each of them has. */
+function permitted(members: readonly GroupMember[], keyHash: number): readonly GroupMember[] {
+  const others = members.filter(({ deniedBuckets = 0 }) => (deniedBuckets & bucketBit(keyHash)) === 0)
+  return others.length > 0 ? others : members
+}
+
+/** Makes a key's bucket avoid a member that may not receive one of its jobs, until that member connects again. */
+export function avoidMember({ handover }: SharedGroupRecord, member: GroupMember, keyHash: number): void {
+  const buckets = (member.deniedBuckets ?? 0) | bucketBit(keyHash)
+  if (buckets !== member.deniedBuckets) handover!.needsReview = true
+  member.deniedBuckets = buckets
+}
+
+/** Lets a member own all keys again. */
+export function forgetDenials({ handover }: SharedGroupRecord, member: GroupMember): void {
+  if (!wasDenied(member)) return
+  member.deniedBuckets = 0
+  if (handover !== undefined) handover.needsReview = true
+}
+
+function bucketBit(keyHash: number): number {
+  return 1 << (keyHash >>> BUCKET_SHIFT)
 }
 
 /**

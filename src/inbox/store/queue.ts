@@ -14,13 +14,14 @@ import { setGroupLimits } from './group.ts'
 import { assign } from './group-assign.ts'
 import { dropReturned, isOnline } from './group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
+import { dropUnclaimed } from './group-unclaimed.ts'
 import { describeOffline, isOutdated, recordLimitsTime, recordOrigin } from './limit-review.ts'
 import { packetIdOf, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
 import { beginUpkeep, dropExpired, isExpiryDue, isPassRunning, trackExpiry } from './queue-expiry.ts'
 import { countGaps, skipGap } from './queue-gaps.ts'
 import { endGrace, isCongested, messagesMaxOf, recordLag } from './queue-grace.ts'
 import { loadOf } from './queue-load.ts'
-import { type QueueState, storedBytes, storedMessages } from './records.ts'
+import { limitedBytes, limitedMessages, type QueueState } from './records.ts'
 import { admitMessage, applyLimits, hasBackpressure, isFull, spaceOf } from './refusal.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
@@ -87,15 +88,15 @@ function store(
 }
 
 function lacksSpace(queue: QueueState, bytes: number): boolean {
-  return isFull(queue) || storedBytes(queue) + bytes > queue.limits.bytesMax
+  return isFull(queue) || limitedBytes(queue) + bytes > queue.limits.bytesMax
 }
 
 /** Whether a full queue keeps its live messages for now, because it may yet find expired ones. */
 function isSearching(queue: QueueState): boolean {
   return (
     isPassRunning(queue) &&
-    storedMessages(queue) <= messagesMaxOf(queue) * SEARCH_FILL_MAX &&
-    storedBytes(queue) <= queue.limits.bytesMax * SEARCH_FILL_MAX
+    limitedMessages(queue) <= messagesMaxOf(queue) * SEARCH_FILL_MAX &&
+    limitedBytes(queue) <= queue.limits.bytesMax * SEARCH_FILL_MAX
   )
 }
 
@@ -206,7 +207,7 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, command: Ins
   const bytesBefore = queue.bytes
   let dropped = 0
   let fits = bytes <= bytesMax
-  while (fits && (storedMessages(queue) >= messagesMax || storedBytes(queue) + bytes > bytesMax)) {
+  while (fits && (limitedMessages(queue) >= messagesMax || limitedBytes(queue) + bytes > bytesMax)) {
     // Stop dropping old messages after DROPS_MAX, provided that they freed enough bytes for the new one. A queue whose
     // size limit was just lowered therefore shrinks gradually.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break
@@ -239,7 +240,7 @@ function dropOne(txn: InboxTxn, inbox: InboxState, queue: QueueState, message: M
   const group = inbox.isGroup ? inbox.group.get() : null
   const opened = group === null ? null : { inbox, queue, group }
   if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, message)) || null
-  if (opened !== null && dropReturned(txn, opened)) return true
+  if (opened !== null && (dropUnclaimed(txn, opened) || dropReturned(txn, opened))) return true
   return dropOldest(txn, inbox, queue) ?? ((opened !== null && dropOldestFromBacklog(txn, opened)) || null)
 }
 

@@ -171,17 +171,28 @@ export interface QueueState {
   /** A declared group's dead letters, which `messages` and `bytes` do not include. */
   deadLetters?: number
   deadLetterBytes?: number
+  /** Set in a declared group whose dead letters have their own limits, and which keeps declined jobs (feature gate `job-rules`). */
+  hasJobRules?: true
   /** Set from the first command that needs the feature gate `queue-upkeep`. */
   upkeep?: Upkeep
 }
 
-/** Returns the number of messages that count against a queue's limit and in its tenant's usage. */
+/** Returns the number of messages that count in a tenant's usage. */
 export function storedMessages({ messages, deadLetters = 0 }: Pick<QueueState, 'messages' | 'deadLetters'>): number {
   return messages + deadLetters
 }
 
 export function storedBytes({ bytes, deadLetterBytes = 0 }: Pick<QueueState, 'bytes' | 'deadLetterBytes'>): number {
   return bytes + deadLetterBytes
+}
+
+/** Returns the number of messages that count against a queue's limit. */
+export function limitedMessages(queue: Pick<QueueState, 'messages' | 'deadLetters' | 'hasJobRules'>): number {
+  return queue.hasJobRules ? queue.messages : storedMessages(queue)
+}
+
+export function limitedBytes(queue: Pick<QueueState, 'bytes' | 'deadLetterBytes' | 'hasJobRules'>): number {
+  return queue.hasJobRules ? queue.bytes : storedBytes(queue)
 }
 
 export interface QueueLimits {
@@ -194,6 +205,8 @@ export interface QueueLimits {
 }
 
 const QUEUE_STATE_BYTES = 102
+/** The version of the state of a queue with `hasJobRules`. It has the same layout, but its limits exclude dead letters. */
+const JOB_RULES_VERSION = 2
 /** Flags the state of a queue with the drop policy `refuse`, which is followed by `refusingUntilMs` and `unconfirmedRefusals`. */
 const REFUSES = 8
 /** Flags for `keepsUp`, and for a state that ends with `excused` (feature gate `delivery-windows`). */
@@ -247,7 +260,7 @@ const queueStateView = new DataView(queueStateBytes.buffer)
 
 export function encodeQueueState(queue: QueueState): Uint8Array {
   const { limits } = queue
-  queueStateBytes[0] = VERSION
+  queueStateBytes[0] = queue.hasJobRules ? JOB_RULES_VERSION : VERSION
   queueStateBytes[1] = (queue.attached ? 1 : 0) | (limits.dropNewest ? 2 : 0) | (limits.queueQos0 ? 4 : 0)
   queueStateView.setFloat64(2, queue.incarnation)
   queueStateView.setFloat64(10, limits.messagesMax)
@@ -286,7 +299,7 @@ export function encodeQueueState(queue: QueueState): Uint8Array {
 export function decodeQueueState(bytes: Uint8Array): QueueState {
   const rest = bytes.length - queueStateLength(bytes[1]!)
   const isWhole = bytes[1]! & HAS_UPKEEP ? rest === UPKEEP_BYTES || rest === UPKEEP_BYTES_MAX : rest === 0
-  if (!isWhole || bytes[0] !== VERSION)
+  if (!isWhole || (bytes[0] !== VERSION && bytes[0] !== JOB_RULES_VERSION))
     throw damaged(`a queue state record has the wrong length or an unsupported format version (${bytes[0]})`)
   queueStateBytes.set(bytes)
   const flags = queueStateBytes[1]!
@@ -310,6 +323,7 @@ export function decodeQueueState(bytes: Uint8Array): QueueState {
     publishers: queueStateView.getFloat64(90),
     dropped: queueStateView.getUint32(98),
   }
+  if (bytes[0] === JOB_RULES_VERSION) queue.hasJobRules = true
   if (rest > 0) queue.upkeep = readUpkeep(queueStateView, bytes.length - rest, rest)
   if ((flags & KEEPS_UP) !== 0) queue.keepsUp = true
   const length = queueStateLength(flags & ~HAS_DEAD)
@@ -377,6 +391,8 @@ export interface RestoreMark {
    */
   heldUntilMs: number
   isComplete: boolean
+  /** The sequence number, in a group's queue, of the last restored job. See `restore-place.ts`. */
+  placedTo?: number
 }
 
 export function encodeRestoreMark(mark: RestoreMark): Buffer {
@@ -386,6 +402,7 @@ export function encodeRestoreMark(mark: RestoreMark): Buffer {
   writer.varint(mark.sequence)
   writer.varint(mark.heldUntilMs)
   writer.u8(mark.isComplete ? 1 : 0)
+  if (mark.placedTo !== undefined) writer.varint(mark.placedTo)
   return writer.finish()
 }
 
@@ -396,6 +413,7 @@ export function decodeRestoreMark(bytes: Uint8Array): RestoreMark {
     sequence: reader.varint(),
     heldUntilMs: reader.varint(),
     isComplete: reader.u8() === 1,
+    ...(reader.left > 0 && { placedTo: reader.varint() }),
   }
 }
 

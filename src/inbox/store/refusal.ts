@@ -12,7 +12,7 @@
  */
 import type { InboxLimits, QueueSpace } from '../contract.ts'
 import type { InsertCommand } from './command.ts'
-import { type ConnectorRecord, type QueueState, storedBytes, storedMessages, toQueueLimits } from './records.ts'
+import { type ConnectorRecord, limitedBytes, limitedMessages, type QueueState, toQueueLimits } from './records.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /** How long a queue waits for confirmations after its last refusal. A node that has died sends none. */
@@ -90,16 +90,16 @@ export function applyLimits(queue: QueueState, limits: InboxLimits): void {
 export function isFull(queue: QueueState, reserves = 0): boolean {
   const { messagesMax, bytesMax } = queue.limits
   return (
-    storedMessages(queue) >= messagesMax + reserves * RESERVE_MESSAGES ||
-    storedBytes(queue) >= bytesMax + reserves * RESERVE_BYTES
+    limitedMessages(queue) >= messagesMax + reserves * RESERVE_MESSAGES ||
+    limitedBytes(queue) >= bytesMax + reserves * RESERVE_BYTES
   )
 }
 
 /** Returns the free space of a queue, or null if it has plenty or no backpressure. */
 export function spaceOf(queue: QueueState, isConnector: boolean): QueueSpace | null {
   if (!hasBackpressure(queue, isConnector)) return null
-  const messages = queue.limits.messagesMax - storedMessages(queue)
-  const bytes = queue.limits.bytesMax - storedBytes(queue)
+  const messages = queue.limits.messagesMax - limitedMessages(queue)
+  const bytes = queue.limits.bytesMax - limitedBytes(queue)
   if (messages >= REPORTED_MESSAGES && bytes >= REPORTED_BYTES) return null
-  return { messages, bytes, removed: queue.tail - storedMessages(queue), mayDrain: queue.attached }
+  return { messages, bytes, removed: queue.tail - limitedMessages(queue), mayDrain: queue.attached }
 }

@@ -5,6 +5,7 @@
  * from it. A repeated part therefore changes nothing, even after its messages were delivered. Restored entries are
  * never dropped to meet a queue's limits.
  */
+import { isShared } from '../../base/topic.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { Response, RestoreCommand, RestoredEntry, RestoredSession, RestoreOutcome } from './command.ts'
@@ -22,6 +23,7 @@ import {
   type Session,
   sessionEndMs,
 } from './records.ts'
+import { takePlace } from './restore-place.ts'
 import { KIND_RESTORE, KIND_SESSION, PART_FILTER, partStart, textKey, withKind } from './schema.ts'
 import { armExpiry, create, remove, subscriptionsOf } from './session.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
@@ -116,14 +118,14 @@ function respond(outcome: RestoreOutcome): Response {
  * of the same backup created it.
  */
 function openSession(txn: InboxTxn, inbox: InboxState, command: RestoreCommand): RestoreOutcome {
-  const { key, backup, session: given } = command
+  const { backup, session: given } = command
   const mark = inbox.restoreMark.get()
   if (mark?.backup === backup) return mark.isComplete ? 'present' : 'restored'
   if (given === null) return 'skipped'
   if (hasExpired(given, txn.nowMs)) return 'expired'
   const exists = inbox.session.get() !== null
   if (!command.isFirst || (exists && !command.replace)) return 'skipped'
-  if (exists) remove(txn, { type: 'remove', key, incarnation: null })
+  if (exists) removeReplaced(txn, command)
   const { user, address, protocol, expirySeconds, limits } = given
   const detachedAtMs = Math.min(given.disconnectedAtMs ?? txn.nowMs, txn.nowMs)
   const client = { user, address, protocol, expirySeconds, detachedAtMs, filtersMax: limits.filtersMax }
@@ -139,6 +141,19 @@ function openSession(txn: InboxTxn, inbox: InboxState, command: RestoreCommand):
   }
   inbox.restoreMark.set(newMark(backup))
   return exists ? 'replaced' : 'restored'
+}
+
+/**
+ * Removes a session, but leaves it in the groups that its replacement joins. Otherwise a group's queue would end with its
+ * last member, and lose the messages that are newer than the backup.
+ */
+function removeReplaced(txn: InboxTxn, { key, subscriptions }: RestoreCommand): void {
+  const kept = new Set(subscriptions.map(({ filter }) => filter).filter(isShared))
+  const earlier = txn.effects.length
+  remove(txn, { type: 'remove', key, incarnation: null })
+  for (const effect of txn.effects.slice(earlier)) {
+    if (effect.type === 'ended') effect.subscriptions = effect.subscriptions.filter(({ filter }) => !kept.has(filter))
+  }
 }
 
 function newMark(backup: string): RestoreMark {
@@ -201,12 +216,18 @@ function append(txn: InboxTxn, inbox: InboxState, value: Uint8Array): void {
   txn.effects.push({ type: 'grown', name: inbox.name, incarnation: queue.incarnation, entry, bytes: value.length })
 }
 
-function store(txn: InboxTxn, inbox: InboxState, queue: QueueState, value: Uint8Array): Uint8Array {
+function store(
+  txn: InboxTxn,
+  inbox: InboxState,
+  queue: QueueState,
+  value: Uint8Array,
+  sequence = ++queue.tail,
+): Uint8Array {
   // Copy the encoded message before storing it, because it may be a view into the buffer of a Raft log entry.
   const copy = Buffer.from(value)
-  txn.putEntry(inbox, queue.incarnation, ++queue.tail, copy)
+  txn.putEntry(inbox, queue.incarnation, sequence, copy)
   txn.addUsage(queue, 1, copy.length)
-  trackStored(queue, queue.tail, copy)
+  trackStored(queue, sequence, copy)
   inbox.queue.set(queue)
   return copy
 }
@@ -220,9 +241,10 @@ function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand
   const stored = inbox.restoreMark.get()
   const mark = stored?.backup === command.backup ? stored : command.isFirst ? newMark(command.backup) : null
   if (queue === null || mark === null) return 'skipped'
+  if (command.extension?.keepsPlaces && inbox.isGroup && mark.sequence === 0) mark.placedTo = 0
   const entries = takeNew(mark, command)
   inbox.restoreMark.set(mark)
-  if (inbox.isGroup) appendToGroup(txn, { inbox, queue, group: inbox.group.get()! }, entries)
+  if (inbox.isGroup) appendToGroup(txn, { inbox, queue, group: inbox.group.get()! }, entries, mark)
   else for (const { value } of entries) append(txn, inbox, value)
   return entries.length === 0 && command.entries.length > 0 ? 'present' : 'restored'
 }
@@ -232,12 +254,19 @@ function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand
  * member is assigned to that member again. If the member is missing or has already reconnected, it is queued as a new
  * message instead.
  */
-function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly RestoredEntry[]): void {
+function appendToGroup(
+  txn: InboxTxn,
+  opened: GroupContext,
+  entries: readonly RestoredEntry[],
+  mark: RestoreMark,
+): void {
   const { inbox, queue, group } = opened
   const idsInUse = new Map<string, Set<number>>()
-  for (const { member: name, packetId, value } of entries) {
+  const place = (wanted: number): number =>
+    mark.placedTo === undefined ? ++queue.tail : (mark.placedTo = takePlace(txn, opened, wanted, mark.placedTo))
+  for (const { sequence: wanted, member: name, packetId, value } of entries) {
     if (failureOf(value) !== undefined) {
-      putDeadLetter(txn, opened, ++queue.tail, Buffer.from(value))
+      putDeadLetter(txn, opened, place(wanted), Buffer.from(value))
       continue
     }
     const member = packetId === 0 ? undefined : group.members.find((each) => each.inbox === name)
@@ -246,7 +275,7 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
     }
     const ids = idsInUse.get(name)
     if (member === undefined || ids === undefined || ids.has(packetId)) {
-      append(txn, inbox, value)
+      if (!isReleased(value)) store(txn, inbox, queue, value, place(wanted))
       continue
     }
     ids.add(packetId)
@@ -256,7 +285,7 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
       const waiting = txn.entry(inbox, queue.incarnation, sequence)
       if (waiting !== undefined) putReturned(txn, opened, sequence, orderingKeyIn(group, waiting))
     }
-    store(txn, inbox, queue, value)
+    store(txn, inbox, queue, value, place(queue.tail + 1))
     queue.window = queue.tail
     assignmentsOf(opened, member).bind(queue.tail, packetId)
     member.assigned++

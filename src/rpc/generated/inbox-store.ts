@@ -14,6 +14,10 @@ export interface CommandExtension {
   isPaused: boolean | null
   /** In `member-fail`: the entry stays with its member, unless it becomes a dead letter. */
   keepsAssigned: boolean
+  /** In `restore`: a group's jobs take their former places in its queue. */
+  keepsPlaces: boolean
+  /** In `discard`: a backup that was restored into the group before can be restored again. */
+  resetsRestore: boolean
 }
 
 /** The fields of a group's record that follow its fixed layout (feature gate `job-rules`). Each partition has its own. */
@@ -30,4 +34,11 @@ export interface GroupExtension {
   pauseMs: number
   /** The time at which that pause ends. */
   pausedUntilMs: number
+  /** The number of jobs that all members have declined, and a lower bound of their sequence numbers. */
+  unclaimed: number
+  unclaimedFrom: number
+  /** For each member, one bit for each bucket of ordering keys in which it lacked a permission. */
+  deniedBuckets: readonly number[]
+  /** A lower bound of the dead letters' sequence numbers. */
+  deadLettersFrom: number
 }

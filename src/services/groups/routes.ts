@@ -1,6 +1,6 @@
 import type { DeadLetterAdmin } from '../../admin/queues/dead-letter-admin.ts'
 import { route } from '../../api/define-route.ts'
-import { field, object, optional } from '../../api/schema.ts'
+import { field, list, object, optional } from '../../api/schema.ts'
 import { PAYLOAD } from '../../api/v1/message-schemas.ts'
 import { parseSequence, sequencePageOf } from '../../api/v1/queues.ts'
 import { withPayload } from '../../api/v1/retained.ts'
@@ -15,7 +15,13 @@ import type { GroupViews } from './views.ts'
 
 const tag = 'groups'
 const SEQUENCE = { sequence: field('string', "The dead letter's `sequence`, from the list of dead letters.") }
-const RETRIED = object({ retried: field('integer', 'The number of messages that are queued again.') })
+const RETRIED = object({
+  retried: field('integer', 'The number of messages that are queued again.'),
+  warnings: list(
+    field('string'),
+    'Says that later jobs have overtaken the retried ones, and whether the queue was too full for all.',
+  ),
+})
 const DELETED = object({ deleted: field('integer', 'The number of deleted messages.') })
 
 export interface GroupServices {

@@ -12,7 +12,9 @@ import {
   type InboxKey,
   type InboxLimits,
   type InboxSubscription,
+  JOB_RULES,
   NO_CONNECTION,
+  QUEUE_ADMIN,
   RELEASED_VALUE,
   type RestoredEntry,
   type RestoredSession,
@@ -36,6 +38,12 @@ interface Queue<Owner = QueueOwner> extends RestorePart {
   entries: RestoredEntry[]
 }
 
+interface SharedOutcome {
+  outcome: Outcome
+  /** The number of the part's messages that the queue still had. */
+  present?: number
+}
+
 export async function restoreQueues({ parts, records, options, report }: RestoreStep): Promise<void> {
   const queues = queuesOf(parts, records, options)
   const sessions = queues.filter((queue): queue is Queue<SessionRecord> => queue.owner.type === 'session')
@@ -50,16 +58,19 @@ export async function restoreQueues({ parts, records, options, report }: Restore
     queues.map(async (queue) => {
       const { owner, isFirst } = queue
       if (owner.type === 'session') return
-      const outcome = options.dryRun ? 'restored' : await restoreShared(parts, owner, queue)
+      const { outcome, present = 0 }: SharedOutcome = options.dryRun
+        ? { outcome: 'restored' }
+        : await restoreShared(parts, owner, queue)
       if (isFirst) report.counts[outcome][owner.type]++
-      if (outcome === 'skipped' && queue.entries.length > 0) {
+      if (outcome === 'skipped' && queue.entries.length > present) {
         const reason =
           owner.type === 'group'
             ? 'none of its members was restored, nor a definition'
             : 'its connector was not restored'
         report.warn(`Skipped the messages of ${parts.format.describe(owner)}: ${reason}`)
       }
-      countContent(queue, outcome, report)
+      report.counts.present.queued += present
+      report.counts[outcome].queued += queue.entries.length - present
     }),
   )
 }
@@ -127,12 +138,17 @@ async function restoreShared(
   parts: RestoreParts,
   owner: Exclude<QueueOwner, SessionRecord>,
   { owner: _, ...part }: Queue,
-): Promise<Outcome> {
+): Promise<SharedOutcome> {
   const { tenant } = owner
-  const send = (key: InboxKey) => parts.inbox.restore(key, { ...part, isFirst: false })
+  const { inbox, meta } = parts
+  if (meta.state.isOpen(JOB_RULES)) part.extension = { keepsPlaces: true }
+  const send = async (key: InboxKey): Promise<SharedOutcome> =>
+    meta.state.isOpen(QUEUE_ADMIN)
+      ? await inbox.merge(key, part)
+      : { outcome: await inbox.restore(key, { ...part, isFirst: false }) }
   if (owner.type === 'group') return await send(groupQueueOf(tenant, owner.filter)!)
   const connector = await findConnector(parts, tenant, owner.name)
-  if (connector === null) return 'skipped'
+  if (connector === null) return { outcome: 'skipped' }
   return await send({ tenant, inbox: connectorInbox(connector, owner.partition, owner.partitions) })
 }
 

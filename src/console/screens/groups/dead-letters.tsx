@@ -85,7 +85,7 @@ export function DeadLetters({ group: { tenant, name }, total }: { group: GroupNa
       <Button onClick={() => confirmPurge(params, total)}>Delete all</Button>
     </>
   )
-  const description = `Messages that have used up their attempts. They count against the limit.${payload ? '' : ' Payloads need the role publish.'}`
+  const description = `Messages that have used up their attempts. Later jobs have overtaken them, so a retry runs them out of order. Where order matters most, set the attempts to 0 (--attempts 0).${payload ? '' : ' Payloads need the role publish.'}`
   const empty = <Empty icon="ok" title={after === undefined ? 'No dead letters' : 'No further dead letters'} />
   return (
     <Card flush title="Dead letters" description={description} actions={actions}>
@@ -113,11 +113,11 @@ export function DeadLetters({ group: { tenant, name }, total }: { group: GroupNa
 }
 
 async function retry(params: GroupName, sequence: number | null): Promise<void> {
-  const { retried } =
+  const { retried, warnings } =
     sequence === null
       ? await call(`POST ${PATH}/retry`, { params })
       : await call(`POST ${PATH}/{sequence}/retry`, { params: { ...params, sequence: String(sequence) } })
-  toast(`Returned ${plural(retried, 'dead letter')} to the queue`)
+  toast([`Returned ${plural(retried, 'dead letter')} to the queue.`, ...warnings].join(' '))
   refreshAll()
 }
 

@@ -421,6 +421,12 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     for (const entry of this.#batch.entries) {
       // A resent entry does not wait here, because the connection must reserve its packet id.
       if (this.#bindings.has(entry) || (entry.qos > 0 && !entry.dup && consumer.held >= limit)) break
+      // A permission can be revoked while a job waits in the batch, and the connection would then drop the job.
+      if (attempts !== null && entry.sequence > 0 && entry.qos < 2 && this.#decline(entry, nowMs)) {
+        this.#batch.entries.splice(count, 1)
+        this.outbox.wantsRun = true
+        break
+      }
       const sentMs = attempts === null ? nowMs : attempts.send(entry, nowMs)
       if (sentMs === null) break
       if (entry.qos > 0) consumer.sent(entry.sequence, entry.qos === 1 ? sentMs : NO_TIMEOUT, nowMs)
