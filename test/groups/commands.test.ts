@@ -81,6 +81,24 @@ test('a group is declared, and its dead letters are reported, listed and retried
   expect(await cli('groups delete g --tenant acme')).toMatch(/^exit 2: .*discards 1 message and 2 dead letters/)
 })
 
+test('status warns of jobs that left at QoS 0, and its remedy refuses such subscriptions with a reason', async () => {
+  const filter = '$share/g/jobs/#'
+  await cli('groups create g jobs/# --tenant acks')
+  const worker = await connect('acks', { clientId: 'worker' })
+  await worker.subscribeAsync(filter)
+  await worker.publishAsync('jobs/1', '', { qos: 1 })
+  await until(async () => expect(await queueOf('acks')).toMatchObject({ sentAtQos0: 1 }))
+  const [, remedy] = /1 sent at QoS 0.*`flockmq (.*)`/.exec(await cli('status'))!
+  expect(await cli(remedy!)).toContain('acks required')
+  expect(await cli('status')).not.toContain('QoS 0')
+  const reasonString = 'Group "g" requires acknowledgements: subscribe with QoS 1'
+  await expect((await connect('acks', {})).subscribeAsync(filter)).rejects.toMatchObject({
+    packet: { granted: [0x83], properties: { reasonString } },
+  })
+  expect(await cli('groups update g --window 4 --tenant acks')).toContain('acks required')
+  expect(await cli('groups update g --no-require-acks --tenant acks')).toContain('acks optional')
+})
+
 test('the commands change and delete, and confirm each loss', { tags: 'long' }, async () => {
   const groups = (line: string) => cli(`groups ${line} --tenant edit`)
   await groups('create g jobs/# --attempts 1')

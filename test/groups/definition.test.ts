@@ -52,3 +52,19 @@ test('the stored format is frozen, and an incomplete record is unreadable', () =
   for (const damaged of ['', 'null', text.replace('"window":32,', ''), text.replace('refuse', 'other')])
     expect(decode(damaged)).toBeNull()
 })
+
+test('a stored or backed-up definition requires acknowledgements only if it says so', () => {
+  const origin = {
+    id: 'x',
+    version: 1,
+    createdMs: 1,
+    state: 'collecting',
+    declaredBy: [],
+    wasConfigured: false,
+  } as const
+  for (const requireAcks of [true, false]) {
+    const stored = GROUP_KIND.encode({ ...origin, ...parse({ filter: 'a', requireAcks }) })
+    expect(String(stored).includes('requireAcks')).toBe(requireAcks)
+    expect(GROUP_KIND.decode(stored)).toMatchObject({ requireAcks })
+  }
+})

@@ -550,6 +550,26 @@ frozen<SharedGroupRecord>(
   },
 )
 frozen<Command>(
+  'a command with an extension',
+  { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },
+  {
+    'member-timeout': [
+      { type: 'member-timeout', ...member, extension: { staysConnected: true } },
+      '010001 7f 02 1801 2b 057400633100 026332 027832',
+    ],
+  },
+)
+frozen<SharedGroupRecord>(
+  'a group with an extension',
+  { encode: encodeGroup, decode: decodeGroup },
+  {
+    counted: [
+      { turn: 0, returned: 0, members: [], extension: { requireAcks: true, sentAtQos0: 300, qos0AtMs: 5 } },
+      '01 00 00 00 40 07 0801 10ac02 1805',
+    ],
+  },
+)
+frozen<Command>(
   'a command behind the gate key-handover',
   { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },
   {

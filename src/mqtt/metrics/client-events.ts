@@ -6,7 +6,7 @@ import { type Connect, REASON, reasonName } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
 import type { Attachment, Effect, FilterOutcome } from '../session/effects.ts'
-import { isTemporaryReason } from '../session/refusals.ts'
+import { isTemporaryReason, subackReason } from '../session/refusals.ts'
 import { disconnectEventReason, refusalEventReason } from './disconnect-reasons.ts'
 
 type EventServices = Services<'auth' | 'clock' | 'events' | 'flapping' | 'stopping' | 'traffic'>
@@ -124,10 +124,10 @@ export class ClientEvents {
       } else if (refusal === REASON.NOT_AUTHORIZED) {
         events.report('subscribe.denied', tenant, clientId, refusal, detail)
       } else {
-        const reasonCode = refusal === REASON.MESSAGE_RATE_TOO_HIGH ? REASON.QUOTA_EXCEEDED : refusal
+        const reasonCode = subackReason(refusal, 5) ?? refusal
         events.report('subscribe.failed', tenant, clientId, reasonCode, {
           ...detail,
-          reason: subscribeFailureReason(reasonCode),
+          reason: refusal === REASON.QOS_NOT_SUPPORTED ? 'unsupported' : subscribeFailureReason(reasonCode),
         })
       }
     }

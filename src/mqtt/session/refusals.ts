@@ -40,6 +40,8 @@ export function failureReason(error: unknown): number {
  * connection, because the only failure code, 0x80, would look permanent.
  */
 export function subackReason(refusal: number, version: number): number | null {
+  // A SUBACK may not carry the reason code QoS Not Supported.
+  if (refusal === REASON.QOS_NOT_SUPPORTED) return REASON.IMPLEMENTATION_SPECIFIC_ERROR
   if (refusal === REASON.MESSAGE_RATE_TOO_HIGH) return version === 5 ? REASON.QUOTA_EXCEEDED : null
   return isTemporaryReason(refusal) || refusal === REASON.SESSION_TAKEN_OVER ? null : refusal
 }

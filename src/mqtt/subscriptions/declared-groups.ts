@@ -57,6 +57,5 @@ export function checkDeclaredGroup(
   const reason = groupQosProblem(declared, tenant, { filter: request.filter, qos }, session.settings!)
   if (reason === null) return qos < 2 ? request : { ...request, options: { ...request.options, qos: 1 } }
   warn('qos', { reason }, 'Subscription at QoS 0 refused')
-  // A SUBACK may not carry the reason code QoS Not Supported.
-  return { ...request, refusal: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason }
+  return { ...request, refusal: REASON.QOS_NOT_SUPPORTED, reason }
 }

@@ -59,7 +59,7 @@ export class StoredSubscriptions {
     const { filter, options, refusal } = request
     if (refusal !== 0) return refusal
     if (groupQosProblem(this.#inbox.declared, head.tenant, subscription, settings) !== null)
-      return REASON.IMPLEMENTATION_SPECIFIC_ERROR
+      return REASON.QOS_NOT_SUPPORTED
     const stored = await this.#inbox.subscriptions(head)
     const known = stored.find((each) => each.filter === filter)
     const isStream = known === undefined ? settings.streamReplay && namesStream(filter) : known.position !== undefined
