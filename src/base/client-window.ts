@@ -21,8 +21,11 @@ const JOB_MS_MAX = 30_000
 export const OPENING = {
   /** No other client could take the messages. */
   alone: { batchMs: STALL_MS, probeMs: 4_000, growth: 2 },
-  /** A group has so many messages that a whole batch leaves enough for other members. */
+  /** A group's queue is filling, and could overflow during a longer wait. */
+  filling: { batchMs: 1_500, probeMs: 4_000, growth: 2 },
+  /** A group has so many messages that a whole batch leaves enough for other members, or a quarter of its limit. */
   deep: { batchMs: 2_800, probeMs: 4_000, growth: 2 },
+  /** A group has few messages, and members that join later should get some. */
   shallow: { batchMs: 30_000, probeMs: 10_000, growth: 1.25 },
 }
 

@@ -169,7 +169,8 @@ describe('an estimate that is stuck at 4', () => {
     await trial.connect('c', { filter, lateMs: 1_000 })
     await publishBursts(trial, 600, 48)
     await trial.wait(55_000)
-    expect([...trial.done].filter((payload) => payload >= 300)).toHaveLength(600)
+    // The window doubles with each round of acknowledgements, and the queue drops its oldest messages until then.
+    expect([...trial.done].filter((payload) => payload >= 400)).toHaveLength(500)
   })
 })
 
@@ -210,6 +211,13 @@ test.each(
     expect(first.heldMax).toBeLessThanOrEqual(own.parallel === Infinity ? 50 : 32)
   },
 )
+
+test('a member that states no window soon gets a batch that fills half of a small queue', async () => {
+  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 500 })
+  await trial.connect('c', { filter: GROUP, batch: 250 })
+  await trial.publish(250)
+  expect(await trial.msUntil()).toBeLessThan(3_500)
+})
 
 describe('a slow client leaves a burst in its queue', () => {
   test.each(fewerInCi([1_000, 10_000]))('and gets the newest messages, with a limit of %i', async (limit) => {

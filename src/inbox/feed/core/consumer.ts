@@ -2,7 +2,7 @@ import type { ClientActivity } from '../../../base/client-activity.ts'
 import { BATCH_LIMIT, ClientWindow, OPENING } from '../../../base/client-window.ts'
 import type { FeedOptions } from '../../contract.ts'
 import type { QueueLoad } from '../../store/queue-load.ts'
-import { QueuePressure } from './queue-pressure.ts'
+import { PRESSED_FILL, QueuePressure } from './queue-pressure.ts'
 import { StorageWindow } from './storage-window.ts'
 
 /** The client window of a group's member, which the feeds of all partitions share. */
@@ -100,7 +100,8 @@ export class Consumer {
     this.#estimate.pressedMs = isFilling ? this.#pressure.periodMs : 0
     if (this.#sharers === undefined) return
     const messages = this.#sharers.reduce((sum, sharer) => sum + (sharer.load?.messages ?? 0), 0)
-    this.#estimate.opening = messages >= 2 * BATCH_LIMIT ? OPENING.deep : OPENING.shallow
+    const isDeep = messages >= 2 * BATCH_LIMIT || load.fill >= PRESSED_FILL
+    this.#estimate.opening = isFilling ? OPENING.filling : isDeep ? OPENING.deep : OPENING.shallow
   }
 
   probe(nowMs: number): void {
