@@ -373,6 +373,14 @@ frozen<records.QueueState>(
   'the state of a queue on disk',
   { encode: records.encodeQueueState, decode: records.decodeQueueState },
   {
+    'with separate limits for dead letters, behind the gate job-rules': [
+      {
+        ...records.newQueueState(0, { messagesMax: 0, bytesMax: 0, dropNewest: false, queueQos0: false }),
+        head: 0,
+        hasJobRules: true,
+      },
+      `02 00 ${'00'.repeat(100)}`,
+    ],
     'with dead letters, behind the gate declared-groups': [
       {
         ...records.newQueueState(0, { messagesMax: 0, bytesMax: 0, dropNewest: false, queueQos0: false }),
