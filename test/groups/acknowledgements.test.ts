@@ -81,3 +81,17 @@ test('a group that is stuck without a timeout names the cause and the setting', 
     /3 connected consumers hold \d+ unacknowledged.*no ack timeout.*groups update jobs --ack-timeout 2m --tenant acme/,
   )
 })
+
+test('an ordered group counts exactly the workers that its timeout has left connected', { tags: 'long' }, async () => {
+  const cluster = await GroupCluster.start({ groupSilenceSecondsMax: 3 })
+  await cluster.create({ orderKey: 'publisher' })
+  const clients: ScriptedClient[] = []
+  for (const id of ['a', 'b', 'c'])
+    clients.push((await cluster.trial.connect(id, { ...OMITS, clean: id !== 'a' })).client)
+  await cluster.trial.publish(30)
+  for (let i = 0; i < 6; i++) {
+    await cluster.trial.wait(2_100)
+    expect((await reportOf(cluster)).consumers).toBe(clients.filter(({ closed }) => !closed).length)
+  }
+  expect(clients.some(({ closed }) => closed)).toBe(true)
+})
