@@ -23,6 +23,7 @@ import { InboxRestorer } from './restore.ts'
 import type { Command, Effect } from './store/command.ts'
 import { commandBytesOf } from './store/command-size.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
+import { loadExtensions } from './store/extensions.ts'
 import { InboxStoreClient, type InboxStoreClientOptions } from './store-client.ts'
 import { withPacedTimers } from './timer-pacing.ts'
 
@@ -116,6 +117,7 @@ export function createInbox(options: InboxOptions): Inbox & {
     ports,
     nodeGone: (gone, incarnation) => client.nodeGone(gone, incarnation),
   })
+  loadExtensions()
   const listing = withBacklogQueries(withFillingQuery(inboxCoprocessor, observer.backlogs), observer, scheduleScan)
   const sweeping = withIndexedSweep(listing, observer, () => options.isOpen(INDEXED_SWEEP))
   const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)

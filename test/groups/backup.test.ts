@@ -36,13 +36,16 @@ async function drain(broker: Broker, name: string): Promise<string[]> {
 test('groups without members are restored with their messages, once', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'flockmq-group-backup-'))
   onTestFinished(() => rmSync(directory, { recursive: true }))
-  const start = async (name: string, groups: Record<string, { filter: string; window?: number }>): Promise<Broker> => {
+  const start = async (
+    name: string,
+    groups: Record<string, { filter: string; window?: number; requireAcks?: boolean }>,
+  ): Promise<Broker> => {
     const broker = await startBroker({ node: { data: join(directory, name) }, log: { level: 'error' }, groups })
     onTestFinished(() => broker.stop())
     return broker
   }
   const [source, target] = await Promise.all([
-    start('source', { a: { filter: 'a', window: 3 }, b: { filter: 'b' } }),
+    start('source', { a: { filter: 'a', window: 3, requireAcks: true }, b: { filter: 'b' } }),
     start('target', { b: { filter: 'b', window: 9 } }),
   ])
   const publisher = await connect(source)
@@ -55,6 +58,7 @@ test('groups without members are restored with their messages, once', async () =
   expect(await restoreTo(target, file)).toMatchObject({ present: { declaredGroup: 1, queued: 4 } })
   expect(await restoreTo(source, file)).toMatchObject({ present: { declaredGroup: 2, queued: 4 } })
   for (const broker of [source, target]) {
+    await expect((await connect(broker)).subscribeAsync('$share/a/a', { qos: 0 })).rejects.toThrow('Subscribe error')
     for (const name of ['a', 'b']) expect(await drain(broker, name)).toEqual(['1', '2', 'end'])
   }
 })

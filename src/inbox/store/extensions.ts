@@ -24,6 +24,11 @@ function typeNamed(name: keyof Extensions): Type {
   return (types[name] ??= schemaOf('flockmq/inbox/v1/inbox_store.proto').lookupType(`flockmq.inbox.v1.${name}`))
 }
 
+/** Reads the schema in advance. A replica must not need a file, or a free file descriptor, to apply a command. */
+export function loadExtensions(): void {
+  typeNamed('CommandExtension')
+}
+
 export function writeExtension<Name extends keyof Extensions>(
   writer: BinaryWriter,
   name: Name,
