@@ -102,10 +102,11 @@ export class ClientWindow {
     const { batchMs, probeMs } = this.opening
     const silenceMs = this.activity.silenceMs(nowMs)
     const usualMs = Math.max(probeMs, 2 * Math.min(Math.max(this.activity.stallMs, this.#jobMs ?? 0), JOB_MS_MAX))
-    const mayBatch = this.#jobMs === null && silenceMs >= batchMs
-    if (!mayBatch && silenceMs < usualMs) return
+    const isBatchUnknown = this.#jobMs === null || (this.pressedMs > 0 && this.activity.hasFlushed)
+    const mayBatch = isBatchUnknown && silenceMs >= batchMs
+    const mayDouble = silenceMs >= usualMs || (mayBatch && this.#jobMs === null)
     if (mayBatch && this.limit < BATCH_LIMIT) this.#probed = BATCH_LIMIT
-    else if (nowMs - this.#probedMs >= silenceMs / 2) this.#probed = 2 * this.limit
+    else if (mayDouble && nowMs - this.#probedMs >= silenceMs / 2) this.#probed = 2 * this.limit
     else return
     this.#probedMs = nowMs
   }

@@ -170,7 +170,7 @@ describe('an estimate that is stuck at 4', () => {
     await publishBursts(trial, 600, 48)
     await trial.wait(55_000)
     // The window doubles with each round of acknowledgements, and the queue drops its oldest messages until then.
-    expect([...trial.done].filter((payload) => payload >= 400)).toHaveLength(500)
+    expect([...trial.done].filter((payload) => payload >= 450)).toHaveLength(450)
   })
 })
 
@@ -217,6 +217,16 @@ test('a member that states no window soon gets a batch that fills half of a smal
   await trial.connect('c', { filter: GROUP, batch: 250 })
   await trial.publish(250)
   expect(await trial.msUntil()).toBeLessThan(3_500)
+})
+
+test.each(fewerInCi([GROUP, 'data']))('a surge on %s fills batches that a timer has ended so far', async (filter) => {
+  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 500 })
+  await trial.connect('c', { filter, batch: 100, batchMs: 5_000 })
+  await trial.publish(10)
+  await trial.msUntil()
+  await publishBursts(trial, 700, 200)
+  await trial.wait(6_000)
+  expect(trial.done.size).toBe(710)
 })
 
 describe('a slow client leaves a burst in its queue', () => {
