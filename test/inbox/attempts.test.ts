@@ -163,7 +163,16 @@ describe.each(['oldest', 'newest', 'refuse'] as const)(
       return group
     }
 
-    test('leave the whole queue to new jobs, and drop their oldest at the limit', () => {
+    test.runIf(dropPolicy === 'refuse')('are never dropped, and take the space of jobs beyond their limit', () => {
+      const group = withFullDeadLetters()
+      expect(group.put(...'efgh')).toBe('ok')
+      group.open('w')
+      group.fail('w', 'rejected', [5, 6])
+      expect(group.queue).toMatchObject({ messages: 2, deadLetters: 6, dropped: 0 })
+      expect(group.put('i')).toBe('full')
+    })
+
+    test.runIf(dropPolicy !== 'refuse')('leave the whole queue to new jobs, and drop their oldest at the limit', () => {
       const group = withFullDeadLetters()
       expect(group.put(...'efgh')).toBe('ok')
       expect(group.queue).toMatchObject({ messages: 4, deadLetters: 4, dropped: 0 })

@@ -65,6 +65,7 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
     ...(group && { sentAtQos0: group.extension?.sentAtQos0 ?? 0 }),
     ...(group?.declared && { ackTimeoutSeconds: group.declared.ackTimeoutSeconds }),
     ...(state.hasJobRules && { hasJobRules: true }),
+    ...(state.hasJobRules && state.limits.refuses && { refuses: true }),
     consumers,
     unacknowledged: isGroup ? members.reduce((sum, member) => sum + member.unacknowledged!, 0) : null,
     members,

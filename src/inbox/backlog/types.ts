@@ -81,6 +81,8 @@ export interface QueueReport extends QueueRates, Partial<QueueProblems> {
   deadLetterBytes?: number
   /** Set if dead letters do not count against the limits. */
   hasJobRules?: true
+  /** Set if such a queue has the policy `refuse`. */
+  refuses?: true
   bytesMax: number
   fill: number
   oldestAgeSeconds: number

@@ -15,9 +15,9 @@ import { isOnline } from '../store/group-entries.ts'
 import { type SharedGroupRecord, WHOLE_SHARE } from '../store/group-record.ts'
 import { partitionIn, partitionStart, rootInbox } from '../store/partitions.ts'
 import { readGroup, readQueueState } from '../store/query.ts'
-import { limitedBytes, limitedMessages, type QueueState } from '../store/records.ts'
+import type { QueueState } from '../store/records.ts'
 import { inboxStart, keyOf, ownerNameOf, parseStart } from '../store/schema.ts'
-import { readPartitions } from './reports.ts'
+import { readPartitions, usedShare } from './reports.ts'
 
 const CHECK_MS = 1_000
 /** Load is measured over this period, because a saturated range commits in bursts. */
@@ -190,8 +190,8 @@ export class GroupDivider {
     const { ranges } = this.#options
     const reports = await readPartitions(ranges, root)
     if (reports[0]?.division === undefined) return reports
-    const { messagesMax, bytesMax } = reports[0].division
-    const used = reports.map((each) => Math.max(limitedMessages(each) / messagesMax, limitedBytes(each) / bytesMax))
+    const whole = reports[0].division
+    const used = reports.map((each) => usedShare(each, whole))
     const total = used.reduce((sum, each) => sum + each)
     const changes = reports.flatMap(({ division }, i) => {
       const part = total > 1 ? used[i]! / total : used[i]! + (1 - total) / reports.length

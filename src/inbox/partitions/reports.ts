@@ -48,16 +48,21 @@ export function wholeQueue(partitions: QueueReport[]): WholeQueue {
   }
   const { messagesMax, bytesMax } = division
   const problems = problemsOf(partitions)
-  const usage = { ...merged, ...problems }
   return {
     ...merged,
     ...problems,
     messagesMax,
     bytesMax,
-    fill: Math.max(limitedMessages(usage) / messagesMax, limitedBytes(usage) / bytesMax),
+    fill: usedShare({ ...merged, ...problems, messagesMax, bytesMax }, division),
     members: [...members.values()].sort(liveFirst),
     partitions,
   }
+}
+
+/** Returns the share of a whole group's limits that one of its reports uses. */
+export function usedShare(report: QueueReport, whole: Pick<QueueReport, 'messagesMax' | 'bytesMax'>): number {
+  const queue = { limits: report, ...report }
+  return Math.max(limitedMessages(queue) / whole.messagesMax, limitedBytes(queue) / whole.bytesMax)
 }
 
 /** A new partition waits for its parent's older messages, so a queue is stuck only if no partition is being consumed. */

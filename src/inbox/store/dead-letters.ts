@@ -42,7 +42,7 @@ export function moveToDeadLetters(txn: InboxTxn, opened: GroupContext, sequence:
   const { inbox, queue } = opened
   const value = txn.entry(inbox, queue.incarnation, sequence)!
   const deadLetter = withFailure(value, failure)
-  if (queue.hasJobRules) dropOldest(txn, opened, deadLetter.length)
+  if (queue.hasJobRules && !queue.limits.refuses) dropOldest(txn, opened, deadLetter.length)
   putDeadLetter(txn, opened, sequence, deadLetter)
   txn.removeEntry(inbox, queue, sequence, value.length)
   inbox.discarded++

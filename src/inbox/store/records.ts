@@ -186,13 +186,24 @@ export function storedBytes({ bytes, deadLetterBytes = 0 }: Pick<QueueState, 'by
   return bytes + deadLetterBytes
 }
 
-/** Returns the number of messages that count against a queue's limit. */
-export function limitedMessages(queue: Pick<QueueState, 'messages' | 'deadLetters' | 'hasJobRules'>): number {
-  return queue.hasJobRules ? queue.messages : storedMessages(queue)
+type LimitedQueue = Pick<QueueState, 'messages' | 'bytes' | 'deadLetters' | 'deadLetterBytes' | 'hasJobRules'> & {
+  limits: Pick<QueueLimits, 'messagesMax' | 'bytesMax' | 'refuses'>
 }
 
-export function limitedBytes(queue: Pick<QueueState, 'bytes' | 'deadLetterBytes' | 'hasJobRules'>): number {
-  return queue.hasJobRules ? queue.bytes : storedBytes(queue)
+/**
+ * Returns the number of messages that count against a queue's limit. A queue with the policy `refuse` drops no dead
+ * letter, so those beyond their own limit count too.
+ */
+export function limitedMessages(queue: LimitedQueue): number {
+  if (!queue.hasJobRules) return storedMessages(queue)
+  const { messages, deadLetters = 0, limits } = queue
+  return messages + (limits.refuses ? Math.max(0, deadLetters - limits.messagesMax) : 0)
+}
+
+export function limitedBytes(queue: LimitedQueue): number {
+  if (!queue.hasJobRules) return storedBytes(queue)
+  const { bytes, deadLetterBytes = 0, limits } = queue
+  return bytes + (limits.refuses ? Math.max(0, deadLetterBytes - limits.bytesMax) : 0)
 }
 
 export interface QueueLimits {
