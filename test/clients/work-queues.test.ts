@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { pipeline } from 'node:stream'
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
+import { RUNS_LONG_TESTS } from '../suite/long.ts'
 import { type Fleet, using } from '../support/fleet.ts'
 import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
@@ -29,7 +30,7 @@ const MQTT_JS: Recipe = {
   command: [process.execPath, '--input-type=module', '-e'],
   placeholder: 'console.log(topic, payload.toString())',
   job: `if (String(payload) === process.env.BAD) throw new Error('bad job')
-    await new Promise((resolve) => setTimeout(resolve, 10))
+    await new Promise((resolve) => setTimeout(resolve, String(payload) === 'slow' ? 3000 : 10))
     process.getBuiltinModule('fs').appendFileSync(process.env.DONE, topic + ' ' + payload + '\\n')`,
 }
 
@@ -38,7 +39,7 @@ const PAHO_MQTT: Recipe = {
   command: [`PYTHONPATH=${PAHO}`, 'python3', '-u', '-c'],
   placeholder: 'print(topic, payload.decode())',
   job: `assert payload.decode() != os.environ["BAD"], "bad job"
-    time.sleep(0.01)
+    time.sleep(3 if payload == b"slow" else 0.01)
     with open(os.environ["DONE"], "a") as done: done.write(f"{topic} {payload.decode()}\\n")`,
 }
 
@@ -201,6 +202,14 @@ async function followRecipe(fleet: Fleet, { language, command, placeholder, job 
   await until(() => expect(done().at(-1)).toBe(`${TOPICS[0]} bad`))
   expect((await deadLetters()).deadLetters).toEqual([])
   expect(workers.crashes).toEqual([])
+
+  // A job that takes three timeouts.
+  if (!RUNS_LONG_TESTS) return
+  await flockmq('groups', 'update', 'workers', '--ack-timeout', '1s')
+  await publish(TOPICS[0]!, 'slow')
+  await until('the queue is empty', async () => (await queue()).messages === 0)
+  await until(async () => expect((await deadLetters()).deadLetters).toEqual([]))
+  expect(done()).toContain(`${TOPICS[0]} slow`)
 }
 
 test('mqtt.js workers survive a deployment, scaling to zero, a bad job and the death of a node', () =>

@@ -33,6 +33,8 @@ class Site {
   /** The jobs that a worker was retrying, or running when it lost its connection. */
   readonly begun = new Set<number>()
   readonly acknowledged = new Set<number>()
+  /** The workers that wait for the database. They notice its return at different times. */
+  readonly #retries: (() => void)[] = []
   readonly #habits: Habits
 
   private constructor(trial: ConsumerTrial, habits: Habits) {
@@ -67,7 +69,8 @@ class Site {
           if (this.isDown && reaction === 'exit') return client.leave('cut')
           if (this.isDown && reaction === 'omit') return
           if (this.isDown || client.closed) this.begun.add(job)
-          while (this.isDown) await sleep(1_000 + 2_000 * n)
+          if (this.isDown)
+            await new Promise<void>((resolve) => this.#retries.push(resolve)).then(() => sleep(2_000 * n))
           this.written.push(job)
           if (client.closed) return
           this.acknowledged.add(job)
@@ -95,6 +98,7 @@ class Site {
   /** Ends the outage, and expects each job to be written or a dead letter within the time. */
   async recover(withinSeconds: number): Promise<void> {
     this.isDown = false
+    for (const retry of this.#retries.splice(0)) retry()
     const finished = async () => new Set([...this.written, ...(await this.dead())]).size
     for (let n = 0; n < withinSeconds && (await finished()) < this.trial.published; n++) await this.trial.wait(1_000)
     expect(await finished()).toBe(this.trial.published)
