@@ -29,6 +29,8 @@ export class Probes {
   #filters: string[] = []
   /** Number of SUBACKs after which a publish on another node was accepted and delivered. */
   passed = 0
+  /** Probes that missed their message during a fault of their nodes, or because the subscriber was disconnected. */
+  excused = 0
 
   constructor(cluster: Cluster, checker: ChaosChecker, seed: number) {
     this.#cluster = cluster
@@ -104,6 +106,7 @@ export class Probes {
       const got = subscriber.payloads.length > 0
       if (got) this.passed++
       const excused = [at, from].some((node) => this.#cluster.disturbedSince(node, beganMs)) || subscriber.closed
+      if (!got && excused) this.excused++
       if (got || excused) return
       const how = reasonCode === NO_MATCHING_SUBSCRIBERS ? 'found no subscriber' : 'was accepted but never delivered'
       const [there, here] = [this.#cluster.nodes[at]!.name, this.#cluster.nodes[from]!.name]

@@ -151,6 +151,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
       counts: {
         ...crowd.checker.counts,
         subacksProbed: probes.passed,
+        subacksExcused: probes.excused,
         stormArrivals: crowd.stormArrivals,
         delayedSyncs: cluster.delayedSyncs,
         demotions: cluster.countLogged('Slow node: transferring its leaderships'),

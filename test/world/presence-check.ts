@@ -106,11 +106,18 @@ export class PresenceCheck {
     ]
   }
 
-  /** Call it when the faults have ended. A clean subscriber that lived through one may have missed a state: it reconnects. */
+  /** Call it when the faults have ended. A clean subscriber reconnects if it may have missed a state, because a node died or considered its node dead. */
   settle(faults: Faults): void {
     this.#isActing = false
     for (const { isPersistent, sinceMs, client } of this.#watchers) {
       if (isPersistent || !faults.broken(sinceMs, this.#it.world.elapsedMs)) continue
+      const { machines, nodeLosses, world } = this.#it
+      const mayHaveMissed = machines.some(
+        (from) =>
+          nodeLosses.diedBetween(from, sinceMs, world.elapsedMs) ||
+          nodeLosses.consideredDead(from, client!.line.machine, { fromMs: sinceMs, untilMs: world.elapsedMs }),
+      )
+      if (!mayHaveMissed) continue
       this.#it.count('excused: clean presence subscriber reconnected after a fault')
       client!.leave('cut')
     }

@@ -31,7 +31,7 @@ function kindsOf(publish: Partial<Publish>, deliveries: Partial<Delivery>[]): st
     sessions: [{ name: 's', filter: '#', sinceMs: 0 }],
     anomalies: [],
   }
-  return checkDelayed(history).map((violation) => violation.split(' ', 1)[0]!)
+  return checkDelayed(history, () => false).violations.map((violation) => violation.split(' ', 1)[0]!)
 }
 
 test.each<[string, Partial<Publish>, Partial<Delivery>[], string[]]>([
@@ -47,4 +47,19 @@ test.each<[string, Partial<Publish>, Partial<Delivery>[], string[]]>([
   ['delivered with its prefix', {}, [{ topic: PUBLISH.topic }], ['ghost', 'lost']],
 ])('a delayed message that is %s', (_, publish, deliveries, kinds) => {
   expect(kindsOf(publish, deliveries)).toEqual(kinds)
+})
+
+test.each([
+  ['is a violation', 1_600, false, 0],
+  ['is excused if both were in flight together', 1_400, false, 1],
+  ['is excused in a failure', 1_600, true, 1],
+])('a delayed message that overtakes another %s', (_, sentMs, hasFailed, excused) => {
+  const history: History = {
+    publishes: [PUBLISH, { ...PUBLISH, id: 'p-2', number: 2, sentMs, answeredMs: 1_700 }],
+    deliveries: ['p-2', 'p-1'].map((id) => ({ ...DELIVERY, id, atMs: 4_000 })),
+    sessions: [{ name: 's', filter: '#', sinceMs: 0 }],
+    anomalies: [],
+  }
+  const { violations, reordered } = checkDelayed(history, () => hasFailed)
+  expect([violations.length, reordered]).toEqual([1 - excused, excused])
 })

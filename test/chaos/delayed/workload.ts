@@ -10,6 +10,8 @@ import { checkDelayed } from './checker.ts'
 
 /** Messages with the longest delay are accepted before a fault and fall due during it, or the other way round. */
 const DELAYS_SECONDS = [1, 2, 5]
+/** A range can lack a leader for this long after a fault. */
+const RECOVERY_MS = 15_000
 const TOPICS = DELAYS_SECONDS.map((seconds) => `$delayed/${seconds}/delayed/after-${seconds}`)
 const PUBLISH_EVERY_MS = 50
 /** Maximum publishes in flight per client. */
@@ -23,9 +25,11 @@ const ANSWER_MS_MAX = 60_000
 export class DelayedWorkload {
   readonly #history = newHistory()
   readonly #checker: ChaosChecker
+  readonly #cluster: Cluster
   readonly #random: Random
   readonly #publishers: Publisher[]
   readonly #subscribers: Subscriber[]
+  #reordered = 0
   #timer: NodeJS.Timeout | undefined
 
   constructor(cluster: Cluster, checker: ChaosChecker, seed: number) {
@@ -44,6 +48,7 @@ export class DelayedWorkload {
       },
     })
     this.#checker = checker
+    this.#cluster = cluster
     this.#random = random
     this.#publishers = [0, 1, 2].map(
       (i) => new Publisher({ ...optionsOf('publisher', i), topics: TOPICS, window: WINDOW }),
@@ -60,6 +65,7 @@ export class DelayedWorkload {
 
   get counts(): Record<string, number> {
     return {
+      delayedReordered: this.#reordered,
       delayedAcknowledged: this.#publishers.reduce((sum, { acknowledged }) => sum + acknowledged, 0),
       delayedDeliveries: this.#history.deliveries.length,
     }
@@ -102,7 +108,11 @@ export class DelayedWorkload {
 
   /** Checks the whole history, and reports each violation. */
   verify(): void {
-    for (const detail of checkDelayed(this.#history)) this.#checker.report('delayed', '-', detail)
+    const failed = (fromMs: number, untilMs: number) =>
+      this.#cluster.faultLog.between(fromMs - RECOVERY_MS, untilMs).length > 0
+    const { violations, reordered } = checkDelayed(this.#history, failed)
+    this.#reordered = reordered
+    for (const detail of violations) this.#checker.report('delayed', '-', detail)
   }
 
   end(): void {

@@ -115,7 +115,10 @@ export class Publisher extends ReconnectingClient {
   }
 
   protected connected(): void {
-    for (const [messageId, message] of this.#inFlight) this.#transmit(messageId, message, true)
+    for (const [messageId, message] of this.#inFlight) {
+      message.wasResent = true
+      this.#transmit(messageId, message, true)
+    }
   }
 
   protected receive(packet: Packet): void {
@@ -178,7 +181,12 @@ export class Subscriber extends ReconnectingClient {
       this.send({ cmd: 'pubcomp', messageId })
     } else if (packet.cmd === 'publish') {
       const isResent = packet.qos === 2 && this.#unreleased.has(messageId)
-      if (!isResent) this.#receiver.arrivals.push({ topic: packet.topic, sequence: Number(packet.payload.toString()) })
+      if (!isResent)
+        this.#receiver.arrivals.push({
+          topic: packet.topic,
+          sequence: Number(packet.payload.toString()),
+          dup: packet.dup,
+        })
       if (packet.qos === 2) this.#unreleased.add(messageId)
       this.send({ cmd: packet.qos === 2 ? 'pubrec' : 'puback', messageId })
     }

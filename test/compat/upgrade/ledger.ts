@@ -7,13 +7,15 @@ export interface Published {
   qos: 1 | 2
   /** A refused message may or may not arrive. A forbidden one, such as a withdrawn will, must not. */
   outcome: 'pending' | 'acknowledged' | 'refused' | 'forbidden'
+  /** Whether its publisher sent it again after a reconnect. At QoS 1, that is a new message. */
+  wasResent?: boolean
 }
 
 export interface Receiver {
   name: string
   /** False for a `$share` group, whose members receive in parallel. */
   ordered: boolean
-  arrivals: { topic: string; sequence: number }[]
+  arrivals: { topic: string; sequence: number; dup: boolean }[]
 }
 
 const keyOf = ({ topic, sequence }: { topic: string; sequence: number }) => `${topic} #${sequence}`
@@ -29,7 +31,9 @@ export function violations(published: readonly Published[], { name, ordered, arr
     const message = byKey.get(key)
     if (message === undefined || message.outcome === 'forbidden') found.push(`${name}: unexpected ${key}`)
     else if (seen.has(key)) {
-      if (message.qos === 2) found.push(`${name}: duplicated ${key}`)
+      // A group passes a message on as a new PUBLISH, but a session's retransmission has DUP.
+      const mayRepeat = message.qos === 1 && (arrival.dup || message.wasResent || !ordered)
+      if (!mayRepeat) found.push(`${name}: duplicated ${key}`)
     } else if (ordered && message.outcome === 'acknowledged') {
       const before = highest.get(arrival.topic) ?? 0
       if (arrival.sequence < before) found.push(`${name}: reordered ${key}, after #${before}`)
