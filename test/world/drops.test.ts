@@ -52,6 +52,26 @@ function group(plan: Partial<QueuePlan>): ConsumerRunOptions {
   return { queues, rates: [100], durationMs: 1_500, devices: 2, ackTimeoutSeconds: 0, queueMessagesMax: LARGE_QUEUE }
 }
 
+test('a declared group keeps its order while all workers hang beyond the timeout', { tags: 'long' }, async () => {
+  const hanging: ConsumerPlan = {
+    ...WORKER,
+    script: [
+      [0.1, 'pause'],
+      [0.8, 'resume'],
+    ],
+  }
+  const counts = await runConsumers(1, {
+    ...HEALTHY,
+    ...group({ declared: DECLARED, orderKey: 'topic', consumers: [hanging, hanging] }),
+    ackTimeoutSeconds: 1,
+    rates: [6],
+    burstMs: 500,
+    durationMs: 10_000,
+    devices: 1,
+  })
+  expect(counts.disconnectedAfterTimeout).toBeGreaterThan(0)
+})
+
 describe('a planted bug is caught', { tags: 'long' }, () => {
   test.each<[string, RegExp, () => void, ConsumerRunOptions]>([
     [
@@ -106,7 +126,8 @@ describe('a planted bug is caught', { tags: 'long' }, () => {
       'a crash counts against every job in the window',
       /dead letter: /,
       blameWholeWindow,
-      group({ declared: DECLARED, badJob: 1 }),
+      // Only the first job to use up its attempts becomes a dead letter, so good ones must be ahead of the bad one.
+      group({ declared: DECLARED, badJob: 3, consumers: [{ ...WORKER, workMs: 10, batch: 8 }] }),
     ],
   ])('%s', async (_, violation, plant, where) => {
     onTestFinished(() => void vi.restoreAllMocks())

@@ -41,8 +41,8 @@ export class Consumer extends Subscriber implements ConsumerRecord {
   readonly capacities: Capacity[] = []
   readonly shifts: Shift[] = []
   paused = false
-  /** The times at which a connection ended that this client did not close. */
-  readonly disconnectsMs: number[] = []
+  /** The workers whose connection ended although this client did not close it. */
+  readonly disconnectedWorkers: Worker<string>[] = []
   readonly #options: ConsumerOptions
   readonly #habits: WorkHabits<string>
   #worker: Worker<string> | null = null
@@ -131,7 +131,7 @@ export class Consumer extends Subscriber implements ConsumerRecord {
   }
 
   protected override disconnected(): void {
-    if (this.#closed !== this.connection) this.disconnectsMs.push(this.around.now())
+    if (this.#closed !== this.connection) this.disconnectedWorkers.push(this.#worker!)
     else if (this.#shift.stopped) this.#shift.confirmedMs = this.around.now()
     if (!this.#shift.stopped) {
       // Jobs that were still running are abandoned, so starting them has freed no space.

@@ -56,8 +56,9 @@ function disorderOfKey<Id>(attempts: readonly Attempt<Id>[], rankOf: (attempt: A
 
     while (received < attempts.length && attempts[received]!.receivedMs <= startedMs) held.push(attempts[received++]!)
     held = held.filter((each) => releasedMs(each) > startedMs)
-    const other = held.find((each) => each.worker !== worker)
-    if (other !== undefined) found.push({ kind: 'overlap', attempt, other })
+    // The last job that a worker received is the least likely to have timed out, so an excuse for it hides no other.
+    const lastByWorker = new Map(held.filter((each) => each.worker !== worker).map((each) => [each.worker, each]))
+    for (const other of lastByWorker.values()) found.push({ kind: 'overlap', attempt, other })
   }
   return found
 }

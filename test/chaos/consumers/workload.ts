@@ -6,6 +6,7 @@ import { checkDrops, type Failed, type KeyRecord, type QueueLimits } from './che
 import { Consumer } from './consumer.ts'
 import { checkJobs, type Finding } from './jobs.ts'
 import { isGroup, isStored, joinsLater, type QueuePlan } from './plan.ts'
+import { Timeouts } from './timeouts.ts'
 import { type Attempt, NEVER } from './worker.ts'
 
 export const TENANT = 'consumers'
@@ -63,6 +64,7 @@ export class ConsumerWorkload {
     droppedCutOff: 0,
     droppedWithCleanSession: 0,
     deadLetters: 0,
+    disconnectedAfterTimeout: 0,
   }
   readonly #cluster: ConsumerCluster
   readonly #history = newHistory()
@@ -188,12 +190,10 @@ export class ConsumerWorkload {
 
   /** Checks the windows, the order of processing, the repeats and the dead letters. That needs a clock that never stalls. */
   checkJobs(): Finding[] {
-    const { ackTimeoutSeconds, limits, failed } = this.#cluster
+    const { limits, failed } = this.#cluster
     const { publishes } = this.#history
     return this.#queues.flatMap(({ consumers, ...queue }) => {
-      const { plan } = queue
-      const defaultMs = plan.orderKey !== undefined && !plan.declared ? ORDERED_TIMEOUT_MS : NEVER
-      const timeoutMs = ackTimeoutSeconds && isGroup(plan) ? ackTimeoutSeconds * 1_000 : defaultMs
+      const timeoutMs = this.#timeoutMsOf(queue.plan)
       const shifts = consumers.flatMap((consumer) => consumer.shifts)
       return checkJobs({ ...queue, queueMessagesMax: limits.queueMessagesMax, shifts, publishes, timeoutMs, failed })
     })
@@ -204,7 +204,7 @@ export class ConsumerWorkload {
   }
 
   #verify(): string[] {
-    const { limits, failed, wasMoved } = this.#cluster
+    const { limits, failed } = this.#cluster
     const { publishes, deliveries } = this.#history
     const verdicts = this.#queues.map((queue) => {
       const { plan, consumers, deadLetters } = queue
@@ -230,12 +230,6 @@ export class ConsumerWorkload {
       droppedSlowMember: verdicts.reduce((sum, { slowMember }) => sum + slowMember, 0),
       droppedCutOff: verdicts.reduce((sum, { cutOff }) => sum + cutOff, 0),
     })
-    // Being offline excuses drops, so the broker must not be the cause of it.
-    const disconnects = this.#consumers.flatMap(({ clientId, disconnectsMs }) =>
-      disconnectsMs
-        .filter((ms) => !failed(ms, ms) && !wasMoved?.(clientId, ms))
-        .map((ms) => `disconnected: ${clientId} at ${ms.toFixed(0)} ms`),
-    )
     // Each member of an ordered group receives a publisher's messages in order, unless another member returns some.
     const sessions = this.#queues
       .filter(({ plan, consumers }) => plan.orderKey !== undefined && isStored(plan) && consumers.length === 1)
@@ -245,7 +239,32 @@ export class ConsumerWorkload {
       // `checkDrops` and `checkJobs` require a reason for each of these, and count them.
       .filter(({ kind }) => kind !== 'lost' && kind !== 'passed-on')
       .map(({ kind, session, detail }) => `${kind}: ${detail} (${session})`)
-    return [...verdicts.flatMap(({ violations }) => violations), ...disconnects, ...others]
+    return [...verdicts.flatMap(({ violations }) => violations), ...this.#wrongDisconnects(), ...others]
+  }
+
+  /** Being offline excuses drops, so the broker must not be the cause of it. */
+  #wrongDisconnects(): string[] {
+    const { failed, wasMoved } = this.#cluster
+    const violations: string[] = []
+    this.counts.disconnectedAfterTimeout = 0
+    for (const { plan, consumers, attempts } of this.#queues) {
+      const timeouts = plan.declared && new Timeouts(attempts, this.#timeoutMsOf(plan))
+      for (const { clientId, disconnectedWorkers } of consumers) {
+        for (const worker of disconnectedWorkers) {
+          const { endedMs } = worker
+          if (failed(endedMs, endedMs) || wasMoved?.(clientId, endedMs)) continue
+          if (timeouts?.explainsEndOf(worker)) this.counts.disconnectedAfterTimeout++
+          else violations.push(`disconnected: ${clientId} at ${endedMs.toFixed(0)} ms`)
+        }
+      }
+    }
+    return violations
+  }
+
+  #timeoutMsOf(plan: QueuePlan): number {
+    const { ackTimeoutSeconds } = this.#cluster
+    if (ackTimeoutSeconds && isGroup(plan)) return ackTimeoutSeconds * 1_000
+    return plan.orderKey === undefined ? NEVER : ORDERED_TIMEOUT_MS
   }
 
   #keysOf({ plan: { orderKey }, consumers }: Queue): KeyRecord[] {
@@ -268,13 +287,20 @@ export class ConsumerWorkload {
   }
 
   /** Whether a missing message may have ended with a clean session, or with a node that held it only in memory. */
-  #endedWithCleanSession({ plan, consumers }: Queue, { id, qos, outcome, sentMs, answeredMs }: Publish): boolean {
+  #endedWithCleanSession({ plan, consumers, attempts }: Queue, publish: Publish): boolean {
+    const { id, qos, outcome, sentMs, answeredMs } = publish
     if (outcome !== 'ok' || plan.declared || consumers.some(({ consumed }) => consumed.has(id))) return false
     const { failed } = this.#cluster
     if (!isStored(plan) && failed(sentMs, answeredMs!)) return true
     return consumers.some(({ plan: member, shifts, got }) => {
       if (!member.transient) return false
-      if (!isGroup(plan)) return sentMs < shifts.at(-1)!.subscribedMs
+      if (!isGroup(plan)) {
+        const shift = shifts.findLast(({ subscribedMs }) => subscribedMs <= sentMs)
+        if (shift === shifts.at(-1)) return false
+        // If the session received a later message instead, its end did not lose this one.
+        const later = this.#idsAfter(publish)
+        return got.has(id) || !attempts.some((attempt) => attempt.worker === shift?.worker && later.has(attempt.id))
+      }
       return shifts.some(({ worker: { endedMs }, stopped }) => {
         if (endedMs === NEVER) return false
         if (!isStored(plan) && endedMs > sentMs && failed(endedMs, endedMs)) return true
@@ -285,6 +311,14 @@ export class ConsumerWorkload {
         return qos === 2 && member.qos === 2 && mayBeSent
       })
     })
+  }
+
+  /** Returns the messages that must arrive after this one. */
+  #idsAfter({ publisher, topic, qos, number }: Publish): Set<string> {
+    const later = this.#history.publishes.filter(
+      (each) => each.publisher === publisher && each.topic === topic && each.qos === qos && each.number > number,
+    )
+    return new Set(later.map(({ id }) => id))
   }
 
   #sleep(ms: number): Promise<void> {
