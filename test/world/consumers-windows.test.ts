@@ -229,6 +229,13 @@ test.each(fewerInCi([GROUP, 'data']))('a surge on %s fills batches that a timer 
   expect(trial.done.size).toBe(710)
 })
 
+test.each(['data', GROUP])('batches of 1,000 keep up with 4,000 a second on %s', { tags: 'long' }, async (filter) => {
+  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 10_000 })
+  await trial.connect('c', { filter, batch: 1_000 })
+  await publishBursts(trial, 16_000, 4_000)
+  expect(await trial.msUntil()).toBeLessThan(500)
+})
+
 describe('a slow client leaves a burst in its queue', () => {
   test.each(fewerInCi([1_000, 10_000]))('and gets the newest messages, with a limit of %i', async (limit) => {
     const trial = await ConsumerTrial.start(1, { queueMessagesMax: limit })
