@@ -34,6 +34,7 @@ export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>): Qu
     firstSequence: _first,
     deadLetterBytes: _bytes,
     hasJobRules: _rules,
+    refuses: _refuses,
     members,
     ...shown
   } = report
