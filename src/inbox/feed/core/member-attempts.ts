@@ -206,6 +206,9 @@ export class Attempts implements Participant {
 
   /** Removes an entry from the window, although the client may still acknowledge it. */
   abandon(sequence: number): void {
+    // A dead letter is not sent again, so a long grace period would only stall a client that has omitted its PUBACKs.
+    const shortestMs = this.inFlight.get(sequence)! + (1 + GRACE_TIMEOUTS_MIN) * this.timeoutMs
+    this.#isolation.graceUntilMs = Math.min(this.#isolation.graceUntilMs, shortestMs)
     this.#addCopy(sequence)
     this.inFlight.delete(sequence)
     this.#forget(sequence)
