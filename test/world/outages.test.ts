@@ -175,8 +175,10 @@ describe('workers that omit the PUBACK recover', () => {
   async function check(site: Site, outageMs: number, withinSeconds: number): Promise<void> {
     await site.beginOutage('omit')
     await site.pass(outageMs)
-    await site.recover(withinSeconds)
     expect((await site.dead()).length).toBeLessThanOrEqual(4)
+    await site.recover(withinSeconds)
+    // The first success ends the pause, while another worker's job may still be timing out.
+    expect((await site.dead()).length).toBeLessThanOrEqual(5)
   }
 
   test("under the tenant's timeout", async () => check(await Site.start({ orderKey: 'topic' }, 1), 6_000, 10))
