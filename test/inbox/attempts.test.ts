@@ -121,6 +121,18 @@ describe('attempts', () => {
     expect(group.failures()).toMatchObject([{ deliveries: 2, attempts: 1 }])
   })
 
+  test('make the next dead letter only with a delivery that was sent after the pause', () => {
+    const group = new Group()
+    const begin = (ageMs: number) => group.run({ type: 'begin-pause', key, extension: { ageMs } })
+    expect(begin(0)).toBe('done')
+    group.nowMs += 61_000
+    expect([begin(2_000), begin(500)]).toEqual(['conflict', 'done'])
+    group.nowMs += 5_000
+    group.run({ type: 'end-pause', key })
+    group.nowMs += 1_000
+    expect([begin(2_000), begin(500)]).toEqual(['conflict', 'done'])
+  })
+
   test('have no limit with attemptsMax 0', () => {
     const group = new Group({ attemptsMax: 0 })
     group.put('a')

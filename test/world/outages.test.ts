@@ -18,7 +18,8 @@ const long = { tags: 'long' }
 type Reaction = 'exit' | 'retry' | 'omit'
 type Variant = Partial<GroupSettings> & { version?: 4 | 5; receiveMaximum?: number }
 
-const VARIANTS = (['topic', 'none'] as const).flatMap((orderKey) =>
+const ORDERS = ['topic', 'none'] as const
+const VARIANTS = ORDERS.flatMap((orderKey) =>
   [0, 10].flatMap((ackTimeoutSeconds) =>
     ([4, 5] as const).map((version) => ({ orderKey, ackTimeoutSeconds, version })),
   ),
@@ -54,7 +55,7 @@ class Site {
   }
 
   /** Like the workers of the manual, each runs one job at a time, reconnects meanwhile, and skips the jobs of a closed connection. */
-  startWorkers(reaction: Reaction, count = WORKERS): void {
+  startWorkers(reaction: Reaction, count: number): void {
     const { it } = this.trial
     const sleep = (ms: number) => new Promise<void>((resolve) => void it.world.clock.after(ms, resolve))
     for (let n = 0; n < count; n++) {
@@ -84,8 +85,8 @@ class Site {
     }
   }
 
-  async beginOutage(reaction: Reaction): Promise<void> {
-    this.startWorkers(reaction)
+  async beginOutage(reaction: Reaction, workers = WORKERS): Promise<void> {
+    this.startWorkers(reaction, workers)
     await this.trial.wait(500)
     await this.publish(300)
     this.isDown = true
@@ -175,10 +176,8 @@ describe('workers that omit the PUBACK recover', () => {
   async function check(site: Site, outageMs: number, withinSeconds: number): Promise<void> {
     await site.beginOutage('omit')
     await site.pass(outageMs)
-    expect((await site.dead()).length).toBeLessThanOrEqual(4)
     await site.recover(withinSeconds)
-    // The first success ends the pause, while another worker's job may still be timing out.
-    expect((await site.dead()).length).toBeLessThanOrEqual(5)
+    expect((await site.dead()).length).toBeLessThanOrEqual(4)
   }
 
   test("under the tenant's timeout", async () => check(await Site.start({ orderKey: 'topic' }, 1), 6_000, 10))
@@ -187,19 +186,44 @@ describe('workers that omit the PUBACK recover', () => {
   test.each(timed)('after ten minutes: %o', long, async (variant) =>
     check(await Site.start(variant), TEN_MINUTES, 2 * (variant.ackTimeoutSeconds || 60) + 15),
   )
+
+  test.each(ORDERS.flatMap((orderKey) => [1, 20].map((receiveMaximum) => ({ orderKey, receiveMaximum }))))(
+    'within ten timeouts and a reconnect if their Receive Maximum is full: %o',
+    long,
+    async (variant) => {
+      const site = await Site.start({ ackTimeoutSeconds: 2, attemptsMax: 0, ...variant })
+      // The backlog takes another second.
+      site.workMs = 1
+      await check(site, 150_000, 23)
+    },
+  )
+
+  test.each(ORDERS)('without a further dead letter in any partition: %s', long, async (orderKey) => {
+    const site = await Site.start({ orderKey, ackTimeoutSeconds: 2, attemptsMax: 1 })
+    await site.trial.it.world.resolve(divide(site.trial.leader.node!, TENANT, FILTER, 0, 0))
+    await site.beginOutage('omit', 10)
+    await site.pass(40_000)
+    await site.recover(30)
+    expect(await site.dead()).toHaveLength(1)
+  })
 })
 
 test.each(
-  (['topic', 'none'] as const).flatMap((orderKey) =>
-    [1, 3].flatMap((workers) => [1, 100].map((receiveMaximum) => ({ orderKey, workers, receiveMaximum }))),
+  ORDERS.flatMap((orderKey) =>
+    [
+      { workers: 1, jobs: 3, workMs: 3_000 },
+      { workers: 3, jobs: 3, workMs: 3_000 },
+      { workers: 1, jobs: 1, workMs: 4_900 },
+      { workers: 2, jobs: 1, workMs: 8_900 },
+    ].flatMap((load) => [1, 100].map((receiveMaximum) => ({ orderKey, receiveMaximum, ...load }))),
   ),
-)('jobs that take three timeouts finish: %o', long, async ({ workers, ...variant }) => {
+)('jobs that take several timeouts finish: %o', long, async ({ workers, jobs, workMs, ...variant }) => {
   const site = await Site.start({ ackTimeoutSeconds: 1, attemptsMax: 3, ...variant })
-  site.workMs = 3_000
+  site.workMs = workMs
   site.startWorkers('exit', workers)
-  await site.publish(3)
+  await site.publish(jobs)
   const { world } = site.trial.it
-  await world.runUntil(() => site.acknowledged.size === 3, 90_000)
+  await world.runUntil(() => site.acknowledged.size === jobs, 90_000)
   await site.pass(500)
   expect(await site.dead()).toEqual([])
 })

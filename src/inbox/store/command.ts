@@ -471,10 +471,14 @@ export interface MemberFailCommand extends Member {
   extension?: CommandExtension
 }
 
-/** Changes a group's pause between dead letters (feature gate `job-rules`). `begin-pause` is a `conflict` during one. */
+/**
+ * Changes a group's pause between dead letters (feature gate `job-rules`). `begin-pause` is a `conflict` unless the failed
+ * delivery was sent after the previous pause.
+ */
 export interface DeadLetterPauseCommand {
   type: 'begin-pause' | 'end-pause'
   key: Uint8Array
+  extension?: CommandExtension
 }
 
 export interface FailedDelivery {

@@ -40,7 +40,7 @@ export function recordFailures(
     const failure = nextFailure(txn, member, reason, delivery, previous)
     const isExhausted = delivery.wasIsolated && failure.attempts >= attemptsMax
     const isAttempt = failure.attempts > (previous?.attempts ?? 0)
-    const isDead = reason === 'rejected' || (isExhausted && maySetAside(txn, opened, extension, isAttempt))
+    const isDead = reason === 'rejected' || (isExhausted && maySetAside(txn, opened, extension, delivery, isAttempt))
     assignments.delete(sequence)
     member.assigned--
     if (isDead) {
@@ -69,11 +69,12 @@ function maySetAside(
   txn: InboxTxn,
   { group }: GroupContext,
   { checksPause, isPaused }: CommandExtension,
+  { ageMs }: FailedDelivery,
   isAttempt: boolean,
 ): boolean {
   // Commands from before the feature gate `job-rules` know no pause.
   if (!checksPause && isPaused === undefined) return true
-  return isAttempt && (checksPause ? beginPause(group, txn.nowMs) : !isPaused)
+  return isAttempt && (checksPause ? beginPause(group, ageMs, txn.nowMs) : !isPaused)
 }
 
 function nextFailure(

@@ -8,12 +8,14 @@ export interface CommandExtension {
   sentAtQos0: number
   /** In `member-timeout`: the client is still connected, and `member-close` will follow when it leaves. */
   staysConnected: boolean
-  /** In `member-fail`: a job becomes a dead letter only if this partition's pause has ended, and then begins the next. */
+  /** In `member-fail`: a job becomes a dead letter only if it was sent after this partition's pause, and then begins the next. */
   checksPause: boolean
   /** In `member-fail`: the root partition's decision on whether a job may become a dead letter. */
   isPaused: boolean | null
   /** In `member-fail`: the entry stays with its member, unless it becomes a dead letter. */
   keepsAssigned: boolean
+  /** In `begin-pause`: how long ago the failed delivery was sent. */
+  ageMs: number
   /** In `restore`: a group's jobs take their former places in its queue. */
   keepsPlaces: boolean
   /** In `discard`: a backup that was restored into the group before can be restored again. */
@@ -32,7 +34,7 @@ export interface GroupExtension {
   silentConnections: readonly string[]
   /** The length of the latest pause between dead letters. Absent if a job has succeeded since it began. */
   pauseMs: number
-  /** The time at which that pause ends. */
+  /** The time at which that pause ends, or that of the first success since it began. */
   pausedUntilMs: number
   /** The number of jobs that all members have declined, and a lower bound of their sequence numbers. */
   unclaimed: number

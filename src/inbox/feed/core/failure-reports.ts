@@ -36,7 +36,10 @@ export class FailureReports {
     if (!this.#environment.isOpen(JOB_RULES) || command.reason === 'rejected') outbox.propose(command)
     else if (this.#root === this) outbox.propose(extended(command, { checksPause: true }))
     else if (!isLastAttempt) outbox.propose(extended(command, { isPaused: true }))
-    else this.#waiting.set(outbox.propose({ type: 'begin-pause', key: this.#root.#key }), command)
+    else {
+      const { ageMs } = command.deliveries.find(({ wasIsolated }) => wasIsolated)!
+      this.#waiting.set(outbox.propose({ type: 'begin-pause', key: this.#root.#key, extension: { ageMs } }), command)
+    }
   }
 
   /** Handles the outcome of a `begin-pause`. If it is unknown, the job stays queued. */

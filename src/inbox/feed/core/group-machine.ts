@@ -711,7 +711,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.tick(nowMs)
     if (overdue.action === 'keep') {
       if (this.#config.environment.isOpen(JOB_RULES)) return this.#fail('ack-timeout', overdue.deliveries, true)
-      return this.#repeat(overdue.deliveries[0].sequence, false)
+      return this.#repeat(overdue.deliveries[0].sequence, false, nowMs)
     }
     this.outbox.push({ type: 'timed-out', count: overdue.deliveries.length })
     this.#fail('ack-timeout', overdue.deliveries)
@@ -719,8 +719,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (overdue.isSilent) this.outbox.startTimer('pause', this.#timeoutMs)
   }
 
-  #repeat(sequence: number, isRecorded: boolean): void {
-    const entry = this.#attempts!.repeat(sequence, isRecorded, this.#options.credit)
+  #repeat(sequence: number, isRecorded: boolean, nowMs: number): void {
+    const entry = this.#attempts!.repeat(sequence, isRecorded, this.#options.credit, nowMs)
     if (entry !== null) this.outbox.push({ type: 'deliver', entries: [entry] })
   }
 
@@ -749,7 +749,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (extension?.keepsAssigned) {
       const { sequence } = deliveries[0]!
       if (!this.isOnline || !this.#consumer.inFlight.has(sequence)) return
-      if (response !== 'dropped') return this.#repeat(sequence, failed !== null)
+      if (response !== 'dropped') return this.#repeat(sequence, failed !== null, nowMs)
       this.#assigned.delete(sequence)
       this.#attempts!.abandon(sequence)
       this.outbox.wantsRun = true

@@ -17,11 +17,10 @@ import type { Isolation, Participant } from './isolation.ts'
 
 /** A silent client is disconnected after this many timeouts in a row that are no attempt of any job. */
 const FUTILE_TIMEOUTS_MAX = 4
-/** A grace period lasts one timeout for each earlier failure of its entry, within these bounds. */
-const GRACE_TIMEOUTS_MIN = 8
-const GRACE_TIMEOUTS_MAX = 64
+/** The length of a grace period. It limits both a slow job and the stall of a client whose Receive Maximum is full. */
+const GRACE_TIMEOUTS = 8
 /** The store takes a key from a member only after this many timeouts. Its node has disconnected it long before. */
-export const HANDOVER_TIMEOUTS = 2 * GRACE_TIMEOUTS_MAX
+export const HANDOVER_TIMEOUTS = 16 * GRACE_TIMEOUTS
 /** The silence that lifts an entry's first isolation, its factor for each further one, and its maximum. */
 const FIRST_SILENCE_MS = 10_000
 const SILENCE_FACTOR = 6
@@ -45,6 +44,8 @@ export class Attempts implements Participant {
   readonly #failures = new Map<number, Failure>()
   /** Since when each skipped entry in flight has been skipped. */
   readonly #skippedMs = new Map<number, number>()
+  /** When each entry in flight was last sent again in a grace period. */
+  readonly #repeatedMs = new Map<number, number>()
   /** The deliveries that have timed out, and that the client may still acknowledge. */
   readonly #abandoned = new Map<number, { copies: number; wasSkipped: boolean }>()
   /** The latest suspect that was sent alone, until it is acknowledged. `timedOutMs` is null before its grace period. */
@@ -171,8 +172,7 @@ export class Attempts implements Participant {
     const lacksPlaces = this.lostPlaces + overdue.length > receiveMaximum / 2
     if (lacksPlaces || (isOrdered && overdue.length > 0) || this.#futileTimeouts >= FUTILE_TIMEOUTS_MAX) {
       if (alone?.timedOutMs !== null || !this.#isToBlame(alone.entry.sequence)) return { action: 'disconnect' }
-      const timeouts = Math.min(Math.max(alone.entry.failure!.deliveries, GRACE_TIMEOUTS_MIN), GRACE_TIMEOUTS_MAX)
-      isolation.graceUntilMs = nowMs + timeouts * this.timeoutMs
+      isolation.graceUntilMs = nowMs + GRACE_TIMEOUTS * this.timeoutMs
       return this.#keep(nowMs)
     }
     if (overdue.length === 0) return null
@@ -195,20 +195,18 @@ export class Attempts implements Participant {
    * Returns an entry in its grace period, which the caller must send again, or null if the client has no place for it.
    * @param isRecorded true if the store has counted the timeout
    */
-  repeat(sequence: number, isRecorded: boolean, receiveMaximum: number): FeedEntry | null {
+  repeat(sequence: number, isRecorded: boolean, receiveMaximum: number, nowMs: number): FeedEntry | null {
     const failure = this.#failures.get(sequence)
     if (failure === undefined || this.#alone?.entry.sequence !== sequence) return null
     if (isRecorded) this.#failures.set(sequence, { ...failure, deliveries: failure.deliveries + 1 })
     if (this.#consumer.held + this.lostPlaces >= receiveMaximum) return null
     this.#addCopy(sequence)
+    this.#repeatedMs.set(sequence, nowMs)
     return { ...this.#alone.entry }
   }
 
   /** Removes an entry from the window, although the client may still acknowledge it. */
   abandon(sequence: number): void {
-    // A dead letter is not sent again, so a long grace period would only stall a client that has omitted its PUBACKs.
-    const shortestMs = this.inFlight.get(sequence)! + (1 + GRACE_TIMEOUTS_MIN) * this.timeoutMs
-    this.#isolation.graceUntilMs = Math.min(this.#isolation.graceUntilMs, shortestMs)
     this.#addCopy(sequence)
     this.inFlight.delete(sequence)
     this.#forget(sequence)
@@ -257,7 +255,8 @@ export class Attempts implements Participant {
 
   #describe(sequence: number, wasIsolated: boolean, hasStalled: boolean, nowMs: number): FailedDelivery {
     const earlier = this.#failures.get(sequence)?.deliveries ?? 0
-    const ageMs = Math.max(0, Math.ceil(nowMs - this.inFlight.get(sequence)!))
+    const sentMs = this.#repeatedMs.get(sequence) ?? this.inFlight.get(sequence)!
+    const ageMs = Math.max(0, Math.ceil(nowMs - sentMs))
     if (wasIsolated && this.#alone !== null) this.#alone.attempts++
     return { sequence, earlier, ageMs, wasIsolated, hasStalled, isSingledOut: false }
   }
@@ -271,6 +270,7 @@ export class Attempts implements Participant {
   #forget(sequence: number): void {
     if (this.#failures.size > 0) this.#failures.delete(sequence)
     if (this.#skippedMs.size > 0) this.#skippedMs.delete(sequence)
+    if (this.#repeatedMs.size > 0) this.#repeatedMs.delete(sequence)
     this.#isolation.release(this, sequence)
   }
 }
