@@ -227,3 +227,16 @@ test.each(
   await site.pass(500)
   expect(await site.dead()).toEqual([])
 })
+
+test.each(ORDERS.flatMap((orderKey) => [1, 3].map((workers) => ({ orderKey, workers }))))(
+  'a job of 30 timeouts finishes if its attempts are unlimited: %o',
+  long,
+  async ({ orderKey, workers }) => {
+    const site = await Site.start({ orderKey, ackTimeoutSeconds: 1, attemptsMax: 0, version: 4 })
+    site.workMs = 30_000
+    site.startWorkers('exit', workers)
+    await site.publish(1)
+    await site.pass(100_000)
+    expect(site.acknowledged.size).toBe(1)
+  },
+)

@@ -19,8 +19,10 @@ import type { Isolation, Participant } from './isolation.ts'
 const FUTILE_TIMEOUTS_MAX = 4
 /** The length of a grace period. It limits both a slow job and the stall of a client whose Receive Maximum is full. */
 const GRACE_TIMEOUTS = 8
+/** A job that has outlasted a grace period gets this long, provided that its client has places for the copies. */
+const LONG_GRACE_TIMEOUTS = 64
 /** The store takes a key from a member only after this many timeouts. Its node has disconnected it long before. */
-export const HANDOVER_TIMEOUTS = 16 * GRACE_TIMEOUTS
+export const HANDOVER_TIMEOUTS = 2 * LONG_GRACE_TIMEOUTS
 /** The silence that lifts an entry's first isolation, its factor for each further one, and its maximum. */
 const FIRST_SILENCE_MS = 10_000
 const SILENCE_FACTOR = 6
@@ -202,6 +204,10 @@ export class Attempts implements Participant {
     if (this.#consumer.held + this.lostPlaces >= receiveMaximum) return null
     this.#addCopy(sequence)
     this.#repeatedMs.set(sequence, nowMs)
+    if (this.#alone.entry.failure!.stalls > GRACE_TIMEOUTS) {
+      const latestMs = this.inFlight.get(sequence)! + LONG_GRACE_TIMEOUTS * this.timeoutMs
+      this.#isolation.graceUntilMs = Math.min(latestMs, nowMs + GRACE_TIMEOUTS * this.timeoutMs)
+    }
     return { ...this.#alone.entry }
   }
 
