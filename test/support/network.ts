@@ -8,37 +8,44 @@ const BRIDGE = 'fmqb'
 const SPACE = 'fmqn'
 /** The number of /24 subnets in 10.64.0.0/10. */
 const SUBNETS = 2 ** 14
+/** The distance between the subnets that one process tries. It is odd, so the tries do not repeat. */
+const SUBNET_STRIDE = 4_099
+const SUBNET_TRIES_MAX = 64
 const FORWARDER_SOURCE = resolve('test/support/slow-network.c')
 /** Sets the host name `$1` and the hosts file `$2`, then runs the remaining arguments in the same process. */
 const ENTER_HOST = 'hostname "$1" && mount --bind "$2" /etc/hosts && shift 2 && exec "$@"'
+
+/** What a host's own name resolves to on that host. */
+export type OwnName = 'loopback' | 'address'
 
 /**
  * Network namespaces on a local bridge, each with one address that this process can also reach. A cut silently drops
  * one direction, by sending to an unused MAC address. Delayed paths are routed through a helper process.
  */
 export class Network {
-  readonly #run = process.pid % SUBNETS
+  readonly #run = createBridge()
   readonly #count: number
+  readonly #family: 4 | 6
+  /** The last part of each namespace's address. */
+  readonly #numbers: number[]
   readonly #containers = new Map<number, string>()
   #forwarder: ChildProcess | null = null
-  #hosts: { readonly directory: string; readonly names: readonly string[] } | null = null
+  #hosts: { readonly directory: string; readonly names: readonly string[]; readonly ownName: OwnName } | null = null
 
   /** Returns why namespaces are unavailable on this machine, or null if they work. */
   static unavailableReason(): string | null {
     if (process.platform !== 'linux' || process.getuid?.() !== 0) return 'needs root on Linux'
-    const network = new Network(1)
     try {
-      network.#open()
+      Network.open(1).end()
       return null
     } catch (error) {
       return (error as Error).message
-    } finally {
-      network.end()
     }
   }
 
-  static open(count: number): Network {
-    const network = new Network(count)
+  /** With `family` 6, only loopback has IPv4. Containers, iptables, delays and further addresses need `family` 4. */
+  static open(count: number, family: 4 | 6 = 4): Network {
+    const network = new Network(count, family)
     try {
       network.#open()
       return network
@@ -48,8 +55,10 @@ export class Network {
     }
   }
 
-  private constructor(count: number) {
+  private constructor(count: number, family: 4 | 6) {
     this.#count = count
+    this.#family = family
+    this.#numbers = Array.from({ length: count }, (_, index) => index + 1)
   }
 
   /** Returns the command prefix that runs a program in the namespace. */
@@ -65,9 +74,9 @@ export class Network {
    * Gives the programs that `prefix` starts from now on a host name, and an /etc/hosts that lists all the names. As on
    * Debian, a host's own name resolves to 127.0.1.1, unless `ownName` is 'address'.
    */
-  nameHosts(names: readonly string[], ownName: 'loopback' | 'address' = 'loopback'): void {
+  nameHosts(names: readonly string[], ownName: OwnName = 'loopback'): void {
     const directory = this.#hosts?.directory ?? mkdtempSync(join(tmpdir(), 'flockmq-hosts-'))
-    this.#hosts = { directory, names }
+    this.#hosts = { directory, names, ownName }
     for (const own of names) {
       const lines = names.map(
         (name, index) => `${name === own && ownName === 'loopback' ? '127.0.1.1' : this.address(index)} ${name}\n`,
@@ -128,12 +137,27 @@ export class Network {
   }
 
   address(index: number): string {
-    return `${this.#subnet}.${index + 1}`
+    return this.#addressOf(this.#numbers[index]!)
+  }
+
+  /** Gives the namespace an address that none has had. Running programs see it in their /etc/hosts too. */
+  renumber(index: number): void {
+    const number = Math.max(...this.#numbers) + 1
+    if (number >= 253) throw new Error('The subnet has no unused address left')
+    ip('-n', this.#space(index), 'addr', 'flush', 'dev', 'eth0', 'scope', 'global')
+    this.#numbers[index] = number
+    ip('-n', this.#space(index), ...this.#addAddress(this.address(index), 'eth0'))
+    if (this.#hosts !== null) this.nameHosts(this.#hosts.names, this.#hosts.ownName)
+  }
+
+  /** Connects the namespace to the bridge, or disconnects it, so that it neither responds nor resets connections. */
+  plug(index: number, isPlugged: boolean): void {
+    ip('link', 'set', this.#near(index), ...(isPlugged ? ['master', this.#bridge] : ['nomaster']))
   }
 
   /** The address at which the namespaces reach this process. */
   get outsideAddress(): string {
-    return `${this.#subnet}.254`
+    return this.#addressOf(254)
   }
 
   /** Moves a further address to the namespace, as the failover of a virtual IP address does. Returns that address. */
@@ -200,7 +224,15 @@ export class Network {
     spawnSync('ip', ['link', 'del', this.#bridge])
   }
 
-  /** A subnet of 10.64.0.0/10 chosen by process id, so that concurrent runs do not collide. */
+  #addressOf(number: number): string {
+    return this.#family === 4 ? `${this.#subnet}.${number}` : `fd66:6d71:${(this.#run + 1).toString(16)}::${number}`
+  }
+
+  /** Returns the arguments of `ip`. Without `nodad`, an IPv6 address is unusable for its first second. */
+  #addAddress(address: string, device: string): string[] {
+    return ['addr', 'add', 'dev', device, ...(this.#family === 4 ? [`${address}/24`] : [`${address}/64`, 'nodad'])]
+  }
+
   get #subnet(): string {
     return `10.${64 + (this.#run >> 8)}.${this.#run & 255}`
   }
@@ -218,8 +250,7 @@ export class Network {
   }
 
   #open(): void {
-    ip('link', 'add', this.#bridge, 'type', 'bridge')
-    ip('addr', 'add', `${this.outsideAddress}/24`, 'dev', this.#bridge)
+    ip(...this.#addAddress(this.outsideAddress, this.#bridge))
     ip('link', 'set', this.#bridge, 'up')
     for (let index = 0; index < this.#count; index++) {
       const [space, near] = [this.#space(index), this.#near(index)]
@@ -227,9 +258,25 @@ export class Network {
       ip('link', 'add', near, 'type', 'veth', 'peer', 'name', 'eth0', 'netns', space)
       ip('link', 'set', near, 'master', this.#bridge)
       ip('link', 'set', near, 'up')
-      ip('-n', space, 'addr', 'add', `${this.address(index)}/24`, 'dev', 'eth0')
+      ip('-n', space, ...this.#addAddress(this.address(index), 'eth0'))
       ip('-n', space, 'link', 'set', 'eth0', 'up')
       ip('-n', space, 'link', 'set', 'lo', 'up')
+    }
+  }
+}
+
+/**
+ * Creates a bridge with an unused number, and returns the number. It also selects the subnet and the names of the
+ * namespaces, so that networks do not collide. Without a fixed MAC address, a bridge changes it with its ports.
+ */
+function createBridge(): number {
+  for (let tries = 0; ; tries++) {
+    const run = (process.pid + tries * SUBNET_STRIDE) % SUBNETS
+    try {
+      ip('link', 'add', `${BRIDGE}${run}`, 'address', '02:00:00:00:00:fe', 'type', 'bridge')
+      return run
+    } catch (error) {
+      if (tries === SUBNET_TRIES_MAX || !/File exists/.test((error as Error).message)) throw error
     }
   }
 }

@@ -411,7 +411,7 @@ export class NodeProcess {
 let deathSignal: string[] | undefined
 
 /** Returns a prefix that makes Linux kill a node when this process ends, even by SIGKILL. Empty without `setpriv`. */
-function diesWithParent(): string[] {
+export function diesWithParent(): string[] {
   const prefix = ['/usr/bin/setpriv', '--pdeathsig', 'KILL']
   deathSignal ??= spawnSync(prefix[0]!, [...prefix.slice(1), 'true']).status === 0 ? prefix : []
   return deathSignal
