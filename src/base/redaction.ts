@@ -26,3 +26,21 @@ export function maskUrls(value: unknown): unknown {
 function maskQuery(text: string): string {
   return text.replaceAll(/([?&#])([^=&#]*=(?=[^=&#]))?[^&#]*/g, `$1$2${MASK}`)
 }
+
+/**
+ * Reduces each URL in a text to its scheme, host and port. Any other part may be a credential, however short it is. A URL
+ * ends at white space. If an `@` follows the start of the path, the host is masked too, because it may be a user name.
+ */
+export function reduceUrls(text: string): string {
+  return text.replaceAll(/:\/\/(\S+)/g, (_, all: string) => {
+    const punctuation = /["'`)>,.;:]{0,4}$/.exec(all)![0]
+    return `://${hostOf(all.slice(0, all.length - punctuation.length))}${punctuation}`
+  })
+}
+
+/** @param rest what follows the `://` of a URL */
+function hostOf(rest: string): string {
+  const [authority = ''] = rest.split(/[/\\?#]/, 1)
+  if (rest.includes('@', authority.length)) return MASK
+  return /^(\[[\da-f:.]*\]|[\p{L}\p{N}_.*-]*)(:\d+\b)?/iu.exec(authority.slice(authority.lastIndexOf('@') + 1))![0]
+}

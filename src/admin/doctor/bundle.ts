@@ -1,4 +1,5 @@
 /** Assembles the support bundle, and bounds its size. */
+import { reduceUrls } from '../../base/redaction.ts'
 import type { DoctorReport } from './report.ts'
 
 const MIB = 1024 * 1024
@@ -8,7 +9,10 @@ const NODES_BYTES_MAX = 24 * MIB
 
 const CONTENTS =
   'Contains addresses, host names, file paths, rules, client ids, topics, and the names of tenants and users. ' +
-  'Contains no passwords, tokens, keys or message payloads.'
+  'Contains no passwords, tokens, keys or message payloads, and of a URL only the scheme and host.'
+
+/** The fields whose text may start with a URL, and then go on. */
+const SENTENCES = ['message', 'msg', 'error', 'reason']
 
 /** Sections such as `status` and `metrics`. */
 export type BundlePart = Record<string, unknown>
@@ -23,7 +27,30 @@ export interface Bundle {
 
 export function bundleOf(report: DoctorReport, cluster: BundlePart, nodes: BundlePart[], nowMs: number): Bundle {
   const createdAt = new Date(nowMs).toISOString()
-  return { contents: CONTENTS, createdAt, report, cluster: JSON.parse(encodePart(cluster, PART_BYTES_MAX)), nodes }
+  const bundle = {
+    contents: CONTENTS,
+    createdAt,
+    report,
+    cluster: JSON.parse(encodePart(cluster, PART_BYTES_MAX)),
+    nodes,
+  }
+  return withReducedUrls(bundle)
+}
+
+/** Reduces the URLs in all keys and values. It runs on the whole bundle, because nodes of older releases keep paths. */
+export function withReducedUrls<Value>(value: Value, key = ''): Value {
+  if (typeof value === 'string') {
+    // A stack frame is a path in the installation, which Node.js writes as a URL.
+    if (key === 'stack') return reduceUrls(value.replace('file://', '')) as Value
+    // A configured URL may contain spaces.
+    return reduceUrls(
+      !SENTENCES.includes(key) && /^\s*[\w+.-]+:\/\//.test(value) ? value.replaceAll(/\s/g, '') : value,
+    ) as Value
+  }
+  if (Array.isArray(value)) return value.map((item) => withReducedUrls(item, key)) as Value
+  if (typeof value !== 'object' || value === null) return value
+  const entries = Object.entries(value).map(([name, item]) => [reduceUrls(name), withReducedUrls(item, name)])
+  return Object.fromEntries(entries)
 }
 
 export function partBytesMax(nodes: number): number {

@@ -1,5 +1,5 @@
 import { existsSync, writeFileSync } from 'node:fs'
-import type { Bundle } from '../../admin/doctor/bundle.ts'
+import { type Bundle, withReducedUrls } from '../../admin/doctor/bundle.ts'
 import type { DoctorReport } from '../../admin/doctor/report.ts'
 import { EXAMINE_MS_MAX } from '../../admin/doctor/service.ts'
 import type { Problem } from '../../api/problems.ts'
@@ -66,7 +66,8 @@ async function request(target: Target, flags: DoctorFlags): Promise<Examination>
   const call = { to: 'check the cluster', msMax: EXAMINE_MS_MAX + HTTP_MS_MAX, tokenHint }
   if (flags.bundle === undefined) return { report: await apiRequestTo(target, 'GET /doctor', call) }
   const bundle = await apiRequestTo(target, 'GET /doctor/bundle', { ...call, msMax: 2 * call.msMax })
-  return { report: bundle.report, bundle }
+  // The node may run an older release.
+  return { report: bundle.report, bundle: withReducedUrls(bundle) }
 }
 
 function save(path: string, bundle: Bundle): void {

@@ -1,6 +1,7 @@
 import { stdSerializers } from 'pino'
 import { describe, expect, test } from 'vitest'
-import { encodePart } from '../../../src/admin/doctor/bundle.ts'
+import { bundleOf, encodePart } from '../../../src/admin/doctor/bundle.ts'
+import { finding } from '../../../src/admin/doctor/report.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { parseLog } from '../../../src/node/doctor/log-file.ts'
 import { formatPretty } from '../../../src/telemetry/logging.ts'
@@ -47,4 +48,30 @@ test('a large part keeps its small sections and the end of its log, and names wh
   )
   expect(Buffer.byteLength(json)).toBeLessThanOrEqual(500)
   expect(JSON.parse(json)).toEqual({ shortened: ['config', 'log'], version: '1', log: expect.arrayContaining([999]) })
+})
+
+test.each([
+  ['https://hooks.example/t/abc', 'https://hooks.example'],
+  ['postgres://me:p@ss@db:5432/abc?abc', 'postgres://db:5432'],
+  ['wss://[fd00::1]:8084#abc', 'wss://[fd00::1]:8084'],
+  ['http://h\\abc', 'http://h'],
+  ['http://h;key=abc', 'http://h'],
+  ["http://h/it's(abc)x", 'http://h'],
+  ['mqtt://abc:12/3@h', 'mqtt://********'],
+  ['POST "http://h/abc": 404, then http://i:1/abc.', 'POST "http://h": 404, then http://i:1.'],
+])('a bundle reduces %s wherever it appears', (given, expected) => {
+  const partsWith = (text: string) => ({
+    report: { findings: [finding('error', 'config', [], text)], nodes: [], ports: [] },
+    cluster: { error: text },
+    nodes: [{ config: { urls: [text], [text]: 1 }, log: [{ msg: `${text} failed` }] }],
+  })
+  const { report, cluster, nodes } = partsWith(given)
+  expect(bundleOf(report, cluster, nodes, 0)).toMatchObject(partsWith(expected))
+})
+
+test('a bundle keeps stack frames, and no part of a configured path with spaces', () => {
+  const part = { url: 'http://h/a b', stack: ['run (file:///app/main.js:1:2)'] }
+  expect(bundleOf({ findings: [], nodes: [], ports: [] }, {}, [part], 0).nodes).toEqual([
+    { url: 'http://h', stack: ['run (/app/main.js:1:2)'] },
+  ])
 })

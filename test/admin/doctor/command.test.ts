@@ -43,7 +43,7 @@ const CARELESS_PLUGIN = `export default ({ logger }) => ({
 })`
 
 function withEverySecret(address: string, plugin: string): object {
-  const url = `http://${address}/in?key=PLANTED-query`
+  const url = `http://${address}/PLANTED?key=PLANTED-query`
   const headers = ['Authorization: Bearer PLANTED-header']
   const postgres = `postgres://user:PLANTED-url@${address}/db`
   return {
