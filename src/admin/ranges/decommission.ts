@@ -1,5 +1,5 @@
 import { atNextPeriod } from '../../base/aligned-timer.ts'
-import type { Clock } from '../../base/clock.ts'
+import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -90,6 +90,8 @@ const DEAD_MS = 600_000
 /** How long a decommission waits for an election, or for a write to reach the local copy of the cluster metadata. */
 const WAIT_MS_MAX = 5_000
 const WAIT_POLL_MS = 100
+/** How long a request for the progress waits for this node's own removal. It covers {@link EMPTY_CHECKS}. */
+const REMOVAL_MS_MAX = 10_000
 /** Maximum ranges that an error message lists. */
 const LISTED_MAX = 5
 
@@ -105,6 +107,8 @@ export class Decommissioner {
   readonly #forgotten = new UnknownStores()
   /** While this node has no replica of the cluster metadata, it polls for that metadata. This holds the polled copy. */
   #watch: MetaWatch | null = null
+  /** Resolves the requests that wait for this node's own removal. */
+  readonly #awaitingRemoval = new Set<() => void>()
   #polling = false
   #hasDeparted = false
   #stopTimer: (() => void) | null = null
@@ -137,7 +141,8 @@ export class Decommissioner {
     // Look up the node in the cluster metadata before trying gossip. Gossip forgets a node that has been dead for long,
     // although ranges may still list it as holding a replica.
     const id = members.has(nameOrId) ? (nameOrId as NodeId) : names.find(nameOrId)
-    if (gone.has(id)) return { node: names.of(id), id, state: 'gone', plan: null }
+    if (gone.has(id) || (this.#hasDeparted && id === this.#options.self))
+      return { node: names.of(id), id, state: 'gone', plan: null }
     const leaving = members.get(id)?.leaving === true
     return {
       node: names.of(id),
@@ -145,6 +150,20 @@ export class Decommissioner {
       state: leaving ? 'leaving' : 'member',
       plan: this.#named(this.#plan(id, unreachable)),
     }
+  }
+
+  /**
+   * Like {@link info}, but a node that is about to remove itself responds once it has done so. It stops right afterwards,
+   * so no later request could learn the outcome.
+   */
+  async progress(nameOrId: string): Promise<DecommissionInfo> {
+    const { self, clock } = this.#options
+    const info = this.info(nameOrId)
+    if (info.id !== self || info.state !== 'leaving' || !info.plan?.done) return info
+    let wake = () => {}
+    await within(clock, REMOVAL_MS_MAX, new Promise<void>((resolve) => this.#awaitingRemoval.add((wake = resolve))))
+    this.#awaitingRemoval.delete(wake)
+    return this.info(self)
   }
 
   /** Starts a decommission. With `yes`, it proceeds despite warnings such as reduced redundancy. */
@@ -318,7 +337,9 @@ export class Decommissioner {
     const fields = { node: names.of(host), host }
     if (this.#options.isWorker?.(host)) log.info(fields, 'Removed an unused worker process from the cluster')
     else log.info(fields, 'Node decommissioned: removed from the cluster permanently')
-    if (host === self) depart()
+    if (host !== self) return
+    for (const wake of this.#awaitingRemoval) wake()
+    depart()
   }
 
   async #write(command: MetaCommand, node: string): Promise<void> {

@@ -89,7 +89,7 @@ export function rangeRoutes({
       tag: 'cluster',
       summary: "Show the progress of a node's decommission, or what starting one would involve.",
       result: DECOMMISSION,
-      handle: ({ params }) => decommissioner.info(params.node),
+      handle: ({ params }) => decommissioner.progress(params.node),
     }),
     route('POST /decommission/{node}', {
       tag: 'cluster',

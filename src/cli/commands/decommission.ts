@@ -16,6 +16,8 @@ const POLL_MS = 1_000
  */
 const BLOCKED_POLLS_MAX = 15
 const WRITE_MS_MAX = 30_000
+/** How a request fails once a stopping node has closed its API. */
+const STOPPED_CODES = ['ECONNREFUSED', 'ECONNRESET', 'EPIPE']
 
 /** Starts a decommission and waits until the node has left the cluster. With `--cancel`, cancels it instead. */
 export async function decommission(node: string, flags: Flags): Promise<number> {
@@ -37,18 +39,20 @@ export async function decommission(node: string, flags: Flags): Promise<number> 
     }
     await delay(POLL_MS)
     // Poll by node id, because the node's name no longer resolves once it has left the cluster.
-    const next = await poll(flags, info.id)
+    const next = await poll(flags, info)
     if (next === null) return onApiNodeStopped(info)
     info = next
   }
 }
 
 /** Fetches the progress of the decommission. Returns null if the node that serves the API request has stopped. */
-async function poll(flags: Flags, node: string): Promise<DecommissionInfo | null> {
+async function poll(flags: Flags, { id: node, plan }: DecommissionInfo): Promise<DecommissionInfo | null> {
   try {
     return await apiRequest(flags, 'GET /decommission/{node}', { to: 'decommission a node', params: { node } })
   } catch (error) {
     if (error instanceof CommandError && error.exitCode === EXIT.notRunning) return null
+    if (plan?.done && STOPPED_CODES.includes(((error as Error).cause as NodeJS.ErrnoException | undefined)?.code ?? ''))
+      return null
     throw error
   }
 }

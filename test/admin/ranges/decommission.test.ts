@@ -269,3 +269,13 @@ test('a member that neither gossip nor any range names can be decommissioned by 
   await time.run(10_000)
   expect(state.gone.has('F')).toBe(true)
 })
+
+test('a leaving node reports its own removal to a request that came before it', async () => {
+  const { departure, view, time } = world()
+  await departure.begin('nA', false)
+  expect(await departure.progress('A')).toMatchObject({ state: 'leaving' })
+  Object.assign(view, { on: ['B', 'C', 'D'], held: 0 })
+  const progress = departure.progress('A')
+  await time.run(6_000)
+  expect(await progress).toEqual({ node: 'nA', id: 'A', state: 'gone', plan: null })
+})
