@@ -1,13 +1,16 @@
 import { BrokerError } from '../base/errors.ts'
-import type { NodeId } from '../base/ids.ts'
+import { type NodeId, replaceNodeIds } from '../base/ids.ts'
 import type { Member } from '../cluster/member-list.ts'
 import { ID_PREFIX_LENGTH, resolveMembers } from '../cluster/resolve-member.ts'
 
 /** Translates between node ids and the node names that operators use. A worker has the name of its node. */
 export class NodeNames {
   readonly #members: () => readonly Member[]
+  readonly #remembered: (id: string) => string | null
 
-  constructor(members: () => readonly Member[]) {
+  /** @param remembered returns the name of a node that is not among the members, such as a removed one */
+  constructor(members: () => readonly Member[], remembered: (id: string) => string | null = () => null) {
+    this.#remembered = remembered
     this.#members = members
   }
 
@@ -17,7 +20,7 @@ export class NodeNames {
   of(id: string): string {
     const members = this.#members()
     const found = members.find((member) => member.id === id)
-    return found === undefined ? id : displayName(members, found)
+    return found === undefined ? (this.#remembered(id) ?? id) : displayName(members, found)
   }
 
   /** Finds a node by name, id or id prefix (see {@link resolveMembers}). Throws unless exactly one matches. */
@@ -45,7 +48,7 @@ export class NodeNames {
     let named = text
     for (const member of members)
       if (named.includes(member.id)) named = named.replaceAll(member.id, displayName(members, member))
-    return named
+    return replaceNodeIds(named, this.#remembered)
   }
 }
 

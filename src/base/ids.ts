@@ -20,3 +20,10 @@ const TENANT = /^[\p{L}\p{N}_.:@-]{1,64}$/u
 export function isTenantName(name: string): boolean {
   return TENANT.test(name)
 }
+
+const UUID = /\b[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\b/g
+
+/** Replaces each node id in the text for which `nameOf` returns a name. */
+export function replaceNodeIds(text: string, nameOf: (id: string) => string | null): string {
+  return text.replaceAll(UUID, (id) => nameOf(id) ?? id)
+}

@@ -54,6 +54,8 @@ export interface MemberRegistry {
   /** Returns null for a member that is not to be listed. */
   profileOf(id: NodeId): MemberProfile | null
   isRemoved(id: NodeId): boolean
+  /** Returns the last known name of a node or worker, also of one that is not registered. */
+  nameOf?(id: NodeId): string | null
 }
 
 type Gossip = Pick<UnderlayDriver, 'self' | 'cluster' | 'members' | 'member' | 'stateAgeMs'>
@@ -101,6 +103,13 @@ export class MemberDirectory implements MetricSource {
       members.push({ id, rpc: null, state: 'dead', stopped: false, since, incarnation: 0, self: false, ...profile })
     }
     return members.sort((a, b) => compareUtf16(a.name, b.name) || compareUtf16(a.id, b.id))
+  }
+
+  /** Returns a member's name from gossip, or else from this node's disk, so it needs no peer and no quorum. */
+  nameOf(id: string): string | null {
+    const { self } = this.#underlay
+    const record = id === self.id ? self : this.#underlay.member(id as NodeId)
+    return record === null ? (this.registry.nameOf?.(id as NodeId) ?? null) : identityOf(record).name
   }
 
   collect(sink: MetricSink): void {

@@ -66,7 +66,8 @@ type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
 export class ClusterNode {
   /** The nodes of the cluster, without their workers. */
   readonly members = (): readonly Member[] => this.memberList.list().members
-  readonly names = new NodeNames(() => this.memberList.withWorkers())
+  readonly nameOf = (id: string): string | null => this.memberList.nameOf(id)
+  readonly names = new NodeNames(() => this.memberList.withWorkers(), this.nameOf)
   /**
    * The client for the gRPC service `Node` of any cluster member. For a member of an older release without gRPC, it
    * uses the legacy control channel instead.
@@ -127,7 +128,7 @@ export class ClusterNode {
     const nameOf = (host: string): string | null => {
       if (host === context.hostId) return name
       const record = underlay.member(host as NodeId)
-      return record === null ? null : identityOf(record).name
+      return record === null ? (started?.nameOf(host) ?? null) : identityOf(record).name
     }
     const log = memberNameLogger(context.log, nameOf)
     let started: ClusterNode | undefined
@@ -253,11 +254,7 @@ export class ClusterNode {
 
   /** Wraps a logger so that it prints node names instead of ids. */
   withNodeNames(log: Logger): Logger {
-    const { underlay } = this
-    return memberNameLogger(log, (host) => {
-      const record = host === underlay.self.id ? underlay.self : underlay.member(host as NodeId)
-      return record === null ? null : identityOf(record).name
-    })
+    return memberNameLogger(log, this.nameOf)
   }
 
   /** The metric sources of gossip and RPC. */
@@ -347,10 +344,7 @@ export class ClusterNode {
    * this node unready.
    */
   clocks(): HealthReason[] {
-    const nameOf = (id: NodeId): string => {
-      const host = this.underlay.member(id)
-      return host === null ? id : identityOf(host).name
-    }
+    const nameOf = (id: NodeId): string => this.nameOf(id) ?? id
     const { apart, skewed } = this.peers.clocks
     const messages = [
       ...Array.from(apart, ([id, aheadMs]) => describeRefusedClock(nameOf(id), aheadMs)),

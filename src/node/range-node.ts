@@ -47,6 +47,7 @@ import { SCRUB_INTERVAL_MS } from '../kv/store/scrub/contract.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import type { Peers } from '../rpc/index.ts'
+import { damageReportOf } from './repair/plan.ts'
 import { ClusterSettings } from './settings/cluster-settings.ts'
 import type { SettingsReport } from './settings/report.ts'
 import { TimelineKeeper } from './timeline-keeper.ts'
@@ -58,6 +59,8 @@ export interface RangeCluster {
   readonly peers: Peers
   /** The incarnation of this process, higher than that of any earlier process of this node. */
   readonly incarnation: number
+  /** Returns a node's name, also if gossip does not know the node. */
+  readonly nameOf?: (id: string) => string | null
 }
 
 export interface RangeNodeOptions {
@@ -581,6 +584,8 @@ export class RangeNode implements MetricSource {
       slowNodes: this.slowNodes,
       meta: () => this.meta.state,
       metadata: this.metadata,
+      nameOf: cluster.nameOf,
+      isInStandby: (id) => damageReportOf(keys, id)?.isStandby === true,
       clock,
       log,
     })

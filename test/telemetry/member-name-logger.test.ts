@@ -21,3 +21,14 @@ test('node ids become names in the message and stay ids in the fields', () => {
     ['info', { hosts: ['i1', 'i2'] }, 'n1 and n2 leave'],
   ])
 })
+
+test('a node that only the fields mention is named there', () => {
+  const id = crypto.randomUUID()
+  const lines: object[] = []
+  const keep = (fields: object) => void lines.push(fields)
+  const log = memberNameLogger({ debug: keep, info: keep, warn: keep, error: keep }, (each) =>
+    each === id ? 'n1' : null,
+  )
+  log.warn({ host: id, reason: `No link with ${id}` }, 'Node fenced')
+  expect(lines).toEqual([{ node: 'n1', host: id, reason: 'No link with n1' }])
+})

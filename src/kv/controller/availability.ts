@@ -9,7 +9,7 @@ export interface NodeView {
   zone: string | null
   /** The advertised RPC address. */
   rpc?: string | null
-  /** The node is reachable by gossip. Its RPC links may still be down. */
+  /** The node is reachable by gossip, and not in standby. Its RPC links may still be down. */
   up: boolean
   /** The node has the `mqtt` role. */
   servesClients: boolean
@@ -43,6 +43,8 @@ export interface AvailabilityView {
   nodes: ReadonlyMap<string, NodeView>
   /** The nodes that are registered in the cluster metadata. */
   members: readonly string[]
+  /** Returns the name of a node that gossip does not know. */
+  nameOf?: ((id: string) => string | null) | undefined
   ranges: readonly RangeState[]
   /** The services for which this node's list of ranges is incomplete, so that some keys belong to no known range. */
   gaps: readonly ServiceName[]
@@ -339,7 +341,9 @@ export class Availability {
   }
 
   #list(ids: readonly string[]): string {
-    const names = ids.map((id) => this.#view.nodes.get(id)?.name ?? id).sort()
+    const { nodes, nameOf } = this.#view
+    // A worker that gossip does not know has the name of its node.
+    const names = [...new Set(ids.map((id) => nodes.get(id)?.name ?? nameOf?.(id) ?? id))].sort()
     const rest = names.length > LISTED_MAX ? ` and ${names.length - LISTED_MAX} more` : ''
     return names.slice(0, LISTED_MAX).join(', ') + rest
   }

@@ -30,6 +30,8 @@ export interface ReadinessOptions {
   slowNodes: Pick<SlowNodes, 'health' | 'refusesClients' | 'isShortOfCpu'>
   meta(): MetaState
   metadata?: Pick<MetadataCopy, 'missing'>
+  nameOf?: ((id: string) => string | null) | undefined
+  isInStandby?: ((id: NodeId) => boolean) | undefined
   clock: Clock
   log: Logger
 }
@@ -222,7 +224,7 @@ export class Readiness implements MetricSource {
   }
 
   #availability(): Availability {
-    const { underlay, storeReports, catalog, meta } = this.#options
+    const { underlay, storeReports, catalog, meta, nameOf } = this.#options
     const { members, gone } = meta()
     const others = underlay.members().filter(({ id, state }) => state !== 'left' && !gone.has(id))
     const nodes = [this.#ownView(others), ...others.map((host) => this.#peerView(host))]
@@ -234,7 +236,7 @@ export class Readiness implements MetricSource {
     const inputs = JSON.stringify([
       storeReports.version,
       nodes.map((node) => [node, [...node.failedLinks], [...node.halted]]),
-      registered,
+      registered.map((id) => [id, nameOf?.(id)]),
       unled.map(({ descriptor: { id, epoch }, stuck }) => [id, epoch, stuck]),
       gaps,
     ])
@@ -247,6 +249,7 @@ export class Readiness implements MetricSource {
       self: underlay.self.id,
       nodes: new Map(nodes.map((node) => [node.id, node])),
       members: registered,
+      nameOf,
       ranges,
       gaps,
     })
@@ -269,7 +272,9 @@ export class Readiness implements MetricSource {
     // A node that gossip suspects still counts as up while its links work, because it will probably refute the
     // suspicion.
     const up = host.state === 'alive' || (host.state === 'suspect' && !this.#isLinkDown(host.id))
-    return this.#viewOf(host, up, decodeReport(this.#options.keys.get(host.id, REPORT)))
+    const view = this.#viewOf(host, up, decodeReport(this.#options.keys.get(host.id, REPORT)))
+    // A node in standby gossips, but has not opened its store, so none of its replicas votes.
+    return up && this.#options.isInStandby?.(host.id) ? { ...view, name: `${view.name} in standby`, up: false } : view
   }
 
   #viewOf(host: MemberRecord, up: boolean, report: NodeReport): NodeView {

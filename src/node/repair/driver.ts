@@ -1,5 +1,4 @@
 import type { Clock } from '../../base/clock.ts'
-import type { NodeId } from '../../base/ids.ts'
 import { overlaps } from '../../kv/engine/bytes.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
 import { compareEpochs } from '../../kv/range/boundary.ts'
@@ -10,8 +9,9 @@ import type { RangeNode } from '../range-node.ts'
 import {
   type Confirmation,
   confirm,
+  DAMAGE_KEY,
   type DamageReport,
-  decodeReport,
+  damageReportOf,
   hasTurn,
   type RepairView,
   rangeObstacle,
@@ -44,8 +44,6 @@ export interface RepairParts {
   clock: Clock
 }
 
-/** The gossip key of a node's {@link DamageReport}. Older releases ignore it. */
-const REPORT = 'damage'
 /** Keeps a report below the 16 KiB maximum of a gossiped value. */
 const RANGES_MAX = 512
 const TICK_MS = 250
@@ -80,6 +78,8 @@ export class RepairDriver {
   wake(): void {
     const { repair, clock } = this.#parts
     if (this.#isStopped || !(repair.isStandby || ['damaged', 'rebuilding'].includes(repair.record.phase))) return
+    // The other nodes count this one towards their quorums until they have the report.
+    if (repair.isStandby) this.#publish()
     this.#cancelTimer ??= clock.after(TICK_MS, () => {
       this.#cancelTimer = null
       if (repair.isStandby) this.#awaitPeers(this.#view())
@@ -97,7 +97,6 @@ export class RepairDriver {
   /** A node without a store has no voters to remove, and needs no turn. */
   #awaitPeers(view: RepairView): void {
     const { repair, restarts } = this.#parts
-    this.#publish()
     this.rollbackVote.publish()
     const resumedWith = repair.standby?.kind === 'rollback' ? this.rollbackVote.decide() : null
     const verdict = confirm(view)
@@ -161,7 +160,7 @@ export class RepairDriver {
     })
     const ids = damaged.slice(0, RANGES_MAX).map(({ descriptor }) => descriptor.id)
     const report = JSON.stringify({ step: this.#step, ranges: ids, isStandby: repair.isStandby } satisfies DamageReport)
-    if (report !== this.#published) cluster.overlay.keys.set(REPORT, Buffer.from(report))
+    if (report !== this.#published) cluster.overlay.keys.set(DAMAGE_KEY, Buffer.from(report))
     this.#published = report
   }
 
@@ -236,8 +235,7 @@ export class RepairDriver {
     const { ranges: unled, gaps } = ranges.catalog.leaderless()
     const local = new Map(ranges.store.ranges().map(({ descriptor }) => [descriptor.id, descriptor]))
     const alive = cluster.underlay.members().filter(({ state }) => state === 'alive')
-    const reportOf = (id: NodeId) => decodeReport<DamageReport>(cluster.overlay.keys.get(id, REPORT), 'ranges')
-    const reports = alive.map(({ id }) => [id, reportOf(id)] as const)
+    const reports = alive.map(({ id }) => [id, damageReportOf(cluster.overlay.keys, id)] as const)
     return {
       self: context.hostId,
       isRegistered: ranges.registered,

@@ -1,4 +1,6 @@
 /** Decides from gossip when a damaged store may be given up. Stale input is safe, because Raft removes the voters. */
+import type { NodeId } from '../../base/ids.ts'
+import type { Keys } from '../../cluster/overlay/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 
 /** What a node with a damaged store gossips. */
@@ -88,4 +90,11 @@ export function decodeReport<Report>(bytes: Uint8Array | null, list: keyof Repor
   } catch {
     return null
   }
+}
+
+/** The gossip key of a node's {@link DamageReport}. */
+export const DAMAGE_KEY = 'damage'
+
+export function damageReportOf(keys: Pick<Keys, 'get'>, id: NodeId): DamageReport | null {
+  return decodeReport<DamageReport>(keys.get(id, DAMAGE_KEY), 'ranges')
 }

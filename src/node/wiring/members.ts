@@ -21,6 +21,7 @@ export function followRegistry(
   const registry: MemberRegistry = {
     ids: () => meta.state.members.keys() as Iterable<NodeId>,
     profileOf: (id) => storedProfile(meta.state, id) ?? guessProfile(id, book.get(id)),
+    nameOf: (id) => (storedProfile(meta.state, id) ?? book.get(id))?.name ?? null,
     isRemoved: (id) => meta.state.gone.has(id),
   }
   cluster.memberList.registry = registry
