@@ -56,6 +56,11 @@ export class RetriedTasks {
     }
   }
 
+  /** Lets the next task with this name start without a retry delay. */
+  forget(name: string): void {
+    this.#tasks.delete(name)
+  }
+
   async #run(name: string, task: Task, run: WantedTask['run']): Promise<void> {
     task.isRunning = true
     try {

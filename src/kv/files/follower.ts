@@ -1,0 +1,265 @@
+import { isDeepStrictEqual } from 'node:util'
+import { type Clock, within } from '../../base/clock.ts'
+import { DeadlineTimer } from '../../base/deadline-timer.ts'
+import { BrokerError, errorMessage, isTemporary } from '../../base/errors.ts'
+import type { Logger } from '../../base/logging.ts'
+import { RetriedTasks, type WantedTask } from '../../base/retried-tasks.ts'
+import type { MetaAccess, MetaSettings } from '../controller/meta-settings.ts'
+import type { SettingChange } from '../meta/index.ts'
+import { META_LIMITS } from '../meta/limits.ts'
+import { decide, defined, type Field, type Fields, type FileRecord, isEmpty, NO_RECORD } from './decide.ts'
+import { encodeFileRecord, fileRecord, hasReported, REPORTED_SECTION, STORED_SETTINGS, sectionOf } from './records.ts'
+
+/** A kind of subject in the configuration file. Its methods read this node's copy of the metadata. */
+export interface FileKind {
+  name: string
+  /** Returns the nodes whose files count. Removed nodes are ignored. */
+  nodes(key: string): Iterable<string>
+  deletes(key: string, field: string, from: Field, to: Field): boolean
+  /** Without a target, the value is stored only in the {@link FileRecord}, and only once the feature gate is open. */
+  target?: FileTarget
+}
+
+/** The records of a kind that stores its values itself, such as streams. */
+export interface FileTarget {
+  section: string
+  noun: string
+  /** Returns why nothing can be stored yet, or null. */
+  blocked(): string | null
+  inForce(key: string): Fields | null
+  /** Whether {@link store} has nothing to do, unless the value changes. */
+  isStored(key: string): boolean
+  /** Stores a value in one write with `changes`. Returns false after a version conflict. */
+  store(key: string, value: Fields, changes: readonly SettingChange[]): Promise<boolean>
+  refused(key: string, reason: string): void
+  /** Whether the file leaves a field as it is, although it has another value. */
+  keeps?(key: string, field: string, from: Field, to: Field): boolean
+  /** Returns what a node's file last said, if the kind's own record has that. */
+  fileOf?(key: string, node: string): Fields | undefined
+  /** While the feature gate is closed: whether a node is known to accept this node's value. */
+  accepts?(key: string, node: string, field: string): boolean
+}
+
+export interface FollowerParts {
+  meta: MetaSettings
+  local: MetaAccess['local']
+  self: string
+  clock: Clock
+  log: Logger
+}
+
+interface Plan {
+  key: string
+  file: Fields | undefined
+  value: Fields | null
+  changes: SettingChange[]
+  isDue: boolean
+}
+
+const CHECK_MS = 500
+/** Maximum compare-and-set attempts in a row. Nodes that start together conflict, as each stores its file. */
+const ATTEMPTS_MAX = 16
+
+/** Stores what this node's file says about one kind, as {@link decide} rules. No timer runs while nothing is due. */
+export class FileFollower {
+  readonly #parts: FollowerParts
+  readonly #kind: FileKind
+  readonly #timer: DeadlineTimer
+  readonly #tasks: RetriedTasks
+  readonly #onSettled: (() => void)[] = []
+  /** Null until the configuration is known, and always in a worker process. */
+  #file: ReadonlyMap<string, Fields> | null = null
+  /** The first or last stored file of this process, and its result. It stands in for a record that the cluster lacks. */
+  readonly #last = new Map<string, Pick<Plan, 'file' | 'value'>>()
+  /** A refused subject is due again after a reload, or when a record of its kind changes. */
+  readonly #refusals = new Map<string, { reason: string; isDue: boolean }>()
+  #unwatch: (() => void) | null = null
+
+  constructor(parts: FollowerParts, kind: FileKind) {
+    const { clock, log } = parts
+    const warning = `Cannot apply a change to a ${kind.target?.noun ?? 'setting'} yet: retrying`
+    this.#parts = parts
+    this.#kind = kind
+    this.#timer = new DeadlineTimer(clock, () => this.#reconcile())
+    this.#tasks = new RetriedTasks({
+      clock,
+      blocked: () => kind.target?.blocked() ?? null,
+      warn: (task, reason) => this.#unwatch && log.warn({ task, reason }, warning),
+      attempted: () => this.recheck(),
+    })
+  }
+
+  /** Sets what the file says, by key. It is stored in the background. */
+  replace(file: ReadonlyMap<string, Fields>): void {
+    if (this.#file === null) for (const [key, fields] of file) this.#last.set(key, { file: fields, value: null })
+    this.#file = new Map(Array.from(file, ([key, fields]) => [key, defined(fields)]))
+    this.#refusals.clear()
+    this.#reconcile()
+  }
+
+  start(): void {
+    const { name, target } = this.#kind
+    const sections = [sectionOf(name), REPORTED_SECTION, target?.section]
+    this.#unwatch ??= this.#parts.local.watch((change) => {
+      const section = change.type === 'setting' ? change.setting.section : 'section' in change ? change.section : null
+      if (section === target?.section) for (const refusal of this.#refusals.values()) refusal.isDue = true
+      if (section === null || sections.includes(section)) this.recheck()
+    })
+    this.#reconcile()
+  }
+
+  stop(): void {
+    this.#unwatch?.()
+    this.#unwatch = null
+    this.#timer.cancel()
+    for (const resolve of this.#onSettled.splice(0)) resolve()
+  }
+
+  recheck(delayMs = 0): void {
+    if (this.#unwatch !== null && this.#file !== null) this.#timer.at(this.#parts.clock.monotonic() + delayMs)
+  }
+
+  /** Waits until the file is stored or refused, for at most `msMax`. */
+  async settled(msMax: number): Promise<void> {
+    if (this.#unwatch === null || this.#due().length === 0) return
+    await within(this.#parts.clock, msMax, new Promise<void>((resolve) => this.#onSettled.push(resolve)))
+  }
+
+  /** Returns the value that this node has yet to store for a subject, or null. */
+  unstored(key: string): Fields | null {
+    const { isDue, value } = this.#plan(key)
+    return isDue ? value : null
+  }
+
+  refusalOf(key: string): string | undefined {
+    return this.#refusals.get(key)?.reason
+  }
+
+  /** Returns the fields that the file sets, but in which it does not prevail. */
+  overruled(key: string): string[] {
+    const { file = {}, value } = this.#plan(key)
+    return Object.keys(file).filter((field) => value !== null && file[field] !== value[field])
+  }
+
+  #plan(key: string): Plan {
+    const { self, meta } = this.#parts
+    const [{ state }, kind] = [meta, this.#kind]
+    const { name, target } = kind
+    const [file, last, isOpen] = [this.#file?.get(key), this.#last.get(key), state.isOpen(STORED_SETTINGS)]
+    const stored = fileRecord(state, name, key)
+    const fileOf = (node: string): Fields | null =>
+      target?.fileOf?.(key, node) ?? stored?.files[node] ?? (hasReported(state, name, node) ? {} : null)
+    const nodes = [...kind.nodes(key)].filter((node) => node !== self && !state.gone.has(node))
+    const current = <Value>(byNode: Readonly<Record<string, Value>>): Record<string, Value> =>
+      Object.fromEntries(Object.entries(byNode).filter(([node]) => !state.gone.has(node)))
+    const { value, origins, files, waiting } = stored ?? NO_RECORD
+    const isUnset = stored === null && [self, ...nodes].every((node) => fileOf(node) !== null)
+    const inForce = target ? target.inForce(key) : isUnset ? {} : value
+    const next = decide(
+      { value: inForce, origins, files: current(files), waiting: current(waiting) },
+      {
+        self,
+        file,
+        before: fileOf(self) ?? last?.file ?? {},
+        others: new Map(nodes.map((node) => [node, fileOf(node)])),
+        deletes: (field, from, to) => kind.deletes(key, field, from, to),
+        keeps: (field, from, to) => target?.keeps?.(key, field, from, to) ?? false,
+        // A value that was in force is not stored twice, or two nodes could keep overwriting each other.
+        accepts: (node, field) =>
+          !isOpen && last?.value?.[field] !== file?.[field] && (target?.accepts?.(key, node, field) ?? false),
+      },
+    )
+    const record = target ? withinFiles(next) : next
+    const kept = isEmpty(record.files) && isEmpty(record.value) ? null : record
+    const isChanged = target !== undefined && !isDeepStrictEqual(inForce ?? {}, next.value ?? {})
+    const changes: SettingChange[] = []
+    if (isOpen && (isChanged || !isDeepStrictEqual(kept, stored))) {
+      const [section, expected] = [sectionOf(name), state.setting(sectionOf(name), key)?.version ?? 0]
+      changes.push({ section, name: key, value: kept && encodeFileRecord(kept), expected })
+    }
+    const isDue = isChanged || changes.length > 0 || target?.isStored(key) === false
+    return { key, file, value: next.value, changes, isDue }
+  }
+
+  #due(): string[] {
+    const { state } = this.#parts.meta
+    const { name, target } = this.#kind
+    if (this.#file === null || !(target || state.isOpen(STORED_SETTINGS))) return []
+    const keysIn = (section = ''): Iterable<string> => state.settings.get(section)?.keys() ?? []
+    const keys = new Set([...this.#file.keys(), ...keysIn(sectionOf(name)), ...keysIn(target?.section)])
+    return [...keys].filter((key) => this.#isDue(key))
+  }
+
+  #isDue(key: string): boolean {
+    return this.#refusals.get(key)?.isDue !== false && this.#plan(key).isDue
+  }
+
+  #reconcile(): void {
+    if (this.#unwatch === null || this.#file === null) return
+    const { meta, self } = this.#parts
+    const { name, target } = this.#kind
+    const due = this.#due()
+    const wanted = new Map<string, WantedTask>()
+    const want = (task: string, keys: string[], store: () => Promise<void>): void => {
+      const run = async (): Promise<void> => {
+        await store()
+        if (!keys.some((key) => this.#isDue(key))) this.#tasks.forget(task)
+      }
+      wanted.set(task, { delayMs: 0, run })
+    }
+    if (target) for (const key of due) want(`store ${key}`, [key], () => this.#storeDefinition(key, target))
+    else if (due.length > 0) want(`store ${name}`, due, () => this.#storeSettings(due))
+    if (due.length === 0 && meta.state.isOpen(STORED_SETTINGS) && !hasReported(meta.state, name, self))
+      wanted.set(`report ${name}`, { delayMs: 0, run: () => this.#report() })
+    this.#tasks.reconcile(wanted)
+    if (due.length === 0) for (const resolve of this.#onSettled.splice(0)) resolve()
+    if (wanted.size > 0) this.recheck(CHECK_MS)
+  }
+
+  async #report(): Promise<void> {
+    const { meta, self } = this.#parts
+    const name = `${this.#kind.name}/${self}`
+    await meta.write('setting', [{ section: REPORTED_SECTION, name, value: Uint8Array.of(1), expected: null }])
+  }
+
+  async #storeSettings(keys: readonly string[]): Promise<void> {
+    for (let at = 0; at < keys.length; at += META_LIMITS.changesMax) {
+      await this.#store(keys.slice(at, at + META_LIMITS.changesMax), (plans) => {
+        const changes = plans.flatMap((plan) => plan.changes)
+        return this.#parts.meta.write('setting', changes)
+      })
+    }
+  }
+
+  async #storeDefinition(key: string, target: FileTarget): Promise<void> {
+    const file = this.#file
+    try {
+      await this.#store([key], ([plan]) => target.store(key, plan!.value ?? {}, plan!.changes))
+      this.#refusals.delete(key)
+    } catch (error) {
+      if (isTemporary(error) || file !== this.#file) throw error
+      const reason = errorMessage(error)
+      if (reason !== this.refusalOf(key)) target.refused(key, reason)
+      this.#refusals.set(key, { reason, isDue: false })
+    }
+  }
+
+  async #store(keys: readonly string[], write: (plans: Plan[]) => Promise<boolean>): Promise<void> {
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      if (!(await this.#parts.meta.catchUp()))
+        throw new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is behind")
+      const plans = keys.map((key) => this.#plan(key)).filter(({ isDue }) => isDue)
+      if (plans.length === 0 || this.#unwatch === null) return
+      if (!(await write(plans))) continue
+      for (const { key, file, value } of plans) this.#last.set(key, { file, value })
+      return
+    }
+    throw new BrokerError('OVERLOADED', `"${keys[0]}" is being changed concurrently`)
+  }
+}
+
+/** Drops the fields that no file sets, because the target's own record has them. */
+function withinFiles(record: FileRecord): FileRecord {
+  const fields = Object.keys(Object.assign({}, ...Object.values(record.files)))
+  return { ...record, value: defined(Object.fromEntries(fields.map((field) => [field, record.value?.[field]]))) }
+}

@@ -1,0 +1,93 @@
+/**
+ * How the cluster metadata stores what the nodes' configuration files say.
+ *
+ *     files:<kind>     <key>           a {@link FileRecord} as JSON
+ *     files-reported   <kind>/<node>   present once the node's first file is recorded completely
+ */
+import { asBuffer } from '../../base/binary.ts'
+import { isMapping } from '../../base/mapping.ts'
+import type { MetaState, Setting } from '../meta/index.ts'
+import type { Field, FileRecord } from './decide.ts'
+
+export const STORED_SETTINGS = 'stored-settings'
+export const REPORTED_SECTION = 'files-reported'
+/** Starts a field that stands for a large or secret value. It is never shown. */
+export const DIGEST_PREFIX = 'sha256:'
+const SECTION_PREFIX = 'files:'
+
+export interface ValueInForce {
+  kind: string
+  key: string
+  field: string
+  /** Null if it is not set, or cannot be shown. */
+  value: NonNullable<Field> | null
+  /** The node whose file supplied it. */
+  origin: string | null
+  /** The nodes whose file has the subject with another value. */
+  differing: string[]
+  /** An edit that would delete data, and the nodes for which it waits. */
+  waiting: { value: NonNullable<Field> | null; nodes: readonly string[] } | null
+}
+
+const decoded = new WeakMap<Setting, FileRecord | null>()
+
+export function sectionOf(kind: string): string {
+  return SECTION_PREFIX + kind
+}
+
+export function hasReported(state: MetaState, kind: string, node: string): boolean {
+  return state.setting(REPORTED_SECTION, `${kind}/${node}`) !== null
+}
+
+export function encodeFileRecord({ value, origins, files, waiting }: FileRecord): Uint8Array {
+  return Buffer.from(JSON.stringify({ value, origins, files, waiting }))
+}
+
+/** Returns null if the record is damaged. The nodes then record their files again. */
+export function decodeFileRecord(bytes: Uint8Array): FileRecord | null {
+  try {
+    const { value, origins, files, waiting }: FileRecord = JSON.parse(asBuffer(bytes).toString())
+    const mappings = [value === null ? {} : value, origins, ...Object.values(files), ...Object.values(waiting)]
+    return mappings.every(isMapping) ? { value, origins, files, waiting } : null
+  } catch {
+    return null
+  }
+}
+
+export function fileRecord(state: MetaState, kind: string, key: string): FileRecord | null {
+  const setting = state.setting(sectionOf(kind), key)
+  if (setting === null) return null
+  if (!decoded.has(setting)) decoded.set(setting, decodeFileRecord(setting.value))
+  return decoded.get(setting)!
+}
+
+/** Lists every field that a file has set, of all kinds. */
+export function valuesInForce(state: MetaState): ValueInForce[] {
+  return [...state.settings].flatMap(([section, settings]) => {
+    if (!section.startsWith(SECTION_PREFIX)) return []
+    const kind = section.slice(SECTION_PREFIX.length)
+    return [...settings.keys()].sort().flatMap((key) => valuesOf(kind, key, fileRecord(state, kind, key)))
+  })
+}
+
+function valuesOf(kind: string, key: string, record: FileRecord | null): ValueInForce[] {
+  if (!record?.value) return []
+  const { value, origins, files, waiting } = record
+  return Object.keys(Object.assign({}, value, ...Object.values(files))).map((field) => {
+    const differs = (node: string): boolean => files[node]?.[field] !== value[field]
+    const editor = Object.keys(waiting).find((node) => waiting[node]![field] && differs(node))
+    return {
+      kind,
+      key,
+      field,
+      value: shown(value[field]),
+      origin: origins[field] ?? null,
+      differing: Object.keys(files).filter(differs),
+      waiting: editor ? { value: shown(files[editor]?.[field]), nodes: waiting[editor]![field]! } : null,
+    }
+  })
+}
+
+function shown(field: Field): ValueInForce['value'] {
+  return String(field).startsWith(DIGEST_PREFIX) ? null : (field ?? null)
+}
