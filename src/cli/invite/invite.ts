@@ -5,6 +5,7 @@ import { printWarnings } from '../commands/config-check.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'
 import { literal } from '../init/config-text.ts'
 import { checkedHost, ownAddresses, shellWord } from '../init/init.ts'
+import { onlyWildcard } from '../init/wildcard.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
 import { show } from '../output.ts'
 import { targetOf } from '../target.ts'
@@ -38,6 +39,11 @@ export async function invite(given: string, flags: InviteFlags): Promise<number>
     { host, addresses: resolved.map(({ address }) => address), tlsNames, portOffset },
     flags,
   )
+  if (loaded.config.cluster.host === '0.0.0.0' && onlyWildcard(resolved.map(({ address }) => address)) === '::') {
+    warnings.push(
+      `${host} resolves only to IPv6, but this node listens on IPv4. If that host has no IPv4, set cluster.advertise to an IPv6 address on every node, restart them, and invite it again`,
+    )
+  }
   const text = encodeInvitation(invitation)
   if (text.length > INVITATION_BYTES_MAX) {
     throw usageError(

@@ -6,6 +6,7 @@ import { parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import { usageError } from '../exit.ts'
 import { literal } from '../init/config-text.ts'
 import { ownAddresses, shellWord } from '../init/init.ts'
+import { adaptWildcards } from '../init/wildcard.ts'
 import type { ConfigFlags } from '../load-config.ts'
 import { printFailure } from '../report-error.ts'
 import { createFiles, type NewFile } from '../write-files.ts'
@@ -38,6 +39,7 @@ export function unpackInvitation(file: string, flags: ConfigFlags): string {
   }
   const content = withPaths(settings, (name) => literal(join(directory, name)))
   content.cluster = Object.assign({ seeds: others }, content.cluster)
+  adaptWildcards(content, ownAddresses())
   const files: NewFile[] = [
     ...invitation.files.map(({ name, base64, isPublic }) => ({ name, text: Buffer.from(base64, 'base64'), isPublic })),
     { name: basename(config), text: HEADER + stringify(content, { lineWidth: 0 }) },
