@@ -23,7 +23,10 @@ export interface HealthReason {
   message: string
 }
 
-/** The `part` of a problem with `rpc.tls`. A node that has one could not rejoin its cluster after a restart. */
+/**
+ * The `part` of a problem with `rpc.tls`. A node that has one could not rejoin its cluster after a restart. A
+ * certificate that is close to its end has this word followed by its configuration key, and prevents no restart.
+ */
 export const CERTIFICATE_PART = 'certificate'
 
 /** The `part` of a fault on the path to a seed or a member. It is a warning, and does not decide readiness. */

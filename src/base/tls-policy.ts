@@ -62,3 +62,6 @@ export function isTls13Suite(entry: string): boolean {
 function withoutNullCiphers(ciphers: string): string {
   return ciphers.split(':').every((entry) => entry === '' || isTls13Suite(entry)) ? ciphers : `${ciphers}:!aNULL:!eNULL`
 }
+
+/** The name of every CA for servers that FlockMQ creates begins with this. */
+export const SERVER_CA_NAME = 'FlockMQ server CA'

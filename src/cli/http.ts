@@ -1,11 +1,14 @@
 import { X509Certificate } from 'node:crypto'
+import { once } from 'node:events'
 import { type ClientRequest, type IncomingMessage, request } from 'node:http'
 import { request as requestOverTls } from 'node:https'
-import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
+import { type ConnectionOptions, checkServerIdentity, connect, type TLSSocket } from 'node:tls'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
 import { systemCas } from '../base/io/system-cas.ts'
 
 const UNTRUSTED_CODES = ['DEPTH_ZERO_SELF_SIGNED_CERT', 'SELF_SIGNED_CERT_IN_CHAIN', 'UNABLE_TO_VERIFY_LEAF_SIGNATURE']
+const DATE_CODES = ['CERT_HAS_EXPIRED', 'CERT_NOT_YET_VALID']
+const HTTPS_PORT = 443
 
 export interface HttpRequest {
   method: string
@@ -21,14 +24,42 @@ export interface HttpRequest {
 
 /**
  * Sends an HTTP or HTTPS request. If `cert` is the node's own certificate, its key is pinned: it need not match the
- * host name or have a CA, and may be a renewal that the node has not loaded yet.
+ * host name or have a CA, and may have expired or be a renewal that the node has not loaded yet.
  */
-export function openHttp(url: string, { cert, body, unverified, ...options }: HttpRequest): Promise<IncomingMessage> {
+export async function openHttp(
+  url: string,
+  { cert, body, unverified, ...options }: HttpRequest,
+): Promise<IncomingMessage> {
+  const given = { ...options, path: rawPath(url) }
+  if (!url.startsWith('https:')) return await send(request(url, { agent: false, ...given }), body)
+  const trust = unverified ? { rejectUnauthorized: false } : trustIn(cert)
+  try {
+    return await send(requestOverTls(url, { agent: false, ...given, ...trust }), body)
+  } catch (error) {
+    if (cert === null || !DATE_CODES.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+    const socket = await connectPinned(new URL(url), cert, options.signal)
+    if (socket === null) throw error
+    return await send(requestOverTls(url, { createConnection: () => socket, defaultPort: HTTPS_PORT, ...given }), body)
+  }
+}
+
+/** Returns a connection if the server has the key of the first certificate in `path`. Nothing is sent before that check. */
+async function connectPinned({ hostname, port }: URL, path: string, signal: AbortSignal): Promise<TLSSocket | null> {
+  const { publicKey } = new X509Certificate(readBoundedFileSync(path, PEM_BYTES_MAX))
+  const host = hostname.replace(/^\[|\]$/g, '')
+  const socket = connect({ host, port: Number(port || HTTPS_PORT), rejectUnauthorized: false })
+  let isPinned = false
+  try {
+    await once(socket, 'secureConnect', { signal })
+    isPinned = socket.getPeerX509Certificate()?.publicKey.equals(publicKey) === true
+    return isPinned ? socket : null
+  } finally {
+    if (!isPinned) socket.destroy()
+  }
+}
+
+function send(sent: ClientRequest, body: HttpRequest['body']): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
-    const given = { ...options, path: rawPath(url), agent: false }
-    const sent: ClientRequest = url.startsWith('https:')
-      ? requestOverTls(url, { ...given, ...(unverified ? { rejectUnauthorized: false } : trustIn(cert)) })
-      : request(url, given)
     sent.on('error', (error) => reject(withTrustAdvice(error)))
     sent.on('response', resolve)
     sent.end(body)

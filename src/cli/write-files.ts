@@ -1,18 +1,7 @@
 /** Writes keys, certificates and secrets so that a reader, or a crash, never sees part of a file. */
-import { randomBytes } from 'node:crypto'
-import {
-  chmodSync,
-  chownSync,
-  linkSync,
-  lstatSync,
-  mkdirSync,
-  realpathSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs'
-import { dirname, join } from 'node:path'
+import { linkSync, lstatSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { replaceAtomically, withTemporary } from '../base/io/atomic-file.ts'
 import { syncDirectory } from '../base/io/sync-directory.ts'
 import { describeFileError } from '../base/io/text-file.ts'
 import { CommandError, EXIT, usageError } from './exit.ts'
@@ -54,34 +43,11 @@ export function createFiles(directory: string, files: readonly NewFile[], advice
   }
 }
 
-/** Replaces a file, or the target of a link. It keeps the mode and the owner, so that the node can still read it. */
 export function replaceFile(path: string, text: string): void {
   try {
-    const target = realpathSync(path)
-    const { mode, uid, gid } = statSync(target)
-    withTemporary(dirname(target), text, 0o600, (temporary) => {
-      try {
-        chownSync(temporary, uid, gid)
-      } catch (error) {
-        // Only root may give a file away. The owner does not matter if every user can read it.
-        if ((mode & 0o004) === 0) throw error
-      }
-      chmodSync(temporary, mode & 0o777)
-      renameSync(temporary, target)
-    })
-    syncDirectory(dirname(target))
+    replaceAtomically(path, text)
   } catch (error) {
     throw new CommandError(EXIT.failed, `Cannot replace "${path}": ${describeFileError(error)}`, { cause: error })
-  }
-}
-
-function withTemporary(directory: string, text: NewFile['text'], mode: number, use: (path: string) => void): void {
-  const path = join(directory, `.flockmq-${randomBytes(6).toString('hex')}.tmp`)
-  try {
-    writeFileSync(path, text, { flag: 'wx', mode, flush: true })
-    use(path)
-  } finally {
-    rmSync(path, { force: true })
   }
 }
 

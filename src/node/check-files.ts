@@ -18,6 +18,7 @@ import { EventBus } from '../events/event-bus.ts'
 import { makeSinks } from '../events/sinks/index.ts'
 import { findFault } from '../mqtt/listener/certificate-check.ts'
 import { loadCredentials, type PemFiles } from '../mqtt/listener/certificates.ts'
+import { renewalsDirectory } from '../mqtt/listener/stored-renewals.ts'
 import { usesTls } from '../mqtt/listener/types.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
 import { loadPlugin, type PluginKind } from '../plugin/loader.ts'
@@ -78,7 +79,9 @@ export function tlsEndpoints({ node, mqtt, api, rpc }: Config): { endpoint: stri
     { endpoint: 'api', host: api.host, files: { ca: null, ...api.tls } },
     { endpoint: 'rpc', host: rpc.host, files: rpc.tls },
     ...listeners.map(([name, { host, tls }]) => ({ endpoint: `mqtt.listeners.${name}`, host, files: tls })),
-  ].filter(({ files }) => files.cert !== null)
+  ]
+    .filter(({ files }) => files.cert !== null)
+    .map((each) => ({ ...each, files: { renewals: renewalsDirectory(node.data), ...each.files } }))
 }
 
 async function certificateWarnings(config: Config): Promise<string[]> {

@@ -1,6 +1,7 @@
 import { type Clock, systemClock } from '../base/clock.ts'
 import { authProviders } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
+import { renewalsDirectory } from '../mqtt/listener/stored-renewals.ts'
 import { eventLevel } from '../telemetry/logging.ts'
 import type { NodeRun, RunningNode, ServingContext } from './contract.ts'
 import { httpEnvironment } from './http-environment.ts'
@@ -10,6 +11,7 @@ import { openStore } from './repair/open-store.ts'
 import { claimStore } from './repair/store-identity.ts'
 import { NodeSupervisor } from './repair/supervisor.ts'
 import { shutdownBudget } from './shutdown-budget.ts'
+import { nodePathOf } from './workers/directories.ts'
 
 /**
  * Starts a node, which repairs its data directory if that is or becomes damaged.
@@ -23,7 +25,8 @@ export async function startNode(
   await claimStore(config.store, context)
   maskConfiguredSecrets(config)
   const sources = { objects, kept: new Map() }
-  const { certificatesInUse = new Map() } = context
+  const renewals = renewalsDirectory(context.worker === undefined ? context.dataPath : nodePathOf(context.dataPath))
+  const certificatesInUse = Object.assign(context.certificatesInUse ?? new Map(), { renewals, reloaders: new Map() })
   const node = new NodeSupervisor(config, { ...context, certificatesInUse }, (...run) => startModules(...run, sources))
   await node.start()
   return node

@@ -1,5 +1,6 @@
 import { BanAdmin } from '../admin/bans/ban-admin.ts'
 import { clusterTolerance } from '../admin/monitor/tolerance.ts'
+import type { NodeStatus } from '../admin/node-service/status.ts'
 import { followRecords } from '../admin/tenants/records.ts'
 import { Tokens } from '../admin/users/tokens.ts'
 import { withNodeNamesInErrors } from '../api/error-names.ts'
@@ -55,6 +56,7 @@ import { ticketSecrets } from './ticket-secrets.ts'
 import { assertTimeouts } from './timeouts.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { backupFreshness } from './wiring/backup.ts'
+import { startCertificates } from './wiring/certificates.ts'
 import { followClaim } from './wiring/claim.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
 import { wireDoctor } from './wiring/doctor.ts'
@@ -232,7 +234,7 @@ async function serve(
   parts: NodeParts & { clock: ClusterClock },
   started: StartedParts,
 ): Promise<Omit<NodeRun, 'stopped'>> {
-  const { config, cluster, ranges, services, plugins, mqtt, workers, clock } = parts
+  const { cluster, ranges, services, plugins, mqtt, workers, clock } = parts
   const { bans, audit, connectors, configured, trafficRoutes, listening, retired, clientsLog } = started
   const isWorker = context.worker !== undefined
   // The HTTP API stops after the MQTT clients have left. Otherwise a load balancer would see its health check fail and
@@ -243,6 +245,7 @@ async function serve(
     const msMax = budget.msFor('clients')
     await Promise.all([mqtt?.stop(msMax), workers?.stop(msMax)])
   })
+  const certificates = await startCertificates(parts, context, stops)
   workers?.start()
   plugins.serve(brokerAccess(services.parts, clock))
 
@@ -258,24 +261,9 @@ async function serve(
   const rangeAdmin = createRangeAdminServices(parts, depart, retired)
   const replacement = openReplacement(parts, started.succession, rangeAdmin.decommissioner)
   stops.push(async () => replacement.stop())
-  const health = () => healthOf(parts, [...repair.health(), ...replacement.health()])
-  const status = () => ({
-    name: config.node.name,
-    hostId: context.hostId,
-    version: context.version,
-    connections: connectionsOf(parts),
-    tags: config.node.tags,
-    cluster: cluster.summary(),
-    listeners,
-    health: health(),
-    tolerance: clusterTolerance(ranges, cluster.names),
-    balancing: ranges.balanceController.progress(),
-    damage: repair.status(),
-    backup: backups.status(),
-    slowNodes: ranges.slowNodes.list(),
-    encryption: cluster.encryption(),
-    settings: ranges.clusterSettings.comparison(),
-  })
+  const health = () => healthOf(parts, [...repair.health(), ...replacement.health(), ...(certificates?.health() ?? [])])
+  const status = () =>
+    statusOf(parts, context, { listeners, health: health(), damage: repair.status(), backup: backups.status() })
   cluster.control.serving = true
   const rebalance = startRebalance(parts, health)
   // Stop the connection rebalancer if start-up fails partway. A normal shutdown stops it earlier, in a step that is
@@ -296,7 +284,17 @@ async function serve(
     ...audit.routes,
   )
   const { routes: monitorRoutes, usage } = startMonitor(parts, rangeAdmin, stops)
-  const examined = { context, rangeAdmin, reloader, listening, status, usage, engine, api: () => starting }
+  const examined = {
+    context,
+    certificates,
+    rangeAdmin,
+    reloader,
+    listening,
+    status,
+    usage,
+    engine,
+    api: () => starting,
+  }
   adminRoutes.push(...monitorRoutes, ...wireDoctor(parts, examined))
   const allRoutes = [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...adminRoutes]
   const routes = withNodeNamesInErrors(allRoutes, cluster.names)
@@ -332,6 +330,31 @@ async function serve(
     : null
   const reloading = { reload: () => reloader.reload(), configuration: () => reloader.current }
   return { listeners, health, metrics, messagePath, admitted, left, stop, worker, ...reloading }
+}
+
+function statusOf(
+  parts: NodeParts,
+  context: ServingContext,
+  own: Required<Pick<NodeStatus, 'listeners' | 'health' | 'damage' | 'backup'>>,
+) {
+  const { config, cluster, ranges } = parts
+  return {
+    name: config.node.name,
+    hostId: context.hostId,
+    version: context.version,
+    connections: connectionsOf(parts),
+    tags: config.node.tags,
+    cluster: cluster.summary(),
+    listeners: own.listeners,
+    health: own.health,
+    tolerance: clusterTolerance(ranges, cluster.names),
+    balancing: ranges.balanceController.progress(),
+    damage: own.damage,
+    backup: own.backup,
+    slowNodes: ranges.slowNodes.list(),
+    encryption: cluster.encryption(),
+    settings: ranges.clusterSettings.comparison(),
+  }
 }
 
 /** Stores what the configuration file defines in the cluster. */

@@ -113,6 +113,8 @@ test.each([{}, { cluster: ['alpha,a2,a3'] }])('a node gets its own certificate a
 test("without the CA's key, the operator chooses the certificate", async () => {
   const path = await initialized({ cluster: ['alpha,a2'] })
   const config = path('flockmq.yml')
+  const tls = { cert: path('tls-cert.pem'), key: path('tls-key.pem'), ca: path('tls-cert.pem') }
+  appendFileSync(config, `rpc: ${JSON.stringify({ tls })}\n`)
   await createServerCertificate(['beta'], { ca: path('tls-ca.pem'), out: path('beta.pem') })
   renameSync(path('tls-ca-key.pem'), path('safe.pem'))
   await expect(grow(config)).rejects.toThrow(/found no key of its CA.*--ca-key.*--cert.*--copy-key/s)

@@ -1,4 +1,5 @@
 /** Rates a node's resources and certificates. A limit that is already reached is a health reason of the node. */
+import { describeEnd, noticeMsOf } from '../../mqtt/listener/certificate-expiry.ts'
 import type { CertificateFacts, NodeFacts, Notice, Resources } from '../../rpc/generated/doctor.ts'
 import { type ExaminedNode, listed, warning } from './report.ts'
 
@@ -7,10 +8,6 @@ const FILES_LOW = 10_000
 /** The share of a limit from which its use is reported. */
 const USED_SHARE = 0.9
 const MIB = 1024 * 1024
-/** The same period as that of the supplied Prometheus alert. */
-const EXPIRY_NOTICE_MS = 14 * 86_400_000
-/** A short-lived certificate is usually renewed with a third of its lifetime left. */
-const EXPIRY_NOTICE_SHARE = 0.25
 
 export function resourceNotices(resources: Resources): Notice[] {
   const { filesMax, connections, connectionsMax, connectionsFitting, cores, workers } = resources
@@ -58,16 +55,8 @@ export function resourceNotices(resources: Resources): Notice[] {
 
 export function certificateNotices(facts: NodeFacts, nodes: readonly ExaminedNode[], nowMs: number): Notice[] {
   const problems = facts.certificates.flatMap((certificate) => {
-    const { endpoint, names, lifetimeMs, expiresMs, caExpiresMs } = certificate
+    const { endpoint, names } = certificate
     const found: [key: string, problem: string][] = []
-    const date = (ms: number) => `${ms > nowMs ? 'expires' : 'expired'} at ${new Date(ms).toISOString()}`
-    // The node itself reports a certificate that has expired.
-    if (expiresMs > nowMs && expiresMs - nowMs < Math.min(EXPIRY_NOTICE_MS, EXPIRY_NOTICE_SHARE * lifetimeMs)) {
-      found.push(['cert', `the certificate ${date(expiresMs)}: renew it`])
-    }
-    if (caExpiresMs > 0 && caExpiresMs - nowMs < EXPIRY_NOTICE_MS) {
-      found.push(['ca', `a CA certificate ${date(caExpiresMs)}: replace it, and the certificates that it has issued`])
-    }
     // A certificate that names no node at all is that of a load balancer.
     if (!namesHost(certificate, facts) && nodes.some((other) => other.facts && namesHost(certificate, other.facts))) {
       found.push([
@@ -77,7 +66,24 @@ export function certificateNotices(facts: NodeFacts, nodes: readonly ExaminedNod
     }
     return found.map(([key, problem]) => `${endpoint}.tls.${key}: ${problem}`)
   })
-  return problems.map((message) => warning('certificate', message))
+  return [...expiryNotices(facts, nowMs), ...problems.map((message) => warning('certificate', message))]
+}
+
+/** Covers a node that is stopped or runs an older release. Any other reports these ends itself, as health reasons. */
+function expiryNotices({ certificates, notices }: NodeFacts, nowMs: number): Notice[] {
+  return certificates.flatMap(({ endpoint, lifetimeMs, expiresMs, caExpiresMs }) => {
+    if (notices.some(({ isError, message }) => isError && message.startsWith(`${endpoint}.tls.`))) return []
+    const problems: string[] = []
+    if (nowMs > noticeMsOf({ startMs: expiresMs - lifetimeMs, endMs: expiresMs })) {
+      problems.push(`cert: the certificate ${describeEnd(expiresMs, nowMs)}: renew it`)
+    }
+    if (caExpiresMs > 0 && caExpiresMs <= nowMs) {
+      problems.push(
+        `ca: a CA certificate ${describeEnd(caExpiresMs, nowMs)}: replace it, and the certificates that it has issued`,
+      )
+    }
+    return problems.map((problem) => ({ isError: true, part: 'certificate', message: `${endpoint}.tls.${problem}` }))
+  })
 }
 
 /** A machine often knows only the first label of its name. */

@@ -26,14 +26,8 @@ import {
 import { validateName } from '../../auth/builtin/records.ts'
 import { validateTenant } from '../../auth/identity.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import {
-  isIssuedBy,
-  isOwnServerCa,
-  isSelfSigned,
-  joinPem,
-  pathToRoot,
-  SERVER_CA_NAME,
-} from '../../mqtt/listener/certificate-chain.ts'
+import { SERVER_CA_NAME } from '../../base/tls-policy.ts'
+import { isIssuedBy, isOwnServerCa, isSelfSigned, joinPem, pathToRoot } from '../../mqtt/listener/certificate-chain.ts'
 import { type PemCertificate, parseCertificates } from '../../mqtt/listener/pem.ts'
 import { canonicalHost } from './hosts.ts'
 import { VALID_DAYS } from './validity.ts'
@@ -142,7 +136,7 @@ export async function issueDevice(
 
 /**
  * Returns `pem` with its first certificate renewed, by default for as long as before. The key, the subject and the
- * extensions stay, as does the rest of the text.
+ * extensions stay, as does the rest of the text. Only an IPv6 address that release 0.5.0 listed as a DNS name is dropped.
  */
 export async function renew(
   authority: KeyedCertificate,
@@ -154,8 +148,8 @@ export async function renew(
   if (!isIssuedBy(leaf.x509, signer.chain[0]!.x509)) throw invalid('The certificate was issued by another CA')
   const old = new X509Certificate(leaf.x509.raw)
   const extensions = [...old.extensions]
-  if (addHosts.length > 0) {
-    const names = old.getExtension(SubjectAlternativeNameExtension)?.names.toJSON()
+  const names = old.getExtension(SubjectAlternativeNameExtension)?.names.toJSON()
+  if (addHosts.length > 0 || names?.some(isIpv6AsDns)) {
     if (names === undefined) throw invalid('Hosts can be added only to a certificate that names hosts already')
     extensions.push(alternativeNames(addHosts, names))
   }
@@ -242,9 +236,10 @@ async function openAuthority({ cert, key }: KeyedCertificate): Promise<Signer> {
   return { chain: pathToRoot(own, certificates), key: signingKey, isRsa }
 }
 
-/** An IP address is listed as a DNS name too, because mbedTLS 2.28 compares a host only with those. */
+/** An IPv4 address is listed as a DNS name too, because mbedTLS 2.28 compares a host only with those. */
 function alternativeNames(hosts: readonly string[], existing: readonly JsonGeneralName[] = []): Extension {
-  if (hosts.length === 0 || hosts.length > HOSTS_MAX) throw invalid(`A certificate needs 1 to ${HOSTS_MAX} hosts`)
+  if (hosts.length + existing.length === 0 || hosts.length > HOSTS_MAX)
+    throw invalid(`A certificate needs 1 to ${HOSTS_MAX} hosts`)
   const names = [...existing]
   for (const text of hosts) {
     const wildcard = text.startsWith('*.') ? '*.' : ''
@@ -257,7 +252,13 @@ function alternativeNames(hosts: readonly string[], existing: readonly JsonGener
     if (isIP(host) !== 0)
       names.push({ type: 'ip', value: isIPv6(host) ? new URL(`http://[${host}]`).hostname.slice(1, -1) : host })
   }
-  return new SubjectAlternativeNameExtension([...new Map(names.map((each) => [each.type + each.value, each])).values()])
+  const valid = names.filter((each) => !isIpv6AsDns(each))
+  return new SubjectAlternativeNameExtension([...new Map(valid.map((each) => [each.type + each.value, each])).values()])
+}
+
+/** A colon is not allowed in a DNS name, and strict clients reject the whole certificate for it. */
+function isIpv6AsDns({ type, value }: JsonGeneralName): boolean {
+  return type === 'dns' && isIPv6(value)
 }
 
 /** The values are given a type, because the library interprets quotes, backslashes and `#` in a plain string. */

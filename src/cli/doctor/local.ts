@@ -11,6 +11,7 @@ import { Keyring } from '../../cluster/underlay/shell/keyring.ts'
 import { probeGossip } from '../../cluster/underlay/shell/probe.ts'
 import { type Config, maskConfig } from '../../config/index.ts'
 import { loadCredentials } from '../../mqtt/listener/certificates.ts'
+import { renewalsDirectory } from '../../mqtt/listener/stored-renewals.ts'
 import { checkDataDirectory, checkFiles } from '../../node/check-files.ts'
 import { readAddresses } from '../../node/data-dir/address-book.ts'
 import { findHolder } from '../../node/data-dir/lock.ts'
@@ -84,7 +85,7 @@ export async function examineLocally(
 
 async function probePeers(config: Config, data: string): Promise<PortCheck[]> {
   const { cluster, rpc } = config
-  const credentials = await loadCredentials('rpc', rpc.tls).catch(() => null)
+  const credentials = await loadCredentials('rpc', { renewals: renewalsDirectory(data), ...rpc.tls }).catch(() => null)
   const tls = credentials && { certificate: credentials.cert, key: credentials.key, authority: credentials.ca! }
   const settings = { cluster: cluster.name, secrets: cluster.secret, tls, encryption: rpc.encryption }
   // The address book lists a worker as NODE/INDEX. Its ports may have changed since.

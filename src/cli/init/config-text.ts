@@ -45,7 +45,7 @@ export function configText(
       host: gossipHost,
       ...(isCluster && { port: port('gossip'), seeds, expect: seeds.length }),
     },
-    rpc: isCluster && tls ? { port: port('rpc'), tls: { ...pem(), ca: pathOf(FILE_NAMES.cert) } } : onlyPort('rpc'),
+    rpc: onlyPort('rpc'),
     mqtt: {
       listeners: {
         tls: tls ? { type: 'tls', host: EVERY_ADDRESS, port: port('tls'), tls: pem() } : undefined,

@@ -40,8 +40,8 @@ interface InitResult {
 }
 
 const CA_ADVICE = [
-  `Give clients ${FILE_NAMES.ca} as their CA file. Every two years, run \`flockmq certs renew ${FILE_NAMES.cert}\`.`,
-  `That and \`flockmq invite\` need ${FILE_NAMES.caKey}: back it up, and keep it secret. The nodes do not need it.`,
+  `Give clients ${FILE_NAMES.ca} as their CA file. The nodes renew their certificates by themselves.`,
+  `That and \`flockmq invite\` need ${FILE_NAMES.caKey} on at least one node: back it up, and keep it secret.`,
 ]
 
 /** Writes a configuration with its secrets into a directory. It writes all files, or none. */

@@ -1,8 +1,7 @@
 import type { X509Certificate } from 'node:crypto'
+import { SERVER_CA_NAME } from '../../base/tls-policy.ts'
 import type { PemCertificate } from './pem.ts'
 
-/** The name of every CA for servers that FlockMQ creates begins with this. */
-export const SERVER_CA_NAME = 'FlockMQ server CA'
 /** Maximum number of certificates on the path from a certificate to its root. */
 const PATH_LENGTH_MAX = 16
 

@@ -15,7 +15,12 @@ const CHECK_MS = 10_000
  * The contents of the files that each endpoint of a node uses. A worker that starts, or an endpoint that a repair
  * reopens, begins with these, and treats the files on disk as a renewal.
  */
-export type CertificatesInUse = Map<string, PemContents>
+export interface CertificatesInUse extends Map<string, PemContents> {
+  /** See {@link PemFiles.renewals}. */
+  renewals?: string
+  /** The endpoints of this process that are open. */
+  reloaders?: Map<string, CertificateReloader>
+}
 
 interface Loaded {
   credentials: Credentials
@@ -109,17 +114,28 @@ export class CertificateReloader implements MetricSource {
     return this.#current
   }
 
+  get files(): PemFiles {
+    return this.#options.files
+  }
+
+  /** The contents of `tls.cert` that are in use. */
+  get certificateFile(): Buffer {
+    return this.#contents.get('cert')!
+  }
+
   /**
    * Polls the certificate and key files until {@link stop}. Calls `use` with the new credentials after each valid
    * change.
    */
   watch(use: (credentials: Credentials) => void): void {
     this.#use = use
+    this.#options.inUse?.reloaders?.set(this.#options.endpoint, this)
     this.#scheduleCheck()
   }
 
   stop(): void {
     this.#stopped = true
+    this.#options.inUse?.reloaders?.delete(this.#options.endpoint)
     this.#cancelCheck()
   }
 
@@ -189,11 +205,11 @@ export class CertificateReloader implements MetricSource {
   }
 
   async #check(): Promise<boolean> {
-    const { endpoint, files, clock, logger, isMutual = false } = this.#options
+    const { endpoint, clock, logger, isMutual = false } = this.#options
     this.#warnOfOutdatedCrl()
     const hasExpiry = this.#expiries().some(([, expiresAtMs]) => expiresAtMs <= clock.now())
     if (hasExpiry || this.#fault !== null) await this.#verifyCurrent()
-    const stamp = await stampOf(files)
+    const stamp = await stampOf(filesOf(this.#options))
     const isChanged = stamp !== this.#stamp
     // RPC also retries files that did not load, because they keep the node degraded.
     const isRetry = this.#refused !== null || (isMutual && this.#refusal !== null)
@@ -273,7 +289,11 @@ export class CertificateReloader implements MetricSource {
 }
 
 /** @param known contents to use instead of the files of these options */
-async function load({ endpoint, files }: ReloaderOptions, known: Iterable<[string, Buffer]> = []): Promise<Loaded> {
+async function load(options: ReloaderOptions, known: Iterable<[string, Buffer]> = []): Promise<Loaded> {
   const contents = new Map(known)
-  return { credentials: await loadCredentials(endpoint, files, contents), contents }
+  return { credentials: await loadCredentials(options.endpoint, filesOf(options), contents), contents }
+}
+
+function filesOf({ files, inUse }: ReloaderOptions): PemFiles {
+  return { renewals: inUse?.renewals, ...files }
 }

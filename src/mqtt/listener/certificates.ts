@@ -4,19 +4,24 @@ import { fingerprint } from '../../auth/file-watch.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFile } from '../../base/io/bounded-read.ts'
 import { tlsPolicy } from '../../base/tls-policy.ts'
-import { chainToSend, completeChain, joinPem } from './certificate-chain.ts'
+import { chainToSend, completeChain, joinPem, pathToRoot } from './certificate-chain.ts'
+import { type Expiry, expiriesOfCas, firstToEnd, periodOf } from './certificate-expiry.ts'
 import { bindCas, type CaFile, type ClientCas, caFilesOf } from './client-cas.ts'
 import type { TlsOptions } from './contract.ts'
 import { parseCrls } from './crl.ts'
 import { authorityOf, Issuers } from './issuers.ts'
 import { earliestExpiryMs, type PemCertificate, parseCertificates, withTrustAnchors } from './pem.ts'
 import { Revocations } from './revocations.ts'
+import { withStoredRenewal } from './stored-renewals.ts'
 
 /** Maximum size of a CRL file. It is parsed on the event loop. */
 const CRL_BYTES_MAX = 8 * 1024 * 1024
 
 /** Paths of an endpoint's PEM files, and its ciphers, whose security level decides which keys are usable. */
-export type PemFiles = Pick<TlsOptions, 'ciphers' | 'cert' | 'key' | 'chain' | 'ca' | 'tenantCas' | 'crl'>
+export type PemFiles = Pick<TlsOptions, 'ciphers' | 'cert' | 'key' | 'chain' | 'ca' | 'tenantCas' | 'crl'> & {
+  /** The directory with the renewals of certificates whose files are read-only. */
+  renewals?: string | undefined
+}
 
 /** The bytes of an endpoint's files, by the name of their option. */
 export type PemContents = Map<string, Buffer>
@@ -44,6 +49,8 @@ export interface Credentials {
   chainExpiresAtMs: number
   /** The earliest expiry among the trusted CA certificates, or null if none are configured. */
   caExpiresAtMs: number | null
+  /** The ends of the certificate, of its chain and of the trusted CAs, in this order. */
+  expiries: Expiry[]
   /** A fingerprint of the PEM files' metadata. It changes whenever one of the files is modified. */
   stamp: string
 }
@@ -63,13 +70,16 @@ export async function loadCredentials(
     return contents.get(option)!
   }
   const stamp = await stampOf(tls)
+  if (tls.renewals !== undefined && !contents.has('cert')) {
+    contents.set('cert', await withStoredRenewal(await read('cert', tls.cert), tls.renewals))
+  }
   const certFile = await read('cert', tls.cert)
   const key = await read('key', tls.key)
   const issuers = tls.chain ? certificatesIn(endpoint, `tls.chain: "${tls.chain}"`, await read('chain', tls.chain)) : []
   const chain = completeChain(certificatesIn(endpoint, `tls.cert: "${tls.cert}"`, certFile), issuers)
   const cert = joinPem(chainToSend(chain))
   const privateKey = privateKeyIn(endpoint, `tls.key: "${tls.key}"`, key)
-  const { authorities, clientCas } = await loadCas(endpoint, tls, read)
+  const { authorities, clientCas, expiries } = await loadCas(endpoint, tls, read)
   const leaf = chain[0]!.x509
   // Check explicitly that the key matches the certificate. OpenSSL misses a mismatch if their algorithms differ, such
   // as an RSA certificate with an EC key.
@@ -96,7 +106,12 @@ export async function loadCredentials(
     revocations: tls.crl ? revocationsIn(endpoint, tls.crl, await read('crl', tls.crl), authorities ?? []) : undefined,
     expiresAtMs: Date.parse(leaf.validTo),
     chainExpiresAtMs: earliestExpiryMs(chain),
-    caExpiresAtMs: authorities && earliestExpiryMs(authorities),
+    caExpiresAtMs: authorities && earliestExpiryMs(anchorsIn(authorities)),
+    expiries: [
+      { option: 'cert', caName: null, ...periodOf(chain[0]!) },
+      ...expiriesOfCas('cert', chain.slice(1)),
+      ...expiries,
+    ],
     stamp,
   }
 }
@@ -106,7 +121,9 @@ export async function loadCredentials(
  * value.
  */
 export async function stampOf(tls: PemFiles): Promise<string> {
-  const paths = [tls.cert, tls.key, tls.chain ?? null, tls.crl ?? null].filter((path) => path !== null)
+  const paths = [tls.cert, tls.key, tls.chain ?? null, tls.crl ?? null, tls.renewals ?? null].filter(
+    (path) => path !== null,
+  )
   // The option counts too, because a reload can bind an unchanged file to another tenant.
   const cas = caFilesOf(tls).map(async ({ option, path }) => `${option}=${await fingerprint(path)}`)
   return (await Promise.all([...paths.map(fingerprint), ...cas])).join(' ')
@@ -117,7 +134,7 @@ async function loadCas(
   endpoint: string,
   tls: PemFiles,
   read: (option: string, path: string) => Promise<Buffer>,
-): Promise<{ authorities: PemCertificate[] | null; clientCas: ClientCas }> {
+): Promise<{ authorities: PemCertificate[] | null; clientCas: ClientCas; expiries: Expiry[] }> {
   const files: (CaFile & { certificates: PemCertificate[] })[] = []
   for (const file of caFilesOf(tls)) {
     const { option, path } = file
@@ -127,11 +144,19 @@ async function loadCas(
     })
   }
   const authorities = files.length === 0 ? null : files.flatMap(({ certificates }) => certificates)
+  const expiries = firstToEnd(
+    files.flatMap(({ option, certificates }) => expiriesOfCas(option, anchorsIn(certificates))),
+  )
   try {
-    return { authorities, clientCas: bindCas(files) }
+    return { authorities, clientCas: bindCas(files), expiries }
   } catch (error) {
     throw invalid(endpoint, (error as Error).message, error)
   }
+}
+
+/** A copy of a server's file can serve as a CA file. The end of the server's certificate in it does not matter. */
+function anchorsIn(bundle: readonly PemCertificate[]): PemCertificate[] {
+  return bundle.filter((each) => each.x509.ca || pathToRoot(each, bundle).length === 1)
 }
 
 /** Returns the ids of the CAs that the files hold now. Rejects if one is unusable, or ends within a BEGIN line. */

@@ -13,6 +13,7 @@ import { CERTIFICATE_PART } from '../../base/health.ts'
 import { maskConfig } from '../../config/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { Notice } from '../../rpc/generated/doctor.ts'
+import type { CertificateMonitor } from '../certificates/monitor.ts'
 import type { ServingContext } from '../contract.ts'
 import { addressRuleWarnings } from '../doctor/address-rules.ts'
 import { readLogFile } from '../doctor/log-file.ts'
@@ -24,6 +25,8 @@ import { connectionsOf, type NodeParts } from './parts.ts'
 
 interface Sources {
   context: ServingContext
+  /** Null in a worker. */
+  certificates: CertificateMonitor | null
   rangeAdmin: RangeAdminServices
   reloader: ConfigReloader
   listening: readonly Listener[]
@@ -57,6 +60,7 @@ export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
     facts: async () => {
       const members = cluster.memberList.withWorkers()
       const clusterId = cluster.underlay.cluster?.id ?? null
+      const renewals = sources.certificates?.notices() ?? []
       const ports = await checkPorts({
         cluster: parts.config.cluster,
         clusterId,
@@ -65,7 +69,12 @@ export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
         probeGossip: (address) => cluster.underlay.probe(address),
         probeRpc: (address, id) => cluster.probeRpc(address, id),
       })
-      return { ports, isMember: clusterId !== null, notices: await ownNotices(sources), ...(await machine()) }
+      return {
+        ports,
+        isMember: clusterId !== null,
+        notices: [...(await ownNotices(sources)), ...(await renewals)],
+        ...(await machine()),
+      }
     },
     bundlePart: async () => {
       const metrics = String((await (await api())?.scrape()) ?? '').split('\n')

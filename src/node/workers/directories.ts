@@ -15,6 +15,11 @@ export function workerPath(dataPath: string, index: number): string {
   return join(dataPath, 'workers', String(index))
 }
 
+/** Returns the node's data directory, given that of one of its workers. */
+export function nodePathOf(workerDataPath: string): string {
+  return join(workerDataPath, '..', '..')
+}
+
 /** Retires the workers whose number is above `kept`, and those that belong to another cluster than `cluster`. */
 export function retireWorkers(dataPath: string, kept: number, cluster?: string): void {
   for (const name of namesIn(join(dataPath, 'workers')).filter((each) => /^[1-9]\d*$/.test(each))) {

@@ -13,6 +13,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { AcceptWire } from '../link/transport.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { type PreSharedKey, preSharedKeyOf, type TlsOptions } from './credentials.ts'
+import { mayCall } from './expired-peers.ts'
 import { grpc } from './library.ts'
 import { TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.ts'
 import { UnauthenticatedConnections } from './unauthenticated-connections.ts'
@@ -69,6 +70,13 @@ const IDLE_MS = 15_000
  * connection is destroyed.
  */
 const LINGER_MS = 1_000
+/** gRPC's status UNAVAILABLE, for a peer that may only have its certificate renewed. */
+const CERTIFICATE_REFUSAL = {
+  ':status': 200,
+  'content-type': 'application/grpc',
+  'grpc-status': 14,
+  'grpc-message': "the caller's certificate has expired, or is not valid yet",
+}
 
 /**
  * The RPC listener, which serves other nodes and standard gRPC tools on one port.
@@ -196,6 +204,8 @@ export class GrpcServer {
       stream.on('error', () => {})
       // Ignore a stream that the peer has already reset, because grpc-js would throw when it tried to respond.
       if (session === undefined || stream.destroyed || stream.closed) return
+      if (!mayCall(session.socket, headers[':path'] ?? ''))
+        return stream.respond(CERTIFICATE_REFUSAL, { endStream: true })
       count(session as ServerHttp2Session, 1)
       stream.on('close', () => count(session as ServerHttp2Session, -1))
       if (!router?.handles(headers[':path'] ?? '')) {

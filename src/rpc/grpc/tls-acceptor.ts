@@ -5,6 +5,7 @@ import type { Logger } from '../../base/logging.ts'
 import { describeTlsError, logTlsFailures } from '../../base/tls-failure.ts'
 import { type Protection, type ProtectionSettings, protectionsOf } from '../protection.ts'
 import { HANDSHAKE_MS_MAX, listenerTls, type PreSharedKey, type TlsOptions } from './credentials.ts'
+import { needsRenewal, renewingCasIn } from './expired-peers.ts'
 
 export interface TlsAcceptorOptions extends ProtectionSettings {
   tls: TlsOptions | null
@@ -39,7 +40,7 @@ export class TlsAcceptor {
     this.#accepted = protectionsOf(options)
     this.#keys = this.#accepted.includes('secret') ? keys : []
     this.#serve = serve
-    this.#server = options.tls === null ? null : this.#createServer()
+    this.#server = options.tls === null ? null : this.#createServer(options.tls)
   }
 
   accept(socket: Socket): void {
@@ -58,18 +59,24 @@ export class TlsAcceptor {
   /** Replaces the TLS certificates for connections that are accepted from now on. */
   useTls(tls: TlsOptions): void {
     assert(this.#options.tls !== null, 'Certificates can only be replaced on an RPC port that has them')
-    this.#server!.setSecureContext(listenerTls(tls, this.#keys))
+    this.#server = this.#createServer(tls)
   }
 
   #route(socket: Socket, isTls: boolean): void {
     if (!isTls) return this.#serve(socket)
-    this.#server ??= this.#createServer()
+    this.#server ??= this.#createServer(null)
     this.#server.emit('connection', socket)
   }
 
-  #createServer(): Server {
-    const { tls, handshakeLog } = this.#options
-    const server = createServer(listenerTls(tls, this.#keys), this.#serve)
+  #createServer(tls: TlsOptions | null): Server {
+    const { secrets, handshakeLog } = this.#options
+    const options = listenerTls(tls, this.#keys)
+    const cas = tls !== null && options.requestCert && secrets.length > 0 ? renewingCasIn(tls.authority) : []
+    options.rejectUnauthorized = cas.length === 0
+    const server = createServer(options, (socket) => {
+      if (options.rejectUnauthorized || socket.authorized || needsRenewal(socket, cas)) this.#serve(socket)
+      else server.emit('tlsClientError', new Error('the client has no valid certificate'), socket)
+    })
     if (handshakeLog) logTlsFailures(server, 'rpc', handshakeLog, tls === null ? describeKeyFailure : describeTlsError)
     // Node.js reports a handshake that has timed out, but leaves its connection open.
     return server.on('tlsClientError', (_error, socket) => socket.destroy())

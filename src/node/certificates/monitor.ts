@@ -1,0 +1,142 @@
+import { type Clock, formatUnixMs } from '../../base/clock.ts'
+import { errorMessage } from '../../base/errors.ts'
+import { CERTIFICATE_PART, type HealthReason } from '../../base/health.ts'
+import type { Logger } from '../../base/logging.ts'
+import { describeEnd, type Expiry, noticeMsOf } from '../../mqtt/listener/certificate-expiry.ts'
+import type { CertificateReloader } from '../../mqtt/listener/certificate-reloader.ts'
+import type { Credentials } from '../../mqtt/listener/certificates.ts'
+import { type OwnCertificate, ownCertificateIn } from '../../mqtt/listener/stored-renewals.ts'
+import type { Notice } from '../../rpc/generated/doctor.ts'
+import { type CertificateRenewer, isDue, NO_CA_KEY } from './renewer.ts'
+
+const CHECK_MS = 10_000
+const LOG_EVERY_MS = 86_400_000
+
+export interface MonitorParts {
+  /** The node's TLS endpoints, by the configuration key above their `tls`. */
+  reloaders: ReadonlyMap<string, CertificateReloader>
+  renewer: CertificateRenewer
+  /** The machine's own clock. */
+  wall: Clock
+  log: Logger
+}
+
+/** Starts the renewal of this node's certificates when it is due, and reports those that are close to their end. */
+export class CertificateMonitor {
+  readonly #parts: MonitorParts
+  readonly #parsed = new WeakMap<Credentials, OwnCertificate | null>()
+  /** Why the last renewal failed, by the path of the certificate. */
+  #failures = new Map<string, string>()
+  /** When each current problem was last logged. */
+  #loggedMs = new Map<string, number>()
+  #checking: Promise<void> | null = null
+  #cancel = () => {}
+  #isStopped = false
+
+  constructor(parts: MonitorParts) {
+    this.#parts = parts
+  }
+
+  /** Checks the certificates now, and then periodically until {@link stop}. */
+  check(): Promise<void> {
+    this.#cancel()
+    this.#checking ??= this.#renewDue().finally(() => {
+      this.#checking = null
+      if (this.#isStopped) return
+      this.#logDaily()
+      this.#cancel = this.#parts.wall.after(CHECK_MS, () => void this.check())
+    })
+    return this.#checking
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#cancel()
+  }
+
+  health(): HealthReason[] {
+    return [...this.#parts.reloaders].flatMap(([endpoint, reloader]) =>
+      reloader.current.expiries.flatMap((expiry) => {
+        const problem = this.#problemOf(reloader, expiry)
+        const key = `${endpoint}.tls.${expiry.option}`
+        return problem === null ? [] : { part: `${CERTIFICATE_PART} ${key}`, message: `${key}: ${problem}` }
+      }),
+    )
+  }
+
+  /** Reports the renewals that fail or will fail, long before they affect the node's health. */
+  async notices(): Promise<Notice[]> {
+    const { reloaders, renewer } = this.#parts
+    const notices = Array.from(reloaders, async ([endpoint, reloader]) => {
+      const own = this.#ownOf(reloader)
+      if (own === null || this.#problemOf(reloader, reloader.current.expiries[0]!) !== null) return []
+      const failure = this.#failureOf(reloader)
+      if (failure === undefined && !(await renewer.isKeyMissing(own))) return []
+      const problem =
+        failure === undefined ? `will not be renewed: ${NO_CA_KEY}` : `is due, but cannot be renewed: ${failure}`
+      return {
+        isError: failure !== undefined,
+        part: CERTIFICATE_PART,
+        message: `${endpoint}.tls.cert: the certificate ${problem}`,
+      }
+    })
+    return (await Promise.all(notices)).flat()
+  }
+
+  async #renewDue(): Promise<void> {
+    const { reloaders, renewer } = this.#parts
+    const due = [...reloaders.values()].filter((each) => this.#isDue(each))
+    const failures = new Map<string, string>()
+    for (const path of new Set(due.map(({ files }) => files.cert!))) {
+      await renewer.renew(path).catch((error: unknown) => failures.set(path, errorMessage(error)))
+    }
+    this.#failures = failures
+    for (const reloader of due) await reloader.refresh(reloader.files)
+  }
+
+  #problemOf(reloader: CertificateReloader, expiry: Expiry): string | null {
+    const nowMs = this.#parts.wall.now()
+    const { caName, startMs, endMs } = expiry
+    const isEarly = caName === null && nowMs < startMs
+    if (!isEarly && nowMs <= noticeMsOf(expiry)) return null
+    const state = isEarly
+      ? `is not valid before ${formatUnixMs(startMs)} by this machine's clock`
+      : describeEnd(endMs, nowMs)
+    if (caName !== null) {
+      return `the CA "${caName}" ${state}: replace it and the certificates that it has issued, or remove it from the file if it is unused`
+    }
+    const failure = this.#failureOf(reloader)
+    if (failure !== undefined) return `the certificate ${state}, and cannot be renewed: ${failure}`
+    if (isEarly) return `the certificate ${state}: correct the clock, or replace the certificate`
+    return `the certificate ${state}: put a new one into "${reloader.files.cert}"; see docs/certificates.md#renewing-certificates`
+  }
+
+  #logDaily(): void {
+    const { wall, log } = this.#parts
+    const earlier = this.#loggedMs
+    this.#loggedMs = new Map()
+    const warn = (key: string, fields: Record<string, string>, message: string) => {
+      const lastMs = earlier.get(key) ?? -Infinity
+      const isTime = Math.abs(wall.now() - lastMs) >= LOG_EVERY_MS
+      if (isTime && !this.#loggedMs.has(key)) log.warn(fields, message)
+      this.#loggedMs.set(key, isTime ? wall.now() : lastMs)
+    }
+    for (const [path, error] of this.#failures) warn(path, { path, error }, 'Cannot renew the TLS certificate')
+    for (const { part, message } of this.health())
+      warn(part, { problem: message }, 'TLS certificate expires soon or is not valid')
+  }
+
+  #failureOf(reloader: CertificateReloader): string | undefined {
+    return this.#isDue(reloader) ? this.#failures.get(reloader.files.cert!) : undefined
+  }
+
+  #isDue(reloader: CertificateReloader): boolean {
+    const own = this.#ownOf(reloader)
+    return own !== null && isDue(own, this.#parts.wall.now())
+  }
+
+  #ownOf({ current, certificateFile }: CertificateReloader): OwnCertificate | null {
+    if (!this.#parsed.has(current)) this.#parsed.set(current, ownCertificateIn(certificateFile))
+    return this.#parsed.get(current) ?? null
+  }
+}

@@ -1,0 +1,211 @@
+import 'reflect-metadata'
+import { createPrivateKey, webcrypto, X509Certificate } from 'node:crypto'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import * as x509 from '@peculiar/x509'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { createAuthority, issueServer, renew } from '../../../src/admin/pki/issue.ts'
+import { systemClock } from '../../../src/base/clock.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
+import * as atomicFile from '../../../src/base/io/atomic-file.ts'
+import type { Member } from '../../../src/cluster/member-list.ts'
+import { CertificateReloader } from '../../../src/mqtt/listener/certificate-reloader.ts'
+import { CertificateMonitor } from '../../../src/node/certificates/monitor.ts'
+import { CertificateRenewer, type RenewerParts } from '../../../src/node/certificates/renewer.ts'
+import { CertificateSigner } from '../../../src/node/certificates/signer.ts'
+import { recordingLogger, temporaryFolder } from '../../plugin/helpers.ts'
+
+const DAY_MS = 86_400_000
+const START_MS = Date.now()
+const authority = await createAuthority('servers', { nowMs: START_MS })
+const foreign = await createAuthority('devices', { nowMs: START_MS })
+
+interface Peer extends Pick<Member, 'id' | 'name' | 'state'> {
+  /** The node's clock, in days since its certificate was issued. */
+  day: number
+  signer: CertificateSigner
+}
+
+/** The first node of `cluster` gets the CA's key. Each trusts a copy of its own file, as with `rpc.tls` of 0.5.0. */
+async function addNode(cluster: Peer[], { ca = authority, days = 823 } = {}) {
+  const folder = temporaryFolder()
+  const path = (file: string) => join(folder, file)
+  const name = `n${cluster.length + 1}`
+  const issued = await issueServer(ca, [name, '10.0.0.1', '::1'], { days, nowMs: START_MS })
+  const files = { cert: path('tls-cert.pem'), key: path('tls-key.pem'), ca: path('copy.pem') }
+  for (const file of [files.cert, files.ca]) writeFileSync(file, issued.cert)
+  writeFileSync(files.key, issued.key)
+  if (cluster.length === 0) writeFileSync(path('tls-ca-key.pem'), ca.key)
+  const wall = { ...systemClock, now: () => START_MS + peer.day * DAY_MS, after: () => () => {} }
+  const log = recordingLogger()
+  const peerOf = (id: NodeId) => cluster.find((each) => each.id === id)!
+  const members = () => cluster.map((each) => ({ self: each === peer, ...each }))
+  const clockAheadMs = (id: NodeId) => (peerOf(id).day - peer.day) * DAY_MS
+  const signer = new CertificateSigner({ certificateFiles: () => [files.cert], members, clockAheadMs, wall, log })
+  const peer: Peer = { id: name as NodeId, name, state: 'alive', day: 0, signer }
+  cluster.push(peer)
+  const down = { checkCaKey: () => Promise.reject(new Error('it is dead')) }
+  const on = (id: NodeId) => (peerOf(id).state === 'dead' ? down : peerOf(id).signer)
+  const signers = { self: peer.id, on } as RenewerParts['signers']
+  const renewals = path('renewals')
+  const reloaders = new Map<string, CertificateReloader>()
+  const restart = async () => {
+    const inUse = Object.assign(new Map(), { renewals, reloaders })
+    const reloader = await CertificateReloader.open({ endpoint: 'api', files, clock: wall, logger: log, inUse })
+    reloader.watch(() => {})
+  }
+  await restart()
+  const renewer = new CertificateRenewer({ signers, members, directory: renewals, wall, log })
+  const monitor = new CertificateMonitor({ reloaders, renewer, wall, log })
+  const served = () => new X509Certificate(reloaders.get('api')!.current.cert)
+  /** Sets all clocks, or only this one, and checks. Returns the day on which the certificate in use ends. */
+  const checkOn = async (day: number, clocks = cluster) => {
+    for (const each of clocks) each.day = day
+    await monitor.check()
+    return Math.round((Date.parse(served().validTo) - START_MS) / DAY_MS)
+  }
+  const problems = () =>
+    monitor
+      .health()
+      .map(({ message }) => message)
+      .join('\n')
+  return { peer, path, issued, log, monitor, restart, served, checkOn, problems }
+}
+
+async function twoNodes() {
+  const cluster: Peer[] = []
+  return [await addNode(cluster), await addNode(cluster)] as const
+}
+
+const notice = (isError: boolean, text: RegExp) => [
+  { isError, part: 'certificate', message: expect.stringMatching(text) },
+]
+
+test('a certificate is renewed after two thirds of its life, or after its end, with its key and names', async () => {
+  for (const node of await twoNodes()) {
+    const [before, files] = [node.served(), readdirSync(node.path(''))]
+    expect(await node.checkOn(548)).toBe(823)
+    expect(await node.checkOn(549)).toBe(549 + 823)
+    expect(await node.checkOn(3_000)).toBe(3_823)
+    expect(node.served().publicKey.equals(before.publicKey)).toBe(true)
+    expect(node.served().subjectAltName).toBe(before.subjectAltName)
+    expect(readFileSync(node.path('tls-cert.pem'), 'utf8')).toBe(node.served().toString() + authority.cert)
+    expect(readdirSync(node.path(''))).toEqual(files)
+    expect([node.problems(), await node.monitor.notices()]).toEqual(['', []])
+  }
+})
+
+test('the renewal of a read-only file survives restarts and damage, and yields to a new file', async () => {
+  const spy = vi.spyOn(atomicFile, 'replaceAtomically').mockImplementation(() => {
+    throw new Error('EROFS')
+  })
+  onTestFinished(() => spy.mockRestore())
+  const node = await addNode([])
+  writeFileSync(node.path('renewals'), '')
+  expect(await node.checkOn(600)).toBe(823)
+  expect(await node.monitor.notices()).toEqual(notice(true, /make one of them writable/))
+  rmSync(node.path('renewals'))
+  expect([await node.checkOn(600), await node.checkOn(1_200)]).toEqual([1_423, 2_023])
+  await node.restart()
+  expect(await node.checkOn(1_201)).toBe(2_023)
+  expect(readFileSync(node.path('tls-cert.pem'), 'utf8')).toBe(node.issued.cert)
+  writeFileSync(node.path(`renewals/${readdirSync(node.path('renewals'))[0]}`), '-----BEGIN CERTIFICATE-----')
+  await node.restart()
+  expect(await node.checkOn(1_202)).toBe(2_025)
+  writeFileSync(
+    node.path('tls-cert.pem'),
+    await renew(authority, node.issued.cert, { days: 30, nowMs: START_MS + 1_202 * DAY_MS }),
+  )
+  await node.restart()
+  expect(await node.checkOn(1_202)).toBe(1_232)
+})
+
+test.each([-20_000, 600, 10_950, 20_000])(
+  'a clock that was wrong by %d days leaves a valid certificate',
+  async (day) => {
+    const node = await addNode([])
+    await node.checkOn(day)
+    expect([await node.checkOn(0), node.problems()]).toEqual([823, ''])
+  },
+)
+
+test('a node whose clock alone is wrong keeps its certificate', async () => {
+  for (const node of await twoNodes()) {
+    await node.checkOn(0)
+    expect(await node.checkOn(900, [node.peer])).toBe(823)
+    expect(node.problems()).toMatch(/expired at .* check NTP/)
+  }
+})
+
+test("a missing CA's key is reported from the first day, and any node can take it", async () => {
+  const [first, second] = await twoNodes()
+  first.peer.state = 'dead'
+  expect(await second.monitor.notices()).toEqual([])
+  first.peer.state = 'left'
+  expect(await second.monitor.notices()).toEqual(notice(false, /no node has the key of its CA. Put tls-ca-key.pem/))
+  first.peer.state = 'dead'
+  await second.checkOn(600)
+  expect([second.problems(), await second.monitor.notices()]).toEqual(['', notice(true, /not upgraded: n1/)])
+  for (const day of [800, 800.5, 801, 801.5]) await second.checkOn(day)
+  expect(second.problems()).toMatch(/^api.tls.cert: the certificate expires at .* Put tls-ca-key.pem/)
+  expect(second.log.lines.filter(({ message }) => message.includes('expires soon'))).toHaveLength(2)
+  writeFileSync(second.path('tls-ca-key.pem'), authority.key)
+  expect([await second.checkOn(802), second.problems()]).toEqual([1_625, ''])
+})
+
+test("only a member's certificate from the servers' CA is signed", async () => {
+  const [first, second] = await twoNodes()
+  const request = (chain: string, node = 'n2') => first.peer.signer.renewCertificate({ chain, node, nowMs: START_MS })
+  writeFileSync(first.path('device-ca-key.pem'), foreign.key)
+  const other = await issueServer(foreign, ['n2'])
+  for (const chain of ['', authority.cert, other.cert, other.cert.replace(foreign.cert, authority.cert)]) {
+    await expect(request(chain)).rejects.toThrow("not from FlockMQ's CA for servers")
+  }
+  second.peer.state = 'left'
+  for (const node of ['n2', 'n3']) await expect(request(second.issued.cert, node)).rejects.toThrow('current members')
+})
+
+test.each([
+  [6, 1],
+  [90, 15],
+  [398, 30],
+])("another CA's certificate for %d days degrades the node in its last %d", async (lifetime, left) => {
+  const days = lifetime - 1
+  const node = await addNode([], { ca: foreign, days })
+  await node.checkOn(days - left - 0.1)
+  expect([node.problems(), node.log.lines, await node.monitor.notices()]).toEqual(['', [], []])
+  expect(await node.checkOn(days - left + 0.1)).toBe(days)
+  expect(node.problems()).toMatch(/^api.tls.cert: the certificate expires at .*: put a new one into/)
+})
+
+test('the end of the CA is reported, and causes no repeated renewals', async () => {
+  const node = await addNode([])
+  expect(await node.checkOn(10_500)).toBe(10_958)
+  const { serialNumber } = node.served()
+  await node.checkOn(10_950)
+  expect(node.served().serialNumber).toBe(serialNumber)
+  expect(node.problems()).toMatch(/api.tls.ca: the CA "CN=FlockMQ server CA \w+" expires/)
+})
+
+test('no IPv6 address is a DNS name, even in the renewal of a certificate of 0.5.0', async () => {
+  const { cert } = await issueServer(authority, ['::1'])
+  const { subject, issuer, publicKey } = new x509.X509Certificate(new X509Certificate(cert).raw)
+  const der = createPrivateKey(authority.key).export({ type: 'pkcs8', format: 'der' })
+  const signingKey = await webcrypto.subtle.importKey('pkcs8', der, { name: 'ECDSA', namedCurve: 'P-256' }, false, [
+    'sign',
+  ])
+  const names = new x509.SubjectAlternativeNameExtension([
+    { type: 'dns', value: '::1' },
+    { type: 'ip', value: '::1' },
+  ])
+  const old = await x509.X509CertificateGenerator.create({
+    subject,
+    issuer,
+    publicKey,
+    signingKey,
+    extensions: [names],
+  })
+  for (const pem of [cert, await renew(authority, old.toString('pem'))]) {
+    expect(new X509Certificate(pem).subjectAltName).toBe('IP Address:0:0:0:0:0:0:0:1')
+  }
+})
