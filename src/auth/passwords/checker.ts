@@ -10,6 +10,7 @@ import { costMs, parseStoredPassword, type StoredPassword, verifyIfFast, verifyP
 import { WorkPool } from '../work-pool.ts'
 import { type Credential, credentialOf, type PasswordUser, significantBytes } from './credential.ts'
 import { GUESS_INTERVAL_MS, type Guess, GuessLimit, nameDigest } from './guess-limit.ts'
+import { OutdatedPasswords, passwordIdOf, type TriedPassword } from './outdated-passwords.ts'
 import type { StoredVerifiers } from './stored-verifiers.ts'
 
 export interface PasswordCheckerOptions {
@@ -40,10 +41,13 @@ export interface PasswordCheck extends PasswordUser {
   wait: LoginWait | undefined
 }
 
-interface Attempt extends Guess, Pick<PasswordCheck, 'stored' | 'slowestMs'> {
+interface Attempt extends Guess, TriedPassword, Pick<PasswordCheck, 'stored' | 'slowestMs'> {
   readonly credential: Credential
   readonly password: Uint8Array
 }
+
+/** Each kind has its own queue, so that the others do not wait behind a fleet's first logins. */
+type HashKind = 'first' | 'returning' | 'guess' | 'recheck'
 
 /** A login is refused as busy after waiting this long, so that a client with the usual timeout of 30 s learns why. */
 const LOGIN_WAIT_MS_MAX = 20_000
@@ -55,6 +59,11 @@ const FOLLOWERS_MAX = 50_000
 const REMEMBERED_MAX = 100_000
 /** A refusal takes a multiple of the slowest hash's estimated cost, so that it also hides a hash on a slower machine. */
 const REFUSAL = { factor: 3, msMin: 10, msMax: 4_000 }
+/**
+ * Until other logins have needed no hash for `quietMs`, each queued recheck first pauses for a multiple of its cost.
+ * Rechecks then take a twentieth of the threads' time, and still finish.
+ */
+const RECHECK_PAUSE = { quietMs: 250, factor: 19 }
 
 const BUSY = refused(0x89, 'Cannot check the password: too many logins are queued; try again later')
 
@@ -69,6 +78,11 @@ export class PasswordChecker {
   readonly #verifiers = new Map<string, string>()
   /** The digests of the credentials that were refused. */
   readonly #wrong = new Map<string, true>()
+  readonly #outdated = new OutdatedPasswords()
+  /** The outdated passwords that wait to be hashed again, because their user has a new hash. */
+  readonly #rechecks: WorkPool
+  /** The number of queued or running hashes other than rechecks, and the monotonic time at which the last one ended. */
+  readonly #urgent = { pending: 0, endedMs: Number.NEGATIVE_INFINITY }
   /** The hash in flight for each account that the guess limit does not apply to. */
   readonly #hashing = new Map<string, Promise<boolean>>()
   #followers = 0
@@ -79,13 +93,15 @@ export class PasswordChecker {
   constructor({ clock, hashesMax, hashesWaitingMax }: PasswordCheckerOptions) {
     this.#clock = clock
     this.#guesses = new GuessLimit(clock, LOGIN_WAIT_MS_MAX)
-    this.#pool = new WorkPool({
+    const limits = {
       clock,
       runningMax: hashesMax ?? HASHES_MAX,
       waitingMax: hashesWaitingMax ?? HASHES_WAITING_MAX,
       // A hash outlasts its client, whose next attempt then finds the verifier.
       waitMsMax: Number.POSITIVE_INFINITY,
-    })
+    }
+    this.#pool = new WorkPool(limits)
+    this.#rechecks = new WorkPool(limits)
   }
 
   /**
@@ -97,8 +113,10 @@ export class PasswordChecker {
     const isGenerated = stored !== null && isGeneratedSecret(stored)
     if (isGenerated && verifyIfFast(stored, request.password!)) return accept()
     const startedMs = this.#clock.monotonic()
+    const account = nameDigest(check.account ?? `${provider}\0${tenant}\0${user}`)
     const outcome = this.#attempt({
-      account: nameDigest(check.account ?? `${provider}\0${tenant}\0${user}`),
+      account,
+      passwordId: passwordIdOf(account, request.password!),
       isGuessable: stored !== null && !isGenerated,
       address: request.address,
       clientDigest: nameDigest(request.clientId),
@@ -127,12 +145,12 @@ export class PasswordChecker {
     const pool = this.#pool
     const { queue } = this.#guesses
     sink.gauge('flockmq_auth_hashes_running', 'Password hashes being computed.', pool.running)
-    sink.gauge('flockmq_auth_hashes_waiting', 'Password hashes queued.', pool.waiting)
+    sink.gauge('flockmq_auth_hashes_waiting', 'Password hashes queued.', pool.waiting + this.#rechecks.waiting)
     sink.counter('flockmq_auth_hashes_total', 'Slow password hashes computed.', this.#hashesTotal)
     sink.counter(
       'flockmq_auth_hashes_refused_total',
       'Logins refused because the queue of hashes or of guesses was full.',
-      pool.refusedTotal + queue.refusedTotal,
+      pool.refusedTotal + queue.refusedTotal + this.#rechecks.refusedTotal,
     )
     sink.counter('flockmq_auth_guesses_total', 'Wrong passwords, without repeats.', this.#guessesTotal)
     sink.gauge('flockmq_auth_guesses_waiting', 'Logins that wait for the guess limit.', queue.waiting)
@@ -142,6 +160,7 @@ export class PasswordChecker {
   /** Returns whether the password is right. Rejects with OVERLOADED if it was not checked. */
   #attempt(attempt: Attempt): boolean | Promise<boolean> {
     if (this.#wrong.has(attempt.credential.digest)) return false
+    if (this.#outdated.has(attempt)) return this.#recheck(attempt)
     const guesses = this.#guesses
     if (guesses.appliesTo(attempt)) {
       // While the queue is idle it is this login's turn, and a right password does not use it up.
@@ -152,9 +171,24 @@ export class PasswordChecker {
     if (isRight !== null) return this.#record(attempt, isRight)
     const inFlight = this.#hashing.get(attempt.account)
     if (inFlight !== undefined) return this.#follow(attempt, inFlight)
-    const hash = this.#hash(attempt, 'first').finally(() => this.#hashing.delete(attempt.account))
+    const hash = this.#hashUrgently(attempt, guesses.isReturning(attempt) ? 'returning' : 'first').finally(() => this.#hashing.delete(attempt.account))
     this.#hashing.set(attempt.account, hash)
     return hash
+  }
+
+  /** Checks a password that an earlier hash of its user refused. It is no new guess, and is probably still wrong. */
+  #recheck(attempt: Attempt): boolean | Promise<boolean> {
+    const known = this.#withoutHash(attempt)
+    if (known !== null) return this.#record(attempt, known)
+    return this.#rechecks.run(attempt.credential.tenant, async () => {
+      const { pending, endedMs } = this.#urgent
+      const nowMs = this.#clock.monotonic()
+      const isContended = this.#rechecks.waiting > 0 && (pending > 0 || nowMs - endedMs < RECHECK_PAUSE.quietMs)
+      if (isContended && !this.#isStopped && this.#withoutHash(attempt) === null) {
+        await this.#sleepUntil(nowMs + RECHECK_PAUSE.factor * costMs(attempt.stored!))
+      }
+      return await this.#hash(attempt, 'recheck')
+    })
   }
 
   /** Waits for another hash of the same user, which leaves either a verifier or a mark of the guess limit. */
@@ -172,14 +206,14 @@ export class PasswordChecker {
     const intervalMs = Math.max(GUESS_INTERVAL_MS, slowestMs / 2, stored === null ? 0 : costMs(stored) / 2)
     const nextTurnMs = this.#clock.monotonic() + intervalMs
     const known = this.#withoutHash(attempt)
-    const isRight = known === null ? await this.#hash(attempt, 'guess') : this.#record(attempt, known)
+    const isRight = known === null ? await this.#hashUrgently(attempt, 'guess') : this.#record(attempt, known)
     if (!isRight) await this.#sleepUntil(nextTurnMs)
     return isRight
   }
 
   /** Returns whether the password is right, or null if that takes a slow hash. */
   #withoutHash({ stored, password, credential }: Attempt): boolean | null {
-    if (stored === null) return false
+    if (stored === null || this.#wrong.has(credential.digest)) return false
     const known = verifyIfFast(stored, password) ?? this.storedVerifiers?.verify(credential) ?? null
     if (known !== null) return known
     const digest = this.#verifiers.get(credential.hashId)
@@ -190,8 +224,15 @@ export class PasswordChecker {
     return true
   }
 
-  /** @param kind guesses have their own queue, so that they do not wait behind a fleet's first logins */
-  #hash(attempt: Attempt, kind: 'first' | 'guess'): Promise<boolean> {
+  #hashUrgently(attempt: Attempt, kind: HashKind): Promise<boolean> {
+    this.#urgent.pending++
+    return this.#hash(attempt, kind).finally(() => {
+      this.#urgent.pending--
+      this.#urgent.endedMs = this.#clock.monotonic()
+    })
+  }
+
+  #hash(attempt: Attempt, kind: HashKind): Promise<boolean> {
     const compute = async (): Promise<boolean> => {
       if (this.#isStopped) throw new BrokerError('OVERLOADED', BUSY.reason)
       // The client may have logged in on another node meanwhile.
@@ -212,9 +253,12 @@ export class PasswordChecker {
   }
 
   #record(attempt: Attempt, isRight: boolean): boolean {
-    this.#guesses.record(attempt, isRight)
+    const isRepeat = !isRight && this.#outdated.has(attempt)
+    if (!isRepeat) this.#guesses.record(attempt, isRight)
+    // The refusal of an unknown user says nothing about the password that it will be created with.
+    if (attempt.stored !== null) this.#outdated.record(attempt, isRight)
     if (isRight) return true
-    this.#guessesTotal++
+    if (!isRepeat) this.#guessesTotal++
     setBounded(this.#wrong, attempt.credential.digest, true, REMEMBERED_MAX)
     return false
   }

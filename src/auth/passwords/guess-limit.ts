@@ -56,6 +56,11 @@ export class GuessLimit {
     return this.queue.run(guess.address.split(/[.:]/, 3).join('.'), check, this.#familiarity(guess))
   }
 
+  /** Whether the user's last login came from this address. */
+  isReturning({ account, address }: Guess): boolean {
+    return this.#lastLogins.get(account)?.address === address
+  }
+
   record(guess: Guess, isRight: boolean): void {
     const { account, address, clientDigest } = guess
     if (isRight) setBounded(this.#lastLogins, account, { address, clientDigest }, LAST_LOGINS_MAX)
