@@ -1,19 +1,17 @@
 /** A fleet behind one address, whose users get new hashes. Each slow hash takes 100 ms of a simulated clock. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { beforeEach, expect, test, vi } from 'vitest'
+import { beforeEach, expect, test } from 'vitest'
 import { unpaddedBase64 } from '../../src/auth/password-formats.ts'
 import { OUTDATED_PER_USER_MAX } from '../../src/auth/passwords/outdated-passwords.ts'
 import { PasswordScene } from './password-scene.ts'
 
 const HASH_MS = 100
 let scene: PasswordScene
-beforeEach(() => void (scene = new PasswordScene()))
+beforeEach(() => void (scene = new PasswordScene({ verify })))
 
-vi.mock('../../src/auth/password.ts', async (original) => ({
-  ...(await original<object>()),
-  verifyPassword: ({ hash }: { hash: Uint8Array }, password: Uint8Array) =>
-    new Promise((resolve) => scene.clock.after(HASH_MS, () => resolve(Buffer.alloc(32, password).equals(hash)))),
-}))
+function verify({ hash }: { hash: Uint8Array }, password: Uint8Array): Promise<boolean> {
+  return new Promise((resolve) => scene.clock.after(HASH_MS, () => resolve(Buffer.alloc(32, password).equals(hash))))
+}
 
 /** Returns the hash that the import with this number stores. */
 const hashOf = (imported: number, password = 'right') =>
@@ -24,8 +22,8 @@ const codesOf = (logins: { code: number | null }[]) => [...new Set(logins.map(({
 
 async function elapse(ms: number): Promise<void> {
   await nextTurn()
-  for (let leftMs = ms; leftMs > 0; leftMs -= 25) {
-    scene.clock.advance(25)
+  for (let leftMs = ms; leftMs > 0; leftMs -= HASH_MS) {
+    scene.clock.advance(HASH_MS)
     await nextTurn()
   }
 }
@@ -37,7 +35,7 @@ test.each([
   { good: 'just updated', before: 'old', hashesMax: 2, aloneMs: 10_000 },
   { good: 'just updated', before: 'old', hashesMax: 1, aloneMs: 10_000 },
 ])('900 outdated devices do not delay 100 $good ones on $hashesMax threads', async ({ before, hashesMax, aloneMs }) => {
-  scene = new PasswordScene({ hashesMax })
+  scene = new PasswordScene({ hashesMax, verify })
   fleet('outdated', 900, hashOf(1), 'old')
   if (before !== null) fleet('good', 100, hashOf(1), before)
   await elapse(101_000)
@@ -88,7 +86,7 @@ test('a refused password that has become right is accepted, even while first log
 test('after a new hash, a guesser repeats only its latest guesses outside the limit', async () => {
   const guess = (hash: string) => Array.from({ length: 100 }, (_, i) => scene.start('a', hash, `guess-${i}`))
   guess(hashOf(1))
-  await elapse(15_000)
+  await elapse(21_000)
   const changed = hashOf(2, 'guess-50')
   scene.checker.passwordSet({ provider: 'file', tenant: 'acme', user: 'a' }, changed, 'guess-50')
   const again = guess(changed)

@@ -19,6 +19,8 @@ export interface PasswordCheckerOptions {
   hashesMax?: number | undefined
   /** Maximum number of queued hashes. Further logins that need one are refused with 0x89 (Server busy). */
   hashesWaitingMax?: number | undefined
+  /** Computes a slow hash. By default it runs on a thread. */
+  verify?: typeof verifyPassword
 }
 
 /** The options of a provider that checks passwords. */
@@ -73,6 +75,7 @@ export class PasswordChecker {
   /** Set once the node's storage is open. */
   storedVerifiers: StoredVerifiers | null = null
   readonly #clock: Clock
+  readonly #verify: typeof verifyPassword
   readonly #guesses: GuessLimit
   /** The verifiers that this process has computed: the right password's digest, by `hashId`. */
   readonly #verifiers = new Map<string, string>()
@@ -81,6 +84,8 @@ export class PasswordChecker {
   readonly #outdated = new OutdatedPasswords()
   /** The outdated passwords that wait to be hashed again, because their user has a new hash. */
   readonly #rechecks: WorkPool
+  /** The rechecks in flight, by the credential's digest. A device's retries share one. */
+  readonly #rechecking = new Map<string, Promise<boolean>>()
   /** The number of queued or running hashes other than rechecks, and the monotonic time at which the last one ended. */
   readonly #urgent = { pending: 0, endedMs: Number.NEGATIVE_INFINITY }
   /** The hash in flight for each account that the guess limit does not apply to. */
@@ -90,8 +95,9 @@ export class PasswordChecker {
   #guessesTotal = 0
   #isStopped = false
 
-  constructor({ clock, hashesMax, hashesWaitingMax }: PasswordCheckerOptions) {
+  constructor({ clock, hashesMax, hashesWaitingMax, verify = verifyPassword }: PasswordCheckerOptions) {
     this.#clock = clock
+    this.#verify = verify
     this.#guesses = new GuessLimit(clock, LOGIN_WAIT_MS_MAX)
     const limits = {
       clock,
@@ -171,7 +177,9 @@ export class PasswordChecker {
     if (isRight !== null) return this.#record(attempt, isRight)
     const inFlight = this.#hashing.get(attempt.account)
     if (inFlight !== undefined) return this.#follow(attempt, inFlight)
-    const hash = this.#hashUrgently(attempt, guesses.isReturning(attempt) ? 'returning' : 'first').finally(() => this.#hashing.delete(attempt.account))
+    const hash = this.#hashUrgently(attempt, guesses.isReturning(attempt) ? 'returning' : 'first').finally(() =>
+      this.#hashing.delete(attempt.account),
+    )
     this.#hashing.set(attempt.account, hash)
     return hash
   }
@@ -187,7 +195,10 @@ export class PasswordChecker {
       if (isContended && !this.#isStopped && this.#withoutHash(attempt) === null) {
         await this.#sleepUntil(nowMs + RECHECK_PAUSE.factor * costMs(attempt.stored!))
       }
-      return await this.#hash(attempt, 'recheck')
+      const { digest } = attempt.credential
+      const hash = this.#rechecking.get(digest) ?? this.#hash(attempt, 'recheck')
+      this.#rechecking.set(digest, hash)
+      return await hash.finally(() => this.#rechecking.delete(digest))
     })
   }
 
@@ -238,7 +249,7 @@ export class PasswordChecker {
       // The client may have logged in on another node meanwhile.
       let isRight = this.#withoutHash(attempt)
       if (isRight === null) {
-        isRight = await verifyPassword(attempt.stored!, attempt.password)
+        isRight = await this.#verify(attempt.stored!, attempt.password)
         this.#hashesTotal++
         if (isRight) this.#learn(attempt.credential)
       }
