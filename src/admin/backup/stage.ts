@@ -1,5 +1,6 @@
 /** The interface between backup and the kinds of data that it stores. README.md shows how to add one. */
 
+import type { FirstUserKey } from '../../auth/builtin/first-user.ts'
 import { assert } from '../../base/assert.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Gate } from '../../base/feature-gates.ts'
@@ -96,6 +97,7 @@ export interface RestoreParts extends ExportParts {
   connectors: ConnectorControl
   settings: Pick<SettingsSource, 'of' | 'layers'>
   timeline: { closeGaps(): Promise<void> }
+  firstUserKeys: readonly FirstUserKey[]
 }
 
 export interface BackupScope {

@@ -29,6 +29,15 @@ function reportOf({ types }: RecordFormat) {
       'boolean',
       'True if the batch is empty and the only stored user is the first user, unchanged and under a day old.',
     ),
+    configuredRows: list(
+      object({
+        table: choice(['users', 'roles'], { type: 'string' }),
+        tenant: field('string'),
+        name: field('string'),
+        isOnlyUser: field('boolean'),
+      }),
+      'If the batch is empty: the role and the first user that the configuration created, while they are unchanged.',
+    ),
   })
 }
 

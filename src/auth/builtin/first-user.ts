@@ -44,6 +44,18 @@ export function checkFirstUser(options: FirstUserOptions): string[] {
   }
 }
 
+export interface FirstUserKey extends RecordKey {
+  table: 'users' | 'roles'
+}
+
+/** Returns the keys of the records that these options create, with the user last. */
+export function firstUserKeys({ name, backendRole, tenantFromUser }: FirstUserOptions): FirstUserKey[] {
+  if (name === null) return []
+  const { tenant, user } = userNameReader(tenantFromUser)(name)
+  const roles: FirstUserKey[] = backendRole ? [{ table: 'roles', tenant, name: backendRole }] : []
+  return [...roles, { table: 'users', tenant, name: user }]
+}
+
 /** True if `record` is the first user, or the role for back ends, as it was created. Only that write has the same version as the marker. */
 export function isUnchangedFirstUser(records: Pick<RecordStore, 'get'>, record: StoredRecord): boolean {
   return (

@@ -14,6 +14,7 @@ import { Progress } from '../progress.ts'
 import { printFailure } from '../report-error.ts'
 import { formatTable } from '../table.ts'
 import { type Target, targetOf } from '../target.ts'
+import { AbsentFirstUser } from './absent-first-user.ts'
 import { BacklogFilter } from './backlog-filter.ts'
 import { BatchSender } from './batch-sender.ts'
 import { openVerified, type VerifiedBackup } from './input.ts'
@@ -123,8 +124,9 @@ export async function restore(file: string | undefined, flags: RestoreFlags): Pr
       redirectBacklog,
       replaceFirstUser: false,
     }
-    const { hasOnlyFirstUser } = await send(run, 'probe')
-    const proceed = () => checkAndWrite({ ...run, replaceFirstUser: hasOnlyFirstUser && flags.onConflict === 'fail' })
+    const probe = await send(run, 'probe')
+    const replaceFirstUser = probe.hasOnlyFirstUser && flags.onConflict === 'fail'
+    const proceed = () => checkAndWrite({ ...run, replaceFirstUser }, new AbsentFirstUser(probe, header, flags))
     return await (flags.dryRun ? proceed() : phases.around(proceed))
   } finally {
     await backup.close()
@@ -138,19 +140,22 @@ function refusedTenants(counts: RecordCounts, { tenants, hasMoreTenants }: Backu
   return hasMoreTenants ? null : tenants
 }
 
-async function checkAndWrite(run: Run): Promise<number> {
+async function checkAndWrite(run: Run, absent: AbsentFirstUser): Promise<number> {
   const { flags, backup, contents, phases } = run
   const mustNotConflict = flags.onConflict === 'fail'
-  let report = await send(run, flags.dryRun || mustNotConflict ? 'dry-run' : 'validate')
+  let report = await send(run, flags.dryRun || mustNotConflict ? 'dry-run' : 'validate', absent)
+  absent.addTo(report)
   if (!flags.dryRun) {
     if (mustNotConflict && report.conflicts > 0) {
       const lines = [`Nothing was restored. ${CONFLICT_ADVICE}.`, ...conflictLines(report)]
       throw new CommandError(EXIT.failed, lines.join('\n'))
     }
+    await absent.delete(run.target)
     report = await send(run, 'write').catch((error) => {
       const lines = [errorMessage(error), 'The restore is incomplete. Run it again to continue']
       throw new CommandError(EXIT.failed, [...lines, ...(phases.leavesBarrier ? [BARRIER_ADVICE] : [])].join('\n'))
     })
+    absent.addTo(report)
     report.warnings.push(...phases.refusals)
   }
   const result = { header: backup.summary.header, dryRun: flags.dryRun === true, contents, ...report }
@@ -162,7 +167,7 @@ async function checkAndWrite(run: Run): Promise<number> {
   throw new CommandError(EXIT.failed, `${what}. ${CONFLICT_ADVICE}`)
 }
 
-async function send(run: Run, pass: Pass): Promise<RestoreReport> {
+async function send(run: Run, pass: Pass, absent?: AbsentFirstUser): Promise<RestoreReport> {
   const { format, backup, target, flags, progress, redirectBacklog, replaceFirstUser } = run
   const { header, counts } = backup.summary
   const types = typesOf(run, pass)
@@ -211,6 +216,7 @@ async function send(run: Run, pass: Pass): Promise<RestoreReport> {
         .map((record) => withEarlyOwnership(record, header))
       left -= records.length
       for (const record of records) {
+        absent?.see(record)
         // The outcome of a connector must be known before its queues are sent.
         if (record.type === 'connector') isConnectorPending = true
         else if (isConnectorPending && record.type === 'connectorQueue') {

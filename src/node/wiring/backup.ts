@@ -6,7 +6,9 @@ import { NODES_MS_MAX, RULES_SERVICE } from '../../admin/rules-rpc.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { backupRoutes, backupTimeRoutes } from '../../api/v1/backup.ts'
 import { restorePhaseRoutes, restoreRoute } from '../../api/v1/restore.ts'
+import { firstUserKeys } from '../../auth/builtin/first-user.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { usesAuth } from '../../config/auth-providers.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { backupFormat } from '../../services/backup.ts'
@@ -43,6 +45,7 @@ export function wireRestore(node: BackupWiring, connectors: ConnectorControl): A
     clock: node.clock,
     log: node.log,
   })
+  const { authBuiltin, tenantFromUser } = node.config.plugins
   const batches = restoreRoute(
     {
       ...parts,
@@ -50,6 +53,9 @@ export function wireRestore(node: BackupWiring, connectors: ConnectorControl): A
       retain: retain.restorer,
       settings: node.plugins.settings,
       timeline: node.ranges.timeline,
+      firstUserKeys: usesAuth(node.config, 'builtin')
+        ? firstUserKeys({ ...authBuiltin.firstUser, tenantFromUser })
+        : [],
       routes,
       connectors,
     },

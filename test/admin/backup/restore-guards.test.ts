@@ -6,14 +6,22 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { type BackupRecord, encodeRecords } from '../../../src/admin/backup/format/index.ts'
+import { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
 import { ContentsCollector } from '../../../src/admin/backup/scope.ts'
+import type { RestoreStep } from '../../../src/admin/backup/stage.ts'
+import { reportFirstUser } from '../../../src/admin/backup/stages/metadata.ts'
+import { FirstUser, firstUserKeys } from '../../../src/auth/builtin/first-user.ts'
 import { encodeToken, encodeUser } from '../../../src/auth/builtin/records.ts'
-import { hashPassword } from '../../../src/auth/password.ts'
+import { generateSecret } from '../../../src/auth/generated-secret.ts'
 import type { ApiRole } from '../../../src/base/api-access.ts'
+import { systemClock } from '../../../src/base/clock.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
+import { silentLogger } from '../../../src/base/logging.ts'
 import { MASK } from '../../../src/base/redaction.ts'
+import { AbsentFirstUser } from '../../../src/cli/backup/absent-first-user.ts'
 import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
+import { MemoryRecords } from '../../support/memory-records.ts'
 import { until } from '../../support/wait.ts'
 import { bytesOf, FORMAT, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf } from './sample.ts'
 
@@ -36,9 +44,9 @@ async function stored(): Promise<BackupRecord[]> {
   return await recordsOf([Buffer.from(await (await api('GET', '/backup')).arrayBuffer())])
 }
 
-async function fileOf(records: readonly BackupRecord[]): Promise<string> {
+async function fileOf(records: readonly BackupRecord[], header: Partial<typeof HEADER> = {}): Promise<string> {
   const id = `file-${++files}`
-  writeFileSync(join(directory, id), await bytesOf(records, { ...HEADER, id }))
+  writeFileSync(join(directory, id), await bytesOf(records, { ...HEADER, ...header, id }))
   return join(directory, id)
 }
 
@@ -223,9 +231,9 @@ describe('the first user of a new cluster', () => {
     ...encodeUser({ tenant, name, passwordHash: null, roles: [], disabled: false, clientId: null, createdMs: 1 }),
   })
 
-  async function withNewCluster(body: () => Promise<void>): Promise<void> {
-    const firstUser = { name: 'admin', passwordHash: await hashPassword('from init') }
-    broker = await startBroker({ ...quiet, plugins: { auth: 'builtin', authBuiltin: { firstUser } } })
+  async function withNewCluster(body: () => Promise<void>, options: object = {}): Promise<void> {
+    const firstUser = { name: 'admin', passwordHash: generateSecret().passwordHash, backendRole: 'backend' }
+    broker = await startBroker({ ...quiet, ...options, plugins: { auth: 'builtin', authBuiltin: { firstUser } } })
     await body().finally(() => broker.stop())
   }
 
@@ -245,7 +253,7 @@ describe('the first user of a new cluster', () => {
     }))
 
   test.each([
-    ['another user exists', async () => run(await fileOf([user('other')]))],
+    ['another user exists', async () => run(await fileOf([user('other')]), { onConflict: 'skip' })],
     ['it was changed', async () => run(await fileOf([{ ...user('admin'), value: CHANGED } as BackupRecord]))],
   ])('is a conflict once %s', (_, change) =>
     withNewCluster(async () => {
@@ -253,6 +261,62 @@ describe('the first user of a new cluster', () => {
       expect(await run(await fileOf([user('admin')]))).toMatch(/Nothing was restored.*user "admin"/s)
     }),
   )
+
+  const configured = async () =>
+    (await stored()).flatMap((each) =>
+      each.type === 'row' && each.tenant === tenant && ['admin', 'backend'].includes(each.name) ? each.name : [],
+    )
+
+  test('stays deleted, like its role, after a restore into an empty node and a restart', async () => {
+    const file = join(directory, 'without-admin')
+    await withNewCluster(async () => {
+      for (const path of ['users/admin', 'roles/backend']) await api('DELETE', `/tenants/default/${path}`)
+      writeFileSync(file, Buffer.from(await (await api('GET', '/backup')).arrayBuffer()))
+    })
+    const onDisk = { store: { engine: 'lmdb' }, node: { data: join(directory, 'data') } }
+    await withNewCluster(async () => {
+      expect(await run(file, { dryRun: true })).toContain('A restore deletes user "admin"')
+      expect(await configured()).toEqual(['backend', 'admin'])
+      expect(await run(file)).toMatch(/is complete.*Deleted role "backend".*Deleted user "admin"/s)
+      expect(await run(file)).not.toMatch(/admin|failed/)
+    }, onDisk)
+    await withNewCluster(async () => expect(await configured()).toEqual([]), onDisk)
+  })
+
+  test.for(['50485092', 'fa4c17ad', '68417114', 'd8d05977', 'ed383d02'])(
+    'is deleted by a backup of release %s that lacks it',
+    { tags: ['long'] },
+    (release) =>
+      withNewCluster(async () => {
+        expect(await run(`test/compat/released/${release}/cluster.backup`)).toContain('Deleted user "admin"')
+        expect(await configured()).toEqual([])
+      }),
+  )
+
+  test('is kept if the backup does not cover it, and with a warning if conflicts are skipped or other users exist', () =>
+    withNewCluster(async () => {
+      for (const header of [{ tenant: 'acme' }, { tenant, source: 'flockmq 0.5.0 import mosquitto' }]) {
+        expect(await run(await fileOf([], header))).not.toMatch(/admin|failed/)
+      }
+      for (const onConflict of ['skip', 'fail', 'replace'] as const) {
+        expect(await run(await fileOf([user('other')]), { onConflict })).toMatch(/Kept user "admin".*password logs in/)
+      }
+      expect(await configured()).toEqual(['backend', 'admin'])
+    }))
+
+  test('is awaited by a restore, and after a day its deletion is a conflict', async () => {
+    const options = { name: 'admin', passwordHash: generateSecret().passwordHash }
+    const parts = { records: new MemoryRecords(), firstUserKeys: firstUserKeys(options) }
+    const report = new RestoreReport(FORMAT)
+    const probe = () => reportFirstUser({ parts, report } as unknown as RestoreStep, Date.now() + 25 * 3_600_000)
+    await expect(probe()).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+    await new FirstUser(options, parts.records, systemClock, silentLogger).start(30_000)
+    await probe()
+    new AbsentFirstUser(report, HEADER, { onConflict: 'fail' }).addTo(report)
+    expect(report).toMatchObject({ conflicts: 1, warnings: [] })
+    new AbsentFirstUser(report, HEADER, { onConflict: 'replace' }).addTo(report)
+    expect(report.warnings).toEqual([expect.stringContaining('Deleted user "admin"')])
+  })
 
   const CHANGED = Buffer.from(
     JSON.stringify({ passwordHash: null, roles: [], disabled: true, clientId: null, createdMs: Date.now() }),

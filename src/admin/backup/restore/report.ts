@@ -46,6 +46,14 @@ export type Outcome = (typeof OUTCOMES)[number]
 const EXAMPLES_MAX = 20
 const EXAMPLE_CHARS_MAX = 400
 
+/** The first user or its role, unchanged since the configuration created it. */
+export interface ConfiguredRow {
+  table: 'users' | 'roles'
+  tenant: string
+  name: string
+  isOnlyUser: boolean
+}
+
 export class RestoreReport {
   readonly #format: RecordFormat
   readonly counts: Record<Outcome, RecordCounts>
@@ -60,6 +68,7 @@ export class RestoreReport {
   readonly skippedConnectors: string[] = []
   /** True if the cluster's only stored user is its configured first user, which is new and unchanged. */
   hasOnlyFirstUser = false
+  readonly configuredRows: ConfiguredRow[] = []
 
   constructor(format: RecordFormat) {
     this.#format = format
@@ -102,6 +111,7 @@ export class RestoreReport {
     for (const each of other.warnings) this.warn(each)
     this.skippedConnectors.push(...(other.skippedConnectors ?? []))
     this.hasOnlyFirstUser ||= other.hasOnlyFirstUser === true
+    this.configuredRows.push(...(other.configuredRows ?? []))
   }
 
   #count(record: BackupRecord, outcome: Outcome): void {

@@ -6,7 +6,7 @@ import { decodeRecords } from '../format/index.ts'
 import { RecordSequence } from '../format/validation.ts'
 import { checkScope } from '../scope.ts'
 import type { RestoreParts, RestoreStep } from '../stage.ts'
-import { hasOnlyFirstUser } from '../stages/metadata.ts'
+import { reportFirstUser } from '../stages/metadata.ts'
 import { type RestoreOptions, RestoreReport } from './report.ts'
 import { inClusterTime } from './times.ts'
 
@@ -41,7 +41,7 @@ export async function restoreBatch(
   const report = new RestoreReport(format)
   const step: RestoreStep = { parts, records, isCivil: parts.meta.state.isOpen(CIVIL_TIME_GATE), options, report }
   if (step.isCivil) step.records = await inClusterTime(step)
-  if (records.length === 0) report.hasOnlyFirstUser = await hasOnlyFirstUser(parts, civilNow(parts.clock))
+  if (records.length === 0) await reportFirstUser(step, civilNow(parts.clock))
   for (const stage of format.stages) {
     await stage.restore?.(step, parts.services)
     if (stage.passOn) step.records = await stage.passOn(step, parts.services)

@@ -1,7 +1,7 @@
 /** Backs up and restores settings, traffic rules, users, roles, API tokens and bans. */
 
 import { checkBanRecord } from '../../../auth/bans/records.ts'
-import { isUnchangedFirstUser } from '../../../auth/builtin/first-user.ts'
+import { FIRST_USER_MARKER, isUnchangedFirstUser } from '../../../auth/builtin/first-user.ts'
 import {
   decodeRole,
   decodeToken,
@@ -35,15 +35,7 @@ import {
 } from '../format/index.ts'
 import { isName, valueProblem } from '../format/validation.ts'
 import { isWritten, outcomeOf, type RestoreReport } from '../restore/report.ts'
-import {
-  type BackupStage,
-  type ExportStep,
-  metaSettingsOf,
-  ofType,
-  positionAt,
-  type RestoreParts,
-  type RestoreStep,
-} from '../stage.ts'
+import { type BackupStage, type ExportStep, metaSettingsOf, ofType, positionAt, type RestoreStep } from '../stage.ts'
 import { isNetworkLimited, toBackupRow, toStoredRow } from './network-limited-rows.ts'
 import { readInOrder, settingsIn, textOf } from './section.ts'
 
@@ -143,12 +135,22 @@ function exportRows({ parts, scope, position, add }: ExportStep, table: RecordTa
   return positionAt(next && `${next.tenant}\0${next.name}`)
 }
 
-/** True if the users are as `flockmq init` leaves them: there is only the first user, which is new and unchanged. */
-export async function hasOnlyFirstUser({ records }: RestoreParts, nowMs: number): Promise<boolean> {
+/** Reports what the configuration has created and nobody has changed, and whether the users are as `flockmq init` leaves them. */
+export async function reportFirstUser({ parts, report }: RestoreStep, nowMs: number): Promise<void> {
+  const { records, firstUserKeys } = parts
   await records.sync()
+  // Otherwise the user would be created after the restore, even if the backup's cluster had deleted it.
+  if (firstUserKeys.length > 0 && records.get(FIRST_USER_MARKER) === null) {
+    throw new BrokerError('UNAVAILABLE', 'Cannot restore: the node has not created the configured first user yet')
+  }
   const [user, other] = records.scan({ table: 'users', limit: 2 }).records
-  if (user === undefined || other !== undefined || !isUnchangedFirstUser(records, user)) return false
-  return nowMs - decodeUser(user).createdMs < FIRST_USER_NEW_MS
+  const isAlone = user !== undefined && other === undefined && isUnchangedFirstUser(records, user)
+  report.hasOnlyFirstUser = isAlone && nowMs - decodeUser(user).createdMs < FIRST_USER_NEW_MS
+  for (const key of firstUserKeys) {
+    const stored = records.get(key)
+    if (stored === null || !isUnchangedFirstUser(records, stored)) continue
+    report.configuredRows.push({ ...key, isOnlyUser: isAlone && key.table === 'users' })
+  }
 }
 
 export async function restoreSettings({ parts, records, options, report }: RestoreStep): Promise<void> {
@@ -207,6 +209,7 @@ async function restoreRows({ parts: { records, meta }, records: batch, options, 
         report.warn(
           `The backup's ${describe(row)} replaces the first user of this new cluster. It has its password from the backup, not the one from \`flockmq init\``,
         )
+      else report.warn(`The backup's ${describe(row)} replaces the one that the configuration created`)
     } else report.add(row, outcome)
     if (!isWritten(outcome, options)) continue
     const size = recordBytes({ ...key, value })
