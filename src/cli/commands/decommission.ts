@@ -9,6 +9,8 @@ type DecommissionInfo = Result<'GET /decommission/{node}'>
 
 type Flags = ConfigFlags & { cancel?: boolean; yes?: boolean; json?: boolean }
 
+const ACCESS_ADVICE =
+  "its machine still has the cluster's secrets: to end its access, follow docs/removing-a-machine.md"
 const POLL_MS = 1_000
 /**
  * After this many consecutive polls that find the decommission blocked, the cause is assumed to be more than a brief
@@ -68,7 +70,7 @@ function onApiNodeStopped({ node, plan }: DecommissionInfo): number {
       `The node that served this command stopped while ${node} was being decommissioned`,
     )
   process.stdout.write(
-    `the node that served this command has stopped: run \`flockmq members\` on another node to check that ${node} has left\n`,
+    `the node that served this command has stopped: run \`flockmq members\` on another node to check that ${node} has left\n${ACCESS_ADVICE}\n`,
   )
   return EXIT.ok
 }
@@ -79,7 +81,7 @@ function print(flags: Flags, info: DecommissionInfo): number {
 }
 
 function formatProgress({ node, state, plan }: DecommissionInfo): string {
-  if (state === 'gone') return `${node} is decommissioned: its data directory can be deleted`
+  if (state === 'gone') return `${node} is decommissioned: its data directory can be deleted\n${ACCESS_ADVICE}`
   if (state === 'member') return `${node} remains a member of the cluster`
   const { replicas, leaders, remaining, refused } = plan!
   if (replicas === 0 && refused.length > 0) return `${node} is leaving, but is blocked: ${refused[0]}`
