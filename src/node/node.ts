@@ -293,9 +293,10 @@ async function serve(
     status,
     usage,
     engine,
+    metrics,
     api: () => starting,
   }
-  adminRoutes.push(...monitorRoutes, ...wireDoctor(parts, examined))
+  adminRoutes.push(...monitorRoutes, ...wireDoctor(parts, examined, stops))
   const allRoutes = [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...adminRoutes]
   const routes = withNodeNamesInErrors(allRoutes, cluster.names)
   const starting: Promise<Api | null> = isWorker

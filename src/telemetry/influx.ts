@@ -163,7 +163,7 @@ export class InfluxPush implements MetricSource {
 
   #failed(problem: string): void {
     if (this.#failures++ > 0 || this.#stopped) return
-    this.#parts.log.warn({ problem }, 'InfluxDB write failed: check metrics.influx')
+    this.#parts.log.warn({ sink: 'influx', problem }, 'InfluxDB write failed: check metrics.influx')
   }
 }
 

@@ -20,6 +20,7 @@ const CONNECTIVITY_PARTS = [
   'ranges',
   'node',
   'workers',
+  'replicas',
 ]
 /** The health reasons with which a ready node still serves every client. */
 const HARMLESS_PARTS = ['admission', 'clock', 'members', 'slow']
@@ -30,15 +31,18 @@ const TLS_KEY = /\S+\.tls\.\w+(?=: )/
 export function diagnose(nodes: readonly ExaminedNode[], shared: readonly Notice[], nowMs: number): DoctorReport {
   const network = networkFindings(nodes)
   const findings = [...network, ...clockFindings(nodes), ...versionFindings(nodes)]
+  const unchecked = uncheckedFindings(nodes, network)
   const probed = new Set(nodes.flatMap(({ facts }) => facts?.ports.map(({ message }) => message) ?? []))
   const rank = ({ check }: Finding) => CONNECTIVITY_PARTS.indexOf(check)
   for (const reported of reportedFindings(nodes, nowMs).sort((a, b) => rank(a) - rank(b))) {
     if (probed.has(withoutNodes(reported))) continue
-    const cause = findings.find((other) => explains(other, reported))
+    const cause =
+      findings.find((other) => explains(other, reported)) ??
+      (reported.check === 'replicas' ? (unchecked[0] ?? network[0]) : undefined)
     if (cause === undefined) findings.push(reported)
     else cause.related.push(reported.message)
   }
-  findings.push(...uncheckedFindings(nodes, network))
+  findings.push(...unchecked)
   findings.push(...shared.map((notice) => finding(severityOf([notice]), notice.part, [], notice.message)))
   return {
     findings: SEVERITIES.flatMap((severity) => findings.filter((each) => each.severity === severity)),
@@ -79,7 +83,7 @@ function reportedFindings(nodes: readonly ExaminedNode[], nowMs: number): Findin
     if (facts === null) return []
     const { notices, resources } = facts
     const limits = resources ? resourceNotices(resources) : []
-    const unreported = limits.filter(({ part }) => !notices.some((notice) => notice.part === part))
+    const unreported = limits.filter(({ part }) => !notices.some((notice) => notice.isError && notice.part === part))
     return [...notices, ...unreported, ...certificateNotices(facts, nodes, nowMs)].map((each) => ({ name, ...each }))
   })
   return groupsOf(all, ({ part, message }) => [part, message.replace(TLS_KEY, '')]).map((same) => {

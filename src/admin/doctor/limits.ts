@@ -87,6 +87,6 @@ function expiryNotices({ certificates, notices }: NodeFacts, nowMs: number): Not
 }
 
 /** A machine often knows only the first label of its name. */
-function namesHost({ names }: CertificateFacts, { hosts }: NodeFacts): boolean {
+export function namesHost({ names }: CertificateFacts, { hosts }: Pick<NodeFacts, 'hosts'>): boolean {
   return names.some((name) => name.startsWith('*.') || hosts.some((host) => `${name}.`.startsWith(`${host}.`)))
 }

@@ -12,10 +12,11 @@ import { probeGossip } from '../../cluster/underlay/shell/probe.ts'
 import { type Config, maskConfig } from '../../config/index.ts'
 import { loadCredentials } from '../../mqtt/listener/certificates.ts'
 import { renewalsDirectory } from '../../mqtt/listener/stored-renewals.ts'
-import { checkDataDirectory, checkFiles } from '../../node/check-files.ts'
+import { checkDataDirectory, checkFiles, tlsEndpoints } from '../../node/check-files.ts'
 import { readAddresses } from '../../node/data-dir/address-book.ts'
 import { findHolder } from '../../node/data-dir/lock.ts'
 import { readRecord } from '../../node/data-dir/node-record.ts'
+import { missingAddressNotices } from '../../node/doctor/certificate-addresses.ts'
 import { readLogFile } from '../../node/doctor/log-file.ts'
 import { certificatesOf, hostsOf, platform, resourcesOf } from '../../node/doctor/machine.ts'
 import { checkPorts } from '../../node/doctor/ports.ts'
@@ -68,6 +69,7 @@ export async function examineLocally(
     certificates: await certificatesOf(config),
     resources: await resourcesOf(config, { connections: 0, memoryBytes: 0, compactionBytes: 0 }),
   }
+  notices.push(...missingAddressNotices(tlsEndpoints(config), machine))
   const ports = isValid ? await probePeers(config, data) : []
   const identity = { name: config.node.name, version: version() }
   const facts = { notices, ports, isMember: health?.ready === true, ...machine }

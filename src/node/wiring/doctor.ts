@@ -10,12 +10,16 @@ import { civilNow } from '../../base/civil-time.ts'
 import { wallClock } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
 import { CERTIFICATE_PART } from '../../base/health.ts'
+import type { MetricSource } from '../../base/metrics.ts'
 import { maskConfig } from '../../config/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { Notice } from '../../rpc/generated/doctor.ts'
 import type { CertificateMonitor } from '../certificates/monitor.ts'
+import { tlsEndpoints } from '../check-files.ts'
 import type { ServingContext } from '../contract.ts'
 import { addressRuleWarnings } from '../doctor/address-rules.ts'
+import { openAlerts } from '../doctor/alerts.ts'
+import { missingAddressNotices } from '../doctor/certificate-addresses.ts'
 import { readLogFile } from '../doctor/log-file.ts'
 import { certificatesOf, hostsOf, platform, resourcesOf } from '../doctor/machine.ts'
 import { checkPorts, memberTargets } from '../doctor/ports.ts'
@@ -30,6 +34,7 @@ interface Sources {
   rangeAdmin: RangeAdminServices
   reloader: ConfigReloader
   listening: readonly Listener[]
+  metrics: readonly MetricSource[]
   status(): NodeStatus
   usage(): { memoryBytes: number }
   engine: { stats(): { compactionBytes?: number | undefined } }
@@ -38,7 +43,7 @@ interface Sources {
 }
 
 /** Serves the `Doctor` gRPC service, and returns the HTTP API routes that collect its results from all nodes. */
-export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
+export function wireDoctor(parts: NodeParts, sources: Sources, stops: (() => Promise<void>)[]): ApiRoute[] {
   const { cluster, clock, log } = parts
   const { context, rangeAdmin, reloader, status, usage, engine, api } = sources
   const machine = async () => {
@@ -48,6 +53,8 @@ export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
     const certificates = await certificatesOf(config, context.certificatesInUse)
     return { hosts: hostsOf(config), certificates, resources: await resourcesOf(config, used) }
   }
+  const alerts = openAlerts(parts, sources.metrics)
+  stops.push(async () => alerts.stop())
   const doctor = new Doctor({
     doctors: cluster.services.client(DOCTOR_SERVICE),
     members: cluster.members,
@@ -61,7 +68,7 @@ export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
       const members = cluster.memberList.withWorkers()
       const clusterId = cluster.underlay.cluster?.id ?? null
       const renewals = sources.certificates?.notices() ?? []
-      const ports = await checkPorts({
+      const probing = checkPorts({
         cluster: parts.config.cluster,
         clusterId,
         members: memberTargets(members),
@@ -69,12 +76,14 @@ export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
         probeGossip: (address) => cluster.underlay.probe(address),
         probeRpc: (address, id) => cluster.probeRpc(address, id),
       })
-      return {
-        ports,
-        isMember: clusterId !== null,
-        notices: [...(await ownNotices(sources)), ...(await renewals)],
-        ...(await machine()),
-      }
+      const [ports, alerting, own] = await Promise.all([probing, alerts.notices(), machine()])
+      const notices = [
+        ...(await ownNotices(sources)),
+        ...(await renewals),
+        ...missingAddressNotices(tlsEndpoints(reloader.current.config), own),
+        ...alerting.map((notice) => ({ ...notice, message: cluster.names.replaceIds(notice.message) })),
+      ]
+      return { ports, isMember: clusterId !== null, notices, ...own }
     },
     bundlePart: async () => {
       const metrics = String((await (await api())?.scrape()) ?? '').split('\n')

@@ -121,6 +121,9 @@ test('a bundle covers all nodes, also a stopped one on its host, and has no secr
         })),
       )
       expect(JSON.stringify(cluster.ranges)).toContain('inbox-1')
+      expect(report.findings.map(({ message }) => message).join('\n')).toMatch(
+        /Connector mqtt of tenant \w+ is not connected/,
+      )
       expect(report.ports.map(({ outcome }) => outcome)).toEqual(Array(6).fill('ok'))
       for (const path of ['/doctor', '/doctor/bundle']) {
         const headers = { authorization: `Bearer ${TENANT_TOKEN}` }

@@ -1,0 +1,41 @@
+/** Connects the alert rules to a running node's metrics. */
+import { statfs } from 'node:fs/promises'
+import { AlertCheck } from '../../admin/doctor/alerts/check.ts'
+import { warning } from '../../admin/doctor/report.ts'
+import { civilClock } from '../../base/civil-time.ts'
+import { within } from '../../base/clock.ts'
+import type { MetricSource } from '../../base/metrics.ts'
+import { diskSpace } from '../../kv/engine/disk/disk-space.ts'
+import type { Notice } from '../../rpc/generated/doctor.ts'
+import { EventLoopDelay } from '../../telemetry/event-loop-delay.ts'
+import { MetricReader } from '../../telemetry/metric-reader.ts'
+import type { NodeParts } from '../wiring/parts.ts'
+
+/** It is shorter than the time limit of a node's response to `flockmq doctor`. */
+const CHECK_MS_MAX = 12_000
+const TOO_SLOW =
+  'The metrics were not read in time, so queues, connectors and quotas were not checked: check the load, and try again'
+
+export function openAlerts(
+  { config, services, clock, log }: NodeParts,
+  metrics: readonly MetricSource[],
+): { notices(): Promise<Notice[]>; stop(): void } {
+  const { data } = config.node
+  // Reading a delay monitor resets it, so the one of /metrics cannot be shared.
+  const delay = new EventLoopDelay()
+  const check = new AlertCheck({
+    read: (sink) => new MetricReader([delay, ...metrics], log, services.parts.scheduler).read(sink),
+    diskFreeBytes: () =>
+      statfs(data)
+        .then((stats) => diskSpace(data, stats).freeBytes)
+        .catch(() => Number.NaN),
+    clock: civilClock(clock),
+  })
+  const notices = async () => {
+    delay.start()
+    return (
+      (await within(clock, CHECK_MS_MAX, check.notices()).finally(() => delay.stop())) ?? [warning('metrics', TOO_SLOW)]
+    )
+  }
+  return { notices, stop: () => check.stop() }
+}
