@@ -26,12 +26,11 @@ export interface InitialSettings {
 }
 
 export const BACKEND_ROLE = 'backend'
-const EVERY_ADDRESS = '0.0.0.0'
 
 /** Returns the text of the configuration file that `flockmq init` writes. */
 export function configText(
   { directory, seeds, tls, user, passwordHash }: InitialSettings,
-  { node, data, gossipHost, ports }: ConfigPlan,
+  { node, data, gossipHost, wildcard, ports }: ConfigPlan,
 ): string {
   const port = (name: keyof Ports) => (node === null && ports[name] === DEFAULT_PORTS[name] ? undefined : ports[name])
   const onlyPort = (name: keyof Ports) => (port(name) === undefined ? undefined : { port: port(name) })
@@ -48,12 +47,12 @@ export function configText(
     rpc: onlyPort('rpc'),
     mqtt: {
       listeners: {
-        tls: tls ? { type: 'tls', host: EVERY_ADDRESS, port: port('tls'), tls: pem() } : undefined,
-        tcp: tls ? onlyPort('tcp') : { host: EVERY_ADDRESS, port: port('tcp') },
+        tls: tls ? { type: 'tls', host: wildcard, port: port('tls'), tls: pem() } : undefined,
+        tcp: tls ? onlyPort('tcp') : { host: wildcard, port: port('tcp') },
         ws: onlyPort('ws'),
       },
     },
-    api: { port: port('api'), tokenFile: pathOf(FILE_NAMES.token), ...(tls && { host: EVERY_ADDRESS, tls: pem() }) },
+    api: { port: port('api'), tokenFile: pathOf(FILE_NAMES.token), ...(tls && { host: wildcard, tls: pem() }) },
     tenants: { default: { overlappingSubscriptions: 'copy-each', queueOrderedGroups: true, groupRequireAcks: true } },
     plugins: {
       auth: 'builtin',

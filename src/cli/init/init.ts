@@ -59,7 +59,7 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
   const [problem] = checkFirstUser({ name: user, passwordHash })
   if (problem !== undefined) throw usageError(`--user: ${problem}`)
 
-  const plans = planConfigs(nodes)
+  const plans = planConfigs(nodes, ownAddresses())
   const files: NewFile[] = [
     ...plans.map((plan) => ({
       name: plan.file,

@@ -1,5 +1,6 @@
 /** Decides which configuration files `flockmq init` writes, and which ports each of them uses. */
-import { isIPv6 } from 'node:net'
+import { isIP } from 'node:net'
+import { onlyWildcard, type Wildcard } from './wildcard.ts'
 
 export interface Endpoint {
   host: string
@@ -16,6 +17,8 @@ export interface ConfigPlan {
   data: string
   /** The address to listen on for gossip. */
   gossipHost: string
+  /** The address to listen on for clients. */
+  wildcard: Wildcard
   ports: Ports
 }
 
@@ -28,15 +31,17 @@ export function isAllLoopback(nodes: readonly Endpoint[]): boolean {
  * Plans one file for all nodes if each has its own machine and their gossip ports are equal. Otherwise plans one file
  * per node, with the first port at or above each default that is unused on the node's machine.
  * @param nodes the gossip addresses of `--cluster`; empty for a single node
+ * @param addresses the IP addresses of this machine, which decide the family unless `nodes` has addresses
  */
-export function planConfigs(nodes: readonly Endpoint[]): ConfigPlan[] {
-  const wildcard = nodes.length > 0 && nodes.every(({ host }) => isIPv6(host)) ? '::' : '0.0.0.0'
+export function planConfigs(nodes: readonly Endpoint[], addresses: readonly string[]): ConfigPlan[] {
+  const listed = nodes.map(({ host }) => host).filter((host) => isIP(host) !== 0 && !isLoopback(host))
+  const wildcard = onlyWildcard(listed.length > 0 ? listed : addresses) ?? '0.0.0.0'
   const used = new Map<string, Set<number>>()
   for (const { host, port } of nodes) used.set(machineOf(host), new Set(used.get(machineOf(host))).add(port))
   const first = { file: 'flockmq.yml', data: 'data' }
   const gossip = nodes[0]?.port ?? DEFAULT_PORTS.gossip
   if (used.size === nodes.length && nodes.every(({ port }) => port === gossip)) {
-    return [{ node: null, ...first, gossipHost: wildcard, ports: takePorts(gossip, new Set([gossip])) }]
+    return [{ node: null, ...first, gossipHost: wildcard, wildcard, ports: takePorts(gossip, new Set([gossip])) }]
   }
   return nodes.map(({ host, port }, i) => {
     const name = `n${i + 1}`
@@ -44,6 +49,7 @@ export function planConfigs(nodes: readonly Endpoint[]): ConfigPlan[] {
       node: { name, host, port },
       ...(i === 0 ? first : { file: `flockmq-${name}.yml`, data: `data-${name}` }),
       gossipHost: isAllLoopback(nodes) ? ipOf(host) : wildcard,
+      wildcard,
       ports: takePorts(port, used.get(machineOf(host))!),
     }
   })
