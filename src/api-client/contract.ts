@@ -20,6 +20,7 @@ import type { rebalanceRoutes } from '../api/v1/rebalance.ts'
 import type { requestRoutes } from '../api/v1/requests.ts'
 import type { restorePhaseRoutes, restoreRoute } from '../api/v1/restore.ts'
 import type { retainedRoutes } from '../api/v1/retained.ts'
+import type { revocationRoutes } from '../api/v1/revocations.ts'
 import type { clientRoutes, tenantsRoute } from '../api/v1/sessions.ts'
 import type { quotaRoute, settingsRoutes } from '../api/v1/tenants.ts'
 import type { topicRoutes } from '../api/v1/topics.ts'
@@ -41,6 +42,7 @@ type Route =
         | typeof backupRoutes
         | typeof backupTimeRoutes
         | typeof banRoutes
+        | typeof revocationRoutes
         | typeof clientSearchRoutes
         | typeof clusterRoutes
         | typeof configRoutes

@@ -53,6 +53,10 @@ export class TopicTemplate {
     return new TopicTemplate(levels)
   }
 
+  toJSON(): unknown {
+    return this.#levels
+  }
+
   /**
    * Substitutes a client's id, user and tenant into an ACL topic pattern. If a name is unsafe, as when it contains a
    * wildcard, an allow rule returns null and a deny rule gets `+` at that level.

@@ -15,14 +15,17 @@ export class FileRuleSet implements FileRules {
   readonly users: ReadonlyMap<string, FileUser>
   /** The cost of the most expensive password hash. */
   readonly slowestMs: number
+  /** The parsed files, which nodes compare. */
+  readonly content: Omit<UsersFile, 'acl'> & { acl: Acl | MosquittoAcl | null }
   readonly #anonymous: boolean
   readonly #unlisted: boolean
   readonly #acl: AclIndex | MosquittoAcl | null
   readonly #shared = new Map<string, ClientAcl>()
 
-  constructor(file: Omit<UsersFile, 'acl'> & { acl: Acl | MosquittoAcl | null }, guests: Guests = 'none') {
+  constructor(file: FileRuleSet['content'], guests: Guests = 'none') {
     const passwords = [...file.users.values()].map((user) => user.password)
     this.users = file.users
+    this.content = file
     this.slowestMs = passwords.reduce((ms, password) => Math.max(ms, password === null ? 0 : costMs(password)), 0)
     this.#anonymous = file.anonymous || guests !== 'none'
     this.#unlisted = guests === 'unlisted'

@@ -76,6 +76,10 @@ export class FileAuth implements AuthPlugin, MetricSource {
     this.#passwords = options.passwords ?? new PasswordChecker(options)
   }
 
+  get content(): FileRuleSet['content'] {
+    return this.#current.rules.content
+  }
+
   get generation(): number {
     return this.#generation
   }

@@ -1,5 +1,6 @@
 export { BanList } from './bans/ban-list.ts'
 export type { BanKind } from './bans/records.ts'
+export type { RevokedKeys } from './bans/revoked-keys.ts'
 export { currentLimits } from './current-limits.ts'
 export { FLAPPING_OPTIONS, FlapGuard, type FlappingOptions } from './flapping.ts'
 export { type ClientAuth, GuardedAuth, type GuardedAuthOptions } from './guard.ts'

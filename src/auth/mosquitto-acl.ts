@@ -71,6 +71,13 @@ export class MosquittoAcl {
     }
   }
 
+  /** Returns each rule with its user, or with null for a pattern. Their order has no effect. */
+  entries(): unknown[] {
+    return [...this.#sections, [null, this.#patterns] as const].flatMap(([user, rules]) =>
+      rules.map((rule) => [user, rule]),
+    )
+  }
+
   /** Compiles the ACL of one client. `shared` is true if the result is the same for all clients of this user. */
   compile(subject: AclSubject): { acl: ClientAcl; shared: boolean } {
     const own = this.#sections.get(sectionKey(subject)) ?? []

@@ -79,6 +79,7 @@ export const FEATURE_GATES = {
   'withdrawn-commands': '0.5.0',
 
   'job-rules': '0.6.0',
+  revocations: '0.6.0',
   'stored-settings': '0.6.0',
 } as const satisfies Record<string, GateRelease>
 

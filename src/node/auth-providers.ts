@@ -10,6 +10,8 @@ import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { RecordReader } from '../kv/records/index.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
 import type { GuardOptions } from '../plugin/guard.ts'
+import type { TrustItem } from './trust/item.ts'
+import { loadedAuth } from './trust/loaded-auth.ts'
 
 export interface AuthProvidersOptions extends AuthChoice {
   /** The listeners that select another provider than `auth`. A null `authFile` stands for the node's. */
@@ -32,6 +34,8 @@ export interface AuthProviders {
    * files if they have changed. Resolves with true if they were reloaded.
    */
   refreshAuthFiles(files: AuthFiles, listener?: string): Promise<boolean>
+  /** Describes the users, ACLs and JWT keys that the providers have loaded from files. */
+  loadedFiles(): TrustItem[]
 }
 
 /**
@@ -94,6 +98,8 @@ export async function startAuthProviders(
       for (const { plugin } of providers.values())
         if (plugin instanceof BuiltinAuth) auth.bindings = plugin.attach(records)
     },
+    loadedFiles: () =>
+      [...providers].flatMap(([key, { plugin }]) => loadedAuth(plugin, key.split('\0')[1], options.authJwt?.secret)),
     async refreshAuthFiles({ path, acl }, listener) {
       const plugin = providers.get(listener === undefined ? 'file' : fileKey(listener))?.plugin
       if (!(plugin instanceof FileAuth) || path === null) return false

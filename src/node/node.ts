@@ -1,11 +1,9 @@
-import { BanAdmin } from '../admin/bans/ban-admin.ts'
 import { clusterTolerance } from '../admin/monitor/tolerance.ts'
 import type { NodeStatus } from '../admin/node-service/status.ts'
 import { followRecords } from '../admin/tenants/records.ts'
 import { Tokens } from '../admin/users/tokens.ts'
 import { withNodeNamesInErrors } from '../api/error-names.ts'
 import { type Api, type ApiOptions, startApi } from '../api/index.ts'
-import { banRoutes } from '../api/v1/bans.ts'
 import { clusterRoutes } from '../api/v1/cluster.ts'
 import { configRoutes } from '../api/v1/config.ts'
 import { rebalanceRoutes } from '../api/v1/rebalance.ts'
@@ -54,8 +52,10 @@ import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
 import { ticketSecrets } from './ticket-secrets.ts'
 import { assertTimeouts } from './timeouts.ts'
+import type { TrustDigests } from './trust/trust-digests.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { backupFreshness } from './wiring/backup.ts'
+import { wireBans } from './wiring/bans.ts'
 import { startCertificates } from './wiring/certificates.ts'
 import { followClaim } from './wiring/claim.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
@@ -72,6 +72,7 @@ import { nodeRoutes } from './wiring/routes.ts'
 import { startMetrics } from './wiring/telemetry.ts'
 import { startPrefixCheck } from './wiring/tenants.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
+import { startTrustDigests } from './wiring/trust.ts'
 import { limitsGateOf } from './wiring/users.ts'
 import { startVerifiers } from './wiring/verifiers.ts'
 import { type NodeWorkers, openWorkers, workerControl } from './wiring/workers.ts'
@@ -263,7 +264,9 @@ async function serve(
   stops.push(async () => replacement.stop())
   const health = () => healthOf(parts, [...repair.health(), ...replacement.health(), ...(certificates?.health() ?? [])])
   const status = () =>
-    statusOf(parts, context, { listeners, health: health(), damage: repair.status(), backup: backups.status() })
+    trust.addTo(
+      statusOf(parts, context, { listeners, health: health(), damage: repair.status(), backup: backups.status() }),
+    )
   cluster.control.serving = true
   const rebalance = startRebalance(parts, health)
   // Stop the connection rebalancer if start-up fails partway. A normal shutdown stops it earlier, in a step that is
@@ -275,14 +278,10 @@ async function serve(
     statistics,
   } = serveNodeService({ ...parts, rangeAdmin, rebalance, status })
   const reloader = createReloader({ ...parts, context, configured, logLevels, listening, api: () => starting })
+  const trust: TrustDigests = startTrustDigests(parts, { context, reloader, listening }, stops)
   metrics.push(connectors.metrics)
   const adminRoutes = [...configRoutes(reloader), ...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes]
-  const hidden = new HiddenAddresses(parts)
-  adminRoutes.push(
-    ...connectors.routes,
-    ...banRoutes(new BanAdmin(ranges.records, bans, civilClock(clock), (networks) => hidden.warnings(networks))),
-    ...audit.routes,
-  )
+  adminRoutes.push(...connectors.routes, ...wireBans(parts, bans, listening), ...audit.routes)
   const { routes: monitorRoutes, usage } = startMonitor(parts, rangeAdmin, stops)
   const examined = {
     context,

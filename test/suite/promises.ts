@@ -75,6 +75,7 @@ export const FEATURES: Tests = {
     'auth/jwt',
     'auth/postgres',
     'auth/bans-cluster',
+    'auth/revocations',
     'auth/client-certificates',
     'cli/certs',
     'clients/tls-devices',

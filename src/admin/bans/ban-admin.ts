@@ -10,6 +10,7 @@ import {
   encodeBan,
   isExpired,
 } from '../../auth/bans/records.ts'
+import { isRevocation } from '../../auth/bans/revocation-records.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
@@ -68,7 +69,8 @@ export class BanAdmin {
     let next = after === undefined ? null : { tenant: scope.tenant, name: after }
     do {
       const page = this.#records.scan({ ...scope, after: next, limit: limit - bans.length })
-      bans.push(...page.records.map(decodeBan).filter((ban) => !isExpired(ban, nowMs)))
+      const stored = page.records.filter((record) => !isRevocation(record)).map(decodeBan)
+      bans.push(...stored.filter((ban) => !isExpired(ban, nowMs)))
       next = page.next
     } while (next !== null && bans.length < limit)
     return { bans: bans.map((ban) => this.#infoOf(ban)), next: next?.name ?? null }

@@ -12,7 +12,7 @@ const VALUE = field(
   'string',
   'A client id, a user name, an IP address or CIDR range, or the SHA-256 fingerprint of a certificate.',
 )
-const REASON = refine(field('string', 'A note for operators. Clients never see it.'), {
+export const REASON = refine(field('string', 'A note for operators. Clients never see it.'), {
   maxLength: BAN_LIMITS.reasonCharsMax,
 })
 const BAN = warned({

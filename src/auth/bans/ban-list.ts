@@ -9,6 +9,8 @@ import {
   type StoredRecord,
 } from '../../kv/records/index.ts'
 import { type BanKind, banName, canonicalFingerprint, decodeBan, isExpired } from './records.ts'
+import { decodeRevocation, isRevocation, type Revocation } from './revocation-records.ts'
+import { RevokedKeys } from './revoked-keys.ts'
 
 /** The attributes of a client that are compared with the bans. */
 export interface BanSubject {
@@ -109,6 +111,14 @@ export class BanList {
     return generation === this.generation ? kind : this.match(subject)
   }
 
+  /** Returns the cluster's revocations, or null if there are none or this node has not loaded them. */
+  revoked(): RevokedKeys | null {
+    if (!this.#hasBans || !this.#records.loaded) return null
+    const { generation } = this
+    const revoked = this.#scope('')?.revoked ?? null
+    return generation === this.generation ? revoked : this.revoked()
+  }
+
   #match(subject: BanSubject): BanKind | null {
     if (!this.#hasBans || !this.#records.loaded) return null
     const nowMs = this.#clock.now()
@@ -155,7 +165,7 @@ export class BanList {
       if (scope === undefined) continue
       const record = this.#records.get(key)
       if (record !== null) scope.add(record)
-      else scope.bans.delete(key.name)
+      else scope.delete(key.name)
       if (scope.bans.size === 0) this.#scopes.delete(key.tenant)
     }
     if (this.#records.loaded) for (const done of this.#waiting) done()
@@ -184,8 +194,23 @@ class Scope {
    * costs only one extra lookup.
    */
   readonly #prefixes = { ipv4: new Set<number>(), ipv6: new Set<number>() }
+  readonly #revocations = new Map<string, Revocation>()
+  #revoked: RevokedKeys | null = null
+
+  get revoked(): RevokedKeys | null {
+    return this.#revocations.size === 0 ? null : (this.#revoked ??= new RevokedKeys(this.#revocations.values()))
+  }
+
+  delete(name: string): void {
+    this.bans.delete(name)
+    if (this.#revocations.delete(name)) this.#revoked = null
+  }
 
   add(record: StoredRecord): void {
+    if (isRevocation(record)) {
+      this.#revocations.set(record.name, decodeRevocation(record))
+      this.#revoked = null
+    }
     const { kind, value, expiresMs } = decodeBan(record)
     this.bans.set(record.name, { expiresMs, version: record.version })
     const range = kind === 'address' ? parseRange(value) : null
@@ -196,6 +221,7 @@ class Scope {
     if (this.#has('client', clientId, nowMs)) return 'client'
     if (identity !== null && this.#has('user', identity.user, nowMs)) return 'user'
     if (fingerprint !== null && this.#has('certificate', canonicalFingerprint(fingerprint), nowMs)) return 'certificate'
+    if (fingerprint !== null && this.revoked?.hasFingerprint(fingerprint)) return 'certificate'
     const { ipv4, ipv6 } = this.#prefixes
     const parsed = ipv4.size + ipv6.size === 0 ? null : parseAddress(address)
     if (parsed === null) return null

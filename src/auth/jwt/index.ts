@@ -88,6 +88,11 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     return this.#signers.generation
   }
 
+  /** The keys of `keyFile`, or null if the keys have another source. */
+  get fileKeys(): readonly object[] | null {
+    return this.#keys instanceof FileKeys ? this.#keys.loaded : null
+  }
+
   async start(): Promise<void> {
     const { audience, jwks } = this.#options
     if (audience.length === 0 && jwks !== null) {

@@ -98,6 +98,10 @@ export class FileKeys implements KeySource {
     this.#logger = logger
   }
 
+  get loaded(): readonly JsonWebKey[] {
+    return this.#keys!.keys
+  }
+
   /** Loads the JWT keys from the file. Throws CONFIG_INVALID if it is missing or invalid. */
   async start(): Promise<void> {
     await this.#read()

@@ -3,6 +3,7 @@ import { VALID_DAYS } from '../../admin/pki/validity.ts'
 import { collect, examples, integerBetween } from '../common-options.ts'
 import { EXACT } from '../typed-names.ts'
 import { CERTIFICATE_FILES } from './file-names.ts'
+import { addRevoke } from './revoke.ts'
 
 const { serverCa, deviceCa, server } = CERTIFICATE_FILES
 const CA_KEY = ['--ca-key <file>', 'private key of the CA (default: NAME-key.pem beside its certificate)'] as const
@@ -12,7 +13,7 @@ const OUT = 'file for the certificate; the key is written beside it, as NAME-key
 export function addCerts(program: Command, finish: (exitCode: number) => void): void {
   const certs = program
     .command('certs')
-    .description('Create a CA, and issue and renew certificates. Needs no running node, and overwrites no key.')
+    .description('Create a CA, and issue, renew and revoke certificates. Only revocation needs a running node.')
     .addHelpText('after', examples('flockmq certs create-ca', 'flockmq certs issue-server mqtt.example.net'))
   const add = (verb: string, description: string, days: number | string, ...usage: string[]): Command =>
     certs
@@ -63,4 +64,5 @@ export function addCerts(program: Command, finish: (exitCode: number) => void): 
     .option('--ca <file>', `certificate of the CA (default: ${serverCa} or ${deviceCa}, beside the file or here)`)
     .option(...CA_KEY)
     .action(async (files, flags) => finish(await (await load()).renewFiles(files, flags)))
+  addRevoke(certs, finish)
 }

@@ -10,6 +10,7 @@ import { apiRequest } from '../api-client.ts'
 import { examples, integerBetween, type TenantFlags, withTenant } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
+import { printFailure } from '../report-error.ts'
 import { formatTable } from '../table.ts'
 import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../typed-names.ts'
 import { readsTenantFromUser } from '../users/logins.ts'
@@ -22,6 +23,8 @@ interface BanFlags extends TenantFlags, ExactFlags {
   for?: number
   reason?: string
 }
+
+const FINGERPRINT = /^[\da-f:]+$/i
 
 /** Adds the `bans` command. */
 export function addBans(program: Command, finish: (exitCode: number) => void): void {
@@ -55,11 +58,13 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
           `a ban takes the user name without its tenant: give the text before the / as --tenant`,
         ])
       }
+      const doubt = kind === 'certificate' && value !== '' && !flags.exact ? await checkReach(value, flags) : null
       const ban = await apiRequest(flags, 'PUT /bans/{kind}/{value}', {
         to: 'add a ban',
         ...targetOf(kind, value, flags),
         body: { seconds: flags.for, reason: flags.reason },
       })
+      if (doubt !== null) printFailure(`warning: ${doubt}`)
       finish(show(flags, ban, (added) => formatBans([added])))
     })
   withTarget(bans.command('remove'))
@@ -113,13 +118,39 @@ function scopeOf({ allTenants, tenant }: BanFlags): string | null {
 
 function targetOf(kind: BanKind, given: string, flags: BanFlags) {
   if (given === '') throw new CommandError(EXIT.usage, 'The value of a ban must not be empty')
-  const value = kind === 'certificate' && !/^[\da-f:]+$/i.test(given) ? fingerprintOf(given) : given
+  const value = kind === 'certificate' && !FINGERPRINT.test(given) ? readCertificate(given).fingerprint256 : given
   return { scope: scopeOf(flags), params: { kind, value } }
 }
 
-function fingerprintOf(file: string): string {
+/** Refuses the ban of a certificate that would shut no device out. Returns a warning if that is uncertain. */
+async function checkReach(given: string, flags: BanFlags): Promise<string | null> {
+  const { tenant, allTenants } = flags
+  const scope = `the ban applies only while the device logs in to tenant ${tenant}`
+  if (FINGERPRINT.test(given)) return allTenants ? null : `${scope}; --all-tenants bans it everywhere`
+  const x509 = readCertificate(given)
+  const remedy = `\`flockmq certs revoke ${given}\``
+  if (x509.ca) {
+    const problem = `"${given}" is a CA, and its ban does not apply to the certificates that it has issued; ${remedy} shuts them out`
+    // A device's certificate from `openssl req -x509` is marked as a CA too.
+    const { mayLogIn } = await import('../../admin/pki/key-usage.ts')
+    if (!mayLogIn(x509)) refuseUnlessExact(flags, [problem])
+    return problem
+  }
+  if (allTenants) return null
+  const request = { to: 'check a certificate', params: { tenant }, body: { certificate: x509.toString() } }
+  // An older node lacks the route. Any other failure repeats when the ban is added.
+  const verdict = await apiRequest(flags, 'POST /tenants/{tenant}/bans/check', request).catch(() => null)
+  if (verdict?.tenant === 'other') {
+    refuseUnlessExact(flags, [
+      `"${given}" belongs to another tenant than ${tenant}, so the device would stay in; give its tenant as --tenant, or run ${remedy}`,
+    ])
+  }
+  return verdict?.tenant === 'same' ? null : `${scope}; ${remedy} shuts it out of all tenants`
+}
+
+function readCertificate(file: string): X509Certificate {
   try {
-    return new X509Certificate(readBoundedFileSync(file, PEM_BYTES_MAX)).fingerprint256
+    return new X509Certificate(readBoundedFileSync(file, PEM_BYTES_MAX))
   } catch (cause) {
     const { code, syscall } = cause as NodeJS.ErrnoException
     const problem = syscall === undefined ? 'it holds no certificate' : code

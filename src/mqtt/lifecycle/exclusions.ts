@@ -2,7 +2,9 @@ import { type BanKind, type BanList, currentLimits } from '../../auth/index.ts'
 import type { Identity } from '../../plugin/index.ts'
 import { isInNetworks, UNIX_NETWORK } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
+import type { CertificateInfo, Distrust } from '../listener/contract.ts'
 import type { ConnectionInfo, Listener } from '../listener/index.ts'
+import { checkProxied } from '../listener/revoked-chains.ts'
 import type { Barriers } from '../routing/barriers.ts'
 import type { Refusal } from '../session/effects.ts'
 
@@ -116,14 +118,13 @@ export class Exclusions {
   }
 
   /**
-   * Returns why the client is shut out, or null if no known ban, CRL or limit on networks applies.
+   * Returns why the client is shut out, or null if no known ban, revocation, CRL or limit on networks applies.
    * @param identity null before authentication, when the tenant and the user are unknown
    */
   check({ clientId, socket }: Connecting, identity: Identity | null): Refusal | null {
     if (this.#barriers?.ofClient(null)?.kind === 'cluster') return this.barred(null)
     const { certificate, remoteAddress: address } = socket
-    const distrust =
-      certificate && this.#listeners.get(socket.listener)?.trust?.check(certificate, identity?.tenant ?? null)
+    const distrust = certificate && this.#distrust(socket.listener, certificate, identity?.tenant ?? null)
     if (distrust) {
       const reasonCode = distrust.isTemporary ? REASON.SERVER_BUSY : REASON.NOT_AUTHORIZED
       return { reasonCode, reason: distrust.problem }
@@ -136,5 +137,12 @@ export class Exclusions {
     return isInNetworks(networks, socket.type === 'unix' && address === '' ? UNIX_NETWORK : address)
       ? null
       : OTHER_NETWORK
+  }
+
+  #distrust(listener: string, certificate: CertificateInfo, tenant: string | null): Distrust | null {
+    const trust = this.#listeners.get(listener)?.trust
+    const revoked = this.#bans?.revoked() ?? null
+    if (!trust) return checkProxied(certificate, revoked)
+    return trust.check(certificate, tenant) ?? trust.checkRevoked(certificate, revoked)
   }
 }

@@ -40,6 +40,8 @@ export interface Credentials {
    * handle TLS for a node, because the node's own process checks the CRLs.
    */
   revocations?: Revocations | undefined
+  /** True if no TLS session may be resumed: see `revoked-chains.ts`. */
+  needsFullHandshakes?: boolean
   /** Expiry of the certificate, in milliseconds since the Unix epoch. */
   expiresAtMs: number
   /**

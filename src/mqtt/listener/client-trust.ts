@@ -5,14 +5,18 @@
  * removal of a CA are looked up by that key, so they apply alike to resumed TLS sessions, to handshakes in another
  * process, and to connections that are already open.
  */
+import type { X509Certificate } from 'node:crypto'
+import type { RevokedKeys } from '../../auth/index.ts'
 import { setBounded } from '../../base/bounded-map.ts'
 import type { Clock } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Credentials } from './certificates.ts'
 import type { CertificateInfo, CertificateIssuer, CertificateTrust, Distrust } from './contract.ts'
-import { bundleId } from './issuers.ts'
+import { bundleId, Issuers } from './issuers.ts'
+import { parseCertificates } from './pem.ts'
 import type { Revocations } from './revocations.ts'
+import { RevokedChains } from './revoked-chains.ts'
 
 /** A CA counts as removed if it is still missing after this time. A half-written file can end between two certificates. */
 export const CONFIRM_MS = 10_000
@@ -35,6 +39,8 @@ export interface ClientTrustOptions {
   logger: Logger
   /** Resolves with the ids of the CAs that the files hold now. Rejects if a file is unreadable or incomplete. */
   readCaIds(): Promise<ReadonlySet<string>>
+  /** Is called when {@link ClientTrust.needsFullHandshakes} has changed between reloads. */
+  resumptionChanged?(): void
 }
 
 export class ClientTrust implements CertificateTrust {
@@ -50,13 +56,27 @@ export class ClientTrust implements CertificateTrust {
   readonly #issuers = new Map<string, CertificateIssuer>()
   #revocations: Revocations | undefined
   #bindsTenants = false
+  #ca: Buffer | null = null
+  #listed: Issuers | null = null
+  readonly #chains = new RevokedChains(
+    () => this.#listedCas(),
+    () => this.#onResumptionChange(),
+  )
   #reading: Promise<ReadonlySet<string> | null> | null = null
 
   constructor(options: ClientTrustOptions) {
     this.#options = options
   }
 
-  use({ clientCas: { tenants, warning }, revocations }: Credentials): void {
+  get crls(): Revocations | undefined {
+    return this.#revocations
+  }
+
+  get needsFullHandshakes(): boolean {
+    return this.#chains.needsFullHandshakes
+  }
+
+  use({ ca, clientCas: { tenants, warning }, revocations }: Credentials): void {
     const { listener, logger } = this.#options
     const ids = new Set(tenants.map(([id]) => id))
     for (const [id, tenant] of tenants) {
@@ -68,6 +88,9 @@ export class ClientTrust implements CertificateTrust {
     setBounded(this.#bundles, bundleId(ids), ids, BUNDLES_MAX)
     this.#bindsTenants = tenants.some(([, tenant]) => tenant !== null)
     this.#revocations = revocations
+    this.#ca = ca
+    this.#listed = null
+    this.#chains.reset()
     this.generation++
     const previous = this.warning
     this.warning = warning && `mqtt.listeners.${listener}.${warning}`
@@ -86,7 +109,7 @@ export class ClientTrust implements CertificateTrust {
 
   /** Returns an equal object that the clients of one CA share, to save memory. */
   share(issuer: CertificateIssuer): CertificateIssuer {
-    const key = `${issuer.key} ${issuer.anchor} ${issuer.name}`
+    const key = `${issuer.key} ${issuer.anchor} ${issuer.unlisted} ${issuer.name}`
     if (!this.#issuers.has(key)) setBounded(this.#issuers, key, issuer, SHARED_ISSUERS_MAX)
     return this.#issuers.get(key)!
   }
@@ -99,6 +122,28 @@ export class ClientTrust implements CertificateTrust {
     if (tenant !== null && (this.tenantOf(key) ?? tenant) !== tenant) return OTHER_TENANT
     const problem = this.#revocations?.problemOf(isListed ? key : null, serial)
     return problem ? { problem } : null
+  }
+
+  checkRevoked(certificate: CertificateInfo, revoked: RevokedKeys | null): Distrust | null {
+    return this.#chains.check(certificate, revoked)
+  }
+
+  issuerOf(certificate: X509Certificate): { tenant: string | null } | null {
+    const issuer = this.#listedCas().issuerOf(certificate)
+    if (issuer !== null) return { tenant: this.tenantOf(issuer.id) }
+    // Its issuer may be an intermediate that is not listed.
+    return this.#ca === null || this.#bindsTenants ? null : { tenant: null }
+  }
+
+  #listedCas(): Issuers {
+    return (this.#listed ??= new Issuers(this.#ca === null ? [] : parseCertificates(this.#ca)))
+  }
+
+  #onResumptionChange(): void {
+    const { listener, logger, resumptionChanged } = this.#options
+    if (this.needsFullHandshakes)
+      logger.warn({ listener }, 'TLS resumption is off while a CA is revoked: list all intermediate CAs in tls.ca')
+    resumptionChanged?.()
   }
 
   #confirmLater(id: string): void {

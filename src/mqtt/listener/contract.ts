@@ -1,4 +1,6 @@
+import type { X509Certificate } from 'node:crypto'
 import type { CertificateField } from '../../auth/identity.ts'
+import type { RevokedKeys } from '../../auth/index.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
@@ -86,6 +88,8 @@ export interface CertificateInfo {
   subject: Record<string, string>
   /** The certificate's SHA-256 fingerprint, in hexadecimal with colons. */
   fingerprint: string
+  /** The id of the certificate's own public key. A proxy does not report it. */
+  key?: string
   /** The serial number in hexadecimal. */
   serial: string
   expiresAtMs: number | null
@@ -105,6 +109,8 @@ export interface CertificateIssuer {
    * intermediate this is the id of the whole set of CAs.
    */
   readonly anchor: string
+  /** The ids of the intermediates below the anchor, if the client has sent any that are not listed. */
+  readonly unlisted?: readonly string[]
 }
 
 /** A certificate that failed verification. */
@@ -131,6 +137,12 @@ export interface CertificateTrust {
    * @param tenant the client's tenant, or null before authentication
    */
   check(certificate: CertificateInfo, tenant: string | null): Distrust | null
+  /** Returns why the cluster's revocations rule out a verified certificate, or null. */
+  checkRevoked(certificate: CertificateInfo, revoked: RevokedKeys | null): Distrust | null
+  /** Returns the tenant to which the certificate's CA is bound. Null if the listener could not accept that CA. */
+  issuerOf(certificate: X509Certificate): { tenant: string | null } | null
+  /** The CRLs in use. A reload replaces the object. */
+  readonly crls: { entries(): Iterable<unknown> } | undefined
 }
 
 /** One entry of `mqtt.listeners`. */

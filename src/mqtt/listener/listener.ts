@@ -146,6 +146,7 @@ export class OpenListener implements Listener {
           // A worker would only repeat the lines of the main process.
           logger: context.handoff?.role === 'adopts' ? silentLogger : context.logger,
           readCaIds: () => readCaIds(`mqtt.listeners.${options.name}`, this.#files),
+          resumptionChanged: () => this.#configureHandshakes(this.#certificates!.current),
         })
       : null
     this.#server = createServer({ pauseOnConnect: true, noDelay: true })
@@ -228,9 +229,14 @@ export class OpenListener implements Listener {
   }
 
   #use(credentials: Credentials): void {
+    this.trust!.use(credentials)
+    this.#configureHandshakes(credentials)
+  }
+
+  #configureHandshakes(loaded: Credentials): void {
+    const credentials = { ...loaded, needsFullHandshakes: this.trust!.needsFullHandshakes }
     const { handshakeTimeoutMs, handshakesMax, ticketSecrets } = this.#context
     this.#stages?.use(credentials)
-    this.trust!.use(credentials)
     const context = { handshakeTimeoutMs, handshakesMax, ticketSecrets }
     this.#tls = { options: this.#options, context, credentials: { ...credentials, revocations: undefined } }
   }

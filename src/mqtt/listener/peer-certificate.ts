@@ -47,6 +47,7 @@ export function readPeerCertificate(
     commonName,
     subject,
     fingerprint: peer.fingerprint256,
+    key: authorityOf(x509).id,
     serial: peer.serialNumber,
     expiresAtMs,
     altNames: altNamesOf(peer),
@@ -60,16 +61,16 @@ function followChain(socket: TLSSocket, leaf: X509Certificate, issuers: Issuers)
   if (pinned !== undefined) return { key: null, anchor: pinned.id }
   let presented: DetailedPeerCertificate | undefined = socket.getPeerCertificate(true).issuerCertificate
   let child = leaf
-  let key: string | null = null
+  const unlisted: string[] = []
   for (let depth = 0; presented !== undefined && depth < INTERMEDIATES_MAX; depth++) {
     const x509 = new X509Certificate(presented.raw)
     // `checkIssued` also fails for a key that cannot be decoded, for which `authorityOf` would throw.
     if (!x509.ca || !child.checkIssued(x509)) break
     const parent = authorityOf(x509)
     if (!hasSigned(parent, child)) break
-    key ??= parent.id
+    unlisted.push(parent.id)
     const anchor = issuers.issuerOf(x509)
-    if (anchor !== null) return { key, anchor: anchor.id }
+    if (anchor !== null) return { key: unlisted[0]!, anchor: anchor.id, unlisted }
     child = x509
     presented = presented.issuerCertificate
   }
@@ -77,7 +78,7 @@ function followChain(socket: TLSSocket, leaf: X509Certificate, issuers: Issuers)
 }
 
 /** A field that occurs more than once is ambiguous and is omitted. Those that can identify a client are never crowded out. */
-function subjectOf(peer: PeerCertificate): Record<string, string> {
+export function subjectOf(peer: PeerCertificate): Record<string, string> {
   const subject: Record<string, string> = {}
   for (const [index, [field, value]] of Object.entries(peer.subject ?? {}).entries()) {
     const fits = index < NAMES_MAX || field === 'CN' || field === 'O' || field === 'OU'

@@ -49,20 +49,22 @@ export function readProxyCertificate(
   }
   const subject: Record<string, string> = {}
   let fingerprint = ''
+  let issuer = UNKNOWN_ISSUER
   const fields = new URLSearchParams(text.slice(0, -END.length))
   for (const [name, value] of fields) {
-    const isValid = name === 'O' || name === 'OU' || (name === 'sha256' && /^[\w-]{43}$/.test(value))
+    const isValid = name === 'O' || name === 'OU' || ((name === 'sha256' || name === 'ca') && /^[\w-]{43}$/.test(value))
     if (!isValid || fields.getAll(name).length > 1)
       return rejected(
-        'the unique id of the PROXY header may hold only O, OU and sha256 (base64url), once each',
+        'the unique id of the PROXY header may hold only O, OU, sha256 and ca (both base64url), once each',
         commonName,
       )
     if (name === 'sha256') fingerprint = formatFingerprint(Buffer.from(value, 'base64url'))
+    else if (name === 'ca') issuer = { name: '', key: value, anchor: value }
     // HAProxy writes a dash for a field that the certificate lacks.
     else if (value !== '' && value !== '-') subject[name] = value
   }
   subject.CN = commonName
-  return { commonName, subject, fingerprint, serial: '', expiresAtMs: null, altNames: '', issuer: UNKNOWN_ISSUER }
+  return { commonName, subject, fingerprint, serial: '', expiresAtMs: null, altNames: '', issuer }
 }
 
 function rejected(cause: string, commonName = ''): RejectedCertificate {

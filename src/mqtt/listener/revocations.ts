@@ -43,6 +43,11 @@ export class Revocations {
     return this.#serials.has(issuer) ? null : 'tls.crl has no list from the CA of the client certificate'
   }
 
+  /** Returns each CA that has a CRL, with its revoked serial numbers in order. */
+  entries(): [issuer: string, serials: string[]][] {
+    return Array.from(this.#serials, ([issuer, serials]) => [issuer, [...serials].sort()])
+  }
+
   #isRevoked(issuer: string, serial: string): boolean {
     return this.#revokedIssuers.has(issuer) || this.#serials.get(issuer)?.has(canonicalSerial(serial)) === true
   }

@@ -196,8 +196,8 @@ function selectHttpProtocol({ protocols }: { protocols: string[] }): string | un
   return protocols.includes('http/1.1') ? 'http/1.1' : protocols.find((name) => !/^h[23]c?(-|$)/.test(name))
 }
 
-function secureOptions({ cert, key, ca }: Credentials, tls: TlsOptions): SecureContextOptions {
-  const { resumptionSeconds = RESUMPTION_SECONDS_MAX } = tls
+function secureOptions({ cert, key, ca, needsFullHandshakes }: Credentials, tls: TlsOptions): SecureContextOptions {
+  const resumptionSeconds = needsFullHandshakes ? 0 : (tls.resumptionSeconds ?? RESUMPTION_SECONDS_MAX)
   return {
     cert,
     key,

@@ -25,6 +25,7 @@ import { certificatesOf, hostsOf, platform, resourcesOf } from '../doctor/machin
 import { checkPorts, memberTargets } from '../doctor/ports.ts'
 import { HiddenAddresses } from '../hidden-addresses.ts'
 import type { ConfigReloader } from '../reloader.ts'
+import { isTrustError } from '../trust/trust-digests.ts'
 import { connectionsOf, type NodeParts } from './parts.ts'
 
 interface Sources {
@@ -131,7 +132,10 @@ async function ownNotices({ status, reloader, listening, api }: Sources): Promis
 }
 
 function sharedNotices({ settings, tolerance }: NodeStatus): Notice[] {
-  const notices = settings?.differences.map(({ message }) => warning('settings', message)) ?? []
+  const notices =
+    settings?.differences.map(({ key, message }) =>
+      isTrustError(key) ? { isError: true, part: 'trust', message } : warning('settings', message),
+    ) ?? []
   const splits = tolerance?.networkSplits
   if (splits?.tolerates === 'not-every-split' && splits.cause !== 'moving')
     notices.push(warning('partitions', splits.message))

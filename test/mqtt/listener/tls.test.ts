@@ -165,6 +165,7 @@ describe('tls', () => {
       serial: '03',
       expiresAtMs: expect.any(Number),
       altNames: 'DNS:localhost\nDNS:hooks.test\nIP Address:127.0.0.1',
+      key: expect.any(String),
       issuer: { name: 'CN=Test Authority', key: expect.any(String), anchor: expect.any(String) },
       fingerprint: expect.stringMatching(/^([0-9A-F]{2}:){31}[0-9A-F]{2}$/),
     })

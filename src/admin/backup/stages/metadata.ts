@@ -1,6 +1,12 @@
 /** Backs up and restores settings, traffic rules, users, roles, API tokens and bans. */
 
 import { checkBanRecord } from '../../../auth/bans/records.ts'
+import {
+  decodeRevocation,
+  encodeRevocation,
+  isRevocation,
+  REVOCATIONS_GATE,
+} from '../../../auth/bans/revocation-records.ts'
 import { FIRST_USER_MARKER, isUnchangedFirstUser } from '../../../auth/builtin/first-user.ts'
 import {
   decodeRole,
@@ -50,7 +56,7 @@ const ROW_CHECKS = new Map<string, (row: RowRecord) => { value: Uint8Array }>([
   ['users', (row) => encodeUser(decodeUser(row))],
   ['roles', (row) => encodeRole(decodeRole(row))],
   ['tokens', (row) => encodeToken(decodeToken(row))],
-  ['bans', checkBanRecord],
+  ['bans', (row) => (isRevocation(row) ? encodeRevocation(decodeRevocation(row)) : checkBanRecord(row))],
 ])
 
 /** How long after its creation the first user counts as new. Later, devices probably depend on its password. */
@@ -101,9 +107,11 @@ export const ROW_STAGES: readonly BackupStage[] = [
   tableStage('bans', 4),
 ]
 
-/** Other limits are skipped while their gate is closed. Skipping `networks` would grant access, so it refuses the batch. */
+/** Other limits are skipped while their gate is closed. Skipping `networks` or a revocation would grant access, so it refuses the batch. */
 function gatesOfRows(records: RestoreStep['records']): Gate[] {
-  return ofType(records, 'row').some(isNetworkLimited) ? [QUEUE_LIMITS_GATE, USER_NETWORKS_GATE] : []
+  const rows = ofType(records, 'row')
+  const gates: Gate[] = rows.some(isNetworkLimited) ? [QUEUE_LIMITS_GATE, USER_NETWORKS_GATE] : []
+  return rows.some(isRevocation) ? [...gates, REVOCATIONS_GATE] : gates
 }
 
 function tableStage(table: RecordTable, code: number): BackupStage {

@@ -1,0 +1,24 @@
+import type { Listener } from '../../mqtt/listener/contract.ts'
+import type { ServingContext } from '../contract.ts'
+import type { ConfigReloader } from '../reloader.ts'
+import { loadedTrust } from '../trust/loaded-trust.ts'
+import { TrustDigests } from '../trust/trust-digests.ts'
+import type { NodeParts } from './parts.ts'
+
+/** Starts comparing this node's trust with that of the others. A worker has its node's files, and publishes nothing. */
+export function startTrustDigests(
+  { cluster, plugins, clock, log }: NodeParts,
+  {
+    context,
+    reloader,
+    listening,
+  }: { context: ServingContext; reloader: ConfigReloader; listening: readonly Listener[] },
+  stops: (() => Promise<void>)[],
+): TrustDigests {
+  const { certificatesInUse, worker } = context
+  const digests = new TrustDigests({ underlay: cluster.underlay, keys: cluster.overlay.keys, clock, log })
+  stops.push(async () => digests.stop())
+  if (worker === undefined)
+    void digests.follow(() => loadedTrust({ config: reloader.current.config, listening, certificatesInUse, plugins }))
+  return digests
+}
