@@ -264,7 +264,8 @@ groups:
           summary: Plugin {{ $labels.plugin }} on {{ $labels.instance }} keeps failing and its circuit breaker is open
           do: Check the node's log. While the auth plugin is failing, the node rejects all new clients.
       - alert: FlockmqCertificateEnds
-        expr: flockmq_certificate_expires_timestamp_seconds - time() < 14 * 86400
+        # A short-lived certificate always ends within 14 days, but degrades its node only if the renewal is late.
+        expr: flockmq_certificate_expires_timestamp_seconds - time() < 14 * 86400 and on (instance) flockmq_node_degraded == 1
         labels: { severity: warning }
         annotations:
           summary: A certificate in {{ $labels.endpoint }}.tls.{{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}

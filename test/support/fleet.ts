@@ -24,9 +24,8 @@ type OptionsOf = (index: number) => NodeOptions
 /** What `flockmq init --tls` has generated. */
 export interface Credentials {
   token: string
-  /** The certificate of all nodes with its CA, and its key, as PEM. */
+  /** The certificate of all nodes with its CA, as PEM. */
   certificate: string
-  key: string
 }
 
 /** The fleets whose data is deleted if this process exits before they end. */
@@ -104,7 +103,7 @@ export class Fleet {
     for (const [i, port] of ports.entries()) {
       await this.add(['-c', configs[i]!], { host: hosts[i]!, token, certificate, ...optionsOf(i) }).reservePorts(port)
     }
-    return { token, certificate, key: read('tls-key.pem') }
+    return { token, certificate }
   }
 
   /** Starts all nodes that are not up, at the same time, and waits until they listen. */

@@ -28,12 +28,8 @@ export class RuleDriver {
     const options = {
       'grpc.enable_http_proxy': 0,
       'grpc.max_reconnect_backoff_ms': 1_000,
-      'grpc.ssl_target_name_override': 'localhost',
     }
-    // With `rpc.tls`, a gRPC client needs a certificate that the nodes trust.
-    const [certificate, key] = [cluster.credentials.certificate, cluster.credentials.key].map((pem) => Buffer.from(pem))
-    const tls = credentials.createSsl(certificate, key, certificate)
-    this.#channels = cluster.nodes.map(({ rpcAddress }) => new Client(rpcAddress, tls, options))
+    this.#channels = cluster.nodes.map(({ rpcAddress }) => new Client(rpcAddress, credentials.createInsecure(), options))
     this.#checker = checker
     this.#workload = new RuleWorkload({
       random,
