@@ -61,11 +61,8 @@ const FOLLOWERS_MAX = 50_000
 const REMEMBERED_MAX = 100_000
 /** A refusal takes a multiple of the slowest hash's estimated cost, so that it also hides a hash on a slower machine. */
 const REFUSAL = { factor: 3, msMin: 10, msMax: 4_000 }
-/**
- * Until other logins have needed no hash for `quietMs`, each queued recheck first pauses for a multiple of its cost.
- * Rechecks then take a twentieth of the threads' time, and still finish.
- */
-const RECHECK_PAUSE = { quietMs: 250, factor: 19 }
+/** A queued recheck waits until other logins have needed no hash for `quietMs`, or have had this many on each thread. */
+const RECHECK_PAUSE = { quietMs: 250, hashes: 19 }
 
 const BUSY = refused(0x89, 'Cannot check the password: too many logins are queued; try again later')
 
@@ -86,8 +83,8 @@ export class PasswordChecker {
   readonly #rechecks: WorkPool
   /** The rechecks in flight, by the credential's digest. A device's retries share one. */
   readonly #rechecking = new Map<string, Promise<boolean>>()
-  /** The number of queued or running hashes other than rechecks, and the monotonic time at which the last one ended. */
-  readonly #urgent = { pending: 0, endedMs: Number.NEGATIVE_INFINITY }
+  /** Counts the hashes other than rechecks. `endedMs` is the monotonic time at which the last one ended. */
+  readonly #urgent = { pending: 0, ended: 0, endedMs: Number.NEGATIVE_INFINITY }
   /** The hash in flight for each account that the guess limit does not apply to. */
   readonly #hashing = new Map<string, Promise<boolean>>()
   #followers = 0
@@ -189,17 +186,22 @@ export class PasswordChecker {
     const known = this.#withoutHash(attempt)
     if (known !== null) return this.#record(attempt, known)
     return this.#rechecks.run(attempt.credential.tenant, async () => {
-      const { pending, endedMs } = this.#urgent
-      const nowMs = this.#clock.monotonic()
-      const isContended = this.#rechecks.waiting > 0 && (pending > 0 || nowMs - endedMs < RECHECK_PAUSE.quietMs)
-      if (isContended && !this.#isStopped && this.#withoutHash(attempt) === null) {
-        await this.#sleepUntil(nowMs + RECHECK_PAUSE.factor * costMs(attempt.stored!))
-      }
+      if (this.#withoutHash(attempt) === null) await this.#yieldToUrgent()
       const { digest } = attempt.credential
       const hash = this.#rechecking.get(digest) ?? this.#hash(attempt, 'recheck')
       this.#rechecking.set(digest, hash)
       return await hash.finally(() => this.#rechecking.delete(digest))
     })
+  }
+
+  async #yieldToUrgent(): Promise<void> {
+    const urgent = this.#urgent
+    const endedMax = urgent.ended + RECHECK_PAUSE.hashes * this.#rechecks.running
+    while (this.#rechecks.waiting > 0 && urgent.ended < endedMax && !this.#isStopped) {
+      const nowMs = this.#clock.monotonic()
+      if (urgent.pending === 0 && nowMs - urgent.endedMs >= RECHECK_PAUSE.quietMs) return
+      await this.#sleepUntil(nowMs + RECHECK_PAUSE.quietMs)
+    }
   }
 
   /** Waits for another hash of the same user, which leaves either a verifier or a mark of the guess limit. */
@@ -239,6 +241,7 @@ export class PasswordChecker {
     this.#urgent.pending++
     return this.#hash(attempt, kind).finally(() => {
       this.#urgent.pending--
+      this.#urgent.ended++
       this.#urgent.endedMs = this.#clock.monotonic()
     })
   }
