@@ -65,12 +65,17 @@ export function configSourceOf(flags: ConfigFlags): ConfigSource {
   return { initial: loadFlags(flags), load: () => loadConfig(requestOf(flags)) }
 }
 
-function requestOf(flags: ConfigFlags): ConfigRequest {
+/** Returns the path of the configuration file, or null if there is none. */
+export function configFileOf(flags: ConfigFlags): string | null {
   const named = process.env[CONFIG_FILE_VARIABLE]
+  return (
+    flags.config ?? (named === undefined ? null : resolving(CONFIG_FILE_VARIABLE, () => expandHome(named, process.env)))
+  )
+}
+
+function requestOf(flags: ConfigFlags): ConfigRequest {
   return {
-    file:
-      flags.config ??
-      (named === undefined ? null : resolving(CONFIG_FILE_VARIABLE, () => expandHome(named, process.env))),
+    file: configFileOf(flags),
     settings: settingsOf(flags),
     environment: process.env,
     machine: { hostName: hostname(), memoryBytes: memoryBytes(), cores: cores() },

@@ -170,7 +170,7 @@ function addStart(program: Command, finish: (exitCode: number) => void): void {
     )
     .action(async (flags: ConfigFlags & { daemon?: boolean; join?: string }) => {
       if (flags.join !== undefined)
-        flags.config = (await import('./invite/join.ts')).unpackInvitation(flags.join, flags)
+        flags.config = await (await import('./invite/join.ts')).acceptInvitation(flags.join, flags)
       if (flags.daemon) finish(await startDaemon(flags))
       // Exit without flushing standard output, so that a blocked log pipe cannot delay the shutdown.
       else process.exit(await start(flags))

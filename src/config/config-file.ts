@@ -17,7 +17,7 @@ export interface ConfigFile {
   isRewrittenNumber(path: Path): boolean
 }
 
-const FILE_BYTES_MAX = 64 * 1024 * 1024
+export const FILE_BYTES_MAX = 64 * 1024 * 1024
 const MOSQUITTO_LINE =
   /^(listener|port|bind_address|allow_anonymous|password_file|acl_file|persistence\w*|log_dest|pid_file|include_dir|per_listener_settings|connection|cafile|certfile|keyfile|plugin|log_type|max_\w+)[ \t]+[^\s:=]/m
 const BIFROMQ_KEY = /^((cluster|mqttServer|mqttService|apiServer|rpc|stateStore)Config|authProviderFQN)[ \t]*:/m
@@ -90,7 +90,7 @@ export function parseConfigText(text: string, file: string): ConfigFile | string
  * Replaces the braces of `${NAME}` references with placeholder characters before the YAML is parsed. YAML reserves
  * braces, so an unquoted value such as `seeds: [${A}, ${B}]` would otherwise be a syntax error.
  */
-function hideBraces(text: string): string {
+export function hideBraces(text: string): string {
   const innermost = /\$\{([^{}\n'"]*)\}/g
   const hide = (input: string) => input.replaceAll(innermost, (_match, inner: string) => `$${OPEN}${inner}${CLOSE}`)
   // `hide` replaces only the braces of the innermost `${...}` references. Calling it twice handles one level of

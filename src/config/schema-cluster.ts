@@ -32,6 +32,7 @@ export const CLUSTER_OPTIONS = {
   seeds: {
     type: 'list',
     default: [],
+    reload: 'always',
     sentence:
       'Nodes to join through, each as host:port. A DNS name expands to all its addresses. Without seeds, the node bootstraps a new cluster, unless one contacts it first.',
   },

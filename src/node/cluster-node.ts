@@ -22,11 +22,11 @@ import {
 } from '../cluster/member-metadata.ts'
 import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
+import { StorageNodes } from '../cluster/storage-nodes.ts'
 import { tagsOf } from '../cluster/tags.ts'
-import { isAddress } from '../cluster/underlay/core/member.ts'
-import { type Address, UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
+import { UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
 import { addressOf, isWildcard, parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
-import { STORAGE_DOWN, STORAGE_LOST } from '../cluster/underlay/shell/event-log.ts'
+import { describeForeignNode, STORAGE_DOWN, STORAGE_LOST } from '../cluster/underlay/shell/event-log.ts'
 import type { Config } from '../config/index.ts'
 import type { EncryptionStatus } from '../rpc/generated/node.ts'
 import type { ProbeResult } from '../rpc/grpc/probe.ts'
@@ -60,6 +60,9 @@ export interface ClusterSetup {
   dissolve: () => Promise<void>
 }
 
+/** Maximum number of another cluster's nodes that the health reasons name. */
+const FOREIGN_NODES_MAX = 8
+
 type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
 
 /** Wires this node's cluster membership: SWIM, the state gossiped on top of it, RPC and the member list. */
@@ -85,6 +88,8 @@ export class ClusterNode {
   readonly #setup: ClusterSetup
   readonly #stopPeerSync: (() => void)[]
   readonly #waiting: () => Waiting | null
+  readonly #storageNodes: StorageNodes
+  #seeds: readonly string[]
   #isLeaving = false
 
   private constructor(
@@ -112,6 +117,13 @@ export class ClusterNode {
       random,
     })
     this.nodes = new NodeClient(this.services, legacyNodeAdapter(this.control))
+    this.#seeds = config.cluster.seeds
+    this.#storageNodes = new StorageNodes({
+      // A worker finds the other nodes through its main process.
+      resolve: async (endpoint) => (setup.context.worker === undefined ? underlay.addressesOf(endpoint) : []),
+      publish: (nodes) => underlay.setStorageNodes(nodes),
+      clock: clock.system,
+    })
     underlay.on((notice) => 'host' in notice && this.updateStorageNodes())
   }
 
@@ -321,12 +333,18 @@ export class ClusterNode {
     return this.underlay.saved.cluster?.claimed?.by ?? null
   }
 
-  /** Reports the missing nodes that run as a second cluster. They do not make this node unready. */
+  /** Reports the nodes of a second cluster. They do not make this node unready. */
   strays(): HealthReason[] {
-    return this.underlay.strays.map(({ name, address }) => ({
-      part: 'members',
-      message: `Node ${name} at ${address} runs a second cluster, as after the loss of its data directory. To rejoin, back it up and restart it with an empty data directory`,
-    }))
+    if (this.#setup.context.worker !== undefined) return []
+    const messages = this.underlay.foreignNodes.map(describeForeignNode).sort()
+    return messages.slice(0, FOREIGN_NODES_MAX).map((message) => ({ part: 'members', message }))
+  }
+
+  /** Applies a reloaded `cluster.seeds`. A worker keeps its main process as its seed. */
+  setSeeds(seeds: readonly string[]): void {
+    if (this.#setup.context.worker !== undefined || seeds.join() === this.#seeds.join()) return
+    this.#seeds = seeds
+    this.underlay.setSeeds(seeds)
   }
 
   /** Checks again whether this node has user data, without which it may join an older cluster. */
@@ -369,6 +387,7 @@ export class ClusterNode {
     await this.#rpc.drain(drainMsMax)
     for (const stop of this.#stopPeerSync) stop()
     this.#rpc.close()
+    this.#storageNodes.stop()
     this.registry.stop()
     this.overlay.stop()
     await this.underlay.stop(this.#isLeaving ? 'leave' : 'pause')
@@ -376,22 +395,11 @@ export class ClusterNode {
 
   /** Passes the storage nodes to gossip, including those that it has forgotten. Call it when the members change. */
   updateStorageNodes(): void {
-    // A member whose roles are unknown may store data.
-    const nodes = this.members().filter(
-      ({ state, roles }) => state !== 'left' && (roles.length === 0 || isStateful(roles)),
-    )
-    const inUse = new Set(this.members().flatMap(({ state, address }) => (state === 'alive' ? address : [])))
-    this.underlay.setStorageNodes(
-      nodes.map(({ name, state, address }) => ({
-        name,
-        address: state === 'dead' ? null : (address as Address),
-        missingAt: isAddress(address) && !inUse.has(address) ? (address as Address) : undefined,
-      })),
-    )
+    this.#storageNodes.update(this.members())
   }
 
   #whyWaiting(): string {
-    const { name, seeds } = this.#setup.config.cluster
+    const { name } = this.#setup.config.cluster
     const waiting = this.#waiting()
     switch (waiting?.reason) {
       case 'listening':
@@ -401,7 +409,7 @@ export class ClusterNode {
       case 'storage-down':
         return STORAGE_DOWN
       case 'seeds-silent':
-        return `Waiting for a member of cluster "${name}" at ${seeds.join(', ')}`
+        return `Waiting for a member of cluster "${name}" at ${this.#seeds.join(', ')}. Start one, or add a running one to cluster.seeds. If the cluster is lost, found a new one with \`flockmq restore FILE\`, or by a start without seeds`
       default:
         return `Not a member of cluster "${name}" yet`
     }

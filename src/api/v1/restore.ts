@@ -42,7 +42,11 @@ function reportOf({ types }: RecordFormat) {
 }
 
 /** A restore bypasses quotas and changes settings, so a tenant's own admin cannot run one. */
-export function restoreRoute(parts: RestoreParts, control: RestoreControl) {
+export function restoreRoute(
+  parts: RestoreParts,
+  control: RestoreControl,
+  requireCluster: (batch: { dryRun: boolean; isEmpty: boolean }) => void,
+) {
   return route('POST /restore/{backup}', {
     tag: 'backup',
     summary: `Restore up to ${BATCH_RECORDS_MAX} records of a backup, sent as a protobuf message flockmq.backup.v1.RecordBlock.`,
@@ -67,6 +71,7 @@ export function restoreRoute(parts: RestoreParts, control: RestoreControl) {
     bodyBytesMax: BLOCK_BYTES_MAX,
     result: reportOf(parts.format),
     handle: async ({ params, query, body }) => {
+      requireCluster({ dryRun: query.dryRun === 'true', isEmpty: body.length === 0 })
       await control.beforeBatch(params.backup, query.dryRun !== 'true' && body.length > 0)
       return await restoreBatch(parts, body, {
         backup: params.backup,

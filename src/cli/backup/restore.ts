@@ -51,7 +51,7 @@ interface Run {
  * The ways in which a restore can go through the backup's records. `write` restores them, and `dry-run` only reports
  * what would happen. `validate` is a dry run of just the records that the node might reject: settings, users,
  * connectors, and the types that an older node does not know. `probe` sends no records. It checks that the node is
- * reachable and permits the restore.
+ * reachable and permits the restore. Except in a dry run, it makes a node without a cluster found one.
  */
 type Pass = 'probe' | 'validate' | 'dry-run' | 'write'
 
@@ -178,7 +178,7 @@ async function send(run: Run, pass: Pass, absent?: AbsentFirstUser): Promise<Res
     target,
     backup: header.id,
     replace: flags.onConflict === 'replace',
-    dryRun: pass !== 'write',
+    dryRun: pass === 'probe' ? flags.dryRun === true : pass !== 'write',
     startConnectors: flags.startConnectors === true,
     publishOverdue: flags.publishOverdue,
     tenant: flags.tenant,

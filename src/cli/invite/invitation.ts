@@ -5,12 +5,15 @@
 import { createHash } from 'node:crypto'
 import { canonicalHost } from '../../admin/pki/hosts.ts'
 import { isMapping } from '../../base/mapping.ts'
+import type { SeedName } from './seed-names.ts'
 
 export interface Invitation {
   host: string
   /** Whether the node is meant for the machine of the node that invited it. */
   isLocal: boolean
   seeds: string[]
+  /** Only the new machine can tell whether these resolve there. Release 0.5.0 neither writes nor reads them. */
+  seedNames?: SeedName[]
   /** The content of the configuration file, without the seeds. Paths in the node's directory are written by {@link pathInDirectory}. */
   settings: Record<string, unknown>
   files: { name: string; base64: string; isPublic: boolean }[]
@@ -79,12 +82,14 @@ function parseObject(json: string): Record<string, unknown> {
 }
 
 function isInvitation(content: object): content is Invitation {
-  const { host, seeds, settings, files } = content as Record<string, unknown>
+  const { host, seeds, seedNames = [], settings, files } = content as Record<string, unknown>
   return (
     typeof host === 'string' &&
     canonicalHost(host) === host &&
     Array.isArray(seeds) &&
     seeds.every((seed) => typeof seed === 'string') &&
+    Array.isArray(seedNames) &&
+    seedNames.every((each) => isMapping(each) && typeof each.name === 'string' && Array.isArray(each.addresses)) &&
     isMapping(settings) &&
     Array.isArray(files) &&
     files.every((file) => isMapping(file) && typeof file.name === 'string' && typeof file.base64 === 'string')

@@ -6,13 +6,14 @@ import { CommandError, EXIT, usageError } from '../exit.ts'
 import { literal } from '../init/config-text.ts'
 import { checkedHost, ownAddresses, shellWord } from '../init/init.ts'
 import { onlyWildcard } from '../init/wildcard.ts'
-import { type ConfigFlags, loadFlags } from '../load-config.ts'
+import { type ConfigFlags, configFileOf, loadFlags } from '../load-config.ts'
 import { show } from '../output.ts'
 import { targetOf } from '../target.ts'
 import { createFiles } from '../write-files.ts'
 import type { CertificateFlags } from './certificates.ts'
 import { encodeInvitation, INVITATION_BYTES_MAX } from './invitation.ts'
-import { planInvitation } from './plan.ts'
+import { addOwnSeeds } from './own-seeds.ts'
+import { planInvitation, planOwnSeeds } from './plan.ts'
 
 interface InviteFlags extends ConfigFlags, CertificateFlags {
   out?: string
@@ -34,11 +35,10 @@ export async function invite(given: string, flags: InviteFlags): Promise<number>
   const running = await apiRequestTo(target, 'GET /config', { to: 'read the configuration' })
   const portOffset = flags.local ?? null
   const resolved = portOffset === null ? await lookup(host, { all: true }).catch(() => []) : []
-  const { invitation, warnings } = await planInvitation(
-    { loaded, running, members, addresses: ownAddresses() },
-    { host, addresses: resolved.map(({ address }) => address), tlsNames, portOffset },
-    flags,
-  )
+  const inviter = { loaded, running, members, addresses: ownAddresses() }
+  const invitee = { host, addresses: resolved.map(({ address }) => address), tlsNames, portOffset }
+  const { invitation, warnings } = await planInvitation(inviter, invitee, flags)
+  const lacking = await planOwnSeeds(inviter, invitee)
   if (loaded.config.cluster.host === '0.0.0.0' && onlyWildcard(resolved.map(({ address }) => address)) === '::') {
     warnings.push(
       `${host} resolves only to IPv6, but this node listens on IPv4. If that host has no IPv4, set cluster.advertise to an IPv6 address on every node, restart them, and invite it again`,
@@ -52,13 +52,20 @@ export async function invite(given: string, flags: InviteFlags): Promise<number>
   }
   const file = resolve(flags.out ?? `${host.replaceAll(':', '-')}.invite`)
   createFiles(dirname(file), [{ name: basename(file), text }], 'delete it, or choose another file with --out')
+  const configFile = configFileOf(flags)
+  const failure = addOwnSeeds(configFile, running.sources['cluster.seeds'] ?? 'default', lacking)
+  if (failure !== null) warnings.push(failure)
+  const addedSeeds = failure === null ? lacking : []
   const { seeds, isLocal } = invitation
   const start = `flockmq start --join ${shellWord(isLocal ? file : basename(file))}`
   if (!flags.json) printWarnings(warnings)
-  return show(flags, { file, seeds, start, warnings }, () =>
+  return show(flags, { file, seeds, addedSeeds, start, warnings }, () =>
     [
       `created   ${file}   (holds the cluster's secrets: keep it private)`,
       `seeds     ${seeds.join(', ')}`,
+      ...(addedSeeds.length > 0
+        ? [`updated   ${configFile}   (added to cluster.seeds: ${addedSeeds.join(', ')})`]
+        : []),
       isLocal ? 'Start the node:' : `Copy it to ${host} securely, as with scp, and start the node there:`,
       `  ${start}\n`,
     ].join('\n'),

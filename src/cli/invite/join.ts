@@ -11,26 +11,31 @@ import type { ConfigFlags } from '../load-config.ts'
 import { printFailure } from '../report-error.ts'
 import { createFiles, type NewFile } from '../write-files.ts'
 import { readNamedFile } from './attachments.ts'
-import { decodeInvitation, INVITATION_BYTES_MAX, OWN_NAMES, withPaths } from './invitation.ts'
+import { decodeInvitation, INVITATION_BYTES_MAX, type Invitation, OWN_NAMES, withPaths } from './invitation.ts'
+import { byName } from './seed-names.ts'
 
 const HEADER =
   '# Written by `flockmq start --join`, which keeps your changes. After one, run `flockmq config reload -c FILE`.\n\n'
+
+/** Unpacks an invitation, with its seeds by name where the names resolve here. Returns the path of the configuration file. */
+export async function acceptInvitation(file: string, flags: ConfigFlags): Promise<string> {
+  const { invitation } = readInvitation(file)
+  return unpackInvitation(file, flags, await byName(otherSeeds(invitation), invitation.seedNames ?? []))
+}
 
 /**
  * Unpacks an invitation, unless that was done before, and returns the path of the configuration file. Without `-c`, the
  * directory is beside the invitation, so that the command finds the same node from any working directory.
  */
-export function unpackInvitation(file: string, flags: ConfigFlags): string {
+export function unpackInvitation(file: string, flags: ConfigFlags, namedSeeds?: string[]): string {
   const { id, invitation } = readInvitation(file)
-  const { host, isLocal, seeds, settings } = invitation
+  const { host, seeds, settings } = invitation
   const config = resolve(flags.config ?? join(dirname(file), `flockmq-${host.replaceAll(':', '-')}`, OWN_NAMES.config))
   const directory = dirname(config)
   const idFile = join(directory, OWN_NAMES.id)
   if (existsSync(idFile) && readNamedFile('--join', idFile).toString().trim() === id) return config
 
-  // Machines can share an address, such as Docker's bridge. A node whose only seed is itself would found a second cluster.
-  const own = ownAddresses()
-  const others = seeds.filter((seed) => isLocal || !own.includes(parseEndpoint(seed, 1)?.host ?? ''))
+  const others = namedSeeds ?? otherSeeds(invitation)
   if (others.length === 0) {
     throw usageError(
       `"${file}" is for another machine, but this one has the address of its seeds (${seeds.join(', ')}).\n` +
@@ -49,6 +54,12 @@ export function unpackInvitation(file: string, flags: ConfigFlags): string {
   createFiles(directory, files, 'start that node with -c instead of --join, or add -c OTHER-DIRECTORY/flockmq.yml')
   printFailure(`unpacked the invitation. Other commands find this node with -c ${shellWord(config)}`)
   return config
+}
+
+/** Machines can share an address, such as Docker's bridge. A node whose only seed is itself would found a second cluster. */
+function otherSeeds({ seeds, isLocal }: Invitation): string[] {
+  const own = ownAddresses()
+  return seeds.filter((seed) => isLocal || !own.includes(parseEndpoint(seed, 1)?.host ?? ''))
 }
 
 function readInvitation(file: string): ReturnType<typeof decodeInvitation> {

@@ -8,6 +8,7 @@ import { literal } from '../init/config-text.ts'
 import { Attachments } from './attachments.ts'
 import { attachCertificates, type CertificateFlags } from './certificates.ts'
 import { type Invitation, OWN_NAMES, pathInDirectory } from './invitation.ts'
+import { byName, type SeedName } from './seed-names.ts'
 import { deriveSettings, differingKeys } from './settings.ts'
 
 export interface Inviter {
@@ -15,7 +16,7 @@ export interface Inviter {
   loaded: LoadedConfig
   /** The configuration in effect, with its secrets masked. */
   running: { config: object; sources: Record<string, unknown> }
-  members: readonly { name: string; state: string; address: string }[]
+  members: readonly { name: string; state: string; address: string; self?: boolean }[]
   /** The IP addresses of its machine. */
   addresses: readonly string[]
 }
@@ -58,6 +59,7 @@ export async function planInvitation(
   const name = loaded.origins.get('node.name') === '--set' ? loaded.config.node.name : host.slice(0, NAME_LENGTH_MAX)
   const warnings = checkVacancy(inviter, invitee, name)
   const seeds = seedsOf(inviter, isLocal)
+  const seedNames = isLocal ? [] : namesOf(inviter, seeds)
   const attachments = new Attachments()
   const hosts = [...new Set([host, ...addresses, ...tlsNames])]
   const certificates = await attachCertificates(loaded.config, hosts, flags, attachments)
@@ -71,9 +73,42 @@ export async function planInvitation(
     .set('node.data', pathInDirectory(OWN_NAMES.data))
   const derived = deriveSettings(loaded, { replaced, portOffset, attachments })
   return {
-    invitation: { host, isLocal, seeds, settings: derived.settings, files: attachments.files },
+    invitation: { host, isLocal, seeds, seedNames, settings: derived.settings, files: attachments.files },
     warnings: [...warnings, ...certificates.warnings, ...derived.warnings],
   }
+}
+
+/** Returns the seeds that the inviter's own configuration lacks: the new node, and the other members. */
+export async function planOwnSeeds(inviter: Inviter, { host, portOffset }: Invitee): Promise<string[]> {
+  const { loaded, running, members } = inviter
+  const { cluster } = loaded.config
+  const isSet = (key: string) => loaded.origins.get(key) === '--set'
+  const seedOf = (text: string, port: number) => {
+    const at = parseEndpoint(text, port)
+    return at === null ? [] : [isIP(at.host) === 0 ? `${at.host}:${at.port}` : addressOf(at.host, at.port)]
+  }
+  // A loopback seed would make a node that listens on all addresses advertise a loopback address.
+  const machine = portOffset === null ? host : parseEndpoint(members.find(({ self }) => self)!.address, 1)!.host
+  const port = cluster.port + (isSet('cluster.port') ? 0 : (portOffset ?? 0))
+  const invited = cluster.port === 0 ? [] : seedOf((isSet('cluster.advertise') && cluster.advertise) || machine, port)
+  const present = cluster.seeds.flatMap((seed) => seedOf(seed, (running.config as Config).cluster.port))
+  const peers = members.flatMap(({ self, state, address }) =>
+    self || state !== 'alive' || present.includes(address) ? [] : address,
+  )
+  const named = await byName(peers, portOffset === null ? namesOf(inviter, peers) : [])
+  const lacking = [...new Set([...invited, ...named])].filter((seed) => !present.includes(seed))
+  return lacking.slice(0, Math.max(0, SEEDS_MAX - present.length))
+}
+
+/** A seed that no member advertises is another address of this machine. */
+function namesOf({ members, running }: Inviter, seeds: readonly string[]): SeedName[] {
+  const current = members.filter(({ state }) => state !== 'left')
+  const unlisted = seeds.filter((seed) => !current.some(({ address }) => address === seed))
+  const advertised = parseEndpoint((running.config as Config).cluster.advertise ?? '', 1)?.host
+  return current.map(({ name, address, self }) => ({
+    name: self && advertised !== undefined && isIP(advertised) === 0 ? advertised : name,
+    addresses: self ? [address, ...unlisted] : [address],
+  }))
 }
 
 /** Throws if a running node has the new one's name or address. Returns a warning if a dead one has its name. */

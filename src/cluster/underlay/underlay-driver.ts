@@ -25,6 +25,7 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
   readonly #counters = new ShellCounters()
   readonly #state: StateFile
   #transport: Transport | null = null
+  #resolver: AddressResolver | null = null
   #prober: AddressProber | null = null
   #reachability: Reachability | null = null
 
@@ -55,6 +56,7 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
     const sockets = await bindSockets(ip, this.#options.port)
     try {
       const resolver = new AddressResolver(this.#options, seeds, sockets, saved.reachedIp)
+      this.#resolver = resolver
       const { clock } = this.#options
       const run: UnderlayRun = {
         address: await resolver.first(),
@@ -96,6 +98,17 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
     if (secrets.length > 0 !== before.encrypts)
       throw new BrokerError('CONFIG_INVALID', 'cluster.secret cannot be set or removed while the node runs')
     transport.keyring = await Keyring.derive(secrets, before)
+  }
+
+  setSeeds(seeds: readonly string[]): void {
+    assert(this.#resolver !== null, 'Seeds can only be changed after the underlay has started')
+    this.#resolver.seeds = checkOptions({ ...this.#options, seeds })
+    this.seedsChanged(seeds)
+  }
+
+  /** See {@link AddressResolver.addressesOf}. */
+  async addressesOf(endpoint: Endpoint): Promise<Address[]> {
+    return (await this.#resolver?.addressesOf(endpoint)) ?? []
   }
 
   collect(sink: MetricSink): void {

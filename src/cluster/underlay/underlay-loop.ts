@@ -6,6 +6,7 @@ import {
   type Address,
   type ClusterId,
   type ClusterIdentity,
+  type ForeignNode,
   type Input,
   LAN,
   METADATA_BYTES_MAX,
@@ -15,7 +16,6 @@ import {
   type Persistent,
   type Ready,
   type StorageNode,
-  type StrayNode,
   type SwimOptions,
   Underlay,
   type UnderlayMember,
@@ -220,9 +220,16 @@ export class UnderlayLoop implements UnderlayPort {
     return this.#running?.core.isStorageLost(this.#options.clock.monotonic()) ?? false
   }
 
-  /** The missing storage nodes that run as a second cluster. */
-  get strays(): StrayNode[] {
-    return this.#running?.core.strays(this.#options.clock.monotonic()) ?? []
+  get foreignNodes(): ForeignNode[] {
+    return this.#running?.core.foreignNodes(this.#options.clock.monotonic()) ?? []
+  }
+
+  /**
+   * Records that a backup is being restored through this node. Without a cluster, the node founds one, unless it may
+   * still join one. The caller then repeats the call.
+   */
+  restore(): void {
+    this.step({ type: 'restore' })
   }
 
   setUserData(present: boolean): void {
@@ -244,6 +251,11 @@ export class UnderlayLoop implements UnderlayPort {
   /** The membership state machine, or null while the loop is not running. */
   protected get core(): Underlay | null {
     return this.#running?.core ?? null
+  }
+
+  protected seedsChanged(seeds: readonly string[]): void {
+    this.#membershipLog.seeds = seeds
+    this.step({ type: 'seeds-changed' })
   }
 
   /** See {@link SavedState.reachedIp}. */

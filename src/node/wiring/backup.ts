@@ -14,6 +14,7 @@ import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { backupFormat } from '../../services/backup.ts'
 import { version } from '../version.ts'
 import type { NodeParts } from './parts.ts'
+import { foundForRestore } from './restore-founding.ts'
 
 type BackupWiring = Omit<NodeParts, 'mqtt'>
 
@@ -60,6 +61,7 @@ export function wireRestore(node: BackupWiring, connectors: ConnectorControl): A
       connectors,
     },
     control,
+    foundForRestore(node),
   )
   return [batches, ...restorePhaseRoutes(control)]
 }

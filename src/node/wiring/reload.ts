@@ -96,6 +96,7 @@ async function apply(
   const { cluster, plugins, configured, logLevels, mqtt, listening } = parts
   const api = await parts.api()
   if (config.log.level !== previous.log.level) logLevels.configure(config.log.level)
+  cluster.setSeeds(config.cluster.seeds)
   maskConfiguredSecrets(config)
   const tokens = apiTokens(config)
   if (!isDeepStrictEqual(tokens, apiTokens(previous))) {

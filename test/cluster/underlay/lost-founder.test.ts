@@ -70,7 +70,7 @@ describe.each(seeds(20, 1))('a founder that has lost its disk, seed %i', (seed) 
     const { cluster, founder, members, names } = meetLater()
     expect(typesOf(founder)).not.toContain('dissolve')
     expect([founder, ...members].map(isClaimed)).toEqual([true, false, false])
-    expect(members[0].loop.strays).toEqual([{ name: 'a', address: founder.address }])
+    expect(members[0].loop.foreignNodes).toMatchObject([{ name: 'a', address: founder.address }])
     cluster.partition([founder], members)
     founder.crash()
     founder.start()
@@ -81,7 +81,7 @@ describe.each(seeds(20, 1))('a founder that has lost its disk, seed %i', (seed) 
     names[0] = 'other'
     founder.start()
     cluster.run(10_000)
-    expect([isClaimed(founder), members[0].loop.strays]).toEqual([false, []])
+    expect([isClaimed(founder), members[0].loop.foreignNodes]).toMatchObject([false, [{ name: null }]])
   })
 
   test('rejoins once its clients have left no data behind', () => {

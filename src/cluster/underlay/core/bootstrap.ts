@@ -5,7 +5,7 @@ import type { NodeId } from '../../../base/ids.ts'
 import type { BootstrapEvent } from './effects.ts'
 import type { Address, ClusterId } from './member.ts'
 import { type Header, type Hello, KNOWN_MAX } from './message.ts'
-import { hashName, type StorageNode, StorageWatch, type StrayNode } from './storage-watch.ts'
+import { hashName, type StorageNode, StorageWatch } from './storage-watch.ts'
 
 /** Identifies the cluster that a node belongs to. Stored in the data directory. */
 export interface ClusterIdentity {
@@ -21,6 +21,16 @@ export interface ClusterIdentity {
    * no clients, until it joins that cluster or starts with another name.
    */
   readonly claimed?: { readonly by: Address; readonly name: string } | undefined
+  /** Set once a backup is restored through this node. The cluster then exists on purpose, and never yields to another. */
+  readonly restored?: boolean | undefined
+}
+
+/** A running node of another cluster with the same name, with which this node's cluster cannot merge. */
+export interface ForeignNode {
+  address: Address
+  /** Its name, if this cluster knows it as a missing storage node. */
+  name: string | null
+  isSeed: boolean
 }
 
 /** What the layers above gossip know about this node's cluster. */
@@ -79,6 +89,8 @@ export type BootstrapInput =
   | { type: 'storage-nodes'; nodes: readonly StorageNode[] }
   /** This node has finished founding a new cluster, and has saved the cluster's initial state to disk. */
   | { type: 'founded' }
+  /** An operator restores a backup through this node. Without a cluster, the node founds one if it may do so now. */
+  | { type: 'restore' }
   /** Another node has been seen in this node's cluster. */
   | { type: 'member-joined' }
   /**
@@ -121,6 +133,8 @@ export const DISCOVERY_TTL_MS = 5_000
 export const ECHO_MS = 3_000
 /** How long a node that may found a cluster alone listens for an existing cluster before it founds one. */
 export const LISTEN_MS = 3_000
+/** How long a foreign node is reported after its last hello. It exceeds the interval at which a dead member is probed. */
+const FOREIGN_TTL_MS = 15_000
 const DUPLICATE_CONFIRM_MS = 1_000
 const WAITING_EVENT_MS = 10_000
 const REPEATED_EVENT_MS = 60_000
@@ -136,17 +150,18 @@ const REPLY_INTERVAL_MS = 500
  *   listens for 3 s first. Without seeds, it skips that on loopback or on an ephemeral port.
  * - With the option `expect` set to N, a cluster forms when N nodes without a cluster all see each other.
  *   The founder is the node with the lowest id among those that have `expect` set.
- * - A node with other seeds and no `expect` waits, and reports that it is waiting.
+ * - A node with other seeds and no `expect` waits, and reports that it is waiting. Only a restore makes it found one.
  * - A node without a cluster joins the first cluster with the same name that replies to it. If it has seeds, it requests
  *   replies only from them, from the storage nodes to which they refer it, and from a founder that it has supported. A
  *   cluster that probes the address of a former member is thus ignored. A node whose only seed is itself joins a
- *   cluster that has it as a seed.
+ *   cluster that has it as a seed. Without `expect`, a node whose seeds have not admitted it within 3 s also joins a
+ *   cluster that misses a storage node of its name at its address.
  * - A member without a storage role admits only its workers. It refers other nodes to the live storage nodes. They found
  *   no cluster while it replies, unless it reports that the storage is lost. It then counts towards `expect`.
- * - A cluster is fresh if it has no user data and never had a second node. When a fresh cluster meets an older or a
- *   non-fresh one, its node wipes it and joins the other. Any other two clusters refuse to merge.
+ * - A cluster is fresh if it has no user data, was not restored and never had a second node. When it meets an older or a
+ *   non-fresh one, its node wipes it and joins the other. Any other two clusters refuse to merge, and report each other.
  * - A cluster with a quorum claims a node that has the name and address of a missing storage node. That node accepts the
- *   claim if it is alone in a younger cluster: see {@link ClusterIdentity.claimed}.
+ *   claim if it is alone in a younger cluster that was not restored: see {@link ClusterIdentity.claimed}.
  *
  * If N is the total number of nodes, two nodes can never both found a cluster. All N nodes must name the founder as
  * their choice, in replies to its recent discovery messages, and no node chooses an id higher than its own.
@@ -173,6 +188,7 @@ export class ClusterBootstrap {
   readonly #supportedAtMs = new Map<NodeId, number>()
   readonly #referrers = new Map<NodeId, Referrer>()
   readonly #storage = new StorageWatch()
+  readonly #foreignNodes = new Map<Address, { node: ForeignNode; lastSeenMs: number }>()
   #userData: boolean
   readonly #discoveredNodes = new Map<NodeId, DiscoveredNode>()
   /**
@@ -185,6 +201,8 @@ export class ClusterBootstrap {
   readonly #reportedAtMs = new Map<string, number>()
   #duplicate: { generation: number; sinceMs: number } | null = null
   #seq = 0
+  /** The rounds of discovery messages since the first lookup of the seeds. Unlike time, they stop during a stall. */
+  #seedRounds = 0
   #listeningSinceMs: number
   #helloAtMs: number
   #lastWaitingEvent: { reason: string; sees: number; atMs: number } | null = null
@@ -229,10 +247,10 @@ export class ClusterBootstrap {
     return this.#refers() && this.#storage.isLost(now)
   }
 
-  /** The nodes that this cluster claims. Without a quorum it claims none, because the other cluster may be its successor. */
-  strays(now: number): StrayNode[] {
-    const strays = this.#storage.strays(now)
-    return strays.length > 0 && this.#options.facts?.().hasQuorum ? strays : []
+  foreignNodes(now: number): ForeignNode[] {
+    return [...this.#foreignNodes.values()].flatMap(({ node, lastSeenMs }) =>
+      now - lastSeenMs <= FOREIGN_TTL_MS ? node : [],
+    )
   }
 
   deadlineMs(): number {
@@ -268,6 +286,9 @@ export class ClusterBootstrap {
       case 'founded':
         if (this.#cluster?.founding) this.#cluster = { ...this.#cluster, founding: false }
         break
+      case 'restore':
+        this.#onRestore(now)
+        break
       case 'member-joined':
         if (this.#cluster?.lonely) this.#cluster = { ...this.#cluster, lonely: false }
         break
@@ -297,6 +318,7 @@ export class ClusterBootstrap {
     if (now < this.#helloAtMs) return
     this.#helloAtMs = now + HELLO_MS
     this.#seq++
+    if (Number.isFinite(this.#seedsAtMs)) this.#seedRounds++
     this.#sentMs.push({ seq: this.#seq, atMs: now })
     if (this.#sentMs.length > 32) this.#sentMs.shift()
     const trusted = new Set(this.#seeds)
@@ -318,6 +340,22 @@ export class ClusterBootstrap {
       if (!this.#isSelf(address)) this.hellos.push({ to: address, hello: this.#hello(address, reply, now) })
     }
     this.#reportWaiting(now)
+  }
+
+  #onRestore(now: number): void {
+    if (this.#cluster === null) {
+      const stores = (this.#options.profile?.kind ?? 'storage') === 'storage'
+      // A node that this one supports may be founding the cluster at this moment.
+      const isForming = [...this.#supportedAtMs.values()].some((atMs) => now - atMs <= DISCOVERY_TTL_MS)
+      // The second period is for a cluster that misses this node.
+      if (stores && this.#hasTriedSeeds(2 * LISTEN_MS) && !isForming && !this.#mayStorageReturn()) this.#found(now)
+    }
+    const { cluster } = this
+    if (cluster !== null) this.#cluster = { ...cluster, claimed: undefined, restored: true }
+  }
+
+  #hasTriedSeeds(forMs: number): boolean {
+    return this.#seedRounds * HELLO_MS > forMs
   }
 
   #mayFormAlone(now: number): boolean {
@@ -385,6 +423,7 @@ export class ClusterBootstrap {
 
   #adopt(cluster: ClusterIdentity, contact: Address): void {
     this.#cluster = cluster
+    this.#foreignNodes.clear()
     this.#discoveredNodes.clear()
     this.#referrers.clear()
     this.events.push({ type: 'adopted', clusterId: cluster.id, contact })
@@ -403,8 +442,11 @@ export class ClusterBootstrap {
     if (!seeded || !mayJoin) return this.#sendHello(from, ephemeralPort ? 'none' : 'wanted', now)
     if (this.#seeds.includes(from) || this.#supportedAtMs.has(sender)) return this.#sendHello(from, 'wanted', now)
     if (this.#cluster !== null || this.#onlySeedIsSelf()) this.#sendHello(from, 'only-if-seed', now)
-    // A node that replaces a member is probed too, until it has joined through its seeds a moment later.
-    if (now - this.#startMs > LISTEN_MS) this.#report('ignored', { type: 'ignored-cluster', address: from }, now)
+    // The seeds go first, because the operator may have moved this node to their cluster.
+    else if (this.#options.expect === 0 && this.#referrers.size === 0 && this.#hasTriedSeeds(LISTEN_MS))
+      this.#sendHello(from, 'none', now)
+    // A node that replaces a member is probed too, until it has joined a moment later.
+    if (now - this.#startMs > 2 * LISTEN_MS) this.#report('ignored', { type: 'ignored-cluster', address: from }, now)
   }
 
   #onHello(from: Address, header: Header, hello: Hello, now: number): void {
@@ -423,10 +465,12 @@ export class ClusterBootstrap {
       this.#storage.onOutsider(hello.address, hello.nameHash, now)
       if (this.isStorageLost(now)) this.#report('lost', { type: 'storage-lost' }, now)
     }
+    const isSeed = this.#seeds.includes(from) || this.#seeds.includes(hello.address)
+    const name = this.#storage.recognize(from, hello, isSeed)
+    this.#foreignNodes.delete(from)
+    if (cluster === null && name !== null && hello.expect === 0) return this.#sendHello(from, 'none', now)
     if (cluster !== null && cluster.id !== this.#cluster.id) {
-      const isSeed = this.#seeds.includes(from) || this.#seeds.includes(hello.address)
-      if (cluster.formedAtMs > this.#cluster.formedAtMs) this.#storage.onYoungerCluster(from, hello, isSeed, now)
-      this.#onOtherCluster(cluster, hello, now)
+      this.#onOtherCluster(cluster, hello, { address: from, name, isSeed }, now)
       wantsReply ||= isSeed
     }
     if (!wantsReply) return
@@ -478,13 +522,14 @@ export class ClusterBootstrap {
   }
 
   /** Handles a discovery message from a different cluster that has the same cluster name. */
-  #onOtherCluster(other: ClusterIdentity, hello: Hello, now: number): void {
+  #onOtherCluster(other: ClusterIdentity, hello: Hello, node: ForeignNode, now: number): void {
     const own = this.#cluster!
     if (this.#dissolving !== null) return
     const older = other.formedAtMs < own.formedAtMs || (other.formedAtMs === own.formedAtMs && other.id < own.id)
     if (
       hello.claimsRecipient &&
       older &&
+      !own.restored &&
       own.claimed === undefined &&
       this.#options.facts?.().hasOtherNodes === false
     ) {
@@ -504,6 +549,9 @@ export class ClusterBootstrap {
       for (const address of hello.known) this.#sendHello(address, 'wanted', now)
       return
     }
+    // Another cluster reaches an ephemeral port only by accident.
+    if (node.isSeed || node.name !== null || !this.#options.ephemeralPort)
+      setBounded(this.#foreignNodes, node.address, { node, lastSeenMs: now }, DISCOVERED_NODES_MAX)
     this.#report(other.id, { type: 'refused-cluster', clusterId: other.id, address: hello.address }, now)
   }
 
@@ -558,7 +606,9 @@ export class ClusterBootstrap {
     const { profile } = this.#options
     if (reply === 'only-if-seed') hello.onlyIfSeed = true
     if (profile?.kind === 'storage') hello.nameHash = hashName(profile.name)
-    if (this.strays(now).some(({ address }) => address === to)) hello.claimsRecipient = true
+    const isMissed = this.foreignNodes(now).some(({ address, name }) => address === to && name !== null)
+    // Without a quorum this cluster claims no node, because the other cluster may be its successor.
+    if (isMissed && this.#options.facts?.().hasQuorum) hello.claimsRecipient = true
     if (this.#refers()) {
       hello.referral = this.#storage.isLost(now) ? 'storage-lost' : 'storage'
       hello.known = this.#storage.liveAddresses().slice(0, KNOWN_MAX)
@@ -577,7 +627,7 @@ export class ClusterBootstrap {
   }
 
   #fresh(): boolean {
-    return this.#cluster?.lonely === true && !this.#userData
+    return this.#cluster?.lonely === true && !this.#cluster.restored && !this.#userData
   }
 
   /** Returns the lowest id among the nodes that may found a cluster, or an empty string if there is none. */

@@ -1,4 +1,4 @@
-export type { ClusterFacts, ClusterIdentity, NodeProfile } from './bootstrap.ts'
+export type { ClusterFacts, ClusterIdentity, ForeignNode, NodeProfile } from './bootstrap.ts'
 export type * from './effects.ts'
 export {
   type Address,
@@ -14,6 +14,6 @@ export {
 } from './member.ts'
 export { MESSAGE_BYTES_MAX as PAYLOAD_BYTES_MAX, PAYLOAD_DATAGRAM_BYTES } from './message.ts'
 export { LAN, type SwimOptions } from './options.ts'
-export type { StorageNode, StrayNode } from './storage-watch.ts'
+export type { StorageNode } from './storage-watch.ts'
 export { type Input, type Persistent, type Ready, Underlay, type UnderlayOptions } from './underlay.ts'
 export { FRAME_BYTES_MAX } from './wire.ts'

@@ -10,19 +10,18 @@ export interface StorageNode {
   address: Address | null
   /** The last known address of a node that is suspect or down. */
   missingAt?: Address | undefined
-}
-
-/** A missing storage node that runs as a second cluster. */
-export interface StrayNode {
-  name: string
-  address: Address
+  /** The addresses to which the name of a node that is suspect or down resolves now. */
+  resolvedAt?: readonly Address[] | undefined
 }
 
 /** Several times the interval at which the members of another cluster contact their seeds. */
 const OUTSIDER_TTL_MS = 60_000
-/** Several times the interval at which a missing node is contacted. */
-const STRAY_TTL_MS = 10_000
 const OUTSIDERS_MAX = 256
+
+/** Returns the addresses at which a missing node may return. A live node has none. */
+export function contactsOf({ missingAt, resolvedAt = [] }: StorageNode): readonly Address[] {
+  return missingAt === undefined ? resolvedAt : [missingAt, ...resolvedAt]
+}
 
 export function hashName(name: string): number {
   return hashText(name) >>> 0
@@ -31,12 +30,11 @@ export function hashName(name: string): number {
 /**
  * Lets a member without a storage role tell an outage of the storage nodes from the loss of their data. The data is lost
  * if all are down, and each has a running namesake outside the cluster. It also recognizes a missing storage node that
- * has founded a second cluster.
+ * has lost its data.
  */
 export class StorageWatch {
   #nodes: readonly StorageNode[] = []
   readonly #outsiders = new Map<Address, { nameHash: number; atMs: number }>()
-  readonly #strays = new Map<Address, { name: string; atMs: number }>()
 
   get count(): number {
     return this.#nodes.length
@@ -46,29 +44,16 @@ export class StorageWatch {
     this.#nodes = nodes
     // An outsider that has joined is no evidence of a loss when it goes down later.
     for (const address of this.liveAddresses()) this.#outsiders.delete(address)
-    for (const { address, missingAt } of nodes)
-      if (address !== null && missingAt === undefined) this.#strays.delete(address)
   }
 
   /**
-   * Records a discovery message from a younger cluster. An address may be inherited, so the name must match too.
+   * Returns the name of the missing node that has sent this discovery message, or null. An address may be inherited, so
+   * the name must match too.
    * @param isSeed whether a seed points to the sender, which may then have a new address
    */
-  onYoungerCluster(from: Address, { address, nameHash }: Hello, isSeed: boolean, now: number): void {
-    const node = this.#nodes.find(
-      ({ name, missingAt }) =>
-        missingAt !== undefined &&
-        hashName(name) === nameHash &&
-        (isSeed || missingAt === from || missingAt === address),
-    )
-    if (node === undefined) this.#strays.delete(from)
-    else setBounded(this.#strays, from, { name: node.name, atMs: now }, OUTSIDERS_MAX)
-  }
-
-  strays(now: number): StrayNode[] {
-    return [...this.#strays].flatMap(([address, { name, atMs }]) =>
-      now - atMs <= STRAY_TTL_MS ? { name, address } : [],
-    )
+  recognize(from: Address, { address, nameHash }: Hello, isSeed: boolean): string | null {
+    const isSender = (contact: Address) => isSeed || contact === from || contact === address
+    return this.#nodes.find((node) => hashName(node.name) === nameHash && contactsOf(node).some(isSender))?.name ?? null
   }
 
   /** Records a discovery message from a node that has no cluster, or another one. */

@@ -6,6 +6,7 @@ import {
   type BootstrapOptions,
   ClusterBootstrap,
   type ClusterIdentity,
+  type ForeignNode,
   LOOKUP_MS,
 } from './bootstrap.ts'
 import { UnderlayCounters } from './counters.ts'
@@ -21,7 +22,7 @@ import {
 import { type Member, viewOf } from './member-table.ts'
 import { type Message, type Packet, PROBE_SENDER } from './message.ts'
 import { checkSwimOptions, type SwimOptions } from './options.ts'
-import type { StorageNode, StrayNode } from './storage-watch.ts'
+import { contactsOf, type StorageNode } from './storage-watch.ts'
 import { Swim } from './swim.ts'
 import type { SwimInput } from './swim-input.ts'
 import { decodePacket, encodeHeader, encodeMessage, FRAME_BYTES_MAX, joinPacket } from './wire.ts'
@@ -65,6 +66,10 @@ export type Input =
    * reply to a `formed` event.
    */
   | { type: 'founded' }
+  /** See the input of the same name in {@link BootstrapInput}. */
+  | { type: 'restore' }
+  /** The configured seeds have changed, so they must be looked up again. */
+  | { type: 'seeds-changed' }
   /**
    * The caller's reply to a `dissolve` event, which asks it to wipe this node's single-node cluster so that the node
    * can join another. `done` is false if the caller kept the cluster.
@@ -120,8 +125,9 @@ export class Underlay {
   #answers: ExchangeResponse[] = []
   #seeds: readonly Address[] = []
   #peers: readonly Address[]
-  /** The last addresses of the storage nodes that are suspect or down. They outlast the member table's entries. */
+  /** The addresses of the storage nodes that are suspect or down. They outlast the member table's entries. */
   #missing: readonly Address[] = []
+  /** Infinity if this node has never had seeds. */
   #lookupAtMs: number
   #persisted: Persistent
   #peersChanged = false
@@ -213,8 +219,8 @@ export class Underlay {
     return this.#forming.isStorageLost(now)
   }
 
-  strays(now: number): StrayNode[] {
-    return this.#forming.strays(now)
+  foreignNodes(now: number): ForeignNode[] {
+    return this.#forming.foreignNodes(now)
   }
 
   /** Returns when the next tick is due, or Infinity if none is needed. */
@@ -248,6 +254,11 @@ export class Underlay {
         this.#form(input, now)
         this.#updateMissing(input.nodes, now)
         break
+      case 'seeds-changed':
+        this.#lookup = true
+        this.#lookupAtMs = now + LOOKUP_MS
+        break
+      case 'restore':
       case 'user-data':
       case 'founded':
         this.#form(input, now)
@@ -381,7 +392,7 @@ export class Underlay {
   }
 
   #updateMissing(nodes: readonly StorageNode[], now: number): void {
-    const missing = nodes.flatMap(({ missingAt }) => missingAt ?? [])
+    const missing = nodes.flatMap(contactsOf)
     if (this.#options.profile?.kind === 'worker' || missing.join() === this.#missing.join()) return
     this.#missing = missing
     this.#updateContacts(now)
@@ -453,10 +464,7 @@ export class Underlay {
 
   #needsSeeds(): boolean {
     // A missing node may return with a new address under its seed's name.
-    return (
-      this.#options.seeded &&
-      (this.#swim === null || this.#swim.alone || this.#missing.length > 0 || this.#forming.needsSeeds)
-    )
+    return this.#swim === null || this.#swim.alone || this.#missing.length > 0 || this.#forming.needsSeeds
   }
 
   #persist(): Persistent | null {
@@ -493,6 +501,6 @@ export class Underlay {
 }
 
 function sameCluster(a: ClusterIdentity | null, b: ClusterIdentity | null): boolean {
-  if (a?.id !== b?.id || a?.formedAtMs !== b?.formedAtMs) return false
+  if (a?.id !== b?.id || a?.formedAtMs !== b?.formedAtMs || a?.restored !== b?.restored) return false
   return a?.lonely === b?.lonely && a?.founding === b?.founding && a?.claimed === b?.claimed
 }

@@ -25,8 +25,8 @@ export class AddressResolver {
   missing: readonly string[] = []
   /** The IP address at which another host has reached this node. It outranks any guess for as long as this host has it. */
   reachedIp: string | undefined
+  seeds: readonly Endpoint[]
   readonly #options: UnderlayDriverOptions
-  readonly #seeds: readonly Endpoint[]
   readonly #sockets: Sockets
   readonly #resolve: Resolve
   #interfaces: { ips: readonly string[]; atMs: number } | null = null
@@ -39,7 +39,7 @@ export class AddressResolver {
   ) {
     this.reachedIp = reachedIp
     this.#options = options
-    this.#seeds = seeds
+    this.seeds = seeds
     this.#sockets = sockets
     this.#resolve = options.resolve ?? resolveName
   }
@@ -55,12 +55,17 @@ export class AddressResolver {
 
   async lookup(): Promise<Lookup> {
     const { ip, port } = this.#sockets
-    const { addresses, missing } = await lookupSeeds(this.#seeds, ip, this.#resolve)
+    const { addresses, missing } = await lookupSeeds(this.seeds, ip, this.#resolve)
     this.missing = missing
     // A node recognizes itself among its seeds by the source of its own datagrams, which is 127.0.0.1 for 127.0.1.1 too.
     const isOwnAlias = (seed: Address) => isWildcard(ip) && seed.startsWith('127.') && endpointOf(seed).port === port
     const seeds = addresses.map((seed) => (isOwnAlias(seed) ? addressOf('127.0.0.1', port) : seed))
     return { seeds, missing, own: this.isAutoDetected ? await this.#own(null, async () => seeds) : null }
+  }
+
+  /** Resolves a name to the addresses that this node's socket can reach. An unknown name has none. */
+  async addressesOf(endpoint: Endpoint): Promise<Address[]> {
+    return (await lookupSeeds([endpoint], this.#sockets.ip, this.#resolve)).addresses
   }
 
   /** True unless the operator has named the address to advertise. */
@@ -102,7 +107,7 @@ export class AddressResolver {
 
   /** Resolves the seed addresses, or returns an empty list if the DNS lookup takes too long. */
   async seedsWithTimeout(): Promise<readonly Address[]> {
-    const lookup = lookupSeeds(this.#seeds, this.#sockets.ip, this.#resolve)
+    const lookup = lookupSeeds(this.seeds, this.#sockets.ip, this.#resolve)
     return (await within(this.#options.clock, FIRST_LOOKUP_MS, lookup))?.addresses ?? []
   }
 }

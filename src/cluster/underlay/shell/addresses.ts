@@ -34,6 +34,11 @@ export function addressOf(ip: string, port: number): Address {
   return (normal.includes(':') ? `[${normal}]:${port}` : `${normal}:${port}`) as Address
 }
 
+/** True if the text could be a DNS name. A resolver would read a number such as `1` as an IP address. */
+export function isHostName(text: string): boolean {
+  return /^\w[\w-]*(\.[\w-]+)*\.?$/.test(text) && !/(^|\.)(\d+|0x[\da-f]*)\.?$/i.test(text)
+}
+
 /** Splits a gossip address into IP address and port. */
 export function endpointOf(address: Address): Endpoint {
   const colon = address.lastIndexOf(':')

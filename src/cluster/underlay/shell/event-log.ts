@@ -2,7 +2,7 @@ import type { Clock } from '../../../base/clock.ts'
 import type { NodeId } from '../../../base/ids.ts'
 import type { Logger } from '../../../base/logging.ts'
 import type { UnderlayNotice } from '../contract.ts'
-import { shownState, type UnderlayMember } from '../core/index.ts'
+import { type ForeignNode, shownState, type UnderlayMember } from '../core/index.ts'
 
 /** If this node stalls for at least this many ms, a warning is logged. Shorter stalls are logged at debug level. */
 const STALL_WARN_MS = 1_000
@@ -26,19 +26,29 @@ export function describeClaim(address: string): string {
   )
 }
 
+/** Describes a node of a second cluster, and how to end the conflict. */
+export function describeForeignNode({ address, name, isSeed }: ForeignNode): string {
+  const subject = name !== null ? `Node ${name} at` : isSeed ? 'The seed at' : 'The node at'
+  return (
+    `${subject} ${address} runs a second cluster, which shares no messages with this one. Both have data, so they cannot merge. ` +
+    'Back up the unwanted cluster, stop all its nodes, and start them with empty data directories and a seed in the other. ' +
+    "To keep both, remove each one's nodes from the other's cluster.seeds and members"
+  )
+}
+
 /** Writes membership events to the log. */
 export class MembershipLog {
+  seeds: readonly string[]
   readonly #log: Logger
   readonly #clock: Clock
   readonly #name: string
-  readonly #seeds: string
   readonly #refusals = new Map<string, { count: number; loggedAtMs: number }>()
 
   constructor(log: Logger, clock: Clock, clusterName: string, seeds: readonly string[]) {
     this.#log = log
     this.#clock = clock
     this.#name = clusterName
-    this.#seeds = seeds.join(', ')
+    this.seeds = seeds
   }
 
   logNotice(notice: UnderlayNotice): void {
@@ -159,14 +169,14 @@ export class MembershipLog {
   #waiting({ reason, sees, expect }: Extract<UnderlayNotice, { type: 'waiting' }>): string {
     if (reason === 'storage-down') return STORAGE_DOWN
     if (reason === 'listening')
-      return `${this.#seeds === '' ? 'No seed is set' : 'The only seed is this node'}: waiting briefly to be contacted by an existing cluster before founding a new one`
+      return `${this.seeds.length === 0 ? 'No seed is set' : 'The only seed is this node'}: waiting briefly to be contacted by an existing cluster before founding a new one`
     if (reason === 'expecting') {
       const waits = `Waiting for ${expect} nodes that all see each other; this node sees ${sees}`
       return sees > 1 ? waits : `${waits} (itself)`
     }
     return (
-      `Waiting for a member of cluster "${this.#name}" at ${this.#seeds}: this node never founds a cluster itself. ` +
-      `To found one, start the first node without seeds or with itself as its only seed, or set cluster.expect on all`
+      `Waiting for a member of cluster "${this.#name}" at ${this.seeds.join(', ')}: this node never founds a cluster itself. ` +
+      `To found one, restore a backup into it, start the first node without seeds or with itself as its only seed, or set cluster.expect on all`
     )
   }
 }

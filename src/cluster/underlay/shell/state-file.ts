@@ -130,9 +130,9 @@ function parseState(text: string): SavedState | null {
 /** Parses the cluster identity from the state file. Returns undefined if it is invalid. */
 function parseCluster(content: unknown): ClusterIdentity | null | undefined {
   if (content === null) return null
-  const { id, formedAtMs, lonely, founding, claimed } = (content ?? {}) as { [key: string]: unknown }
+  const { id, formedAtMs, lonely, founding, claimed, restored } = (content ?? {}) as { [key: string]: unknown }
   if (typeof id !== 'string' || id === '' || !Number.isSafeInteger(formedAtMs)) return undefined
-  const cluster = { id: id as ClusterId, formedAtMs: formedAtMs as number }
+  const cluster = { id: id as ClusterId, formedAtMs: formedAtMs as number, ...(restored === true && { restored }) }
   const { by, name } = (claimed ?? {}) as { [key: string]: unknown }
   const claim = typeof by === 'string' && typeof name === 'string' && { claimed: { by: by as Address, name } }
   return { ...cluster, lonely: lonely === true, founding: founding === true, ...claim }
