@@ -11,7 +11,9 @@ function breakStore({ data }: NodeProcess): void {
   for (const file of files.filter((each) => basename(each) === 'CURRENT')) writeFileSync(join(data, file), 'damaged')
 }
 
-test('after a power cut, a node names the two that are off, and is not ready while they are in standby', async () => {
+test('after a power cut, a node names the two that are off, and is not ready while they are in standby', {
+  tags: 'long',
+}, async () => {
   await using(
     async (fleet) => {
       const [first, ...others] = (await fleet.addPeers(3)) as [NodeProcess, NodeProcess, NodeProcess]
