@@ -70,6 +70,8 @@ function describe(paths: Path[]): Finding {
   const addresses = distinct(paths.map((path) => path.failed[0]!.address)).filter((each) => each !== failed[0]!.address)
   if (addresses.length > 0) texts.push(`The same applies to ${listed(addresses)}`)
   if (kind === 'down' && failed[0]!.id !== '') texts.push('If it is not running, start it or decommission it')
+  if (kind === 'down' && isSpare)
+    texts.push('If it is retired, remove it from cluster.seeds and run `flockmq config reload`')
   const message = [subject + ports, ...texts].join('. ')
   const nodes = paths.flatMap(({ from, to, failed: [first] }) => (first!.id === '' ? [from] : [from, to]))
   return finding(isSpare ? 'warning' : 'error', 'network', nodes, message)

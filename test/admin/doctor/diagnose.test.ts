@@ -141,7 +141,8 @@ describe('the network', () => {
     const [node] = cluster()
     Object.assign(node!.facts!, { isMember, ports: checksOf('seed', () => true) })
     if (!isMember) for (const part of ['dist', 'cluster']) report(node!, part, 'Waiting')
-    expect(linesOf([node!])).toEqual([`${severity} a cannot reach seed. Fix seed:7946`])
+    const remedy = isMember ? '. If it is retired, remove it from cluster.seeds and run `flockmq config reload`' : ''
+    expect(linesOf([node!])).toEqual([`${severity} a cannot reach seed. Fix seed:7946${remedy}`])
   })
 })
 
