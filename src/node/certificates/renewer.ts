@@ -61,9 +61,9 @@ export class CertificateRenewer {
     const { renewal, signer } = await this.#request(own)
     // The operator, or a node that shares the file, may have replaced it meanwhile.
     if (!file.equals(await readRegularFile(path, PEM_BYTES_MAX))) return
-    const written = await this.#write(path, file, renewal)
+    const storedIn = await this.#write(path, file, renewal)
     log.info(
-      { path: written, signer, expires: new Date(periodOf(renewal).endMs).toISOString() },
+      { path, storedIn, signer, expires: new Date(periodOf(renewal).endMs).toISOString() },
       'Renewed the TLS certificate',
     )
   }
@@ -110,15 +110,15 @@ export class CertificateRenewer {
     throw new BrokerError('UNAVAILABLE', failure)
   }
 
-  /** Returns the path that was written. */
-  async #write(path: string, file: Buffer, renewal: PemCertificate): Promise<string> {
+  /** Returns where the renewal was stored. */
+  async #write(path: string, file: Buffer, renewal: PemCertificate): Promise<'file' | 'data-directory'> {
     const { directory } = this.#parts
     const configured = ownCertificateIn(file)!
     const stored = renewalPath(directory, configured)
     try {
       replaceAtomically(path, withRenewal(file, configured, renewal))
       await rm(stored, { force: true }).catch(() => {})
-      return path
+      return 'file'
     } catch {
       // The configuration is usually read-only under systemd and in containers.
     }
@@ -126,9 +126,9 @@ export class CertificateRenewer {
       mkdirSync(directory, { recursive: true, mode: 0o700 })
       withTemporary(directory, joinPem([renewal]), 0o600, (temporary) => renameSync(temporary, stored))
       syncDirectory(directory)
-      return stored
+      return 'data-directory'
     } catch (cause) {
-      const message = `neither "${path}" nor "${directory}" can be written (${describeFileError(cause)}); make one of them writable`
+      const message = `neither "${path}" nor the data directory can be written (${describeFileError(cause)}); make one of them writable`
       throw new BrokerError('STORAGE_FAILED', message, { cause })
     }
   }

@@ -29,7 +29,9 @@ export class RuleDriver {
       'grpc.enable_http_proxy': 0,
       'grpc.max_reconnect_backoff_ms': 1_000,
     }
-    this.#channels = cluster.nodes.map(({ rpcAddress }) => new Client(rpcAddress, credentials.createInsecure(), options))
+    this.#channels = cluster.nodes.map(
+      ({ rpcAddress }) => new Client(rpcAddress, credentials.createInsecure(), options),
+    )
     this.#checker = checker
     this.#workload = new RuleWorkload({
       random,

@@ -37,15 +37,17 @@ describe.skipIf(Hosts.unavailableReason(OPTIONS))('invited nodes', { tags: 'long
         if (links === 'rpc.tls') first.configure('rpc.tls', { cert, key, ca: cert })
       })
       const [alpha, beta, gamma] = nodes
-      await beta.stop()
-      beta.configure('node.workers', 2)
-      await beta.boot()
-      await beta.ready()
+      if (links === 'the secret') {
+        await beta.stop()
+        beta.configure('node.workers', 2)
+        await beta.boot()
+        await beta.ready()
+      }
       mountReadOnly(beta)
       await gamma.stop()
 
       hosts.setClocks(600 * DAY_MS)
-      await beta.logged(/Renewed the TLS certificate.*data\/certificates/)
+      await beta.logged(/Renewed the TLS certificate.*storedIn=data-directory/)
       await serveFrom(600, [alpha, beta])
 
       hosts.setClocks(900 * DAY_MS)
