@@ -16,7 +16,7 @@ const SUBJECTS = new Map([
   ['packaging', ['test/deploy/install', 'test/node/platforms']],
   ['postgres', ['postgres']],
   ['releases', ['test/compat/', 'releases.test.ts', 'test/cluster/node/upgrade']],
-  ['sweeps', ['test/damage/', 'test/node/mend/', 'test/kv/engine/damage', 'test/salvage/', 'fuzz']],
+  ['sweeps', ['test/damage/', 'test/node/mend/', 'test/kv/engine/damage', 'test/salvage/', 'test/years/', 'fuzz']],
 ])
 
 function filtersOf(name) {

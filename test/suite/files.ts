@@ -310,4 +310,5 @@ export const LONG: readonly string[] = [
   'world/stop-reservations',
   'world/stream-readers',
   'world/zones',
+  'years/years',
 ]

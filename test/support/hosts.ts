@@ -15,7 +15,7 @@ import {
 } from 'node:fs'
 import { isIPv6 } from 'node:net'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { parseDocument } from 'yaml'
 import { builtMain } from '../build.ts'
 import { type CliProcess, type Finished, type RunOptions, spawnProgram } from '../cli/run-cli.ts'
@@ -24,6 +24,8 @@ import { diesWithParent } from './node-process.ts'
 import { until } from './wait.ts'
 
 export const DAY_MS = 86_400_000
+/** A command costs a process start, which would compete with the nodes if a wait repeated it without a pause. */
+export const COMMAND_PAUSE_MS = 3_000
 const LOG_CHARS_SHOWN = 6_000
 
 export interface HostsOptions {
@@ -144,7 +146,7 @@ export class Host {
   }
 
   path(file: string): string {
-    return join(this.directory, file)
+    return resolve(this.directory, file)
   }
 
   read(file: string): string {
@@ -153,6 +155,11 @@ export class Host {
 
   write(file: string, text: string): void {
     writeFileSync(this.path(file), text, { mode: 0o600 })
+  }
+
+  /** Returns what `flockmq.yml` has under a key such as `cluster.seeds`. */
+  setting(key: string): unknown {
+    return key.split('.').reduce((map, part) => map?.[part], parseDocument(this.read('flockmq.yml')).toJS())
   }
 
   /** Sets a key such as `cluster.seeds` in `flockmq.yml`, or removes it if `value` is undefined. It does not reload. */
@@ -219,11 +226,14 @@ export class Host {
   /** Waits until the output of `flockmq status` matches, and returns it. Fails if the node exits first. */
   status(pattern: RegExp): Promise<string> {
     let text = ''
+    let nextMs = 0
     return until(
       () => `the status of ${this.name} matches ${pattern}:\n${text}`,
       async () => {
         this.#assertUp()
+        if (performance.now() < nextMs) return false
         const { stdout, stderr } = await this.run('status')
+        nextMs = performance.now() + COMMAND_PAUSE_MS
         text = stdout + stderr
         return pattern.test(text) && text
       },
