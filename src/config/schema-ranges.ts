@@ -9,6 +9,6 @@ export const RANGE_OPTIONS = {
     max: 9,
     unit: 'count',
     sentence:
-      'Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. If nodes differ, the highest applies.',
+      'Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. The cluster stores one value, and lowers it only when all nodes agree.',
   },
 } as const satisfies OptionTable

@@ -48,6 +48,7 @@ import type { Repair } from './repair/repair.ts'
 import { DamageWatch } from './repair/watch.ts'
 import { type Services, startServices } from './services.ts'
 import { reportOf } from './settings/report.ts'
+import type { StoredSettings } from './settings/stored-settings.ts'
 import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
 import { ticketSecrets } from './ticket-secrets.ts'
@@ -69,6 +70,7 @@ import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
 import { createReloader, type FollowedConfiguration, followConfiguration } from './wiring/reload.ts'
 import { nodeRoutes } from './wiring/routes.ts'
+import { followSettings, mqttMetadata, settingsStatus } from './wiring/settings.ts'
 import { startMetrics } from './wiring/telemetry.ts'
 import { startPrefixCheck } from './wiring/tenants.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
@@ -175,6 +177,8 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   const stopFollowing = followRegistry({ cluster, ranges, clock, log }, context.dataPath)
   stops.push(async () => stopFollowing())
   connectPlugins(plugins, ranges, log)
+  const settings = followSettings(ranges, { settings: plugins.settings, self: hostId, clock, log })
+  stops.push(async () => settings.stop())
   const core = { config, context, plugins, cluster, ranges, clock, repair }
   const clientsLog = rateLimitedLogger(cluster.withNodeNames(log), clock)
   const bans = new BanList(ranges.records, civilClock(clock), cluster.overlay.keys)
@@ -203,7 +207,8 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   const connectors = openConnectors(serving)
   stops.push(() => connectors.close(budget.msFor('records')))
   // Connectors run only in a node's main process. A worker process just adds messages to their queues.
-  const configured = context.worker === undefined ? await applyConfiguration(core, serving, connectors, stops) : null
+  const configured =
+    context.worker === undefined ? await applyConfiguration(core, serving, connectors, settings, stops) : null
 
   await startVerifiers(core, stops, budget)
   const { balancer, routes: trafficRoutes } = openTraffic(serving)
@@ -353,7 +358,7 @@ function statusOf(
     backup: own.backup,
     slowNodes: ranges.slowNodes.list(),
     encryption: cluster.encryption(),
-    settings: ranges.clusterSettings.comparison(),
+    settings: settingsStatus(parts),
   }
 }
 
@@ -362,13 +367,15 @@ async function applyConfiguration(
   core: NodeCore,
   serving: Omit<NodeParts, 'mqtt'>,
   connectors: NodeConnectors,
+  settings: StoredSettings,
   stops: Assembly['stops'],
 ): Promise<FollowedConfiguration> {
   const { config, context } = core
-  const configured = followConfiguration(serving, connectors)
+  const configured = followConfiguration(serving, connectors, settings)
   const { configurations, pending } = configured
   stops.push(async () => pending.stop())
   connectors.manager.start()
+  await settings.apply(config)
   for (const each of configurations) each.apply(config, context.configSource?.initial.ambiguous)
   // The listeners open afterwards, so that no early publish or login is refused while there is a quorum.
   await Promise.all([
@@ -406,13 +413,7 @@ function createMqttServer(
 ): MqttServer | null {
   const { clients } = services.parts
   if (clients === null) return null
-  const metadata = {
-    get missing() {
-      return ranges.metadata.missing
-    },
-    // A restore may have begun while the node was down.
-    arrival: () => ranges.currentMetadata.arrival(),
-  }
+  const metadata = mqttMetadata(ranges)
   const addresses = new HiddenAddresses({ config, cluster, log })
   return new MqttServer(
     { ...services.parts, ...plugins, metadata, addresses, clients, clock, ...own },

@@ -335,10 +335,10 @@ export class RangeNode implements MetricSource {
     return (await this.#sizes.measure(range)).middle
   }
 
-  /** Returns the effective balancer rules. Configuration reduces no voters until all storage nodes have reported theirs. */
+  /** Returns the effective balancer rules. Configuration reduces no voters while a storage node is down or this one is behind. */
   rules(): Rules {
     const { rules: base, isAgreed } = this.#configuredRules()
-    if (isAgreed) return base
+    if (isAgreed && this.isCaughtUp()) return base
     const [kept, reports] = [this.#keptRules, this.storeReports.version]
     if (kept?.base === base && kept.reports === reports) return kept.rules
     const rules = keepingVoters(base, this.meta.state, this.storeReports.ranges())

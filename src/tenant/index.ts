@@ -7,6 +7,7 @@ export { Quotas } from './quota/quotas.ts'
 export type { RateQuota } from './quota/rate-quota.ts'
 export { limitOf, type RateName, RESOURCES, type Resource } from './quota/resources.ts'
 export { NO_QUOTAS, publishRates, type QuotaIndex, storageRates, type TenantQuotaUsage } from './quota/tenant-usage.ts'
+export { deletesData, isStoredSetting, STORED_NAMES, sameStoredSettings } from './setting-scopes.ts'
 export {
   defaultSettings,
   gateOfSetting,

@@ -1,11 +1,17 @@
 /**
- * The tenant settings by which one node can delete what clients of other nodes have stored. Any node writes its limits to
- * the queues that it publishes to, and any leader deletes presence states. So if the nodes' files differ, every node uses
- * the value that keeps the most.
+ * Protects stored data until the cluster has stored its settings, which needs the feature gate `stored-settings`. Until
+ * then, every node uses the value that keeps the most, of its own file and those that the other nodes gossip.
  */
 import { sameSetting, type TenantSettings } from './settings.ts'
 
-const LIMITS = ['queueMessagesMax', 'queueBytesMax', 'groupQueueMessagesMax', 'groupQueueBytesMax'] as const
+const LIMITS = [
+  'queueMessagesMax',
+  'queueBytesMax',
+  'groupQueueMessagesMax',
+  'groupQueueBytesMax',
+  'sessionExpirySecondsMax',
+  'presenceRetentionSeconds',
+] as const
 const POLICIES = ['queueDropPolicy', 'groupQueueDropPolicy'] as const
 
 /** The settings that {@link retainMost} reads. */

@@ -2,10 +2,11 @@ import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../base/errors.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
-import { withGroupFallbacks } from './group-limits.ts'
+import { GROUP_FALLBACKS, withGroupFallbacks } from './group-limits.ts'
 import type { SettingsPlugin } from './plugins.ts'
 import type { PrefixSetting } from './prefixes.ts'
 import { RETAINING, retainMost } from './retaining-settings.ts'
+import { isStoredSetting } from './setting-scopes.ts'
 import { defaultSettings, parseSettings, sameSetting, sameSettings, type TenantSettings } from './settings.ts'
 
 interface PluginFailure {
@@ -21,6 +22,13 @@ export interface PeerSettings {
   tenants: Readonly<Record<string, Readonly<Record<string, unknown>>>>
   /** Set if `tenants` has only the entry `default`, because there are too many. */
   tenantsDigest?: string
+}
+
+/** What the cluster has stored from the nodes' files for one entry of `tenants`. */
+export interface StoredOverrides {
+  settings: Partial<TenantSettings>
+  /** The limits of a session's queue, as far as they are in force for groups. */
+  forGroups: Partial<TenantSettings>
 }
 
 export interface SettingsSourceOptions {
@@ -52,6 +60,7 @@ export type SettingLayers = { readonly [Source in SettingSource]?: Partial<Tenan
 export type SettingsListener = (tenant: TenantId, settings: TenantSettings, before: TenantSettings) => void
 
 const TENANTS_MAX = 100_000
+const OVERRIDING = SETTING_SOURCES.filter((source) => source !== 'default')
 
 /**
  * Resolves the settings of every tenant, by merging the sources in the order of {@link SETTING_SOURCES}.
@@ -71,6 +80,8 @@ export class SettingsSource {
   #defaults = defaultSettings()
   #configured: ConfiguredSettings
   #peers: readonly PeerSettings[] = []
+  /** Once this has the entry `default`, it replaces the stored settings of `#configured`, and all of `#peers`. */
+  readonly #stored = new Map<string, StoredOverrides>()
   /** Overrides set at run time through the API or CLI, by tenant and for all tenants. */
   readonly #set = new Map<TenantId, Partial<TenantSettings>>()
   #setForAll: Partial<TenantSettings> = {}
@@ -123,7 +134,16 @@ export class SettingsSource {
   configurePeers(peers: readonly PeerSettings[]): void {
     if (sameSetting(peers, this.#peers)) return
     this.#peers = peers
-    this.#rebuildBase()
+    if (!this.#stored.has(DEFAULT_TENANT)) this.#rebuildBase()
+  }
+
+  /** Replaces what the cluster has stored for an entry of `tenants`. */
+  setStored(entry: string, overrides: StoredOverrides | null): void {
+    if (isDeepStrictEqual(this.#stored.get(entry) ?? null, overrides)) return
+    if (overrides === null) this.#stored.delete(entry)
+    else this.#stored.set(entry, overrides)
+    if (entry === DEFAULT_TENANT) this.#rebuildBase()
+    else if (this.#byTenant.has(entry as TenantId)) this.#refreshOne(entry as TenantId)
   }
 
   /**
@@ -162,7 +182,7 @@ export class SettingsSource {
   layers(tenant: TenantId | null): SettingLayers {
     const common: SettingLayers = {
       default: this.#defaults,
-      'configured-for-all': definedOnly(this.#configured.default),
+      'configured-for-all': this.#entry(DEFAULT_TENANT),
       'set-for-all': this.#setForAll,
     }
     if (tenant === null) return common
@@ -171,8 +191,23 @@ export class SettingsSource {
     return { ...common, configured: this.#configuredOf(tenant), set: this.#set.get(tenant) ?? {}, plugin }
   }
 
-  /** Merges a tenant's layers. Each peer's file takes the place of this node's in turn, so commands override both alike. */
+  /** Merges a tenant's layers. */
   resolve(tenant: TenantId | null, layers: SettingLayers): TenantSettings {
+    const common = this.#stored.get(DEFAULT_TENANT)
+    if (common === undefined) return this.#resolveWithPeers(tenant, layers)
+    const own = tenant === null || tenant === DEFAULT_TENANT ? undefined : this.#stored.get(tenant)
+    const settings = mergeLayers(layers)
+    const files: SettingLayers = { 'configured-for-all': common.forGroups, configured: own?.forGroups ?? {} }
+    const inherited = Object.assign({}, ...OVERRIDING.map((source) => files[source] ?? layers[source]))
+    for (const [name, fallback] of Object.entries(GROUP_FALLBACKS) as [keyof TenantSettings, string][]) {
+      if (OVERRIDING.every((source) => layers[source]?.[name] === undefined))
+        Object.assign(settings, { [name]: inherited[fallback] ?? this.#defaults[name] })
+    }
+    return settings
+  }
+
+  /** Each peer's file takes the place of this node's in turn, so commands override both alike. */
+  #resolveWithPeers(tenant: TenantId | null, layers: SettingLayers): TenantSettings {
     const settings = mergeLayers(layers)
     for (const { tenants, tenantsDigest } of this.#peers) {
       const theirs: { [Source in SettingSource]?: Partial<TenantSettings> } = { ...layers }
@@ -211,7 +246,9 @@ export class SettingsSource {
 
   /** Returns the tenants whose settings are overridden in the configuration or through the API. */
   named(): Set<string> {
-    const configured = Object.keys(this.#configured).filter((tenant) => tenant !== DEFAULT_TENANT)
+    const configured = [...Object.keys(this.#configured), ...this.#stored.keys()].filter(
+      (tenant) => tenant !== DEFAULT_TENANT,
+    )
     return new Set([...configured, ...this.#set.keys()])
   }
 
@@ -239,6 +276,7 @@ export class SettingsSource {
 
   #isConfigured(tenant: TenantId): boolean {
     if (tenant === DEFAULT_TENANT) return false
+    if (this.#stored.has(tenant)) return true
     return Object.hasOwn(this.#configured, tenant) || this.#peers.some(({ tenants }) => Object.hasOwn(tenants, tenant))
   }
 
@@ -251,8 +289,15 @@ export class SettingsSource {
    * because the configuration entry `tenants.default` applies to all tenants.
    */
   #configuredOf(tenant: TenantId): Partial<TenantSettings> {
-    const own = tenant !== DEFAULT_TENANT && Object.hasOwn(this.#configured, tenant) ? this.#configured[tenant] : {}
-    return definedOnly(own)
+    return tenant === DEFAULT_TENANT ? {} : this.#entry(tenant)
+  }
+
+  /** Returns an entry of `tenants`: the local settings of this node's file, and the stored ones of the cluster. */
+  #entry(name: string): Partial<TenantSettings> {
+    const own = Object.hasOwn(this.#configured, name) ? definedOnly(this.#configured[name]) : {}
+    if (!this.#stored.has(DEFAULT_TENANT)) return own
+    const local = Object.entries(own).filter(([setting]) => !isStoredSetting(setting))
+    return Object.assign(Object.fromEntries(local), this.#stored.get(name)?.settings)
   }
 
   #refreshOne(tenant: TenantId): void {

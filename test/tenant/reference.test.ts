@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
-import { SETTINGS } from '../../src/tenant/index.ts'
+import { SETTINGS, STORED_NAMES } from '../../src/tenant/index.ts'
 import { QUOTA_SETTINGS } from '../../src/tenant/quota/resources.ts'
 import { CLIENT_SETTINGS } from '../../src/tenant/settings-client.ts'
 import { PROTOCOL_SETTINGS } from '../../src/tenant/settings-protocol.ts'
@@ -39,6 +39,7 @@ function settingsTable(settings: SettingTable): string {
 test('the reference lists every setting with its default, range and description', async () => {
   expect(Object.values(TABLES).flatMap(Object.keys)).toEqual(Object.keys(SETTINGS))
   const blocks = Object.fromEntries(Object.entries(TABLES).map(([name, table]) => [name, settingsTable(table)]))
+  blocks.stored = `${STORED_NAMES.map((name) => `\`${name}\``).join(', ')}.`
   await expect(withGeneratedBlocks(PAGE, blocks)).toMatchFileSnapshot(`../../${PAGE}`)
 })
 

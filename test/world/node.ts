@@ -11,6 +11,7 @@ import { Overlay } from '../../src/cluster/overlay/index.ts'
 import type { Address, ClusterId } from '../../src/cluster/underlay/core/index.ts'
 import type { SavedState } from '../../src/cluster/underlay/shell/state-file.ts'
 import { UnderlayLoop } from '../../src/cluster/underlay/underlay-loop.ts'
+import type { Config } from '../../src/config/index.ts'
 import { EventBus, ReservedTopics } from '../../src/events/index.ts'
 import type { Engine } from '../../src/kv/engine/engine.ts'
 import { MqttServer } from '../../src/mqtt/index.ts'
@@ -18,7 +19,9 @@ import { syncPeersWithMembership } from '../../src/node/links.ts'
 import { RangeNode, type RangeNodeOptions } from '../../src/node/range-node.ts'
 import { type Services, startServices } from '../../src/node/services.ts'
 import type { SettingsReport } from '../../src/node/settings/report.ts'
+import type { StoredSettings } from '../../src/node/settings/stored-settings.ts'
 import { ShutdownBudget } from '../../src/node/shutdown-budget.ts'
+import { followSettings, mqttMetadata } from '../../src/node/wiring/settings.ts'
 import { noRedirect } from '../../src/plugin/index.ts'
 import { LINK_OPTIONS } from '../../src/rpc/link/core/index.ts'
 import type { LinkTransport, WireEvents } from '../../src/rpc/link/transport.ts'
@@ -70,6 +73,8 @@ export class Machine {
     defaults: {},
     tenants: { default: SETTINGS, [PRESENCE_TENANT]: { presence: true } },
   }
+  /** If set, its node stores the settings of this file in the cluster when it starts. */
+  config: Config | null = null
   /** The feature gates that its node declares. Takes effect at the next start. */
   gates = ALL_GATES
   /** The CPU quota that the node can read. What it really gets is `EventLoop.cores`. */
@@ -129,6 +134,7 @@ export class Node {
   readonly ranges: RangeNode
   readonly services: Services
   readonly settings: SettingsSource
+  readonly storedSettings: StoredSettings
   readonly events: EventBus
   /** No quota is enforced until a test starts them. */
   readonly quotas: Quotas
@@ -247,6 +253,7 @@ export class Node {
     this.settings = settings
     followRecords(this.ranges.meta, settings, log)
     this.ranges.clusterSettings.shareTenantsWith(settings)
+    this.storedSettings = followSettings(this.ranges, { settings, self: node, clock, log })
     this.quotas = new Quotas({ clock, settings, events })
     const plugins = { settings, events, quotas: this.quotas, reservedTopics: new ReservedTopics() }
     this.services = startServices({
@@ -272,6 +279,7 @@ export class Node {
     })
     watchAlive(this.gossip, this.peers.clocks, 'mqtt', (alive) => it.nodeLosses.sees(machine, alive))
     this.ranges.start()
+    if (machine.config !== null) void this.storedSettings.apply(machine.config)
     const provider = new NoAuth()
     const guard = { clock, logger: log, events, trusted: true }
     const auth = it.authOf?.(guard) ?? new GuardedAuth(budget?.auth(provider) ?? provider, guard)
@@ -281,6 +289,7 @@ export class Node {
         clients: this.services.parts.clients!,
         auth,
         balancer: noRedirect,
+        ...(machine.config && { metadata: mqttMetadata(this.ranges) }),
         settings,
         events,
         clock,
@@ -317,6 +326,7 @@ export class Node {
   /** Shuts down as on SIGTERM, in the same order as `assemble`. */
   async stop(secondsMax = STOP_SECONDS_MAX): Promise<void> {
     this.stopping = true
+    this.storedSettings.stop()
     const clock = this.machine.process.clock()
     const budget = new ShutdownBudget(clock, secondsMax * 1_000)
     await this.ranges.drain(budget.msFor('leaders'))

@@ -95,7 +95,7 @@ export interface RestoreParts extends ExportParts {
   retain: RetainRestorer
   routes: Pick<SessionRoutes, 'add'>
   connectors: ConnectorControl
-  settings: Pick<SettingsSource, 'of' | 'layers'>
+  settings: Pick<SettingsSource, 'of' | 'layers' | 'resolve'>
   timeline: { closeGaps(): Promise<void> }
   firstUserKeys: readonly FirstUserKey[]
 }

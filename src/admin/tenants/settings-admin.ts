@@ -1,11 +1,12 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
+import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { ambiguityOf } from '../../base/option-value.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { ANY_KEY, type CountLimit, type MetaSettings, setWithinLimits } from '../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
+import type { StoredValue } from '../../rpc/generated/node.ts'
 import {
   GROUP_FALLBACKS,
   gateOfSetting,
@@ -31,6 +32,8 @@ export interface SettingsAdminOptions {
   settings: Pick<SettingsSource, 'layers' | 'resolve'>
   /** This node's own limits, which cap the tenant settings. Other nodes may be configured differently. */
   limits: NodeLimits
+  /** Describes what the cluster has stored for an entry of `tenants` in the nodes' files, by setting. */
+  stored?(entry: string): ReadonlyMap<string, StoredValue>
   log: Logger
 }
 
@@ -42,6 +45,8 @@ export type SettingInfo = (typeof SETTINGS)[SettingName] & {
   name: SettingName
   value: TenantSettings[SettingName]
   source: SettingSource
+  /** The node whose configuration file supplied the value for the whole cluster. */
+  origin?: string
   /** The group under which the setting is listed. */
   group: SettingGroup
 }
@@ -175,7 +180,7 @@ function listOf(
   tenant: TenantId | null,
   layers: SettingLayers,
   version: number,
-  { limits, state, settings: merger }: SettingsAdminOptions,
+  { limits, state, settings: merger, stored }: SettingsAdminOptions,
 ): SettingList {
   const sources = SETTING_SOURCES.toReversed()
   const names = Object.keys(SETTINGS) as SettingName[]
@@ -183,17 +188,24 @@ function listOf(
   const sourceOf = (name: SettingName) => sources.find((each) => layers[each]?.[name] !== undefined)!
   const fallbacks: Partial<Record<SettingName, SettingName>> = GROUP_FALLBACKS
   const values = merger.resolve(tenant, layers)
+  const files: Partial<Record<SettingSource, ReadonlyMap<string, StoredValue> | undefined>> = {
+    'configured-for-all': stored?.(DEFAULT_TENANT),
+    configured: tenant === null || tenant === DEFAULT_TENANT ? undefined : stored?.(tenant),
+  }
   const settings = names.map((name): SettingInfo => {
     const decisive = [name, fallbacks[name] ?? name].find((each) => sourceOf(each) !== 'default') ?? name
     const own = sourceOf(decisive)
     // Any other value comes from the configuration of another node.
     const source = sameSetting(values[name], layers[own]![decisive])
       ? own
-      : tenant === null
-        ? 'configured-for-all'
-        : 'configured'
+      : files[own]?.get(name)?.source === 'default'
+        ? 'default'
+        : tenant === null
+          ? 'configured-for-all'
+          : 'configured'
     const group = groups.find((each) => name in SETTING_GROUPS[each])!
-    return { name, value: values[name], source, group, ...SETTINGS[name] }
+    const origin = (files[source]?.get(name) ?? files[source]?.get(decisive))?.origin
+    return { name, value: values[name], source, ...(origin && { origin }), group, ...SETTINGS[name] }
   })
   const warnings = [...ineffectiveSettings(values, limits)].map(([name, reason]) => `${name}: has no effect ${reason}`)
   warnings.push(...presencePatternWarnings(values.presenceClientIds).map((text) => `presenceClientIds: ${text}`))
@@ -201,6 +213,9 @@ function listOf(
     const isSet = settings.some((each) => each.name === name && each.value && each.source !== 'default')
     if (isSet) warnings.push(`${name}: has no effect until the feature gate "${gateOfSetting(name)}" is open`)
   }
+  const set = { ...(tenant === null ? layers['set-for-all'] : layers.set) }
+  for (const [name, { waitsFor, message }] of Object.values(files).flatMap((each) => [...(each ?? [])]))
+    if (waitsFor.length > 0 && !(name in set)) warnings.push(`${name}: ${message}`)
   return { tenant, version, settings, warnings }
 }
 

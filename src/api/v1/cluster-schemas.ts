@@ -69,6 +69,19 @@ const SETTINGS_COMPARISON = object({
     object({ key: TEXT, values: list(object({ value: TEXT, nodes: TEXTS })), message: TEXT }),
     'The first 20 of them.',
   ),
+  storedCount: field('integer', 'The number of values that the cluster has stored from configuration files.'),
+  stored: list(
+    object({
+      key: TEXT,
+      value: field('string', 'The value in force. Empty if it is large or may hold a secret.'),
+      source: field('string', '`file`, `default`, `command` or `plugin`.'),
+      origin: field('string', 'The node whose file supplied the value, or empty.'),
+      differing: list(TEXT, 'The nodes whose file has another value than the stored one.'),
+      waitsFor: list(TEXT, 'The nodes for which a change waits, because it could delete data.'),
+      message: TEXT,
+    }),
+    'The first 100 of them. Waiting changes come first, and then values on which files differ.',
+  ),
 })
 const BALANCING = object({
   finished: field(

@@ -15,12 +15,16 @@ const SETTING = optionSchema({
   choiceGates: Type.Optional(record(field('string'), { description: 'The feature gates that single choices need.' })),
   gate: Type.Optional(field('string', 'The feature gate that must be open before the setting can be changed.')),
   source: choice(SETTING_SOURCES, { description: 'Where the effective value comes from.' }),
+  origin: Type.Optional(field('string', 'The node whose configuration file supplied the value for the whole cluster.')),
 })
 const LIST = object({
   tenant: orNull('string', 'Tenant name, or null for the defaults of all tenants.'),
   version: field('integer', 'Version of the stored settings, for a conditional update. 0 if none are stored.'),
   settings: list(SETTING),
-  warnings: list(field('string'), 'One warning for each setting that has no effect, with the reason.'),
+  warnings: list(
+    field('string'),
+    'One warning for each setting that has no effect or whose change waits, with the reason.',
+  ),
 })
 const CHANGE = object({
   settings: record(Type.Union([field(['string', 'number', 'boolean', 'null']), list(TEXT)]), {

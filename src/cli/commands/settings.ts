@@ -141,8 +141,9 @@ function nullsIn(words: readonly string[]): Record<string, null> {
 
 export function formatSettings({ settings: shown }: SettingList): string {
   const rows = shown.map((setting) => {
-    const { name, value, source } = setting
-    return [name, formatValue(setting, value), source.replaceAll('-', ' '), formatValue(setting, setting.default)]
+    const { name, value, source, origin } = setting
+    const from = source.replaceAll('-', ' ') + (origin ? ` on ${origin}` : '')
+    return [name, formatValue(setting, value), from, formatValue(setting, setting.default)]
   })
   return formatTable([['SETTING', 'VALUE', 'SOURCE', 'DEFAULT'], ...rows])
 }

@@ -11,6 +11,9 @@ import { formatProblems, type Problems } from '../queues/problems.ts'
 import { formatAge, formatLine } from '../table.ts'
 import { type NodeFlags, requireHolder, type Target } from '../target.ts'
 
+/** Maximum stored values in the text of `status`. */
+const STORED_SHOWN_MAX = 20
+
 type NodeStatus = Result<'GET /status'>
 type BalancingProgress = NonNullable<NodeStatus['balancing']>
 type FailureTolerance = NonNullable<NodeStatus['tolerance']>
@@ -111,9 +114,13 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
       lines.push(`  demoted    ${formatLine(message).trimEnd()}`)
   }
   if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
-  const { differing = 0, differences = [] } = details.settings ?? {}
+  const { differing = 0, differences = [], stored = [], storedCount = 0 } = details.settings ?? {}
   for (const { message } of differences) lines.push(`  differs    ${formatLine(message).trimEnd()}`)
   if (differing > differences.length) lines.push(`             and ${differing - differences.length} more settings`)
+  const shown = stored.slice(0, STORED_SHOWN_MAX)
+  for (const { message, waitsFor } of shown)
+    lines.push(`  ${waitsFor.length > 0 ? 'waiting ' : 'in force'}   ${formatLine(message).trimEnd()}`)
+  if (storedCount > shown.length) lines.push(`             and ${storedCount - shown.length} more stored values`)
   if (details.backup !== undefined && cluster?.id !== null) lines.push(`  backup     ${formatBackup(details.backup)}`)
   for (const text of details.encryption?.warnings ?? []) lines.push(`  encryption ${formatLine(text).trimEnd()}`)
   if (damage !== undefined) {

@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import { type Clock, within } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { MetaObserver } from '../meta/index.ts'
 
@@ -16,7 +16,8 @@ export class MetadataCopy {
   readonly #untilMs: number
   #missing = true
   #arrival: Promise<void> | null = null
-  #endWait = (): void => {}
+  /** Ends each pending {@link wait}. */
+  readonly #waiting = new Set<() => void>()
 
   /**
    * @param incarnation if given, the copy counts only once it lists this start of the node, and so has all earlier changes
@@ -34,7 +35,7 @@ export class MetadataCopy {
     const finish = (leftMs: number): void => {
       if (leftMs > 0 && !hasGossip()) return void clock.after(POLL_MS, () => finish(leftMs - POLL_MS))
       this.#missing = false
-      this.#endWait()
+      for (const end of this.#waiting) end()
     }
     const unfollow = meta.follow((_change, { members }) => {
       if ((members.get(self)?.incarnation ?? -1) < incarnation) return
@@ -51,12 +52,14 @@ export class MetadataCopy {
   arrival(): Promise<void> | null {
     const leftMs = this.#untilMs - this.#clock.monotonic()
     if (!this.#missing || leftMs <= 0) return null
-    return (this.#arrival ??= new Promise((resolve) => {
-      const cancel = this.#clock.after(leftMs, resolve)
-      this.#endWait = () => {
-        cancel()
-        resolve()
-      }
-    }))
+    return (this.#arrival ??= this.wait(leftMs))
+  }
+
+  /** Resolves when the metadata has arrived, or after `msMax`. */
+  async wait(msMax: number): Promise<void> {
+    if (!this.#missing) return
+    let end = (): void => {}
+    await within(this.#clock, msMax, new Promise<void>((resolve) => this.#waiting.add((end = resolve))))
+    this.#waiting.delete(end)
   }
 }

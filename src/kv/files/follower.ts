@@ -155,12 +155,14 @@ export class FileFollower {
     const { value, origins, files, waiting } = stored ?? NO_RECORD
     const isUnset = stored === null && [self, ...nodes].every((node) => fileOf(node) !== null)
     const inForce = target ? target.inForce(key) : isUnset ? {} : value
+    // A first file also creates a setting that no file has had, because that undoes nothing.
+    const first = Object.fromEntries(Object.entries(last?.file ?? {}).filter(([field]) => target || field in origins))
     const next = decide(
       { value: inForce, origins, files: current(files), waiting: current(waiting) },
       {
         self,
         file,
-        before: fileOf(self) ?? last?.file ?? {},
+        before: fileOf(self) ?? first,
         others: new Map(nodes.map((node) => [node, fileOf(node)])),
         deletes: (field, from, to) => kind.deletes(key, field, from, to),
         keeps: (field, from, to) => target?.keeps?.(key, field, from, to) ?? false,

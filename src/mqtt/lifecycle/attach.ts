@@ -5,6 +5,7 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import type { Attached, AttachRequest, InboxKey, InboxSubscription, Will } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
+import { sameStoredSettings } from '../../tenant/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -42,6 +43,7 @@ export type AttachServices = Services<
   | 'clients'
   | 'clock'
   | 'events'
+  | 'exclusions'
   | 'hlc'
   | 'inbox'
   | 'log'
@@ -50,6 +52,7 @@ export type AttachServices = Services<
   | 'presenceClients'
   | 'router'
   | 'routes'
+  | 'settings'
 > & {
   userConnections: UserConnections
   deferredCleanStarts: DeferredCleanStarts
@@ -72,6 +75,8 @@ export interface AttachingClient extends Client, LocalClient, ClaimedConnection 
  * or a leader election.
  */
 const READY_MS = 4_000
+/** Time to wait for the stored settings after a node's start. Then a restarted node uses those that it had last. */
+const SETTINGS_MS = 2_000
 /** Timeout for looking up whether a client already has a stored session. */
 const HEAD_MS = 1_500
 
@@ -117,6 +122,11 @@ const TAKEN_OVER: Refusal = {
   reason: 'Session taken over by a later connection with the same client id',
 }
 
+const SETTINGS_UNKNOWN: Refusal = {
+  reasonCode: REASON.SERVER_UNAVAILABLE,
+  reason: "This node has just started, and did not have the cluster's settings yet: reconnect",
+}
+
 /**
  * Makes a connection the owner of its session. When this resolves, any older connection with the same client id is
  * closed and the new owner is committed in the replicated session store. Never rejects.
@@ -132,6 +142,7 @@ export async function attach(
   packet: Connect,
 ): Promise<AttachOutcome | Refusal> {
   try {
+    const earlySettings = services.exclusions.isBehind ? services.settings.of(client.tenant) : null
     const denial = await checkRedirectAndWill(services, client, agreement, packet)
     const dropsWill = denial === WILL_DENIED && client.session.identity!.permissions.dropsDeniedWill === true
     if (denial !== null && !dropsWill) return denial
@@ -146,6 +157,12 @@ export async function attach(
     const hasPresence = needsPresence(services, client.tenant, client.session.settings!, agreement.clientId)
     const isStored = hasPresence || needsStoredSession(agreement, connect)
     if (isStored) await services.inbox.ready(key, READY_MS)
+    if (earlySettings !== null && (isStored || (earlySettings.forceTransient && !agreement.cleanStart))) {
+      // The limits and the expiry that were negotiated would replace those of the stored session.
+      await services.exclusions.catchUp(SETTINGS_MS)
+      if (services.exclusions.lacksMetadata || !sameStoredSettings(earlySettings, services.settings.of(client.tenant)))
+        return SETTINGS_UNKNOWN
+    }
     // Access is decided before the takeover, so that a refused client does not disconnect the owner.
     const { identity, settings } = client.session
     const { cleanStart } = agreement

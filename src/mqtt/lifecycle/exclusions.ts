@@ -31,6 +31,8 @@ export interface Metadata {
   readonly missing: boolean
   /** Returns a bounded wait for the copy, or null if there is nothing to wait for. */
   arrival(): Promise<void> | null
+  /** The copy with all changes from before this node's start. */
+  readonly current?: { readonly missing: boolean; wait(msMax: number): Promise<void> }
 }
 
 /** Is notified of each authenticated client, with the networks to which it is limited. */
@@ -110,6 +112,16 @@ export class Exclusions {
   /** True while this node has no cluster metadata, and so knows no feature gates and no stored tenant settings. */
   get lacksMetadata(): boolean {
     return this.#metadata.missing
+  }
+
+  /** True while this node may lack settings that changed before its start. */
+  get isBehind(): boolean {
+    return this.#metadata.current?.missing === true
+  }
+
+  /** Resolves when {@link isBehind} is false, or after `msMax`. */
+  async catchUp(msMax: number): Promise<void> {
+    await this.#metadata.current?.wait(msMax)
   }
 
   /** Whether the client was admitted before the metadata arrived. Returns true only once, and only after the arrival. */

@@ -10,10 +10,10 @@ import { isStateful } from '../../cluster/roles.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
 import { SERVICE_RULES } from '../../kv/balance/rules.ts'
 import type { Replication } from '../../kv/controller/rules.ts'
+import { fileRecord } from '../../kv/files/records.ts'
 import type { MetaObserver } from '../../kv/meta/index.ts'
-import type { SettingsComparison } from '../../rpc/generated/node.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
-import { compareSettings } from './compare.ts'
+import { compareSettings, type Differences } from './compare.ts'
 import type { SettingsReport } from './report.ts'
 import { CHUNKS_MAX, decodeReport, encodeReport } from './report-codec.ts'
 
@@ -22,6 +22,8 @@ const PREFIX = 'settings/'
 /** A difference is logged only after this time, so that reloading all nodes together causes no warning. */
 const WARN_AFTER_MS = 10_000
 const REPLICA_COUNTS = [9, 7, 5, 3, 1]
+/** The kind of file record that has one key for each service, with the field `replicas`. */
+export const REPLICAS_KIND = 'replicas'
 
 export interface ClusterSettingsOptions {
   underlay: Pick<UnderlayPort, 'self' | 'members' | 'member' | 'on'>
@@ -41,13 +43,13 @@ interface Reporter {
   isCurrent: boolean
 }
 
-/** Gossips this node's settings, and holds those of all nodes, so that no node acts on its own file alone. */
+/** Gossips this node's settings, and holds those of all nodes, to report differences. Until values are stored, they also protect data. */
 export class ClusterSettings implements MetricSource, PeerConfigurations {
   readonly #options: ClusterSettingsOptions
   readonly #nodes = new Map<NodeId, Reporter>()
   readonly #listeners = new Set<() => void>()
   readonly #unwatch: (() => void)[]
-  #comparison: SettingsComparison | null = null
+  #comparison: Differences | null = null
   #warned: readonly string[] = []
   #cancelWarning: (() => void) | null = null
 
@@ -76,17 +78,31 @@ export class ClusterSettings implements MetricSource, PeerConfigurations {
     this.#listeners.add(listener)
   }
 
-  comparison(): SettingsComparison {
+  comparison(): Differences {
     return (this.#comparison ??= compareSettings([...this.#nodes.values()]))
   }
 
-  /** Returns the highest replica counts that the nodes report. */
+  /** Returns the stored replica counts or, until they are stored, the highest that the nodes report. */
   replication(): Replication {
-    const highest = (service: keyof Replication): number => {
+    const countOf = (service: keyof Replication): number => {
+      const stored = fileRecord(this.#options.meta.state, REPLICAS_KIND, service)?.value
+      if (stored) return REPLICA_COUNTS.find((count) => count === stored.replicas) ?? SERVICE_RULES.voters
       const counts = Array.from(this.#nodes.values(), ({ report }) => report.values[`${service}.replicas`])
       return REPLICA_COUNTS.find((count) => counts.includes(count)) ?? SERVICE_RULES.voters
     }
-    return { dist: highest('dist'), inbox: highest('inbox'), retain: highest('retain') }
+    return { dist: countOf('dist'), inbox: countOf('inbox'), retain: countOf('retain') }
+  }
+
+  /** Returns the registered nodes that have a role, or whose roles are unknown. Workers are left out. */
+  withRole(role: string): string[] {
+    const { underlay, meta } = this.#options
+    return ([...meta.state.members.keys()] as NodeId[]).filter((id) => {
+      const record = id === underlay.self.id ? underlay.self : underlay.member(id)
+      const profile = storedProfile(meta.state, id)
+      if (this.#isRemoved(id) || (record && parentOf(record)) || profile?.parent) return false
+      const roles: readonly string[] = (record === null ? profile : identityOf(record))?.roles ?? []
+      return roles.length === 0 || roles.includes(role)
+    })
   }
 
   /** Whether every storage node is up and has reported. A registered member whose roles are unknown counts as one. */
@@ -109,7 +125,7 @@ export class ClusterSettings implements MetricSource, PeerConfigurations {
     const value = reporter.report.values[key]
     if (typeof value === 'number' && typeof limit === 'number') return value <= limit
     // A file without the definition reports no value. One that omits the limit reports 'not set', and needs the stored one.
-    return value === undefined || value === limit
+    return value === undefined || String(value) === String(limit)
   }
 
   /** Keeps `settings` supplied with the tenant settings of the other nodes that serve clients. */

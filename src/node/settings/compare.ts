@@ -15,11 +15,13 @@ const DIFFERENCES_MAX = 20
 const NAMED_MAX = 5
 const VALUE_CHARS_MAX = 200
 
+export type Differences = Pick<SettingsComparison, 'differing' | 'differences'>
+
 /** Reads one setting from a report. A node for which it returns null or undefined is not compared. */
 type Reader = (report: SettingsReport) => ReportedValue | undefined
 
 /** Finds the settings whose values differ. Nodes that share a report object cost only one comparison. */
-export function compareSettings(nodes: readonly { name: string; report: SettingsReport }[]): SettingsComparison {
+export function compareSettings(nodes: readonly { name: string; report: SettingsReport }[]): Differences {
   const names = new Map<SettingsReport, string[]>()
   for (const { name, report } of nodes) names.set(report, [...(names.get(report) ?? []), name])
   const found = new Map<string, Map<string, string[]>>()
@@ -64,7 +66,7 @@ function tenantValue(report: SettingsReport, tenant: string, name: string): Repo
 
 function describe(key: string, byValue: ReadonlyMap<string, string[]>): SettingDifference {
   const values = Array.from(byValue, ([text, nodes]) => ({
-    value: text.length > VALUE_CHARS_MAX ? `${text.slice(0, VALUE_CHARS_MAX)}...` : text,
+    value: shortened(text),
     nodes: nodes.toSorted(),
   })).sort((a, b) => b.nodes.length - a.nodes.length || (a.value < b.value ? -1 : 1))
   const parts = values.map(({ value, nodes }) => `${value} on ${listed(nodes, ', ')}`)
@@ -72,7 +74,11 @@ function describe(key: string, byValue: ReadonlyMap<string, string[]>): SettingD
   return { key, values, message: `${subject} is ${listed(parts, '; ')}: configure the same value on every node` }
 }
 
-function listed(items: readonly string[], separator: string): string {
+export function shortened(text: string): string {
+  return text.length > VALUE_CHARS_MAX ? `${text.slice(0, VALUE_CHARS_MAX)}...` : text
+}
+
+export function listed(items: readonly string[], separator: string): string {
   const more = items.length > NAMED_MAX ? ` and ${items.length - NAMED_MAX} more` : ''
   return items.slice(0, NAMED_MAX).join(separator) + more
 }

@@ -136,6 +136,10 @@ function sharedNotices({ settings, tolerance }: NodeStatus): Notice[] {
     settings?.differences.map(({ key, message }) =>
       isTrustError(key) ? { isError: true, part: 'trust', message } : warning('settings', message),
     ) ?? []
+  for (const { key, source, differing, waitsFor, message } of settings?.stored ?? []) {
+    const isNew = source === 'file' && differing.length > 0 && !settings!.differences.some((each) => each.key === key)
+    if (isNew || waitsFor.length > 0) notices.push(warning('settings', message))
+  }
   const splits = tolerance?.networkSplits
   if (splits?.tolerates === 'not-every-split' && splits.cause !== 'moving')
     notices.push(warning('partitions', splits.message))

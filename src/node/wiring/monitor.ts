@@ -7,6 +7,7 @@ import type { RangeAdminServices } from '../../api/v1/ranges.ts'
 import { History } from '../../telemetry/history.ts'
 import { cpuTimeMs } from '../busy-time.ts'
 import type { NodeParts } from './parts.ts'
+import { settingsStatus } from './settings.ts'
 
 /**
  * Starts recording the traffic history, and serves the `Monitor` gRPC service. Returns the HTTP API routes that expose
@@ -43,7 +44,7 @@ export function startMonitor(
     names: cluster.names,
     stores,
     diskBytes: (node) => storeReports.store(node)?.diskBytes || null,
-    settings: () => ranges.clusterSettings.comparison(),
+    settings: () => settingsStatus(parts),
     slowNodes: () => ranges.slowNodes.list(),
     tolerance: () => clusterTolerance(ranges, cluster.names),
     isCutOff: () => readiness.isCutOff(),

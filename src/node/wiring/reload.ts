@@ -13,6 +13,7 @@ import { PendingDefinitions } from '../pending-definitions.ts'
 import type { Plugins } from '../plugins.ts'
 import { ConfigReloader } from '../reloader.ts'
 import { reportOf } from '../settings/report.ts'
+import type { StoredSettings } from '../settings/stored-settings.ts'
 import type { WorkerPool } from '../workers/pool.ts'
 import type { NodeConnectors } from './connectors.ts'
 import type { NodeParts } from './parts.ts'
@@ -21,6 +22,7 @@ import type { NodeParts } from './parts.ts'
 export interface FollowedConfiguration {
   configurations: readonly ServiceConfiguration[]
   pending: PendingDefinitions
+  settings: StoredSettings
 }
 
 export interface ReloadParts {
@@ -56,6 +58,7 @@ export function createReloader(parts: ReloadParts): ConfigReloader {
   ]
   const warnings = (before: Config, after: Config) => [
     ...configurations.flatMap((each) => each.warnings(before, after)),
+    ...(configured?.settings.warnings() ?? []),
     ...(configured?.pending.notices ?? []),
     ...parts.listening.flatMap(({ trust }) => trust?.warning ?? []),
   ]
@@ -70,6 +73,7 @@ export function createReloader(parts: ReloadParts): ConfigReloader {
 export function followConfiguration(
   { services, ranges, workers, clock }: Omit<NodeParts, 'mqtt'>,
   connectors: NodeConnectors,
+  settings: StoredSettings,
 ): FollowedConfiguration {
   const configurations = [connectors, ...services.running].flatMap(({ configuration }) => configuration ?? [])
   const pending = new PendingDefinitions({
@@ -79,7 +83,7 @@ export function followConfiguration(
     changed: (update) => workers?.setBarriers(update),
     clock,
   })
-  return { configurations, pending }
+  return { configurations, pending, settings }
 }
 
 function fixedSource(config: Config): ConfigSource {
@@ -106,6 +110,7 @@ async function apply(
   plugins.settings.configure(config.tenants)
   parts.ranges.clusterSettings.publish(reportOf({ config, hidden }))
   mqtt?.setLimits(mqttOptions(config))
+  await configured?.settings.apply(config)
   for (const each of configured?.configurations ?? []) each.apply(config, ambiguous)
 
   const files: string[] = []

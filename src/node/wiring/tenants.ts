@@ -5,16 +5,27 @@ import type { ApiRoute } from '../../api/index.ts'
 import { quotaRoute, settingsRoutes } from '../../api/v1/tenants.ts'
 import { hasMatchingRole } from '../../cluster/roles.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { storedTenantValues } from '../settings/in-force.ts'
 import type { NodeParts } from './parts.ts'
+import { inForceParts } from './settings.ts'
 
 /** Wires the admin services for tenant settings and quotas, and returns their API routes. */
 export function tenantRoutes({ config, cluster, ranges, services, plugins, clock, log }: NodeParts): ApiRoute[] {
   const { settings, quotas } = plugins
   const { metaRanges: meta, meta: observer } = ranges
   const gates = new MetaSettings({ meta, local: observer }, clock)
+  const stored = (entry: string) => storedTenantValues(entry, inForceParts({ cluster, ranges, plugins }))
   return [
     ...settingsRoutes(
-      new SettingsAdmin({ meta, state: () => observer.state, gates, settings, limits: config.mqtt.limits, log }),
+      new SettingsAdmin({
+        meta,
+        state: () => observer.state,
+        gates,
+        settings,
+        limits: config.mqtt.limits,
+        stored,
+        log,
+      }),
     ),
     quotaRoute(new QuotaAdmin({ nodes: cluster.nodes, quotas, settings, retain: services.parts.retain })),
   ]

@@ -48,9 +48,9 @@ export interface Record {
 
 /** A tenant's settings, the settings for all tenants, a traffic rule or a balancer rule. */
 export interface Setting {
-  /** One of "tenants", "tenants-common", "traffic" and "balancer". */
+  /** One of "tenants", "tenants-common", "tenants-in-force", "traffic" and "balancer". */
   section: string
-  /** In the section "tenants", the tenant. */
+  /** In the section "tenants", the tenant. In "tenants-in-force", the tenant or "*" for all. */
   name: string
   /** JSON in UTF-8. */
   value: Uint8Array

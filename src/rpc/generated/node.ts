@@ -125,12 +125,33 @@ export interface NodeStatus {
   settings: SettingsComparison | null
 }
 
-/** The settings that should be equal on all nodes, but are not. */
+/** The settings that should be equal on all nodes: those that differ, and the values in force. */
 export interface SettingsComparison {
   /** The number of keys that differ. */
   differing: number
   /** The first 20 of them. */
   differences: readonly SettingDifference[]
+  /** The number of values that the cluster has stored from configuration files. */
+  storedCount: number
+  /** The first 100 of them. Waiting changes come first, and then values on which files differ. */
+  stored: readonly StoredValue[]
+}
+
+export interface StoredValue {
+  /** The configuration key, such as `retain.replicas`. */
+  key: string
+  /** The value in force. Empty if it is large or may hold a secret. */
+  value: string
+  /** `file`, `default`, `command` or `plugin`. */
+  source: string
+  /** The name of the node whose file supplied the value, or empty. */
+  origin: string
+  /** The nodes whose file has another value than the stored one. */
+  differing: readonly string[]
+  /** The nodes for which a change waits, because it could delete data. */
+  waitsFor: readonly string[]
+  /** All of this and the remedy, for an operator to read. */
+  message: string
 }
 
 export interface SettingDifference {

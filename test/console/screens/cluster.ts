@@ -78,10 +78,14 @@ export function clusterTests(harness: Harness): void {
   test('names a setting that differs between nodes', { tags: 'long' }, async () => {
     const real = await cluster.api<object>('GET', '/overview')
     const message = 'retain.replicas is 3 on n1, n2; 1 on n3: configure the same value on every node'
-    const settings = { differing: 1, differences: [{ key: 'retain.replicas', values: [], message }] }
+    const origin = { source: 'file', origin: 'n1', differing: ['n3'] }
+    const stored = [{ key: 'inbox.replicas', value: '5', ...origin, waitsFor: ['n2'], message: 'It waits for n2' }]
+    const settings = { stored, storedCount: 1, differing: 1, differences: [{ key: 'retain.replicas', values: [], message }] }
     const page = await harness.open('/cluster')
     await page.route('**/api/v1/overview', (route) => route.fulfill({ json: { ...real, settings } }))
     expect(await page.locator('.notice', { hasText: message }).textContent()).toContain('differ in 1 setting.')
+    expect(await page.locator('.notice', { hasText: 'It waits for n2' }).count()).toBe(1)
+    expect(await page.getByRole('table', { name: 'Configuration in force' }).textContent()).toContain('file of n1')
     await harness.checkAccessibility(page)
   })
 

@@ -42,6 +42,7 @@ import {
 import { isName, valueProblem } from '../format/validation.ts'
 import { isWritten, outcomeOf, type RestoreReport } from '../restore/report.ts'
 import { type BackupStage, type ExportStep, metaSettingsOf, ofType, positionAt, type RestoreStep } from '../stage.ts'
+import { ALL_TENANTS, DISPUTED_SECTION, disputedSettings, restoreDisputed } from './disputed-settings.ts'
 import { isNetworkLimited, toBackupRow, toStoredRow } from './network-limited-rows.ts'
 import { readInOrder, settingsIn, textOf } from './section.ts'
 
@@ -75,7 +76,8 @@ const SETTING: RecordType<SettingRecord> = {
     if (!SETTING_SECTIONS.includes(section)) return valueProblem(value) ?? 'an unknown section'
     return valueProblem(value) ?? (isName(name) ? null : 'an invalid name')
   },
-  tenantOf: ({ section, name }) => (section === 'tenants' ? name : null),
+  tenantOf: ({ section, name }) =>
+    section === 'tenants' || (section === DISPUTED_SECTION && name !== ALL_TENANTS) ? name : null,
   precheck: 'always',
 }
 
@@ -120,6 +122,7 @@ function tableStage(table: RecordTable, code: number): BackupStage {
 
 function describe(record: SettingRecord | RowRecord): string {
   if (record.type === 'row') return named(record.table.replace(/s$/, ''), record.name, record.tenant)
+  if (record.section === DISPUTED_SECTION) return named('the settings in force for tenant', record.name)
   if (record.section === 'tenants-common') return 'the settings for all tenants'
   return named(record.section === 'tenants' ? 'the settings of tenant' : `${record.section} rule`, record.name)
 }
@@ -130,7 +133,7 @@ function exportSettings(step: ExportStep): ExportPosition | null {
   const own = tenant === null ? null : state.setting(TENANT_SECTION, tenant)
   const settings =
     tenant === null ? SETTING_SECTIONS.flatMap((each) => settingsIn(state, each, null)) : own ? [own] : []
-  return readInOrder(step, settings, ({ section, name, value }) => {
+  return readInOrder(step, [...settings, ...disputedSettings(state, tenant)], ({ section, name, value }) => {
     step.add({ type: 'setting', section: section as SettingRecord['section'], name, value })
   })
 }
@@ -161,9 +164,10 @@ export async function reportFirstUser({ parts, report }: RestoreStep, nowMs: num
   }
 }
 
-export async function restoreSettings({ parts, records, options, report }: RestoreStep): Promise<void> {
+export async function restoreSettings(step: RestoreStep): Promise<void> {
+  const { parts, records, options, report } = step
   const { meta, metaRanges } = parts
-  const settings = ofType(records, 'setting')
+  const settings = ofType(records, 'setting').filter(({ section }) => section !== DISPUTED_SECTION)
   const restoreOne = async (record: SettingRecord) => {
     const { section, name } = record
     if (section === 'balancer') {
@@ -186,6 +190,11 @@ export async function restoreSettings({ parts, records, options, report }: Resto
   }
   for (let at = 0; at < settings.length; at += SETTINGS_IN_FLIGHT_MAX) {
     await Promise.all(settings.slice(at, at + SETTINGS_IN_FLIGHT_MAX).map(restoreOne))
+  }
+  for (const record of ofType(records, 'setting').filter(({ section }) => section === DISPUTED_SECTION)) {
+    const value = storableSettings(record, meta.state, report)
+    const isSet = await restoreDisputed(step, record.name, decodeSettings(value && { value }).settings)
+    report.add(record, isSet ? 'restored' : 'present')
   }
 }
 

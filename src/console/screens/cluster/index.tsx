@@ -11,6 +11,7 @@ import { DiskUsage, formatCpu, NodePage } from './node.tsx'
 import { RangePage } from './range.tsx'
 import { RangeMap } from './range-map.tsx'
 import { RebalanceDialog, RebalanceProgress } from './rebalance.tsx'
+import { StoredValues, WaitingChanges } from './stored-values.tsx'
 
 export function ClusterScreen(): VNode {
   const [, view, id] = useRoute().path
@@ -34,12 +35,14 @@ function ClusterPage({ overview }: { overview: Resource<Overview> }): VNode {
           <>
             <HealthBanner overview={data} isStale={overview.error !== null} />
             <SettingDifferences overview={data} />
+            <WaitingChanges overview={data} />
             <RebalanceProgress />
             {data.partitioned && <Connectivity nodes={data.nodes} />}
             <Nodes overview={data} />
             <RangeMap overview={data}>
               {!data.partitioned && data.nodes.length > 1 && <Connectivity nodes={data.nodes} />}
             </RangeMap>
+            <StoredValues overview={data} />
           </>
         )}
       </Loaded>

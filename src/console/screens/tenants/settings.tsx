@@ -262,7 +262,14 @@ function SettingRow({ setting, isOwn, edited, error, onEdit }: RowProps): VNode 
       <div class="row">
         {edited !== undefined && <Badge tone="warn">{edited === null ? 'Will be reset' : 'Unsaved'}</Badge>}
         {edited === undefined &&
-          (source === 'default' ? <small>{SOURCES[source]}</small> : <Badge tone="info">{SOURCES[source]}</Badge>)}
+          (source === 'default' ? (
+            <small>{SOURCES[source]}</small>
+          ) : (
+            <Badge tone="info">
+              {SOURCES[source]}
+              {setting.origin && <Text value={` (${setting.origin})`} />}
+            </Badge>
+          ))}
         {edited !== undefined && (
           <Button small variant="ghost" label={`Undo ${name}`} onClick={() => onEdit(undefined)}>
             Undo

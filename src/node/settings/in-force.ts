@@ -1,0 +1,119 @@
+/** Describes the stored values for `flockmq status`: which one is in force, where it came from, and what waits. */
+import { FOR_GROUPS, filesOf, settingOf, TENANTS_KIND } from '../../admin/tenants/file-fields.ts'
+import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
+import { SERVICE_RULES } from '../../kv/balance/rules.ts'
+import { textsOf } from '../../kv/controller/rules.ts'
+import { fileRecord, type ValueInForce, valuesInForce } from '../../kv/files/records.ts'
+import type { MetaState } from '../../kv/meta/index.ts'
+import type { SettingsComparison, StoredValue } from '../../rpc/generated/node.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
+import { REPLICAS_KIND } from './cluster-settings.ts'
+import { listed, shortened } from './compare.ts'
+
+/** Maximum values that are described. Further ones are only counted. */
+const VALUES_MAX = 100
+
+export interface InForceParts {
+  state: MetaState
+  settings: Pick<SettingsSource, 'layers' | 'resolve'>
+  nameOf(node: string): string
+}
+
+interface Subject {
+  key: string
+  value: unknown
+  /** What has replaced the value of the files, if anything. */
+  override?: 'command' | 'plugin' | undefined
+  /** The command that applies the waiting change. */
+  command?: string
+}
+
+const cache = new WeakMap<MetaState, { revision: number; values: ValueInForce[] }>()
+
+/** Lists waiting changes first, and then the values on which files differ. */
+export function storedValues(parts: InForceParts): Pick<SettingsComparison, 'stored' | 'storedCount'> {
+  const values = valuesOf(parts.state)
+  return { storedCount: values.length, stored: values.slice(0, VALUES_MAX).map((each) => describe(each, parts)) }
+}
+
+/** Returns the values of the entry of `tenants` with this name, by setting. */
+export function storedTenantValues(entry: string, parts: InForceParts): Map<string, StoredValue> {
+  const values = valuesOf(parts.state).filter(({ kind, key }) => kind === TENANTS_KIND && key === entry)
+  return new Map(values.map((each) => [settingOf(each.field)!, describe(each, parts)]))
+}
+
+function valuesOf(state: MetaState): ValueInForce[] {
+  const cached = cache.get(state)
+  if (cached?.revision === state.revision) return cached.values
+  const rank = ({ waiting, differing, kind }: ValueInForce): number =>
+    waiting ? 0 : differing.length > 0 ? 1 : kind === REPLICAS_KIND ? 2 : kind === TENANTS_KIND ? 3 : 4
+  const values = valuesInForce(state)
+    .flatMap((each) => (each.kind === TENANTS_KIND ? ofTenant(each, state) : each))
+    .sort((a, b) => rank(a) - rank(b))
+  cache.set(state, { revision: state.revision, values })
+  return values
+}
+
+/** A file without the tenant differs too. A limit is listed for groups only while it differs from that of sessions. */
+function ofTenant(stored: ValueInForce, state: MetaState): ValueInForce[] {
+  const { field } = stored
+  const [name, record] = [settingOf(field), fileRecord(state, TENANTS_KIND, stored.key)!]
+  const value = record.value!
+  if (name === null) return []
+  if (name !== field && (name in value || value[field] === value[field.replace(FOR_GROUPS, '')])) return []
+  const differing = [...filesOf(state, record)].flatMap(([node, file]) => (file[field] === value[field] ? [] : node))
+  return [{ ...stored, differing }]
+}
+
+function describe(stored: ValueInForce, parts: InForceParts): StoredValue {
+  const { key, value, override, command } = subjectOf(stored, parts)
+  const names = (nodes: readonly string[]): string[] => nodes.map((node) => parts.nameOf(node)).sort()
+  const source = override ?? (stored.value === null && value !== null ? 'default' : 'file')
+  const origin = source === 'file' && stored.origin !== null ? parts.nameOf(stored.origin) : ''
+  const differing = names(stored.differing)
+  const waitsFor = override ? [] : names(stored.waiting?.nodes ?? [])
+  const text = value === null ? '' : shortened(typeof value === 'object' ? JSON.stringify(value) : String(value))
+  const file = origin === '' ? 'from the stored definition' : `from the file of ${origin}`
+  const from = { file, default: 'by default', command: 'set by a command', plugin: 'set by the plugin' }[source]
+  let message = text === '' ? `${key} is ${from}` : `${key} is ${text}, ${from}`
+  if (waitsFor.length > 0) {
+    const wanted = stored.waiting!.value
+    message += `. A change${wanted === null ? '' : ` to ${shortened(String(wanted))}`} could delete data, and waits for ${listed(waitsFor, ', ')}`
+    message += `: make the same edit there and ${stored.kind === REPLICAS_KIND ? 'restart' : 'reload'}`
+    message += command ? `, or run \`flockmq ${command}\`` : ', or decommission a node that is gone'
+  } else if (differing.length > 0 && !override) {
+    message += `. The file differs on ${listed(differing, ', ')}: configure the same value on every node`
+  }
+  return { key, value: text, source, origin, differing, waitsFor, message }
+}
+
+function subjectOf({ kind, key, field, value, waiting }: ValueInForce, { state, settings }: InForceParts): Subject {
+  if (kind === REPLICAS_KIND) {
+    const [rule, rules] = [`services.${key}.voters`, new Map(textsOf(state))]
+    const set = Number(rules.get(rule) ?? rules.get('voters') ?? 0)
+    return {
+      key: `${key}.replicas`,
+      value: set || (value ?? SERVICE_RULES.voters),
+      override: set ? 'command' : undefined,
+      command: `balancers set ${rule} ${waiting?.value ?? SERVICE_RULES.voters}`,
+    }
+  }
+  if (kind !== TENANTS_KIND) {
+    const [tenant, name] = key.split('/')
+    // A tenant's rules are stored as one value.
+    return { key: field === kind ? `the list of ${kind} of tenant "${tenant}"` : `${kind}.${name}.${field}`, value }
+  }
+  const [name, tenant] = [settingOf(field)!, key === DEFAULT_TENANT ? null : (key as TenantId)]
+  const layers = settings.layers(tenant)
+  const set = { ...(tenant === null ? layers['set-for-all'] : layers.set) }
+  const isSet = name in set || field.replace(FOR_GROUPS, '') in set
+  const inherited = tenant === null ? layers.default! : settings.resolve(null, settings.layers(null))
+  const wanted = waiting?.value ?? inherited[name]
+  const argument = Array.isArray(inherited[name]) ? 'LIST' : wanted
+  return {
+    key: `tenants.${key}.${name}`,
+    value: settings.resolve(tenant, layers)[name],
+    override: layers.plugin?.[name] !== undefined ? 'plugin' : isSet ? 'command' : undefined,
+    command: `settings set ${tenant ?? '--all-tenants'} ${name}=${argument}`,
+  }
+}

@@ -1,0 +1,140 @@
+import { filesOf, settingOf, TENANTS_KIND, toFields, toOverrides, valueIn } from '../../admin/tenants/file-fields.ts'
+import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { STATEFUL_ROLES } from '../../cluster/roles.ts'
+import type { Config } from '../../config/index.ts'
+import { SERVICE_RULES } from '../../kv/balance/rules.ts'
+import type { Field, Fields, FileRecord } from '../../kv/files/decide.ts'
+import { FileFollower, type FollowerParts } from '../../kv/files/follower.ts'
+import { fileRecord, sectionOf } from '../../kv/files/records.ts'
+import { deletesData, type SettingsSource } from '../../tenant/index.ts'
+import { CONFIGURED_MS_MAX } from '../pending-definitions.ts'
+import { type ClusterSettings, REPLICAS_KIND } from './cluster-settings.ts'
+
+export interface StoredSettingsParts extends FollowerParts {
+  settings: Pick<SettingsSource, 'layers' | 'setStored'>
+  nodes: Pick<ClusterSettings, 'withRole' | 'watch'>
+}
+
+/**
+ * Connects the replica counts and the stored tenant settings to the rules of `kv/files`. Every process follows the stored
+ * values. Only a main process calls {@link apply}, and only the files of nodes whose roles use a key count for it.
+ */
+export class StoredSettings {
+  readonly #parts: StoredSettingsParts
+  readonly #tenants: FileFollower
+  readonly #replicas: FileFollower
+  readonly #unwatch: () => void
+  /** The nodes whose files count, by role. */
+  #nodes: Readonly<Record<string, readonly string[]>> = {}
+  #file = new Map<string, Fields>()
+
+  constructor(parts: StoredSettingsParts) {
+    this.#parts = parts
+    this.#tenants = new FileFollower(parts, {
+      name: TENANTS_KIND,
+      nodes: () => this.#nodes.mqtt!,
+      deletes: (key, field, from, to) => this.#deletes(key, field, from, to),
+    })
+    this.#replicas = new FileFollower(parts, {
+      name: REPLICAS_KIND,
+      nodes: (service) => this.#nodes[service] ?? [],
+      deletes: (_service, _field, from = SERVICE_RULES.voters, to = SERVICE_RULES.voters) => to < from,
+    })
+    this.#updateNodes()
+    parts.nodes.watch(() => this.#updateNodes())
+    this.#unwatch = parts.local.watch((change) => {
+      if (change.type !== 'setting' && change.type !== 'setting-removed') return this.#updateNodes()
+      const { section, name } = change.type === 'setting' ? change.setting : change
+      if (section === sectionOf(TENANTS_KIND)) this.#load(name)
+    })
+  }
+
+  /** Stores the file in the background. Await it before storing the file's groups, which take their tenant's settings. */
+  async apply(config: Config): Promise<void> {
+    this.#replace(config)
+    await Promise.all([this.#tenants.settled(CONFIGURED_MS_MAX), this.#replicas.settled(CONFIGURED_MS_MAX)])
+  }
+
+  #replace(config: Config): void {
+    const { roles } = config.node
+    const counts = STATEFUL_ROLES.filter((service) => roles.includes(service)).map((service): [string, Fields] => {
+      const { replicas } = config[service]
+      return [service, replicas === SERVICE_RULES.voters ? {} : { replicas }]
+    })
+    if (counts.length > 0) {
+      this.#replicas.replace(new Map(counts))
+      this.#replicas.start()
+    }
+    if (!roles.includes('mqtt')) return
+    this.#file = new Map()
+    for (const [tenant, settings] of Object.entries(config.tenants)) {
+      const fields = toFields(settings)
+      if (tenant !== DEFAULT_TENANT && Object.keys(fields).length > 0) this.#file.set(tenant, fields)
+    }
+    // This entry is always stored, and last. Once it has a value, the files of all nodes are therefore complete.
+    this.#file.set(DEFAULT_TENANT, toFields(config.tenants.default))
+    this.#tenants.replace(this.#file)
+    this.#tenants.start()
+  }
+
+  /** Returns the warnings that the response to a reload shows. */
+  warnings(): string[] {
+    const keys = [...this.#file.keys()]
+    if (this.#record(DEFAULT_TENANT)?.value == null) return []
+    if (keys.some((key) => this.#tenants.unstored(key) !== null))
+      return ['tenants: the change is not stored yet, which needs a quorum; the node keeps trying']
+    const overruled = keys.flatMap((key) => this.#tenants.overruled(key).map((field) => `tenants.${key}.${field}`))
+    if (overruled.length === 0) return []
+    const more = overruled.length > 1 ? ` and ${overruled.length - 1} more` : ''
+    return [`${overruled[0]}${more}: not in force while the files of other nodes differ; see \`flockmq status\``]
+  }
+
+  stop(): void {
+    this.#unwatch()
+    this.#tenants.stop()
+    this.#replicas.stop()
+  }
+
+  #record(key: string): FileRecord | null {
+    return fileRecord(this.#parts.local.state, TENANTS_KIND, key)
+  }
+
+  #load(key: string): void {
+    const record = this.#record(key)
+    const value = record?.value ?? (record === null || key === DEFAULT_TENANT ? null : this.#safest(key, record))
+    this.#parts.settings.setStored(key, value && toOverrides(value))
+  }
+
+  /** Stands in for a tenant's first value while the file of a new node is not known. */
+  #safest(key: string, record: FileRecord): Fields {
+    const files = [...filesOf(this.#parts.local.state, record).values()]
+    const value: Record<string, Field> = Object.assign({}, ...files)
+    for (const field of Object.keys(value))
+      for (const file of files) if (this.#deletes(key, field, file[field], value[field])) value[field] = file[field]
+    return value
+  }
+
+  /** An omitted field inherits its value. What it inherits may change with the same edit, so both versions count. */
+  #deletes(key: string, field: string, from: Field, to: Field): boolean {
+    const name = settingOf(field)
+    if (name === null || from === to) return from !== to
+    const layers = this.#parts.settings.layers(null)
+    const stored = (entry: string): Fields => this.#record(entry)?.value ?? {}
+    const edited = (entry: string): Fields => this.#file.get(entry) ?? {}
+    const effective = (value: Field, entryOf: typeof stored): unknown => {
+      const inherited = key === DEFAULT_TENANT ? [] : [toFields(layers['set-for-all']), entryOf(DEFAULT_TENANT)]
+      return valueIn([{ ...entryOf(key), [field]: value }, ...inherited], field, layers.default!)
+    }
+    return [stored, edited].some((entryOf) => deletesData(name, effective(from, stored), effective(to, entryOf)))
+  }
+
+  #updateNodes(): void {
+    const nodes = Object.fromEntries(
+      ['mqtt', ...STATEFUL_ROLES].map((role) => [role, this.#parts.nodes.withRole(role)]),
+    )
+    if (JSON.stringify(nodes) === JSON.stringify(this.#nodes)) return
+    this.#nodes = nodes
+    this.#tenants.recheck()
+    this.#replicas.recheck()
+  }
+}

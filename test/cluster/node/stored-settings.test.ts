@@ -1,0 +1,71 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { connectAsync, connect as open } from 'mqtt'
+import { expect, test } from 'vitest'
+import { using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
+import { until } from '../../support/wait.ts'
+
+const SESSION = { clientId: 'meter', clean: false }
+const urlOf = (node: NodeProcess) => `mqtt://127.0.0.1:${node.port('tcp')}`
+
+async function publish(node: NodeProcess, from: number, to: number): Promise<void> {
+  const client = await connectAsync(urlOf(node))
+  for (let at = from; at < to; at += 100)
+    await Promise.all(Array.from({ length: 100 }, (_, i) => client.publishAsync('t', String(at + i), { qos: 1 })))
+  await client.endAsync()
+}
+
+/** Resumes the session, and expects the messages from 0 up to `count`. */
+async function expectQueued(node: NodeProcess, count: number): Promise<void> {
+  const received = new Set<string>()
+  const client = open(urlOf(node), SESSION).on('message', (_topic, payload) => received.add(String(payload)))
+  await until(() => received.has(String(count - 1)))
+  await client.endAsync()
+  expect(received.size).toBe(count)
+}
+
+test(
+  '15,000 messages that one file allows survive a power cut, and a restore with another file',
+  { tags: 'long' },
+  () =>
+    using(
+      async (fleet) => {
+        const files = [1, 2, 3].map((n) => join(fleet.directory, `n${n}.yml`))
+        for (const file of files) writeFileSync(file, 'log: { level: info }')
+        const nodes = await fleet.addPeers(3, (i) => ({ args: ['-c', files[i]!], ...(i === 1 && { workers: 2 }) }))
+        const [edited, second, third] = nodes as [NodeProcess, NodeProcess, NodeProcess]
+        await fleet.startAll()
+        await fleet.replicated(3)
+        await fleet.gatesOpen()
+        writeFileSync(files[0]!, 'tenants: { default: { queueMessagesMax: 20000 } }')
+        await edited.runUntilOk('config', 'reload')
+        const meter = await connectAsync(urlOf(second), SESSION)
+        await meter.subscribeAsync('t', { qos: 1 })
+        await meter.endAsync()
+        await publish(second, 0, 15_000)
+
+        await Promise.all(nodes.map((node) => node.kill()))
+        await Promise.all([second, third].map((node) => node.start().then(() => node.ready())))
+        await publish(second, 15_000, 15_100)
+        const { stdout } = await third.run('status')
+        expect(stdout).toContain('in force   tenants.default.queueMessagesMax is 20000, from the file of n1')
+        expect(stdout).toMatch(/waiting +tenants.default.groupQueueMessagesMax is 1000000.* waits for n2, n3/)
+        expect((await third.run('settings', 'default')).stdout).toMatch(/queueMessagesMax .* configured for all on n1/)
+        const backup = join(fleet.directory, 'cluster.backup')
+        await third.runUntilOk('backup', backup)
+        await expectQueued(second, 15_100)
+        await Promise.all([second, third].map((node) => node.kill()))
+
+        const restored = fleet.add(['-c', files[2]!])
+        await restored.start()
+        const result = await restored.runUntilOk('restore', backup)
+        expect(result.stdout + result.stderr).toContain(
+          'settings unset --all-tenants queueMessagesMax groupQueueMessagesMax',
+        )
+        await publish(restored, 15_100, 15_200)
+        await expectQueued(restored, 15_200)
+      },
+      { engine: 'auto' },
+    ),
+)
