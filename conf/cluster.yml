@@ -644,20 +644,20 @@ groups:
 
 # Replication of subscriptions.
 dist:
-  # Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. If nodes differ,
-  # the highest applies. (an integer from 1 to 9)
+  # Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. The cluster
+  # stores one value, and lowers it only when all nodes agree. (an integer from 1 to 9)
   #replicas: 3
 
 # Replication of persistent sessions and their queues.
 inbox:
-  # Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. If nodes differ,
-  # the highest applies. (an integer from 1 to 9)
+  # Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. The cluster
+  # stores one value, and lowers it only when all nodes agree. (an integer from 1 to 9)
   #replicas: 3
 
 # Replication of retained messages.
 retain:
-  # Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. If nodes differ,
-  # the highest applies. (an integer from 1 to 9)
+  # Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. The cluster
+  # stores one value, and lowers it only when all nodes agree. (an integer from 1 to 9)
   #replicas: 3
 
 # Settings by tenant name. Those under `default` apply to all tenants, and a tenant's own entry overrides

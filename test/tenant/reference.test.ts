@@ -39,8 +39,8 @@ function settingsTable(settings: SettingTable): string {
 test('the reference lists every setting with its default, range and description', async () => {
   expect(Object.values(TABLES).flatMap(Object.keys)).toEqual(Object.keys(SETTINGS))
   const blocks = Object.fromEntries(Object.entries(TABLES).map(([name, table]) => [name, settingsTable(table)]))
-  blocks.stored = `${STORED_NAMES.map((name) => `\`${name}\``).join(', ')}.`
-  await expect(withGeneratedBlocks(PAGE, blocks)).toMatchFileSnapshot(`../../${PAGE}`)
+  const stored = `${STORED_NAMES.map((name) => `\`${name}\``).join(', ')}.`
+  await expect(withGeneratedBlocks(PAGE, { stored, ...blocks })).toMatchFileSnapshot(`../../${PAGE}`)
 })
 
 test('no setting needs a restart, as the reference says', () => {

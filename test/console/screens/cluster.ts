@@ -80,7 +80,12 @@ export function clusterTests(harness: Harness): void {
     const message = 'retain.replicas is 3 on n1, n2; 1 on n3: configure the same value on every node'
     const origin = { source: 'file', origin: 'n1', differing: ['n3'] }
     const stored = [{ key: 'inbox.replicas', value: '5', ...origin, waitsFor: ['n2'], message: 'It waits for n2' }]
-    const settings = { stored, storedCount: 1, differing: 1, differences: [{ key: 'retain.replicas', values: [], message }] }
+    const settings = {
+      stored,
+      storedCount: 1,
+      differing: 1,
+      differences: [{ key: 'retain.replicas', values: [], message }],
+    }
     const page = await harness.open('/cluster')
     await page.route('**/api/v1/overview', (route) => route.fulfill({ json: { ...real, settings } }))
     expect(await page.locator('.notice', { hasText: message }).textContent()).toContain('differ in 1 setting.')
