@@ -67,6 +67,16 @@ describe.each(seeds(10, 1))('seed %i', (seed) => {
     expect(idOf(b)).toBe(d.underlay.cluster!.id)
   })
 
+  test('a namesake whose only seed is itself founds its own cluster', () => {
+    const { cluster, a, b, c, id, seedsOf, miss, rebuild } = invited()
+    a.crash()
+    seedsOf[2] = [2]
+    rebuild(c)
+    miss(b, c)
+    cluster.run(30_000)
+    expect([null, id]).not.toContain(idOf(c))
+  })
+
   test('a node with data reports a seed of another cluster', () => {
     const { cluster, a, d, seedsOf } = invited()
     d.userData = true

@@ -176,6 +176,8 @@ export class ClusterBootstrap {
    */
   #dissolving: { into: ClusterIdentity; contact: Address } | null = null
   readonly #options: BootstrapOptions
+  /** Whether `cluster.expect` is configured, even as 1. */
+  readonly #hasExpect: boolean
   readonly #startMs: number
   #address: Address
   readonly #selfAddresses = new Set<Address>()
@@ -210,6 +212,7 @@ export class ClusterBootstrap {
   constructor(options: BootstrapOptions, now: number) {
     assert(options.expect >= 0, 'cluster.expect must not be negative')
     this.#options = { ...options, expect: options.expect > 1 ? options.expect : 0 }
+    this.#hasExpect = options.expect > 0
     this.#startMs = now
     const { cluster } = options
     const isRenamed = cluster?.claimed !== undefined && cluster.claimed.name !== this.#name()
@@ -443,7 +446,7 @@ export class ClusterBootstrap {
     if (this.#seeds.includes(from) || this.#supportedAtMs.has(sender)) return this.#sendHello(from, 'wanted', now)
     if (this.#cluster !== null || this.#onlySeedIsSelf()) this.#sendHello(from, 'only-if-seed', now)
     // The seeds go first, because the operator may have moved this node to their cluster.
-    else if (this.#options.expect === 0 && this.#referrers.size === 0 && this.#hasTriedSeeds(LISTEN_MS))
+    else if (!this.#hasExpect && this.#referrers.size === 0 && this.#hasTriedSeeds(LISTEN_MS))
       this.#sendHello(from, 'none', now)
     // A node that replaces a member is probed too, until it has joined a moment later.
     if (now - this.#startMs > 2 * LISTEN_MS) this.#report('ignored', { type: 'ignored-cluster', address: from }, now)
@@ -468,7 +471,9 @@ export class ClusterBootstrap {
     const isSeed = this.#seeds.includes(from) || this.#seeds.includes(hello.address)
     const name = this.#storage.recognize(from, hello, isSeed)
     this.#foreignNodes.delete(from)
-    if (cluster === null && name !== null && hello.expect === 0) return this.#sendHello(from, 'none', now)
+    // A node that may found a cluster joins only through seeds, because two deployments can share names and addresses.
+    if (cluster === null && name !== null && hello.expect === 0 && !hello.onlyIfSeed)
+      return this.#sendHello(from, 'none', now)
     if (cluster !== null && cluster.id !== this.#cluster.id) {
       this.#onOtherCluster(cluster, hello, { address: from, name, isSeed }, now)
       wantsReply ||= isSeed
