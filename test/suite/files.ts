@@ -224,6 +224,7 @@ export const LONG: readonly string[] = [
   'cluster/node/match-leases',
   'cluster/node/memory',
   'cluster/node/lost-founder',
+  'cluster/node/founding',
   'cluster/node/hosts',
   'cluster/node/mtu',
   'cluster/node/namespaces',

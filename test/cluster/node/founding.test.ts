@@ -10,7 +10,7 @@ const whole = (host: Host) => host.status(/^ready(?!.*degraded).*tolerates +1/ms
 const retain = (host: Host, password: string) =>
   host.ok(...`pub --url mqtt://127.0.0.1:1883 -u admin --password=${password} -q 1 -r -t kept -m 1`.split(' '))
 
-describe.skipIf(Hosts.unavailableReason())('a cluster that invite has made', { tags: 'long', timeout: 600_000 }, () => {
+describe.skipIf(Hosts.unavailableReason())('a cluster that invite has made', { timeout: 600_000 }, () => {
   test('finds renumbered hosts, a rebuilt first host, and a node whose seed is retired', () =>
     usingHosts(async (hosts) => {
       let original = ''
