@@ -1,5 +1,5 @@
 /** The cluster stores the settings that decide about stored data, and the nodes' files change them. */
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { ALL_GATES } from '../../src/base/feature-gates.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { loadConfig } from '../../src/config/index.ts'
@@ -164,6 +164,16 @@ test('a node that missed an edit stores no session with its outdated values', as
   // The wait for the session's range would end with the same code after 4 s.
   expect([code, tookMs < 4_000]).toEqual([0x88, true])
   await connected(it, c, { id: 'device', ...PERSISTENT_SESSION })
+})
+
+test('5,000 tenants are stored with a few decisions for each', { tags: 'long' }, async () => {
+  const { it, machines, reload, expectInForce } = await cluster([[]])
+  const file = Array.from({ length: 5_000 }, (_, i) => `tenants.t${i}.queueMessagesMax=500`)
+  const decisions = vi.spyOn(machines[0].node!.settings, 'layers')
+  for (const machine of machines) await reload(machine, file)
+  await it.world.run(5_000)
+  expectInForce({ queueMessagesMax: 500 }, 't4999')
+  expect(decisions.mock.calls.length).toBeLessThan(60 * file.length)
 })
 
 test('when the gate opens, the values that keep the most stay in force throughout', { tags: 'long' }, async () => {

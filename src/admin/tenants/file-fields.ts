@@ -9,7 +9,7 @@ import type { Field, Fields, FileRecord } from '../../kv/files/decide.ts'
 import { fileRecord } from '../../kv/files/records.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
-import { GROUP_FALLBACKS, isStoredSetting, parseSettings, SETTINGS, STORED_NAMES } from '../../tenant/index.ts'
+import { GROUP_FALLBACKS, isStoredSetting, parseSettings, SETTINGS } from '../../tenant/index.ts'
 import type { StoredSetting } from '../../tenant/setting-scopes.ts'
 import type { StoredOverrides } from '../../tenant/settings-source.ts'
 
@@ -23,7 +23,7 @@ const GROUP_LIMITS = new Map(Array.from(FALLBACKS, ([group, field]) => [field, g
 
 export function toFields(settings: Partial<TenantSettings> = {}): Fields {
   const fields: Record<string, Field> = {}
-  for (const name of STORED_NAMES) {
+  for (const name of Object.keys(settings).filter(isStoredSetting).sort()) {
     const value = settings[name]
     if (value === undefined) continue
     fields[name] = typeof value === 'object' ? JSON.stringify(value) : value
@@ -34,9 +34,11 @@ export function toFields(settings: Partial<TenantSettings> = {}): Fields {
 
 /** Skips the fields and values that only a newer release knows. */
 export function toOverrides(fields: Fields): StoredOverrides {
-  const read = (suffix: string): Partial<TenantSettings> =>
-    parseSettings(Object.fromEntries(STORED_NAMES.map((name) => [name, decodeField(name, fields[name + suffix])])))
-      .settings
+  const read = (suffix: string): Partial<TenantSettings> => {
+    const names = Object.keys(fields).flatMap((field) => (field.endsWith(suffix) ? field.replace(suffix, '') : []))
+    const entries = names.filter(isStoredSetting).map((name) => [name, decodeField(name, fields[name + suffix])])
+    return parseSettings(Object.fromEntries(entries)).settings
+  }
   return { settings: read(''), forGroups: read(FOR_GROUPS) }
 }
 

@@ -73,6 +73,8 @@ export class FileFollower {
   readonly #last = new Map<string, Pick<Plan, 'file' | 'value'>>()
   /** A refused subject is due again after a reload, or when a record of its kind changes. */
   readonly #refusals = new Map<string, { reason: string; isDue: boolean }>()
+  /** Whether each key is due, for a kind without a target. Otherwise each write would plan thousands of keys again. */
+  readonly #verdicts = new Map<string, boolean>()
   #unwatch: (() => void) | null = null
 
   constructor(parts: FollowerParts, kind: FileKind) {
@@ -85,7 +87,7 @@ export class FileFollower {
       clock,
       blocked: () => kind.target?.blocked() ?? null,
       warn: (task, reason) => this.#unwatch && log.warn({ task, reason }, warning),
-      attempted: () => this.recheck(),
+      attempted: () => this.#schedule(0),
     })
   }
 
@@ -94,6 +96,7 @@ export class FileFollower {
     if (this.#file === null) for (const [key, fields] of file) this.#last.set(key, { file: fields, value: null })
     this.#file = new Map(Array.from(file, ([key, fields]) => [key, defined(fields)]))
     this.#refusals.clear()
+    this.#verdicts.clear()
     this.#reconcile()
   }
 
@@ -103,7 +106,11 @@ export class FileFollower {
     this.#unwatch ??= this.#parts.local.watch((change) => {
       const section = change.type === 'setting' ? change.setting.section : 'section' in change ? change.section : null
       if (section === target?.section) for (const refusal of this.#refusals.values()) refusal.isDue = true
-      if (section === null || sections.includes(section)) this.recheck()
+      const key = change.type === 'setting' ? change.setting.name : change.type === 'setting-removed' ? change.name : ''
+      if (section === sectionOf(name)) this.#verdicts.delete(key)
+      else if (section === REPORTED_SECTION ? key.startsWith(`${name}/`) : section === null && change.type !== 'member')
+        this.#verdicts.clear()
+      if (section === null || sections.includes(section)) this.#schedule(0)
     })
     this.#reconcile()
   }
@@ -115,7 +122,13 @@ export class FileFollower {
     for (const resolve of this.#onSettled.splice(0)) resolve()
   }
 
-  recheck(delayMs = 0): void {
+  /** Call it when the kind's `nodes` or `deletes` may give other results. */
+  recheck(): void {
+    this.#verdicts.clear()
+    this.#schedule(0)
+  }
+
+  #schedule(delayMs: number): void {
     if (this.#unwatch !== null && this.#file !== null) this.#timer.at(this.#parts.clock.monotonic() + delayMs)
   }
 
@@ -193,7 +206,9 @@ export class FileFollower {
   }
 
   #isDue(key: string): boolean {
-    return this.#refusals.get(key)?.isDue !== false && this.#plan(key).isDue
+    if (this.#kind.target) return this.#refusals.get(key)?.isDue !== false && this.#plan(key).isDue
+    if (!this.#verdicts.has(key)) this.#verdicts.set(key, this.#plan(key).isDue)
+    return this.#verdicts.get(key)!
   }
 
   #reconcile(): void {
@@ -215,7 +230,7 @@ export class FileFollower {
       wanted.set(`report ${name}`, { delayMs: 0, run: () => this.#report() })
     this.#tasks.reconcile(wanted)
     if (due.length === 0) for (const resolve of this.#onSettled.splice(0)) resolve()
-    if (wanted.size > 0) this.recheck(CHECK_MS)
+    if (wanted.size > 0) this.#schedule(CHECK_MS)
   }
 
   async #report(): Promise<void> {
@@ -250,6 +265,7 @@ export class FileFollower {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       if (!(await this.#parts.meta.catchUp()))
         throw new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is behind")
+      for (const key of keys) this.#verdicts.delete(key)
       const plans = keys.map((key) => this.#plan(key)).filter(({ isDue }) => isDue)
       if (plans.length === 0 || this.#unwatch === null) return
       if (!(await write(plans))) continue

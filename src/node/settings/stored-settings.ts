@@ -1,4 +1,5 @@
 import { filesOf, settingOf, TENANTS_KIND, toFields, toOverrides, valueIn } from '../../admin/tenants/file-fields.ts'
+import { COMMON_SECTION } from '../../admin/tenants/records.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { Config } from '../../config/index.ts'
@@ -46,6 +47,9 @@ export class StoredSettings {
       if (change.type !== 'setting' && change.type !== 'setting-removed') return this.#updateNodes()
       const { section, name } = change.type === 'setting' ? change.setting : change
       if (section === sectionOf(TENANTS_KIND)) this.#load(name)
+      // The other entries inherit from these two.
+      if (section === COMMON_SECTION || (section === sectionOf(TENANTS_KIND) && name === DEFAULT_TENANT))
+        this.#tenants.recheck()
     })
   }
 
@@ -119,10 +123,11 @@ export class StoredSettings {
     const name = settingOf(field)
     if (name === null || from === to) return from !== to
     const layers = this.#parts.settings.layers(null)
+    const setForAll = toFields(layers['set-for-all'])
     const stored = (entry: string): Fields => this.#record(entry)?.value ?? {}
     const edited = (entry: string): Fields => this.#file.get(entry) ?? {}
     const effective = (value: Field, entryOf: typeof stored): unknown => {
-      const inherited = key === DEFAULT_TENANT ? [] : [toFields(layers['set-for-all']), entryOf(DEFAULT_TENANT)]
+      const inherited = key === DEFAULT_TENANT ? [] : [setForAll, entryOf(DEFAULT_TENANT)]
       return valueIn([{ ...entryOf(key), [field]: value }, ...inherited], field, layers.default!)
     }
     return [stored, edited].some((entryOf) => deletesData(name, effective(from, stored), effective(to, entryOf)))
