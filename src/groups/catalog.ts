@@ -1,6 +1,6 @@
 import { DeadlineTimer } from '../base/deadline-timer.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { NodeId, TenantId } from '../base/ids.ts'
+import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import { quoted } from '../base/option-mapping.ts'
 import type { PeerConfigurations } from '../base/store-outcomes.ts'
@@ -10,9 +10,9 @@ import { ChangeFinisher } from '../kv/catalog/finisher.ts'
 import { keyOf } from '../kv/catalog/kind.ts'
 import { type MetaAccess, MetaSettings } from '../kv/controller/meta-settings.ts'
 import { type ChangeParts, GroupChanges } from './changes.ts'
-import { type ConfiguredGroup, configuredGroups, groupFileRules, retire } from './configured.ts'
 import { type DeclaredGroup, type GroupAdmin, groupKeyOf } from './contract.ts'
 import { type GroupOptions, isGroupName, validateGroupName } from './definition.ts'
+import { type ConfiguredGroup, configuredGroups, groupFileRules, retire } from './file-rules.ts'
 import { GROUP_KIND, type GroupRecord } from './records.ts'
 
 /** Interval at which all groups are declared again. That restores a queue or route that an unsafe recovery has lost. */
@@ -44,17 +44,15 @@ export class GroupCatalog implements GroupAdmin {
     const meta = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
     const copy = new CatalogCopy(GROUP_KIND, ranges.meta, log)
     const changes = new GroupChanges(parts, copy, meta)
-    const self = parts.node as NodeId
-    const peers = ranges.clusterSettings
-    const configured = new ConfiguredDefinitions({ copy, changes, self, peers, log }, groupFileRules(changes, meta))
-    const leadsMetadata = () => this.#leadsMetadata
-    this.configured = configured
+    this.configured = new ConfiguredDefinitions(
+      { copy, changes, meta, local: ranges.meta, self: parts.node, peers: ranges.clusterSettings, clock, log },
+      groupFileRules(changes, meta),
+    )
     this.#parts = parts
     this.#meta = meta
     this.#copy = copy
     this.#changes = changes
-    this.#finisher = new ChangeFinisher({ copy, changes, configured, leadsMetadata, clock, log })
-    peers?.watch(() => this.#finisher.schedule())
+    this.#finisher = new ChangeFinisher({ copy, changes, isResponsible: () => this.#leadsMetadata, clock, log })
     this.#timer = new DeadlineTimer(clock, () => void this.#redeclare())
     copy.follow((_, record, before) => {
       if (before !== null && before.filter !== record?.filter) inbox.declared.set(groupKeyOf(before), null)
@@ -66,10 +64,12 @@ export class GroupCatalog implements GroupAdmin {
 
   start(): void {
     this.#finisher.start()
+    this.configured.follower.start()
   }
 
   stop(): void {
     this.#finisher.stop()
+    this.configured.follower.stop()
     this.#copy.stop()
     this.#timer.cancel()
   }
@@ -77,12 +77,11 @@ export class GroupCatalog implements GroupAdmin {
   /** Sets the groups of this node's configuration. They are stored in the background. */
   configure(groups: Readonly<Record<string, GroupOptions>>): void {
     this.configured.replace(configuredGroups(groups))
-    if (this.configured.pending().length > 0) this.#finisher.schedule()
   }
 
   /** Waits until the groups of this node's configuration collect, for at most `msMax`. */
   whenConfigured(msMax: number): Promise<void> {
-    return this.#finisher.configured(msMax)
+    return this.configured.follower.settled(msMax)
   }
 
   list(tenant: TenantId | null): DeclaredGroup[] {

@@ -128,7 +128,8 @@ describe('a stored record', () => {
       name: 'hook',
       version: 3,
       paused: true,
-      applied: true,
+      tenant: 'default',
+      state: 'applied',
       declaredBy: ['n1'],
       definition,
     })

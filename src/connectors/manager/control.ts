@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { validateTenant } from '../../auth/identity.ts'
-import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { isMapping } from '../../base/mapping.ts'
 import type {
@@ -16,7 +16,7 @@ import { invalidDefinition, isConnectorName, NAME_RULE, parseDefinition, redactD
 import type { ConnectorCatalog } from './catalog.ts'
 import { withinLimits } from './former-rules.ts'
 import type { ConnectorManager } from './manager.ts'
-import { type ConnectorRecord, keyOf, recordKey } from './records.ts'
+import { type ConnectorRecord, recordKey } from './records.ts'
 
 export interface ControlOptions {
   catalog: ConnectorCatalog
@@ -40,8 +40,7 @@ export class ConnectorOperations implements ConnectorControl {
   }
 
   known(): ConnectorView[] {
-    const records = [...this.#catalog.records].sort(([a], [b]) => (a < b ? -1 : 1))
-    return records.map(([, record]) => this.#viewOf(record))
+    return this.#catalog.copy.list(null).map((record) => this.#viewOf(record))
   }
 
   localStatus(): PartitionStatus[] {
@@ -80,11 +79,11 @@ export class ConnectorOperations implements ConnectorControl {
   }
 
   async update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView & { warnings: string[] }> {
-    const { record, warnings } = await this.#catalog.redefine(checkedKey(tenant, name), (stored) => {
+    const record = await this.#catalog.change(checkedKey(tenant, name), (stored) => {
       const current = this.#editable(stored ?? notFound(tenant, name))
       return this.#catalog.redefined(current, parseFor(tenant, input, current.definition))
     })
-    return { ...(await this.#applied(record)), warnings }
+    return { ...(await this.#applied(record)), warnings: this.#catalog.warningsOf(record) }
   }
 
   async setPaused(tenant: TenantId, name: string, paused: boolean): Promise<ConnectorView> {
@@ -118,7 +117,7 @@ export class ConnectorOperations implements ConnectorControl {
   async setRemoteSession({ tenant, name, id }: Connector, clientId: string | null): Promise<void> {
     const key = recordKey(tenant, name)
     const remoteSession = clientId ?? undefined
-    if (!this.#catalog.storesBridgeState || this.#catalog.records.get(key)?.remoteSession === remoteSession) return
+    if (!this.#catalog.storesBridgeState || this.#catalog.copy.records.get(key)?.remoteSession === remoteSession) return
     await this.#catalog.change(key, (stored) => (stored?.id === id ? { ...stored, remoteSession } : stored))
   }
 
@@ -128,14 +127,12 @@ export class ConnectorOperations implements ConnectorControl {
       deleted = this.#editable(stored ?? notFound(tenant, name))
       return null
     })
-    await this.#catalog
-      .purge(deleted)
-      .catch((error) => unfinished(`Connector "${name}" is deleted, but its backlog is not removed yet`, error))
+    await this.#catalog.purgeRequested(deleted)
   }
 
   async test(tenant: TenantId, name: string, input?: unknown): Promise<void> {
     if (input === undefined) return this.#options.test(this.#catalog.connectorOf(await this.#find(tenant, name)))
-    const stored = this.#catalog.records.get(checkedKey(tenant, name))
+    const stored = this.#catalog.copy.records.get(checkedKey(tenant, name))
     const definition = parseFor(tenant, input, stored?.definition)
     return this.#options.test({
       tenant,
@@ -154,11 +151,11 @@ export class ConnectorOperations implements ConnectorControl {
    */
   async #find(tenant: TenantId, name: string): Promise<ConnectorRecord> {
     const key = checkedKey(tenant, name)
-    return this.#catalog.records.get(key) ?? (await this.#catalog.read(key)) ?? notFound(tenant, name)
+    return this.#catalog.copy.records.get(key) ?? (await this.#catalog.read(key)) ?? notFound(tenant, name)
   }
 
   #editable(record: ConnectorRecord): ConnectorRecord {
-    const nodes = this.#catalog.declarers(record).map((node) => this.#options.nodeName(node))
+    const nodes = this.#catalog.copy.declarers(record).map((node) => this.#options.nodeName(node))
     if (nodes.length === 0) return record
     throw new BrokerError(
       'CONFLICT',
@@ -167,11 +164,7 @@ export class ConnectorOperations implements ConnectorControl {
   }
 
   async #applied(record: ConnectorRecord): Promise<ConnectorView> {
-    if (!record.applied) {
-      await this.#catalog
-        .apply(record)
-        .catch((error) => unfinished(`Connector "${keyOf(record)}" is stored, but not in effect yet`, error))
-    }
+    await this.#catalog.applyRequested(record)
     return this.#viewOf(record)
   }
 
@@ -207,8 +200,4 @@ function parseFor(tenant: TenantId, input: unknown, previous?: ConnectorDefiniti
 
 function notFound(tenant: TenantId, name: string): never {
   throw new BrokerError('NOT_FOUND', `There is no connector "${name}" in tenant "${tenant}"`)
-}
-
-function unfinished(what: string, cause: unknown): never {
-  throw new BrokerError('UNAVAILABLE', `${what}; the cluster keeps trying. Cause: ${errorMessage(cause)}`, { cause })
 }

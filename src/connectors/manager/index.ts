@@ -1,7 +1,6 @@
 import type { NodeId } from '../../base/ids.ts'
 import type { ConnectorControl, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
 import { type CatalogOptions, ConnectorCatalog } from './catalog.ts'
-import { ConfiguredConnectors } from './configured.ts'
 import { ConnectorOperations, type ControlOptions } from './control.ts'
 import { ConnectorManager, type ManagerOptions } from './manager.ts'
 
@@ -20,7 +19,7 @@ export interface ConnectorsOptions
 /** Creates this node's connector manager, and the connector operations that the admin API calls. */
 export function createConnectors(options: ConnectorsOptions): { manager: ConnectorManager; control: ConnectorControl } {
   const catalog = new ConnectorCatalog(options)
-  const configured = new ConfiguredConnectors(options.definitions, catalog, options.self, options.log, options.peers)
-  const manager = new ConnectorManager({ ...options, catalog, configured })
+  const manager = new ConnectorManager({ ...options, catalog })
+  manager.reconfigure(options.definitions)
   return { manager, control: new ConnectorOperations({ ...options, catalog, manager }) }
 }

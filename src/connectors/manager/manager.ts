@@ -2,8 +2,10 @@ import { type Clock, within } from '../../base/clock.ts'
 import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { RetriedTasks, type WantedTask } from '../../base/retried-tasks.ts'
 import type { PeerConfigurations } from '../../base/store-outcomes.ts'
+import { ConfiguredDefinitions } from '../../kv/catalog/configured.ts'
+import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
+import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
 import type {
   ConnectorDefinition,
   ConnectorQueues,
@@ -13,13 +15,15 @@ import type {
 } from '../contract.ts'
 import { assignPartitions } from './assignment.ts'
 import type { ConnectorCatalog } from './catalog.ts'
-import type { ConfiguredConnectors } from './configured.ts'
-import { CONNECTORS_GATE, type ConnectorRecord, keyOf } from './records.ts'
+import { type ConfiguredConnector, configuredConnectors, connectorFileRules } from './file-rules.ts'
+import type { ConnectorRecord } from './records.ts'
+
+type ConfiguredConnectors = ConfiguredDefinitions<ConnectorRecord, ConfiguredConnector>
 
 export interface ManagerOptions {
   self: NodeId
   catalog: ConnectorCatalog
-  configured: ConfiguredConnectors
+  local: MetaAccess['local']
   /** The configurations of the other nodes. By default, there are none. */
   peers?: PeerConfigurations
   queues: Pick<ConnectorQueues, 'setConnectors'>
@@ -40,11 +44,6 @@ const CHECK_MS = 500
  * time to record which messages were acknowledged. Otherwise they would be sent twice.
  */
 const HANDOVER_MS = 1_000
-/**
- * How long to wait for the node that changed a connector's definition to update the connector's queues. After that,
- * another node updates them.
- */
-const APPLY_GRACE_MS = 2_000
 /**
  * How long a shutdown waits for this node's connectors to store which messages the remote systems have acknowledged.
  */
@@ -75,24 +74,20 @@ export class ConnectorManager {
    * lets the previous node stop it first. Infinity while the partition is assigned to another node.
    */
   #handovers = new Map<string, number>()
-  readonly #tasks: RetriedTasks
+  readonly #configured: ConfiguredConnectors
+  readonly #finisher: ChangeFinisher<ConnectorRecord>
   readonly #assignments = new WeakMap<ConnectorRecord, { nodes: string; owners: (NodeId | null)[] }>()
-  readonly #onConfigured: (() => void)[] = []
-  #unfollow = () => {}
   #state: 'new' | 'running' | 'stopped' = 'new'
 
   constructor(options: ManagerOptions) {
     this.#options = options
     this.#timer = new DeadlineTimer(options.clock, () => this.#reconcile())
-    this.#tasks = new RetriedTasks({
-      clock: options.clock,
-      blocked: () => (options.catalog.isEnabled ? null : `the feature gate "${CONNECTORS_GATE}" is not open yet`),
-      warn: (task, reason) => {
-        if (this.#state === 'running')
-          options.log.warn({ task, reason }, 'Cannot apply a change to a connector yet: retrying')
-      },
-      attempted: () => this.#schedule(0),
-    })
+    const { catalog, local, self, peers, clock, log } = options
+    const parts = { copy: catalog.copy, changes: catalog, meta: catalog.meta, local, self, peers, clock, log }
+    this.#configured = new ConfiguredDefinitions(parts, connectorFileRules(catalog))
+    // The node of a connector's first partition finishes its changes, even if the connector is paused.
+    const isResponsible = (record: ConnectorRecord) => (this.#ownersOf(record, options.nodes())[0] ?? self) === self
+    this.#finisher = new ChangeFinisher({ ...parts, isResponsible })
   }
 
   /**
@@ -100,12 +95,12 @@ export class ConnectorManager {
    * decide which messages are queued for connectors.
    */
   follow(): void {
-    const { catalog, queues, peers } = this.#options
-    peers?.watch(() => this.#schedule(0))
-    this.#unfollow = catalog.follow(() => {
-      queues.setConnectors([...catalog.records.values()].map((record) => catalog.connectorOf(record)))
+    const { catalog, queues } = this.#options
+    catalog.copy.watch(() => {
+      queues.setConnectors([...catalog.copy.records.values()].map((record) => catalog.connectorOf(record)))
       this.#schedule(0)
     })
+    catalog.copy.follow(() => {})
   }
 
   /**
@@ -116,11 +111,13 @@ export class ConnectorManager {
     this.#state = 'running'
     // A connector's work is divided into partitions, each run by one node. While this node was down, other nodes ran
     // its partitions. So delay starting them here, to give those nodes time to stop.
-    for (const { id, definition } of this.#options.catalog.records.values()) {
+    for (const { id, definition } of this.#options.catalog.copy.records.values()) {
       if (this.#options.nodes().length < 2) break
       for (let partition = 0; partition < definition.partitions; partition++)
         this.#handovers.set(`${id}/${partition}`, Infinity)
     }
+    this.#configured.follower.start()
+    this.#finisher.start()
     this.#reconcile()
   }
 
@@ -128,9 +125,8 @@ export class ConnectorManager {
    * Waits until the connectors defined in this node's configuration file have taken effect in the cluster, but at most
    * for `waitMsMax`.
    */
-  async configured(waitMsMax: number): Promise<void> {
-    if (this.#state === 'stopped' || this.#options.configured.pending().length === 0) return
-    await within(this.#options.clock, waitMsMax, new Promise<void>((resolve) => this.#onConfigured.push(resolve)))
+  configured(waitMsMax: number): Promise<void> {
+    return this.#configured.follower.settled(waitMsMax)
   }
 
   /**
@@ -138,24 +134,28 @@ export class ConnectorManager {
    * problem.
    */
   conflicts(definitions: Readonly<Record<string, ConnectorDefinition>>): string[] {
-    return this.#options.configured.conflicts(definitions)
+    return this.#configured.conflicts(configuredConnectors(definitions))
+  }
+
+  warnings(): string[] {
+    return this.#configured.warnings()
   }
 
   notInEffect(): ReturnType<ConfiguredConnectors['notInEffect']> {
-    return this.#options.configured.notInEffect()
+    return this.#configured.notInEffect()
   }
 
   /** Replaces the connectors of this node's configuration. The changes are stored in the background. */
   reconfigure(definitions: Readonly<Record<string, ConnectorDefinition>>): void {
-    this.#options.configured.replace(definitions)
-    this.#schedule(0)
+    this.#configured.replace(configuredConnectors(definitions))
   }
 
   async stop(): Promise<void> {
     if (this.#state === 'stopped') return
     this.#state = 'stopped'
     this.#timer.cancel()
-    for (const resolve of this.#onConfigured.splice(0)) resolve()
+    this.#configured.follower.stop()
+    this.#finisher.stop()
     await within(
       this.#options.clock,
       STOP_MS_MAX,
@@ -167,7 +167,7 @@ export class ConnectorManager {
    * Stops watching for changes to the stored connector definitions. Call it after the MQTT clients have disconnected.
    */
   unfollow(): void {
-    this.#unfollow()
+    this.#options.catalog.copy.stop()
   }
 
   nodesOf(record: ConnectorRecord): (NodeId | null)[] {
@@ -183,13 +183,8 @@ export class ConnectorManager {
   }
 
   #reconcile(): void {
-    const { catalog, configured } = this.#options
-    const pending = configured.pending()
-    const isIdle = pending.length + catalog.records.size + catalog.tombstones.size === 0
-    const nodes = isIdle ? [] : this.#options.nodes()
-    this.#reconcileRunners(nodes)
-    this.#tasks.reconcile(this.#wantedTasks(pending, nodes))
-    if (pending.length === 0) for (const resolve of this.#onConfigured.splice(0)) resolve()
+    const isIdle = this.#options.catalog.copy.records.size === 0
+    this.#reconcileRunners(isIdle ? [] : this.#options.nodes())
     if (!isIdle) this.#schedule(CHECK_MS)
   }
 
@@ -198,7 +193,7 @@ export class ConnectorManager {
     const nowMs = clock.monotonic()
     const handovers = new Map<string, number>()
     const kept = new Set<string>()
-    for (const record of catalog.records.values()) {
+    for (const record of catalog.copy.records.values()) {
       if (record.paused) continue
       for (const [partition, owner] of this.#ownersOf(record, nodes).entries()) {
         const key = `${record.id}/${partition}`
@@ -207,7 +202,7 @@ export class ConnectorManager {
           handovers.set(key, startMs)
           continue
         }
-        if (record.applied && !this.#running.has(key)) {
+        if (record.state === 'applied' && !this.#running.has(key)) {
           const runner = startRunner(catalog.runnableOf(record), partition)
           this.#running.set(key, { runner, version: record.version, stopped: null })
         }
@@ -231,28 +226,6 @@ export class ConnectorManager {
       this.#schedule(0)
     })
     return running.stopped
-  }
-
-  /**
-   * Returns the background jobs that this node should run to complete pending changes to connectors. The map is keyed
-   * by job name, which also appears in log messages.
-   */
-  #wantedTasks(pending: readonly string[], nodes: readonly NodeId[]): Map<string, WantedTask> {
-    const { catalog, configured, self } = this.#options
-    const wanted = new Map<string, WantedTask>()
-    // The node that began to update or delete a connector may fail halfway. The node assigned to the connector's first
-    // partition then finishes the change, even if the connector is paused.
-    const isResponsible = (record: ConnectorRecord) => (this.#ownersOf(record, nodes)[0] ?? self) === self
-    for (const key of pending) wanted.set(`store ${key}`, { delayMs: 0, run: () => configured.store(key) })
-    for (const record of catalog.records.values()) {
-      if (record.applied || !isResponsible(record)) continue
-      wanted.set(`apply ${keyOf(record)}`, { delayMs: APPLY_GRACE_MS, run: () => catalog.apply(record) })
-    }
-    for (const [id, record] of catalog.tombstones) {
-      if (!isResponsible(record)) continue
-      wanted.set(`purge ${keyOf(record)} (${id})`, { delayMs: APPLY_GRACE_MS, run: () => catalog.purge(record) })
-    }
-    return wanted
   }
 
   /**

@@ -5,32 +5,27 @@
  *     connectors-deleted   <id>              a tombstone: a deleted connector, without secrets, whose queues may still exist
  */
 
-import type { NodeId, TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../base/ids.ts'
 import { isMapping } from '../../base/mapping.ts'
+import type { CatalogEntry, CatalogKind } from '../../kv/catalog/kind.ts'
 import type { Connector, ConnectorDefinition, FormerRules } from '../contract.ts'
-import { restoreDefinition } from '../definition.ts'
+import { CONNECTORS_MAX, redactDefinition, restoreDefinition } from '../definition.ts'
 import { isBridge } from '../mqtt/definition.ts'
 
 /**
  * The feature gate for connectors. Once it is open, connector definitions and their message queues are allowed to be
  * stored in the cluster.
  */
-export const CONNECTORS_GATE = 'connectors'
+const CONNECTORS_GATE = 'connectors'
 /** The feature gate for what was added after `connectors`, such as the option `resendRetained` and `formerRules`. */
 export const BRIDGE_STATE_GATE = 'bridge-state'
 
 export const CONNECTORS_SECTION = 'connectors'
-export const TOMBSTONES_SECTION = 'connectors-deleted'
 
-export interface ConnectorRecord extends Pick<Connector, 'originCluster' | 'remoteSession'> {
-  id: string
-  name: string
-  version: number
+export interface ConnectorRecord extends CatalogEntry, Pick<Connector, 'originCluster' | 'remoteSession'> {
   paused: boolean
-  /** True once the connector's message queues and subscriptions reflect its current definition. */
-  applied: boolean
-  /** The nodes that declared this connector in their configuration at their last start. */
-  declaredBy: readonly NodeId[]
+  /** `applied` once the connector's message queues and subscriptions reflect its current definition. */
+  state: 'starting' | 'applied'
   definition: ConnectorDefinition
   /** The rules that updates have removed, newest first. Absent if there are none. */
   formerRules?: readonly FormerRules[] | undefined
@@ -40,43 +35,24 @@ export function recordKey(tenant: string, name: string): string {
   return `${tenant}/${name}`
 }
 
-export function keyOf({ definition, name }: Pick<ConnectorRecord, 'definition' | 'name'>): string {
-  return recordKey(definition.tenant, name)
+export const CONNECTOR_KIND: CatalogKind<ConnectorRecord> = {
+  noun: 'connector',
+  gate: CONNECTORS_GATE,
+  section: CONNECTORS_SECTION,
+  tombstones: 'connectors-deleted',
+  countMax: CONNECTORS_MAX,
+  perTenantMax: CONNECTORS_MAX,
+  tombstoneOf(record) {
+    return { ...record, definition: redactDefinition(record.definition) as ConnectorDefinition, formerRules: undefined }
+  },
+  encode: encodeRecord,
+  decode: decodeRecord,
 }
 
-/** The log fields that identify a connector. */
-export function logFields({ definition, name }: Pick<ConnectorRecord, 'definition' | 'name'>): {
-  connector: string
-  tenant: TenantId
-} {
-  return { connector: name, tenant: definition.tenant as TenantId }
-}
-
-export function encodeRecord({
-  id,
-  name,
-  version,
-  paused,
-  applied,
-  declaredBy,
-  definition,
-  formerRules,
-  originCluster,
-  remoteSession,
-}: ConnectorRecord): Uint8Array {
-  const record = {
-    id,
-    name,
-    version,
-    paused,
-    applied,
-    declaredBy,
-    definition,
-    formerRules,
-    originCluster,
-    remoteSession,
-  }
-  return new TextEncoder().encode(toStoredJson(record))
+export function encodeRecord(record: ConnectorRecord): Uint8Array {
+  const { id, name, version, paused, state, declaredBy, definition, formerRules, originCluster, remoteSession } = record
+  const head = { id, name, version, paused, applied: state === 'applied', declaredBy }
+  return new TextEncoder().encode(toStoredJson({ ...head, definition, formerRules, originCluster, remoteSession }))
 }
 
 /**
@@ -115,7 +91,8 @@ export function decodeRecord(value: Uint8Array): ConnectorRecord | null {
     name,
     version,
     paused: paused === true,
-    applied: applied === true,
+    tenant: definition.tenant as TenantId,
+    state: applied === true ? 'applied' : 'starting',
     declaredBy,
     definition,
     ...former,

@@ -1,12 +1,18 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { CountLimit, MetaSettings } from '../controller/meta-settings.ts'
-import type { SettingChange } from '../meta/index.ts'
+import type { Setting, SettingChange } from '../meta/index.ts'
 import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, type CatalogKind, keyOf, type Named, titleOf } from './kind.ts'
 
 /** Maximum compare-and-set attempts for one change. Nodes that start together conflict, as each stores its file. */
 export const ATTEMPTS_MAX = 16
 export const ID_LENGTH = 12
+
+/** A record with the version of its setting, which is 0 if there is none. */
+export interface Versioned<Entry> {
+  record: Entry | null
+  version: number
+}
 
 /** Changes the records of a catalog with compare-and-set. A subclass makes the data of its kind match them. */
 export abstract class CatalogChanges<Entry extends CatalogEntry> {
@@ -42,19 +48,33 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
     key: string,
     edit: (stored: Entry | null) => Result | Promise<Result>,
   ): Promise<Result> {
-    const { noun, gate, section, tombstones, encode } = this.#kind
-    await this.#settings.requireGate(gate, `${titleOf(this.#kind)}s are not enabled yet`)
+    await this.#settings.requireGate(this.#kind.gate, `${titleOf(this.#kind)}s are not enabled yet`)
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const { record, version } = await this.#readVersioned(key)
-      const next: Result = await edit(record)
-      if (next === record) return next
-      const changes: SettingChange[] = [{ section, name: key, value: next && encode(next), expected: version }]
-      if (record !== null && record.id !== next?.id)
-        changes.push({ section: tombstones, name: record.id, value: encode(record), expected: null })
-      const limits = record === null && next !== null ? this.#limitsOf(next) : []
-      if (await this.#settings.write(noun, changes, limits)) return next
+      const stored = await this.#readVersioned(key)
+      const next: Result = await edit(stored.record)
+      if (await this.replace(key, stored, next, [])) return next
     }
     throw this.busy(key)
+  }
+
+  /** Makes one attempt of {@link change}, in one write with `others`. Returns false after a version conflict. */
+  async replace(
+    key: string,
+    { record, version }: Versioned<Entry>,
+    next: Entry | null,
+    others: readonly SettingChange[],
+  ): Promise<boolean> {
+    const { noun, section, tombstones, tombstoneOf, encode } = this.#kind
+    if (next === record) return others.length === 0 || this.#settings.write(noun, others)
+    const changes: SettingChange[] = [{ section, name: key, value: next && encode(next), expected: version }, ...others]
+    if (record !== null && record.id !== next?.id)
+      changes.push({
+        section: tombstones,
+        name: record.id,
+        value: encode(tombstoneOf?.(record) ?? record),
+        expected: null,
+      })
+    return this.#settings.write(noun, changes, record === null && next !== null ? this.#limitsOf(next) : [])
   }
 
   /** Finishes a delete. */
@@ -110,8 +130,12 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
     ]
   }
 
-  async #readVersioned(key: string): Promise<{ record: Entry | null; version: number }> {
-    const setting = await this.#settings.read(this.#kind.section, key)
+  async #readVersioned(key: string): Promise<Versioned<Entry>> {
+    return this.versioned(key, await this.#settings.read(this.#kind.section, key))
+  }
+
+  /** Decodes a record in order to change it. Throws if this release cannot read it. */
+  versioned(key: string, setting: Setting | null): Versioned<Entry> {
     if (setting === null) return { record: null, version: 0 }
     const record = this.#kind.decode(setting.value)
     if (record !== null) return { record, version: setting.version }

@@ -1,111 +1,134 @@
 import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../base/errors.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { NodeId } from '../../base/ids.ts'
-import type { Logger } from '../../base/logging.ts'
-import { type Limit, type PeerConfigurations, StoreOutcomes } from '../../base/store-outcomes.ts'
+import type { Limit, PeerConfigurations } from '../../base/store-outcomes.ts'
+import { defined, type Field, type Fields } from '../files/decide.ts'
+import { FileFollower, type FollowerParts } from '../files/follower.ts'
+import { STORED_SETTINGS } from '../files/records.ts'
+import { GATE_HOLD, type SettingChange } from '../meta/index.ts'
 import type { CatalogChanges } from './changes.ts'
 import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, keyOf, type Named, titleOf } from './kind.ts'
 
 /** How the definitions of a configuration file become records of their kind. */
 export interface FileRules<Entry, Definition> {
+  /** Returns the parts that change independently, by their configuration keys. An undefined one keeps its stored value. */
+  fieldsOf(source: Definition | Entry): Fields
   /**
    * Returns the record to store, or `stored` itself if it matches. Throws if the definition is refused.
-   * @param agreed returns the value to store for one of the {@link retentions}, or for a drop policy
+   * @param value the fields to store, each of which is the definition's or the stored record's
    */
-  recordOf(
-    definition: Definition,
-    stored: Entry | null,
-    agreed: <Value extends Limit>(option: keyof Entry & string, configured: Value) => Value,
-  ): Entry | Promise<Entry>
+  recordOf(definition: Definition, stored: Entry | null, value: Fields): Entry | Promise<Entry>
   /** Throws if the definition can never replace the record. */
   checkCompatible(definition: Definition, stored: Entry): void
-  /** Returns the definition's topic filters whose messages are not stored so far. */
-  missedFilters(definition: Definition, stored: Entry | undefined): readonly string[]
-  /** The limits whose decrease deletes messages. */
-  retentions: readonly (keyof Entry)[]
+  /** Returns the topic filters that `value` takes from the definition, and whose messages are not stored so far. */
+  missedFilters(definition: Definition, stored: Entry | undefined, value: Fields): readonly string[]
+  /** Returns the feature gates that the definition needs, apart from that of its kind. */
+  gatesOf?(definition: Definition): Gate[]
+  /** The fields that can delete messages: maximums, and the policy that applies when one is reached. */
+  limits: readonly string[]
+  /** The warning for a lowered maximum. */
+  lowered: string
   /** The warning for a record that no file defines any more. */
   withdrawn: string
 }
 
-interface ConfiguredParts<Entry extends CatalogEntry> {
-  copy: CatalogCopy<Entry>
-  changes: CatalogChanges<Entry>
-  self: NodeId
-  peers: PeerConfigurations | undefined
-  log: Logger
+export interface FileDefinition extends Named {
+  /** The maximums that are empty or guessed. They never lower a stored one. */
+  guesses?: readonly string[]
 }
 
-/**
- * Stores the definitions of this node's configuration file in a catalog. It never deletes one. Each is written once per
- * start and once per reload that changes it, so nodes with different files do not keep overwriting each other.
- */
-export class ConfiguredDefinitions<Entry extends CatalogEntry & { version: number }, Definition extends Named> {
+interface ConfiguredParts<Entry extends CatalogEntry> extends FollowerParts {
+  copy: CatalogCopy<Entry>
+  changes: CatalogChanges<Entry>
+  peers: PeerConfigurations | undefined
+}
+
+/** The policies with which a full queue drops no acknowledged message. */
+const LOSSLESS_POLICIES: readonly Field[] = ['backpressure', 'refuse']
+
+/** Connects a catalog to this node's configuration file. A definition that leaves the file is never deleted. */
+export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extends FileDefinition> {
+  readonly follower: FileFollower
   readonly #parts: ConfiguredParts<Entry>
   readonly #rules: FileRules<Entry, Definition>
-  /** Null until the configuration is known, and always in a worker process. */
-  #definitions: Map<string, Definition> | null = null
-  readonly #outcomes = new StoreOutcomes<Definition>(() => this.#parts.copy.records)
+  #definitions = new Map<string, Definition>()
+  /** The definitions that were checked against a current and applied record. */
+  readonly #confirmed = new WeakSet<Definition>()
 
   constructor(parts: ConfiguredParts<Entry>, rules: FileRules<Entry, Definition>) {
+    const { copy, meta, peers, log } = parts
+    const { section, noun } = copy.kind
     this.#parts = parts
     this.#rules = rules
+    this.follower = new FileFollower(parts, {
+      name: section,
+      nodes: (key) => copy.records.get(key)?.declaredBy ?? [],
+      deletes: (_, field, from, to) => rules.limits.includes(field) && keepsLess(from, to),
+      target: {
+        section,
+        noun,
+        blocked: () => copy.blocked,
+        inForce: (key) => (copy.records.has(key) ? defined(rules.fieldsOf(copy.records.get(key)!)) : null),
+        isStored: (key) => this.#isStored(key),
+        store: (key, value, changes) => this.#store(key, value, changes),
+        refused: (key, reason) =>
+          log.error(
+            { ...this.#logFields(key), reason },
+            `Cannot apply a ${noun} definition from the configuration file`,
+          ),
+        keeps: (key, field, from, to) =>
+          to === undefined || (this.#definitions.get(key)?.guesses?.includes(field) === true && keepsLess(from, to)),
+        accepts: (key, node, field) => this.#accepts(this.#definitions.get(key)!, node as NodeId, field),
+      },
+    })
+    peers?.watch(() => meta.state.isOpen(STORED_SETTINGS) || this.follower.recheck())
   }
 
+  /** Sets the definitions of this node's file. They are stored in the background. */
   replace(definitions: readonly Definition[]): void {
     const entries = definitions.map((definition) => {
-      const known = this.#definitions?.get(keyOf(definition))
-      const isSettled = isDeepStrictEqual(known, definition) && this.#outcomes.refusalOf(known!) === undefined
-      return [keyOf(definition), isSettled ? known! : definition] as const
+      const known = this.#definitions.get(keyOf(definition))
+      return [keyOf(definition), isDeepStrictEqual(known, definition) ? known! : definition] as const
     })
     this.#definitions = new Map(entries)
+    this.follower.replace(new Map(entries.map(([key, definition]) => [key, this.#rules.fieldsOf(definition)])))
   }
 
   /** Returns one line for each new or changed definition that cannot replace the record with its name. */
   conflicts(definitions: readonly Definition[]): string[] {
     return definitions.flatMap((definition) => {
-      const known = this.#definitions?.get(keyOf(definition))
+      const known = this.#definitions.get(keyOf(definition))
       if (isDeepStrictEqual(known, { ...known, ...definition })) return []
       const conflict = this.#conflictOf(definition)
       return conflict === undefined ? [] : [`${this.#parts.copy.kind.section}.${definition.name}: ${conflict}`]
     })
   }
 
-  /** Returns the keys of the records that do not reflect this node's file yet. */
-  pending(): string[] {
-    const definitions = this.#definitions
-    if (definitions === null) return []
-    const { copy, self } = this.#parts
-    const unstored = [...definitions].filter(([key, definition]) => this.#outcomes.isDue(key, definition))
-    const removed = [...copy.records].filter(
-      ([key, record]) => !definitions.has(key) && record.declaredBy.includes(self),
-    )
-    return [...unstored, ...removed].map(([key]) => key)
+  /** Returns one line for each definition in which this node's file does not prevail. */
+  warnings(): string[] {
+    return [...this.#definitions].flatMap(([key, { name }]) => {
+      const fields = this.follower.overruled(key).join(', ')
+      if (fields === '') return []
+      return `${this.#parts.copy.kind.section}.${name}: the cluster keeps its stored ${fields} until the files of all nodes agree`
+    })
   }
 
   /** Returns the file's definitions that are not stored yet. */
   notInEffect() {
     const { kind, records } = this.#parts.copy
-    return [...(this.#definitions ?? [])].flatMap(([key, definition]) => {
-      if (this.#outcomes.isStored(key, definition)) return []
+    return [...this.#definitions].flatMap(([key, definition]) => {
+      const value = this.follower.unstored(key)
+      if (value === null) return []
       return {
         subject: `${kind.noun} "${definition.name}"`,
         tenant: definition.tenant,
-        filters: this.#rules.missedFilters(definition, records.get(key)),
-        gates: [kind.gate],
-        problem: this.#outcomes.refusalOf(definition) ?? this.#conflictOf(definition),
+        filters: this.#rules.missedFilters(definition, records.get(key), value),
+        gates: [kind.gate, ...(this.#rules.gatesOf?.(definition) ?? [])],
+        problem: this.follower.refusalOf(key) ?? this.#conflictOf(definition),
       }
     })
-  }
-
-  /** Makes the record with a {@link pending} key match this node's file. Throws if the caller should retry. */
-  async store(key: string): Promise<void> {
-    const definition = this.#definitions?.get(key)
-    if (definition === undefined) return this.#withdraw(key)
-    const reason = await this.#outcomes.attempt(key, definition, () => this.#declare(key, definition))
-    if (reason === null) return
-    const text = `Cannot apply a ${this.#parts.copy.kind.noun} definition from the configuration file`
-    this.#parts.log.error({ ...this.#fieldsOf(definition), reason }, text)
   }
 
   /** Returns why a definition cannot replace the record with its name. That is known even without a quorum. */
@@ -119,47 +142,66 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry & { version: numbe
     return undefined
   }
 
-  async #declare(key: string, definition: Definition): Promise<void> {
-    const { copy, changes, self, peers } = this.#parts
-    let replaced = null as Entry | null
-    const record = await changes.change<Entry>(key, async (stored) => {
-      const next: Entry = await this.#rules.recordOf(definition, stored, (option, configured) => {
-        if (stored === null || peers === undefined) return configured
-        const setting = `${copy.kind.section}.${definition.name}.${option}`
-        const isAgreed = (): boolean => copy.declarers(stored).every((node) => peers.allows(node, setting, configured))
-        return this.#outcomes.limitOf(definition, configured, stored[option] as typeof configured, isAgreed)
-      })
-      replaced = next.version === stored?.version ? null : stored
-      return next.declaredBy.includes(self) ? next : { ...next, declaredBy: [...copy.declarers(next), self] }
-    })
-    if (replaced !== null) this.#logUpdate(replaced, record)
+  #isStored(key: string): boolean {
+    const { copy, self } = this.#parts
+    const definition = this.#definitions.get(key)
+    const isDeclared = copy.records.get(key)?.declaredBy.includes(self as NodeId) === true
+    return definition === undefined ? !isDeclared : isDeclared && this.#confirmed.has(definition)
+  }
+
+  /** Gossip lacks some fields, so it decides nothing if the feature gate is about to open. */
+  #accepts(definition: Definition, node: NodeId, field: string): boolean {
+    const { copy, meta, peers, self } = this.#parts
+    const staysClosed =
+      meta.state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null ||
+      [...meta.state.members.values()].some(
+        ({ host, features }) => host !== self && !features.includes(STORED_SETTINGS),
+      )
+    const option = (definition as unknown as Record<string, unknown>)[field]
+    const value = Array.isArray(option) ? option.toSorted().join() : this.#rules.fieldsOf(definition)[field]
+    const setting = `${copy.kind.section}.${definition.name}.${field}`
+    return staysClosed && (peers?.allows(node, setting, value as Limit) ?? true)
+  }
+
+  async #store(key: string, value: Fields, others: readonly SettingChange[]): Promise<boolean> {
+    const { copy, changes, meta, log } = this.#parts
+    const self = this.#parts.self as NodeId
+    const definition = this.#definitions.get(key)
+    const stored = changes.versioned(key, meta.state.setting(copy.kind.section, key))
+    const before = stored.record
+    if (definition && before) this.#rules.checkCompatible(definition, before)
+    let record: Entry | null = definition ? await this.#rules.recordOf(definition, before, value) : before
+    if (record !== null && record.declaredBy.includes(self) !== (definition !== undefined)) {
+      const nodes = copy.declarers(record).filter((node) => node !== self)
+      record = { ...record, declaredBy: definition ? [...nodes, self] : nodes }
+    }
+    if (!(await changes.replace(key, stored, record, others))) return false
+    if (record !== before && record!.declaredBy.length === 0) log.warn(this.#logFields(key), this.#rules.withdrawn)
+    if (definition === undefined || record === null) return true
+    if (before !== null && before.version !== record.version) this.#logUpdate(before, record)
     await changes.apply(record)
+    this.#confirmed.add(definition)
+    return true
   }
 
   #logUpdate(before: Entry, record: Entry): void {
     const { copy, log } = this.#parts
-    const fields = this.#fieldsOf(record)
+    const fields = this.#logFields(keyOf(record))
     log.info({ ...fields, version: record.version }, `${titleOf(copy.kind)} updated from this node's configuration`)
-    for (const option of this.#rules.retentions) {
-      if (record[option] >= before[option]) continue
-      log.warn(
-        { ...fields, option, stored: before[option], configured: record[option] },
-        'Stored retention corrected to the lower value of the configuration',
-      )
+    for (const limit of this.#rules.limits) {
+      const [stored, configured] = [before, record].map((each) => Number(this.#rules.fieldsOf(each)[limit]))
+      if (configured! < stored!)
+        log.warn({ ...fields, option: limit.split('.').at(-1), stored, configured }, this.#rules.lowered)
     }
   }
 
-  async #withdraw(key: string): Promise<void> {
-    const { copy, changes, self, log } = this.#parts
-    const record = await changes.change<Entry | null>(key, (stored) =>
-      stored?.declaredBy.includes(self)
-        ? { ...stored, declaredBy: stored.declaredBy.filter((node) => node !== self) }
-        : stored,
-    )
-    if (record !== null && copy.declarers(record).length === 0) log.warn(this.#fieldsOf(record), this.#rules.withdrawn)
-  }
-
-  #fieldsOf({ tenant, name }: Named): Record<string, string> {
+  #logFields(key: string): Record<string, unknown> {
+    const [tenant, name] = key.split('/')
     return { [this.#parts.copy.kind.noun]: name, tenant }
   }
+}
+
+/** A file that omits a limit needs the stored one. */
+function keepsLess(from: Field, to: Field): boolean {
+  return typeof from === 'number' ? Number(to) < from : from === undefined || LOSSLESS_POLICIES.includes(from)
 }

@@ -36,6 +36,11 @@ export class CatalogCopy<Entry extends CatalogEntry> {
     return this.#local.state.isOpen(this.kind.gate)
   }
 
+  /** Why no record can be stored yet, or null. */
+  get blocked(): string | null {
+    return this.isEnabled ? null : `the feature gate "${this.kind.gate}" is not open yet`
+  }
+
   list(tenant: TenantId | null): Entry[] {
     const records = [...this.records.values()].filter((record) => tenant === null || record.tenant === tenant)
     return records.sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))

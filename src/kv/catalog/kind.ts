@@ -16,6 +16,7 @@ export interface Named {
 export interface CatalogEntry extends Named {
   /** Distinguishes the record from earlier ones with its name. */
   id: string
+  version: number
   /** `starting` until the record has been applied. */
   state: string
   /** The nodes whose configuration file has the definition. */
@@ -30,6 +31,8 @@ export interface CatalogKind<Entry extends CatalogEntry> {
   tombstones: string
   countMax: number
   perTenantMax: number
+  /** Returns what to keep of a deleted record. By default, all of it. */
+  tombstoneOf?(record: Entry): Entry
   encode(record: Entry): Uint8Array
   /** Returns null if this release cannot read the record. */
   decode(value: Uint8Array): Entry | null

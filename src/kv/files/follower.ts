@@ -31,6 +31,8 @@ export interface FileTarget {
   isStored(key: string): boolean
   /** Stores a value in one write with `changes`. Returns false after a version conflict. */
   store(key: string, value: Fields, changes: readonly SettingChange[]): Promise<boolean>
+  /** Whether a refused value is tried again without a change. */
+  retriesRefused?: boolean
   refused(key: string, reason: string): void
   /** Whether the file leaves a field as it is, although it has another value. */
   keeps?(key: string, field: string, from: Field, to: Field): boolean
@@ -257,7 +259,7 @@ export class FileFollower {
       if (isTemporary(error) || file !== this.#file) throw error
       const reason = errorMessage(error)
       if (reason !== this.refusalOf(key)) target.refused(key, reason)
-      this.#refusals.set(key, { reason, isDue: false })
+      this.#refusals.set(key, { reason, isDue: target.retriesRefused === true })
     }
   }
 

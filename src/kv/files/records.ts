@@ -4,6 +4,7 @@
  *     files:<kind>     <key>           a {@link FileRecord} as JSON
  *     files-reported   <kind>/<node>   present once the node's first file is recorded completely
  */
+import { createHash } from 'node:crypto'
 import { asBuffer } from '../../base/binary.ts'
 import { isMapping } from '../../base/mapping.ts'
 import type { MetaState, Setting } from '../meta/index.ts'
@@ -33,6 +34,14 @@ const decoded = new WeakMap<Setting, FileRecord | null>()
 
 export function sectionOf(kind: string): string {
   return SECTION_PREFIX + kind
+}
+
+/** Returns a field that stands for a JSON value, whatever the order of its keys. */
+export function digestField(value: unknown): string {
+  const json = JSON.stringify(value, (_, item) =>
+    isMapping(item) ? Object.fromEntries(Object.entries(item).sort(([a], [b]) => (a < b ? -1 : 1))) : item,
+  )
+  return DIGEST_PREFIX + createHash('sha256').update(json).digest('base64url').slice(0, 22)
 }
 
 export function hasReported(state: MetaState, kind: string, node: string): boolean {

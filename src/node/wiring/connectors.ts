@@ -95,7 +95,8 @@ function configurationOf(manager: ConnectorManager): ServiceConfiguration {
         .filter((name) => !Object.hasOwn(after.connectors, name))
         .map(
           (name) => `connectors.${name}: keeps running; delete it and its backlog with \`flockmq connectors delete\``,
-        ),
+        )
+        .concat(manager.warnings()),
   }
 }
 

@@ -1,7 +1,7 @@
 import { DeadLetterAdmin } from '../../admin/queues/dead-letter-admin.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { GroupCatalog } from '../../groups/catalog.ts'
-import { configuredGroups } from '../../groups/configured.ts'
+import { configuredGroups } from '../../groups/file-rules.ts'
 import { GROUP_KIND } from '../../groups/records.ts'
 import { isDeclared } from '../../kv/catalog/kind.ts'
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../descriptor.ts'
@@ -47,6 +47,7 @@ function configurationOf(catalog: GroupCatalog): ServiceConfiguration {
     warnings: (before, after) =>
       Object.entries(before.groups)
         .filter(([name, { tenant }]) => after.groups[name]?.tenant !== tenant)
-        .map(([name]) => `groups.${name}: keeps collecting; delete it and its messages with \`flockmq groups delete\``),
+        .map(([name]) => `groups.${name}: keeps collecting; delete it and its messages with \`flockmq groups delete\``)
+        .concat(catalog.configured.warnings()),
   }
 }

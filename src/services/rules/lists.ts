@@ -2,6 +2,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { CountLimit, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import type { SettingChange } from '../../kv/meta/index.ts'
 import { META_LIMITS } from '../../kv/meta/limits.ts'
 import { parseRules } from '../../rules/compile.ts'
 import { InvalidRule } from '../../rules/contract.ts'
@@ -36,10 +37,11 @@ export function writeList(
   meta: MetaSettings,
   { section, tenant, expected }: { section: string; tenant: TenantId; expected: number },
   list: RuleList | null,
+  others: readonly SettingChange[] = [],
 ): Promise<number | null> {
   const value = list && encodeList(list)
   if (value !== null) checkSize(value)
-  return meta.commit('rules', [{ section, name: keyOf(tenant), value, expected }], [clusterLimit(section)])
+  return meta.commit('rules', [{ section, name: keyOf(tenant), value, expected }, ...others], [clusterLimit(section)])
 }
 
 /** Returns the limit on the lists of all tenants in a section. */

@@ -73,8 +73,7 @@ function configurationOf({ catalog }: StreamService): ServiceConfiguration {
     warnings: (before, after) =>
       Object.entries(before.streams)
         .filter(([name, { tenant }]) => after.streams[name]?.tenant !== tenant)
-        .map(
-          ([name]) => `streams.${name}: keeps recording; delete it and its messages with \`flockmq streams delete\``,
-        ),
+        .map(([name]) => `streams.${name}: keeps recording; delete it and its messages with \`flockmq streams delete\``)
+        .concat(catalog.warnings()),
   }
 }

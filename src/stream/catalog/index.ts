@@ -1,11 +1,11 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId, TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { PeerConfigurations } from '../../base/store-outcomes.ts'
 import { ConfiguredDefinitions } from '../../kv/catalog/configured.ts'
 import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
-import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
+import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Stream, StreamDefinition, StreamStore } from '../contract.ts'
 import { checkedStreamDefinition, isStreamName } from '../definition.ts'
 import { type ChangeParts, redefined, StreamChanges } from './changes.ts'
@@ -15,7 +15,7 @@ import {
   type ConfiguredStream,
   configuredStreams,
   streamFileRules,
-} from './configured.ts'
+} from './file-rules.ts'
 import { LocalCopy } from './local-copy.ts'
 import { StreamMeter } from './meter.ts'
 import { StreamRecorder } from './recorder.ts'
@@ -56,17 +56,15 @@ export class StreamCatalog implements MetricSource {
     const { ranges, node, clock, log } = options
     const copy = new LocalCopy(ranges.meta, log)
     const changes = new StreamChanges(options, copy, { meta: ranges.metaRanges, local: ranges.meta })
-    const peers = ranges.clusterSettings
-    const configured = new ConfiguredDefinitions(
-      { copy, changes, self: node as NodeId, peers, log },
+    const meta = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
+    this.#configured = new ConfiguredDefinitions(
+      { copy, changes, meta, local: ranges.meta, self: node, peers: ranges.clusterSettings, clock, log },
       streamFileRules(changes),
     )
     const leadsMetadata = () => ranges.led('cluster').length > 0
     this.#copy = copy
     this.#changes = changes
-    this.#configured = configured
-    this.#finisher = new ChangeFinisher({ copy, changes, configured, leadsMetadata, clock, log })
-    peers?.watch(() => this.#finisher.schedule())
+    this.#finisher = new ChangeFinisher({ copy, changes, isResponsible: leadsMetadata, clock, log })
     this.repairer = new StreamRepairer(options, copy, changes)
     this.recorder = new StreamRecorder(options, copy, changes, this.repairer)
     this.meter = new StreamMeter(options, copy, this.recorder)
@@ -74,10 +72,12 @@ export class StreamCatalog implements MetricSource {
 
   start(): void {
     this.#finisher.start()
+    this.#configured.follower.start()
   }
 
   stop(): void {
     this.#finisher.stop()
+    this.#configured.follower.stop()
     this.#copy.stop()
   }
 
@@ -98,12 +98,15 @@ export class StreamCatalog implements MetricSource {
   /** Sets the streams of this node's configuration. They are stored in the background. */
   configure(streams: ConfiguredOptions, ambiguous?: AmbiguousKeys): void {
     this.#configured.replace(configuredStreams(streams, ambiguous))
-    if (this.#configured.pending().length > 0) this.#finisher.schedule()
   }
 
   /** Waits until the streams of this node's configuration are recording, for at most `msMax`. */
   configured(msMax: number): Promise<void> {
-    return this.#finisher.configured(msMax)
+    return this.#configured.follower.settled(msMax)
+  }
+
+  warnings(): string[] {
+    return this.#configured.warnings()
   }
 
   notInEffect(): ReturnType<ConfiguredStreams['notInEffect']> {

@@ -27,14 +27,14 @@ export class FakeCluster {
   queued = 0
   hasMetaQuorum = true
   hasInboxQuorum = true
-  /** Whether the other nodes' files allow a lower limit. */
+  /** Whether gossip reports that the other nodes' files accept a value. */
   filesAgree = true
   readonly onFilesChanged: (() => void)[] = []
   readonly #listeners = new Set<MetaListener>()
   readonly #random = seededRandom(1)
   #nowMs = 0
 
-  readonly #clock: Clock = {
+  readonly clock: Clock = {
     now: () => this.#nowMs,
     monotonic: () => this.#nowMs,
     after: (delayMs, callback) => {
@@ -44,7 +44,7 @@ export class FakeCluster {
     },
   }
 
-  readonly #meta: ConnectorsOptions['meta'] = {
+  readonly meta: ConnectorsOptions['meta'] = {
     query: async (_, query) => {
       requireQuorum(this.hasMetaQuorum)
       if (query.type !== 'setting') throw new Error(`Unexpected query ${query.type}`)
@@ -76,6 +76,20 @@ export class FakeCluster {
     },
   }
 
+  readonly local: ConnectorsOptions['local'] = {
+    state: this.state,
+    watch: (listener) => {
+      for (const change of this.state.changes()) listener(change, this.state)
+      this.#listeners.add(listener)
+      return () => this.#listeners.delete(listener)
+    },
+  }
+
+  readonly peers: NonNullable<ConnectorsOptions['peers']> = {
+    allows: () => this.filesAgree,
+    watch: (listener) => this.onFilesChanged.push(listener),
+  }
+
   /** Opens all feature gates but `closed`. */
   constructor(closed: readonly Gate[] = []) {
     for (const gate of ALL_GATES) if (!closed.includes(gate)) this.state.gates.add(gate)
@@ -91,20 +105,10 @@ export class FakeCluster {
     const warn = (_: object, message: string) => void this.warnings.push(message)
     const node = createConnectors({
       self,
-      peers: {
-        allows: (other) => other === self || this.filesAgree,
-        watch: (listener) => this.onFilesChanged.push(listener),
-      },
+      peers: this.peers,
       definitions: Object.fromEntries(Object.entries(configured).map(([key, input]) => [key, parseDefinition(input)])),
-      meta: this.#meta,
-      local: {
-        state: this.state,
-        watch: (listener) => {
-          for (const change of this.state.changes()) listener(change, this.state)
-          this.#listeners.add(listener)
-          return () => this.#listeners.delete(listener)
-        },
-      },
+      meta: this.meta,
+      local: this.local,
       queues: {
         ensure: async ({ id, version }) => {
           requireQuorum(this.hasInboxQuorum)
@@ -128,7 +132,7 @@ export class FakeCluster {
       nodes: () => [...this.nodes.keys()].filter((id) => !this.draining.has(id)).sort(),
       nodeName: (id) => id,
       test: async () => {},
-      clock: this.#clock,
+      clock: this.clock,
       random: this.#random,
       log: { debug() {}, info() {}, warn, error: warn },
     })

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { type NodeId, DEFAULT_TENANT as TENANT, type TenantId } from '../../../src/base/ids.ts'
-import { CONNECTORS_MAX } from '../../../src/connectors/definition.ts'
+import { CONNECTORS_MAX, parseDefinition } from '../../../src/connectors/definition.ts'
 import { assignPartitions } from '../../../src/connectors/manager/assignment.ts'
 import { FakeCluster } from './cluster.ts'
 
@@ -35,6 +35,7 @@ describe('assignment', () => {
 describe('connectors from the API', () => {
   test('a node without connectors has no timer, before and after it had one', async () => {
     const control = cluster.start('n1')
+    await cluster.run()
     expect(cluster.timers.size).toBe(0)
     await control.create(TENANT, 'hook', HOOK)
     await cluster.run()
@@ -134,7 +135,7 @@ describe('connectors from the API', () => {
     const { id } = await second!.create(TENANT, 'hook', HOOK)
     await cluster.run(3_000)
     expect([...cluster.queues.keys()]).toEqual([id])
-    expect([...cluster.state.settings.keys()]).toEqual(['connectors'])
+    expect([...cluster.state.settings.keys()]).toEqual(['files-reported', 'connectors'])
   })
 })
 
@@ -193,10 +194,11 @@ describe('connectors from the configuration', () => {
     expect(await control!.get(TENANT, 'hook')).toMatchObject({ paused: true, version: 2 })
   })
 
-  test('if files differ, the node that started last wins, unless it would change the partitions', async () => {
+  test('if files differ, the edited one wins, unless it would change the partitions', async () => {
     const control = cluster.start('n1', { hook: HOOK })
+    cluster.start('n2', { hook: HOOK })
     await cluster.run()
-    cluster.start('n2', { hook: OTHER })
+    await restart('n2', { hook: OTHER })
     await cluster.run(10_000)
     await restart('n2', { hook: { ...HOOK, partitions: 2 } })
     expect(await control.get(TENANT, 'hook')).toMatchObject({
@@ -207,18 +209,18 @@ describe('connectors from the configuration', () => {
   })
 
   test('a lower backlog limit or dropOldest waits for the other files, while the rest of the definition applies', async () => {
-    cluster.filesAgree = false
+    const lower = { ...OTHER, backlog: { messagesMax: 5, whenFull: 'dropOldest' } }
     const control = cluster.start('n1', { hook: HOOK })
+    cluster.start('n2', { hook: HOOK })
     await cluster.run()
-    cluster.start('n2', { hook: { ...OTHER, backlog: { messagesMax: 5, whenFull: 'dropOldest' } } })
+    await restart('n2', { hook: lower })
     await cluster.run(10_000)
     const stored = async () => (await control.get(TENANT, 'hook')).definition
     expect(await stored()).toMatchObject({
       url: OTHER.url,
       backlog: { messagesMax: 1_000_000, whenFull: 'backpressure' },
     })
-    cluster.filesAgree = true
-    for (const listener of cluster.onFilesChanged) listener()
+    cluster.nodes.get('n1' as NodeId)!.manager.reconfigure({ hook: parseDefinition(lower) })
     await cluster.run()
     expect(await stored()).toMatchObject({ backlog: { messagesMax: 5, whenFull: 'dropOldest' } })
   })

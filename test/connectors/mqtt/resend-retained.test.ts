@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import type { TenantId } from '../../../src/base/ids.ts'
 import { parseDefinition } from '../../../src/connectors/definition.ts'
 import { decodeRecord, encodeRecord } from '../../../src/connectors/manager/records.ts'
 import type { Broker } from '../../../src/index.ts'
@@ -51,7 +52,16 @@ test('a stored bridge mentions resendRetained only if it is set, so that earlier
       url: 'mqtt://127.0.0.1',
       out: [{ filter: '#', resendRetained }],
     })
-    const record = { id: 'i', name: 'b', version: 1, paused: false, applied: true, declaredBy: [], definition }
+    const record = {
+      id: 'i',
+      name: 'b',
+      version: 1,
+      paused: false,
+      tenant: definition.tenant as TenantId,
+      state: 'applied' as const,
+      declaredBy: [],
+      definition,
+    }
     const stored = encodeRecord(record)
     expect([Buffer.from(stored).includes('resendRetained'), decodeRecord(stored)]).toEqual([resendRetained, record])
   }

@@ -49,15 +49,16 @@ function cluster(sparkplugAware = false) {
   const range = {
     query: async (_: unknown, { section, name }: SettingChange) => ({
       type: 'setting',
+      revision: state.revision,
       setting: state.setting(section, name),
     }),
     mutate: async (_: unknown, command: Parameters<typeof limitRefusal>[1]) => {
-      const change = command.changes[0]!
-      if ((state.setting(change.section, change.name)?.version ?? 0) !== change.expected)
-        return { type: 'refused', reason: 'conflict' }
+      const isOutdated = ({ section, name, expected }: SettingChange) =>
+        expected !== null && expected !== (state.setting(section, name)?.version ?? 0)
+      if (command.changes.some(isOutdated)) return { type: 'refused', reason: 'conflict' }
       const refusal = limitRefusal(state, command)
       if (refusal !== null) return refusal
-      set(change)
+      for (const change of command.changes) set(change)
       return { type: 'done', revision: state.revision }
     },
   }
@@ -186,6 +187,8 @@ test('the rules of all tenants together cannot fill the metadata', async () => {
 test('the file that changed last wins, and an outdated file does not come back', async () => {
   const { apply, start, names, state } = cluster()
   ;(await start('n1', ['old'])).stop()
+  ;(await start('n2', ['old'])).stop()
+  ;(await start('n3', [])).stop()
   const second = await start('n2', ['new'])
   const { revision } = state
   const first = await start('n1', ['old'])
@@ -200,7 +203,7 @@ test('the file that changed last wins, and an outdated file does not come back',
   await until(() => expect(names()).toEqual(['old']))
   first.apply(fileOf([]))
   await first.applied(60_000)
-  expect(state.settings.size).toBe(0)
+  expect([...state.settings.keys()]).toEqual(['files-reported'])
 })
 
 test('a file waits for the gate with a warning, and its rule hides an API rule of the same name', async () => {

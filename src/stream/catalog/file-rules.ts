@@ -1,4 +1,5 @@
-import type { FileRules } from '../../kv/catalog/configured.ts'
+import type { FileDefinition, FileRules } from '../../kv/catalog/configured.ts'
+import { digestField } from '../../kv/files/records.ts'
 import type { StreamDefinition } from '../contract.ts'
 import { type StreamOptions, streamDefinition } from '../definition.ts'
 import { redefined, type StreamChanges } from './changes.ts'
@@ -11,11 +12,10 @@ export type ConfiguredOptions = Readonly<Record<string, StreamOptions>>
 export type AmbiguousKeys = Pick<ReadonlySet<string>, 'has'>
 
 const RETENTIONS = ['retentionMs', 'retentionBytes'] as const
+/** Longer filters are recorded as a digest, because the record has them once for each node. */
+const FILTERS_LENGTH_MAX = 256
 
-export interface ConfiguredStream extends StreamDefinition {
-  /** The retentions that are empty or guessed. They never shorten a stored retention. */
-  guesses?: (typeof RETENTIONS)[number][]
-}
+export type ConfiguredStream = StreamDefinition & FileDefinition
 
 export function configuredStreams(configured: ConfiguredOptions, ambiguous?: AmbiguousKeys): ConfiguredStream[] {
   return Object.entries(configured).map(([name, options]) => {
@@ -27,17 +27,29 @@ export function configuredStreams(configured: ConfiguredOptions, ambiguous?: Amb
 
 export function streamFileRules(changes: StreamChanges): FileRules<CatalogRecord, ConfiguredStream> {
   return {
-    recordOf({ guesses = [], ...definition }, stored, agreed) {
+    fieldsOf: ({ filters, retentionMs, retentionBytes }) => ({
+      filters: fieldOf(filters),
+      retentionMs,
+      retentionBytes,
+    }),
+    recordOf({ guesses: _, ...definition }, stored, value) {
       if (stored === null) return changes.created(definition)
-      for (const field of guesses) definition[field] = Math.max(definition[field], stored[field])
-      for (const field of RETENTIONS) definition[field] = agreed(field, definition[field])
-      return redefined(stored, definition)
+      const { filters } = fieldOf(stored.filters) === value.filters ? stored : definition
+      return redefined(stored, { ...definition, ...value, filters })
     },
     checkCompatible: (definition, stored) => void redefined(stored, definition),
-    missedFilters: ({ filters }, stored) =>
-      filters.filter((filter) => stored?.state !== 'recording' || !stored.filters.includes(filter)),
-    retentions: RETENTIONS,
+    missedFilters({ filters }, stored, value) {
+      if (fieldOf(filters) !== value.filters) return []
+      return filters.filter((filter) => stored?.state !== 'recording' || !stored.filters.includes(filter))
+    },
+    limits: RETENTIONS,
+    lowered: 'Stored retention corrected to the lower value of the configuration',
     withdrawn:
       'Stream was removed from the configuration but keeps recording: delete it and its messages with `flockmq streams delete`',
   }
+}
+
+function fieldOf(filters: readonly string[]): string {
+  const json = JSON.stringify(filters.toSorted())
+  return json.length <= FILTERS_LENGTH_MAX ? json : digestField(json)
 }

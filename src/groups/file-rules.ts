@@ -4,10 +4,12 @@ import type { FileRules } from '../kv/catalog/configured.ts'
 import { keyOf, type Named } from '../kv/catalog/kind.ts'
 import type { MetaSettings } from '../kv/controller/meta-settings.ts'
 import { checkSameFilter, type GroupChanges } from './changes.ts'
-import type { GroupOptions } from './definition.ts'
+import { GROUP_OPTIONS, type GroupOptions } from './definition.ts'
 import { type GroupRecord, RETIRED_SECTION } from './records.ts'
 
-const LIMITS = ['messagesMax', 'bytesMax'] as const
+const FIELDS = Object.keys(GROUP_OPTIONS).filter(
+  (key) => key !== 'tenant' && key !== 'filter',
+) as (keyof GroupOptions)[]
 
 export interface ConfiguredGroup extends Named {
   options: GroupOptions
@@ -19,17 +21,19 @@ export function configuredGroups(groups: Readonly<Record<string, GroupOptions>>)
 
 export function groupFileRules(changes: GroupChanges, meta: MetaSettings): FileRules<GroupRecord, ConfiguredGroup> {
   return {
-    async recordOf(group, stored, agreed) {
+    fieldsOf(source) {
+      const options = 'options' in source ? source.options : source
+      return Object.fromEntries(FIELDS.map((field) => [field, options[field] ?? undefined]))
+    },
+    async recordOf(group, stored, value) {
       if (stored === null) await checkNotRetired(meta, group)
-      const options = { ...group.options }
-      for (const limit of LIMITS) options[limit] &&= agreed(limit, options[limit])
-      options.dropPolicy &&= agreed('dropPolicy', options.dropPolicy)
-      const record = await changes.recordOf(group, options, stored)
+      const record = await changes.recordOf(group, { ...group.options, ...value }, stored)
       return record.wasConfigured ? record : { ...record, wasConfigured: true }
     },
     checkCompatible: ({ options }, stored) => checkSameFilter(options, stored),
     missedFilters: ({ options }, stored) => (stored?.state === 'collecting' ? [] : [options.filter]),
-    retentions: LIMITS,
+    limits: ['messagesMax', 'bytesMax', 'dropPolicy'],
+    lowered: 'Stored retention corrected to the lower value of the configuration',
     withdrawn:
       'Group was removed from the configuration but keeps collecting: delete it and its messages with `flockmq groups delete`',
   }

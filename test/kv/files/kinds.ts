@@ -1,0 +1,111 @@
+/** Each kind of definition, as a node with real catalogs around the metadata of a {@link FakeCluster}. */
+import { seededRandom } from '../../../src/base/clock.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
+import { silentLogger } from '../../../src/base/logging.ts'
+import { parseDefinition } from '../../../src/connectors/definition.ts'
+import { GroupCatalog } from '../../../src/groups/catalog.ts'
+import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
+import type { PendingDefinition } from '../../../src/services/descriptor.ts'
+import { ConfiguredRules } from '../../../src/services/rules/configured.ts'
+import { StreamCatalog } from '../../../src/stream/catalog/index.ts'
+import { defaultSettings } from '../../../src/tenant/settings.ts'
+import type { FakeCluster } from '../../connectors/manager/cluster.ts'
+
+/** A definition with a part whose change deletes nothing, such as a filter, and a limit. */
+export interface File {
+  edition: number
+  limit: number
+}
+
+export interface FileNode {
+  reload(file: File): void
+  pending(): PendingDefinition[]
+  warnings(): string[]
+  stop(): unknown
+}
+
+export interface Kind {
+  section: string
+  /** Capture the values in a stored record. */
+  edition: RegExp
+  limit: RegExp | null
+  start(cluster: FakeCluster, node: string, file: File): FileNode
+}
+
+const random = seededRandom(1)
+const done = async () => ({})
+
+function partsOf({ local, meta, peers, clock }: FakeCluster, node: string) {
+  const ranges = { meta: local, metaRanges: meta, clusterSettings: peers, led: () => [] }
+  return { ranges, local, node, clock, random, log: silentLogger, dist: { change: done } }
+}
+
+export const KINDS: Kind[] = [
+  {
+    section: 'streams',
+    edition: /"topic(\d)"/,
+    limit: /"retentionMs":(\d+)/,
+    start(cluster, node, file) {
+      const it = new StreamCatalog({ ...partsOf(cluster, node), store: { configure: done, repair: done } } as never)
+      const fixed = { tenant: 'default', retentionBytes: 2 ** 30, partitions: 1 }
+      const reload = ({ edition, limit }: File) =>
+        it.configure({ one: { ...fixed, filters: ['first', `topic${edition}`], retentionMs: limit } })
+      it.start()
+      reload(file)
+      return { reload, pending: () => it.notInEffect(), warnings: () => it.warnings(), stop: () => it.stop() }
+    },
+  },
+  {
+    section: 'groups',
+    edition: /"window":(\d)/,
+    limit: /"messagesMax":(\d+)/,
+    start(cluster, node, file) {
+      const inbox = { declared: { set() {}, declare: done }, queues: { report: async () => null } }
+      const it = new GroupCatalog({ ...partsOf(cluster, node), inbox, settings: { of: defaultSettings } } as never)
+      const reload = ({ edition, limit }: File) =>
+        it.configure({ one: { tenant: 'default', filter: 'jobs', window: edition, messagesMax: limit } as never })
+      it.start()
+      reload(file)
+      return {
+        reload,
+        pending: () => it.configured.notInEffect(),
+        warnings: () => it.configured.warnings(),
+        stop: () => it.stop(),
+      }
+    },
+  },
+  {
+    section: 'connectors',
+    edition: /"topic(\d)"/,
+    limit: /"messagesMax":(\d+)/,
+    start(cluster, node, file) {
+      const hook = ({ edition, limit }: File) => {
+        return {
+          type: 'http',
+          url: 'http://127.0.0.1:1/',
+          out: [{ filter: `topic${edition}` }],
+          backlog: { messagesMax: limit },
+        }
+      }
+      cluster.start(node, { one: hook(file) })
+      const it = cluster.nodes.get(node as NodeId)!.manager
+      const reload = (next: File) => it.reconfigure({ one: parseDefinition(hook(next)) })
+      return { reload, pending: () => it.notInEffect(), warnings: () => it.warnings(), stop: () => cluster.stop(node) }
+    },
+  },
+  {
+    section: 'configured-rules',
+    edition: /"topic(\d)"/,
+    limit: null,
+    start(cluster, node, file) {
+      const it = new ConfiguredRules({
+        ...partsOf(cluster, node),
+        meta: new MetaSettings(cluster, cluster.clock),
+      } as never)
+      const reload = ({ edition }: File) =>
+        it.apply({ rules: [{ name: 'one', filter: `topic${edition}`, drop: true }] } as never)
+      reload(file)
+      return { reload, pending: () => it.pending(), warnings: () => it.warnings(), stop: () => it.stop() }
+    },
+  },
+]
