@@ -98,3 +98,48 @@ test('a definition that the cluster refuses is reported, and stops no publish', 
     await until(async () => expect(await node.metric('flockmq_barriers')).toBe(0))
     await until(async () => expect(await acknowledged()).toEqual([true, true, true]))
   }))
+
+test('a node that restarts with an outdated file undoes no edit, and refuses no publish', { tags: ['long'] }, () =>
+  using(async (fleet) => {
+    const url = `http://127.0.0.1:${(await freePorts(1))[0]}/`
+    const fileOf = (filter: string, window: number) =>
+      stringify({
+        rules: [{ name: 'mark', filter, set: { payload: "'marked'" } }],
+        streams: { log: { filters: ['first', filter] } },
+        groups: { jobs: { filter: 'jobs', window } },
+        connectors: { hook: { type: 'http', url, out: [{ filter }] } },
+      })
+    const files = [0, 1, 2].map(() => join(temporaryDirectory(), 'flockmq.yml'))
+    const nodes: NodeProcess[] = []
+    for (const file of files) {
+      writeFileSync(file, fileOf('old', 5))
+      nodes.push(fleet.add([...DISK, '-c', file, ...(nodes[0] ? ['--seed', nodes[0].address] : [])]))
+      await nodes.at(-1)!.start()
+    }
+    await fleet.replicated(3)
+    await fleet.gatesOpen()
+    const third = nodes[2]!
+    const get = (path: string) => third.call('GET', `/tenants/default/${path}`)
+    const expectEdited = async () => {
+      expect(await get('streams/log')).toMatchObject({ filters: ['first', 'new'], state: 'recording' })
+      expect(await get('groups/jobs')).toMatchObject({ window: 7 })
+      expect(await get('connectors/hook')).toMatchObject({ definition: { out: [{ filter: 'new' }] } })
+    }
+    for (const at of [0, 1]) {
+      writeFileSync(files[at]!, fileOf('new', 7))
+      nodes[at]!.signal('SIGHUP')
+    }
+    await until(expectEdited)
+    await third.kill('SIGTERM')
+    await third.start()
+    await fleet.replicated(3)
+    const { stdout, stderr } = await third.run('config', 'reload')
+    for (const subject of ['streams.log', 'groups.jobs', 'connectors.hook', 'rules'])
+      expect(stdout + stderr).toContain(`${subject}: `)
+    await expectEdited()
+    expect(await third.metric('flockmq_barriers')).toBe(0)
+    const client = await connect(third)
+    for (const topic of ['old', 'new']) await repeatIfAllowed(() => client.publishAsync(topic, '', { qos: 1 }))
+    expect((await third.run('streams', 'read', 'log')).stdout).toMatch(/new.*marked/)
+  }),
+)

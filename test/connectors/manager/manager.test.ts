@@ -42,9 +42,8 @@ describe('connectors from the API', () => {
     expect(control.localStatus()).toHaveLength(1)
     await control.delete(TENANT, 'hook')
     await cluster.run()
-    expect([cluster.timers.size, cluster.runners.size, cluster.queues.size, cluster.state.settings.size]).toEqual([
-      0, 0, 0, 0,
-    ])
+    expect([cluster.timers.size, cluster.runners.size, cluster.queues.size]).toEqual([0, 0, 0])
+    expect([...cluster.state.settings.keys()]).toEqual(['files-reported'])
   })
 
   test('each partition runs once, and moves when its node stops or drains', async () => {
