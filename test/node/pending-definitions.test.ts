@@ -99,7 +99,7 @@ test('a definition that the cluster refuses is reported, and stops no publish', 
     await until(async () => expect(await acknowledged()).toEqual([true, true, true]))
   }))
 
-test('a node that restarts with an outdated file undoes no edit, and refuses no publish', { tags: ['long'] }, () =>
+test('a node that restarts with an outdated file undoes no edit, and refuses no publish', { tags: 'long' }, () =>
   using(async (fleet) => {
     const url = `http://127.0.0.1:${(await freePorts(1))[0]}/`
     const fileOf = (filter: string, window: number) =>
