@@ -122,7 +122,7 @@ test('a node that restarts with an outdated file undoes no edit, and refuses no 
     const get = (path: string) => third.call('GET', `/tenants/default/${path}`)
     const expectEdited = async () => {
       expect(await get('streams/log')).toMatchObject({ filters: ['first', 'new'], state: 'recording' })
-      expect(await get('groups/jobs')).toMatchObject({ window: 7 })
+      expect(await get('declared-groups/jobs')).toMatchObject({ window: 7 })
       expect(await get('connectors/hook')).toMatchObject({ definition: { out: [{ filter: 'new' }] } })
     }
     for (const at of [0, 1]) {
