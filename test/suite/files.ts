@@ -199,6 +199,7 @@ export const LONG: readonly string[] = [
   'admin/users/routes',
   'api/fuzz',
   'auth/listener-auth',
+  'auth/revocations-hosts',
   'auth/users-edit',
   'chaos/overload',
   'chaos/partitions',

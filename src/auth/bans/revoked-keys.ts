@@ -1,11 +1,12 @@
-import type { KeyObject } from 'node:crypto'
+import type { KeyObject, X509Certificate } from 'node:crypto'
 import { canonicalFingerprint } from './records.ts'
 import { parseIssuerKey, type Revocation } from './revocation-records.ts'
 
 /** An index of the cluster's revocations. A change creates a new one, so results may be cached by its identity. */
 export class RevokedKeys {
   /** The public keys of the revoked CAs. */
-  readonly issuers: KeyObject[] = []
+  readonly #issuers: string[] = []
+  #issuerKeys: KeyObject[] | null = null
   readonly #ids = new Set<string>()
   readonly #fingerprints = new Set<string>()
   /** The organizations of the revoked certificates, by common name. */
@@ -14,12 +15,21 @@ export class RevokedKeys {
   constructor(revocations: Iterable<Revocation>) {
     for (const { key, issuerKey, certificates } of revocations) {
       this.#ids.add(Buffer.from(key, 'hex').toString('base64url'))
-      if (issuerKey !== null) this.issuers.push(parseIssuerKey(issuerKey))
+      if (issuerKey !== null) this.#issuers.push(issuerKey)
       for (const { fingerprint, commonName, organization } of certificates) {
         this.#fingerprints.add(fingerprint)
         this.#names.set(commonName, (this.#names.get(commonName) ?? new Set<string>()).add(organization))
       }
     }
+  }
+
+  get hasIssuers(): boolean {
+    return this.#issuers.length > 0
+  }
+
+  /** Whether a revoked CA has signed the certificate. It verifies one signature for each of them. */
+  hasSignerOf(certificate: X509Certificate): boolean {
+    return (this.#issuerKeys ??= this.#issuers.map(parseIssuerKey)).some((key) => certificate.verify(key))
   }
 
   /** @param id the digest of a public key in base64url, as listeners compute it */

@@ -50,7 +50,7 @@ export class RevokedChains {
   }
 
   check({ key, issuer }: CertificateInfo, revoked: RevokedKeys | null): Distrust | null {
-    const hasRevokedCa = revoked !== null && revoked.issuers.length > 0
+    const hasRevokedCa = revoked?.hasIssuers === true
     // A certificate that is itself listed as a CA is its own anchor.
     const isUnlisted = issuer.anchor !== (issuer.key ?? key)
     this.#requireFullHandshakes(hasRevokedCa && (isUnlisted || this.needsFullHandshakes))
@@ -71,7 +71,8 @@ export class RevokedChains {
     this.#revoked = revoked
     if (!this.#verdicts.has(anchor)) {
       // The signature also reveals a revoked root that is not listed.
-      const isRevoked = ({ id, x509 }: Authority) => revoked.has(id) || revoked.issuers.some((key) => x509.verify(key))
+      const isRevoked = (ca: Authority) =>
+        revoked.has(ca.id) || (!hasSigned(ca, ca.x509) && revoked.hasSignerOf(ca.x509))
       this.#verdicts.set(anchor, revoked.has(anchor) || this.#withAncestors(anchor).some(isRevoked))
     }
     return this.#verdicts.get(anchor)!
