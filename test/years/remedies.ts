@@ -14,7 +14,7 @@ export interface Remedy {
 const REMEDIES: readonly Remedy[] = [
   {
     name: 'empty the nodes of the unwanted cluster',
-    advice: /second cluster.* stop all its nodes, and start them with empty data directories/,
+    advice: /second cluster.* empty (the )?data directories/,
     async apply(site) {
       const outdated = [...site.outdated]
       site.outdated.clear()
@@ -46,14 +46,14 @@ const REMEDIES: readonly Remedy[] = [
   },
   {
     name: 'copy the CA file',
-    advice: /tls\.ca differs.* same/,
+    advice: /tls\.ca differs.* copy the right file to every node/,
     async apply(site) {
       for (const host of site.members) await site.trustDevices(host)
     },
   },
   {
     name: 'configure the same values',
-    advice: /the same value/,
+    advice: /the same (value|edit)/,
     async apply(site) {
       for (const host of site.members) {
         site.copySettings(host)
