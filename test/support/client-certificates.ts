@@ -30,7 +30,7 @@ export async function issue(subject: string, issuer: Issued | null, wishes: Wish
   const certificate = await x509.X509CertificateGenerator.create({
     subject,
     issuer: signer.subject,
-    notBefore: new Date(Date.now() - 10 * DAY_MS),
+    notBefore: new Date(Date.now() + (Math.min(days, 0) - 2) * DAY_MS),
     notAfter: new Date(Date.now() + days * DAY_MS),
     publicKey: keys.publicKey,
     signingKey: signer.keys.privateKey,

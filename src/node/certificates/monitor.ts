@@ -1,4 +1,4 @@
-import { type Clock, formatUnixMs } from '../../base/clock.ts'
+import { type Clock, formatUnixMs, within } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
 import { CERTIFICATE_PART, type HealthReason } from '../../base/health.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -10,6 +10,7 @@ import type { Notice } from '../../rpc/generated/doctor.ts'
 import { type CertificateRenewer, isDue, NO_CA_KEY } from './renewer.ts'
 
 const CHECK_MS = 10_000
+const CATCH_UP_MS_MAX = 4_000
 const LOG_EVERY_MS = 86_400_000
 
 export interface MonitorParts {
@@ -47,6 +48,11 @@ export class CertificateMonitor {
       this.#cancel = this.#parts.wall.after(CHECK_MS, () => void this.check())
     })
     return this.#checking
+  }
+
+  /** Waits a limited time for the renewals that are due, so that a start or a report does not find them pending. */
+  async catchUp(): Promise<void> {
+    await within(this.#parts.wall, CATCH_UP_MS_MAX, this.check())
   }
 
   stop(): void {

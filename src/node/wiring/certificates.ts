@@ -1,4 +1,4 @@
-import { wallClock, within } from '../../base/clock.ts'
+import { wallClock } from '../../base/clock.ts'
 import type { CertificateReloader } from '../../mqtt/listener/certificate-reloader.ts'
 import { renewalsDirectory } from '../../mqtt/listener/stored-renewals.ts'
 import { CertificateMonitor } from '../certificates/monitor.ts'
@@ -6,9 +6,6 @@ import { CertificateRenewer } from '../certificates/renewer.ts'
 import { CERTIFICATES_SERVICE, CertificateSigner } from '../certificates/signer.ts'
 import type { ServingContext } from '../contract.ts'
 import type { NodeParts } from './parts.ts'
-
-/** How long a start waits for a renewal, so that a node that was off past the expiry is ready with a valid certificate. */
-const FIRST_CHECK_MS_MAX = 5_000
 
 /** Starts renewing and monitoring the node's certificates. Returns null in a worker, which only reloads them. */
 export async function startCertificates(
@@ -32,6 +29,6 @@ export async function startCertificates(
   const renewer = new CertificateRenewer({ signers, members, directory: renewalsDirectory(dataPath), wall, log })
   const monitor = new CertificateMonitor({ reloaders, renewer, wall, log })
   stops.push(async () => monitor.stop())
-  await within(clock, FIRST_CHECK_MS_MAX, monitor.check())
+  await monitor.catchUp()
   return monitor
 }

@@ -66,6 +66,7 @@ export function wireDoctor(parts: NodeParts, sources: Sources, stops: (() => Pro
       return [...sharedNotices(status()), ...messages.map((message) => warning('addresses', message))]
     },
     facts: async () => {
+      await sources.certificates?.catchUp()
       const members = cluster.memberList.withWorkers()
       const clusterId = cluster.underlay.cluster?.id ?? null
       const renewals = sources.certificates?.notices() ?? []

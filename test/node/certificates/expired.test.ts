@@ -43,7 +43,8 @@ test("local commands work after the certificate's end, and the node renews it on
     }
 
     renameSync(path('safe.pem'), path('tls-ca-key.pem'))
-    await node.restart('SIGKILL')
+    await node.kill()
+    await node.start()
     await node.logged(/Renewed the TLS certificate/)
     expect(Date.parse(new X509Certificate(readFileSync(path('tls-cert.pem'))).validTo)).toBeGreaterThan(Date.now())
   }))
