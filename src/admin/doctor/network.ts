@@ -26,7 +26,8 @@ export function networkFindings(nodes: readonly ExaminedNode[]): Finding[] {
   return groupsOf(paths, symptomOf).flatMap((alike) => {
     // A fault of one node shows on the paths from it and to it.
     const { from, to } = alike[0]
-    if ([from, to].some((node) => alike.every((path) => path.from === node || path.to === node))) return describe(alike)
+    if ([from, to].some((node) => alike.every((path) => path.from === node || path.to === node)))
+      return describe(alike, nodes)
     const byTarget = groupsOf(alike, (path) => path.to)
     const bySources = groupsOf(
       byTarget,
@@ -37,7 +38,7 @@ export function networkFindings(nodes: readonly ExaminedNode[]): Finding[] {
       bySources.map((groups) => groups.flat()),
       (group) => [sourcesOf(group), distinct(group.map((path) => path.to))].sort(),
     )
-    return bySides.map((groups) => describe(groups.flat()))
+    return bySides.map((groups) => describe(groups.flat(), nodes))
   })
 }
 
@@ -62,19 +63,25 @@ function symptomOf({ kind, isSpare, failed }: Path): unknown {
 }
 
 /** The text of the first path stands for the others, which differ only in their addresses. */
-function describe(paths: Path[]): Finding {
+function describe(paths: Path[], examined: readonly ExaminedNode[]): Finding {
   const { kind, isSpare, failed } = paths[0]!
   const subject = subjectOf(paths, kind === 'rejected' ? 'work with' : 'reach')
   const ports = kind === 'blocked' ? ` over ${failed.map(({ port }) => PORTS[port]).join(' and ')}` : ''
   const texts = distinct((kind === 'blocked' ? failed : failed.slice(0, 1)).map(({ message }) => message))
   const addresses = distinct(paths.map((path) => path.failed[0]!.address)).filter((each) => each !== failed[0]!.address)
   if (addresses.length > 0) texts.push(`The same applies to ${listed(addresses)}`)
-  if (kind === 'down' && failed[0]!.id !== '') texts.push('If it is not running, start it or decommission it')
+  if (kind === 'down' && failed[0]!.id !== '') texts.push(remedyForDown(failed[0]!, examined))
   if (kind === 'down' && isSpare)
     texts.push('If it is retired, remove it from cluster.seeds and run `flockmq config reload`')
   const message = [subject + ports, ...texts].join('. ')
   const nodes = paths.flatMap(({ from, to, failed: [first] }) => (first!.id === '' ? [from] : [from, to]))
   return finding(isSpare ? 'warning' : 'error', 'network', nodes, message)
+}
+
+function remedyForDown({ id, to }: PortCheck, nodes: readonly ExaminedNode[]): string {
+  const namesake = nodes.find((node) => node.name === to && node.id !== id && node.id !== '' && node.facts !== null)
+  if (namesake === undefined) return 'If it is not running, start it or decommission it'
+  return `Another ${to} runs at ${namesake.address}. If that is its rebuilt host, wait until it has replaced the old node. Otherwise start the old node, or decommission it by its id`
 }
 
 function subjectOf(paths: Path[], verb: string): string {

@@ -210,3 +210,12 @@ test.each<[string, Partial<CertificateFacts>, string[]]>([
     facts!.certificates = ['api', 'mqtt'].map((endpoint) => ({ endpoint, ...valid, ...change }))
   expect(linesOf(nodes)).toEqual(expected.map((text) => expect.stringContaining(text)))
 })
+
+test('a node that is down while its namesake runs may be under replacement', () => {
+  const nodes = cluster((_, to) => to === 'a')
+  nodes.push({ ...nodes[0]!, id: 'rebuilt', address: 'new:7946' })
+  Object.assign(nodes[0]!, { state: 'unreachable', facts: null })
+  expect(linesOf(nodes)).toEqual([
+    expect.stringContaining('Another a runs at new:7946. If that is its rebuilt host, wait'),
+  ])
+})

@@ -64,6 +64,19 @@ describe.skipIf(Network.unavailableReason() !== null)('doctor on separate hosts'
     const args = ['init', path('init'), '--tls', '--cluster', 'alpha,beta,gamma', '--json']
     init = JSON.parse((await runCli(args, { prefix: network.prefix(ALPHA) })).stdout)
     await Promise.all([ALPHA, BETA, GAMMA].map((host) => start(host)))
+    // The shared certificate has only the addresses of the host on which init ran.
+    const missing = [BETA, GAMMA].map((host) => network.address(host))
+    await expectFindings(
+      ALPHA,
+      0,
+      missing.map((address) => `the certificate lacks ${address}`),
+    )
+    await runCli([
+      'certs',
+      'renew',
+      path('init/tls-cert.pem'),
+      ...missing.flatMap((address) => ['--add-host', address]),
+    ])
     await expectFindings(ALPHA, 0, [])
   })
 
