@@ -135,7 +135,8 @@ function gossipResults(probe: GossipProbe, target: Target, { cluster, clusterId 
   if (responder !== null) {
     if (responder.clusterName !== cluster.name) return rejected('cluster-name')
     if (clusterId !== null && responder.clusterId !== '' && responder.clusterId !== clusterId) {
-      const remedy = 'empty the data directories of the unwanted one, which deletes its data, or correct cluster.seeds'
+      const remedy =
+        'back up the unwanted one, stop all its nodes, and start them with empty data directories and a seed in the other. To keep both, correct cluster.seeds'
       return rejected('other-cluster', `The node at ${address} is in a second cluster of the same name: ${remedy}`)
     }
     if (member !== undefined && responder.id !== member.id) return rejected('other-node')
