@@ -37,9 +37,15 @@ const REMEDIES: readonly Remedy[] = [
     name: 'add the address to the certificate',
     advice: /`flockmq certs renew \S+ --add-host/,
     async apply({ office }, hosts, message) {
-      const args = /`flockmq (.*?)`/.exec(message)![1]!.split(' ')
+      const [file, ...flags] = /`flockmq certs renew (.*?)`/.exec(message)![1]!.split(' ') as [string, ...string[]]
       for (const host of hosts) {
-        await (existsSync(host.path('tls-ca-key.pem')) ? host : office).ok(...args)
+        if (existsSync(host.path('tls-ca-key.pem'))) {
+          await host.ok('certs', 'renew', file, ...flags)
+        } else {
+          office.write('copy.pem', host.read(file))
+          await office.ok('certs', 'renew', 'copy.pem', ...flags)
+          host.write(file, office.read('copy.pem'))
+        }
         await command(host, 'config', 'reload')
       }
     },
