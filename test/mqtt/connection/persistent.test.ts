@@ -145,6 +145,7 @@ describe('feeds', () => {
       bytesMax: 1 << 20,
       isClient: true,
       isWindowStated: true,
+      keepAliveSeconds: 60,
     })
     expect(harness.inbox.feedOptions.get('p g')!.credit).toBe(7)
     expect(harness.inbox.feedOptions.get('q')!.credit).toBe(32_766)
