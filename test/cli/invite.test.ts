@@ -284,3 +284,10 @@ test('an invited node joins, and serves a client of the first node over TLS', as
   )
   expect(members).toMatchObject([{ state: 'alive' }, { state: 'alive' }])
 }, 120_000)
+
+test('the dead node that an invited one replaces is not among its seeds', async () => {
+  const dead = (name: string, last: number) => ({ name, state: 'dead', address: `198.51.100.${last}:7946` })
+  const inviter = { members: [ALPHA, dead('beta', 9), dead('gamma', 3)] }
+  const { beta } = await grow((await initialized())('flockmq.yml'), { inviter })
+  expect(beta.cluster.seeds).toEqual([ALPHA.address, '198.51.100.3:7946'])
+})

@@ -58,7 +58,9 @@ export async function planInvitation(
   }
   const name = loaded.origins.get('node.name') === '--set' ? loaded.config.node.name : host.slice(0, NAME_LENGTH_MAX)
   const warnings = checkVacancy(inviter, invitee, name)
-  const seeds = seedsOf(inviter, isLocal)
+  // The new node replaces a namesake, whose address would remain as an unreachable seed.
+  const members = inviter.members.filter((member) => member.name !== name)
+  const seeds = seedsOf({ ...inviter, members }, isLocal)
   const seedNames = isLocal ? [] : namesOf(inviter, seeds)
   const attachments = new Attachments()
   const hosts = [...new Set([host, ...addresses, ...tlsNames])]
