@@ -146,7 +146,7 @@ function exportRows({ parts, scope, position, add }: ExportStep, table: RecordTa
   return positionAt(next && `${next.tenant}\0${next.name}`)
 }
 
-/** Reports what the configuration has created and nobody has changed, and whether the users are as `flockmq init` leaves them. */
+/** Reports what the configuration has created and is unchanged, and whether the users are as `flockmq init` leaves them. */
 export async function reportFirstUser({ parts, report }: RestoreStep, nowMs: number): Promise<void> {
   const { records, firstUserKeys } = parts
   await records.sync()

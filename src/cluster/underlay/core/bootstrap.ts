@@ -554,8 +554,10 @@ export class ClusterBootstrap {
       for (const address of hello.known) this.#sendHello(address, 'wanted', now)
       return
     }
+    // A cluster that has lost its storage has no data to keep, and its remaining nodes report that themselves.
+    const bothHaveData = hello.referral !== 'storage-lost' && !this.isStorageLost(now)
     // Another cluster reaches an ephemeral port only by accident.
-    if (node.isSeed || node.name !== null || !this.#options.ephemeralPort)
+    if (bothHaveData && (node.isSeed || node.name !== null || !this.#options.ephemeralPort))
       setBounded(this.#foreignNodes, node.address, { node, lastSeenMs: now }, DISCOVERED_NODES_MAX)
     this.#report(other.id, { type: 'refused-cluster', clusterId: other.id, address: hello.address }, now)
   }
