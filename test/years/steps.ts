@@ -1,8 +1,10 @@
 /** What the operator does in each kind of step, with the commands of the manual. */
+
 import { randomBytes, X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { DAY_MS, type Host } from '../support/hosts.ts'
+import { until } from '../support/wait.ts'
 import type { Kind } from './plan.ts'
 import { command, FILTERS, QUEUE_LIMIT, type Site } from './site.ts'
 
@@ -46,7 +48,8 @@ export const STEPS: Record<Kind, (context: StepContext) => Promise<unknown>> = {
     await keepEdits(site, [other, inviter])
     await host.wipe('everything')
     host.renumber()
-    await inviter.status(/2 alive/)
+    // `invite` refuses the name of a node that is only suspect.
+    await until(`${host.name} is dead`, async () => /\bdead\b/.test((await inviter.run('members')).stdout))
     await invite(site, host, inviter)
   },
 

@@ -118,7 +118,10 @@ function checkVacancy({ loaded, members, addresses: own }: Inviter, invitee: Inv
   const { host, addresses, portOffset } = invitee
   const isRunning = ({ state }: { state: string }) => state === 'alive' || state === 'suspect'
   const namesakes = members.filter((member) => member.name.toLowerCase() === name.toLowerCase())
-  if (namesakes.some(isRunning)) throw usageError(`The cluster already has a node named ${name}: choose another name`)
+  if (namesakes.some(isRunning))
+    throw usageError(
+      `The cluster already has a node named ${name}: choose another name. To replace it, stop it and wait until \`flockmq members\` shows that it is down`,
+    )
   if (portOffset === null && addresses.some(isLoopback)) {
     throw usageError(`${host} is this machine: for a second node here, pass --local 10`)
   }
