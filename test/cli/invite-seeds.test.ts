@@ -23,7 +23,7 @@ test.each([
   [null, 'default', 'no configuration file'],
   ['missing/flockmq.yml', '--set', 'a flag or a variable'],
   ['missing/flockmq.yml', 'file', 'cannot write'],
-])('the operator is told what to add if the file is %s and the seeds come from %s', (file, source, cause) => {
+])('a warning names the seeds to add if the file is %s and the seeds come from %s', (file, source, cause) => {
   expect(addOwnSeeds(file, source, ['b:1'])).toMatch(new RegExp(`${cause}.*Add b:1 to this node's cluster.seeds`))
 })
 
