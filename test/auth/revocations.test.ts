@@ -255,6 +255,10 @@ test('a revoked root ends all below it, even where only an intermediate is liste
   ]
   await cli('certs', 'revoke', root.ca.cert)
   for (const client of clients) await client.expectError(0x87)
+  // The command goes to n1, which learns of the listener of n2 by gossip.
+  await until(async () =>
+    expect((await cli('certs', 'revoke', root.ca.cert)).text).toMatch(/listener "proxy".* remove the CA at the proxy/),
+  )
   expect(await (await call('GET', '/revocations')).text()).toContain('remove the CA at the proxy')
 })
 

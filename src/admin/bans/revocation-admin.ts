@@ -21,8 +21,8 @@ export interface RevocationAdminOptions {
   clock: Clock
   /** Rejects unless every node enforces revocations. */
   requireGate(): Promise<void>
-  /** The names of this node's listeners that take client certificates from a proxy. */
-  proxied: readonly string[]
+  /** The names of the listeners that take client certificates from a proxy, on any node. */
+  proxied(): readonly string[]
 }
 
 const PROXY_LIMITS = {
@@ -98,9 +98,9 @@ export class RevocationAdmin {
 
   #infoOf({ issuerKey, ...rest }: Revocation): RevocationInfo {
     const kind = issuerKey === null ? 'key' : 'issuer'
-    const warnings = this.#options.proxied.map(
-      (name) => `a proxy ends TLS for listener "${name}": ${PROXY_LIMITS[kind]}`,
-    )
+    const warnings = this.#options
+      .proxied()
+      .map((name) => `a proxy ends TLS for listener "${name}": ${PROXY_LIMITS[kind]}`)
     return withWarnings({ kind, ...rest } as const, warnings)
   }
 }

@@ -11,6 +11,10 @@ import type { Listener } from '../../mqtt/listener/contract.ts'
 import { HiddenAddresses } from '../hidden-addresses.ts'
 import type { NodeParts } from './parts.ts'
 
+/** Starts the gossip key of a listener that takes client certificates from a proxy. Its name follows. */
+const PROXIED_PREFIX = 'proxied-certificates/'
+const NAME_LENGTH_MAX = 64
+
 /** Returns the routes for bans and revocations. */
 export function wireBans(parts: NodeParts, bans: BanList, listening: readonly Listener[]): ApiRoute[] {
   const { records, metaRanges, meta } = parts.ranges
@@ -18,6 +22,9 @@ export function wireBans(parts: NodeParts, bans: BanList, listening: readonly Li
   const hidden = new HiddenAddresses(parts)
   const gates = new MetaSettings({ meta: metaRanges, local: meta }, parts.clock)
   const listeners = listening.map(({ name, trust }) => ({ name, trust, tls: parts.config.mqtt.listeners[name]!.tls }))
+  const { keys } = parts.cluster.overlay
+  for (const { name, tls } of listeners)
+    if (tls.fromProxy !== 'off') keys.set(PROXIED_PREFIX + name.slice(0, NAME_LENGTH_MAX), Uint8Array.of(1))
   const revocations = new RevocationAdmin({
     records,
     clock,
@@ -26,7 +33,7 @@ export function wireBans(parts: NodeParts, bans: BanList, listening: readonly Li
         REVOCATIONS_GATE,
         'Cannot revoke yet, so use `flockmq bans add certificate FILE --all-tenants`',
       ),
-    proxied: listeners.filter(({ tls }) => tls.fromProxy !== 'off').map(({ name }) => name),
+    proxied: () => [...new Set(keys.entries(PROXIED_PREFIX).map(({ key }) => key.slice(PROXIED_PREFIX.length)))].sort(),
   })
   return [
     ...banRoutes(new BanAdmin(records, bans, clock, (networks) => hidden.warnings(networks))),
