@@ -373,8 +373,8 @@ plugins:
     #beyondLoopback: false
   # Options of `auth: 'builtin'`.
   authBuiltin:
-    # A user that is created once per cluster, at the first start. Later changes here have no effect, and a
-    # deleted user stays deleted.
+    # A user that is created at the first start of a cluster. An edit here sets its password, or creates it if
+    # it is missing. An unchanged file undoes no command.
     firstUser:
       # Login name: NAME or TENANT/NAME. If unset: no user is created.
       #name:

@@ -50,8 +50,9 @@ export const PLUGIN_OPTIONS = {
     options: {
       firstUser: {
         type: 'group',
+        reload: 'always',
         sentence:
-          'A user that is created once per cluster, at the first start. Later changes here have no effect, and a deleted user stays deleted.',
+          'A user that is created at the first start of a cluster. An edit here sets its password, or creates it if it is missing. An unchanged file undoes no command.',
         options: {
           name: {
             type: 'string',

@@ -7,7 +7,6 @@ import { type Api, type ApiOptions, startApi } from '../api/index.ts'
 import { clusterRoutes } from '../api/v1/cluster.ts'
 import { configRoutes } from '../api/v1/config.ts'
 import { rebalanceRoutes } from '../api/v1/rebalance.ts'
-import { FirstUser } from '../auth/builtin/first-user.ts'
 import { BanList } from '../auth/index.ts'
 import type { AuditSink } from '../base/audit.ts'
 import { civilClock } from '../base/civil-time.ts'
@@ -17,7 +16,6 @@ import { type Health, type HealthReason, healthFrom, STANDBY_PART } from '../bas
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { hasMatchingRole } from '../cluster/roles.ts'
-import { usesAuth } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
 import { type MqttParts, MqttServer, NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Listener } from '../mqtt/listener/contract.ts'
@@ -61,6 +59,7 @@ import { startCertificates } from './wiring/certificates.ts'
 import { followClaim } from './wiring/claim.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
 import { wireDoctor } from './wiring/doctor.ts'
+import { startFirstUser } from './wiring/first-user.ts'
 import { evictWhenSlow } from './wiring/maintenance.ts'
 import { explainRemoval, followRegistry, openReplacement } from './wiring/members.ts'
 import { startMonitor } from './wiring/monitor.ts'
@@ -75,7 +74,6 @@ import { startMetrics } from './wiring/telemetry.ts'
 import { startPrefixCheck } from './wiring/tenants.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
 import { startTrustDigests } from './wiring/trust.ts'
-import { limitsGateOf } from './wiring/users.ts'
 import { startVerifiers } from './wiring/verifiers.ts'
 import { type NodeWorkers, openWorkers, workerControl } from './wiring/workers.ts'
 import { NodeMetrics } from './workers/metrics.ts'
@@ -251,7 +249,7 @@ async function serve(
     const msMax = budget.msFor('clients')
     await Promise.all([mqtt?.stop(msMax), workers?.stop(msMax)])
   })
-  const certificates = await startCertificates(parts, context, stops)
+  const certificates = await startCertificates(parts, context, connectors, stops)
   workers?.start()
   plugins.serve(brokerAccess(services.parts, clock))
 
@@ -378,13 +376,13 @@ async function applyConfiguration(
   await settings.apply(config)
   for (const each of configurations) each.apply(config, context.configSource?.initial.ambiguous)
   // The listeners open afterwards, so that no early publish or login is refused while there is a quorum.
-  await Promise.all([
+  const [firstUser] = await Promise.all([
+    startFirstUser(serving, stops),
     ...configurations.map((each) => each.applied(CONFIGURED_MS_MAX)),
-    createFirstUser(core, stops),
     startPrefixCheck(serving, stops, CONFIGURED_MS_MAX),
   ])
   pending.enforce()
-  return configured
+  return { ...configured, firstUser }
 }
 
 /** Puts the engine that replaces the damaged records of a last copy between the store and the disk. */
@@ -434,20 +432,6 @@ function connectPlugins(plugins: Assembly['plugins'], ranges: RangeNode, log: Lo
   followRecords(ranges.meta, plugins.settings, log)
   ranges.clusterSettings.shareTenantsWith(plugins.settings)
   plugins.attachRecords(ranges.records)
-}
-
-/** Creates the initial user account that the configuration defines. This happens only once in the life of a cluster. */
-async function createFirstUser({ config, context, ranges, clock }: NodeCore, stops: Assembly['stops']): Promise<void> {
-  if (!usesAuth(config, 'builtin')) return
-  const { authBuiltin, tenantFromUser } = config.plugins
-  const firstUser = new FirstUser(
-    { ...authBuiltin.firstUser, tenantFromUser, requireLimitsGate: limitsGateOf({ ranges, clock }) },
-    ranges.records,
-    civilClock(clock),
-    context.log,
-  )
-  stops.push(async () => firstUser.stop())
-  await firstUser.start(CONFIGURED_MS_MAX)
 }
 
 /** Opens this node's store of range replicas and connects it to the cluster. */

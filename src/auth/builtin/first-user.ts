@@ -1,6 +1,7 @@
 /**
  * Creates the user that the configuration names, once in the life of a cluster. A marker record is written atomically
- * with the user and is never deleted, so the user does not come back after its deletion.
+ * with the user and is never deleted, so the user does not come back after its deletion. Only an edit of the
+ * configuration changes it again: see {@link editFirstUser}.
  */
 import { type Clock, within } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
@@ -8,7 +9,7 @@ import type { Logger } from '../../base/logging.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
 import { userNameReader } from '../identity.ts'
-import { encodeRole, encodeUser } from './records.ts'
+import { decodeUser, encodeRole, encodeUser } from './records.ts'
 
 export interface FirstUserOptions {
   /** The name of the user to create in a new cluster, as `NAME` or `TENANT/NAME`. If null, no user is created. */
@@ -23,6 +24,7 @@ export interface FirstUserOptions {
 }
 
 export const FIRST_USER_MARKER: RecordKey = { table: 'markers', tenant: '', name: 'first-user' }
+const MARKER_WRITE: RecordWrite = { ...FIRST_USER_MARKER, value: Buffer.from('{}'), expected: 0 }
 const RETRY_MS = 100
 /** At 500 messages a second, this queue holds half an hour. */
 const BACKEND_LIMITS = { queueMessagesMax: 1_000_000, queueBytesMax: 1024 ** 3 }
@@ -128,16 +130,43 @@ export class FirstUser {
   }
 
   async #create(name: string): Promise<void> {
-    const marker: RecordWrite = { ...FIRST_USER_MARKER, value: Buffer.from('{}'), expected: 0 }
     const user = userWrite(name, this.#options, Math.floor(this.#clock.now()))
     const roles = roleWrites(user.tenant, this.#options).filter((role) => this.#records.get(role) === null)
     if (roles.length > 0) await this.#options.requireLimitsGate?.()
-    const { conflicts } = await this.#records.write([marker, { ...user, expected: 0 }, ...roles])
+    const { conflicts } = await this.#records.write([MARKER_WRITE, { ...user, expected: 0 }, ...roles])
     if (conflicts.length === 0) this.#log.info({ user: user.name, tenant: user.tenant }, 'Created the first user')
     // The configured initial user already exists, so leave it unchanged. Store only the marker that records its
     // creation. The marker keeps the user from being created again after an operator deletes it.
-    else if (!conflicts.includes(0)) await this.#records.write([marker])
+    else if (!conflicts.includes(0)) await this.#records.write([MARKER_WRITE])
   }
+}
+
+/**
+ * Applies edited options. An existing user gets the password and keeps everything else. A missing user or role is
+ * created. Returns false after a conflict with another write.
+ */
+export async function editFirstUser(
+  records: RecordStore,
+  options: FirstUserOptions,
+  edited: { user: boolean; role: boolean },
+  nowMs: number,
+): Promise<boolean> {
+  const { name, passwordHash } = options
+  if (name === null) return true
+  await records.sync()
+  const isFirst = records.get(FIRST_USER_MARKER) === null
+  const created = userWrite(name, options, nowMs)
+  const roles = edited.role || isFirst ? roleWrites(created.tenant, options) : []
+  const writes: RecordWrite[] = roles.flatMap((role) => (records.get(role) === null ? { ...role, expected: 0 } : []))
+  if (writes.length > 0) await options.requireLimitsGate?.()
+  if (isFirst) writes.push(MARKER_WRITE)
+  const stored = records.get(created)
+  if (stored === null) {
+    if (edited.user || isFirst) writes.push({ ...created, expected: 0 })
+  } else if (edited.user && decodeUser(stored).passwordHash !== passwordHash) {
+    writes.push({ ...encodeUser({ ...decodeUser(stored), passwordHash }), expected: stored.version })
+  }
+  return writes.length === 0 || (await records.write(writes)).conflicts.length === 0
 }
 
 function userWrite(login: string, { passwordHash, tenantFromUser }: FirstUserOptions, createdMs: number): RecordWrite {

@@ -75,7 +75,7 @@ export function configText(
     'tenants.default.overlappingSubscriptions': 'Sends one copy per subscription identifier, as Node-RED needs.',
     'tenants.default.queueOrderedGroups': 'Keeps an ordered group of clean sessions in order when its members change.',
     'tenants.default.groupRequireAcks': 'New declared groups keep each job until a worker has acknowledged it.',
-    'plugins.authBuiltin.firstUser': 'Created once, at the first start. From then on, use `flockmq users`.',
+    'plugins.authBuiltin.firstUser': 'Created at the first start. Change it here, or with `flockmq users`.',
     'plugins.authBuiltin.firstUser.backendRole': 'A role that allows #, with a queue of a million messages or 1 GiB.',
   }
   for (const [key, comment] of Object.entries(comments)) addComment(document, key.split('.'), comment)

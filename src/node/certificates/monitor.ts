@@ -7,6 +7,8 @@ import type { CertificateReloader } from '../../mqtt/listener/certificate-reload
 import type { Credentials } from '../../mqtt/listener/certificates.ts'
 import { type OwnCertificate, ownCertificateIn } from '../../mqtt/listener/stored-renewals.ts'
 import type { Notice } from '../../rpc/generated/doctor.ts'
+import type { CertificateHolders } from './holders.ts'
+import { OutgoingCertificates, type OutgoingExpiry, type OutgoingTls } from './outgoing.ts'
 import { type CertificateRenewer, isDue, NO_CA_KEY } from './renewer.ts'
 
 const CHECK_MS = 10_000
@@ -16,6 +18,9 @@ const LOG_EVERY_MS = 86_400_000
 export interface MonitorParts {
   /** The node's TLS endpoints, by the configuration key above their `tls`. */
   reloaders: ReadonlyMap<string, CertificateReloader>
+  /** The outgoing connections that the operator has defined. Their certificates are reported, but not renewed. */
+  outgoing(): readonly OutgoingTls[]
+  holders: Pick<CertificateHolders, 'publish'>
   renewer: CertificateRenewer
   /** The machine's own clock. */
   wall: Clock
@@ -26,6 +31,8 @@ export interface MonitorParts {
 export class CertificateMonitor {
   readonly #parts: MonitorParts
   readonly #parsed = new WeakMap<Credentials, OwnCertificate | null>()
+  readonly #outgoing = new OutgoingCertificates()
+  #outgoingExpiries: readonly OutgoingExpiry[] = []
   /** Why the last renewal failed, by the path of the certificate. */
   #failures = new Map<string, string>()
   /** When each current problem was last logged. */
@@ -41,7 +48,7 @@ export class CertificateMonitor {
   /** Checks the certificates now, and then periodically until {@link stop}. */
   check(): Promise<void> {
     this.#cancel()
-    this.#checking ??= this.#renewDue().finally(() => {
+    this.#checking ??= this.#checkAll().finally(() => {
       this.#checking = null
       if (this.#isStopped) return
       this.#logDaily()
@@ -61,13 +68,17 @@ export class CertificateMonitor {
   }
 
   health(): HealthReason[] {
-    return [...this.#parts.reloaders].flatMap(([endpoint, reloader]) =>
-      reloader.current.expiries.flatMap((expiry) => {
-        const problem = this.#problemOf(reloader, expiry)
-        const key = `${endpoint}.tls.${expiry.option}`
-        return problem === null ? [] : { part: `${CERTIFICATE_PART} ${key}`, message: `${key}: ${problem}` }
-      }),
+    const reasonsOf = (endpoint: string, expiry: Expiry, path: string, failure?: string): HealthReason[] => {
+      const problem = this.#problemOf(expiry, path, failure)
+      const key = `${endpoint}.tls.${expiry.option}`
+      return problem === null ? [] : [{ part: `${CERTIFICATE_PART} ${key}`, message: `${key}: ${problem}` }]
+    }
+    const served = [...this.#parts.reloaders].flatMap(([endpoint, reloader]) =>
+      reloader.current.expiries.flatMap((each) =>
+        reasonsOf(endpoint, each, reloader.files.cert!, this.#failureOf(reloader)),
+      ),
     )
+    return [...served, ...this.#outgoingExpiries.flatMap((each) => reasonsOf(each.endpoint, each, each.path))]
   }
 
   /** Reports the renewals that fail or will fail, long before they affect the node's health. */
@@ -75,7 +86,7 @@ export class CertificateMonitor {
     const { reloaders, renewer } = this.#parts
     const notices = Array.from(reloaders, async ([endpoint, reloader]) => {
       const own = this.#ownOf(reloader)
-      if (own === null || this.#problemOf(reloader, reloader.current.expiries[0]!) !== null) return []
+      if (own === null || this.#problemOf(reloader.current.expiries[0]!, reloader.files.cert!) !== null) return []
       const failure = this.#failureOf(reloader)
       if (failure === undefined && !(await renewer.isKeyMissing(own))) return []
       const problem =
@@ -89,6 +100,14 @@ export class CertificateMonitor {
     return (await Promise.all(notices)).flat()
   }
 
+  async #checkAll(): Promise<void> {
+    const { reloaders, holders, outgoing } = this.#parts
+    if (this.#isStopped) return
+    holders.publish([...reloaders.values()].flatMap((each) => this.#ownOf(each) ?? []))
+    await this.#renewDue()
+    this.#outgoingExpiries = await this.#outgoing.read(outgoing())
+  }
+
   async #renewDue(): Promise<void> {
     const { reloaders, renewer } = this.#parts
     const due = [...reloaders.values()].filter((each) => this.#isDue(each))
@@ -100,7 +119,7 @@ export class CertificateMonitor {
     for (const reloader of due) await reloader.refresh(reloader.files)
   }
 
-  #problemOf(reloader: CertificateReloader, expiry: Expiry): string | null {
+  #problemOf(expiry: Expiry, path: string, failure?: string): string | null {
     const nowMs = this.#parts.wall.now()
     const { caName, startMs, endMs } = expiry
     const isEarly = caName === null && nowMs < startMs
@@ -111,10 +130,9 @@ export class CertificateMonitor {
     if (caName !== null) {
       return `the CA "${caName}" ${state}: replace it and the certificates that it has issued, or remove it from the file if it is unused`
     }
-    const failure = this.#failureOf(reloader)
     if (failure !== undefined) return `the certificate ${state}, and cannot be renewed: ${failure}`
     if (isEarly) return `the certificate ${state}: correct the clock, or replace the certificate`
-    return `the certificate ${state}: put a new one into "${reloader.files.cert}"; see docs/certificates.md#renewing-certificates`
+    return `the certificate ${state}: put a new one into "${path}"; see docs/certificates.md#renewing-certificates`
   }
 
   #logDaily(): void {

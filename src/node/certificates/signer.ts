@@ -12,6 +12,7 @@ import type { Member } from '../../cluster/member-list.ts'
 import { type OwnCertificate, ownCertificateIn } from '../../mqtt/listener/stored-renewals.ts'
 import * as rpc from '../../rpc/generated/certificates.ts'
 import type { ServiceDefinition } from '../../rpc/index.ts'
+import type { CertificateHolders } from './holders.ts'
 
 export const CERTIFICATES_SERVICE: ServiceDefinition<rpc.CertificatesRpc> = {
   proto: rpc.CERTIFICATES_PROTO,
@@ -32,6 +33,9 @@ export interface SignerParts {
   /** The paths of this node's certificates. A CA's key is beside one of them, in a file `*ca-key.pem`. */
   certificateFiles(): string[]
   members(): readonly Pick<Member, 'id' | 'name' | 'state' | 'self'>[]
+  /** Whether a node is decommissioned. Gossip may still show it as alive. */
+  isRemoved(node: NodeId): boolean
+  holders: Pick<CertificateHolders, 'isServedBy'>
   /** How far a node's wall clock is known to be ahead of this one's. */
   clockAheadMs(node: NodeId): number
   wall: Pick<Clock, 'now'>
@@ -51,14 +55,18 @@ export class CertificateSigner implements rpc.CertificatesRpc {
   }
 
   async renewCertificate({ chain, node, nowMs }: rpc.RenewCertificateRequest): Promise<rpc.RenewCertificateResponse> {
-    const { members, wall, log } = this.#parts
+    const { members, isRemoved, holders, wall, log } = this.#parts
     const member = members().find(({ id, state }) => id === node && state !== 'left')
-    if (member === undefined)
+    if (member === undefined || isRemoved(member.id))
       throw new BrokerError('NOT_AUTHORIZED', 'it signs only for current members of its cluster')
     this.#checkClock(nowMs)
     const own = parseChain(chain)
     const key = await this.#findKey(own)
     if (key === null) throw new BrokerError('NOT_FOUND', "it does not have the CA's key")
+    if (!(await holders.isServedBy(member.id, own))) {
+      const message = `node ${member.name} is not known to serve a certificate with this key and these names`
+      throw new BrokerError('NOT_AUTHORIZED', message)
+    }
     const { renew } = await import('../../admin/pki/issue.ts')
     const { leaf, ca } = own
     // A lifetime that the CA's end has cut short, under a wrong clock, is not passed on.

@@ -1,7 +1,7 @@
 import { ApiPublisher } from '../../admin/messages/publisher.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { systemRandom } from '../../base/clock.ts'
-import type { NodeId } from '../../base/ids.ts'
+import { DEFAULT_TENANT, type NodeId } from '../../base/ids.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import { kindOf } from '../../connectors/kinds.ts'
@@ -10,6 +10,7 @@ import { probe } from '../../connectors/probe.ts'
 import { InboxConnectorQueues } from '../../connectors/queue/index.ts'
 import { startRunner } from '../../connectors/runner/index.ts'
 import type { ServiceConfiguration } from '../../services/descriptor.ts'
+import type { OutgoingTls } from '../certificates/outgoing.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import { httpEnvironment } from '../http-environment.ts'
 import { wireRestore } from './backup.ts'
@@ -25,6 +26,8 @@ export interface NodeConnectors {
    */
   routes: ApiRoute[]
   metrics: MetricSource
+  /** The TLS options of the connectors that are not paused. A tenant's token cannot define or resume one. */
+  outgoingTls(): OutgoingTls[]
   /**
    * Stops the connectors. Call it after the clients have disconnected, so that their last events are queued, but before
    * the node's services stop.
@@ -81,7 +84,12 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
     await queues.close(msMax)
   }
   const configuration = configurationOf(manager)
-  return { manager, configuration, routes: [...routes, ...wireRestore(parts, control)], metrics, close }
+  const outgoingTls = (): OutgoingTls[] =>
+    control.known().flatMap(({ tenant, name, paused, definition }) => {
+      const endpoint = `connectors.${tenant === DEFAULT_TENANT ? name : `${tenant}/${name}`}`
+      return paused ? [] : { endpoint, tls: definition.tls as OutgoingTls['tls'] }
+    })
+  return { manager, configuration, outgoingTls, routes: [...routes, ...wireRestore(parts, control)], metrics, close }
 }
 
 function configurationOf(manager: ConnectorManager): ServiceConfiguration {

@@ -16,6 +16,7 @@ import { reportOf } from '../settings/report.ts'
 import type { StoredSettings } from '../settings/stored-settings.ts'
 import type { WorkerPool } from '../workers/pool.ts'
 import type { NodeConnectors } from './connectors.ts'
+import type { ConfiguredFirstUser } from './first-user.ts'
 import type { NodeParts } from './parts.ts'
 
 /** The parts of a node that store the definitions of its configuration file in the cluster. */
@@ -23,6 +24,7 @@ export interface FollowedConfiguration {
   configurations: readonly ServiceConfiguration[]
   pending: PendingDefinitions
   settings: StoredSettings
+  firstUser: ConfiguredFirstUser | null
 }
 
 export interface ReloadParts {
@@ -59,6 +61,7 @@ export function createReloader(parts: ReloadParts): ConfigReloader {
   const warnings = (before: Config, after: Config) => [
     ...configurations.flatMap((each) => each.warnings(before, after)),
     ...(configured?.settings.warnings() ?? []),
+    ...(configured?.firstUser?.warnings(before) ?? []),
     ...(configured?.pending.notices ?? []),
     ...parts.listening.flatMap(({ trust }) => trust?.warning ?? []),
   ]
@@ -74,7 +77,7 @@ export function followConfiguration(
   { services, ranges, workers, clock }: Omit<NodeParts, 'mqtt'>,
   connectors: NodeConnectors,
   settings: StoredSettings,
-): FollowedConfiguration {
+): Omit<FollowedConfiguration, 'firstUser'> {
   const configurations = [connectors, ...services.running].flatMap(({ configuration }) => configuration ?? [])
   const pending = new PendingDefinitions({
     configurations,
@@ -110,7 +113,7 @@ async function apply(
   plugins.settings.configure(config.tenants)
   parts.ranges.clusterSettings.publish(reportOf({ config, hidden }))
   mqtt?.setLimits(mqttOptions(config))
-  await configured?.settings.apply(config)
+  await Promise.all([configured?.settings.apply(config), configured?.firstUser?.apply(config)])
   for (const each of configured?.configurations ?? []) each.apply(config, ambiguous)
 
   const files: string[] = []

@@ -10,7 +10,9 @@ import type { NodeId } from '../../../src/base/ids.ts'
 import * as atomicFile from '../../../src/base/io/atomic-file.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { CertificateReloader } from '../../../src/mqtt/listener/certificate-reloader.ts'
+import { CertificateHolders } from '../../../src/node/certificates/holders.ts'
 import { CertificateMonitor } from '../../../src/node/certificates/monitor.ts'
+import type { OutgoingTls } from '../../../src/node/certificates/outgoing.ts'
 import { CertificateRenewer, type RenewerParts } from '../../../src/node/certificates/renewer.ts'
 import { CertificateSigner } from '../../../src/node/certificates/signer.ts'
 import { recordingLogger, temporaryFolder } from '../../plugin/helpers.ts'
@@ -24,6 +26,8 @@ interface Peer extends Pick<Member, 'id' | 'name' | 'state'> {
   /** The node's clock, in days since its certificate was issued. */
   day: number
   signer: CertificateSigner
+  gossip: Map<string, Uint8Array>
+  isRemoved?: boolean
 }
 
 /** The first node of `cluster` gets the CA's key. Each trusts a copy of its own file, as with `rpc.tls` of 0.5.0. */
@@ -41,8 +45,26 @@ async function addNode(cluster: Peer[], { ca = authority, days = 823 } = {}) {
   const peerOf = (id: NodeId) => cluster.find((each) => each.id === id)!
   const members = () => cluster.map((each) => ({ self: each === peer, ...each }))
   const clockAheadMs = (id: NodeId) => (peerOf(id).day - peer.day) * DAY_MS
-  const signer = new CertificateSigner({ certificateFiles: () => [files.cert], members, clockAheadMs, wall, log })
-  const peer: Peer = { id: name as NodeId, name, state: 'alive', day: 0, signer }
+  const holders = new CertificateHolders(
+    {
+      set: (key, value) => void peer.gossip.set(key, value),
+      delete: (key) => void peer.gossip.delete(key),
+      get: (id, key) => peerOf(id).gossip.get(key) ?? null,
+      watch: () => () => {},
+    },
+    { ...systemClock, after: (_ms, callback) => systemClock.after(0, callback) },
+  )
+  const isRemoved = (id: NodeId) => peerOf(id).isRemoved === true
+  const signer = new CertificateSigner({
+    certificateFiles: () => [files.cert],
+    holders,
+    isRemoved,
+    members,
+    clockAheadMs,
+    wall,
+    log,
+  })
+  const peer: Peer = { id: name as NodeId, name, state: 'alive', day: 0, signer, gossip: new Map() }
   cluster.push(peer)
   const down = { checkCaKey: () => Promise.reject(new Error('it is dead')) }
   const on = (id: NodeId) => (peerOf(id).state === 'dead' ? down : peerOf(id).signer)
@@ -56,7 +78,8 @@ async function addNode(cluster: Peer[], { ca = authority, days = 823 } = {}) {
   }
   await restart()
   const renewer = new CertificateRenewer({ signers, members, directory: renewals, wall, log })
-  const monitor = new CertificateMonitor({ reloaders, renewer, wall, log })
+  const outgoing: OutgoingTls[] = []
+  const monitor = new CertificateMonitor({ reloaders, holders, outgoing: () => outgoing, renewer, wall, log })
   const served = () => new X509Certificate(reloaders.get('api')!.current.cert)
   /** Sets all clocks, or only this one, and checks. Returns the day on which the certificate in use ends. */
   const checkOn = async (day: number, clocks = cluster) => {
@@ -69,7 +92,7 @@ async function addNode(cluster: Peer[], { ca = authority, days = 823 } = {}) {
       .health()
       .map(({ message }) => message)
       .join('\n')
-  return { peer, path, issued, log, monitor, restart, served, checkOn, problems }
+  return { peer, outgoing, path, issued, log, monitor, restart, served, checkOn, problems }
 }
 
 async function twoNodes() {
@@ -163,6 +186,39 @@ test("only a member's certificate from the servers' CA is signed", async () => {
   }
   second.peer.state = 'left'
   for (const node of ['n2', 'n3']) await expect(request(second.issued.cert, node)).rejects.toThrow('current members')
+})
+
+test('a member gets only the certificate that it serves, and none once it is removed', async () => {
+  const [first, second] = await twoNodes()
+  for (const node of [first, second]) await node.checkOn(0)
+  const request = (chain: string) => first.peer.signer.renewCertificate({ chain, node: 'n2', nowMs: START_MS })
+  const otherKey = await issueServer(authority, ['n2', '10.0.0.1', '::1'])
+  const moreNames = await renew(authority, second.issued.cert, { addHosts: ['other'] })
+  for (const chain of [first.issued.cert, otherKey.cert, moreNames])
+    await expect(request(chain)).rejects.toThrow('n2 is not known to serve')
+  expect((await request(second.issued.cert)).certificate).toContain('BEGIN CERTIFICATE')
+  second.peer.isRemoved = true
+  await expect(request(second.issued.cert)).rejects.toThrow('current members')
+})
+
+test('the certificate and the last CA of an outgoing connection degrade the node until they are replaced', async () => {
+  const node = await addNode([])
+  const validity = { days: 89, nowMs: START_MS }
+  const tls = { cert: node.path('client.pem'), ca: node.path('remote.pem'), verify: true }
+  const remote = await createAuthority('devices', validity)
+  writeFileSync(tls.cert, (await issueServer(foreign, ['client'], validity)).cert)
+  writeFileSync(tls.ca, remote.cert)
+  const unusable = { ...tls, cert: node.path('missing.pem'), verify: false }
+  node.outgoing.push({ endpoint: 'connectors.other', tls: unusable }, { endpoint: 'connectors.cloud', tls })
+  await node.checkOn(70)
+  expect(node.problems()).toBe('')
+  await node.checkOn(80)
+  expect(node.problems()).toMatch(/^connectors.cloud.tls.cert: .* expires at .*client.pem.*\nconnectors.cloud.tls.ca: /)
+  expect(node.log.lines.filter(({ message }) => message.includes('expires soon'))).toHaveLength(2)
+  writeFileSync(tls.cert, (await issueServer(foreign, ['client'])).cert)
+  writeFileSync(tls.ca, foreign.cert + remote.cert)
+  await node.checkOn(80)
+  expect(node.problems()).toBe('')
 })
 
 test.each([

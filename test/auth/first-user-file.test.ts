@@ -1,0 +1,97 @@
+import { expect, onTestFinished, test } from 'vitest'
+import { FirstUser, type FirstUserOptions } from '../../src/auth/builtin/first-user.ts'
+import { decodeUser, encodeUser, type User } from '../../src/auth/builtin/records.ts'
+import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
+import { systemClock as clock } from '../../src/base/clock.ts'
+import type { Gate } from '../../src/base/feature-gates.ts'
+import { silentLogger as log } from '../../src/base/logging.ts'
+import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
+import { sectionOf, valuesInForce } from '../../src/kv/files/records.ts'
+import { FIRST_USER_KIND, FirstUserFile } from '../../src/node/settings/first-user-file.ts'
+import { FakeCluster } from '../connectors/manager/cluster.ts'
+import { MemoryRecords } from '../support/memory-records.ts'
+import { until } from '../support/wait.ts'
+
+const KEY = { table: 'users', tenant: 'default', name: 'admin' } as const
+const WAIT_MS = 30_000
+const fileWith = async (password: string) => ({
+  name: 'admin',
+  passwordHash: await hashPasswordForMosquitto(password, 101),
+})
+const [OLD, NEW, OTHER] = [await fileWith('old'), await fileWith('new'), await fileWith('other')]
+const NONE = { name: null, passwordHash: null }
+
+function setUp(closed: Gate[] = []) {
+  const [cluster, records] = [new FakeCluster(closed), new MemoryRecords()]
+  const nodes = new Map<string, FirstUserFile>()
+  const start = async (self: string, options: FirstUserOptions) => {
+    nodes.get(self)?.stop()
+    const creator = new FirstUser(options, records, clock, log)
+    await creator.start(WAIT_MS)
+    creator.stop()
+    const meta = new MetaSettings(cluster, clock)
+    const file = new FirstUserFile({ records, meta, local: cluster.local, self, clock, log })
+    onTestFinished(() => file.stop())
+    nodes.set(self, file)
+    await file.apply(options, WAIT_MS)
+    return file
+  }
+  const user = () => records.get(KEY) && decodeUser(records.get(KEY)!)
+  const change = (fields: Partial<User>) => records.write([encodeUser({ ...user()!, ...fields })])
+  return { cluster, records, start, user, change, remove: () => records.write([{ ...KEY, value: null }]) }
+}
+
+test('an edit sets the password once, and neither an old file nor the same edit elsewhere undoes a command', async () => {
+  const { cluster, start, user, change } = setUp()
+  for (const node of 'ab') await start(node, OLD)
+  await change({ roles: ['reader'], disabled: true })
+  await start('a', NEW)
+  for (const node of ['b', 'rebuilt', 'rebuilt']) await start(node, OLD)
+  expect(user()).toMatchObject({ ...NEW, roles: ['reader'], disabled: true })
+  expect(valuesInForce(cluster.state)).toMatchObject([{ value: null, origin: 'a', differing: ['b', 'rebuilt'] }])
+  await change(OTHER)
+  for (const node of ['b', 'rebuilt', 'a']) await start(node, NEW)
+  expect(user()).toMatchObject(OTHER)
+})
+
+test('a deleted user returns only by an edit of its name or password', async () => {
+  const { cluster, records, start, user, remove } = setUp()
+  await start('a', OLD)
+  await remove()
+  await start('invited', OTHER)
+  await start('a', { ...OLD, backendRole: 'backend' })
+  expect([user(), records.count('roles')]).toEqual([null, 1])
+  cluster.state.settings.delete(sectionOf(FIRST_USER_KIND))
+  const node = await start('a', OLD)
+  expect(user()).toBeNull()
+  await node.apply(NEW, WAIT_MS)
+  await node.apply({ ...OTHER, name: 'root' }, WAIT_MS)
+  expect(node.warnings(NEW)).toEqual([expect.stringContaining('does not delete the user "admin"')])
+  await start('a', NONE)
+  expect([user(), records.count('users')]).toMatchObject([NEW, 2])
+})
+
+test('an upgrade changes nothing, but a reload is an edit while the feature gate is closed', async () => {
+  const { cluster, start, user, change } = setUp(['stored-settings'])
+  await (await start('a', OLD)).apply(NEW, WAIT_MS)
+  expect([user(), cluster.state.settings.size]).toMatchObject([NEW, 0])
+  await change(OTHER)
+  cluster.state.gates.add('stored-settings')
+  await start('b', OLD)
+  await start('a', NEW)
+  expect(user()).toMatchObject(OTHER)
+})
+
+test('a user that a reload adds waits for a quorum, and then stays deleted', async () => {
+  const { cluster, start, user, remove } = setUp()
+  const node = await start('a', NONE)
+  cluster.hasMetaQuorum = false
+  await node.apply(NEW, 0)
+  expect(node.warnings(NONE)).toEqual([expect.stringContaining('needs a quorum')])
+  cluster.hasMetaQuorum = true
+  await until(() => expect(node.warnings(NONE)).toEqual([]))
+  expect(user()).toMatchObject(NEW)
+  await remove()
+  await start('a', NEW)
+  expect(user()).toBeNull()
+})
