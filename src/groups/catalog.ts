@@ -12,7 +12,7 @@ import { type MetaAccess, MetaSettings } from '../kv/controller/meta-settings.ts
 import { type ChangeParts, GroupChanges } from './changes.ts'
 import { type DeclaredGroup, type GroupAdmin, groupKeyOf } from './contract.ts'
 import { type GroupOptions, isGroupName, validateGroupName } from './definition.ts'
-import { type ConfiguredGroup, configuredGroups, groupFileRules, retire } from './file-rules.ts'
+import { type ConfiguredGroup, configuredGroups, fieldsOf, groupFileRules, retire } from './file-rules.ts'
 import { GROUP_KIND, type GroupRecord } from './records.ts'
 
 /** Interval at which all groups are declared again. That restores a queue or route that an unsafe recovery has lost. */
@@ -102,7 +102,7 @@ export class GroupCatalog implements GroupAdmin {
   }
 
   update(tenant: TenantId, name: string, input: unknown): Promise<DeclaredGroup> {
-    return this.#store(tenant, name, input, (stored) => this.#changes.editable(stored ?? notFound(tenant, name)))
+    return this.#store(tenant, name, input, (stored) => stored ?? notFound(tenant, name))
   }
 
   async delete(tenant: TenantId, name: string): Promise<boolean> {
@@ -132,7 +132,8 @@ export class GroupCatalog implements GroupAdmin {
     validateGroupName(name)
     const record = await this.#changes.change<GroupRecord>(keyOf({ tenant, name }), (stored) => {
       check(stored)
-      return this.#changes.recordOf({ tenant, name }, input, stored)
+      const next = () => this.#changes.recordOf({ tenant, name }, input, stored)
+      return stored === null ? next() : this.#changes.updated(stored, fieldsOf, next)
     })
     return this.#groupOf(await this.#changes.applyRequested(record))
   }

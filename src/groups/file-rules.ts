@@ -3,6 +3,7 @@ import type { TenantId } from '../base/ids.ts'
 import type { FileRules } from '../kv/catalog/configured.ts'
 import { keyOf, type Named } from '../kv/catalog/kind.ts'
 import type { MetaSettings } from '../kv/controller/meta-settings.ts'
+import type { Fields } from '../kv/files/decide.ts'
 import { checkSameFilter, type GroupChanges } from './changes.ts'
 import { GROUP_OPTIONS, type GroupOptions } from './definition.ts'
 import { type GroupRecord, RETIRED_SECTION } from './records.ts'
@@ -21,10 +22,7 @@ export function configuredGroups(groups: Readonly<Record<string, GroupOptions>>)
 
 export function groupFileRules(changes: GroupChanges, meta: MetaSettings): FileRules<GroupRecord, ConfiguredGroup> {
   return {
-    fieldsOf(source) {
-      const options = 'options' in source ? source.options : source
-      return Object.fromEntries(FIELDS.map((field) => [field, options[field] ?? undefined]))
-    },
+    fieldsOf,
     async recordOf(group, stored, value) {
       if (stored === null) await checkNotRetired(meta, group)
       const record = await changes.recordOf(group, { ...group.options, ...value }, stored)
@@ -37,6 +35,11 @@ export function groupFileRules(changes: GroupChanges, meta: MetaSettings): FileR
     withdrawn:
       'Group was removed from the configuration but keeps collecting: delete it and its messages with `flockmq groups delete`',
   }
+}
+
+export function fieldsOf(source: GroupRecord | ConfiguredGroup): Fields {
+  const options = 'options' in source ? source.options : source
+  return Object.fromEntries(FIELDS.map((field) => [field, options[field] ?? undefined]))
 }
 
 /** Keeps outdated configuration files from creating a group again. Without workers, it could fill up and refuse publishers. */

@@ -8,6 +8,7 @@ import type { PrefixSetting } from './prefixes.ts'
 import { RETAINING, retainMost } from './retaining-settings.ts'
 import { isStoredSetting } from './setting-scopes.ts'
 import { defaultSettings, parseSettings, sameSetting, sameSettings, type TenantSettings } from './settings.ts'
+import { type StoredOverrides, withUnstored } from './stored-overrides.ts'
 
 interface PluginFailure {
   reason: 'throw' | 'shape'
@@ -22,13 +23,6 @@ export interface PeerSettings {
   tenants: Readonly<Record<string, Readonly<Record<string, unknown>>>>
   /** Set if `tenants` has only the entry `default`, because there are too many. */
   tenantsDigest?: string
-}
-
-/** What the cluster has stored from the nodes' files for one entry of `tenants`. */
-export interface StoredOverrides {
-  settings: Partial<TenantSettings>
-  /** The limits of a session's queue, as far as they are in force for groups. */
-  forGroups: Partial<TenantSettings>
 }
 
 export interface SettingsSourceOptions {
@@ -193,9 +187,9 @@ export class SettingsSource {
 
   /** Merges a tenant's layers. */
   resolve(tenant: TenantId | null, layers: SettingLayers): TenantSettings {
-    const common = this.#stored.get(DEFAULT_TENANT)
-    if (common === undefined) return this.#resolveWithPeers(tenant, layers)
-    const own = tenant === null || tenant === DEFAULT_TENANT ? undefined : this.#stored.get(tenant)
+    if (!this.#stored.has(DEFAULT_TENANT)) return this.#resolveWithPeers(tenant, layers)
+    const common = this.#inForce(DEFAULT_TENANT)
+    const own = tenant === null || tenant === DEFAULT_TENANT ? undefined : this.#inForce(tenant)
     const settings = mergeLayers(layers)
     const files: SettingLayers = { 'configured-for-all': common.forGroups, configured: own?.forGroups ?? {} }
     const inherited = Object.assign({}, ...OVERRIDING.map((source) => files[source] ?? layers[source]))
@@ -294,10 +288,22 @@ export class SettingsSource {
 
   /** Returns an entry of `tenants`: the local settings of this node's file, and the stored ones of the cluster. */
   #entry(name: string): Partial<TenantSettings> {
-    const own = Object.hasOwn(this.#configured, name) ? definedOnly(this.#configured[name]) : {}
+    const own = this.#inFile(name)
     if (!this.#stored.has(DEFAULT_TENANT)) return own
     const local = Object.entries(own).filter(([setting]) => !isStoredSetting(setting))
-    return Object.assign(Object.fromEntries(local), this.#stored.get(name)?.settings)
+    return Object.assign(Object.fromEntries(local), this.#inForce(name).settings)
+  }
+
+  #inFile(name: string): Partial<TenantSettings> {
+    return Object.hasOwn(this.#configured, name) ? definedOnly(this.#configured[name]) : {}
+  }
+
+  #inForce(name: string): StoredOverrides {
+    return withUnstored(
+      this.#stored.get(name),
+      this.#inFile(name),
+      name === DEFAULT_TENANT ? this.#defaults : this.#base,
+    )
   }
 
   #refreshOne(tenant: TenantId): void {

@@ -1,8 +1,9 @@
 /** The cluster stores the settings that decide about stored data, and the nodes' files change them. */
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { ALL_GATES } from '../../src/base/feature-gates.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { loadConfig } from '../../src/config/index.ts'
+import { RAISED_META_LIMITS } from '../../src/kv/meta/limits.ts'
 import { storedValues } from '../../src/node/settings/in-force.ts'
 import { reportOf } from '../../src/node/settings/report.ts'
 import { fewerInCi } from '../suite/long.ts'
@@ -164,6 +165,36 @@ test('a node that missed an edit stores no session with its outdated values', as
   // The wait for the session's range would end with the same code after 4 s.
   expect([code, tookMs < 4_000]).toEqual([0x88, true])
   await connected(it, c, { id: 'device', ...PERSISTENT_SESSION })
+})
+
+test('settings that do not fit follow the file, are reported, and are stored once they fit', async () => {
+  const { it, machines, reload, expectInForce } = await cluster([[]])
+  const { ranges, settings, storedSettings } = machines[0].node!
+  const limits = { ...RAISED_META_LIMITS }
+  const free = () => void Object.assign(RAISED_META_LIMITS, limits)
+  onTestFinished(free)
+  Object.assign(RAISED_META_LIMITS, { settingsMax: 1 })
+  const file = [
+    ...Array.from({ length: 600 }, (_, i) => `tenants.t${i}.queueQos0=true`),
+    ...['queueMessagesMax=2000000', 'orderedGroups=x', 'queueBytesMax=1M'].map((each) => `tenants.t599.${each}`),
+    'tenants.local.maximumQos=1',
+    ...forAll('presence=true'),
+  ]
+  for (const machine of machines) await reload(machine, file)
+  const stated = { queueMessagesMax: 2e6, groupQueueMessagesMax: 2e6, orderedGroups: ['x'], presence: true }
+  expectInForce({ ...stated, queueBytesMax: 64 * 2 ** 20 }, 't599')
+  const [warning] = storedSettings.warnings()
+  expect(warning).toMatch(/not stored for 601 of them.*the limit is 1 settings/)
+  expect(ranges.clusterSettings.comparison().differences).toMatchObject([{ message: warning }])
+  const decisions = vi.spyOn(settings, 'layers')
+  await it.world.run(2_000)
+  expect(decisions.mock.calls.length).toBeLessThan(600)
+
+  free()
+  await it.world.run(5_000)
+  expectInForce({ ...stated, queueBytesMax: 1e6 }, 't599')
+  expect([storedSettings.warnings(), ranges.clusterSettings.comparison().differing]).toEqual([[], 0])
+  expect(ranges.meta.state.setting('files:tenants', 'local')).toBeNull()
 })
 
 test('5,000 tenants are stored with a few decisions for each', { tags: 'long' }, async () => {

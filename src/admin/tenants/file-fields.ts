@@ -11,7 +11,7 @@ import type { MetaState } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { GROUP_FALLBACKS, isStoredSetting, parseSettings, SETTINGS } from '../../tenant/index.ts'
 import type { StoredSetting } from '../../tenant/setting-scopes.ts'
-import type { StoredOverrides } from '../../tenant/settings-source.ts'
+import type { StoredOverrides } from '../../tenant/stored-overrides.ts'
 
 /** The kind of file record that has one key for each entry of `tenants`. */
 export const TENANTS_KIND = 'tenants'

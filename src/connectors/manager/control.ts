@@ -14,6 +14,7 @@ import type {
 } from '../contract.ts'
 import { invalidDefinition, isConnectorName, NAME_RULE, parseDefinition, redactDefinition } from '../definition.ts'
 import type { ConnectorCatalog } from './catalog.ts'
+import { fieldsOf } from './file-rules.ts'
 import { withinLimits } from './former-rules.ts'
 import type { ConnectorManager } from './manager.ts'
 import { type ConnectorRecord, recordKey } from './records.ts'
@@ -80,8 +81,9 @@ export class ConnectorOperations implements ConnectorControl {
 
   async update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView & { warnings: string[] }> {
     const record = await this.#catalog.change(checkedKey(tenant, name), (stored) => {
-      const current = this.#editable(stored ?? notFound(tenant, name))
-      return this.#catalog.redefined(current, parseFor(tenant, input, current.definition))
+      const current = stored ?? notFound(tenant, name)
+      const update = () => this.#catalog.redefined(current, parseFor(tenant, input, current.definition))
+      return this.#catalog.updated(current, fieldsOf, update, () => this.#editable(current))
     })
     return { ...(await this.#applied(record)), warnings: this.#catalog.warningsOf(record) }
   }

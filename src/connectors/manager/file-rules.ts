@@ -45,7 +45,7 @@ export function connectorFileRules(catalog: ConnectorCatalog): FileRules<Connect
 }
 
 /** All options but the limits are one field, so that one file's password is never sent to another file's URL. */
-function fieldsOf({ definition }: ConfiguredConnector): Fields {
+export function fieldsOf({ definition }: ConfiguredConnector): Fields {
   const { messagesMax, bytesMax, whenFull, ...backlog } = definition.backlog
   const limits = { 'backlog.messagesMax': messagesMax, 'backlog.bytesMax': bytesMax, 'backlog.whenFull': whenFull }
   return { definition: digestField({ ...definition, backlog }), ...limits }

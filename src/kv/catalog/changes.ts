@@ -1,5 +1,7 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { CountLimit, MetaSettings } from '../controller/meta-settings.ts'
+import { type Fields, isEmpty } from '../files/decide.ts'
+import { fileRecord, isWaiting } from '../files/records.ts'
 import type { Setting, SettingChange } from '../meta/index.ts'
 import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, type CatalogKind, keyOf, type Named, titleOf } from './kind.ts'
@@ -108,6 +110,28 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
       'CONFLICT',
       `${this.#subjectOf(record.name)} is defined in a node's configuration file: change or remove it there, and reload`,
     )
+  }
+
+  /**
+   * Returns the result of a user's update. If a configuration file defines the record, the update may only apply edits
+   * of a file that wait for other nodes.
+   * @param checkEditable throws if a configuration file defines the record
+   */
+  async updated(
+    record: Entry,
+    fieldsOf: (record: Entry) => Fields,
+    update: () => Entry | Promise<Entry>,
+    checkEditable: () => void = () => this.editable(record),
+  ): Promise<Entry> {
+    const files = fileRecord(this.#settings.state, this.#kind.section, keyOf(record))
+    if (files === null || isEmpty(files.waiting)) {
+      checkEditable()
+      return update()
+    }
+    const [before, next] = [fieldsOf(record), await update()]
+    const changed = Object.entries(fieldsOf(next)).filter(([field, value]) => value !== before[field])
+    if (!changed.every(([field, value]) => isWaiting(files, field, value))) checkEditable()
+    return next
   }
 
   protected busy(key: string): BrokerError {

@@ -17,7 +17,7 @@ import type { MetaRanges } from './bootstrap.ts'
 export interface MetaAccess {
   meta: Pick<MetaRanges, 'mutate' | 'query'>
   /** This node's copy of the cluster metadata, which may lag behind the leader's. */
-  local: Pick<MetaObserver, 'state' | 'watch'>
+  local: Pick<MetaObserver, 'state' | 'watch'> & Partial<Pick<MetaObserver, 'follow'>>
 }
 
 /** One range stores all of the cluster metadata, so any key addresses it. */
@@ -120,7 +120,10 @@ export class MetaSettings {
   async until(condition: () => boolean, msMax = CATCH_UP_MS_MAX): Promise<void> {
     if (condition()) return
     let unwatch = (): void => {}
-    const met = new Promise<void>((resolve) => (unwatch = this.#access.local.watch(() => condition() && resolve())))
+    const { local } = this.#access
+    // `watch` first replays all of the metadata, which can be large.
+    const follow = (local.follow ?? local.watch).bind(local)
+    const met = new Promise<void>((resolve) => (unwatch = follow(() => condition() && resolve())))
     await within(this.#clock, msMax, met)
     unwatch()
   }

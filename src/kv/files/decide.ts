@@ -42,6 +42,9 @@ export function decide(stored: FileRecord, situation: Situation): FileRecord {
   for (const field of Object.keys({ ...value, ...file })) {
     const [from, to] = [value[field], file?.[field]]
     if (from === to) origins[field] ??= self
+    // A command has applied this file's waiting edit.
+    if (from === to && stored.waiting[self]?.[field] && others.get(origins[field]!)?.[field] !== to)
+      origins[field] = self
     if (from === to || keeps(field, from, to)) continue
     const isEdit = before[field] !== to
     const isDeleting = deletes(field, from, to)

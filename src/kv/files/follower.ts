@@ -8,6 +8,7 @@ import type { MetaAccess, MetaSettings } from '../controller/meta-settings.ts'
 import type { SettingChange } from '../meta/index.ts'
 import { META_LIMITS } from '../meta/limits.ts'
 import { decide, defined, type Field, type Fields, type FileRecord, isEmpty, NO_RECORD } from './decide.ts'
+import { DueKeys } from './due-keys.ts'
 import { encodeFileRecord, fileRecord, hasReported, REPORTED_SECTION, STORED_SETTINGS, sectionOf } from './records.ts'
 
 /** A kind of subject in the configuration file. Its methods read this node's copy of the metadata. */
@@ -18,6 +19,8 @@ export interface FileKind {
   deletes(key: string, field: string, from: Field, to: Field): boolean
   /** Without a target, the value is stored only in the {@link FileRecord}, and only once the feature gate is open. */
   target?: FileTarget
+  /** Without a target: the key that is stored only after all others. */
+  lastKey?: string
 }
 
 /** The records of a kind that stores its values itself, such as streams. */
@@ -75,8 +78,9 @@ export class FileFollower {
   readonly #last = new Map<string, Pick<Plan, 'file' | 'value'>>()
   /** A refused subject is due again after a reload, or when a record of its kind changes. */
   readonly #refusals = new Map<string, { reason: string; isDue: boolean }>()
-  /** Whether each key is due, for a kind without a target. Otherwise each write would plan thousands of keys again. */
-  readonly #verdicts = new Map<string, boolean>()
+  /** Used only for a kind without a target, which can have 100,000 keys. */
+  readonly #dueKeys = new DueKeys((key) => this.#plan(key).isDue)
+  #failure: string | null = null
   #unwatch: (() => void) | null = null
 
   constructor(parts: FollowerParts, kind: FileKind) {
@@ -88,7 +92,10 @@ export class FileFollower {
     this.#tasks = new RetriedTasks({
       clock,
       blocked: () => kind.target?.blocked() ?? null,
-      warn: (task, reason) => this.#unwatch && log.warn({ task, reason }, warning),
+      warn: (task, reason) => {
+        this.#failure = reason
+        if (this.#unwatch) log.warn({ task, reason }, warning)
+      },
       attempted: () => this.#schedule(0),
     })
   }
@@ -98,7 +105,7 @@ export class FileFollower {
     if (this.#file === null) for (const [key, fields] of file) this.#last.set(key, { file: fields, value: null })
     this.#file = new Map(Array.from(file, ([key, fields]) => [key, defined(fields)]))
     this.#refusals.clear()
-    this.#verdicts.clear()
+    this.#dueKeys.markAll(this.#keys())
     this.#reconcile()
   }
 
@@ -109,9 +116,9 @@ export class FileFollower {
       const section = change.type === 'setting' ? change.setting.section : 'section' in change ? change.section : null
       if (section === target?.section) for (const refusal of this.#refusals.values()) refusal.isDue = true
       const key = change.type === 'setting' ? change.setting.name : change.type === 'setting-removed' ? change.name : ''
-      if (section === sectionOf(name)) this.#verdicts.delete(key)
+      if (section === sectionOf(name) && !target) this.#dueKeys.mark(key)
       else if (section === REPORTED_SECTION ? key.startsWith(`${name}/`) : section === null && change.type !== 'member')
-        this.#verdicts.clear()
+        this.#dueKeys.markAll(this.#keys())
       if (section === null || sections.includes(section)) this.#schedule(0)
     })
     this.#reconcile()
@@ -126,7 +133,7 @@ export class FileFollower {
 
   /** Call it when the kind's `nodes` or `deletes` may give other results. */
   recheck(): void {
-    this.#verdicts.clear()
+    this.#dueKeys.markAll(this.#keys())
     this.#schedule(0)
   }
 
@@ -134,9 +141,28 @@ export class FileFollower {
     if (this.#unwatch !== null && this.#file !== null) this.#timer.at(this.#parts.clock.monotonic() + delayMs)
   }
 
+  /** Whether all of the file that can be stored is known to be stored. */
+  get isSettled(): boolean {
+    return !this.#isActive || (this.#due().length === 0 && !this.#isChecking)
+  }
+
+  /** Why the writes of a kind without a target keep failing, and how many keys wait. Null if they do not. */
+  get failure(): { reason: string; count: number } | null {
+    const count = this.#dueKeys.size
+    return this.#failure === null || count === 0 ? null : { reason: this.#failure, count }
+  }
+
+  get #isActive(): boolean {
+    return this.#file !== null && (this.#kind.target !== undefined || this.#parts.meta.state.isOpen(STORED_SETTINGS))
+  }
+
+  get #isChecking(): boolean {
+    return !this.#kind.target && !this.#dueKeys.isChecked
+  }
+
   /** Waits until the file is stored or refused, for at most `msMax`. */
   async settled(msMax: number): Promise<void> {
-    if (this.#unwatch === null || this.#due().length === 0) return
+    if (this.#unwatch === null || this.isSettled) return
     await within(this.#parts.clock, msMax, new Promise<void>((resolve) => this.#onSettled.push(resolve)))
   }
 
@@ -198,56 +224,71 @@ export class FileFollower {
     return { key, file, value: next.value, changes, isDue }
   }
 
-  #due(): string[] {
-    const { state } = this.#parts.meta
+  /** Yields the keys that have left the file first, because they can free space for the others. */
+  *#keys(): Generator<string> {
     const { name, target } = this.#kind
-    if (this.#file === null || !(target || state.isOpen(STORED_SETTINGS))) return []
-    const keysIn = (section = ''): Iterable<string> => state.settings.get(section)?.keys() ?? []
-    const keys = new Set([...this.#file.keys(), ...keysIn(sectionOf(name)), ...keysIn(target?.section)])
-    return [...keys].filter((key) => this.#isDue(key))
+    for (const section of [sectionOf(name), target?.section ?? ''])
+      for (const key of this.#parts.meta.state.settings.get(section)?.keys() ?? []) if (!this.#file?.has(key)) yield key
+    yield* this.#file?.keys() ?? []
+  }
+
+  /** Returns the keys to store next. */
+  #due(): string[] {
+    if (this.#kind.target) return [...new Set(this.#keys())].filter((key) => this.#isDue(key))
+    this.#dueKeys.check()
+    return this.#dueKeys.first(META_LIMITS.changesMax, this.#kind.lastKey)
   }
 
   #isDue(key: string): boolean {
-    if (this.#kind.target) return this.#refusals.get(key)?.isDue !== false && this.#plan(key).isDue
-    if (!this.#verdicts.has(key)) this.#verdicts.set(key, this.#plan(key).isDue)
-    return this.#verdicts.get(key)!
+    return this.#refusals.get(key)?.isDue !== false && this.#plan(key).isDue
   }
 
   #reconcile(): void {
-    if (this.#unwatch === null || this.#file === null) return
+    if (this.#unwatch === null || !this.#isActive) return
     const { meta, self } = this.#parts
     const { name, target } = this.#kind
     const due = this.#due()
+    if (this.#isChecking) return this.#schedule(1)
+    if (due.length === 0) this.#failure = null
     const wanted = new Map<string, WantedTask>()
     const want = (task: string, keys: string[], store: () => Promise<void>): void => {
       const run = async (): Promise<void> => {
         await store()
-        if (!keys.some((key) => this.#isDue(key))) this.#tasks.forget(task)
+        if (this.#dueKeys.size > 0 || !keys.some((key) => this.#isDue(key))) this.#tasks.forget(task)
       }
       wanted.set(task, { delayMs: 0, run })
     }
     if (target) for (const key of due) want(`store ${key}`, [key], () => this.#storeDefinition(key, target))
     else if (due.length > 0) want(`store ${name}`, due, () => this.#storeSettings(due))
-    if (due.length === 0 && meta.state.isOpen(STORED_SETTINGS) && !hasReported(meta.state, name, self))
-      wanted.set(`report ${name}`, { delayMs: 0, run: () => this.#report() })
+    const isUnreported = !hasReported(meta.state, name, self) && !meta.state.gone.has(self)
+    if (due.length === 0 && meta.state.isOpen(STORED_SETTINGS) && isUnreported)
+      wanted.set(`report ${name}`, { delayMs: 0, run: () => this.#setMarker(self, Uint8Array.of(1)) })
+    const removed = [...meta.state.gone.keys()].filter((node) => hasReported(meta.state, name, node))
+    for (const node of removed)
+      wanted.set(`forget ${name} of ${node}`, { delayMs: 0, run: () => this.#setMarker(node, null) })
     this.#tasks.reconcile(wanted)
     if (due.length === 0) for (const resolve of this.#onSettled.splice(0)) resolve()
     if (wanted.size > 0) this.#schedule(CHECK_MS)
   }
 
-  async #report(): Promise<void> {
-    const { meta, self } = this.#parts
-    const name = `${this.#kind.name}/${self}`
-    await meta.write('setting', [{ section: REPORTED_SECTION, name, value: Uint8Array.of(1), expected: null }])
+  async #setMarker(node: string, value: Uint8Array | null): Promise<void> {
+    const name = `${this.#kind.name}/${node}`
+    await this.#parts.meta.write('setting', [{ section: REPORTED_SECTION, name, value, expected: null }])
   }
 
   async #storeSettings(keys: readonly string[]): Promise<void> {
-    for (let at = 0; at < keys.length; at += META_LIMITS.changesMax) {
-      await this.#store(keys.slice(at, at + META_LIMITS.changesMax), (plans) => {
+    try {
+      await this.#store(keys, (plans) => {
         const changes = plans.flatMap((plan) => plan.changes)
         return this.#parts.meta.write('setting', changes)
       })
+    } catch (error) {
+      // Other failures are normal during start-up, and count only once they have lasted.
+      if (error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED') this.#failure = error.message
+      throw error
     }
+    this.#failure = null
+    for (const key of keys) this.#dueKeys.mark(key)
   }
 
   async #storeDefinition(key: string, target: FileTarget): Promise<void> {
@@ -267,7 +308,6 @@ export class FileFollower {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       if (!(await this.#parts.meta.catchUp()))
         throw new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is behind")
-      for (const key of keys) this.#verdicts.delete(key)
       const plans = keys.map((key) => this.#plan(key)).filter(({ isDue }) => isDue)
       if (plans.length === 0 || this.#unwatch === null) return
       if (!(await write(plans))) continue

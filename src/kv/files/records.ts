@@ -2,7 +2,7 @@
  * How the cluster metadata stores what the nodes' configuration files say.
  *
  *     files:<kind>     <key>           a {@link FileRecord} as JSON
- *     files-reported   <kind>/<node>   present once the node's first file is recorded completely
+ *     files-reported   <kind>/<node>   present once the node's first file is recorded completely, until the node is removed
  */
 import { createHash } from 'node:crypto'
 import { asBuffer } from '../../base/binary.ts'
@@ -75,11 +75,22 @@ export function valuesInForce(state: MetaState): ValueInForce[] {
   return [...state.settings].flatMap(([section, settings]) => {
     if (!section.startsWith(SECTION_PREFIX)) return []
     const kind = section.slice(SECTION_PREFIX.length)
-    return [...settings.keys()].sort().flatMap((key) => valuesOf(kind, key, fileRecord(state, kind, key)))
+    return [...settings.keys()].sort().flatMap((key) => valuesOfRecord(kind, key, fileRecord(state, kind, key)))
   })
 }
 
-function valuesOf(kind: string, key: string, record: FileRecord | null): ValueInForce[] {
+/** Returns a text that changes whenever {@link valuesInForce} may give another result for this copy. */
+export function filesVersion(state: MetaState): string {
+  const sections = [...state.settings.keys()].filter((section) => section.startsWith(SECTION_PREFIX))
+  return sections.map((section) => `${section}=${state.changeCount(section)}`).join()
+}
+
+/** Whether a file has this value for a field, and waits for other nodes because it would delete data. */
+export function isWaiting({ files, waiting }: FileRecord, field: string, value: Field): boolean {
+  return Object.keys(waiting).some((node) => field in waiting[node]! && files[node]?.[field] === value)
+}
+
+export function valuesOfRecord(kind: string, key: string, record: FileRecord | null): ValueInForce[] {
   if (!record?.value) return []
   const { value, origins, files, waiting } = record
   return Object.keys(Object.assign({}, value, ...Object.values(files))).map((field) => {

@@ -19,7 +19,7 @@ import type {
   RemovedNode,
   Setting,
 } from './contract.ts'
-import { isRecordCommand, META_LIMITS } from './limits.ts'
+import { isRecordCommand, META_LIMITS, RAISED_META_LIMITS } from './limits.ts'
 import {
   clusterKey,
   GATES,
@@ -250,10 +250,12 @@ class Entry {
         (value === null ? 0 : bytes + value.length) - (current === null ? 0 : bytes + current.value.length)
     }
     const grows = totals.bytes > this.#totals.bytes || totals.settings > this.#totals.settings
-    if (grows && (totals.settings > META_LIMITS.settingsMax || totals.bytes > META_LIMITS.settingsBytesMax)) {
+    const { settingsMax, settingsBytesMax } =
+      this.#get(gateKey(RAISED_META_LIMITS.gate)) === null ? META_LIMITS : RAISED_META_LIMITS
+    if (grows && (totals.settings > settingsMax || totals.bytes > settingsBytesMax)) {
       return this.#refuse(
         'full',
-        `the cluster would store ${totals.settings} settings of ${totals.bytes} bytes in total, but the limit is ${META_LIMITS.settingsMax} settings and ${META_LIMITS.settingsBytesMax} bytes`,
+        `the cluster would store ${totals.settings} settings of ${totals.bytes} bytes in total, but the limit is ${settingsMax} settings and ${settingsBytesMax} bytes`,
       )
     }
     Object.assign(this.#totals, { settings: totals.settings, bytes: totals.bytes })

@@ -23,6 +23,16 @@ export const META_LIMITS = {
 } as const
 
 /**
+ * Replaces two of {@link META_LIMITS} once its feature gate is open, because the metadata then has a record for each tenant
+ * of the configuration files. All replicas must refuse the same commands, so other numbers need another gate.
+ */
+export const RAISED_META_LIMITS = {
+  gate: 'stored-settings',
+  settingsBytesMax: 256 * 2 ** 20,
+  settingsMax: 500_000,
+} as const
+
+/**
  * The size in bytes that is assumed for every cluster metadata command when queue limits are checked. A constant
  * suffices because these commands are rare and mostly small.
  */

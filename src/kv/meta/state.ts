@@ -12,6 +12,7 @@ export class MetaState {
   readonly gates = new Set<string>()
   readonly members = new Map<string, MetaMember>()
   readonly gone = new Map<string, RemovedNode>()
+  readonly #changeCounts = new Map<string, number>()
 
   apply(change: MetaChange): void {
     switch (change.type) {
@@ -44,6 +45,11 @@ export class MetaState {
     return this.settings.get(section)?.get(name) ?? null
   }
 
+  /** Returns how often a section has changed in this copy, so that a cache can outlast changes to other sections. */
+  changeCount(section: string): number {
+    return this.#changeCounts.get(section) ?? 0
+  }
+
   isOpen(gate: Gate): boolean {
     return this.gates.has(gate)
   }
@@ -73,11 +79,13 @@ export class MetaState {
   }
 
   #set(setting: Setting): void {
+    this.#changeCounts.set(setting.section, this.changeCount(setting.section) + 1)
     const section = this.settings.get(setting.section) ?? new Map<string, Setting>()
     this.settings.set(setting.section, section.set(setting.name, setting))
   }
 
   #remove(section: string, name: string): void {
+    this.#changeCounts.set(section, this.changeCount(section) + 1)
     const names = this.settings.get(section)
     names?.delete(name)
     if (names?.size === 0) this.settings.delete(section)

@@ -50,6 +50,7 @@ export class ClusterSettings implements MetricSource, PeerConfigurations {
   readonly #listeners = new Set<() => void>()
   readonly #unwatch: (() => void)[]
   #comparison: Differences | null = null
+  #unstored: () => string | null = () => null
   #warned: readonly string[] = []
   #cancelWarning: (() => void) | null = null
 
@@ -78,8 +79,17 @@ export class ClusterSettings implements MetricSource, PeerConfigurations {
     this.#listeners.add(listener)
   }
 
+  /** Adds a difference for as long as `describe` says that this node cannot store its tenant settings. */
+  reportUnstored(describe: () => string | null): void {
+    this.#unstored = describe
+  }
+
   comparison(): Differences {
-    return (this.#comparison ??= compareSettings([...this.#nodes.values()]))
+    this.#comparison ??= compareSettings([...this.#nodes.values()])
+    const message = this.#unstored()
+    if (message === null) return this.#comparison
+    const { differing, differences } = this.#comparison
+    return { differing: differing + 1, differences: [{ key: 'tenants.*', values: [], message }, ...differences] }
   }
 
   /** Returns the stored replica counts or, until they are stored, the highest that the nodes report. */

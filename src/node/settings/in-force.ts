@@ -3,7 +3,7 @@ import { FOR_GROUPS, filesOf, settingOf, TENANTS_KIND } from '../../admin/tenant
 import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
 import { SERVICE_RULES } from '../../kv/balance/rules.ts'
 import { textsOf } from '../../kv/controller/rules.ts'
-import { fileRecord, type ValueInForce, valuesInForce } from '../../kv/files/records.ts'
+import { fileRecord, filesVersion, type ValueInForce, valuesInForce, valuesOfRecord } from '../../kv/files/records.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
 import type { SettingsComparison, StoredValue } from '../../rpc/generated/node.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
@@ -28,7 +28,16 @@ interface Subject {
   command?: string
 }
 
-const cache = new WeakMap<MetaState, { revision: number; values: ValueInForce[] }>()
+/** By a definition's limit, the option of its `update` command. A connector's command takes a whole definition. */
+const UPDATE_OPTIONS: Readonly<Record<string, (value: unknown) => string>> = {
+  retentionMs: (value) => `--retention ${value}ms`,
+  retentionBytes: (value) => `--max-size ${value}`,
+  messagesMax: (value) => `--max-messages ${value}`,
+  bytesMax: (value) => `--max-size ${value}`,
+  dropPolicy: (value) => `--drop-policy ${value}`,
+}
+
+const cache = new WeakMap<MetaState, { version: string; values: ValueInForce[] }>()
 
 /** Lists waiting changes first, and then the values on which files differ. */
 export function storedValues(parts: InForceParts): Pick<SettingsComparison, 'stored' | 'storedCount'> {
@@ -38,19 +47,21 @@ export function storedValues(parts: InForceParts): Pick<SettingsComparison, 'sto
 
 /** Returns the values of the entry of `tenants` with this name, by setting. */
 export function storedTenantValues(entry: string, parts: InForceParts): Map<string, StoredValue> {
-  const values = valuesOf(parts.state).filter(({ kind, key }) => kind === TENANTS_KIND && key === entry)
+  const values = valuesOfRecord(TENANTS_KIND, entry, fileRecord(parts.state, TENANTS_KIND, entry)).flatMap((each) =>
+    ofTenant(each, parts.state),
+  )
   return new Map(values.map((each) => [settingOf(each.field)!, describe(each, parts)]))
 }
 
 function valuesOf(state: MetaState): ValueInForce[] {
-  const cached = cache.get(state)
-  if (cached?.revision === state.revision) return cached.values
+  const [cached, version] = [cache.get(state), filesVersion(state)]
+  if (cached?.version === version) return cached.values
   const rank = ({ waiting, differing, kind }: ValueInForce): number =>
     waiting ? 0 : differing.length > 0 ? 1 : kind === REPLICAS_KIND ? 2 : kind === TENANTS_KIND ? 3 : 4
   const values = valuesInForce(state)
     .flatMap((each) => (each.kind === TENANTS_KIND ? ofTenant(each, state) : each))
     .sort((a, b) => rank(a) - rank(b))
-  cache.set(state, { revision: state.revision, values })
+  cache.set(state, { version, values })
   return values
 }
 
@@ -101,7 +112,10 @@ function subjectOf({ kind, key, field, value, waiting }: ValueInForce, { state, 
   if (kind !== TENANTS_KIND) {
     const [tenant, name] = key.split('/')
     // A tenant's rules are stored as one value.
-    return { key: field === kind ? `the list of ${kind} of tenant "${tenant}"` : `${kind}.${name}.${field}`, value }
+    if (field === kind) return { key: `the list of ${kind} of tenant "${tenant}"`, value }
+    const change = UPDATE_OPTIONS[field]?.(waiting?.value) ?? 'DEFINITION_FILE'
+    const command = `${kind} update ${name} ${change}${tenant === DEFAULT_TENANT ? '' : ` --tenant ${tenant}`}`
+    return { key: `${kind}.${name}.${field}`, value, command }
   }
   const [name, tenant] = [settingOf(field)!, key === DEFAULT_TENANT ? null : (key as TenantId)]
   const layers = settings.layers(tenant)

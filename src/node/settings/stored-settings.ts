@@ -13,7 +13,7 @@ import { type ClusterSettings, REPLICAS_KIND } from './cluster-settings.ts'
 
 export interface StoredSettingsParts extends FollowerParts {
   settings: Pick<SettingsSource, 'layers' | 'setStored'>
-  nodes: Pick<ClusterSettings, 'withRole' | 'watch'>
+  nodes: Pick<ClusterSettings, 'withRole' | 'watch' | 'reportUnstored'>
 }
 
 /**
@@ -33,6 +33,7 @@ export class StoredSettings {
     this.#parts = parts
     this.#tenants = new FileFollower(parts, {
       name: TENANTS_KIND,
+      lastKey: DEFAULT_TENANT,
       nodes: () => this.#nodes.mqtt!,
       deletes: (key, field, from, to) => this.#deletes(key, field, from, to),
     })
@@ -42,6 +43,7 @@ export class StoredSettings {
       deletes: (_service, _field, from = SERVICE_RULES.voters, to = SERVICE_RULES.voters) => to < from,
     })
     this.#updateNodes()
+    parts.nodes.reportUnstored(() => this.#failure())
     parts.nodes.watch(() => this.#updateNodes())
     this.#unwatch = parts.local.watch((change) => {
       if (change.type !== 'setting' && change.type !== 'setting-removed') return this.#updateNodes()
@@ -83,11 +85,15 @@ export class StoredSettings {
 
   /** Returns the warnings that the response to a reload shows. */
   warnings(): string[] {
-    const keys = [...this.#file.keys()]
+    const failure = this.#failure()
+    if (failure !== null) return [failure]
     if (this.#record(DEFAULT_TENANT)?.value == null) return []
-    if (keys.some((key) => this.#tenants.unstored(key) !== null))
+    if (!this.#tenants.isSettled)
       return ['tenants: the change is not stored yet, which needs a quorum; the node keeps trying']
-    const overruled = keys.flatMap((key) => this.#tenants.overruled(key).map((field) => `tenants.${key}.${field}`))
+    const overruled = [...this.#file].flatMap(([key, file]) => {
+      const value = this.#record(key)?.value ?? file
+      return Object.keys(file).flatMap((field) => (file[field] === value[field] ? [] : `tenants.${key}.${field}`))
+    })
     if (overruled.length === 0) return []
     const more = overruled.length > 1 ? ` and ${overruled.length - 1} more` : ''
     return [`${overruled[0]}${more}: not in force while the files of other nodes differ; see \`flockmq status\``]
@@ -99,6 +105,12 @@ export class StoredSettings {
     this.#replicas.stop()
   }
 
+  #failure(): string | null {
+    const { failure } = this.#tenants
+    if (failure === null) return null
+    return `tenants: this node's file is not stored for ${failure.count} of them. Where no value is stored, the node follows its file, unless that could delete data. ${failure.reason}`
+  }
+
   #record(key: string): FileRecord | null {
     return fileRecord(this.#parts.local.state, TENANTS_KIND, key)
   }
@@ -106,7 +118,7 @@ export class StoredSettings {
   #load(key: string): void {
     const record = this.#record(key)
     const value = record?.value ?? (record === null || key === DEFAULT_TENANT ? null : this.#safest(key, record))
-    this.#parts.settings.setStored(key, value && toOverrides(value))
+    this.#parts.settings.setStored(key, value && { ...toOverrides(value), files: Object.values(record!.files) })
   }
 
   /** Stands in for a tenant's first value while the file of a new node is not known. */

@@ -1,4 +1,5 @@
 import type { FileDefinition, FileRules } from '../../kv/catalog/configured.ts'
+import type { Fields } from '../../kv/files/decide.ts'
 import { digestField } from '../../kv/files/records.ts'
 import type { StreamDefinition } from '../contract.ts'
 import { type StreamOptions, streamDefinition } from '../definition.ts'
@@ -27,11 +28,7 @@ export function configuredStreams(configured: ConfiguredOptions, ambiguous?: Amb
 
 export function streamFileRules(changes: StreamChanges): FileRules<CatalogRecord, ConfiguredStream> {
   return {
-    fieldsOf: ({ filters, retentionMs, retentionBytes }) => ({
-      filters: fieldOf(filters),
-      retentionMs,
-      retentionBytes,
-    }),
+    fieldsOf,
     recordOf({ guesses: _, ...definition }, stored, value) {
       if (stored === null) return changes.created(definition)
       const { filters } = fieldOf(stored.filters) === value.filters ? stored : definition
@@ -47,6 +44,10 @@ export function streamFileRules(changes: StreamChanges): FileRules<CatalogRecord
     withdrawn:
       'Stream was removed from the configuration but keeps recording: delete it and its messages with `flockmq streams delete`',
   }
+}
+
+export function fieldsOf({ filters, retentionMs, retentionBytes }: StreamDefinition): Fields {
+  return { filters: fieldOf(filters), retentionMs, retentionBytes }
 }
 
 function fieldOf(filters: readonly string[]): string {

@@ -14,6 +14,7 @@ import {
   type ConfiguredOptions,
   type ConfiguredStream,
   configuredStreams,
+  fieldsOf,
   streamFileRules,
 } from './file-rules.ts'
 import { LocalCopy } from './local-copy.ts'
@@ -167,9 +168,10 @@ export class StreamCatalog implements MetricSource {
 
   async update(input: StreamDefinition): Promise<Stream> {
     const definition = checkedStreamDefinition(input)
-    const record = await this.#changes.change(keyOf(definition), (stored) =>
-      redefined(this.#changes.editable(stored ?? notFound(definition)), definition),
-    )
+    const record = await this.#changes.change(keyOf(definition), (stored) => {
+      const current = stored ?? notFound(definition)
+      return this.#changes.updated(current, fieldsOf, () => redefined(current, definition))
+    })
     return this.#applied(record)
   }
 

@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest'
 import { BackupExport } from '../../../src/admin/backup/export.ts'
+import { RestoreBatcher } from '../../../src/admin/backup/restore/batches.ts'
 import type { RestoreOptions } from '../../../src/admin/backup/restore/report.ts'
 import { restoreBatch } from '../../../src/admin/backup/restore/restore.ts'
 import type { RestoreParts } from '../../../src/admin/backup/stage.ts'
 import { CORE_FORMAT } from '../../../src/admin/backup/stages/index.ts'
 import { TENANTS_KIND, toFields } from '../../../src/admin/tenants/file-fields.ts'
-import { followRecords } from '../../../src/admin/tenants/records.ts'
+import { encodeSettings, followRecords, recordOf } from '../../../src/admin/tenants/records.ts'
 import { ALL_GATES } from '../../../src/base/feature-gates.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -46,8 +47,11 @@ test.each([null, ACME])('a restore keeps the values that only one file had, for 
   const [source, target] = [cluster(), cluster()]
   const value = encodeFileRecord({ value: RAISED, origins: {}, files: { n1: toFields(RAISED), n2: {} }, waiting: {} })
   source.meta.one({ type: 'set', changes: [{ section: sectionOf(TENANTS_KIND), name: 'default', value, expected: 0 }] })
+  const set = { ...recordOf(tenant), value: encodeSettings({ maximumQos: 1 }), expected: 0 }
+  source.meta.one({ type: 'set', changes: [set] })
   const { block } = await new BackupExport(source.parts).page({ tenant, withSecrets: true }, null)
-  const restore = (dryRun: boolean) => restoreBatch(target.parts, block, { backup: 'b', dryRun } as RestoreOptions)
+  const restore = (dryRun: boolean, replace = false) =>
+    restoreBatch(target.parts, block, { backup: 'b', dryRun, replace } as RestoreOptions)
 
   await restore(true)
   expect(target.settings.of(ACME).queueMessagesMax).toBe(10_000)
@@ -56,5 +60,15 @@ test.each([null, ACME])('a restore keeps the values that only one file had, for 
   )
   expect(target.settings.of(ACME)).toMatchObject({ ...RAISED, groupQueueMessagesMax: 1_000_000 })
   expect(target.settings.of('other' as TenantId).queueMessagesMax).toBe(tenant === null ? 20_000 : 10_000)
-  expect((await restore(false)).warnings).toEqual([])
+  const { revision } = target.meta.observer.state
+  for (const replace of [false, true])
+    expect(await restore(false, replace)).toMatchObject({ warnings: [], counts: { present: { setting: 2 } } })
+  expect(target.meta.observer.state.revision).toBe(revision)
+})
+
+test("a restore batch does not end between a tenant's two records", () => {
+  const record = (section: string, name: string) => ({ type: 'setting', section, name, value: Buffer.from('{}') })
+  const records = Array.from({ length: 2_000 }, (_, i) => record('tenants', `t${i}`))
+  records.push(record('tenants-in-force', 't1999'), record('tenants-in-force', 'other'))
+  expect([...new RestoreBatcher(CORE_FORMAT).add(records as never)].map((batch) => batch.records)).toEqual([2_001])
 })

@@ -3,6 +3,7 @@ import type { Gate } from '../../../src/base/feature-gates.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import { decodeFileRecord, encodeFileRecord, valuesInForce } from '../../../src/kv/files/records.ts'
 import { GATE_HOLD } from '../../../src/kv/meta/index.ts'
+import { storedValues } from '../../../src/node/settings/in-force.ts'
 import { FakeCluster } from '../../connectors/manager/cluster.ts'
 import { type File, type FileNode, KINDS, type Kind } from './kinds.ts'
 
@@ -66,7 +67,7 @@ describe.each(KINDS)('$section', (kind) => {
   })
 
   test("a new node's file is no edit, but is in force once the other nodes are removed", async () => {
-    const { start, remove, stored } = await threeNodes(kind)
+    const { cluster, start, remove, stored } = await threeNodes(kind)
     await start('d', NEW)
     await start('d', NEW)
     for (const name of 'abc') {
@@ -74,6 +75,7 @@ describe.each(KINDS)('$section', (kind) => {
       await remove(name)
     }
     expect(stored()).toBe(2)
+    expect([...cluster.state.settings.get('files-reported')!.keys()]).toEqual([expect.stringMatching(/\/d$/)])
   })
 
   test('concurrent edits settle on one of them', async () => {
@@ -116,6 +118,32 @@ describe.each(KINDS.filter(({ limit }) => limit !== null))('limits of $section',
     expect([stored(), stored('limit'), waiting()]).toEqual([2, 1_000, [{ value: 10, nodes: ['c'] }]])
     await remove('c')
     expect([stored('limit'), waiting()]).toEqual([10, []])
+  })
+
+  test('a command applies a waiting one and nothing else, and the returning node does not undo it', async () => {
+    const { cluster, nodes, reload, start, stored } = await threeNodes(kind)
+    const [high, low] = [
+      { ...OLD, limit: 900_000 },
+      { ...OLD, limit: 600_000 },
+    ]
+    const update = async (file: File) => {
+      const outcome = nodes.b!.update!(file).then(() => 'done', String)
+      await cluster.run()
+      return outcome
+    }
+    const status = () => storedValues({ state: cluster.state, nameOf: String } as never).stored[0]!.message
+    for (const name of 'cba') await reload(name, high)
+    await nodes.c!.stop()
+    nodes.c!.stop = () => {}
+    expect(await update(low)).toContain('is defined in')
+    await reload('a', low)
+    expect(status()).toContain(`or run \`flockmq ${kind.section} update one `)
+    expect(await update({ ...low, limit: 500_000 })).toContain('is defined in')
+    expect(await update({ ...low, edition: 2 })).toContain('is defined in')
+    expect(await update(low)).toBe('done')
+    await start('c', high)
+    expect(stored('limit')).toBe(low.limit)
+    expect(status()).toContain('is 600000, from the file of a. The file differs on b, c')
   })
 
   test('while the gates are held, a start waits for gossip, and changes a value only once', async () => {

@@ -1,6 +1,6 @@
 /** Each kind of definition, as a node with real catalogs around the metadata of a {@link FakeCluster}. */
 import { seededRandom } from '../../../src/base/clock.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
+import type { NodeId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { parseDefinition } from '../../../src/connectors/definition.ts'
 import { GroupCatalog } from '../../../src/groups/catalog.ts'
@@ -19,6 +19,8 @@ export interface File {
 
 export interface FileNode {
   reload(file: File): void
+  /** Changes the definition as a command does. */
+  update?(file: File): Promise<unknown>
   pending(): PendingDefinition[]
   warnings(): string[]
   stop(): unknown
@@ -32,6 +34,7 @@ export interface Kind {
   start(cluster: FakeCluster, node: string, file: File): FileNode
 }
 
+const tenant = 'default' as TenantId
 const random = seededRandom(1)
 const done = async () => ({})
 
@@ -52,7 +55,9 @@ export const KINDS: Kind[] = [
         it.configure({ one: { ...fixed, filters: ['first', `topic${edition}`], retentionMs: limit } })
       it.start()
       reload(file)
-      return { reload, pending: () => it.notInEffect(), warnings: () => it.warnings(), stop: () => it.stop() }
+      const update = ({ edition, limit }: File) =>
+        it.update({ ...fixed, tenant, name: 'one', filters: ['first', `topic${edition}`], retentionMs: limit })
+      return { reload, update, pending: () => it.notInEffect(), warnings: () => it.warnings(), stop: () => it.stop() }
     },
   },
   {
@@ -68,6 +73,8 @@ export const KINDS: Kind[] = [
       reload(file)
       return {
         reload,
+        update: ({ edition, limit }) =>
+          it.update(tenant, 'one', { filter: 'jobs', window: edition, messagesMax: limit }),
         pending: () => it.configured.notInEffect(),
         warnings: () => it.configured.warnings(),
         stop: () => it.stop(),
@@ -87,10 +94,17 @@ export const KINDS: Kind[] = [
           backlog: { messagesMax: limit },
         }
       }
-      cluster.start(node, { one: hook(file) })
+      const control = cluster.start(node, { one: hook(file) })
       const it = cluster.nodes.get(node as NodeId)!.manager
       const reload = (next: File) => it.reconfigure({ one: parseDefinition(hook(next)) })
-      return { reload, pending: () => it.notInEffect(), warnings: () => it.warnings(), stop: () => cluster.stop(node) }
+      const update = (next: File) => control.update(tenant, 'one', hook(next))
+      return {
+        reload,
+        update,
+        pending: () => it.notInEffect(),
+        warnings: () => it.warnings(),
+        stop: () => cluster.stop(node),
+      }
     },
   },
   {

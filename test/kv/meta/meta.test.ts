@@ -217,6 +217,14 @@ describe('settings', () => {
     fill(null)
     expect(meta.one(set(put('k1', large))).type).toBe('done')
   })
+
+  test('may be larger once the gate stored-settings is open', () => {
+    const meta = new LocalMeta().found('n1')
+    const large = set(...Array.from({ length: 17 }, (_, i) => put(`k${i}`, 'v'.repeat(2 ** 20))))
+    expect(meta.one(large)).toMatchObject({ type: 'refused', reason: 'full' })
+    meta.one({ type: 'register', host: host('n1'), incarnation: 2, features: ['stored-settings'] })
+    expect(meta.one(large).type).toBe('done')
+  })
 })
 
 describe('members', () => {

@@ -99,6 +99,8 @@ export interface RecordType<Own extends { type: string } = BackupRecord> {
   batch?: string
   /** Maximum records after which a batch takes no further parent, for records that take several Raft commits each. */
   batchMax?: number
+  /** Whether a record must be in the same restore batch as the one before it. */
+  staysWith?(record: Own, previous: BackupRecord): boolean
   /** Maximum records of this type that `flockmq restore` accepts, because it keeps something of each in memory. */
   countMax?: number
   /** An option of a restore that is sent only with these records, because an older node would refuse it. */

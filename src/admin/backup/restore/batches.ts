@@ -53,10 +53,10 @@ export class RestoreBatcher {
         this.#tokens.add({ ...record, value: Buffer.from(record.value) })
         continue
       }
-      const { name, batch = name, batchMax, orderProblem } = this.#format.typeOf(record)
+      const { name, batch = name, batchMax, orderProblem, staysWith } = this.#format.typeOf(record)
       if (orderProblem === undefined) {
         const hasEnough = isFull(this.#encoder, 1) || this.#encoder.count >= (batchMax ?? Infinity)
-        if (batch !== this.#stage || hasEnough) yield* this.#cut(false)
+        if (batch !== this.#stage || (hasEnough && !staysWith?.(record, this.#parent!))) yield* this.#cut(false)
         this.#stage = batch
         this.#parent = record
       } else if (isFull(this.#encoder, 2)) {

@@ -10,7 +10,14 @@ import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import type { TenantSettings } from '../../../plugin/index.ts'
 import { defaultSettings, deletesData, STORED_NAMES } from '../../../tenant/index.ts'
 import { filesOf, settingOf, TENANTS_KIND, toFields, valueIn } from '../../tenants/file-fields.ts'
-import { decodeSettings, encodeSettings, recordOf } from '../../tenants/records.ts'
+import {
+  COMMON_SECTION,
+  decodeSettings,
+  encodeSettings,
+  type RecordName,
+  recordOf,
+  TENANT_SECTION,
+} from '../../tenants/records.ts'
 import { metaSettingsOf, type RestoreStep } from '../stage.ts'
 
 /** The section of these records in a backup. Their names are tenants, or {@link ALL_TENANTS}. */
@@ -34,6 +41,11 @@ export function disputedSettings(state: MetaState, only: TenantId | null): Setti
     const value = encodeSettings(Object.fromEntries(names.map((name) => [name, valueIn(layers, name, defaults)])))!
     return { section: DISPUTED_SECTION, name: tenant ?? ALL_TENANTS, value, version: 0 }
   })
+}
+
+/** Returns the name of the record that belongs to one with the settings set by commands, or null for other records. */
+export function disputedNameOf({ section, name }: RecordName): string | null {
+  return section === COMMON_SECTION ? ALL_TENANTS : section === TENANT_SECTION ? name : null
 }
 
 /** Sets those of a backup's values that keep more than this cluster's, unless a command has set them. Returns whether any. */

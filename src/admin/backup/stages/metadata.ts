@@ -1,5 +1,6 @@
 /** Backs up and restores settings, traffic rules, users, roles, API tokens and bans. */
 
+import { isDeepStrictEqual } from 'node:util'
 import { checkBanRecord } from '../../../auth/bans/records.ts'
 import {
   decodeRevocation,
@@ -42,7 +43,13 @@ import {
 import { isName, valueProblem } from '../format/validation.ts'
 import { isWritten, outcomeOf, type RestoreReport } from '../restore/report.ts'
 import { type BackupStage, type ExportStep, metaSettingsOf, ofType, positionAt, type RestoreStep } from '../stage.ts'
-import { ALL_TENANTS, DISPUTED_SECTION, disputedSettings, restoreDisputed } from './disputed-settings.ts'
+import {
+  ALL_TENANTS,
+  DISPUTED_SECTION,
+  disputedNameOf,
+  disputedSettings,
+  restoreDisputed,
+} from './disputed-settings.ts'
 import { isNetworkLimited, toBackupRow, toStoredRow } from './network-limited-rows.ts'
 import { readInOrder, settingsIn, textOf } from './section.ts'
 
@@ -78,6 +85,8 @@ const SETTING: RecordType<SettingRecord> = {
   },
   tenantOf: ({ section, name }) =>
     section === 'tenants' || (section === DISPUTED_SECTION && name !== ALL_TENANTS) ? name : null,
+  staysWith: ({ section, name }, previous) =>
+    section === DISPUTED_SECTION && previous.type === 'setting' && disputedNameOf(previous) === name,
   precheck: 'always',
 }
 
@@ -133,8 +142,13 @@ function exportSettings(step: ExportStep): ExportPosition | null {
   const own = tenant === null ? null : state.setting(TENANT_SECTION, tenant)
   const settings =
     tenant === null ? SETTING_SECTIONS.flatMap((each) => settingsIn(state, each, null)) : own ? [own] : []
-  return readInOrder(step, [...settings, ...disputedSettings(state, tenant)], ({ section, name, value }) => {
-    step.add({ type: 'setting', section: section as SettingRecord['section'], name, value })
+  const disputed = new Map<string | null, Setting>(disputedSettings(state, tenant).map((each) => [each.name, each]))
+  const paired = new Set(settings.map(disputedNameOf))
+  const unpaired = [...disputed.values()].filter(({ name }) => !paired.has(name))
+  // A tenant's two records stay together, because a restore needs both to recognize its own earlier result.
+  return readInOrder(step, [...settings, ...unpaired], (setting) => {
+    for (const { section, name, value } of [setting, disputed.get(disputedNameOf(setting)) ?? []].flat())
+      step.add({ type: 'setting', section: section as SettingRecord['section'], name, value })
   })
 }
 
@@ -168,6 +182,8 @@ export async function restoreSettings(step: RestoreStep): Promise<void> {
   const { parts, records, options, report } = step
   const { meta, metaRanges } = parts
   const settings = ofType(records, 'setting').filter(({ section }) => section !== DISPUTED_SECTION)
+  const disputed = ofType(records, 'setting').filter(({ section }) => section === DISPUTED_SECTION)
+  const disputedByName = new Map<string | null, SettingRecord>(disputed.map((each) => [each.name, each]))
   const restoreOne = async (record: SettingRecord) => {
     const { section, name } = record
     if (section === 'balancer') {
@@ -176,7 +192,8 @@ export async function restoreSettings(step: RestoreStep): Promise<void> {
     const storable = section === 'traffic' ? checkedRule(record) : storableSettings(record, meta.state, report)
     if (storable === null) return report.leaveOut(record, 'this cluster can store none of them')
     const stored = await metaSettingsOf(parts).read(section, name)
-    const value = section === 'tenants' ? withKeptSettings(storable, stored) : storable
+    const inForce = disputedByName.get(disputedNameOf(record)) ?? null
+    const value = section === 'traffic' ? storable : withKeptSettings(storable, stored, inForce)
     const outcome = outcomeOf(stored, value, options)
     if (isWritten(outcome, options)) {
       const changes = [{ section, name, value, expected: stored?.version ?? 0 }]
@@ -191,7 +208,7 @@ export async function restoreSettings(step: RestoreStep): Promise<void> {
   for (let at = 0; at < settings.length; at += SETTINGS_IN_FLIGHT_MAX) {
     await Promise.all(settings.slice(at, at + SETTINGS_IN_FLIGHT_MAX).map(restoreOne))
   }
-  for (const record of ofType(records, 'setting').filter(({ section }) => section === DISPUTED_SECTION)) {
+  for (const record of disputed) {
     const value = storableSettings(record, meta.state, report)
     const isSet = await restoreDisputed(step, record.name, decodeSettings(value && { value }).settings)
     report.add(record, isSet ? 'restored' : 'present')
@@ -261,16 +278,20 @@ function storableSettings(record: SettingRecord, state: MetaState, report: Resto
 }
 
 /**
- * Adds the stored settings that keep an earlier release's behaviour, if the backup does not have them. A restore stores them
- * itself, so they must be no conflict when it is repeated.
+ * Adds the stored settings that a restore stores itself, so that they are no conflict when it is repeated. They either
+ * keep an earlier release's behaviour, or were in force while the files of the backup's nodes differed.
  */
-function withKeptSettings(value: Uint8Array, stored: Setting | null): Uint8Array {
+function withKeptSettings(value: Uint8Array, stored: Setting | null, inForce: SettingRecord | null): Uint8Array {
   const { settings } = decodeSettings({ value })
-  const kept = Object.entries(decodeSettings(stored).settings).filter(
-    ([name, own]) =>
-      !(name in settings) &&
-      (name === 'sessionOwner' ? own === 'client-id' : own === false && DEFAULT_PREFIXES.some((each) => each === name)),
-  )
+  const disputed: Record<string, unknown> = decodeSettings(inForce).settings
+  const kept = Object.entries(decodeSettings(stored).settings).filter(([name, own]) => {
+    if (name in settings) return false
+    if (isDeepStrictEqual(disputed[name], own)) return true
+    if (stored?.section !== TENANT_SECTION) return false
+    return name === 'sessionOwner'
+      ? own === 'client-id'
+      : own === false && DEFAULT_PREFIXES.some((each) => each === name)
+  })
   return kept.length === 0 ? value : encodeSettings({ ...settings, ...Object.fromEntries(kept) })!
 }
 
