@@ -6,8 +6,9 @@ import { systemClock as clock } from '../../src/base/clock.ts'
 import type { Gate } from '../../src/base/feature-gates.ts'
 import { silentLogger as log } from '../../src/base/logging.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
-import { sectionOf, valuesInForce } from '../../src/kv/files/records.ts'
+import { sectionOf } from '../../src/kv/files/records.ts'
 import { FIRST_USER_KIND, FirstUserFile } from '../../src/node/settings/first-user-file.ts'
+import { storedValues } from '../../src/node/settings/in-force.ts'
 import { FakeCluster } from '../connectors/manager/cluster.ts'
 import { MemoryRecords } from '../support/memory-records.ts'
 import { until } from '../support/wait.ts'
@@ -48,10 +49,14 @@ test('an edit sets the password once, and neither an old file nor the same edit 
   await start('a', NEW)
   for (const node of ['b', 'rebuilt', 'rebuilt']) await start(node, OLD)
   expect(user()).toMatchObject({ ...NEW, roles: ['reader'], disabled: true })
-  expect(valuesInForce(cluster.state)).toMatchObject([{ value: null, origin: 'a', differing: ['b', 'rebuilt'] }])
+  await start('without', NONE)
+  const shown = () => storedValues({ state: cluster.state, settings: null!, nameOf: String }).stored
+  expect(shown()).toMatchObject([
+    { key: 'plugins.authBuiltin.firstUser.passwordHash', value: '', origin: 'a', differing: ['b', 'rebuilt'] },
+  ])
   await change(OTHER)
   for (const node of ['b', 'rebuilt', 'a']) await start(node, NEW)
-  expect(user()).toMatchObject(OTHER)
+  expect([user(), shown()]).toMatchObject([OTHER, []])
 })
 
 test('a deleted user returns only by an edit of its name or password', async () => {

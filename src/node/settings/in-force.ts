@@ -9,6 +9,7 @@ import type { SettingsComparison, StoredValue } from '../../rpc/generated/node.t
 import type { SettingsSource } from '../../tenant/index.ts'
 import { REPLICAS_KIND } from './cluster-settings.ts'
 import { listed, shortened } from './compare.ts'
+import { FIRST_USER_KIND } from './first-user-file.ts'
 
 /** Maximum values that are described. Further ones are only counted. */
 const VALUES_MAX = 100
@@ -60,6 +61,7 @@ function valuesOf(state: MetaState): ValueInForce[] {
     waiting ? 0 : differing.length > 0 ? 1 : kind === REPLICAS_KIND ? 2 : kind === TENANTS_KIND ? 3 : 4
   const values = valuesInForce(state)
     .flatMap((each) => (each.kind === TENANTS_KIND ? ofTenant(each, state) : each))
+    .flatMap((each) => (each.kind === FIRST_USER_KIND ? ofFirstUser(each, state) : each))
     .sort((a, b) => rank(a) - rank(b))
   cache.set(state, { version, values })
   return values
@@ -74,6 +76,13 @@ function ofTenant(stored: ValueInForce, state: MetaState): ValueInForce[] {
   if (name !== field && (name in value || value[field] === value[field.replace(FOR_GROUPS, '')])) return []
   const differing = [...filesOf(state, record)].flatMap(([node, file]) => (file[field] === value[field] ? [] : node))
   return [{ ...stored, differing }]
+}
+
+/** A command may have changed the user since, so it is listed only while the files that have it differ. */
+function ofFirstUser(stored: ValueInForce, state: MetaState): ValueInForce[] {
+  const { files } = fileRecord(state, FIRST_USER_KIND, stored.key)!
+  const differing = stored.differing.filter((node) => stored.field in files[node]!)
+  return differing.length === 0 ? [] : [{ ...stored, differing }]
 }
 
 function describe(stored: ValueInForce, parts: InForceParts): StoredValue {
@@ -109,6 +118,7 @@ function subjectOf({ kind, key, field, value, waiting }: ValueInForce, { state, 
       command: `balancers set ${rule} ${waiting?.value ?? SERVICE_RULES.voters}`,
     }
   }
+  if (kind === FIRST_USER_KIND) return { key: `${key}.${field}`, value }
   if (kind !== TENANTS_KIND) {
     const [tenant, name] = key.split('/')
     // A tenant's rules are stored as one value.
