@@ -182,7 +182,13 @@ async function revert(victims: NodeProcess[], cluster: Cluster, part: string): P
   const lengths = victims.map(({ allOutput }) => allOutput.length)
   await start(victims)
   const outcome = victims.length > 1 ? /rolled back: continuing with the old copy/ : /Repair finished/
-  await until(`a node logs ${outcome}`, () => victims.some((node, i) => outcome.test(node.allOutput.slice(lengths[i]))))
+  const outputs = () => victims.map(({ allOutput }, i) => allOutput.slice(lengths[i]))
+  const states = () =>
+    outputs().map((output, i) => victims[i]!.exitReport ?? `waits: ${/Store not in use/.test(output)}`)
+  await until(
+    () => `a node logs ${outcome} (${states().join('; ')})`,
+    () => outputs().some((output) => outcome.test(output)),
+  )
 }
 
 /** A node may run or exit with an error under the limit. If it runs, it is killed, which looks like a crash too. */

@@ -22,6 +22,36 @@ describe('chaos', () => {
   )
 })
 
+describe('rollback', () => {
+  test('a node on an old copy of its disk learns of the start that it has forgotten, whatever it hears first', () => {
+    // With these seeds, a node refutes a report of its death before it has seen the record that the report is about.
+    const unaware = [27, 41, 63, 107, 145].flatMap((seed) => {
+      const cluster = quietCluster({ seed, hosts: 4, seeds: () => [0, 1, 2], expect: 3 })
+      const reverted = cluster.hosts.slice(0, 3)
+      const disks = reverted.map(({ disk }) => disk)
+      const restart = () => {
+        for (const host of reverted) host.step({ type: 'leave', forever: false })
+        cluster.run(500)
+        for (const host of reverted) host.crash()
+        cluster.run(1 + cluster.world.random.float() * 600)
+        for (const [i, host] of reverted.entries()) {
+          cluster.run(1 + cluster.world.random.float() * 20)
+          host.disk = disks[i]!
+          host.start()
+        }
+        cluster.run(4_000)
+      }
+      restart()
+      const forgotten = reverted.map(({ underlay }) => underlay.self.generation)
+      restart()
+      return reverted.flatMap(({ id, underlay }, i) =>
+        underlay.predecessor?.generation === forgotten[i] ? [] : `${id}, seed ${seed}`,
+      )
+    })
+    expect(unaware).toEqual([])
+  })
+})
+
 describe('detection', () => {
   test('all of 5 nodes detect a killed one within 5 s at the median and 8 s at most', () => {
     const times = seeds(Math.min(count, 100)).map((seed) => detectMs(seed, 5, 0) ?? Number.POSITIVE_INFINITY)

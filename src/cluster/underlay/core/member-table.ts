@@ -103,6 +103,7 @@ export class MemberTable {
     if (member === undefined) return this.#insert(record, now) !== null
     if (record.incarnation <= member.record.incarnation) return false
     const previous = viewOf(member)
+    if (record.generation > previous.generation) this.#sendPredecessor(member.record, record.address)
     member.record = record
     const newState = record.incarnation > member.incarnation
     if (newState) {
@@ -118,6 +119,15 @@ export class MemberTable {
       events.push({ type: 'changed', host, previous })
     }
     return true
+  }
+
+  /**
+   * Tells a restarted member about its previous process, before this node forgets that. A member that does not remember
+   * the process runs on an old copy of its data directory.
+   */
+  #sendPredecessor(record: MemberRecord, to: Address): void {
+    const { incarnation } = record
+    this.#context.outbox.sendWithoutGossip(to, { type: 'state', state: 'dead', incarnation, ageSeconds: 0, record })
   }
 
   /**
