@@ -4,8 +4,11 @@ import { join, resolve } from 'node:path'
 import { canonicalHost } from '../../admin/pki/hosts.ts'
 import { checkFirstUser } from '../../auth/builtin/first-user.ts'
 import { hashPassword } from '../../auth/password.ts'
+import { systemClock, within } from '../../base/clock.ts'
 import { addressOf, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
+import { resolveName } from '../../cluster/underlay/shell/dns.ts'
 import { CLUSTER_OPTIONS } from '../../config/schema-cluster.ts'
+import { printWarnings } from '../commands/config-check.ts'
 import { usageError } from '../exit.ts'
 import { show } from '../output.ts'
 import { readLineFromStdin } from '../prompt.ts'
@@ -39,6 +42,8 @@ interface InitResult {
   next: { start: string; publish: string; invite: string }
 }
 
+const LOOKUP_MS_MAX = 5_000
+
 const CA_ADVICE = [
   `Give clients ${FILE_NAMES.ca} as their CA file. The nodes renew their certificates by themselves.`,
   `That and \`flockmq invite\` need ${FILE_NAMES.caKey} on at least one node: back it up, and keep it secret.`,
@@ -59,6 +64,7 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
   const [problem] = checkFirstUser({ name: user, passwordHash })
   if (problem !== undefined) throw usageError(`--user: ${problem}`)
 
+  const resolved = tls ? await resolveHosts(nodes) : []
   const plans = planConfigs(nodes, ownAddresses())
   const files: NewFile[] = [
     ...plans.map((plan) => ({
@@ -67,7 +73,7 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
     })),
     { name: FILE_NAMES.token, text: `${randomBytes(24).toString('hex')}\n` },
     { name: FILE_NAMES.secret, text: `${randomBytes(32).toString('hex')}\n` },
-    ...(tls ? await certificateFiles([...hosts, ...ownHosts()], rsa) : []),
+    ...(tls ? await certificateFiles([...hosts, ...ownHosts(), ...resolved.flatMap(({ ips }) => ips)], rsa) : []),
   ]
   const pathOf = (name: string) => shellWord(join(directory, name))
   const start = (file: string) => `flockmq start -c ${pathOf(file)}`
@@ -89,7 +95,25 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
       invite: `flockmq invite ${nodes.length > 0 && isAllLoopback(nodes) ? 'NAME --local 100' : 'HOST'} -c ${pathOf(file)}`,
     },
   }
+  const unresolved = resolved.filter(({ host, ips }) => ips.length === 0 && !ownHosts().includes(host))
+  printWarnings(
+    unresolved.map(
+      ({ host }) =>
+        `${host} does not resolve here. Unless --tls-name has named its IP address, add that to the certificate: ` +
+        `flockmq certs renew ${pathOf(FILE_NAMES.cert)} --add-host ADDRESS`,
+    ),
+  )
   return show({ json: flags.json === true }, result, () => formatResult(result, isAllLoopback(nodes), tls))
+}
+
+/** Looks up the nodes' addresses for the certificate that they share. A host that does not resolve in time has none. */
+function resolveHosts(nodes: readonly Endpoint[]): Promise<{ host: string; ips: string[] }[]> {
+  return Promise.all(
+    [...new Set(nodes.map(({ host }) => host))].map(async (host) => {
+      const found = await within(systemClock, LOOKUP_MS_MAX, resolveName(host)).catch(() => null)
+      return { host, ips: found?.flatMap((ip) => canonicalHost(ip) ?? []) ?? [] }
+    }),
+  )
 }
 
 async function certificateFiles(hosts: readonly string[], rsa: boolean): Promise<NewFile[]> {

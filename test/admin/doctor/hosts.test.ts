@@ -64,19 +64,6 @@ describe.skipIf(Network.unavailableReason() !== null)('doctor on separate hosts'
     const args = ['init', path('init'), '--tls', '--cluster', 'alpha,beta,gamma', '--json']
     init = JSON.parse((await runCli(args, { prefix: network.prefix(ALPHA) })).stdout)
     await Promise.all([ALPHA, BETA, GAMMA].map((host) => start(host)))
-    // The shared certificate has only the addresses of the host on which init ran.
-    const missing = [BETA, GAMMA].map((host) => network.address(host))
-    await expectFindings(
-      ALPHA,
-      0,
-      missing.map((address) => `the certificate lacks ${address}`),
-    )
-    await runCli([
-      'certs',
-      'renew',
-      path('init/tls-cert.pem'),
-      ...missing.flatMap((address) => ['--add-host', address]),
-    ])
     await expectFindings(ALPHA, 0, [])
   })
 
@@ -162,7 +149,14 @@ describe.skipIf(Network.unavailableReason() !== null)('doctor on separate hosts'
     await start(DELTA, ...flags)
     await until(async () => expect((await run(DELTA, 'pub', '-t', 'a', '-m', 'b', '--retain', '-q', '1')).code).toBe(0))
     await kill(DELTA)
-    await expectFindings(DELTA, 3, ['second cluster', 'No node is running'], '--seed', 'alpha', ...flags)
+    await expectFindings(
+      DELTA,
+      3,
+      ['Node alpha at .* second cluster', 'No node is running'],
+      '--seed',
+      'alpha',
+      ...flags,
+    )
   })
 
   test('a path drops large packets', async () => {
