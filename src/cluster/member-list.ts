@@ -64,7 +64,7 @@ const SHOWN_STATES = ['alive', 'suspect', 'dead', 'stopped', 'left'] as const
 
 /**
  * Builds the member list that operators see. A registered member that gossip does not know is `dead`, and a
- * decommissioned one is `left` even if it died before it could announce that.
+ * decommissioned one is `left` with its workers, whatever gossip still says about them.
  */
 export class MemberDirectory implements MetricSource {
   registry: MemberRegistry = { ids: () => [], profileOf: () => null, isRemoved: () => false }
@@ -91,7 +91,7 @@ export class MemberDirectory implements MetricSource {
     const { self } = this.#underlay
     const nowMs = this.#clock.now()
     const others = this.#underlay.members().map((host) => {
-      const state = host.state === 'dead' && this.registry.isRemoved(host.id) ? 'left' : host.state
+      const state = this.#isRemoved(host.id, parentOf(host)) ? 'left' : host.state
       return memberOf(host, state, nowMs - (this.#underlay.stateAgeMs(host.id) ?? 0), false)
     })
     const startedMs = nowMs - (this.#clock.monotonic() - this.#startedMs)
@@ -120,6 +120,10 @@ export class MemberDirectory implements MetricSource {
         state,
       })
     }
+  }
+
+  #isRemoved(id: NodeId, parent: NodeId | undefined): boolean {
+    return this.registry.isRemoved(id) || (parent !== undefined && this.registry.isRemoved(parent))
   }
 }
 

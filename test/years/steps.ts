@@ -3,6 +3,7 @@
 import { randomBytes, X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
+import type { DoctorReport } from '../../src/admin/doctor/report.ts'
 import { DAY_MS, type Host } from '../support/hosts.ts'
 import { until } from '../support/wait.ts'
 import type { Kind } from './plan.ts'
@@ -60,6 +61,9 @@ export const STEPS: Record<Kind, (context: StepContext) => Promise<unknown>> = {
     await command(other, 'decommission', host.name)
     await host.wipe('everything')
     site.members = [inviter, other, spare]
+    // Gossip may not know yet that the host is off.
+    const { nodes } = JSON.parse((await other.run('doctor', '--json')).stdout) as DoctorReport
+    if (nodes.some(({ name }) => name === host.name)) throw new Error(`doctor still counts ${host.name}`)
   },
 
   async 'add-filter'({ site: { settings }, order }) {
