@@ -154,7 +154,7 @@ export class ClusterNode {
       expect: foundersExpected(config),
       profile: isStateful(node.roles)
         ? { kind: 'storage', name }
-        : { kind: worker === undefined ? 'stateless' : 'worker' },
+        : { kind: worker === undefined ? 'stateless' : 'worker', name },
       secrets: cluster.secret,
       insecure: cluster.insecure,
       mutualTls: rpc.tls.ca !== null,

@@ -157,8 +157,6 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
     dissolve: async () => (await opened).dissolve(),
   })
   stops.push(() => cluster.stop(budget.msFor('links')))
-  const stopRecording = recordAddresses(cluster.underlay, context.dataPath, log)
-  stops.push(async () => stopRecording())
 
   const busyMs = busyTime()
   const ranges = openRanges(assembly, cluster, {
@@ -172,6 +170,8 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   })
   // The services close the ranges, unless they fail to start.
   stops.push(async () => ranges.abandon())
+  const stopRecording = recordAddresses(cluster.underlay, ranges.meta, context.dataPath, log)
+  stops.push(async () => stopRecording())
   const stopFollowing = followRegistry({ cluster, ranges, clock, log }, context.dataPath)
   stops.push(async () => stopFollowing())
   connectPlugins(plugins, ranges, log)

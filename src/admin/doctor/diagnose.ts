@@ -48,7 +48,8 @@ export function diagnose(nodes: readonly ExaminedNode[], shared: readonly Notice
     findings: SEVERITIES.flatMap((severity) => findings.filter((each) => each.severity === severity)),
     nodes: nodes.map(({ facts: _facts, ...node }) => node),
     ports: nodes.flatMap(
-      ({ name, facts }) => facts?.ports.map(({ id: _id, ...check }) => ({ from: name, ...check })) ?? [],
+      ({ name, facts }) =>
+        facts?.ports.map(({ id: _id, seedName: _seedName, ...check }) => ({ from: name, ...check })) ?? [],
     ),
   }
 }

@@ -65,7 +65,8 @@ function symptomOf({ kind, isSpare, failed }: Path): unknown {
 /** The text of the first path stands for the others, which differ only in their addresses. */
 function describe(paths: Path[], examined: readonly ExaminedNode[]): Finding {
   const { kind, isSpare, failed } = paths[0]!
-  const subject = subjectOf(paths, kind === 'rejected' ? 'work with' : 'reach')
+  const named = paths.map((path) => ({ ...path, to: withSeedName(path.to, examined) }))
+  const subject = subjectOf(named, kind === 'rejected' ? 'work with' : 'reach')
   const ports = kind === 'blocked' ? ` over ${failed.map(({ port }) => PORTS[port]).join(' and ')}` : ''
   const texts = distinct((kind === 'blocked' ? failed : failed.slice(0, 1)).map(({ message }) => message))
   const addresses = distinct(paths.map((path) => path.failed[0]!.address)).filter((each) => each !== failed[0]!.address)
@@ -76,6 +77,12 @@ function describe(paths: Path[], examined: readonly ExaminedNode[]): Finding {
   const message = [subject + ports, ...texts].join('. ')
   const nodes = paths.flatMap(({ from, to, failed: [first] }) => (first!.id === '' ? [from] : [from, to]))
   return finding(isSpare ? 'warning' : 'error', 'network', nodes, message)
+}
+
+/** One node may remember the name of a retired seed that a newer node has never met. */
+function withSeedName(to: string, nodes: readonly ExaminedNode[]): string {
+  const check = nodes.flatMap(({ facts }) => facts?.ports ?? []).find((each) => each.to === to && each.seedName)
+  return check === undefined ? to : `${check.seedName} at ${to}`
 }
 
 function remedyForDown({ id, to }: PortCheck, nodes: readonly ExaminedNode[]): string {

@@ -34,7 +34,7 @@ export interface Finding {
 export interface DoctorReport {
   findings: Finding[]
   nodes: Omit<ExaminedNode, 'facts'>[]
-  ports: (Omit<PortCheck, 'id'> & { from: string })[]
+  ports: (Omit<PortCheck, 'id' | 'seedName'> & { from: string })[]
 }
 
 export function finding(severity: Finding['severity'], check: string, nodes: string[], message: string): Finding {

@@ -90,8 +90,9 @@ async function probePeers(config: Config, data: string): Promise<PortCheck[]> {
   const credentials = await loadCredentials('rpc', { renewals: renewalsDirectory(data), ...rpc.tls }).catch(() => null)
   const tls = credentials && { certificate: credentials.cert, key: credentials.key, authority: credentials.ca! }
   const settings = { cluster: cluster.name, secrets: cluster.secret, tls, encryption: rpc.encryption }
+  const addressBook = readAddresses(data)
   // The address book lists a worker as NODE/INDEX. Its ports may have changed since.
-  const known = readAddresses(data).filter(({ name }) => !/\/\d+$/.test(name))
+  const known = addressBook.filter(({ name, isRemoved }) => !isRemoved && !/\/\d+$/.test(name))
   const clusterId = readRecord(data)?.membership?.cluster?.id ?? null
   const gossip = { clusterName: cluster.name, keyring: await Keyring.derive(cluster.secret), clock: systemClock }
   return await checkPorts({
@@ -99,6 +100,7 @@ async function probePeers(config: Config, data: string): Promise<PortCheck[]> {
     clusterId,
     members: known.map(({ id, name, address }) => ({ id, name, address, rpc: null })),
     knownAddresses: known.map(({ address }) => address),
+    addressBook,
     probeGossip: (address) => probeGossip(address, { clusterId: clusterId ?? '', ...gossip }),
     probeRpc: (address) => probeRpc({ address, ...settings }),
   })

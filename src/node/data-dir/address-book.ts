@@ -6,6 +6,7 @@ import { identityOf } from '../../cluster/member-metadata.ts'
 import { isAddress } from '../../cluster/underlay/core/member.ts'
 import type { Address, UnderlayPort } from '../../cluster/underlay/index.ts'
 import { endpointOf } from '../../cluster/underlay/shell/addresses.ts'
+import type { MetaObserver } from '../../kv/meta/index.ts'
 
 /** The name and address that another node had when it was last seen alive. */
 export interface KnownNode {
@@ -13,6 +14,8 @@ export interface KnownNode {
   name: string
   /** The node's gossip address. */
   address: Address
+  /** Set once the node is decommissioned. Its entry stays, to name a seed that still points to it. */
+  isRemoved?: true
 }
 
 const FILE = 'members.json'
@@ -24,7 +27,12 @@ const CONNECT_MS_MAX = 2_000
  * runs while this node is stopped, reads the file to find out which other replicas are still running. Returns a
  * function that stops the updates.
  */
-export function recordAddresses(underlay: UnderlayPort, dataPath: string, log: Logger): () => void {
+export function recordAddresses(
+  underlay: Pick<UnderlayPort, 'members' | 'on'>,
+  meta: Pick<MetaObserver, 'state' | 'follow'>,
+  dataPath: string,
+  log: Logger,
+): () => void {
   const path = join(dataPath, FILE)
   let known = readAddresses(dataPath)
   let written = JSON.stringify(known)
@@ -33,6 +41,7 @@ export function recordAddresses(underlay: UnderlayPort, dataPath: string, log: L
     const current = alive.map((host) => ({ id: host.id, name: identityOf(host).name, address: host.address }))
     const isReplaced = (old: KnownNode) => current.some(({ id, address }) => id === old.id || address === old.address)
     known = [...current, ...known.filter((old) => !isReplaced(old))].slice(0, ENTRIES_MAX)
+    for (const node of known) if (meta.state.gone.has(node.id)) node.isRemoved = true
     const text = JSON.stringify(known.toSorted((a, b) => (a.id < b.id ? -1 : 1)))
     if (text === written) return
     try {
@@ -44,7 +53,10 @@ export function recordAddresses(underlay: UnderlayPort, dataPath: string, log: L
     }
   }
   update()
-  return underlay.on(update)
+  const stops = [underlay.on(update), meta.follow(({ type }) => type === 'gone' && update())]
+  return () => {
+    for (const stop of stops) stop()
+  }
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Probes the gossip and RPC ports of a node's members and seeds. */
+import { isIP } from 'node:net'
 import { systemClock, within } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { isLoopback } from '../../base/io/loopback.ts'
@@ -8,7 +9,7 @@ import type { Address } from '../../cluster/underlay/index.ts'
 import { addressOf, endpointOf, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import { lookupSeeds, resolveName } from '../../cluster/underlay/shell/dns.ts'
 import type { GossipProbe } from '../../cluster/underlay/shell/probe.ts'
-import { describeLoopback, describeProbe } from '../../cluster/underlay/shell/probe-text.ts'
+import { describeLoopback, describeProbe, responderName } from '../../cluster/underlay/shell/probe-text.ts'
 import type { Config } from '../../config/index.ts'
 import type { PortCheck } from '../../rpc/generated/doctor.ts'
 import type { ProbeResult } from '../../rpc/grpc/probe.ts'
@@ -23,6 +24,7 @@ const BEGIN_MS_MAX = 3_000
 /** A member, or a seed, whose id is empty. */
 interface Target extends Pick<Member, 'name' | 'address' | 'rpc'> {
   id: string
+  seedName?: string | undefined
 }
 
 export interface PortOptions {
@@ -31,6 +33,8 @@ export interface PortOptions {
   members: readonly Target[]
   /** A seed at one of these addresses is not probed as a seed. */
   knownAddresses: readonly string[]
+  /** The nodes that this one has met, including retired ones. They give the seeds their names. */
+  addressBook: readonly Pick<Member, 'name' | 'address'>[]
   probeGossip(address: Address): Promise<GossipProbe>
   probeRpc(address: string, id?: NodeId): Promise<ProbeResult>
 }
@@ -76,19 +80,36 @@ export async function checkPorts(options: PortOptions): Promise<PortCheck[]> {
 async function findSeeds({
   cluster,
   knownAddresses,
+  addressBook,
 }: PortOptions): Promise<{ seeds: Target[]; unresolved: PortCheck[] }> {
   const endpoints = cluster.seeds.flatMap((seed) => parseEndpoint(seed, cluster.port) ?? [])
-  const resolve = async (name: string) => (await within(systemClock, LOOKUP_MS_MAX, resolveName(name))) ?? []
+  const hostNames = new Map<string, string>()
+  const resolve = async (name: string) => {
+    const ips = (await within(systemClock, LOOKUP_MS_MAX, resolveName(name))) ?? []
+    if (isIP(name) === 0) for (const ip of ips) hostNames.set(ip, name)
+    return ips
+  }
+  const nameAt = (address: Address) =>
+    addressBook.find((node) => node.address === address)?.name ?? hostNames.get(endpointOf(address).host)
   const { addresses, missing } = await lookupSeeds(endpoints, cluster.host.includes(':') ? '::' : '0.0.0.0', resolve)
   const advertised = parseEndpoint(cluster.advertise ?? '', cluster.port)
   const known = [...knownAddresses, advertised && addressOf(advertised.host, advertised.port)]
   const isOwn = (address: Address) => isLocal(address) && endpointOf(address).port === cluster.port
   const others = addresses.filter((address) => !known.includes(address) && !isOwn(address))
   return {
-    seeds: others.map((address) => ({ id: '', name: address, address, rpc: null })),
+    seeds: others.map((address) => ({ id: '', name: address, seedName: nameAt(address), address, rpc: null })),
     unresolved: missing.map((name) => {
       const message = `Seed ${name} has no address that cluster.host can reach: check DNS and cluster.seeds`
-      return { id: '', to: name, port: 'gossip-tcp', address: name, outcome: 'unreachable', cause: 'dns', message }
+      return {
+        id: '',
+        to: name,
+        seedName: '',
+        port: 'gossip-tcp',
+        address: name,
+        outcome: 'unreachable',
+        cause: 'dns',
+        message,
+      }
     }),
   }
 }
@@ -103,15 +124,16 @@ async function checkTarget(target: Target, options: PortOptions): Promise<PortCh
   const checkRpc = async (at: string | null): Promise<PortCheck[]> => {
     if (at === null) return []
     const result = rpcResult(await options.probeRpc(at, id === '' ? undefined : (id as NodeId)))
-    return [{ id, to, port: 'rpc', address: at, ...result }]
+    return [{ id, to, seedName: '', port: 'rpc', address: at, ...result }]
   }
   const [probe, ofRpc] = await Promise.all([options.probeGossip(address as Address), checkRpc(rpc)])
   const [udp, tcp] = gossipResults(probe, target, options)
   // A seed's RPC address is known only from its response.
   const record = rpc === null && tcp === OK ? probe.responder?.record : null
+  const seedName = id === '' ? (responderName(probe) ?? target.seedName ?? '') : ''
   return [
-    { id, to, port: 'gossip-udp', address, ...udp },
-    { id, to, port: 'gossip-tcp', address, ...tcp },
+    { id, to, seedName, port: 'gossip-udp', address, ...udp },
+    { id, to, seedName, port: 'gossip-tcp', address, ...tcp },
     ...(record ? await checkRpc(rpcAddressOf(record)) : ofRpc),
   ]
 }
@@ -137,7 +159,9 @@ function gossipResults(probe: GossipProbe, target: Target, { cluster, clusterId 
     if (clusterId !== null && responder.clusterId !== '' && responder.clusterId !== clusterId) {
       const remedy =
         'back up the unwanted one, stop all its nodes, and start them with empty data directories and a seed in the other. To keep both, correct cluster.seeds'
-      return rejected('other-cluster', `The node at ${address} is in a second cluster of the same name: ${remedy}`)
+      const name = responderName(probe)
+      const subject = name === null ? 'The node' : `Node ${name}`
+      return rejected('other-cluster', `${subject} at ${address} is in a second cluster of the same name: ${remedy}`)
     }
     if (member !== undefined && responder.id !== member.id) return rejected('other-node')
   }

@@ -17,6 +17,7 @@ import type { Notice } from '../../rpc/generated/doctor.ts'
 import type { CertificateMonitor } from '../certificates/monitor.ts'
 import { tlsEndpoints } from '../check-files.ts'
 import type { ServingContext } from '../contract.ts'
+import { readAddresses } from '../data-dir/address-book.ts'
 import { addressRuleWarnings } from '../doctor/address-rules.ts'
 import { openAlerts } from '../doctor/alerts.ts'
 import { missingAddressNotices } from '../doctor/certificate-addresses.ts'
@@ -75,6 +76,7 @@ export function wireDoctor(parts: NodeParts, sources: Sources, stops: (() => Pro
         clusterId,
         members: memberTargets(members),
         knownAddresses: members.filter(({ state }) => state !== 'left').map(({ address }) => address),
+        addressBook: readAddresses(context.dataPath),
         probeGossip: (address) => cluster.underlay.probe(address),
         probeRpc: (address, id) => cluster.probeRpc(address, id),
       })

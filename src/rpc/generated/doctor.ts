@@ -63,6 +63,8 @@ export interface PortCheck {
   cause: string
   /** The failure and its remedy, in the words of the node's health reasons. */
   message: string
+  /** For a seed, the name of the node that is or was at its address, or else its host name. Empty if there is none. */
+  seedName: string
 }
 
 export interface CertificateFacts {

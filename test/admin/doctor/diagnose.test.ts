@@ -28,7 +28,16 @@ function checksOf(to: string, fails: (port: string) => boolean, outcome = 'unrea
   return ['gossip-udp', 'gossip-tcp', 'rpc'].map((port) => {
     const address = `${to}:${port === 'rpc' ? 7947 : 7946}`
     const id = NAMES.includes(to) ? to : ''
-    return { id, to, port, address, outcome: fails(port) ? outcome : 'ok', cause: '', message: `Fix ${address}` }
+    return {
+      id,
+      to,
+      seedName: '',
+      port,
+      address,
+      outcome: fails(port) ? outcome : 'ok',
+      cause: '',
+      message: `Fix ${address}`,
+    }
   })
 }
 
@@ -143,6 +152,13 @@ describe('the network', () => {
     if (!isMember) for (const part of ['dist', 'cluster']) report(node!, part, 'Waiting')
     const remedy = isMember ? '. If it is retired, remove it from cluster.seeds and run `flockmq config reload`' : ''
     expect(linesOf([node!])).toEqual([`${severity} a cannot reach seed. Fix seed:7946${remedy}`])
+  })
+
+  test('a retired seed has its name if any node remembers it', () => {
+    const nodes = cluster().slice(0, 2)
+    for (const { facts } of nodes) facts!.ports = checksOf('10.0.0.9', () => true)
+    nodes[1]!.facts!.ports[0]!.seedName = 'old'
+    expect(linesOf(nodes)).toEqual([expect.stringContaining('warning a, b cannot reach old at 10.0.0.9. ')])
   })
 })
 

@@ -54,7 +54,7 @@ describe.skipIf(Hosts.unavailableReason())('a cluster that invite has made', { t
 
       await alpha.stop()
       await boot(...nodes)
-      await alpha.status(/The seed at \S+ runs a second cluster/)
+      await alpha.status(/Node (beta|gamma) at \S+ runs a second cluster/)
       await beta.status(/Node alpha at \S+ runs a second cluster/)
       for (const host of [alpha, beta]) {
         const { code, stdout } = await host.run('doctor')

@@ -94,7 +94,7 @@ describe.skipIf(Network.unavailableReason() !== null)('on separate hosts', () =>
         const flags = settings.flatMap((setting) => ['--set', setting])
         const started = await joiner.run('start', '--daemon', '--seed', seed.host, ...flags)
         try {
-          const warning = new RegExp(`Seed ${network.address(0)}:7946 ${text}`)
+          const warning = new RegExp(`Seed (\\S+ at )?${network.address(0)}:7946 ${text}`)
           expect(started).toMatchObject({ code: 0, stdout: expect.stringMatching(/^\d+\n$/) })
           expect(started.stderr).toMatch(warning)
           expect((await joiner.run('status')).stdout).toMatch(warning)

@@ -86,7 +86,7 @@ describe.each(seeds(10, 1))('seed %i', (seed) => {
     seedsOf[3] = [0]
     d.start()
     cluster.run(30_000)
-    expect(d.loop.foreignNodes).toEqual([{ address: a.address, name: null, isSeed: true }])
+    expect(d.loop.foreignNodes).toEqual([{ address: a.address, name: 'a', isMissed: false, isSeed: true }])
     expect(foreignTo(a)).toEqual([d.address])
   })
 

@@ -81,7 +81,10 @@ describe.each(seeds(20, 1))('a founder that has lost its disk, seed %i', (seed) 
     names[0] = 'other'
     founder.start()
     cluster.run(10_000)
-    expect([isClaimed(founder), members[0].loop.foreignNodes]).toMatchObject([false, [{ name: null }]])
+    expect([isClaimed(founder), members[0].loop.foreignNodes]).toMatchObject([
+      false,
+      [{ name: 'other', isMissed: false }],
+    ])
   })
 
   test('rejoins once its clients have left no data behind', () => {

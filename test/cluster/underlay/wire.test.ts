@@ -130,6 +130,20 @@ describe('invalid packets', () => {
     expect(decodePacket(joinPacket(encodeHeader(HEADER), [bytes]), 1_400)).toMatchObject({ messages: [extended] })
   })
 
+  test.each([
+    ['küche 1', true],
+    ['two\nlines', false],
+    ['n'.repeat(129), false],
+  ])('the name %j is appended to a hello, and is read: %s', (name, isRead) => {
+    const [plain] = MESSAGES.map(([message]) => message).filter((message) => message.type === 'hello')
+    const hello = { ...plain!, fresh: false, wantsReply: false, known: [], nameHash: 0x01020304 }
+    const bytes = encodeMessage({ ...hello, name })
+    const tail = [0x60, 0, 1, 2, 3, 4, 0, Buffer.byteLength(name), ...Buffer.from(name)]
+    expect([...bytes.subarray(encodeMessage(hello).length - 6)]).toEqual(tail)
+    const packet = decodePacket(joinPacket(encodeHeader(HEADER), [bytes]), 1_400)
+    expect(packet).toHaveProperty('messages', [isRead ? { ...hello, name } : hello])
+  })
+
   test('too many known addresses, too much metadata', () => {
     const [hello] = MESSAGES.map(([message]) => message).filter((message) => message.type === 'hello')
     const known = Array.from({ length: KNOWN_MAX + 1 }, () => '10.0.0.2:7946' as Address)

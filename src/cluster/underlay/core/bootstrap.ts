@@ -28,8 +28,10 @@ export interface ClusterIdentity {
 /** A running node of another cluster with the same name, with which this node's cluster cannot merge. */
 export interface ForeignNode {
   address: Address
-  /** Its name, if this cluster knows it as a missing storage node. */
+  /** Null for a node of a release before 0.6.0, unless it is missed. */
   name: string | null
+  /** True if this cluster recognizes it as one of its missing storage nodes. */
+  isMissed: boolean
   isSeed: boolean
 }
 
@@ -41,7 +43,7 @@ export interface ClusterFacts {
 }
 
 /** What cluster formation needs to know about a node's roles. */
-export type NodeProfile = { kind: 'storage'; name: string } | { kind: 'stateless' | 'worker' }
+export type NodeProfile = { kind: 'storage'; name: string } | { kind: 'stateless' | 'worker'; name?: string }
 
 export interface BootstrapOptions {
   /** Default: a storage node without a name. */
@@ -469,13 +471,14 @@ export class ClusterBootstrap {
       if (this.isStorageLost(now)) this.#report('lost', { type: 'storage-lost' }, now)
     }
     const isSeed = this.#seeds.includes(from) || this.#seeds.includes(hello.address)
-    const name = this.#storage.recognize(from, hello, isSeed)
+    const missedName = this.#storage.recognize(from, hello, isSeed)
+    const isMissed = missedName !== null
     this.#foreignNodes.delete(from)
     // A node that may found a cluster joins only through seeds, because two deployments can share names and addresses.
-    if (cluster === null && name !== null && hello.expect === 0 && !hello.onlyIfSeed)
+    if (cluster === null && isMissed && hello.expect === 0 && !hello.onlyIfSeed)
       return this.#sendHello(from, 'none', now)
     if (cluster !== null && cluster.id !== this.#cluster.id) {
-      this.#onOtherCluster(cluster, hello, { address: from, name, isSeed }, now)
+      this.#onOtherCluster(cluster, hello, { address: from, name: hello.name ?? missedName, isMissed, isSeed }, now)
       wantsReply ||= isSeed
     }
     if (!wantsReply) return
@@ -557,9 +560,13 @@ export class ClusterBootstrap {
     // A cluster that has lost its storage has no data to keep, and its remaining nodes report that themselves.
     const bothHaveData = hello.referral !== 'storage-lost' && !this.isStorageLost(now)
     // Another cluster reaches an ephemeral port only by accident.
-    if (bothHaveData && (node.isSeed || node.name !== null || !this.#options.ephemeralPort))
+    if (bothHaveData && (node.isSeed || node.isMissed || !this.#options.ephemeralPort))
       setBounded(this.#foreignNodes, node.address, { node, lastSeenMs: now }, DISCOVERED_NODES_MAX)
-    this.#report(other.id, { type: 'refused-cluster', clusterId: other.id, address: hello.address }, now)
+    this.#report(
+      other.id,
+      { type: 'refused-cluster', clusterId: other.id, address: hello.address, name: node.name },
+      now,
+    )
   }
 
   /** Emits an event, at most once a minute for each key. */
@@ -613,7 +620,8 @@ export class ClusterBootstrap {
     const { profile } = this.#options
     if (reply === 'only-if-seed') hello.onlyIfSeed = true
     if (profile?.kind === 'storage') hello.nameHash = hashName(profile.name)
-    const isMissed = this.foreignNodes(now).some(({ address, name }) => address === to && name !== null)
+    if (!hasNoCluster && profile?.name) hello.name = profile.name
+    const isMissed = this.foreignNodes(now).some((node) => node.address === to && node.isMissed)
     // Without a quorum this cluster claims no node, because the other cluster may be its successor.
     if (isMissed && this.#options.facts?.().hasQuorum) hello.claimsRecipient = true
     if (this.#refers()) {

@@ -139,6 +139,6 @@ export type BootstrapEvent =
    * This node has found a second cluster with the same name. The two cannot be merged, because that would require
    * deleting the data of one of them. The event is repeated once a minute.
    */
-  | { type: 'refused-cluster'; clusterId: ClusterId; address: Address }
+  | { type: 'refused-cluster'; clusterId: ClusterId; address: Address; name: string | null }
 
 export type UnderlayEvent = SwimEvent | BootstrapEvent

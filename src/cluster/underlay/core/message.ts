@@ -139,6 +139,11 @@ export interface Hello {
   referral?: 'storage' | 'storage-lost'
   /** A hash of the name of a sender that has a storage role. */
   nameHash?: number
+  /**
+   * The name of a sender that has a cluster, for display only. Releases before 0.6.0 skip it. It has no feature gate,
+   * because its readers are in other clusters.
+   */
+  name?: string
   /** The sender's cluster has a quorum, and misses a storage node with the recipient's name and address. */
   claimsRecipient?: true
 }

@@ -45,7 +45,19 @@ const TYPE = {
 } as const satisfies Record<Message['type'], number>
 
 /** The flags of a hello. */
-const HELLO = { fresh: 1, wantsReply: 2, onlyIfSeed: 4, referral: 8, storageLost: 16, named: 32, claims: 128 } as const
+const HELLO = {
+  fresh: 1,
+  wantsReply: 2,
+  onlyIfSeed: 4,
+  referral: 8,
+  storageLost: 16,
+  nameHash: 32,
+  name: 64,
+  claims: 128,
+} as const
+
+/** Any other name in a hello is ignored, because it would end up in logs and terminals. */
+const PRINTABLE_NAME = /^\P{C}{1,128}$/u
 
 const STATES: readonly MemberState[] = ['alive', 'suspect', 'dead', 'left']
 
@@ -149,6 +161,7 @@ function writeBody(writer: BinaryWriter, message: Message): void {
       writer.u8(message.known.length)
       for (const address of message.known) writeName(writer, address)
       if (message.nameHash !== undefined) writer.u32(message.nameHash)
+      if (message.name !== undefined) writer.text16(message.name)
       return
     case 'payload':
       return writer.raw(message.bytes)
@@ -236,11 +249,13 @@ function readHello(body: BinaryReader): Message {
   if (has(HELLO.onlyIfSeed)) hello.onlyIfSeed = true
   if (has(HELLO.claims)) hello.claimsRecipient = true
   if (has(HELLO.referral)) hello.referral = has(HELLO.storageLost) ? 'storage-lost' : 'storage'
-  if (has(HELLO.named)) hello.nameHash = body.u32()
+  if (has(HELLO.nameHash)) hello.nameHash = body.u32()
+  const name = has(HELLO.name) ? body.text16() : ''
+  if (PRINTABLE_NAME.test(name)) hello.name = name
   return hello
 }
 
-function helloFlags({ fresh, wantsReply, onlyIfSeed, referral, claimsRecipient, nameHash }: Hello): number {
+function helloFlags({ fresh, wantsReply, onlyIfSeed, referral, claimsRecipient, nameHash, name }: Hello): number {
   return (
     (fresh ? HELLO.fresh : 0) |
     (wantsReply ? HELLO.wantsReply : 0) |
@@ -248,7 +263,8 @@ function helloFlags({ fresh, wantsReply, onlyIfSeed, referral, claimsRecipient, 
     (claimsRecipient ? HELLO.claims : 0) |
     (referral === undefined ? 0 : HELLO.referral) |
     (referral === 'storage-lost' ? HELLO.storageLost : 0) |
-    (nameHash === undefined ? 0 : HELLO.named)
+    (nameHash === undefined ? 0 : HELLO.nameHash) |
+    (name === undefined ? 0 : HELLO.name)
   )
 }
 

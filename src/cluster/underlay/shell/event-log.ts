@@ -130,7 +130,7 @@ export class MembershipLog {
       case 'refused-cluster':
         return log.error(
           { clusterId: notice.clusterId, address: notice.address },
-          `Another cluster named "${this.#name}" is at ${notice.address}: refusing to merge. ` +
+          `Another cluster named "${this.#name}" is at ${notice.address}${notice.name === null ? '' : ` (node ${notice.name})`}: refusing to merge. ` +
             'Empty the data directories of the unwanted cluster, or give it another cluster.name',
         )
       case 'ignored-cluster':

@@ -14,10 +14,12 @@ export interface ProbeTarget {
 /** Returns what a probe found wrong and what to do, or null if the address works. */
 export function describeProbe(probe: GossipProbe, { clusterName, member }: ProbeTarget): string | null {
   const { address, udp, tcp, responder } = probe
-  const target = member === undefined ? `Seed ${address}` : `Node ${member.name} at ${address}`
+  const name = responderName(probe)
+  const seed = name === null ? `Seed ${address}` : `Seed ${name} at ${address}`
+  const target = member === undefined ? seed : `Node ${member.name} at ${address}`
   const port = portOf(address, member?.isWorker === true)
   if (responder !== null && member !== undefined && responder.id !== member.id)
-    return `${target} is unreachable: another node replies there. Set cluster.advertise on ${member.name} to an address that all nodes reach, and rpc.advertise if its ports are mapped`
+    return `${target} is unreachable: another node replies there${name === null ? '' : ` (${name})`}. Set cluster.advertise on ${member.name} to an address that all nodes reach, and rpc.advertise if its ports are mapped`
   if (responder !== null && responder.clusterName !== clusterName)
     return `${target} has cluster.name "${responder.clusterName}", but this node has "${clusterName}"`
   if (tcp === 'other-secret') return `${target} has another cluster.secret: give all nodes the same one`
@@ -32,6 +34,11 @@ export function describeProbe(probe: GossipProbe, { clusterName, member }: Probe
   const fault = `${target} ${tcp === 'refused' ? 'refuses connections' : 'is unreachable'}`
   if (member !== undefined) return `${fault}: if it is running, open UDP and TCP ${port}. ${BEHIND_NAT} on that node`
   return `${fault}: check that it is running, that its cluster.host is 0.0.0.0 or that address (the default is 127.0.0.1), and that UDP and TCP ${port} are open`
+}
+
+/** Returns the name of the node that has replied to a probe, if its reply had one. */
+export function responderName({ responder }: GossipProbe): string | null {
+  return responder?.record?.metadata.get('name') ?? null
 }
 
 /** Describes a node that has a loopback address although its seed is on another host. */

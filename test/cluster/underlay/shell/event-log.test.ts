@@ -67,7 +67,14 @@ test.each<[UnderlayNotice, string]>([
     { type: 'dissolve', clusterId, into, contact },
     'warn: Cluster .* at 10.0.0.9:7946: discarding the cluster that this node just founded to join the existing one, unless it holds user data',
   ],
-  [{ type: 'refused-cluster', clusterId, address: contact }, 'error: Another cluster named "farm" is at 10.0.0.9:7946'],
+  [
+    { type: 'refused-cluster', clusterId, address: contact, name: null },
+    'error: Another cluster named "farm" is at 10.0.0.9:7946',
+  ],
+  [
+    { type: 'refused-cluster', clusterId, address: contact, name: 'n9' },
+    'error: Another cluster named "farm" is at 10.0.0.9:7946 \\(node n9\\)',
+  ],
   [
     { type: 'duplicate-id', address: contact, refused: true },
     'error: .* in use at 10.0.0.9:7946, so this node stops. Was the data directory copied',
