@@ -3,7 +3,7 @@ import type { Health } from '../../base/health.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { Notice } from '../../rpc/generated/doctor.ts'
 import { certificateNotices, resourceNotices } from './limits.ts'
-import { networkFindings } from './network.ts'
+import { namesakeAdvice, networkFindings } from './network.ts'
 import { type DoctorReport, type ExaminedNode, type Finding, finding, groupsOf, listed, SEVERITIES } from './report.ts'
 
 /** NTP keeps clocks within milliseconds, so a larger difference means that it does not run. */
@@ -100,7 +100,9 @@ function uncheckedFindings(nodes: readonly ExaminedNode[], network: readonly Fin
   const unchecked = nodes.filter(({ name, state }) =>
     state === 'unreachable' ? !network.some((each) => each.nodes.includes(name)) : state === 'stopped',
   )
-  return groupsOf(unchecked, ({ state }) => state).map((same) => {
+  const adviceFor = ({ id, name, state }: ExaminedNode) =>
+    state === 'stopped' ? null : namesakeAdvice(id, name, nodes)
+  return groupsOf(unchecked, (node) => [node.state, adviceFor(node)]).map((same) => {
     const names = same.map(({ name }) => name)
     if (same[0].state === 'stopped') {
       return finding(
@@ -110,12 +112,9 @@ function uncheckedFindings(nodes: readonly ExaminedNode[], network: readonly Fin
         `Stopped: ${listed(names)}. Start each, or remove it with \`flockmq decommission\``,
       )
     }
-    return finding(
-      'error',
-      'members',
-      names,
-      `No report from ${listed(names)} (${same[0].error}): run \`flockmq doctor\` there`,
-    )
+    const advice = adviceFor(same[0])
+    const remedy = advice === null ? ': run `flockmq doctor` there' : `. ${advice}`
+    return finding('error', 'members', names, `No report from ${listed(names)} (${same[0].error})${remedy}`)
   })
 }
 

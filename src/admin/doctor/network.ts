@@ -71,7 +71,10 @@ function describe(paths: Path[], examined: readonly ExaminedNode[]): Finding {
   const texts = distinct((kind === 'blocked' ? failed : failed.slice(0, 1)).map(({ message }) => message))
   const addresses = distinct(paths.map((path) => path.failed[0]!.address)).filter((each) => each !== failed[0]!.address)
   if (addresses.length > 0) texts.push(`The same applies to ${listed(addresses)}`)
-  if (kind === 'down' && failed[0]!.id !== '') texts.push(remedyForDown(failed[0]!, examined))
+  if (kind === 'down' && failed[0]!.id !== '')
+    texts.push(
+      namesakeAdvice(failed[0]!.id, failed[0]!.to, examined) ?? 'If it is not running, start it or decommission it',
+    )
   if (kind === 'down' && isSpare)
     texts.push('If it is retired, remove it from cluster.seeds and run `flockmq config reload`')
   const message = [subject + ports, ...texts].join('. ')
@@ -85,10 +88,11 @@ function withSeedName(to: string, nodes: readonly ExaminedNode[]): string {
   return check === undefined ? to : `${check.seedName} at ${to}`
 }
 
-function remedyForDown({ id, to }: PortCheck, nodes: readonly ExaminedNode[]): string {
-  const namesake = nodes.find((node) => node.name === to && node.id !== id && node.id !== '' && node.facts !== null)
-  if (namesake === undefined) return 'If it is not running, start it or decommission it'
-  return `Another ${to} runs at ${namesake.address}. If that is its rebuilt host, wait until it has replaced the old node. Otherwise start the old node, or decommission it by its id`
+/** Returns what to do about a node that is down while another runs under its name, or null if none does. */
+export function namesakeAdvice(id: string, name: string, nodes: readonly ExaminedNode[]): string | null {
+  const namesake = nodes.find((node) => node.name === name && node.id !== id && node.id !== '' && node.facts !== null)
+  if (namesake === undefined) return null
+  return `Another ${name} runs at ${namesake.address}. If that is its rebuilt host, wait until it has replaced the old node. Otherwise start the old node, or decommission it by its id`
 }
 
 function subjectOf(paths: Path[], verb: string): string {

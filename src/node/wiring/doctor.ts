@@ -72,7 +72,7 @@ export function wireDoctor(parts: NodeParts, sources: Sources, stops: (() => Pro
       const clusterId = cluster.underlay.cluster?.id ?? null
       const renewals = sources.certificates?.notices() ?? []
       const probing = checkPorts({
-        cluster: parts.config.cluster,
+        cluster: { ...parts.config.cluster, seeds: reloader.current.config.cluster.seeds },
         clusterId,
         members: memberTargets(members),
         knownAddresses: members.filter(({ state }) => state !== 'left').map(({ address }) => address),

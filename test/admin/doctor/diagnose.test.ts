@@ -165,6 +165,10 @@ describe('the network', () => {
 test.each<[Partial<ExaminedNode>, string[]]>([
   [{ state: 'stopped', facts: null, version: '0' }, ['warning Stopped: a.']],
   [{ state: 'unreachable', facts: null, error: 'timeout' }, ['error No report from a (timeout)']],
+  [
+    { state: 'unreachable', facts: null, error: 'dead', name: 'b' },
+    ['No report from b (dead). Another b runs at b:7946'],
+  ],
   [{ state: 'older-release', facts: null, version: '0' }, ['warning Versions differ: 0 on a; 1 on b, c, d, e.']],
   [{ clockAheadMs: 5_000 }, []],
   [{ clockAheadMs: -90_000 }, ['a is 90 s behind: check NTP']],

@@ -127,6 +127,19 @@ describe.skipIf(Network.unavailableReason() !== null)('doctor on separate hosts'
     writeFileSync(path('init/tls-key.pem'), key)
   })
 
+  test('a silent seed is shown by name, until a reload removes it', { tags: ['long'] }, async () => {
+    const file = path('init/flockmq.yml')
+    const original = readFileSync(file, 'utf8')
+    const reload = async (text: string) => {
+      writeFileSync(file, text)
+      expect(await run(ALPHA, 'config', 'reload')).toMatchObject({ code: 0 })
+    }
+    await reload(original.replace('gamma:7946', 'delta:7946'))
+    await expectFindings(ALPHA, 0, [`^alpha cannot reach delta at ${network.address(DELTA)}:7946`])
+    await reload(original)
+    await expectFindings(ALPHA, 0, [])
+  })
+
   test('a clock is wrong', async () => {
     writeFileSync(path(`clock-${ALPHA}`), '120000')
     await expectFindings(ALPHA, 0, ['alpha is 120 s ahead'])
