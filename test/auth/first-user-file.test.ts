@@ -59,7 +59,7 @@ test('an edit sets the password once, and neither an old file nor the same edit 
   expect([user(), shown()]).toMatchObject([OTHER, []])
 })
 
-test('a deleted user returns only by an edit of its name or password', async () => {
+test('a deleted user returns only by an edit of its name', async () => {
   const { cluster, records, start, user, remove } = setUp()
   await start('a', OLD)
   await remove()
@@ -68,10 +68,11 @@ test('a deleted user returns only by an edit of its name or password', async () 
   expect([user(), records.count('roles')]).toEqual([null, 1])
   cluster.state.settings.delete(sectionOf(FIRST_USER_KIND))
   const node = await start('a', OLD)
-  expect(user()).toBeNull()
   await node.apply(NEW, WAIT_MS)
+  expect([user(), node.warnings(OLD)]).toEqual([null, [expect.stringContaining('stays deleted')]])
   await node.apply({ ...OTHER, name: 'root' }, WAIT_MS)
   expect(node.warnings(NEW)).toEqual([expect.stringContaining('does not delete the user "admin"')])
+  await start('a', NEW)
   await start('a', NONE)
   expect([user(), records.count('users')]).toMatchObject([NEW, 2])
 })

@@ -143,12 +143,13 @@ export class FirstUser {
 
 /**
  * Applies edited options. An existing user gets the password and keeps everything else. A missing user or role is
- * created. Returns false after a conflict with another write.
+ * created only if its name was edited, so that a new hash revives no deleted user.
+ * Returns false after a conflict with another write.
  */
 export async function editFirstUser(
   records: RecordStore,
   options: FirstUserOptions,
-  edited: { user: boolean; role: boolean },
+  edited: { name: boolean; password: boolean; role: boolean },
   nowMs: number,
 ): Promise<boolean> {
   const { name, passwordHash } = options
@@ -162,8 +163,8 @@ export async function editFirstUser(
   if (isFirst) writes.push(MARKER_WRITE)
   const stored = records.get(created)
   if (stored === null) {
-    if (edited.user || isFirst) writes.push({ ...created, expected: 0 })
-  } else if (edited.user && decodeUser(stored).passwordHash !== passwordHash) {
+    if (edited.name || isFirst) writes.push({ ...created, expected: 0 })
+  } else if (edited.password && decodeUser(stored).passwordHash !== passwordHash) {
     writes.push({ ...encodeUser({ ...decodeUser(stored), passwordHash }), expected: stored.version })
   }
   return writes.length === 0 || (await records.write(writes)).conflicts.length === 0

@@ -4,7 +4,7 @@
  */
 import { scrypt } from 'node:crypto'
 import { promisify } from 'node:util'
-import { editFirstUser, type FirstUserOptions } from '../../auth/builtin/first-user.ts'
+import { editFirstUser, type FirstUserOptions, firstUserKeys } from '../../auth/builtin/first-user.ts'
 import { civilNow } from '../../base/civil-time.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { defined, type Fields } from '../../kv/files/decide.ts'
@@ -61,19 +61,26 @@ export class FirstUserFile {
   }
 
   /** Returns the warnings that the response to a reload shows. */
-  warnings(before: Pick<FirstUserOptions, 'name'>): string[] {
+  warnings(before: FirstUserOptions): string[] {
     const warnings: string[] = []
     if (before.name !== null && before.name !== this.#options.name)
       warnings.push(`${KEY}: this does not delete the user "${before.name}"; use \`flockmq users\` for that`)
     if (this.#follower.unstored(KEY) !== null) {
       const reason = this.#follower.refusalOf(KEY) ?? 'that needs a quorum, and the node keeps trying'
       warnings.push(`${KEY}: the change is not stored: ${reason}`)
+    } else if (before.passwordHash !== this.#options.passwordHash && this.#isDeleted()) {
+      warnings.push(`${KEY}: the user "${this.#options.name}" stays deleted; create it with \`flockmq users\``)
     }
     return warnings
   }
 
   stop(): void {
     this.#follower.stop()
+  }
+
+  #isDeleted(): boolean {
+    const user = firstUserKeys(this.#options).at(-1)
+    return user !== undefined && this.#parts.records.get(user) === null
   }
 
   #inForce(): Fields {
@@ -92,10 +99,11 @@ export class FirstUserFile {
     const { records, meta, clock, log } = this.#parts
     const [file, options, inForce] = [this.#file, this.#options, this.#inForce()]
     const isNew = (field: string): boolean => value[field] !== inForce[field] && this.#isEdited(field)
-    const edited = { user: isNew('passwordHash'), role: isNew('backendRole') }
-    if (edited.user || edited.role) {
+    const edited = { name: isNew('name'), password: isNew('passwordHash'), role: isNew('backendRole') }
+    if (Object.values(edited).includes(true)) {
       if (!(await editFirstUser(records, options, edited, Math.floor(civilNow(clock))))) return false
-      log.info({ user: options.name }, 'Applied the edited configuration of the first user')
+      if (this.#isDeleted()) log.warn({ user: options.name }, 'The first user was edited, but stays deleted')
+      else log.info({ user: options.name }, 'Applied the edited configuration of the first user')
     }
     if (changes.length > 0 && !(await meta.write('setting', changes))) return false
     this.#last = file
@@ -104,11 +112,11 @@ export class FirstUserFile {
 }
 
 /**
- * The name and the hash are one field, so that one file's password never goes to another file's user. The digest is
+ * The digest of the hash covers the name too, so that a renamed user also gets the password. It is
  * stretched, because the configured hash may be a fast one.
  */
 async function fieldsOf({ name, passwordHash, backendRole }: FirstUserOptions): Promise<Fields> {
   if (name === null || passwordHash === null) return {}
   const stretched = await stretch(passwordHash, `${KEY} ${name}`, DIGEST_BYTES)
-  return defined({ passwordHash: digestField(stretched.toString('hex')), backendRole: backendRole ?? undefined })
+  return defined({ name, passwordHash: digestField(stretched.toString('hex')), backendRole: backendRole ?? undefined })
 }
