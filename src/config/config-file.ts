@@ -74,16 +74,27 @@ export function parseConfigText(text: string, file: string): ConfigFile | string
     content,
     warnings: warnings.map(({ line, message }) => `rules (${file}:${line}): ${message}`),
     where(path) {
-      const node = document.getIn(path, true)
+      const node = path.reduce<unknown>(childOf, document.contents)
       return yaml().isNode(node) && node.range ? `${file}:${lineAt(node.range[0])}` : file
     },
     isRewrittenNumber(path) {
-      const node = document.getIn(path, true)
+      const node = path.reduce<unknown>(childOf, document.contents)
       return (yaml().isSeq(node) ? node.items : [node]).some((item) => {
         return yaml().isScalar(item) && typeof item.value === 'number' && String(item.value) !== item.source
       })
     },
   }
+}
+
+const indexes = new WeakMap<object, Map<unknown, unknown>>()
+
+/** Looks up a key of a YAML node. The library scans a mapping for each lookup, which takes minutes for 100,000 tenants. */
+function childOf(node: unknown, key: unknown): unknown {
+  const { isMap, isScalar, isSeq } = yaml()
+  if (!isMap(node)) return isSeq(node) ? node.get(key, true) : undefined
+  if (!indexes.has(node))
+    indexes.set(node, new Map(node.items.map((pair) => [isScalar(pair.key) ? pair.key.value : pair.key, pair.value])))
+  return indexes.get(node)!.get(key)
 }
 
 /**
