@@ -11,7 +11,7 @@ import { Overlay } from '../../src/cluster/overlay/index.ts'
 import type { Address, ClusterId } from '../../src/cluster/underlay/core/index.ts'
 import type { SavedState } from '../../src/cluster/underlay/shell/state-file.ts'
 import { UnderlayLoop } from '../../src/cluster/underlay/underlay-loop.ts'
-import type { Config } from '../../src/config/index.ts'
+import { type Config, loadConfig } from '../../src/config/index.ts'
 import { EventBus, ReservedTopics } from '../../src/events/index.ts'
 import type { Engine } from '../../src/kv/engine/engine.ts'
 import { MqttServer } from '../../src/mqtt/index.ts'
@@ -118,6 +118,13 @@ export class Machine {
     this.time.checkpoint = null
     this.hostId = `${this.name}-${this.#disks}` as NodeId
     this.gossipState = NO_GOSSIP_STATE
+  }
+
+  /** Gives it a file with the tenants of {@link settings}. Takes effect at the next start. */
+  storeSettings(): void {
+    const machine = { hostName: this.name, memoryBytes: 2 ** 33, cores: 2 }
+    const { config } = loadConfig({ file: null, settings: [], environment: {}, machine })
+    this.config = { ...config, tenants: this.settings.tenants as Config['tenants'] }
   }
 }
 
