@@ -17,7 +17,7 @@ export interface DeclaredGroup extends GroupDefinition {
   createdMs: number
   /** `starting` until the queue and its route match this version. */
   state: 'starting' | 'collecting'
-  /** The nodes whose configuration file defines the group. While there is one, the API cannot change it. */
+  /** The nodes whose configuration file defines the group. While there is one, the API can only apply a waiting limit. */
   declaredBy: readonly NodeId[]
 }
 

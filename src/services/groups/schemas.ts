@@ -41,7 +41,10 @@ const DEFINITION = {
   ...settingsWith('integer'),
   state: choice(['starting', 'collecting'], { type: 'string' }),
   createdAt: Type.String({ format: 'date-time' }),
-  declaredBy: list(TEXT, 'The nodes whose configuration file defines the group. If any do, the API cannot change it.'),
+  declaredBy: list(
+    TEXT,
+    'The nodes whose configuration file defines the group. If any do, the API can only apply a waiting limit.',
+  ),
   ...optional({ error: field('string', 'Why `queue` is null.') }),
 }
 

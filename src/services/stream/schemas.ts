@@ -27,7 +27,10 @@ export const STREAM = warned({
   ...SETTINGS,
   state: choice(['starting', 'recording', 'restoring'], { type: 'string' }),
   createdAt: Type.String({ format: 'date-time' }),
-  declaredBy: list(TEXT, 'The nodes whose configuration file defines the stream. If any do, the API cannot change it.'),
+  declaredBy: list(
+    TEXT,
+    'The nodes whose configuration file defines the stream. If any do, the API can only apply a waiting limit.',
+  ),
   messages: orNull('integer', 'Null if the partitions could not be read.'),
   bytes: orNull('integer', 'The stored size before replication. Null if the partitions could not be read.'),
   ...TIMES,
