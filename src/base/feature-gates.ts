@@ -81,6 +81,7 @@ export const FEATURE_GATES = {
   'job-rules': '0.6.0',
   revocations: '0.6.0',
   'stored-settings': '0.6.0',
+  'tenant-lifecycle': '0.6.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES
