@@ -2,6 +2,7 @@
 
 import type { BackupStage } from '../admin/backup/stage.ts'
 import type { NodeNames } from '../admin/node-names.ts'
+import type { TenantData } from '../admin/tenants/deletion/tenant-data.ts'
 import type { UsageMeter } from '../admin/tenants/quota-sync.ts'
 import type { ApiRoute } from '../api/index.ts'
 import type { BanList } from '../auth/index.ts'
@@ -140,6 +141,8 @@ export interface RunningService extends MetricSource {
   receivers?: readonly Receiver[]
   /** Stored data that counts against the tenants' quotas. */
   usage?: UsageMeter
+  /** Counts and removes a tenant's data when the tenant is deleted. */
+  tenantData?: TenantData
   /** Starts the background work. */
   start?(router: Router): void
   configuration?: ServiceConfiguration
