@@ -147,10 +147,23 @@ export function tenantsRoute(tenants: TenantLister) {
   return route('GET /tenants', {
     tag: 'sessions',
     summary: 'List the tenants that have clients, persistent sessions, retained messages or their own settings.',
-    query: PAGE,
+    query: { ...PAGE, prefix: field('string', 'Only tenants whose name starts with this prefix.') },
     result: TENANTS,
-    handle: ({ query }) => tenants.list(pageOf(query)),
+    async handle({ query: { prefix = '', ...query } }) {
+      const { after, limit } = pageOf(query)
+      const page = await tenants.list({ after: after < prefix ? cursorBefore(prefix) : after, limit })
+      return {
+        ...page,
+        tenants: page.tenants.filter(({ tenant }) => tenant.startsWith(prefix)),
+        next: page.next?.startsWith(prefix) ? page.next : null,
+      }
+    },
   })
+}
+
+/** Returns a cursor between `prefix` and all tenant names below it. `~` sorts after every character of a name. */
+function cursorBefore(prefix: string): string {
+  return `${prefix.slice(0, -1)}${String.fromCharCode(prefix.charCodeAt(prefix.length - 1) - 1)}~`
 }
 
 export function pageOf({ after = '', limit = PAGE_DEFAULT }: QueryOf<typeof PAGE>) {

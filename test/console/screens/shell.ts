@@ -5,7 +5,6 @@ import type { Page } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../support/broker.ts'
 import { freePorts } from '../../support/free-ports.ts'
-import { until } from '../../support/wait.ts'
 import { TOKEN } from '../demo-cluster.ts'
 import type { Harness } from '../harness.ts'
 
@@ -45,7 +44,7 @@ export function shellTests(harness: Harness): void {
     await harness.checkAccessibility(page)
     await signIn(TOKEN)
     await heading(page, 'Clients').waitFor()
-    expect(await page.getByLabel('Tenant', { exact: true }).inputValue()).toBe('shell')
+    await page.getByRole('button', { name: 'Tenant: shell' }).waitFor()
     await page.goto(`${base}/`)
     await heading(page, 'Overview').waitFor()
     expect(page.url()).toBe(`${base}/console/`)
@@ -81,12 +80,12 @@ export function shellTests(harness: Harness): void {
     expect(await page.locator('html').getAttribute('data-theme')).toBe('dark')
     await harness.checkAccessibility(page)
     await screensOf(page).getByText('Clients').click()
-    await page.getByLabel('Tenant', { exact: true }).selectOption({ label: 'Other…' })
+    await page.getByRole('button', { name: 'Tenant: default' }).click()
     await page.getByRole('dialog').getByLabel('Name').fill('unlisted')
     await page.keyboard.press('Enter')
     await page.waitForURL(/#\/clients\?tenant=unlisted$/)
     await page.goBack()
-    await until(async () => expect(await page.getByLabel('Tenant', { exact: true }).inputValue()).toBe('default'))
+    await page.getByRole('button', { name: 'Tenant: default' }).waitFor()
   })
 
   test('opens directly on loopback without a token, and recovers when its node restarts', {

@@ -48,6 +48,32 @@ export function tenantsTests(harness: Harness): void {
     await until(async () => expect(await settingOf('connectionsMax')).toMatchObject({ source: 'default' }))
   })
 
+  test('pages and searches the list and the picker, without loading all tenants', async () => {
+    const names = ['zone', 'zond_z', 'zonf', ...Array.from({ length: 60 }, (_, i) => `zone-${i + 10}`)]
+    for (const name of names) await cluster.api('PUT', `/tenants/${name}/settings`, { settings: { connectionsMax: 1 } })
+    const page = await harness.open('/tenants?prefix=zone')
+    const expectListed = (expected: string[]) =>
+      until(async () => expect(await page.getByRole('table').getByRole('link').allTextContents()).toEqual(expected))
+    await expectListed(['zone', ...names.slice(3, 22)])
+    await page.getByRole('button', { name: 'Next' }).click()
+    await expectListed(names.slice(22, 42))
+    await page.getByRole('searchbox').fill('zone-1')
+    await expectListed(names.slice(3, 13))
+    expect(await page.getByRole('button', { name: 'Next' }).count()).toBe(0)
+
+    await page.getByRole('link', { name: 'Clients' }).click()
+    await page.getByRole('button', { name: 'Tenant: default' }).click()
+    const dialog = page.getByRole('dialog')
+    await dialog.getByText('There are more tenants.').waitFor()
+    expect(await dialog.getByText('zone-69').count()).toBe(0)
+    await harness.checkAccessibility(page)
+    await dialog.getByRole('textbox').fill('zone/')
+    await dialog.getByText('A tenant name has 1 to 64').waitFor()
+    await dialog.getByRole('textbox').fill('zone-6')
+    await dialog.getByRole('button', { name: 'zone-69' }).click()
+    await page.waitForURL(/#\/clients\?tenant=zone-69$/)
+  })
+
   test("shows a tenant's admin its own settings, read-only", async () => {
     const token = await cluster.createToken('quota-admin', 'admin', 'quota-test')
     const page = await harness.open('/tenants/other/settings?search=maximumQos', { token, width: 390 })

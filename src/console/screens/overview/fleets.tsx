@@ -43,8 +43,8 @@ export function Fleets({ tenants }: { tenants: readonly string[] }): VNode | nul
         <small>
           {shown.length === 0 && (
             <>
-              Presence is off{hasMore && ` in the ${CHECKED_MAX} largest tenants`}. To count offline and online clients,
-              turn on the tenant setting <a href={settingsHref(tenants[0]!, 'presence')}>presence</a>.{' '}
+              Presence is off{hasMore && ` in the ${CHECKED_MAX} tenants that were checked`}. To count offline and
+              online clients, turn on the tenant setting <a href={settingsHref(tenants[0]!, 'presence')}>presence</a>.{' '}
             </>
           )}
           {hasMore && 'Select a tenant above to see the clients of another.'}

@@ -3,7 +3,7 @@ import { caller, usePoll } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration, formatRate, plural } from '../../format.ts'
 import { href, useQueryParam } from '../../router.ts'
 import { Chart } from '../../ui/chart.tsx'
-import { Card, Loaded, Page, Segmented, Select, SilentNodes, Stat, Text } from '../../ui/index.ts'
+import { Card, Loaded, Page, Segmented, SilentNodes, Stat, TenantPicker, Text } from '../../ui/index.ts'
 import { HealthBanner, type Overview } from '../cluster/health.tsx'
 import { QueueProblems } from '../queues/problems.tsx'
 import { Fleets, largestFirst } from './fleets.tsx'
@@ -15,7 +15,8 @@ const SPANS: Readonly<Record<string, number>> = { '5m': 300, '15m': 900, '1h': H
  * charts.
  */
 const START_SECONDS = 60
-const TENANTS_MAX = 1_000
+/** Presence is shown for the largest among this many tenants, which are the first by name. */
+const TENANTS_MAX = 200
 const SPAN_OPTIONS = [
   ['5m', '5 min'],
   ['15m', '15 min'],
@@ -29,23 +30,14 @@ export function OverviewScreen(): VNode {
   const [span, setSpan] = useQueryParam('span', '1h')
   const tenant = ownTenant ?? (chosen || null)
   const overview = usePoll('GET /overview', ownTenant === null ? {} : null, { everyMs: 2000 })
-  const tenants = usePoll('GET /tenants', ownTenant === null ? { query: { limit: TENANTS_MAX } } : null, {
+  const tenants = usePoll('GET /tenants', tenant === null ? { query: { limit: TENANTS_MAX } } : null, {
     everyMs: 30_000,
   })
   const history = useHistory(tenant)
-  const names = new Set([...(tenants.data?.tenants ?? []).map((each) => each.tenant), ...(chosen ? [chosen] : [])])
   const fleets = tenant === null ? tenants.data && largestFirst(tenants.data) : [tenant]
   const actions = (
     <>
-      {ownTenant === null && (
-        <Select
-          label="Traffic of"
-          hideLabel
-          value={chosen}
-          onChange={setChosen}
-          options={[['', 'All tenants'], ...names]}
-        />
-      )}
+      {ownTenant === null && <TenantPicker label="Traffic of" withAll value={chosen} onChange={setChosen} />}
       <Segmented label="Time span" value={span} onChange={setSpan} options={SPAN_OPTIONS} />
     </>
   )

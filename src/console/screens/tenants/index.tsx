@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, caller, can, useLoad, usePoll } from '../../api/index.ts'
 import { formatRate, UNKNOWN } from '../../format.ts'
-import { href, navigate, useRoute } from '../../router.ts'
+import { href, navigate, setQuery, useRoute } from '../../router.ts'
 import {
   Badge,
   Button,
@@ -13,6 +13,7 @@ import {
   Loaded,
   Page,
   Pager,
+  SearchField,
   SilentNodes,
   Table,
   Tabs,
@@ -91,8 +92,8 @@ async function loadQuotas(tenants: readonly string[], signal: AbortSignal): Prom
 }
 
 function TenantList(): VNode {
-  const { after } = useRoute().query
-  const page = usePoll('GET /tenants', { query: { after, limit: PAGE_SIZE } }, { keep: true })
+  const { after, prefix = '' } = useRoute().query
+  const page = usePoll('GET /tenants', { query: { prefix, after, limit: PAGE_SIZE } }, { keep: true })
   const names = page.data?.tenants.map(({ tenant }) => tenant)
   const quotas = useLoad(names ? JSON.stringify(names) : null, (signal) => loadQuotas(names!, signal), {
     everyMs: QUOTAS_POLL_MS,
@@ -147,6 +148,13 @@ function TenantList(): VNode {
   ]
   return (
     <Card flush>
+      <div class="toolbar">
+        <SearchField
+          label="Name starts with"
+          value={prefix}
+          onChange={(text) => setQuery({ prefix: text.trim(), after: null })}
+        />
+      </div>
       <Loaded
         resource={{
           ...page,
@@ -162,8 +170,8 @@ function TenantList(): VNode {
               rowKey={(row) => row.tenant}
               columns={columns}
               empty={
-                <Empty icon="tenants" title="No tenants yet">
-                  Connect a client, or give a tenant its own settings.
+                <Empty icon="tenants" title={prefix === '' ? 'No tenants yet' : 'No matching tenants'}>
+                  A tenant is listed once it has a client, stored data or its own settings.
                 </Empty>
               }
             />
