@@ -96,6 +96,7 @@ export const ROLE_OF = {
   'POST /tenants/{tenant}/publish/batch': 'publish',
   'GET /tenants/{tenant}/quotas': 'read',
   'POST /tenants/{tenant}/request': 'publish',
+  'POST /tenants/{tenant}/resume': 'admin',
   'GET /tenants/{tenant}/retained': 'read',
   'DELETE /tenants/{tenant}/retained': 'publish',
   'POST /tenants/{tenant}/retained/expire': 'publish',
@@ -124,7 +125,9 @@ export const ROLE_OF = {
   'GET /tenants/{tenant}/settings': 'read',
   'PUT /tenants/{tenant}/settings': 'admin',
   'DELETE /tenants/{tenant}/settings/{name}': 'admin',
+  'GET /tenants/{tenant}/state': 'read',
   'GET /tenants/{tenant}/subscriptions': 'read',
+  'POST /tenants/{tenant}/suspend': 'admin',
   'GET /tenants/{tenant}/tokens': 'admin',
   'POST /tenants/{tenant}/tokens': 'admin',
   'DELETE /tenants/{tenant}/tokens/{name}': 'admin',
@@ -166,6 +169,8 @@ export type ParamsIn<Name> = Name extends `${string}{${infer Param}}${infer Rest
  * the addresses that the broker connects to.
  */
 const CLUSTER_WIDE = /^(POST|PUT|DELETE) (\/tenants\/\{tenant\})?\/(settings|connectors)\b/
+/** So does a tenant's life cycle: its state and its deletion. */
+const LIFE_CYCLE = /^\w+ \/tenants\/\{tenant\}(\/(state|suspend|resume|deletion))?$/
 
 export interface Access {
   role: ApiRole
@@ -179,5 +184,5 @@ export interface Access {
 export function accessOf(name: string): Access | null {
   if (!Object.hasOwn(ROLE_OF, name)) return null
   const role = ROLE_OF[name as CoreOperation]
-  return { role, clusterWide: CLUSTER_WIDE.test(name), anyTenant: name === 'GET /whoami' }
+  return { role, clusterWide: CLUSTER_WIDE.test(name) || LIFE_CYCLE.test(name), anyTenant: name === 'GET /whoami' }
 }

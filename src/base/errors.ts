@@ -107,6 +107,13 @@ export class MessageBarred extends BrokerError {
   }
 }
 
+/** A request was refused because its tenant is suspended or being deleted. */
+export class TenantInactive extends BrokerError {
+  constructor(tenant: string, state: 'suspended' | 'deleting') {
+    super('NOT_AUTHORIZED', `Tenant "${tenant}" is ${state === 'deleting' ? 'being deleted' : state}`)
+  }
+}
+
 /** Whether a client should retry after this error. An unexpected error is not the client's fault, so it counts as temporary. */
 export function isTemporary(error: unknown): boolean {
   return !(error instanceof BrokerError) || ERRORS[error.code].temporary

@@ -1,5 +1,6 @@
 import { followRestores } from '../admin/backup/restore/state.ts'
 import { joinQuotas, type UsageMeter } from '../admin/tenants/quota-sync.ts'
+import { followStates } from '../admin/tenants/state-records.ts'
 import type { BanList, ClientAuth } from '../auth/index.ts'
 import { type Clock, type Random, within } from '../base/clock.ts'
 import type { Health } from '../base/health.ts'
@@ -56,7 +57,7 @@ import type { RunningService, ServiceContext, ServiceRanges } from '../services/
 import { SERVICES, type ServiceParts } from '../services/index.ts'
 import type { StoredTotals } from '../telemetry/node-stats.ts'
 import { retainedPortions, storedPortions, TENANTS_MAX } from '../telemetry/tenant-usage.ts'
-import type { Quotas, SettingsSource } from '../tenant/index.ts'
+import type { Quotas, SettingsSource, TenantStates } from '../tenant/index.ts'
 import { routeEventReporter } from './route-events.ts'
 import { NodeRouteGc } from './route-gc.ts'
 import { Wills } from './wills.ts'
@@ -131,6 +132,7 @@ export interface Services extends MetricSource {
       clients: MqttParts['clients'] | null
       userConnections: UserConnections
       barriers: Barriers
+      states: TenantStates
       dist: DistService
       inbox: {
         readonly exporter: InboxExporter
@@ -246,7 +248,8 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   const retain = createRetain({ clock, others: { peers, watchAlive: others.watchAlive, isSkipped }, serve })
   const { settings, events, reservedTopics } = plugins
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
-  const barriers = new Barriers()
+  const states = followStates(ranges.meta)
+  const barriers = new Barriers(states)
   followRestores(ranges.meta, barriers, options.awaitsRestore === true, clock)
   const context: ServiceContext = {
     node,
@@ -267,6 +270,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     events,
     reservedTopics,
     barriers,
+    states,
     quotas: table.quotas,
     bans: options.bans,
     peers,
@@ -279,17 +283,11 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
 function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
   const { clock, random, log, node, plugins, hlc, scheduler } = options
   const { dist, inbox, retain, running, table, delay, barriers } = openStores(ranges, options)
+  const { settings } = plugins
   const offered: ServiceParts = Object.assign({}, ...running.map(({ parts }) => parts))
   const traffic = new TenantTraffic()
   plugins.events.drops.expected = () => tenantsInUse(inbox.stored, traffic)
-  const routes = new SessionRoutes({
-    dist,
-    groupQueues: dist.groupQueues,
-    inbox,
-    settings: plugins.settings,
-    clock,
-    log,
-  })
+  const routes = new SessionRoutes({ dist, groupQueues: dist.groupQueues, inbox, settings, clock, log })
   const redeliver: Router['redeliver'] = (...unfinished) => router.redeliver(...unfinished)
   const meters = running.flatMap(({ usage }) => usage ?? [])
   const joined = connectMqttServers(options.others, { ...options, dist, table, inbox, meters, redeliver })
@@ -355,6 +353,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
       delay,
       metadata: ranges.metadata,
       barriers,
+      states: barriers.states,
       ...joined.registries,
     },
     running,

@@ -32,7 +32,7 @@ import type { ServeOptions } from '../kv/store/store.ts'
 import type { Barriers, Receiver, Router, RulesRow, TopicPrefix } from '../mqtt/index.ts'
 import type { createRetain } from '../retain/index.ts'
 import type { Peers, ServiceHost } from '../rpc/index.ts'
-import type { QuotaIndex, SettingsSource } from '../tenant/index.ts'
+import type { QuotaIndex, SettingsSource, TenantStates } from '../tenant/index.ts'
 import type { KeySpaceSalvage } from './salvage.ts'
 
 /** The members other than `open` need no running node, so offline commands such as `check` can use them. */
@@ -102,6 +102,7 @@ export interface ServiceContext {
   inbox: ReturnType<typeof createInbox>
   retain: ReturnType<typeof createRetain>
   settings: SettingsSource
+  states: TenantStates
   quotas: QuotaIndex
   events: EventBus
   reservedTopics: ReservedTopics

@@ -24,5 +24,6 @@ export {
   type SettingSource,
   SettingsSource,
 } from './settings-source.ts'
+export { TENANT_STATES, type TenantState, TenantStates } from './states.ts'
 export { type UserLimits, withUserLimits } from './user-limits.ts'
 export { isInNetworks, UNIX_NETWORK, USER_NETWORKS_GATE } from './user-networks.ts'

@@ -1,5 +1,7 @@
 /** Response schemas of the session routes. */
+
 import { type TProperties, Type } from '@sinclair/typebox'
+import { TENANT_STATES } from '../../tenant/index.ts'
 import { choice, field, list, nullable, object, orNull, record, TEXT } from '../schema.ts'
 
 const COUNT = field('integer')
@@ -20,6 +22,7 @@ export const TENANTS = object({
   tenants: list(
     object({
       tenant: TEXT,
+      state: choice(TENANT_STATES),
       connections: COUNT,
       sessions: field('integer', 'Number of persistent sessions, online or offline.'),
       retained: field('integer', 'Number of retained messages.'),

@@ -6,6 +6,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
 import type { RedirectTarget } from '../../mqtt/index.ts'
 import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
+import type { TenantStates } from '../../tenant/index.ts'
 import { type QueryOf, route } from '../define-route.ts'
 import { choice, field, object, refine } from '../schema.ts'
 import {
@@ -143,7 +144,7 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
   ]
 }
 
-export function tenantsRoute(tenants: TenantLister) {
+export function tenantsRoute(tenants: TenantLister, states: TenantStates) {
   return route('GET /tenants', {
     tag: 'sessions',
     summary: 'List the tenants that have clients, persistent sessions, retained messages or their own settings.',
@@ -154,7 +155,9 @@ export function tenantsRoute(tenants: TenantLister) {
       const page = await tenants.list({ after: after < prefix ? cursorBefore(prefix) : after, limit })
       return {
         ...page,
-        tenants: page.tenants.filter(({ tenant }) => tenant.startsWith(prefix)),
+        tenants: page.tenants
+          .filter(({ tenant }) => tenant.startsWith(prefix))
+          .map((each) => ({ ...each, state: states.of(each.tenant) })),
         next: page.next?.startsWith(prefix) ? page.next : null,
       }
     },

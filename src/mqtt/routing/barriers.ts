@@ -1,6 +1,7 @@
 import type { HealthReason } from '../../base/health.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { topicMatches } from '../../base/topic.ts'
+import { TenantStates } from '../../tenant/index.ts'
 
 const KINDS = ['restore', 'configuration'] as const
 
@@ -29,10 +30,17 @@ const NOTICES_MAX = 10
  */
 export class Barriers implements MetricSource {
   revision = 0
+  /** A change of a tenant's state also changes the revision. */
+  readonly states: TenantStates
   readonly #bySource = new Map<string, readonly Barrier[]>()
   #all: readonly Barrier[] = []
   #byTenant = new Map<string, Barrier[]>()
   #wide: { barrier: Barrier; except: ReadonlySet<string> }[] = []
+
+  constructor(states = new TenantStates()) {
+    this.states = states
+    states.watch(() => this.revision++)
+  }
 
   get isEmpty(): boolean {
     return this.#all.length === 0

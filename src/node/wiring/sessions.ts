@@ -74,7 +74,7 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const tenants = new TenantLister(mqtt, nodes)
   const store = parts.services.parts.inbox
   return [
-    tenantsRoute(tenants),
+    tenantsRoute(tenants, parts.services.parts.states),
     ...clientRoutes(sessions, subscriptions),
     ...clientSearchRoutes(
       new SessionSearch({ sessions, nodes, inbox, names, clock }),

@@ -1,15 +1,18 @@
 import { PrefixCheck } from '../../admin/tenants/prefix-check.ts'
 import { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
 import { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
+import { StateAdmin } from '../../admin/tenants/state-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
+import { tenantStateRoutes } from '../../api/v1/tenant-states.ts'
 import { quotaRoute, settingsRoutes } from '../../api/v1/tenants.ts'
+import { civilClock } from '../../base/civil-time.ts'
 import { hasMatchingRole } from '../../cluster/roles.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { storedTenantValues } from '../settings/in-force.ts'
 import type { NodeParts } from './parts.ts'
 import { inForceParts } from './settings.ts'
 
-/** Wires the admin services for tenant settings and quotas, and returns their API routes. */
+/** Wires the admin services for tenant settings, states and quotas, and returns their API routes. */
 export function tenantRoutes({ config, cluster, ranges, services, plugins, clock, log }: NodeParts): ApiRoute[] {
   const { settings, quotas } = plugins
   const { metaRanges: meta, meta: observer } = ranges
@@ -27,6 +30,7 @@ export function tenantRoutes({ config, cluster, ranges, services, plugins, clock
         log,
       }),
     ),
+    ...tenantStateRoutes(new StateAdmin(gates, civilClock(clock), log)),
     quotaRoute(new QuotaAdmin({ nodes: cluster.nodes, quotas, settings, retain: services.parts.retain })),
   ]
 }

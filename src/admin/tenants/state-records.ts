@@ -1,0 +1,57 @@
+/**
+ * The stored states of tenants. An active tenant has no record. The cluster metadata holds:
+ *
+ *     tenant-states   <tenant>   {"state":"suspended","reason":"unpaid","by":"ops","sinceMs":0}
+ */
+import { asBuffer } from '../../base/binary.ts'
+import type { TenantId } from '../../base/ids.ts'
+import { isMapping } from '../../base/mapping.ts'
+import type { MetaObserver } from '../../kv/meta/index.ts'
+import { type TenantState, TenantStates } from '../../tenant/index.ts'
+
+export const LIFECYCLE_GATE = 'tenant-lifecycle'
+export const STATE_SECTION = 'tenant-states'
+export const REASON_CHARS_MAX = 256
+
+export interface StateRecord {
+  state: Exclude<TenantState, 'active'>
+  /** A note for operators. The tenant's clients never see it. */
+  reason: string
+  /** The name of the token that set the state. */
+  by: string
+  /** In civil time. */
+  sinceMs: number
+}
+
+export function encodeState({ state, reason, by, sinceMs }: StateRecord): Uint8Array {
+  return Buffer.from(JSON.stringify({ state, reason, by, sinceMs }))
+}
+
+/** An unreadable record counts as a suspension, which admits no client, deletes nothing, and can be lifted. */
+export function decodeState(value: Uint8Array): StateRecord {
+  let fields: unknown
+  try {
+    fields = JSON.parse(asBuffer(value).toString())
+  } catch {
+    fields = null
+  }
+  const { state, reason, by, sinceMs } = isMapping(fields) ? fields : ({} as Record<string, unknown>)
+  return {
+    state: state === 'deleting' ? state : 'suspended',
+    reason: typeof reason === 'string' ? reason : '',
+    by: typeof by === 'string' ? by : '',
+    sinceMs: typeof sinceMs === 'number' ? sinceMs : 0,
+  }
+}
+
+/** Returns states that follow a process's copy of the cluster metadata. */
+export function followStates(meta: Pick<MetaObserver, 'watch'>): TenantStates {
+  const states = new TenantStates()
+  meta.watch((change) => {
+    if (change.type === 'setting' && change.setting.section === STATE_SECTION)
+      states.set(change.setting.name as TenantId, decodeState(change.setting.value).state)
+    else if (change.type === 'setting-removed' && change.section === STATE_SECTION)
+      states.set(change.name as TenantId, 'active')
+  })
+  return states
+}

@@ -1,0 +1,50 @@
+import { TenantInactive } from '../base/errors.ts'
+import type { TenantId } from '../base/ids.ts'
+
+export const TENANT_STATES = ['active', 'suspended', 'deleting'] as const
+export type TenantState = (typeof TENANT_STATES)[number]
+
+type Listener = (tenant: TenantId, state: TenantState) => void
+
+/** Which tenants are suspended or being deleted, according to this process's copy of the cluster metadata. */
+export class TenantStates {
+  readonly #inactive = new Map<string, Exclude<TenantState, 'active'>>()
+  readonly #listeners = new Set<Listener>()
+
+  of(tenant: string): TenantState {
+    return this.#inactive.get(tenant) ?? 'active'
+  }
+
+  isActive(tenant: string): boolean {
+    return !this.#inactive.has(tenant)
+  }
+
+  /** The tenants that are not active, in no order. There may be many, so no timer should visit them. */
+  get inactive(): ReadonlyMap<string, Exclude<TenantState, 'active'>> {
+    return this.#inactive
+  }
+
+  /** Returns why the tenant's own clients and tokens are refused, or null if it is active. */
+  refusal(tenant: string): TenantInactive | null {
+    const state = this.#inactive.get(tenant)
+    return state === undefined ? null : new TenantInactive(tenant, state)
+  }
+
+  /** Throws if the tenant is being deleted. Not even the operator may then store anything for it. */
+  checkWritable(tenant: string): void {
+    if (this.of(tenant) === 'deleting') throw this.refusal(tenant)
+  }
+
+  /** Reports each later change, once it is in effect. Returns a function that unsubscribes. */
+  watch(listener: Listener): () => void {
+    this.#listeners.add(listener)
+    return () => this.#listeners.delete(listener)
+  }
+
+  set(tenant: TenantId, state: TenantState): void {
+    if (state === this.of(tenant)) return
+    if (state === 'active') this.#inactive.delete(tenant)
+    else this.#inactive.set(tenant, state)
+    for (const listener of this.#listeners) listener(tenant, state)
+  }
+}
