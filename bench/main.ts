@@ -38,6 +38,7 @@ import { runOnce } from './run.ts'
 import { scaleModelCommand } from './scale-model/command.ts'
 import { slowNodeCommand } from './slow-node/command.ts'
 import { streamsCommands } from './streams/commands.ts'
+import { tenantsCommand } from './tenants/command.ts'
 import { workersCommand } from './workers.ts'
 
 interface Given extends Partial<Omit<Spec, 'scenario'>> {
@@ -166,6 +167,7 @@ apiCommands(program)
 scrapeCommand(program)
 sessionsCommand(program)
 usersCommand(program)
+tenantsCommand(program)
 isolationCommand(program)
 bystanderCommand(program)
 overheadCommand(program)

@@ -97,6 +97,6 @@ export function secured(
   return { ...spec, brokers, topicPrefix: '', logins: accounts.devices.slice(first, first + spec.devices) }
 }
 
-async function runProgram(checkout: string | undefined, words: readonly string[]): Promise<string> {
+export async function runProgram(checkout: string | undefined, words: readonly string[]): Promise<string> {
   return (await promisify(execFile)(process.execPath, [flockmqProgram(checkout), ...words])).stdout
 }

@@ -20,6 +20,8 @@ export interface SensorLoad {
   topic(sensor: string): string
   /** Whether the subscribers expect the readings on `site/a/SENSOR/state`, or their alerts on `alerts/SENSOR`. */
   expects: 'readings' | 'alerts'
+  /** The credentials and the listener of all clients. By default they are anonymous. */
+  login?: Omit<LinkOptions, 'clientId'>
 }
 
 /** Each sensor repeats this many prebuilt readings. Every second one is hot, and the decimals give its position. */
@@ -34,7 +36,7 @@ const STALL_MS = 5_000
 
 /** Returns the rate of readings that had their effect. Throws unless exactly the expected messages arrive, in order. */
 export async function runSensors({ host, port, pid }: Target, load: SensorLoad): Promise<Sample> {
-  const options = (clientId: string): LinkOptions => ({ host, port, clientId, version: 4 })
+  const options = (clientId: string): LinkOptions => ({ host, port, clientId, version: 4, ...load.login })
   const sensors = Array.from({ length: load.sensors }, (_, at) => new Sensor(options(`s${at}`), load))
   const watchers = sensors.map((sensor) => new Watcher(options(`watcher-${sensor.name}`), sensor, load.expects))
   const links = [...sensors, ...watchers]

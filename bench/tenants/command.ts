@@ -1,0 +1,60 @@
+/** The `tenants` benchmark: how each cost of running a service grows with its number of tenants. */
+import { type Command, Option } from 'commander'
+import { liveBytes } from '../fleet/heap.ts'
+import { formatNumber, table } from '../report.ts'
+import { positive } from '../streams/commands.ts'
+import { type Context, MEASUREMENTS, TIMED_SIGN_UPS, timed, untilListed } from './measurements.ts'
+import { Service, type ServiceOptions } from './service.ts'
+
+interface Options extends ServiceOptions {
+  tenants: string[]
+  parts: (keyof typeof MEASUREMENTS)[]
+  seconds: number
+}
+
+export function tenantsCommand(program: Command): void {
+  const parts = Object.keys(MEASUREMENTS)
+  const usual = parts.filter((part) => part !== 'restore')
+  program
+    .command('tenants')
+    .description('grow a secured cluster to many tenants, and measure idling, requests and operations at each size')
+    .option('--tenants <n...>', 'numbers of tenants', ['500', '5000', '50000'])
+    .addOption(new Option('--parts <names...>', 'what to measure').choices(parts).default(usual))
+    .option('--seconds <n>', "duration of idling, and of the busy tenant's rounds together", positive, 15)
+    .option('--checkout <directory>', 'run the FlockMQ that is built in this checkout')
+    .option('--set <key=value>', 'FlockMQ setting (repeatable)', (one, all: string[]) => [...all, one], [])
+    .action(async (options: Options) => void process.stdout.write(`${await measure(options)}\n`))
+}
+
+async function measure(options: Options): Promise<string> {
+  const sizes = [...new Set(options.tenants.map((text) => positive(text)))].sort((a, b) => a - b)
+  const [service, control] = [await Service.start(options), await Service.start(options)]
+  const rows = new Map<string, string[]>()
+  const report = (row: string, value: string) => {
+    rows.set(row, [...(rows.get(row) ?? [row]), value])
+    process.stderr.write(`${service.tenants} tenants: ${row}: ${value}\n`)
+  }
+  const context: Context = { service, control, options, report }
+  // The last node is left out, because its restarts empty its caches.
+  const steady = service.cluster.nodes.slice(0, -1)
+  const heapBytes = async () => (await liveBytes(service.cluster, steady)) / steady.length
+  try {
+    await control.growTo(1)
+    const emptyBytes = await heapBytes()
+    for (const size of sizes) {
+      await timed(context, 'growing to this size', 1, () => service.growTo(size - TIMED_SIGN_UPS))
+      await timed(context, 'sign-up', size - service.tenants, () => service.signUp({ tls: true }))
+      await untilListed(service, size)
+      for (const part of options.parts) await MEASUREMENTS[part](context)
+      const bytes = await heapBytes()
+      report('heap of a node, MiB', formatNumber(bytes / 2 ** 20))
+      report('heap per tenant, KiB', formatNumber((bytes - emptyBytes) / size / 1_024))
+    }
+    return table(['tenants', ...sizes.map(String)], [...rows.values()])
+  } catch (error) {
+    for (const { name, child } of service.cluster.nodes) process.stderr.write(`${name}: ${child.output()}\n`)
+    throw error
+  } finally {
+    await Promise.all([service.stop(), control.stop()])
+  }
+}

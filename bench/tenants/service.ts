@@ -1,0 +1,141 @@
+/** A secured cluster of three nodes, whose tenants sign up through the HTTP API. */
+import { randomBytes } from 'node:crypto'
+import { writeFileSync } from 'node:fs'
+import { Agent, type IncomingMessage, request } from 'node:http'
+import { join } from 'node:path'
+import { disconnectPacket } from '../../src/loadgen/codec.ts'
+import type { LinkOptions } from '../../src/loadgen/link.ts'
+import { temporaryDirectory } from '../brokers/index.ts'
+import { LocalCluster, type LocalClusterNode } from '../cluster/local-cluster.ts'
+import { TimedClient } from '../cluster/timed-client.ts'
+import { COLLECT_ON_SIGNAL } from '../fleet/heap.ts'
+import { initSecure, runProgram } from '../fleet/security.ts'
+
+export interface ServiceOptions {
+  set: readonly string[]
+  checkout?: string
+}
+
+export const NODES = 3
+export const WAIT_MS_MAX = 300_000
+const SIGN_UPS_IN_FLIGHT = 384
+/** One tenant in this many also has a rule, a stream and a group. */
+const EXTRAS_EVERY = 250
+/** The rates are high enough that they never slow the busy tenant. */
+const QUOTAS = {
+  connectionsMax: 1_000,
+  persistentSessionsMax: 1_000,
+  persistentSessionBytesMax: '100Mi',
+  persistentSubscriptionsMax: 10_000,
+  transientSubscriptionsMax: 10_000,
+  retainTopicsMax: 1_000,
+  retainBytesMax: '10Mi',
+  connectsPerSecondMax: 1_000,
+  inboundMessagesPerSecondMax: 10_000_000,
+  inboundBytesPerSecondMax: '1Gi',
+}
+
+/** The names do not sort in the order of sign-up. */
+export function tenantName(index: number): string {
+  return `customer-${(Math.imul(index, 0x9e3779b1) >>> 0).toString(16).padStart(8, '0')}`
+}
+
+export class Service {
+  readonly cluster: LocalCluster
+  /** The number of tenants whose sign-up has begun. */
+  tenants = 0
+  readonly #checkout: string | undefined
+  readonly #agent = new Agent({ keepAlive: true, timeout: WAIT_MS_MAX })
+  readonly #passwords = new Map<number, string>()
+
+  private constructor(cluster: LocalCluster, checkout: string | undefined) {
+    this.cluster = cluster
+    this.#checkout = checkout
+  }
+
+  static async start({ set, checkout }: ServiceOptions): Promise<Service> {
+    const plain = ['mqtt.listeners.tcp.enabled=true', 'mqtt.listeners.tcp.host=127.0.0.1']
+    const cluster = await LocalCluster.start({
+      nodes: NODES,
+      set: ['plugins.tenantFromUser=true', ...plain, ...set],
+      nodeOptions: COLLECT_ON_SIGNAL,
+      checkout,
+      tlsConfig: (await initSecure(checkout)).config,
+      token: randomBytes(32).toString('hex'),
+      msMax: WAIT_MS_MAX,
+    })
+    return new Service(cluster, checkout)
+  }
+
+  /** Signs up many tenants concurrently. Their devices connect without TLS, which saves minutes of handshakes. */
+  async growTo(tenants: number): Promise<void> {
+    const work = async () => {
+      while (this.tenants < tenants) {
+        const index = await this.signUp({ tls: false })
+        if (index % EXTRAS_EVERY === 1) await this.#addExtras(index)
+      }
+    }
+    await Promise.all(Array.from({ length: SIGN_UPS_IN_FLIGHT }, work))
+  }
+
+  /** Creates a tenant's quotas, role, user, token, persistent session and retained message. Returns its index. */
+  async signUp({ tls }: { tls: boolean }): Promise<number> {
+    const index = this.tenants++
+    const node = this.cluster.nodes[index % NODES]!
+    const path = `/tenants/${tenantName(index)}`
+    const rules = [{ effect: 'allow', action: 'both', topics: ['site/#', 'cmd/%c/#'] }]
+    const user = { name: 'device', roles: ['device'], generatePassword: true }
+    await this.call('PUT', `${path}/settings`, { settings: QUOTAS }, node)
+    await this.call('PUT', `${path}/roles/device`, { rules }, node)
+    this.#passwords.set(index, (await this.call<{ password: string }>('POST', `${path}/users`, user, node)).password)
+    await this.call('POST', `${path}/tokens`, { name: 'owner', role: 'admin' }, node)
+    const device = new TimedClient({ ...this.login(index, node, tls), clientId: 'device', clean: false })
+    await device.open()
+    await device.subscribe(['cmd/device/#'], 1)
+    await device.publish('site/state', true)
+    await device.close(disconnectPacket)
+    return index
+  }
+
+  login(index: number, { target, tlsPort }: LocalClusterNode, tls = true): Omit<LinkOptions, 'clientId'> {
+    const [username, password] = [`${tenantName(index)}/device`, Buffer.from(this.#passwords.get(index)!)]
+    return { host: target.host, port: tls ? tlsPort : target.port, tls, version: 4, username, password }
+  }
+
+  /** Sends a request as the operator. It avoids `fetch`, which would take as much CPU time as the node does. */
+  async call<Result>(method: string, path: string, body?: object, node = this.cluster.nodes[0]!): Promise<Result> {
+    const { host, apiPort: port } = node.target
+    const headers = {
+      authorization: `Bearer ${this.cluster.api.token}`,
+      ...(body && { 'content-type': 'application/json' }),
+    }
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      request({ host, port, method, path: `/api/v1${path}`, headers, agent: this.#agent }, resolve)
+        .on('error', reject)
+        .end(body && JSON.stringify(body))
+    })
+    const text = Buffer.concat(await response.toArray()).toString()
+    if (response.statusCode! >= 300) throw new Error(`${method} ${path}: ${response.statusCode} ${text}`)
+    return JSON.parse(text)
+  }
+
+  async cli(...words: string[]): Promise<void> {
+    const { url, token } = this.cluster.api
+    const file = join(temporaryDirectory('token'), 'token')
+    writeFileSync(file, token!, { mode: 0o600 })
+    await runProgram(this.#checkout, [...words, '--api', url, '--token-file', file])
+  }
+
+  async stop(): Promise<void> {
+    this.#agent.destroy()
+    await this.cluster.stop()
+  }
+
+  async #addExtras(index: number): Promise<void> {
+    const path = `/tenants/${tenantName(index)}`
+    const rule = { name: 'stamp', filter: 'site/#', set: { userProperties: { sender: '{clientId}' } } }
+    await this.call('PUT', `${path}/rules`, { rules: [rule] })
+    await this.call('POST', `${path}/streams`, { name: 'history', filters: ['site/#'] })
+    await this.call('POST', `${path}/declared-groups`, { name: 'workers', filter: 'site/#' })
+  }
+}
