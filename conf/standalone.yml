@@ -919,6 +919,28 @@ tenants:
     # Maximum rate of retained message bytes sent to new subscribers. Above it, delivery is delayed; 0 = no
     # limit. (bytes per second from 0 to 1024GiB)
     #retainMatchBytesPerSecondMax: 0
+    # Maximum streams; 0 = none are accepted. (an integer from 0 to 50000)
+    #streamsMax: 100
+    # Maximum partitions of a new stream. (an integer from 1 to 64)
+    #partitionsPerStreamMax: 64
+    # Maximum declared groups; 0 = none are accepted. (an integer from 0 to 50000)
+    #declaredGroupsMax: 100
+    # Maximum connectors; 0 = none are accepted. (an integer from 0 to 50000)
+    #connectorsMax: 256
+    # Maximum rules that are defined through the API; 0 = none are accepted. (an integer from 0 to 64)
+    #rulesMax: 64
+    # Maximum stored size of the rules that are defined through the API; 0 = none are accepted. (bytes from 0
+    # to 64KiB)
+    #ruleBytesMax: 64KiB
+    # Maximum stored users, within api.usersPerTenantMax; 0 = none are accepted. (an integer from 0 to
+    # 1000000000)
+    #usersMax: 1000000000
+    # Maximum stored roles; 0 = none are accepted. (an integer from 0 to 10000)
+    #rolesMax: 10000
+    # Maximum stored API tokens; 0 = none are accepted. (an integer from 0 to 1000)
+    #tokensMax: 1000
+    # Maximum bans, when a tenant's own token adds one; 0 = none are accepted. (an integer from 0 to 10000)
+    #bansMax: 10000
 
 # Logging, to standard output.
 log:

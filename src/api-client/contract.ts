@@ -11,6 +11,7 @@ import type { diagnosticRoutes } from '../api/v1/diagnostics.ts'
 import type { doctorRoutes } from '../api/v1/doctor.ts'
 import type { eventRoutes } from '../api/v1/events.ts'
 import type { gateRoutes } from '../api/v1/feature-gates.ts'
+import type { limitRoutes } from '../api/v1/limits.ts'
 import type { maintenanceRoutes } from '../api/v1/maintenance.ts'
 import type { publishRoutes } from '../api/v1/messages.ts'
 import type { monitorRoutes } from '../api/v1/monitor.ts'
@@ -52,6 +53,7 @@ type Route =
         | typeof doctorRoutes
         | typeof eventRoutes
         | typeof gateRoutes
+        | typeof limitRoutes
         | typeof maintenanceRoutes
         | typeof publishRoutes
         | typeof requestRoutes

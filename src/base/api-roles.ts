@@ -44,6 +44,8 @@ export const ROLE_OF = {
   'GET /gates': 'read',
   'PUT /gates/hold': 'admin',
   'DELETE /gates/hold': 'admin',
+  'GET /limits': 'read',
+  'PUT /limits': 'admin',
   'GET /history': 'read',
   'GET /log-level': 'read',
   'PUT /log-level': 'operate',

@@ -12,6 +12,7 @@ import { addClusterCommands } from './commands/cluster.ts'
 import { configCheck } from './commands/config-check.ts'
 import { configReload, printRunningConfig } from './commands/config-running.ts'
 import { addConnectors } from './commands/connectors.ts'
+import { addLimits } from './commands/limits.ts'
 import { members, showMember } from './commands/members.ts'
 import { addMessages } from './commands/messages.ts'
 import { passwd } from './commands/passwd.ts'
@@ -64,6 +65,7 @@ const COMMAND_GROUPS = {
     'tenants',
     'settings',
     'quotas',
+    'limits',
     'traffic',
     'users',
     'roles',
@@ -108,6 +110,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addClusterCommands(program, finish)
   addSettings(program, finish)
   addQuotas(program, finish)
+  addLimits(program, finish)
   addTraffic(program, finish)
   addBans(program, finish)
   addAudit(program, finish)

@@ -374,6 +374,7 @@ export interface ConnectorControl {
     input: unknown,
     paused?: boolean,
     originCluster?: string,
+    isRestore?: boolean,
   ): Promise<ConnectorView>
   /**
    * Replaces a connector's definition. A secret that is omitted or masked in `input` keeps its stored value. A secret

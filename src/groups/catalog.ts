@@ -105,6 +105,17 @@ export class GroupCatalog implements GroupAdmin {
     return this.#store(tenant, name, input, (stored) => stored ?? notFound(tenant, name))
   }
 
+  /** Creates or updates a group from a backup. */
+  async restore(tenant: TenantId, name: string, input: unknown): Promise<void> {
+    validateGroupName(name)
+    const record = await this.#changes.change<GroupRecord>(keyOf({ tenant, name }), async (stored) => {
+      const next = await this.#changes.recordOf({ tenant, name }, input, stored && this.#changes.editable(stored))
+      this.#changes.restored.add(next)
+      return next
+    })
+    await this.#changes.applyRequested(record)
+  }
+
   async delete(tenant: TenantId, name: string): Promise<boolean> {
     if (!isGroupName(name)) return false
     let deleted = null as GroupRecord | null

@@ -56,6 +56,10 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     return isDeepStrictEqual(stored, next) ? stored : { ...next, version: stored.version + 1, state: 'starting' }
   }
 
+  protected quotaFor(record: GroupRecord): number {
+    return this.#parts.settings.of(record.tenant).declaredGroupsMax
+  }
+
   async apply(first: GroupRecord): Promise<GroupRecord | null> {
     let record = first
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {

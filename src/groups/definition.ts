@@ -7,6 +7,7 @@ import type { MapOption, OptionTable, OptionValues } from '../base/option.ts'
 import { filterProblem, invalidOptions, type OptionProblem, quoted, readOptions } from '../base/option-mapping.ts'
 import type { GroupDefinition } from './contract.ts'
 
+/** The limits on the groups of one configuration file. */
 export const GROUPS_MAX = 1_000
 export const GROUPS_PER_TENANT_MAX = 100
 /** The filter is a part of the storage key of each queued message. */

@@ -8,7 +8,7 @@
 import { DECLARED_GROUPS } from '../inbox/index.ts'
 import type { CatalogKind } from '../kv/catalog/kind.ts'
 import type { DeclaredGroup, GroupDefinition } from './contract.ts'
-import { GROUP_OPTIONS, GROUPS_MAX, GROUPS_PER_TENANT_MAX, parseGroupDefinition } from './definition.ts'
+import { GROUP_OPTIONS, parseGroupDefinition } from './definition.ts'
 
 export const RETIRED_SECTION = 'groups-retired'
 
@@ -22,8 +22,7 @@ export const GROUP_KIND: CatalogKind<GroupRecord> = {
   gate: DECLARED_GROUPS,
   section: 'groups',
   tombstones: 'groups-deleted',
-  countMax: GROUPS_MAX,
-  perTenantMax: GROUPS_PER_TENANT_MAX,
+  limit: 'declaredGroupsMax',
   encode(record) {
     const { name, id, version, createdMs, state, declaredBy, wasConfigured } = record
     const fields = { name, id, version, createdMs, state, declaredBy, wasConfigured, ...optionsOf(record) }

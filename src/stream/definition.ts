@@ -6,6 +6,7 @@ import type { MapOption, OptionTable, OptionValues } from '../base/option.ts'
 import { filterProblem, invalidOptions, type OptionProblem, quoted, readOptions } from '../base/option-mapping.ts'
 import type { StreamDefinition } from './contract.ts'
 
+/** The limits on the streams of one configuration file. */
 export const STREAMS_MAX = 1_000
 export const STREAMS_PER_TENANT_MAX = 100
 export const STREAM_FILTERS_MAX = 32

@@ -1,6 +1,7 @@
 import type { Gate } from '../base/feature-gates.ts'
 import type { OptionValues } from '../base/option.ts'
 import { parseOption } from '../base/option-value.ts'
+import { COUNT_QUOTA_SETTINGS } from './count-quotas.ts'
 import { QUOTA_SETTINGS } from './quota/resources.ts'
 import { CLIENT_SETTINGS } from './settings-client.ts'
 import { PROTOCOL_SETTINGS } from './settings-protocol.ts'
@@ -11,14 +12,20 @@ import { TENANT_SETTINGS } from './settings-tenant.ts'
  * All tenant settings, with their defaults, ranges and descriptions. None needs a restart. Values announced in CONNACK
  * (MQTT 5.0 3.2.2.3) apply to a client from its next CONNECT.
  */
-export const SETTINGS = { ...PROTOCOL_SETTINGS, ...CLIENT_SETTINGS, ...TENANT_SETTINGS, ...QUOTA_SETTINGS } as const
+export const SETTINGS = {
+  ...PROTOCOL_SETTINGS,
+  ...CLIENT_SETTINGS,
+  ...TENANT_SETTINGS,
+  ...QUOTA_SETTINGS,
+  ...COUNT_QUOTA_SETTINGS,
+} as const
 
 /** The tenant settings, grouped by subject in the same way as in docs/tenant-settings.md. */
 export const SETTING_GROUPS = {
   protocol: PROTOCOL_SETTINGS,
   client: CLIENT_SETTINGS,
   tenant: TENANT_SETTINGS,
-  quotas: QUOTA_SETTINGS,
+  quotas: { ...QUOTA_SETTINGS, ...COUNT_QUOTA_SETTINGS },
 } as const
 
 /** The settings of one tenant. The object has a stable shape, and is replaced as a whole when a value changes. */

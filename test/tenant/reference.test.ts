@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
+import { COUNT_QUOTA_SETTINGS } from '../../src/tenant/count-quotas.ts'
 import { SETTINGS, STORED_NAMES } from '../../src/tenant/index.ts'
 import { QUOTA_SETTINGS } from '../../src/tenant/quota/resources.ts'
 import { CLIENT_SETTINGS } from '../../src/tenant/settings-client.ts'
@@ -12,7 +13,13 @@ import { withGeneratedBlocks } from '../config/generated-page.ts'
 import { markdownTable, markdownText, markdownValues } from '../config/markdown.ts'
 
 const PAGE = 'docs/tenant-settings.md'
-const TABLES = { protocol: PROTOCOL_SETTINGS, client: CLIENT_SETTINGS, tenant: TENANT_SETTINGS, quotas: QUOTA_SETTINGS }
+const TABLES = {
+  protocol: PROTOCOL_SETTINGS,
+  client: CLIENT_SETTINGS,
+  tenant: TENANT_SETTINGS,
+  quotas: QUOTA_SETTINGS,
+  counts: COUNT_QUOTA_SETTINGS,
+}
 
 /** The page states this once for all quotas, with their default. */
 const NO_LIMIT = '; 0 = no limit.'

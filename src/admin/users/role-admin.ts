@@ -9,6 +9,7 @@ import {
 } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
+import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import { parseUserLimits } from '../../tenant/user-limits.ts'
 import { type NetworkWarnings, roleWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type Ceiling, withinCeiling } from './ceiling.ts'
@@ -30,7 +31,6 @@ export interface RoleList {
 
 type RoleChange = Pick<Role, 'tenant' | 'name'> & Partial<Pick<Role, 'rules'>> & Pick<UserInput, 'limits'>
 
-const ROLES_PER_TENANT_MAX = 10_000
 /** Maximum attempts to write a role that other requests change at the same time. */
 const ATTEMPTS_MAX = 20
 const USERS_PAGE = 500
@@ -38,10 +38,17 @@ const USERS_PAGE = 500
 /** Manages the roles of `plugins.auth: builtin`. */
 export class RoleAdmin {
   readonly #records: RecordStore
+  readonly #quotas: CountQuotas | undefined
   readonly #networkWarnings: NetworkWarnings
   readonly #requireLimitsGate: LimitsGate | undefined
 
-  constructor(records: RecordStore, requireLimitsGate?: LimitsGate, networkWarnings: NetworkWarnings = () => []) {
+  constructor(
+    records: RecordStore,
+    requireLimitsGate?: LimitsGate,
+    networkWarnings: NetworkWarnings = () => [],
+    quotas?: CountQuotas,
+  ) {
+    this.#quotas = quotas
     this.#requireLimitsGate = requireLimitsGate
     this.#records = records
     this.#networkWarnings = networkWarnings
@@ -94,9 +101,10 @@ export class RoleAdmin {
       const limits = parseUserLimits(given, (problem) => new BrokerError('INVALID_ARGUMENT', problem))
       const limited = withinCeiling(`role "${name}"`, limits, before, ceiling)
       const write = { ...encodeRole({ tenant, name, rules, initial, ...limited }), expected }
-      const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: ROLES_PER_TENANT_MAX })
+      const countMax = countQuotaOf(this.#quotas, tenant, 'rolesMax')
+      const { conflicts, isOverLimit } = await this.#records.write([write], { countMax })
       if (isOverLimit) {
-        throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${tenant}" already has ${ROLES_PER_TENANT_MAX} roles`)
+        throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${tenant}" already has ${countMax} roles (rolesMax)`)
       }
       if (conflicts.length === 0) return this.#infoOf(decodeRole(write))
     }

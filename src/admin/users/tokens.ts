@@ -13,6 +13,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordPosition } from '../../kv/records/index.ts'
+import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 
 export type TokenInfo = Omit<Token, 'secretHash'>
 
@@ -34,8 +35,6 @@ export interface CreatedToken extends TokenInfo {
 }
 
 const RANDOM_BYTES = 32
-/** Maximum number of API tokens per tenant. The same limit applies to the cluster-wide tokens. */
-const TOKENS_MAX = 1_000
 /**
  * The valid names of stored API tokens. A `.` is not allowed, so that logs cannot confuse a stored token with the
  * configured credentials `api.token` and `cluster.secret`.
@@ -52,8 +51,10 @@ const RECHECK_MS = 500
 export class Tokens implements StoredTokens {
   readonly #records: RecordStore
   readonly #clock: Clock
+  readonly #quotas: CountQuotas | undefined
 
-  constructor(records: RecordStore, clock: Clock) {
+  constructor(records: RecordStore, clock: Clock, quotas?: CountQuotas) {
+    this.#quotas = quotas
     this.#records = records
     this.#clock = clock
   }
@@ -107,11 +108,12 @@ export class Tokens implements StoredTokens {
     const expiresMs = expiresSeconds === undefined ? null : createdMs + expiresSeconds * 1000
     const token = { tenant, name, role, createdMs, expiresMs, secretHash: digestOf(secret).toString('hex') }
     const write = { ...encodeToken(token), expected: 0 }
-    const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: TOKENS_MAX })
+    const countMax = countQuotaOf(this.#quotas, tenant, 'tokensMax')
+    const { conflicts, isOverLimit } = await this.#records.write([write], { countMax })
     if (isOverLimit) {
       throw new BrokerError(
         'QUOTA_EXCEEDED',
-        `There are already ${TOKENS_MAX} tokens ${scopeOf(tenant)}, which is the limit: delete one first`,
+        `There are already ${countMax} tokens ${scopeOf(tenant)}, which is the limit${tenant === null ? '' : ' (tokensMax)'}: delete one first`,
       )
     }
     if (conflicts.length === 0) return { ...infoOf(token), token: secret }

@@ -17,6 +17,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { DeviceSecret } from '../../base/secrets-csv.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite, recordBytes } from '../../kv/records/index.ts'
+import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import type { TenantSettings } from '../../tenant/settings.ts'
 import {
   CAPPED_LIMITS,
@@ -97,6 +98,7 @@ export interface UserAdminOptions {
   active: boolean
   /** Maximum number of users per tenant. Default 5,000,000. */
   usersMax?: number
+  quotas?: CountQuotas
   /** Whether the text before a `/` in a login is the tenant. Default: true. */
   tenantFromUser?: boolean
   requireLimitsGate?: LimitsGate
@@ -126,6 +128,7 @@ export class UserAdmin {
   readonly #clock: Clock
   readonly #active: boolean
   readonly #usersMax: number
+  readonly #quotas: CountQuotas | undefined
   readonly #passwords: UserAdminOptions['passwords']
   readonly #requireLimitsGate: UserAdminOptions['requireLimitsGate']
   /**
@@ -139,6 +142,7 @@ export class UserAdmin {
     clock,
     active,
     usersMax = USERS_MAX,
+    quotas,
     tenantFromUser = true,
     requireLimitsGate,
     networkWarnings = () => [],
@@ -147,6 +151,7 @@ export class UserAdmin {
     this.#passwords = passwords
     this.#requireLimitsGate = requireLimitsGate
     this.#usersMax = usersMax
+    this.#quotas = quotas
     this.tenantFromUser = tenantFromUser
     this.#records = records
     this.#networkWarnings = networkWarnings
@@ -183,7 +188,7 @@ export class UserAdmin {
     const hashed = await this.#hashed(tenant, input, checkpoint)
     const user = this.#merge(tenant, hashed, null, ceiling)
     const write = { ...encodeUser(user), expected: 0 }
-    const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: this.#usersMax })
+    const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: this.#limitOf(tenant) })
     if (isOverLimit) throw this.#overLimit(tenant, 1)
     if (conflicts.length === 0) {
       this.#addVerifier(tenant, hashed)
@@ -324,7 +329,7 @@ export class UserAdmin {
       if (writes.length === 0) continue
       const result = await this.#records.write(
         writes.map(({ input: _, ...write }) => write),
-        { onConflict: 'skip', countMax: this.#usersMax },
+        { onConflict: 'skip', countMax: this.#limitOf(tenant) },
       )
       if (result.isOverLimit) throw this.#overLimit(tenant, writes.filter(({ expected }) => expected === 0).length)
       const conflicts = new Set(result.conflicts)
@@ -355,7 +360,7 @@ export class UserAdmin {
     let added = 0
     await this.#records.sync()
     if (inputs.some(hasLimits)) await this.#requireLimitsGate?.(inputs)
-    const mayNotFit = mayCreate && this.#records.count('users', tenant) + inputs.length > this.#usersMax
+    const mayNotFit = mayCreate && this.#records.count('users', tenant) + inputs.length > this.#limitOf(tenant)
     for (const batch of batchesOf(inputs)) {
       if (names.size > 0) await checkpoint?.()
       for (const input of batch) {
@@ -374,12 +379,18 @@ export class UserAdmin {
       }
     }
     // The store enforces the limit. This check only keeps an import that cannot fit from being applied in part.
-    if (added > 0 && this.#records.count('users', tenant) + added > this.#usersMax) throw this.#overLimit(tenant, added)
+    if (added > 0 && this.#records.count('users', tenant) + added > this.#limitOf(tenant))
+      throw this.#overLimit(tenant, added)
+  }
+
+  #limitOf(tenant: string): number {
+    return Math.min(this.#usersMax, countQuotaOf(this.#quotas, tenant, 'usersMax'))
   }
 
   #overLimit(tenant: string, added: number): BrokerError {
     const count = this.#records.count('users', tenant)
-    const limit = `the limit is ${this.#usersMax} (api.usersPerTenantMax)`
+    const max = this.#limitOf(tenant)
+    const limit = `the limit is ${max} (${max < this.#usersMax ? 'usersMax' : 'api.usersPerTenantMax'})`
     return new BrokerError(
       'QUOTA_EXCEEDED',
       `Cannot add ${added} to the ${count} users of tenant "${tenant}": ${limit}`,

@@ -1,6 +1,8 @@
 import { type Static, Type } from '@sinclair/typebox'
-import type { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
+import type { QuotaAdmin, QuotaInfo } from '../../admin/tenants/quota-admin.ts'
 import type { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
+import type { TenantId } from '../../base/ids.ts'
+import { COUNTED, type CountedName } from '../../tenant/count-quotas.ts'
 import { RESOURCES, type Resource, SETTING_GROUPS, SETTING_SOURCES } from '../../tenant/index.ts'
 import { route } from '../define-route.ts'
 import type { ApiRequest } from '../index.ts'
@@ -41,7 +43,7 @@ const QUOTAS = object({
   tenant: field('string'),
   quotas: list(
     object({
-      name: choice(Object.keys(RESOURCES) as Resource[], {
+      name: choice([...(Object.keys(RESOURCES) as Resource[]), ...COUNTED], {
         type: 'string',
         description: 'Name of the limited resource. The tenant setting that limits it has this name followed by "Max".',
       }),
@@ -103,12 +105,17 @@ export function settingsRoutes(admin: SettingsAdmin) {
   ]
 }
 
-export function quotaRoute(admin: QuotaAdmin) {
+export type CountInfo = Omit<QuotaInfo, 'name'> & { name: CountedName }
+
+export function quotaRoute(admin: QuotaAdmin, countsOf: (tenant: TenantId) => CountInfo[]) {
   return route('GET /tenants/{tenant}/quotas', {
     tag: 'settings',
     summary: "Show a tenant's cluster-wide usage and limit for each quota.",
     result: QUOTAS,
-    handle: ({ params }) => admin.list(params.tenant),
+    handle: async ({ params: { tenant } }) => {
+      const { quotas, silent } = await admin.list(tenant)
+      return { tenant, quotas: [...quotas, ...countsOf(tenant)], silent }
+    },
   })
 }
 

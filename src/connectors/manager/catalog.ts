@@ -7,6 +7,7 @@ import { CatalogCopy } from '../../kv/catalog/copy.ts'
 import { keyOf } from '../../kv/catalog/kind.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { SettingChange } from '../../kv/meta/index.ts'
+import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import type { Backlog, Connector, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
 import { invalidDefinition, restoreDefinition } from '../definition.ts'
 import { kindOf } from '../kinds.ts'
@@ -16,6 +17,7 @@ import { updateWarnings } from './update-warnings.ts'
 
 export interface CatalogOptions extends MetaAccess {
   queues: Pick<ConnectorQueues, 'ensure' | 'remove' | 'backlog'>
+  settings?: CountQuotas
   clock: Clock
   random: Random
   log: Logger
@@ -42,6 +44,10 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
 
   get storesBridgeState(): boolean {
     return this.#options.local.state.isOpen(BRIDGE_STATE_GATE)
+  }
+
+  protected quotaFor({ tenant }: ConnectorRecord): number {
+    return countQuotaOf(this.#options.settings, tenant, 'connectorsMax')
   }
 
   connectorOf(record: ConnectorRecord): Connector {

@@ -66,11 +66,16 @@ export class ConnectorOperations implements ConnectorControl {
     input: unknown,
     paused = false,
     originCluster?: string,
+    isRestore = false,
   ): Promise<ConnectorView> {
     const key = checkedKey(tenant, name)
     const definition = parseFor(tenant, input)
     const record = await this.#catalog.change(key, (stored) => {
-      if (stored === null) return { ...this.#catalog.created(name, definition), paused, originCluster }
+      if (stored === null) {
+        const created = { ...this.#catalog.created(name, definition), paused, originCluster }
+        if (isRestore) this.#catalog.restored.add(created)
+        return created
+      }
       throw new BrokerError(
         'CONFLICT',
         `Connector "${name}" already exists in tenant "${tenant}": change it with \`flockmq connectors update\``,

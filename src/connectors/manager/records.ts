@@ -9,7 +9,7 @@ import type { TenantId } from '../../base/ids.ts'
 import { isMapping } from '../../base/mapping.ts'
 import type { CatalogEntry, CatalogKind } from '../../kv/catalog/kind.ts'
 import type { Connector, ConnectorDefinition, FormerRules } from '../contract.ts'
-import { CONNECTORS_MAX, redactDefinition, restoreDefinition } from '../definition.ts'
+import { redactDefinition, restoreDefinition } from '../definition.ts'
 import { isBridge } from '../mqtt/definition.ts'
 
 /**
@@ -40,8 +40,7 @@ export const CONNECTOR_KIND: CatalogKind<ConnectorRecord> = {
   gate: CONNECTORS_GATE,
   section: CONNECTORS_SECTION,
   tombstones: 'connectors-deleted',
-  countMax: CONNECTORS_MAX,
-  perTenantMax: CONNECTORS_MAX,
+  limit: 'connectorsMax',
   tombstoneOf(record) {
     return { ...record, definition: redactDefinition(record.definition) as ConnectorDefinition, formerRules: undefined }
   },

@@ -3,8 +3,9 @@ import type { CountLimit, MetaSettings } from '../controller/meta-settings.ts'
 import { type Fields, isEmpty } from '../files/decide.ts'
 import { fileRecord, isWaiting } from '../files/records.ts'
 import type { Setting, SettingChange } from '../meta/index.ts'
+import { clusterLimitOf } from './cluster-limits.ts'
 import type { CatalogCopy } from './copy.ts'
-import { type CatalogEntry, type CatalogKind, keyOf, type Named, titleOf } from './kind.ts'
+import { type CatalogEntry, type CatalogKind, keyOf, titleOf } from './kind.ts'
 
 /** Maximum compare-and-set attempts for one change. Nodes that start together conflict, as each stores its file. */
 export const ATTEMPTS_MAX = 16
@@ -18,6 +19,8 @@ export interface Versioned<Entry> {
 
 /** Changes the records of a catalog with compare-and-set. A subclass makes the data of its kind match them. */
 export abstract class CatalogChanges<Entry extends CatalogEntry> {
+  /** The new records that come from a backup, and so are exempt from their tenant's quota. */
+  readonly restored = new WeakSet<Entry>()
   readonly #copy: CatalogCopy<Entry>
   readonly #kind: CatalogKind<Entry>
   readonly #settings: MetaSettings
@@ -35,6 +38,9 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
   abstract apply(record: Entry): Promise<Entry | null>
 
   protected abstract deleteData(tombstone: Entry): Promise<void>
+
+  /** Returns how many records the tenant of a new record may have. Throws if the record exceeds another quota. */
+  protected abstract quotaFor(record: Entry): number
 
   /** Reads a record from the leader of the metadata range. */
   async read(key: string): Promise<Entry | null> {
@@ -54,6 +60,8 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const stored = await this.#readVersioned(key)
       const next: Result = await edit(stored.record)
+      // The operator may just have changed a limit through another node.
+      if (stored.record === null && next !== null) await this.#settings.catchUp()
       if (await this.replace(key, stored, next, [])) return next
     }
     throw this.busy(key)
@@ -142,16 +150,22 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
     return `${titleOf(this.#kind)} "${name}"`
   }
 
-  #limitsOf({ tenant, name }: Named): CountLimit[] {
-    const { noun, section } = this.#kind
-    const limit = (who: string, prefix: string, countMax: number): CountLimit => {
-      const refusal = `Cannot create ${noun} "${name}": ${who} has the maximum of ${countMax}; delete one first`
-      return { section, prefix, countMax, refusal }
+  #limitsOf(record: Entry): CountLimit[] {
+    const { tenant, name } = record
+    const { noun, section, limit } = this.#kind
+    const limitOf = (who: string, prefix: string, countMax: number, command: string): CountLimit => {
+      const advice = `delete one first, or have the operator raise ${limit} with \`flockmq ${command} set\``
+      return {
+        section,
+        prefix,
+        countMax,
+        refusal: `Cannot create ${noun} "${name}": ${who} has the maximum of ${countMax}; ${advice}`,
+      }
     }
-    return [
-      limit('the cluster', '', this.#kind.countMax),
-      limit(`tenant "${tenant}"`, keyOf({ tenant, name: '' }), this.#kind.perTenantMax),
-    ]
+    const cluster = limitOf('the cluster', '', clusterLimitOf(this.#settings.state, limit), 'limits')
+    const quota = this.restored.has(record) ? cluster.countMax : this.quotaFor(record)
+    if (quota >= cluster.countMax) return [cluster]
+    return [cluster, limitOf(`tenant "${tenant}"`, keyOf({ tenant, name: '' }), quota, 'settings')]
   }
 
   async #readVersioned(key: string): Promise<Versioned<Entry>> {

@@ -2,20 +2,28 @@ import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetaAccess } from '../controller/meta-settings.ts'
 import type { MetaChange } from '../meta/index.ts'
-import { type CatalogEntry, type CatalogKind, keyOf } from './kind.ts'
+import type { CatalogEntry, CatalogKind } from './kind.ts'
 
 /** Called for each changed record, before the listeners. A missing or unreadable record is null. */
 type Replaced<Entry> = (key: string, record: Entry | null, before: Entry | null) => void
+
+/** Gets the old and the new form of a changed record, as far as they exist. For any other change, it gets none. */
+export type CatalogListener<Entry> = (changed: readonly Entry[]) => void
 
 /** This node's copy of a catalog, which may lag. */
 export class CatalogCopy<Entry extends CatalogEntry> {
   readonly kind: CatalogKind<Entry>
   /** By `<tenant>/<name>`. */
   readonly records = new Map<string, Entry>()
+  /** The records that have not been applied yet. */
+  readonly starting = new Set<Entry>()
   /** By id. */
   readonly tombstones = new Map<string, Entry>()
   stop = (): void => {}
-  readonly #listeners = new Set<() => void>()
+  readonly #listeners = new Set<CatalogListener<Entry>>()
+  readonly #keysByTenant = new Map<TenantId, Set<string>>()
+  /** The keys of `records` in order, or null if one was added since they were sorted. Some may have been deleted. */
+  #sortedKeys: string[] | null = null
   readonly #local: MetaAccess['local']
   readonly #log: Logger
 
@@ -28,7 +36,8 @@ export class CatalogCopy<Entry extends CatalogEntry> {
   /** Loads the records, and keeps them current until {@link stop}. */
   follow(replaced: Replaced<Entry>): void {
     this.stop = this.#local.watch((change) => {
-      if (this.#apply(change, replaced)) for (const listener of this.#listeners) listener()
+      const changed = this.#apply(change, replaced)
+      if (changed !== null) for (const listener of this.#listeners) listener(changed)
     })
   }
 
@@ -42,8 +51,20 @@ export class CatalogCopy<Entry extends CatalogEntry> {
   }
 
   list(tenant: TenantId | null): Entry[] {
-    const records = [...this.records.values()].filter((record) => tenant === null || record.tenant === tenant)
-    return records.sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))
+    return this.#keysOf(tenant).flatMap((key) => this.records.get(key) ?? [])
+  }
+
+  /** Returns the first record of {@link list} whose key is above `key`. */
+  after(tenant: TenantId | null, key: string): Entry | undefined {
+    const keys = this.#keysOf(tenant)
+    let [low, high] = [0, keys.length]
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      if (keys[middle]! > key) high = middle
+      else low = middle + 1
+    }
+    while (low < keys.length && !this.records.has(keys[low]!)) low++
+    return low < keys.length ? this.records.get(keys[low]!) : undefined
   }
 
   /** Returns the nodes whose configuration file has the definition, except decommissioned ones. */
@@ -51,25 +72,46 @@ export class CatalogCopy<Entry extends CatalogEntry> {
     return declaredBy.filter((node) => !this.#local.state.gone.has(node))
   }
 
-  watch(listener: () => void): () => void {
+  watch(listener: CatalogListener<Entry>): () => void {
     this.#listeners.add(listener)
     return () => void this.#listeners.delete(listener)
   }
 
-  /** Returns false if the change does not concern this catalog. */
-  #apply(change: MetaChange, replaced: Replaced<Entry>): boolean {
+  /** Returns the listeners' argument, or null if the change does not concern this catalog. */
+  #apply(change: MetaChange, replaced: Replaced<Entry>): Entry[] | null {
     const { kind } = this
-    if (change.type === 'gate') return change.gate === kind.gate
-    if (change.type !== 'setting' && change.type !== 'setting-removed') return false
+    if (change.type === 'gate') return change.gate === kind.gate ? [] : null
+    if (change.type !== 'setting' && change.type !== 'setting-removed') return null
     const { section, name } = change.type === 'setting' ? change.setting : change
-    if (section !== kind.section && section !== kind.tombstones) return false
+    if (section !== kind.section && section !== kind.tombstones) return null
     const record = change.type === 'setting' ? kind.decode(change.setting.value) : null
     if (record === null && change.type === 'setting')
       this.#log.warn({ [kind.noun]: name }, `Ignoring a ${kind.noun} that this version cannot read`)
     const copy = section === kind.section ? this.records : this.tombstones
-    if (section === kind.section) replaced(name, record, copy.get(name) ?? null)
+    const before = copy.get(name) ?? null
+    if (section === kind.section) replaced(name, record, before)
     if (record !== null) copy.set(name, record)
     else copy.delete(name)
-    return true
+    if (section !== kind.section) return []
+    this.#index(name, record, before)
+    return [before, record].filter((each) => each !== null)
+  }
+
+  #index(key: string, record: Entry | null, before: Entry | null): void {
+    if (before !== null) this.starting.delete(before)
+    if (record?.state === 'starting') this.starting.add(record)
+    if (record !== null && before === null) {
+      this.#keysByTenant.set(record.tenant, (this.#keysByTenant.get(record.tenant) ?? new Set<string>()).add(key))
+      this.#sortedKeys = null
+    } else if (record === null && before !== null) {
+      const keys = this.#keysByTenant.get(before.tenant)
+      if (keys?.delete(key) && keys.size === 0) this.#keysByTenant.delete(before.tenant)
+    }
+  }
+
+  #keysOf(tenant: TenantId | null): readonly string[] {
+    if (tenant !== null) return [...(this.#keysByTenant.get(tenant) ?? [])].sort()
+    this.#sortedKeys ??= [...this.records.keys()].sort()
+    return this.#sortedKeys
   }
 }

@@ -57,7 +57,7 @@ export class ChangeFinisher<Entry extends CatalogEntry> {
 
   #reconcile(): void {
     const { copy, changes, isResponsible } = this.#parts
-    const starting = [...copy.records.values()].filter(({ state }) => state === 'starting')
+    const starting = [...copy.starting]
     const wanted = new Map<string, WantedTask>()
     for (const record of starting.filter(isResponsible))
       wanted.set(`apply ${keyOf(record)}`, { delayMs: GRACE_MS, run: async () => void (await changes.apply(record)) })

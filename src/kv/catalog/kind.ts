@@ -7,6 +7,7 @@
  */
 import type { Gate } from '../../base/feature-gates.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
+import type { ClusterLimitName } from './cluster-limits.ts'
 
 export interface Named {
   tenant: TenantId
@@ -29,8 +30,8 @@ export interface CatalogKind<Entry extends CatalogEntry> {
   gate: Gate
   section: string
   tombstones: string
-  countMax: number
-  perTenantMax: number
+  /** The cluster's limit on the number of records. The tenant's quota has the same name. */
+  limit: ClusterLimitName
   /** Returns what to keep of a deleted record. By default, all of it. */
   tombstoneOf?(record: Entry): Entry
   encode(record: Entry): Uint8Array

@@ -62,6 +62,7 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
     self: cluster.underlay.self.id,
     peers: ranges.clusterSettings,
     definitions: config.connectors,
+    settings,
     meta: ranges.metaRanges,
     local: ranges.meta,
     queues,

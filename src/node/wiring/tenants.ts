@@ -9,6 +9,7 @@ import { civilClock } from '../../base/civil-time.ts'
 import { hasMatchingRole } from '../../cluster/roles.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { storedTenantValues } from '../settings/in-force.ts'
+import { countsOf, wireLimits } from './limits.ts'
 import type { NodeParts } from './parts.ts'
 import { inForceParts } from './settings.ts'
 
@@ -31,7 +32,10 @@ export function tenantRoutes({ config, cluster, ranges, services, plugins, clock
       }),
     ),
     ...tenantStateRoutes(new StateAdmin(gates, civilClock(clock), log)),
-    quotaRoute(new QuotaAdmin({ nodes: cluster.nodes, quotas, settings, retain: services.parts.retain })),
+    quotaRoute(new QuotaAdmin({ nodes: cluster.nodes, quotas, settings, retain: services.parts.retain }), (tenant) =>
+      countsOf({ config, ranges, services, plugins }, tenant),
+    ),
+    ...wireLimits(gates, services),
   ]
 }
 

@@ -17,7 +17,7 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
   const { records } = parts.ranges
   const requireLimitsGate = limitsGateOf(parts)
   const clock = civilClock(parts.clock)
-  const tokens = new Tokens(records, clock)
+  const tokens = new Tokens(records, clock, plugins.settings)
   cluster.rpcAccess.useStoredTokens(tokens)
   const hidden = new HiddenAddresses({ config, cluster, log: parts.log })
   const listeners = hidden.listeners('builtin')
@@ -31,11 +31,12 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
     active: usesAuth(config, 'builtin'),
     tenantFromUser: config.plugins.tenantFromUser,
     usersMax: config.api.usersPerTenantMax,
+    quotas: plugins.settings,
   })
   return userRoutes({
     records,
     users,
-    roles: new RoleAdmin(records, requireLimitsGate, networkWarnings),
+    roles: new RoleAdmin(records, requireLimitsGate, networkWarnings, plugins.settings),
     tokens,
     settings: plugins.settings,
     storesCappedLimits: () => parts.ranges.meta.state.isOpen(CAPPED_LIMITS_GATE),

@@ -76,7 +76,7 @@ async function restoreGroup(
   const stored = await groups.get(tenant, name).catch(nullIfNotFound)
   if (stored !== null && stored.filter !== group.filter) return report.add(record, 'skipped', 'its filter differs')
   const outcome = outcomeOf(group, stored, options.replace)
-  if (isWritten(outcome, options)) await groups[stored === null ? 'create' : 'update'](tenant, name, optionsOf(group))
+  if (isWritten(outcome, options)) await groups.restore(tenant, name, optionsOf(group))
   report.add(record, outcome)
   // The group from which the backup was taken still has these messages, or has delivered them.
   if (options.dryRun || (stored?.id === group.id && !options.replace)) return

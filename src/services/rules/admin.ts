@@ -12,9 +12,10 @@ import { compileRules, parseRules } from '../../rules/compile.ts'
 import { describeWarning, type RuleDefinition, type RuleHost, type RuleWarning } from '../../rules/contract.ts'
 import { readDefinitions } from '../../rules/definition.ts'
 import { type Sample, type TestResult, testRules } from '../../rules/sample.ts'
+import type { CountQuotas } from '../../tenant/count-quotas.ts'
 import type { ListedRule, RuleCatalog, TenantRules } from './catalog.ts'
 import { CompileTime } from './compile-time.ts'
-import { checkTogether, writeList } from './lists.ts'
+import { checkQuotas, checkTogether, writeList } from './lists.ts'
 import { FUNCTIONS_GATE, keyOf, listOf, RULES_GATE, RULES_SECTION, readableRules, type StoredRule } from './records.ts'
 import { type Counts, sumOf } from './statistics.ts'
 
@@ -25,6 +26,7 @@ export interface AdminParts {
   meta: MetaSettings
   catalog: RuleCatalog
   nodes: ServiceClient<RulesRpc>
+  settings?: CountQuotas
   clock: Clock
   hostOf(tenant: TenantId): RuleHost
   check: MessageCheck
@@ -234,6 +236,7 @@ export class RuleAdmin {
       const { set } = await this.#compileTime.run(tenant, () => this.#build(tenant, rules))
       if (set.gated !== null) await meta.requireGate(FUNCTIONS_GATE, `Cannot store a rule with ${set.gated} yet`)
       const list = rules.length === 0 ? null : listOf(rules)
+      if (list !== null) checkQuotas(this.#parts.settings, tenant, stored?.value ?? null, list)
       const revision = await writeList(meta, { section: RULES_SECTION, tenant, expected }, list)
       if (revision === null) continue
       const { silent } = await nodes.all((stub) => stub.awaitRules({ revision }), { deadlineMs: NODES_MS_MAX })

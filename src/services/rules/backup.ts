@@ -26,7 +26,7 @@ export const RULES_BACKUP = sectionStage({
       return []
     }
   },
-  limits: [clusterLimit(RULES_SECTION)],
+  limits: (state) => [clusterLimit(state, RULES_SECTION)],
   check: (record) => {
     if (record.name !== LIST_NAME) throw new BrokerError('INVALID_ARGUMENT', `its name must be "${LIST_NAME}"`)
     checkList(record)

@@ -9,8 +9,9 @@ import { checkList, RULES_BACKUP } from './backup.ts'
 import { RuleCatalog } from './catalog.ts'
 import { ChangeFilter } from './change-filter.ts'
 import { ConfiguredRules } from './configured.ts'
+import { sizeOf } from './lists.ts'
 import { ChangeMemory } from './memory.ts'
-import { CONFIGURED_SECTION, RULES_SECTION } from './records.ts'
+import { CONFIGURED_SECTION, keyOf, RULES_SECTION } from './records.ts'
 import { ruleRoutes } from './routes.ts'
 import { rulesServer } from './rpc.ts'
 import { RuleStatistics } from './statistics.ts'
@@ -41,6 +42,12 @@ export const rulesService = {
     })
     const changes = new ChangeFilter(memory, clock)
     return {
+      parts: {
+        ruleLists: {
+          section: RULES_SECTION,
+          sizeOf: (tenant: TenantId) => sizeOf(local.state.setting(RULES_SECTION, keyOf(tenant))?.value ?? null),
+        },
+      },
       rules: new RulesStep((tenant) => catalog.of(tenant), changes, clock),
       prefixes: [
         {
@@ -58,7 +65,7 @@ export const rulesService = {
       routes: ({ rpc }) => {
         rpc.serve(RULES_SERVICE, rulesServer(meta, catalog, statistics))
         const nodes = rpc.client(RULES_SERVICE)
-        return ruleRoutes(new RuleAdmin({ meta, catalog, nodes, clock, hostOf, check: router!.checkRuled }))
+        return ruleRoutes(new RuleAdmin({ meta, catalog, nodes, settings, clock, hostOf, check: router!.checkRuled }))
       },
       collect: (sink) => {
         statistics.collect(sink)

@@ -1,16 +1,14 @@
 /** The checks and the write that the API and the configuration file share. */
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
+import { clusterLimitOf } from '../../kv/catalog/cluster-limits.ts'
 import type { CountLimit, MetaSettings } from '../../kv/controller/meta-settings.ts'
-import type { SettingChange } from '../../kv/meta/index.ts'
+import type { MetaState, SettingChange } from '../../kv/meta/index.ts'
 import { META_LIMITS } from '../../kv/meta/limits.ts'
 import { parseRules } from '../../rules/compile.ts'
 import { InvalidRule } from '../../rules/contract.ts'
-import { encodeList, keyOf, type RuleList, type StoredRule } from './records.ts'
-
-/** Maximum size of each section over all tenants. Half of the cluster metadata stays free for other settings. */
-const SECTION_BYTES_MAX = META_LIMITS.settingsBytesMax / 4
-const TENANTS_MAX = META_LIMITS.settingsMax / 10
+import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
+import { decodeList, encodeList, keyOf, type RuleList, type StoredRule } from './records.ts'
 
 /** Throws if a tenant's rules from the file and from the API share a name, or together exceed a limit. */
 export function checkTogether(file: readonly StoredRule[], api: readonly StoredRule[]): void {
@@ -41,13 +39,41 @@ export function writeList(
 ): Promise<number | null> {
   const value = list && encodeList(list)
   if (value !== null) checkSize(value)
-  return meta.commit('rules', [{ section, name: keyOf(tenant), value, expected }, ...others], [clusterLimit(section)])
+  return meta.commit(
+    'rules',
+    [{ section, name: keyOf(tenant), value, expected }, ...others],
+    [clusterLimit(meta.state, section)],
+  )
 }
 
 /** Returns the limit on the lists of all tenants in a section. */
-export function clusterLimit(section: string): CountLimit {
-  const refusal = `Cannot store the rules: the cluster holds at most ${SECTION_BYTES_MAX} bytes of rules, for at most ${TENANTS_MAX} tenants`
-  return { section, prefix: '', countMax: TENANTS_MAX, bytesMax: SECTION_BYTES_MAX, refusal }
+export function clusterLimit(state: MetaState, section: string): CountLimit {
+  const [countMax, bytesMax] = [clusterLimitOf(state, 'ruleTenantsMax'), clusterLimitOf(state, 'ruleBytesMax')]
+  const refusal = `Cannot store the rules: the cluster holds at most ${bytesMax} bytes of rules, for at most ${countMax} tenants (see \`flockmq limits\`)`
+  return { section, prefix: '', countMax, bytesMax, refusal }
+}
+
+/** Returns what a stored list counts against its tenant's quotas. */
+export function sizeOf(value: Uint8Array | null): { rules: number; ruleBytes: number } {
+  return { rules: (value && decodeList(value)?.rules.length) ?? 0, ruleBytes: value?.length ?? 0 }
+}
+
+/** Throws if a list grows beyond a quota. This holds for concurrent edits too, because each replaces the whole list. */
+export function checkQuotas(
+  quotas: CountQuotas | undefined,
+  tenant: TenantId,
+  stored: Uint8Array | null,
+  list: RuleList,
+): void {
+  const value = encodeList(list)
+  checkSize(value)
+  const [before, after] = [sizeOf(stored), sizeOf(value)]
+  for (const name of ['rules', 'ruleBytes'] as const) {
+    const quota = countQuotaOf(quotas, tenant, `${name}Max`)
+    if (after[name] <= Math.max(quota, before[name])) continue
+    const cause = `the quota ${name}Max of tenant "${tenant}" is ${quota}, but they need ${after[name]}`
+    throw new BrokerError('QUOTA_EXCEEDED', `Cannot store the rules: ${cause}`)
+  }
 }
 
 export function checkSize({ length }: Uint8Array): void {

@@ -5,10 +5,11 @@ import { BLOCK_BYTES } from '../../admin/backup/format/index.ts'
 import type { ExportStep } from '../../admin/backup/stage.ts'
 import { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import { nullIfNotFound } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
 import type { Stream, StreamCatalog, StreamStore } from '../../stream/index.ts'
 
 export interface StreamExportParts {
-  catalog: Pick<StreamCatalog, 'list'>
+  catalog: Pick<StreamCatalog, 'get' | 'after'>
   store: Pick<StreamStore, 'status' | 'read'>
 }
 
@@ -35,14 +36,13 @@ export async function exportStreams(
 ): Promise<Uint8Array | null> {
   const progress = position === null ? null : decodeProgress(position.from)
   // The position comes from the caller, so it may only select among the streams that are in the backup's scope.
-  const streams = catalog.list(tenant)
-  const current = streams.find((each) => each.id === progress?.id && keyOf(each) === progress.key)
+  const [owner = '', last = ''] = progress?.key.split('/') ?? []
+  const named = catalog.get(tenant ?? (owner as TenantId), last)
+  const current = named?.tenant === owner && named.id === progress?.id ? named : null
   if (progress && current && progress.ends.length > 0 && progress.ends.length <= current.partitions) {
     return encodeProgress(await addMessages(store, current, progress, add))
   }
-  const [stream] = streams
-    .filter((each) => keyOf(each) > (progress?.key ?? ''))
-    .sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))
+  const stream = catalog.after(tenant, progress?.key ?? '')
   if (stream === undefined) return null
   const { id, name, filters, retentionMs, retentionBytes } = stream
   // The stream's partitions may be deleted, or not created yet.

@@ -10,6 +10,7 @@ import {
 } from '../../admin/backup/format/index.ts'
 import { isName, isTime, isWhole, messageProblem } from '../../admin/backup/format/validation.ts'
 import type { Message } from '../../base/message.ts'
+import { CLUSTER_LIMITS } from '../../kv/catalog/cluster-limits.ts'
 import type * as proto from '../../rpc/generated/backup.ts'
 
 export type StreamDefinitionRecord = Typed<'stream', proto.Stream>
@@ -38,8 +39,8 @@ export const STREAM: RecordType<StreamDefinitionRecord> = {
   tenantOf: ownTenant,
   precheck: 'always',
   batchMax: 10,
-  // A restore keeps the end offsets of each stream.
-  countMax: 10_000,
+  // A restore keeps the end offsets of each stream. A backup also has those that were deleted while it ran.
+  countMax: 2 * CLUSTER_LIMITS.streamsMax.max,
 }
 
 export const STREAM_MESSAGE: RecordType<StreamMessageRecord> = {

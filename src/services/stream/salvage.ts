@@ -1,5 +1,6 @@
 import { named } from '../../admin/backup/format/index.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { keyOf } from '../../kv/catalog/kind.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { decodeRecord, STREAMS_SECTION, TOMBSTONES_SECTION } from '../../stream/catalog/records.ts'
 import type { Stream, StreamRef } from '../../stream/contract.ts'
@@ -59,8 +60,18 @@ export const STREAM_SALVAGE: KeySpaceSalvage = {
         return { ...page, records: decodePage(page.records, number), done: page.next >= page.nextOffset }
       },
     }
-    return { streams: { catalog: { list: () => streams }, store } }
+    return { streams: { catalog: catalogOf(streams), store } }
   },
+}
+
+/** A salvage exports all tenants, and continues only after a stream that it has exported. */
+function catalogOf(streams: readonly Stream[]): StreamExportParts['catalog'] {
+  const sorted = streams.toSorted((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))
+  const indexes = new Map(sorted.map((stream, index) => [keyOf(stream), index]))
+  return {
+    get: (tenant, name) => sorted[indexes.get(keyOf({ tenant, name })) ?? -1] ?? null,
+    after: (_, key) => sorted[(indexes.get(key) ?? -1) + 1],
+  }
 }
 
 function isBlock(rest: Buffer): boolean {

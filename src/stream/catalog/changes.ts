@@ -11,10 +11,12 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { type Clock, type Random, randomName } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
 import { streamInbox } from '../../base/stream-inbox.ts'
 import type { Dist, MatchedStream } from '../../dist/index.ts'
 import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH } from '../../kv/catalog/changes.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import type { StreamDefinition, StreamStore } from '../contract.ts'
 import { invalidStream, STREAM_FILTER_BYTES_MAX } from '../definition.ts'
 import type { LocalCopy } from './local-copy.ts'
@@ -23,6 +25,7 @@ import { type CatalogRecord, keyOf } from './records.ts'
 export interface ChangeParts {
   store: Pick<StreamStore, 'configure' | 'repair' | 'remove'>
   dist: Pick<Dist, 'change'>
+  settings?: CountQuotas
   clock: Clock
   random: Random
 }
@@ -73,6 +76,14 @@ export class StreamChanges extends CatalogChanges<CatalogRecord> {
       record = latest
     }
     throw this.busy(keyOf(first))
+  }
+
+  protected quotaFor({ tenant, name, state, partitions }: CatalogRecord): number {
+    if (state === 'restoring') return Number.POSITIVE_INFINITY
+    const partitionsMax = countQuotaOf(this.#parts.settings, tenant, 'partitionsPerStreamMax')
+    if (partitions <= partitionsMax) return countQuotaOf(this.#parts.settings, tenant, 'streamsMax')
+    const cause = `the quota partitionsPerStreamMax of tenant "${tenant}" is ${partitionsMax}`
+    throw new BrokerError('QUOTA_EXCEEDED', `Cannot create stream "${name}" with ${partitions} partitions: ${cause}`)
   }
 
   protected deleteData(tombstone: CatalogRecord): Promise<void> {

@@ -4,6 +4,7 @@ import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { PeerConfigurations } from '../../base/peer-configurations.ts'
 import { ConfiguredDefinitions } from '../../kv/catalog/configured.ts'
+import type { CatalogListener } from '../../kv/catalog/copy.ts'
 import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Stream, StreamDefinition, StreamStore } from '../contract.ts'
@@ -148,8 +149,14 @@ export class StreamCatalog implements MetricSource {
     return this.#copy.list(tenant).map((record) => this.#copy.streamOf(record))
   }
 
+  /** Returns the first stream of {@link list} whose `<tenant>/<name>` is above `key`. */
+  after(tenant: TenantId | null, key: string): Stream | undefined {
+    const record = this.#copy.after(tenant, key)
+    return record && this.#copy.streamOf(record)
+  }
+
   /** Calls `listener` after each change of this node's copy. Returns a stop function. */
-  watch(listener: () => void): () => void {
+  watch(listener: CatalogListener<Stream>): () => void {
     return this.#copy.watch(listener)
   }
 

@@ -45,8 +45,8 @@ export class StreamRecorder {
     this.#copy = copy
     this.#changes = changes
     this.#repairer = repairer
-    copy.watch(() => {
-      for (const id of this.#counts.keys()) if (copy.byId(id) === undefined) this.#counts.delete(id)
+    copy.watch((changed) => {
+      for (const { id } of changed) if (copy.byId(id) === undefined) this.#counts.delete(id)
     })
   }
 

@@ -8,7 +8,6 @@
 import { isMapping } from '../../base/mapping.ts'
 import type { CatalogKind } from '../../kv/catalog/kind.ts'
 import type { Stream } from '../contract.ts'
-import { STREAMS_MAX, STREAMS_PER_TENANT_MAX } from '../definition.ts'
 
 export { keyOf } from '../../kv/catalog/kind.ts'
 
@@ -32,8 +31,7 @@ export const STREAM_KIND: CatalogKind<CatalogRecord> = {
   gate: STREAMS_GATE,
   section: STREAMS_SECTION,
   tombstones: TOMBSTONES_SECTION,
-  countMax: STREAMS_MAX,
-  perTenantMax: STREAMS_PER_TENANT_MAX,
+  limit: 'streamsMax',
   encode: encodeRecord,
   decode: decodeRecord,
 }

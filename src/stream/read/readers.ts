@@ -95,7 +95,9 @@ export class StreamReaders implements MetricSource {
       group = { tenant, name, readers: new Set(), counts, feed: null, quietUntilMs: 0 }
       this.#groups.set(keyOf(group), group)
     }
-    this.#unwatch ??= this.#options.catalog.watch(() => this.#updateAll())
+    this.#unwatch ??= this.#options.catalog.watch((changed) => {
+      for (const affected of changed.flatMap((stream) => this.#groupOf(stream) ?? [])) this.#update(affected)
+    })
     const reader = new Reader(options, group.counts, this.#parts)
     reader.bind(group.feed)
     group.readers.add(reader)
@@ -113,7 +115,7 @@ export class StreamReaders implements MetricSource {
   stop(): void {
     this.#isStopped = true
     this.#unwatch?.()
-    this.#updateAll()
+    for (const group of this.#groups.values()) this.#update(group)
   }
 
   /** @param streams the streams whose series exist before their first reader, so that their counters start at 0 */
@@ -129,10 +131,6 @@ export class StreamReaders implements MetricSource {
 
   #groupOf(stream: { tenant: TenantId; name: string }): Group | undefined {
     return this.#groups.get(keyOf(stream))
-  }
-
-  #updateAll(): void {
-    for (const group of this.#groups.values()) this.#update(group)
   }
 
   /** Points a group's readers at the stream that has its name now. */

@@ -15,7 +15,14 @@ export type Typed<Name extends string, Fields, Narrowed = { tenant: TenantId }> 
   Omit<Fields, keyof Narrowed>
 
 /** The groups of cluster-wide settings that a backup may contain. Each is a section of the cluster metadata. */
-export const SETTING_SECTIONS = ['tenants-common', 'tenants', 'tenants-in-force', 'traffic', 'balancer'] as const
+export const SETTING_SECTIONS = [
+  'tenants-common',
+  'tenants',
+  'tenants-in-force',
+  'traffic',
+  'balancer',
+  'limits',
+] as const
 
 export type SettingRecord = Typed<'setting', proto.Setting, { section: (typeof SETTING_SECTIONS)[number] }>
 export type RowRecord = Typed<'row', proto.Row, { tenant: string }>

@@ -20,6 +20,14 @@ import {
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import type { Gate } from '../../../base/feature-gates.ts'
 import type { ExportPosition } from '../../../inbox/index.ts'
+import {
+  CLUSTER_LIMIT_NAMES,
+  CLUSTER_LIMITS,
+  clusterLimitOf,
+  decodeLimit,
+  LIMITS_GATE,
+  LIMITS_SECTION,
+} from '../../../kv/catalog/cluster-limits.ts'
 import { ANY_KEY } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
@@ -132,6 +140,7 @@ function tableStage(table: RecordTable, code: number): BackupStage {
 function describe(record: SettingRecord | RowRecord): string {
   if (record.type === 'row') return named(record.table.replace(/s$/, ''), record.name, record.tenant)
   if (record.section === DISPUTED_SECTION) return named('the settings in force for tenant', record.name)
+  if (record.section === LIMITS_SECTION) return named("the cluster's limit", record.name)
   if (record.section === 'tenants-common') return 'the settings for all tenants'
   return named(record.section === 'tenants' ? 'the settings of tenant' : `${record.section} rule`, record.name)
 }
@@ -186,6 +195,7 @@ export async function restoreSettings(step: RestoreStep): Promise<void> {
   const disputedByName = new Map<string | null, SettingRecord>(disputed.map((each) => [each.name, each]))
   const restoreOne = async (record: SettingRecord) => {
     const { section, name } = record
+    if (section === LIMITS_SECTION) return restoreLimit(step, record)
     if (section === 'balancer') {
       return report.leaveOut(record, 'balancer rules depend on the nodes; set them with `flockmq balancers`')
     }
@@ -213,6 +223,23 @@ export async function restoreSettings(step: RestoreStep): Promise<void> {
     const isSet = await restoreDisputed(step, record.name, decodeSettings(value && { value }).settings)
     report.add(record, isSet ? 'restored' : 'present')
   }
+}
+
+/** A restore never lowers a limit that the operator has set, because the cluster may have definitions of its own. */
+async function restoreLimit({ parts, options, report }: RestoreStep, record: SettingRecord): Promise<void> {
+  const meta = metaSettingsOf(parts)
+  const name = CLUSTER_LIMIT_NAMES.find((each) => each === record.name)
+  const limit = decodeLimit(record.value)
+  if (limit === null) throw invalid(record, 'it is not a number')
+  if (name === undefined || limit > CLUSTER_LIMITS[name].max)
+    return report.leaveOut(record, 'this version does not support it')
+  if (!meta.state.isOpen(LIMITS_GATE)) return report.leaveOut(record, `the feature gate "${LIMITS_GATE}" is not open`)
+  const stored = await meta.read(LIMITS_SECTION, name)
+  const outcome =
+    stored !== null && clusterLimitOf(meta.state, name) >= limit ? 'present' : outcomeOf(stored, record.value, options)
+  if (isWritten(outcome, options))
+    await meta.write('limit', [{ section: LIMITS_SECTION, name, value: record.value, expected: null }])
+  report.add(record, outcome)
 }
 
 async function restoreRows({ parts: { records, meta }, records: batch, options, report }: RestoreStep): Promise<void> {

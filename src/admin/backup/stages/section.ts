@@ -26,7 +26,7 @@ export interface SectionBackup extends Pick<RecordType, 'field' | 'label'> {
   /** Returns the further gates that must be open to restore a record. */
   gatesOf?(record: SectionRecord): Gate[]
   /** The limits that the section's other writes obey. A restore fails at the first record that would exceed one. */
-  limits?: readonly CountLimit[]
+  limits?(state: MetaState): readonly CountLimit[]
   /** Throws if the record must not be stored. Only the message of a BrokerError is shown, as others may quote the value. */
   check(record: SectionRecord): void
   /** Removes the cluster-specific fields from a stored value. A restore compares values in this form. */
@@ -65,7 +65,8 @@ export function sectionStage(declared: SectionBackup): BackupStage {
     const outcome = outcomeOf(stored && { value: toBackup(stored.value) }, record.value, options)
     if (isWritten(outcome, options)) {
       const value = declared.toStored?.(record, stored?.value ?? null) ?? record.value
-      if (!(await meta.write(type.name, [{ section, name, value, expected: stored?.version ?? 0 }], declared.limits))) {
+      const limits = declared.limits?.(meta.state)
+      if (!(await meta.write(type.name, [{ section, name, value, expected: stored?.version ?? 0 }], limits))) {
         const reason = 'while another request is changing it: retry'
         throw new BrokerError('UNAVAILABLE', `Cannot restore ${type.describe(record)} ${reason}`)
       }

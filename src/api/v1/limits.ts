@@ -1,0 +1,40 @@
+import type { LimitsAdmin } from '../../admin/tenants/limits-admin.ts'
+import { CLUSTER_LIMIT_NAMES } from '../../kv/catalog/cluster-limits.ts'
+import { route } from '../define-route.ts'
+import { choice, field, list, object, record } from '../schema.ts'
+
+const LIMITS = object({
+  limits: list(
+    object({
+      name: choice(CLUSTER_LIMIT_NAMES, { type: 'string' }),
+      used: field('integer', 'What all tenants use together.'),
+      limit: field('integer', 'The value in force.'),
+      default: field('integer'),
+      max: field('integer', 'The highest value that can be set.'),
+    }),
+  ),
+})
+const CHANGE = object({
+  limits: record(field(['string', 'number', 'null']), {
+    minProperties: 1,
+    description: 'Values by name. Text such as "50k" or "32Mi" is accepted, and null restores the default.',
+  }),
+})
+
+export function limitRoutes(admin: LimitsAdmin) {
+  return [
+    route('GET /limits', {
+      tag: 'settings',
+      summary: "List the cluster's limits on the definitions of all tenants, with their use.",
+      result: LIMITS,
+      handle: () => admin.list(),
+    }),
+    route('PUT /limits', {
+      tag: 'settings',
+      summary: "Change some of the cluster's limits atomically.",
+      body: CHANGE,
+      result: LIMITS,
+      handle: ({ body }) => admin.change(body.limits),
+    }),
+  ]
+}
