@@ -57,6 +57,11 @@ export class InboxUsageTracker implements InboxUsageByTenant {
    */
   #changed = new Set<TenantId>()
   #lastRanges: ReadonlySet<string> = new Set()
+  #listener: () => void = () => {}
+
+  watch(listener: () => void): void {
+    this.#listener = listener
+  }
 
   /** Starts tracking the per-tenant usage of a range, with all counters at zero. */
   open(range: string): void {
@@ -76,6 +81,7 @@ export class InboxUsageTracker implements InboxUsageByTenant {
     if (sum === undefined) tenants.set(tenant, (sum = emptyInboxUsage()))
     add(sum, stored, sign)
     if (isNothing(sum)) tenants.delete(tenant)
+    if (this.#changed.size === 0) this.#listener()
     this.#changed.add(tenant)
   }
 

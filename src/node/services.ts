@@ -464,7 +464,8 @@ function connectMqttServers(
       stored: inbox.stored,
       meters,
       led: () => ranges.led('inbox'),
-      others: () => known,
+      incarnation: run,
+      isNumbered: () => ranges.isOpen('tenant-lifecycle'),
     })
   let known: ReadonlySet<string> = new Set()
   const unwatch = watchAlive((nodes) => {

@@ -1,7 +1,6 @@
 export { GROUP_FALLBACKS } from './group-limits.ts'
 export { DEFAULT_PREFIXES, type DefaultPrefix, PREFIX_LEVELS, type PrefixSetting } from './prefixes.ts'
 export { isPresenceClient, PRESENCE_GRACE_MS, PresenceClients } from './presence-clients.ts'
-export type { Report as QuotaReport } from './quota/allocator.ts'
 export type { GaugeQuota } from './quota/gauge-quota.ts'
 export { Quotas } from './quota/quotas.ts'
 export type { RateQuota } from './quota/rate-quota.ts'

@@ -2,7 +2,6 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { decodeUsageMessage, encodeUsageMessages } from '../../src/admin/tenants/quota-sync.ts'
 import { decodeSettings, encodeSettings } from '../../src/admin/tenants/records.ts'
 import { decodeRule, encodeRule } from '../../src/admin/traffic-rules/records.ts'
 import type { NodeId } from '../../src/base/ids.ts'
@@ -17,6 +16,7 @@ import { decodeTimelineRecord, encodeTimelineRecord } from '../../src/node/timel
 import type { TrafficRule } from '../../src/rpc/index.ts'
 import type { ServiceInstance } from '../../src/rpc/registry/contract.ts'
 import * as registry from '../../src/rpc/registry/overlay-registry.ts'
+import { decodeUsageMessage, encodeUsageMessage } from '../../src/tenant/quota/usage-messages.ts'
 import { frozen } from '../formats.ts'
 
 const key = Buffer.from('k')
@@ -107,8 +107,15 @@ frozen<ServiceInstance>(
 const report = { t1: { connections: 300 } }
 frozen(
   'tenant usage',
-  { encode: (letter) => encodeUsageMessages(letter.report, letter.whole)[0]!, decode: decodeUsageMessage },
-  { letter: [{ whole: true, report }, '{"whole":true,"report":{"t1":{"connections":300}}}'] },
+  { encode: encodeUsageMessage, decode: decodeUsageMessage },
+  {
+    letter: [{ whole: true, report }, '{"whole":true,"report":{"t1":{"connections":300}}}'],
+    numbered: [
+      { series: '2.1', sequence: 0, complete: true, report },
+      '{"series":"2.1","sequence":0,"complete":true,"report":{"t1":{"connections":300}}}',
+    ],
+    resend: [{ resend: '2.1' }, '{"resend":"2.1"}'],
+  },
 )
 
 // --- in the metadata range

@@ -101,7 +101,7 @@ export class Retainer {
     // Only the retained message store knows the tenant's exact usage. If it rejected the message for exceeding a quota,
     // mark that quota as exceeded on this node too.
     if (error instanceof RetainFull) {
-      quotas.of(tenant).totals[error.of === 'topics' ? 'retainTopics' : 'retainBytes'].exceeded = true
+      quotas.of(tenant).totals[error.of === 'topics' ? 'retainTopics' : 'retainBytes'].markExceeded()
     }
     const reason = eventFailureReason(error) === 'quota' ? 'quota' : 'store'
     events.report('retain.failed', tenant, publisher, 0, { reason, topic, message: error.message })

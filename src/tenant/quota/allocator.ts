@@ -1,8 +1,10 @@
 import type { TenantId } from '../../base/ids.ts'
 import { nextMultiple } from '../../base/next-multiple.ts'
-import { limitOf, type QuotaLimits, RATES, type Resource, STORED, type StoredUsage, TOTALS } from './resources.ts'
+import { ReceivedReports } from './received-reports.ts'
+import { limitOf, type QuotaLimits, type Resource, STORED, type StoredUsage, type TotalName } from './resources.ts'
 import { fairShare } from './shares.ts'
-import { TenantQuotaUsage } from './tenant-usage.ts'
+import { type QuotaNode, TenantQuotaUsage } from './tenant-usage.ts'
+import type { ResourceUsage } from './usage-messages.ts'
 
 export interface QuotaAllocatorOptions {
   /** Returns the tenant's settings. The object stays the same until a value changes. */
@@ -14,20 +16,15 @@ export interface QuotaAllocatorOptions {
    * a request since the previous check.
    */
   exceeded(tenant: TenantId, resource: Resource, limit: number): void
-  /** Requests that the tenant's quota usage be sent to the other nodes now, ahead of the next periodic report. */
-  reportNow(tenant: TenantId): void
+  /** Requests that the changed usage be sent to the other nodes now, ahead of the next periodic report. */
+  reportNow(): void
+  /** Requests a tick within {@link TICK_MS}, because a tenant has become active. */
+  tickSoon(): void
+  /** Returns the monotonic time. */
+  nowMs(): number
   /** Returns the tenant's quota usage in the ranges that this node leads. Absent if the node has no ranges. */
   storedOf?(tenant: TenantId): StoredUsage
 }
-
-/**
- * One tenant's usage on a node: the amount held of each resource with a total quota, and the demand per second for each
- * with a rate quota.
- */
-type ResourceUsage = { [resource in Resource]?: number }
-
-/** The quota usage and demand that a node reports to the other nodes, by tenant. */
-export type Report = { readonly [tenant: string]: Readonly<ResourceUsage> }
 
 /** The interval in ms at which the token buckets of tenant rate limits are refilled. */
 export const TICK_MS = 50
@@ -38,19 +35,9 @@ export const TICK_MS = 50
 export const WAITING_REFILL_MS = 10
 /** Each node may use a share of a tenant's cluster-wide quotas. The shares are recomputed at this interval, in ms. */
 const REALLOCATE_MS = 250
-/**
- * Interval in ms at which every tenant is checked for changed quota limits. The plugin that can throttle tenants is
- * polled at the shorter interval below.
- */
-const SCAN_MS = 1_000
+/** Interval at which an active tenant's rates are measured and its refusals reported. */
+const CHECK_MS = 1_000
 const THROTTLE_POLL_MS = 100
-/**
- * Number of tenants whose quotas are checked per timer tick; checking them takes about 0.1 ms. More are checked if that
- * is needed to cover all tenants within {@link SCAN_MS}.
- */
-const SCAN_SLICE = 64
-/** A live node that has sent no usage report for this long is assumed to use an equal share of each quota. */
-const REPORT_STALE_MS = 3_000
 /**
  * A node reports its usage of a quota only if that usage exceeds `quota / nodes / REPORT_THRESHOLD_DIVISOR`. Less needs
  * no report, because every node is always granted at least that much.
@@ -61,70 +48,56 @@ const REPORT_THRESHOLD_DIVISOR = 40
  * reach its quota, because some nodes always leave part of their share unused.
  */
 const OVERBOOKED = 1.02
-/** A tenant's quota state is discarded after this many consecutive periodic scans without activity. */
-const IDLE_MAX = 10
+/** A tenant's quota state is discarded when it has been idle and held nothing for this long. */
+const UNUSED_MS = 10_000
 
 /**
  * Tracks the usage of all tenants on this node, and computes this node's share of each quota. A pure state machine.
+ * A tick visits only the active tenants: those that have used a rate, or been refused, in the last second or two.
  *
- * Nodes report their demand to each other four times per second, or once per second if there is none. Nodes that have
- * the same reports compute shares that add up to the quota. There is no coordinator and reports lag, so a quota is
- * accurate to about 10 %.
+ * Nodes report changes of their demand to each other four times per second. Nodes that have the same reports compute
+ * shares that add up to the quota. There is no coordinator and reports lag, so a quota is accurate to about 10 %.
  */
-export class QuotaAllocator {
+export class QuotaAllocator implements QuotaNode {
   readonly #options: QuotaAllocatorOptions
   readonly #uses = new Map<TenantId, TenantQuotaUsage>()
   readonly uses: ReadonlyMap<TenantId, TenantQuotaUsage> = this.#uses
-  /** The latest usage report of each other node. */
-  readonly #reports = new Map<string, { atMs: number; report: Report }>()
+  readonly reports = new ReceivedReports((tenant) => this.#addOthers(tenant))
   /** The other live nodes that accept clients. */
   #others: readonly string[] = []
-  /**
-   * The tenants whose clients were being delayed by a rate limit at the last check. `#refilledAtMs` is when the token
-   * buckets of these tenants were last refilled.
-   */
+  readonly #active = new Set<TenantQuotaUsage>()
+  /** The active tenants whose clients were being delayed by a rate limit at the last tick. */
   readonly #waiting = new Set<TenantQuotaUsage>()
-  #refilledAtMs = 0
+  /** The tenants whose usage may have changed since {@link takeChanges}. */
+  readonly #changed = new Set<TenantQuotaUsage>()
+  /** The time since which each tenant has been unused, oldest first. */
+  readonly #unused = new Map<TenantQuotaUsage, number>()
   #nowMs = 0
-  #reallocatedAtMs = 0
-  #scanAtMs = 0
-  /**
-   * The progress of the periodic scan over all tenants, or null between scans. `rest` yields the tenants that are still
-   * to be visited, and `seen` counts those already visited. `elapsedMs` is the time since the previous scan.
-   */
-  #scan: { rest: Iterator<TenantQuotaUsage>; seen: number; elapsedMs: number } | null = null
+  #reallocatedAtMs: number
   #polledAtMs = 0
 
   constructor(options: QuotaAllocatorOptions) {
     this.#options = options
+    this.#reallocatedAtMs = options.nowMs()
   }
 
   of(tenant: TenantId): TenantQuotaUsage {
-    const known = this.#uses.get(tenant)
-    if (known !== undefined) return known
-    const use = new TenantQuotaUsage(
-      tenant,
-      () => this.#options.reportNow(tenant),
-      (name) => this.#cachedThrottle(tenant, name),
-    )
-    use.limit(this.#options.limitsOf(tenant), this.#nodes)
-    this.#uses.set(tenant, use)
-    this.#addOthers(use)
-    this.#addStored(use)
-    return use
+    return this.#uses.get(tenant) ?? this.#track(new TenantQuotaUsage(tenant, this))
   }
 
-  /**
-   * Recounts a tenant's stored data against its quotas. Call it after the tenant's limits change, or after the tenant's
-   * data changes in a range that this node leads.
-   */
-  storedChanged(tenant: TenantId): void {
+  /** Call this after the tenant's limits change, or after its data changes in a range that this node leads. */
+  recount(tenant: TenantId): void {
     const known = this.#uses.get(tenant)
-    if (known !== undefined) return this.#addStored(known)
+    if (known !== undefined) {
+      this.#renewLimits(known)
+      return this.#addStored(known)
+    }
+    const stored = this.#options.storedOf?.(tenant)
+    if (stored === undefined || STORED.every((name) => stored[name] === 0)) return
     const limits = this.#options.limitsOf(tenant)
     // Track a tenant that has a storage quota, even if none of its clients are connected to this node. Other nodes
     // enforce the quota, and they need this node to report how much of the tenant's data it stores.
-    if (STORED.some((name) => limitOf(limits, name) < Number.POSITIVE_INFINITY)) this.of(tenant)
+    if (STORED.some((name) => stored[name] > 0 && limitOf(limits, name) < Number.POSITIVE_INFINITY)) this.of(tenant)
   }
 
   /**
@@ -132,60 +105,45 @@ export class QuotaAllocator {
    * this one.
    */
   setOthers(others: readonly string[]): void {
-    const gone = this.#others.filter((node) => !others.includes(node))
-    for (const node of gone) this.#reports.delete(node)
+    const before = this.#others
     this.#others = others
+    for (const node of before) if (!others.includes(node)) this.reports.drop(node)
+    if (others.length === before.length) return
     for (const use of this.#uses.values()) {
-      use.limit(use.limits!, this.#nodes)
-      this.#addOthers(use)
+      use.limit(use.limits!)
+      this.#changed.add(use)
     }
   }
 
-  /**
-   * Records another node's report of how much of their quotas the tenants use there. Nodes that only store data and
-   * serve no clients send such reports too.
-   * @param whole true if the report replaces the node's previous one; false if it updates only the tenants that it
-   * lists
-   */
-  receiveReport(node: string, report: Report, whole: boolean, nowMs: number): void {
-    const before = this.#reports.get(node)?.report ?? {}
-    this.#reports.set(node, { atMs: nowMs, report: whole ? report : { ...before, ...report } })
-    for (const tenant of new Set([...(whole ? Object.keys(before) : []), ...Object.keys(report)])) {
-      const use = this.#uses.get(tenant as TenantId)
-      if (use !== undefined) this.#addOthers(use)
-    }
+  get nodes(): number {
+    return this.#others.length + 1
   }
 
-  /** How often {@link tick} must be called: less often than {@link TICK_MS} while no tenant on this node has a quota. */
+  /** How often {@link tick} must be called: less often than {@link TICK_MS} while all tenants are idle. */
   get tickMs(): number {
-    if (this.#options.allows !== null || this.#scan !== null) return TICK_MS
-    for (const use of this.#uses.values()) if (use.hasQuota || use.waits) return TICK_MS
-    return REALLOCATE_MS
+    return this.#active.size > 0 ? TICK_MS : REALLOCATE_MS
   }
 
-  /** Call this when {@link tickMs} has shortened between two ticks, so that the next refill counts from now. */
-  resume(nowMs: number): void {
-    if (this.#nowMs !== 0) this.#nowMs = nowMs
-  }
-
-  /** Call this every {@link tickMs}. Returns true when it is time to send a {@link report} to the other nodes. */
+  /** Call this every {@link tickMs}. Returns true when it is time to {@link takeChanges} and send them. */
   tick(nowMs: number): boolean {
-    const elapsedMs = this.#nowMs === 0 ? 0 : nowMs - this.#nowMs
-    if (elapsedMs === 0) this.#reallocatedAtMs = this.#scanAtMs = nowMs
     this.#nowMs = nowMs
     if (this.#options.allows !== null && nowMs >= nextMultiple(this.#polledAtMs, THROTTLE_POLL_MS)) {
       this.#polledAtMs = nowMs
-      for (const use of this.#uses.values()) use.check(nowMs)
+      for (const use of this.#active) use.checkThrottle()
     }
     const reportDue = nowMs >= nextMultiple(this.#reallocatedAtMs, REALLOCATE_MS)
-    if (reportDue) this.#reallocate(nowMs)
-    for (const use of this.#uses.values()) {
-      use.tick()
-      use.fill(this.#waiting.delete(use) ? nowMs - this.#refilledAtMs : elapsedMs, nowMs)
-      if (use.waits) this.#waiting.add(use)
+    if (reportDue) {
+      this.reports.dropStale(this.#others, nowMs)
+      this.#reallocate(nowMs)
+      this.#discardUnused(nowMs)
     }
-    this.#refilledAtMs = nowMs
-    this.#scanSome(nowMs)
+    this.#waiting.clear()
+    for (const use of this.#active) {
+      for (const rate of use.usedRates) rate.tick()
+      use.fill(nowMs)
+      if (use.waits) this.#waiting.add(use)
+      if (nowMs - use.checkedAtMs > CHECK_MS - TICK_MS / 2) this.#check(use, nowMs)
+    }
     return reportDue
   }
 
@@ -194,143 +152,54 @@ export class QuotaAllocator {
     return this.#waiting.size > 0
   }
 
-  /**
-   * Refills the rate limit token buckets of tenants whose clients are waiting, for the time elapsed since the last
-   * refill.
-   */
+  /** Refills the token buckets of the tenants whose clients are waiting. */
   refillWaiting(nowMs: number): void {
-    for (const use of this.#waiting) use.fill(nowMs - this.#refilledAtMs, nowMs)
-    this.#refilledAtMs = nowMs
+    for (const use of this.#waiting) use.fill(nowMs)
   }
 
-  /**
-   * Returns this node's usage of and demand for each tenant's quotas, omitting amounts that are negligible compared
-   * with the limit.
-   */
-  report(): Report {
-    const report: Record<string, ResourceUsage> = {}
-    for (const use of this.#uses.values()) {
-      const lines = this.reportOf(use)
-      if (Object.keys(lines).length > 0) report[use.tenant] = lines
+  /** Returns the usage and demand of the tenants for which they may have changed since the last call. */
+  takeChanges(): [TenantId, ResourceUsage][] {
+    const changes: [TenantId, ResourceUsage][] = []
+    const nowMs = this.#options.nowMs()
+    for (const use of this.#changed) {
+      if (this.#uses.get(use.tenant) !== use) continue
+      changes.push([use.tenant, this.#reportOf(use)])
+      this.#unused.delete(use)
+      if (use.isUnused) this.#unused.set(use, nowMs)
     }
-    return report
+    this.#changed.clear()
+    return changes
   }
 
-  reportOf(use: TenantQuotaUsage): ResourceUsage {
-    const lines: ResourceUsage = {}
-    const nodes = this.#nodes
-    for (const name of use.limitedTotals) {
-      const total = use.totals[name]
-      if (total.markReported() * nodes * REPORT_THRESHOLD_DIVISOR > total.limit) lines[name] = total.own
-    }
-    for (const name of use.limitedRates) {
-      const { limit, wanted } = use.rates[name]
-      if (wanted * nodes * REPORT_THRESHOLD_DIVISOR > limit) lines[name] = Math.round(wanted * 100) / 100
-    }
-    return lines
+  /** Brings an idle tenant's shares and buckets up to date, and includes it in the ticks. */
+  activated(use: TenantQuotaUsage): void {
+    const nowMs = this.#options.nowMs()
+    this.#nowMs = nowMs
+    // A client that has waited long for admission can still refer to discarded state.
+    if (!this.#uses.has(use.tenant)) this.#track(use)
+    this.#active.add(use)
+    use.checkedAtMs = nowMs - (nowMs % TICK_MS)
+    this.#renewLimits(use)
+    if (use.limitedRates.length > 0) this.#share(use, this.reports.fresh(this.#others, nowMs))
+    use.checkThrottle()
+    use.fill(nowMs)
+    this.#options.tickSoon()
   }
 
-  get #nodes(): number {
-    return this.#others.length + 1
+  usageChanged(use: TenantQuotaUsage, isUrgent: boolean): void {
+    this.#changed.add(use)
+    if (isUrgent) this.#options.reportNow()
   }
 
-  #reallocate(nowMs: number): void {
-    const elapsedMs = nowMs - this.#reallocatedAtMs
-    this.#reallocatedAtMs = nowMs
-    this.#dropStaleReports(nowMs)
-    const reports = this.#others.flatMap((node) => {
-      const received = this.#reports.get(node)
-      return received !== undefined && nowMs - received.atMs < REPORT_STALE_MS ? [received.report] : []
-    })
-    const reportedFraction = (reports.length + 1) / this.#nodes
-    const given = this.#others.length === 0 ? 1 : reportedFraction * OVERBOOKED
-    for (const use of this.#uses.values()) {
-      if (use.limitedRates.length === 0) continue
-      const lines = reports.map((report) => report[use.tenant])
-      for (const name of use.limitedRates) {
-        const rate = use.rates[name]
-        // Every node calculates for itself how a tenant's quota is divided among the nodes. The results agree only if
-        // all nodes use the same numbers. So use the demand that this node last reported to the others, not its current
-        // demand.
-        const wanted = [rate.wanted, ...lines.map((line) => line?.[name] ?? 0)]
-        rate.setShare(fairShare(rate.limit * given, wanted, 0))
-        rate.estimateDemand(elapsedMs, rate.limit / this.#nodes)
-      }
-    }
-  }
-
-  #scanSome(nowMs: number): void {
-    if (this.#scan === null) {
-      if (nowMs < nextMultiple(this.#scanAtMs, SCAN_MS)) return
-      this.#scan = { rest: this.#uses.values(), seen: 0, elapsedMs: nowMs - this.#scanAtMs }
-      this.#scanAtMs = nowMs
-    }
-    const scan = this.#scan
-    const part = (nowMs - this.#scanAtMs + 2 * TICK_MS) / SCAN_MS
-    const until = part >= 1 ? Number.POSITIVE_INFINITY : Math.max(scan.seen + SCAN_SLICE, this.#uses.size * part)
-    for (; scan.seen < until; scan.seen++) {
-      const next = scan.rest.next()
-      if (next.done) {
-        this.#scan = null
-        return
-      }
-      this.#scanTenant(next.value, scan.elapsedMs)
-    }
-  }
-
-  #scanTenant(use: TenantQuotaUsage, elapsedMs: number): void {
-    const { tenant } = use
-    const limits = this.#options.limitsOf(tenant)
-    if (limits !== use.limits) use.limit(limits, this.#nodes)
-    let quiet = use.held === 0
-    for (const name of TOTALS) {
-      const total = use.totals[name]
-      total.ageClaims()
-      quiet &&= total.own === 0
-      if (total.exceeded) this.#options.exceeded(tenant, name, total.limit)
-      total.exceeded = false
-    }
-    for (const name of RATES) {
-      const rate = use.rates[name]
-      rate.measure(elapsedMs)
-      quiet &&= rate.perSecond === 0 && rate.waiting === 0
-      if (rate.exceeded) this.#options.exceeded(tenant, name, rate.limit)
-      rate.exceeded = false
-    }
-    use.idle = quiet ? use.idle + 1 : 0
-    if (use.idle > IDLE_MAX) this.#uses.delete(tenant)
-  }
-
-  /**
-   * Drops outdated quota usage reports from nodes that store data but serve no clients. When such a node fails, other
-   * nodes take over its ranges and report the same data. Keeping its report would count that data twice.
-   */
-  #dropStaleReports(nowMs: number): void {
-    for (const [node, { atMs }] of this.#reports) {
-      if (nowMs - atMs < REPORT_STALE_MS || this.#others.includes(node)) continue
-      this.#reports.delete(node)
-      for (const use of this.#uses.values()) this.#addOthers(use)
-    }
-  }
-
-  #addStored(use: TenantQuotaUsage): void {
-    const stored = this.#options.storedOf?.(use.tenant)
-    if (stored !== undefined) for (const name of STORED) use.totals[name].setStored(stored[name])
-  }
-
-  #addOthers(use: TenantQuotaUsage): void {
-    for (const name of TOTALS) {
-      let sum = 0
-      for (const { report } of this.#reports.values()) sum += report[use.tenant]?.[name] ?? 0
-      use.totals[name].setOthers(sum)
-    }
+  usedElsewhere(tenant: TenantId, name: TotalName): number {
+    return this.reports.sum(tenant, name)
   }
 
   /**
    * Returns a function that asks the throttle plugin whether a tenant may use a resource. It caches the answer briefly,
    * so that the plugin is never called per message.
    */
-  #cachedThrottle(tenant: TenantId, resource: Resource): () => boolean {
+  throttleOf(tenant: TenantId, resource: Resource): () => boolean {
     const { allows } = this.#options
     if (allows === null) return always
     let askedAtMs = Number.NEGATIVE_INFINITY
@@ -342,6 +211,97 @@ export class QuotaAllocator {
       }
       return allowed
     }
+  }
+
+  #track(use: TenantQuotaUsage): TenantQuotaUsage {
+    this.#uses.set(use.tenant, use)
+    this.#renewLimits(use)
+    this.#addOthers(use.tenant)
+    this.#addStored(use)
+    return use
+  }
+
+  #renewLimits(use: TenantQuotaUsage): void {
+    const limits = this.#options.limitsOf(use.tenant)
+    if (limits === use.limits) return
+    use.limit(limits)
+    this.#changed.add(use)
+  }
+
+  /** Omits amounts that are negligible compared with the limit. */
+  #reportOf(use: TenantQuotaUsage): ResourceUsage {
+    const usage: { [resource in Resource]?: number } = {}
+    const factor = this.nodes * REPORT_THRESHOLD_DIVISOR
+    for (const total of use.usedTotals) if (total.markReported() * factor > total.limit) usage[total.name] = total.own
+    for (const { name, limit, wanted } of use.usedRates) {
+      if (wanted * factor > limit) usage[name] = Math.round(wanted * 100) / 100
+    }
+    return usage
+  }
+
+  #reallocate(nowMs: number): void {
+    const elapsedMs = nowMs - this.#reallocatedAtMs
+    this.#reallocatedAtMs = nowMs
+    const reports = this.reports.fresh(this.#others, nowMs)
+    for (const use of this.#active) {
+      if (use.limitedRates.length === 0) continue
+      // Every node calculates for itself how a tenant's quota is divided among the nodes. The results agree only if all
+      // nodes use the same numbers. So the shares come from the demand that this node last reported, not its current one.
+      this.#share(use, reports)
+      for (const rate of use.usedRates) {
+        if (rate.limit < Number.POSITIVE_INFINITY) rate.estimateDemand(elapsedMs, rate.limit / this.nodes)
+      }
+      this.#changed.add(use)
+    }
+  }
+
+  #share(use: TenantQuotaUsage, reports: readonly ReadonlyMap<string, ResourceUsage>[]): void {
+    const given = this.nodes === 1 ? 1 : ((reports.length + 1) / this.nodes) * OVERBOOKED
+    for (const rate of use.usedRates) {
+      if (rate.limit === Number.POSITIVE_INFINITY) continue
+      const wanted = [rate.wanted, ...reports.map((report) => report.get(use.tenant)?.[rate.name] ?? 0)]
+      rate.setShare(fairShare(rate.limit * given, wanted, 0))
+    }
+  }
+
+  /** Measures an active tenant's rates and reports its refusals. Without any, the tenant becomes idle. */
+  #check(use: TenantQuotaUsage, nowMs: number): void {
+    this.#renewLimits(use)
+    for (const total of use.usedTotals) total.ageClaims()
+    for (const rate of use.usedRates) rate.measure(nowMs - use.checkedAtMs)
+    use.checkedAtMs = nowMs
+    const exceeded = [...use.usedTotals, ...use.usedRates].filter((quota) => quota.exceeded)
+    for (const quota of exceeded) {
+      quota.exceeded = false
+      this.#options.exceeded(use.tenant, quota.name, quota.limit)
+    }
+    if (exceeded.length > 0 || use.waits || use.usedTotals.some(({ hasClaims }) => hasClaims)) return
+    if (use.usedRates.some(({ perSecond }) => perSecond > 0)) return
+    for (const rate of use.usedRates) rate.wanted = 0
+    use.isActive = false
+    this.#active.delete(use)
+    this.#changed.add(use)
+  }
+
+  #discardUnused(nowMs: number): void {
+    for (const [use, sinceMs] of this.#unused) {
+      if (nowMs - sinceMs < UNUSED_MS) return
+      this.#unused.delete(use)
+      if (use.isUnused && !this.#changed.has(use)) this.#uses.delete(use.tenant)
+    }
+  }
+
+  #addStored(use: TenantQuotaUsage): void {
+    const stored = this.#options.storedOf?.(use.tenant)
+    if (stored === undefined) return
+    for (const name of STORED) {
+      if (stored[name] !== 0 || use.usedTotals.some((total) => total.name === name))
+        use.totals[name].setStored(stored[name])
+    }
+  }
+
+  #addOthers(tenant: TenantId): void {
+    for (const total of this.#uses.get(tenant)?.usedTotals ?? []) total.setOthers(this.reports.sum(tenant, total.name))
   }
 }
 

@@ -1,8 +1,19 @@
+import type { TotalName } from './resources.ts'
+
+/** The tenant that a total belongs to. */
+export interface GaugeOwner {
+  /** Starts the periodic checks, which report refusals and end claims. */
+  activate(): void
+  /** @param isUrgent true if the other nodes must learn of the change ahead of the next periodic report */
+  usageChanged(isUrgent: boolean): void
+}
+
 /**
  * A quota on the amount of a resource that a tenant holds at a time. It adds this node's usage to what other nodes
  * report.
  */
 export class GaugeQuota {
+  readonly name: TotalName
   /** The tenant's cluster-wide limit. */
   limit = Number.POSITIVE_INFINITY
   /** True if this quota has refused a request since the periodic check for exceeded quotas last ran. */
@@ -31,15 +42,13 @@ export class GaugeQuota {
   #stepMax = Number.POSITIVE_INFINITY
   /** The reservations above which publishers are paused: this node's part of a tenth of the limit. */
   #reservedMax = Number.POSITIVE_INFINITY
-  readonly #reportNow: () => void
+  readonly #owner: GaugeOwner
   readonly #allows: () => boolean
 
-  /**
-   * @param reportNow sends the tenant's usage to the other nodes immediately
-   * @param allows returns whether the throttle plugin lets the tenant use the resource that this quota limits
-   */
-  constructor(reportNow: () => void, allows: () => boolean) {
-    this.#reportNow = reportNow
+  /** @param allows returns whether the throttle plugin lets the tenant use the resource that this quota limits */
+  constructor(name: TotalName, owner: GaugeOwner, allows: () => boolean) {
+    this.name = name
+    this.#owner = owner
     this.#allows = allows
   }
 
@@ -60,8 +69,13 @@ export class GaugeQuota {
   fits(amount = 1): boolean {
     if (this.hasCapacity(amount)) return true
     this.refused += amount
-    this.exceeded = true
+    this.markExceeded()
     return false
+  }
+
+  markExceeded(): void {
+    this.exceeded = true
+    this.#owner.activate()
   }
 
   /**
@@ -69,8 +83,9 @@ export class GaugeQuota {
    * The component that manages the limited resource calls this.
    */
   setOwn(own: number): void {
+    if (own === this.#own) return
     this.#own = own
-    if (Math.abs(this.own - this.#reported) >= this.#stepMax) this.#reportNow()
+    this.#changed()
   }
 
   /**
@@ -84,9 +99,10 @@ export class GaugeQuota {
   }
 
   setStored(stored: number): void {
+    if (stored === this.#stored) return
     this.#settle(stored - this.#stored)
     this.#stored = stored
-    this.setOwn(this.#own)
+    this.#changed()
   }
 
   setOthers(others: number): void {
@@ -100,6 +116,7 @@ export class GaugeQuota {
    */
   claim(amount: number): void {
     this.#claimed = Math.max(0, this.#claimed + amount)
+    this.#owner.activate()
   }
 
   /**
@@ -117,9 +134,17 @@ export class GaugeQuota {
     return this.#reported
   }
 
+  get hasClaims(): boolean {
+    return this.#claimed + this.#claimedBefore > 0
+  }
+
   ageClaims(): void {
     this.#claimedBefore = this.#claimed
     this.#claimed = 0
+  }
+
+  #changed(): void {
+    this.#owner.usageChanged(Math.abs(this.own - this.#reported) >= this.#stepMax)
   }
 
   /**

@@ -7,24 +7,19 @@ import { OTHER_TENANTS } from '../../events/drop-counters.ts'
 import type { EventBus } from '../../events/event-bus.ts'
 import { type ThrottlePlugin, unlimited } from '../plugins.ts'
 import type { SettingsSource } from '../settings-source.ts'
-import { QuotaAllocator, type Report, TICK_MS, WAITING_REFILL_MS } from './allocator.ts'
-import { RATES, type Resource, type StoredUsage, TOTALS } from './resources.ts'
+import { QuotaAllocator, TICK_MS, WAITING_REFILL_MS } from './allocator.ts'
+import { type QuotaExchange, ReportSender } from './report-sender.ts'
+import { limitOf, RATES, type Resource, type StoredUsage, TOTALS } from './resources.ts'
 import type { QuotaIndex, TenantQuotaUsage } from './tenant-usage.ts'
+import type { UsageMessage } from './usage-messages.ts'
 
 export interface QuotasOptions {
   clock: Clock
   settings: SettingsSource
   events: EventBus
   throttle?: ThrottlePlugin
-}
-
-/** Sends usage reports to the other nodes. */
-export interface QuotaExchange {
-  /**
-   * Sends this node's tenant usage to the other nodes.
-   * @param whole false for a partial report, with only the tenants whose usage changed sharply
-   */
-  send(report: Report, whole: boolean): void
+  /** Maximum number of tenants with their own metric label. */
+  labelsMax?: number
 }
 
 /** Provides each tenant's usage in the ranges that this node leads. */
@@ -36,8 +31,6 @@ export interface StoredSource {
 
 /** Minimum interval between `tenant.quota` events for the same tenant and resource. */
 const EVENT_PERIOD_MS = 60_000
-/** Interval at which an empty usage report is repeated, so that the other nodes do not consider it stale. */
-const EMPTY_REPORT_MS = 1_000
 const NOTHING_STORED: StoredUsage = {
   persistentSessions: 0,
   persistentSessionBytes: 0,
@@ -46,8 +39,7 @@ const NOTHING_STORED: StoredUsage = {
   streamBytes: 0,
 }
 
-/** Maximum number of tenants with their own metric label. */
-const TENANTS_MAX = 1_000
+const DEFAULT_LABELS_MAX = 1_000
 
 /**
  * Shares each tenant's quotas among the nodes. It runs the timers, exchanges usage reports with other nodes and emits
@@ -56,30 +48,36 @@ const TENANTS_MAX = 1_000
 export class Quotas implements QuotaIndex, MetricSource {
   readonly #options: QuotasOptions
   readonly #allocator: QuotaAllocator
+  readonly #labelsMax: number
+  readonly #storedListeners: ((tenant: TenantId) => void)[] = []
   readonly #reported = new Set<string>()
   #reportedSinceMs = 0
   /** The number of seconds during which a quota was exceeded, by tenant and resource. */
   readonly #exceeded = new Map<string, Map<Resource, number>>()
   #exchange: QuotaExchange | null = null
   #stored: StoredSource | null = null
-  #urgent = new Set<TenantId>()
-  /** While the other nodes know that this node has no usage to report, the time at which to repeat that. Otherwise 0. */
-  #repeatEmptyAtMs = 0
-  /** Whether the pending tick was scheduled at the longer interval, because no tenant had a quota. */
+  #sender: ReportSender | null = null
+  #isReportScheduled = false
+  /** The nodes that have joined, and of which no report has been requested yet. */
+  #joined: readonly string[] = []
+  /** Whether the pending tick was scheduled at the longer interval, because all tenants were idle. */
   #isIdle = false
   #endTicks: () => void = () => {}
 
   constructor(options: QuotasOptions) {
     this.#options = options
+    this.#labelsMax = options.labelsMax ?? DEFAULT_LABELS_MAX
     const { settings, throttle = unlimited } = options
     this.#allocator = new QuotaAllocator({
       limitsOf: (tenant) => settings.of(tenant),
       allows: throttle === unlimited ? null : (tenant, resource) => throttle.hasResource(tenant, resource),
       exceeded: (tenant, resource, limit) => this.#noteExceeded(tenant, resource, limit),
-      reportNow: (tenant) => this.#reportNow(tenant),
-      storedOf: (tenant) => this.#stored?.of(tenant) ?? NOTHING_STORED,
+      reportNow: () => this.#reportNow(),
+      tickSoon: () => this.tickSoon(),
+      nowMs: () => options.clock.monotonic(),
+      storedOf: (tenant) => this.storedOf(tenant),
     })
-    settings.onChange((tenant) => this.#allocator.storedChanged(tenant))
+    settings.onChange((tenant) => this.#allocator.recount(tenant))
   }
 
   start(): void {
@@ -92,13 +90,14 @@ export class Quotas implements QuotaIndex, MetricSource {
   }
 
   of(tenant: TenantId): TenantQuotaUsage {
-    const use = this.#allocator.of(tenant)
-    if (this.#isIdle && use.hasQuota) {
-      this.#allocator.resume(this.#options.clock.monotonic())
-      this.#endTicks()
-      this.#scheduleTick()
-    }
-    return use
+    return this.#allocator.of(tenant)
+  }
+
+  /** Shortens the wait for the next tick, which is long while all tenants are idle. */
+  tickSoon(): void {
+    if (!this.#isIdle) return
+    this.#endTicks()
+    this.#scheduleTick(TICK_MS)
   }
 
   /**
@@ -106,10 +105,11 @@ export class Quotas implements QuotaIndex, MetricSource {
    * current amount. For a quota on a rate, it is the amount per second.
    */
   usage(tenant: TenantId): Record<Resource, number> {
-    const { totals, rates } = this.#allocator.of(tenant)
+    const { usedTotals, usedRates } = this.#allocator.of(tenant)
     const entries = [
-      ...TOTALS.map((name) => [name, totals[name].own]),
-      ...RATES.map((name) => [name, rates[name].perSecond]),
+      ...[...TOTALS, ...RATES].map((name) => [name, 0]),
+      ...usedTotals.map(({ name, own }) => [name, own]),
+      ...usedRates.map(({ name, perSecond }) => [name, perSecond]),
     ]
     return Object.fromEntries(entries) as Record<Resource, number>
   }
@@ -121,20 +121,41 @@ export class Quotas implements QuotaIndex, MetricSource {
    */
   connect(exchange: QuotaExchange, stored: StoredSource): void {
     this.#exchange = exchange
+    this.#sender = new ReportSender(exchange)
     this.#stored = stored
   }
 
   /** Recounts a tenant's stored data now, instead of at the next tick. */
   storedChanged(tenant: TenantId): void {
-    this.#allocator.storedChanged(tenant)
+    this.#allocator.recount(tenant)
+    for (const listener of this.#storedListeners) listener(tenant)
+  }
+
+  /** Returns what a tenant stores in the ranges that this node leads, whether or not it has a quota. */
+  storedOf(tenant: TenantId): StoredUsage {
+    return this.#stored?.of(tenant) ?? NOTHING_STORED
+  }
+
+  /** Calls `listener` whenever {@link storedOf} may have changed for a tenant, which can be at every write. */
+  watchStored(listener: (tenant: TenantId) => void): void {
+    this.#storedListeners.push(listener)
   }
 
   setOthers(nodes: readonly string[]): void {
     this.#allocator.setOthers(nodes)
+    this.#sender?.setNodes(nodes)
+    this.#joined = nodes.filter((node) => !this.#allocator.reports.has(node))
   }
 
-  receiveReport(node: string, report: Report, whole: boolean): void {
-    this.#allocator.receiveReport(node, report, whole, this.#options.clock.monotonic())
+  /** Handles another node's message. Nodes that only store data and serve no clients send reports too. */
+  receive(node: string, message: UsageMessage): void {
+    const { reports } = this.#allocator
+    const nowMs = this.#options.clock.monotonic()
+    if ('resend' in message) {
+      this.#sender?.resend(node, message.resend, nowMs)
+      this.#reportNow()
+    } else if ('whole' in message) reports.receiveLegacy(node, message, nowMs)
+    else if (!reports.receive(node, message, nowMs)) this.#exchange?.send(node, { resend: message.series })
   }
 
   collect(sink: MetricSink): void {
@@ -149,17 +170,16 @@ export class Quotas implements QuotaIndex, MetricSource {
     let labels = this.#exceeded.size
     for (const [tenant, use] of this.#allocator.uses) {
       const exceeded = this.#exceeded.get(tenant)
-      if (!use.hasQuota || (exceeded === undefined && labels++ >= TENANTS_MAX)) continue
-      for (const resource of [...use.limitedTotals, ...use.limitedRates]) {
-        if (!exceeded?.has(resource))
+      if (exceeded === undefined && labels++ >= this.#labelsMax) continue
+      for (const resource of [...TOTALS, ...RATES]) {
+        if (limitOf(use.limits!, resource) < Number.POSITIVE_INFINITY && !exceeded?.has(resource))
           sink.counter('flockmq_quota_exceeded_seconds_total', help, 0, { tenant, resource })
       }
     }
   }
 
-  #scheduleTick(): void {
+  #scheduleTick(tickMs: number = this.#allocator.tickMs): void {
     const { clock } = this.#options
-    const { tickMs } = this.#allocator
     this.#isIdle = tickMs > TICK_MS
     this.#tickAt(nextMultiple(clock.monotonic(), tickMs))
   }
@@ -173,7 +193,7 @@ export class Quotas implements QuotaIndex, MetricSource {
         return this.#tickAt(tickAtMs)
       }
       this.#isIdle = false
-      for (const tenant of this.#stored?.changes() ?? []) this.#allocator.storedChanged(tenant)
+      for (const tenant of this.#stored?.changes() ?? []) this.storedChanged(tenant)
       if (this.#allocator.tick(nowMs)) this.#sendReport(nowMs)
       this.#scheduleTick()
     }
@@ -185,34 +205,27 @@ export class Quotas implements QuotaIndex, MetricSource {
   }
 
   #sendReport(nowMs: number): void {
-    if (this.#exchange === null) return
-    const report = this.#allocator.report()
-    const isEmpty = Object.keys(report).length === 0
-    if (isEmpty && nowMs < this.#repeatEmptyAtMs) return
-    this.#repeatEmptyAtMs = isEmpty ? nextMultiple(nowMs, EMPTY_REPORT_MS) : 0
-    this.#exchange.send(report, true)
+    const changes = this.#allocator.takeChanges()
+    this.#sender?.send(changes, nowMs)
+    if (this.#joined.length === 0 || !this.#exchange?.isNumbered()) return
+    // The other nodes may not have noticed that this one restarted, and their next heartbeat is up to a second away.
+    for (const node of this.#joined) if (!this.#allocator.reports.has(node)) this.#exchange.send(node, { resend: null })
+    this.#joined = []
   }
 
-  /**
-   * Sends a tenant's quota usage to the other nodes ahead of the periodic report. Calls in one event loop iteration
-   * share a message.
-   */
-  #reportNow(tenant: TenantId): void {
-    if (this.#exchange === null) return
-    this.#urgent.add(tenant)
-    if (this.#urgent.size > 1) return
-    this.#options.clock.after(0, () => {
-      const report = Object.fromEntries(
-        [...this.#urgent].map((each) => [each, this.#allocator.reportOf(this.of(each))]),
-      )
-      this.#urgent.clear()
-      this.#repeatEmptyAtMs = 0
-      this.#exchange?.send(report, false)
+  /** Sends the changed usage ahead of the periodic report. Calls in one event loop iteration share a message. */
+  #reportNow(): void {
+    if (this.#sender === null || this.#isReportScheduled) return
+    this.#isReportScheduled = true
+    const { clock } = this.#options
+    clock.after(0, () => {
+      this.#isReportScheduled = false
+      this.#sendReport(clock.monotonic())
     })
   }
 
   #noteExceeded(tenant: TenantId, resource: Resource, limit: number): void {
-    const name = this.#exceeded.has(tenant) || this.#exceeded.size < TENANTS_MAX ? tenant : OTHER_TENANTS
+    const name = this.#exceeded.has(tenant) || this.#exceeded.size < this.#labelsMax ? tenant : OTHER_TENANTS
     let resources = this.#exceeded.get(name)
     if (resources === undefined) this.#exceeded.set(name, (resources = new Map()))
     resources.set(resource, (resources.get(resource) ?? 0) + 1)

@@ -1,4 +1,5 @@
 import { Fifo } from '../../base/fifo.ts'
+import type { RateName } from './resources.ts'
 
 /** The capacity of a rate quota's token bucket, in seconds of traffic at the rate that this node allows the tenant. */
 const BURST_SECONDS = 0.25
@@ -9,6 +10,12 @@ const WAITERS_MAX = 10_000
  * refused, because each holds a connection open.
  */
 const STANDBY_MAX = 1_000
+
+/** The tenant that a rate belongs to. */
+export interface RateOwner {
+  /** Refills the buckets of a tenant that was idle. It must be called before tokens are read. */
+  activate(): void
+}
 
 interface Waiter {
   amount: number
@@ -21,9 +28,10 @@ interface Waiter {
  * A token bucket for the part of a tenant's cluster-wide rate limit that this node may use.
  *
  * Hot path: {@link take} and {@link TenantQuotaUsage.charge} run for every socket read and every batch of messages.
- * They do not read the clock, because the ticks of {@link QuotaAllocator} refill the bucket.
+ * Only the first use after an idle time reads the clock. From then on, the ticks of {@link QuotaAllocator} refill the bucket.
  */
 export class RateQuota {
+  readonly name: RateName
   /**
    * The total amount of the resource (such as messages or bytes) that the tenant has used on this node since the node
    * first saw it.
@@ -50,6 +58,7 @@ export class RateQuota {
    * limit is redistributed among the nodes.
    */
   wanted = 0
+  readonly #owner: RateOwner
   readonly #allows: () => boolean
   readonly #waiters = new Fifo<Waiter>()
   /**
@@ -68,7 +77,9 @@ export class RateQuota {
   #usedAtCheck = 0
 
   /** @param allows returns whether the throttle plugin lets the tenant use the resource that this quota limits */
-  constructor(allows: () => boolean) {
+  constructor(name: RateName, owner: RateOwner, allows: () => boolean) {
+    this.name = name
+    this.#owner = owner
     this.#allows = allows
   }
 
@@ -76,6 +87,7 @@ export class RateQuota {
    * Takes tokens and returns true, unless the bucket is empty. It may overdraw the bucket, which delays later requests.
    */
   take(amount: number): boolean {
+    this.#owner.activate()
     if (this.tokens <= 0) {
       this.refused += amount
       this.starved = true
@@ -88,6 +100,7 @@ export class RateQuota {
 
   /** Like {@link take} for work that can wait: it leaves half of the bucket to work that would be refused. */
   takeSpare(amount: number): boolean {
+    this.#owner.activate()
     if (this.tokens >= this.#capacity / 2) return this.take(amount)
     this.starved = true
     return false
@@ -100,6 +113,7 @@ export class RateQuota {
    * then, and must not take tokens ahead of newer requests.
    */
   acquire(amount: number, untilMs: number, done: (granted: boolean) => void, standbyMs = 0): void {
+    this.#owner.activate()
     this.#deny(!this.#allows())
     if (this.#waiters.length === 0 && this.tokens > 0) return done(this.take(amount))
     this.starved = true
@@ -110,6 +124,14 @@ export class RateQuota {
 
   get waiting(): number {
     return this.#waiters.length + this.#standby.length
+  }
+
+  /** Sets the cluster-wide limit. This node starts with an even share of a new one. */
+  setLimit(limit: number, nodes: number): void {
+    if (limit === this.limit) return
+    this.limit = limit
+    this.#usedAtReallocation = this.used
+    this.setShare(limit / nodes)
   }
 
   /**
@@ -149,7 +171,9 @@ export class RateQuota {
 
   fill(elapsedMs: number, nowMs: number): void {
     if (!this.denied && this.share < Number.POSITIVE_INFINITY) {
-      this.tokens = Math.min(this.#capacity, this.tokens + (this.share * elapsedMs) / 1000)
+      // Rounded, so that the floating-point error of many refills does not count as a token.
+      const tokens = Math.round((this.tokens + (this.share * elapsedMs) / 1000) * 1e9) / 1e9
+      this.tokens = Math.min(this.#capacity, tokens)
     }
     this.#serveWaiters(nowMs)
     this.#serveStandby(nowMs)

@@ -66,9 +66,11 @@ const ZERO_ALLOWS_NOTHING: ReadonlySet<Resource> = new Set<ZeroAllowsNothing>([
 type QuotaSettings = { [Name in Exclude<Resource, ZeroAllowsNothing> as `${Name}Max`]: number }
 export type QuotaLimits = { readonly [Name in Resource as `${Name}Max`]: number }
 
+const SETTING_NAMES = new Map(names.map((name) => [name, `${name}Max` as const]))
+
 /** Returns the tenant's limit for a resource, or Infinity if there is none. */
 export function limitOf(settings: QuotaLimits, resource: Resource): number {
-  const limit = settings[`${resource}Max`]
+  const limit = settings[SETTING_NAMES.get(resource)!]
   return limit === 0 && !ZERO_ALLOWS_NOTHING.has(resource) ? Number.POSITIVE_INFINITY : limit
 }
 

@@ -1,5 +1,6 @@
 import type { TenantId } from '../../base/ids.ts'
 import { GaugeQuota } from './gauge-quota.ts'
+import { lazyRecords } from './lazy-record.ts'
 import { RateQuota } from './rate-quota.ts'
 import { limitOf, type QuotaLimits, RATES, type RateName, type Resource, TOTALS, type TotalName } from './resources.ts'
 
@@ -18,8 +19,31 @@ export interface PausedPublisher {
   release(reason: 'tenant-rate'): void
 }
 
+/** What a tenant's quotas need from the node. All tenants share one. */
+export interface QuotaNode {
+  /** The number of processes that share each quota. */
+  readonly nodes: number
+  /** Called when an idle tenant uses a quota. */
+  activated(use: TenantQuotaUsage): void
+  usageChanged(use: TenantQuotaUsage, isUrgent: boolean): void
+  usedElsewhere(tenant: TenantId, name: TotalName): number
+  /** Returns a function that asks the throttle plugin whether the tenant may use the resource. */
+  throttleOf(tenant: TenantId, resource: Resource): () => boolean
+}
+
+const ALONE: QuotaNode = {
+  nodes: 1,
+  activated: () => {},
+  usageChanged: () => {},
+  usedElsewhere: () => 0,
+  throttleOf: () => () => true,
+}
+
 /** One tenant's resource usage and remaining quota on this node. */
 export class TenantQuotaUsage {
+  static readonly #newTotals = lazyRecords(TOTALS, (use: TenantQuotaUsage, name) => use.#createTotal(name))
+  static readonly #newRates = lazyRecords(RATES, (use: TenantQuotaUsage, name) => use.#createRate(name))
+
   readonly tenant: TenantId
   readonly totals: Readonly<Record<TotalName, GaugeQuota>>
   readonly rates: Readonly<Record<RateName, RateQuota>>
@@ -32,24 +56,38 @@ export class TenantQuotaUsage {
   runMax = Number.POSITIVE_INFINITY
   /** The tenant's quota settings that are currently in effect. To change them, call {@link limit}. */
   limits: QuotaLimits | null = null
-  /**
-   * The names of the tenant's total quotas and rate quotas that have a finite limit. Periodic scans visit only these,
-   * which is faster because most tenants have just one or two.
-   */
-  limitedTotals: readonly TotalName[] = []
+  /** The members of {@link totals} and {@link rates} that have been read. The others do not exist yet. */
+  usedTotals: readonly GaugeQuota[] = []
+  usedRates: readonly RateQuota[] = []
+  /** The names of the tenant's rate quotas that have a finite limit. */
   limitedRates: readonly RateName[] = []
-  /** The number of consecutive periodic quota checks that found no activity of the tenant. */
-  idle = 0
+  /** True from a use of a quota until a periodic check finds none. Timers visit only active tenants. */
+  isActive = false
+  /** The monotonic time of the last periodic check. */
+  checkedAtMs = 0
+  #filledAtMs = 0
+  readonly #node: QuotaNode
   /** The publishers that are paused because the tenant exceeds a rate quota, in arrival order. */
-  readonly #held = new Set<PausedPublisher>()
+  #held: Set<PausedPublisher> | null = null
   #memoryBytes = 0
   #memoryRound = 0
-  #limited: RateQuota[] = []
+  #hasCountedMemory = false
 
-  constructor(tenant: TenantId, reportNow: () => void, allows: (resource: Resource) => () => boolean) {
+  constructor(tenant: TenantId, node: QuotaNode = ALONE) {
     this.tenant = tenant
-    this.totals = record(TOTALS, (name) => new GaugeQuota(reportNow, allows(name)))
-    this.rates = record(RATES, (name) => new RateQuota(allows(name)))
+    this.#node = node
+    this.totals = TenantQuotaUsage.#newTotals(this)
+    this.rates = TenantQuotaUsage.#newRates(this)
+  }
+
+  activate(): void {
+    if (this.isActive) return
+    this.isActive = true
+    this.#node.activated(this)
+  }
+
+  usageChanged(isUrgent: boolean): void {
+    this.#node.usageChanged(this, isUrgent)
   }
 
   /**
@@ -57,6 +95,7 @@ export class TenantQuotaUsage {
    * paused.
    */
   charge(rate: RateQuota, amount: number): void {
+    this.activate()
     rate.used += amount
     rate.tokens -= amount
     if (rate.tokens >= 0) return
@@ -75,6 +114,7 @@ export class TenantQuotaUsage {
    * cannot wait for quota and must be refused instead.
    */
   spent(names: readonly RateName[]): RateName | null {
+    this.activate()
     for (const name of names) {
       const rate = this.rates[name]
       if (rate.tokens >= 0 && !rate.denied) continue
@@ -90,6 +130,7 @@ export class TenantQuotaUsage {
    * all waiting callers are released together. It gets false if too many are waiting.
    */
   whenAvailable(names: readonly RateName[], done: (isAvailable: boolean) => void): void {
+    this.activate()
     const name = names.find((each) => this.rates[each].tokens <= 0)
     if (name === undefined) return done(true)
     const retry = (isGranted: boolean) => (isGranted ? this.whenAvailable(names, done) : done(false))
@@ -98,12 +139,14 @@ export class TenantQuotaUsage {
 
   /** Pauses a publisher until the tenant is within its quotas. Publishers are resumed one at a time, in order. */
   hold(who: PausedPublisher): void {
+    this.activate()
+    this.#held ??= new Set()
     this.#held.add(who)
   }
 
   /** Removes a disconnected client from the publishers that are paused until the tenant is within its quotas. */
   release(who: PausedPublisher): void {
-    this.#held.delete(who)
+    this.#held?.delete(who)
   }
 
   /**
@@ -111,7 +154,9 @@ export class TenantQuotaUsage {
    * total counts against the tenant's quota once the next scan begins.
    */
   addMemory(bytes: number, round: number): void {
+    if (bytes + this.#memoryBytes === 0 && !this.#hasCountedMemory) return
     if (round !== this.#memoryRound) {
+      this.#hasCountedMemory = this.#memoryBytes > 0
       this.totals.sessionMemoryBytes.setOwn(this.#memoryBytes)
       this.#memoryBytes = 0
       this.#memoryRound = round
@@ -120,66 +165,47 @@ export class TenantQuotaUsage {
   }
 
   get held(): number {
-    return this.#held.size
+    return this.#held?.size ?? 0
   }
 
-  limit(limits: QuotaLimits, nodes: number): void {
+  /** Applies new limits, or the same ones after the number of nodes has changed. */
+  limit(limits: QuotaLimits): void {
+    const { nodes } = this.#node
+    for (const total of this.usedTotals) total.setLimit(limitOf(limits, total.name), nodes)
+    if (limits === this.limits) return
     this.limits = limits
-    for (const name of TOTALS) this.totals[name].setLimit(limitOf(limits, name), nodes)
-    for (const name of RATES) {
-      const rate = this.rates[name]
-      const limit = limitOf(limits, name)
-      if (limit === rate.limit) continue
-      rate.limit = limit
-      rate.setShare(limit / nodes)
-    }
-    const { limit: messagesMax } = this.rates.inboundMessagesPerSecond
-    const bytesMax = this.rates.inboundBytesPerSecond.limit
+    for (const rate of this.usedRates) rate.setLimit(limitOf(limits, rate.name), nodes)
+    const messagesMax = limitOf(limits, 'inboundMessagesPerSecond')
+    const bytesMax = limitOf(limits, 'inboundBytesPerSecond')
     this.runMax = Math.max(
       1,
       Math.floor(Math.min(messagesMax / BATCHES_PER_SECOND, bytesMax / BATCHES_PER_SECOND / PACKET_BYTES)),
     )
-    // List the rate quotas that must be checked. Include one whose limit was just removed if requests are still waiting
-    // for it, because otherwise they would never be resumed.
-    this.#limited = RATES.map((name) => this.rates[name]).filter(
-      ({ limit, waiting }) => limit < Number.POSITIVE_INFINITY || waiting > 0,
-    )
-    this.limitedTotals = TOTALS.filter((name) => this.totals[name].limit < Number.POSITIVE_INFINITY)
-    this.limitedRates = RATES.filter((name) => this.rates[name].limit < Number.POSITIVE_INFINITY)
-  }
-
-  get hasQuota(): boolean {
-    return this.limitedRates.length > 0 || this.limitedTotals.length > 0
+    this.limitedRates = RATES.filter((name) => limitOf(limits, name) < Number.POSITIVE_INFINITY)
   }
 
   /** True if any publisher or request is waiting for quota. */
   get waits(): boolean {
-    return this.#held.size > 0 || this.#limited.some(({ waiting }) => waiting > 0)
+    return this.held > 0 || this.usedRates.some(({ waiting }) => waiting > 0)
   }
 
-  tick(): void {
-    for (const rate of this.#limited) rate.tick()
+  /** True if the tenant is idle and holds nothing on this node. */
+  get isUnused(): boolean {
+    return !this.isActive && this.usedTotals.every(({ own }) => own === 0)
   }
 
-  fill(elapsedMs: number, nowMs: number): void {
-    const rates = this.#limited
-    for (let i = 0; i < rates.length; i++) rates[i]!.fill(elapsedMs, nowMs)
-    if (this.slowed) this.#resumePublishers()
+  /** Refills the buckets for the time since the last refill, and resumes what waits for them. */
+  fill(nowMs: number): void {
+    const elapsedMs = Math.max(0, nowMs - this.#filledAtMs)
+    this.#filledAtMs = nowMs
+    for (const rate of this.usedRates) rate.fill(elapsedMs, nowMs)
+    if (this.slowed || this.held > 0) this.#resumePublishers()
   }
 
-  /**
-   * Refreshes the throttle plugin's decision on whether the tenant may use each rate-limited resource. Requests that
-   * are waiting for a resource are resumed if it is now allowed.
-   */
-  check(nowMs: number): void {
-    for (const name of RATES) {
-      const rate = this.rates[name]
-      rate.check()
-      if (rate.waiting === 0) continue
-      rate.tick()
-      rate.fill(0, nowMs)
-    }
-    this.slowed ||= PUBLISH_RATES.some((name) => this.rates[name].denied)
+  /** Refreshes the throttle plugin's decision on whether the tenant may use each rate-limited resource. */
+  checkThrottle(): void {
+    for (const rate of this.usedRates) rate.check()
+    this.slowed ||= this.usedRates.some(pausesPublishers)
   }
 
   /**
@@ -187,12 +213,28 @@ export class TenantQuotaUsage {
    * may run out before the next one resumes.
    */
   #resumePublishers(): void {
-    this.slowed = PUBLISH_RATES.some((name) => this.rates[name].tokens < 0 || this.rates[name].denied)
-    for (const next of this.#held) {
+    this.slowed = this.usedRates.some(pausesPublishers)
+    for (const next of this.#held ?? []) {
       if (this.slowed) return
-      this.#held.delete(next)
+      this.release(next)
       next.release('tenant-rate')
     }
+  }
+
+  #createTotal(name: TotalName): GaugeQuota {
+    const total = new GaugeQuota(name, this, this.#node.throttleOf(this.tenant, name))
+    if (this.limits !== null) total.setLimit(limitOf(this.limits, name), this.#node.nodes)
+    total.setOthers(this.#node.usedElsewhere(this.tenant, name))
+    // Unlike `push`, `concat` allocates no spare slots.
+    this.usedTotals = this.usedTotals.concat(total)
+    return total
+  }
+
+  #createRate(name: RateName): RateQuota {
+    const rate = new RateQuota(name, this, this.#node.throttleOf(this.tenant, name))
+    if (this.limits !== null) rate.setLimit(limitOf(this.limits, name), this.#node.nodes)
+    this.usedRates = this.usedRates.concat(rate)
+    return rate
   }
 }
 
@@ -201,11 +243,7 @@ export interface QuotaIndex {
   of(tenant: TenantId): TenantQuotaUsage
 }
 
-const sharedUsage = new TenantQuotaUsage(
-  '' as TenantId,
-  () => {},
-  () => () => true,
-)
+const sharedUsage = new TenantQuotaUsage('' as TenantId)
 
 /** A tenant quota lookup that enforces no limits: it returns the same unlimited usage object for every tenant. */
 export const NO_QUOTAS: QuotaIndex = { of: () => sharedUsage }
@@ -225,6 +263,6 @@ export function publishRates(isRetained: boolean): RateName[] {
 /** A tenant's publishers are paused while it exceeds any of these. */
 const PUBLISH_RATES = publishRates(true)
 
-function record<Name extends string, Value>(names: readonly Name[], make: (name: Name) => Value): Record<Name, Value> {
-  return Object.fromEntries(names.map((name) => [name, make(name)])) as Record<Name, Value>
+function pausesPublishers({ name, tokens, denied }: RateQuota): boolean {
+  return (tokens < 0 || denied) && PUBLISH_RATES.includes(name)
 }

@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
 import { NodeClient } from '../../../src/admin/node-service/client.ts'
 import { QuotaAdmin } from '../../../src/admin/tenants/quota-admin.ts'
-import { decodeUsageMessage, encodeUsageMessages } from '../../../src/admin/tenants/quota-sync.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -9,6 +8,7 @@ import { formatQuotas } from '../../../src/cli/commands/quotas.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { EventBus } from '../../../src/events/index.ts'
 import { Quotas, SettingsSource } from '../../../src/tenant/index.ts'
+import { decodeUsageMessage } from '../../../src/tenant/quota/usage-messages.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
 import { serveNode } from '../node-service-rig.ts'
@@ -56,12 +56,7 @@ test('usage is summed over all nodes and shown with its limit, and a dead node i
   expect(formatQuotas({ ...list, quotas: retained, silent: [] })).toMatch(/retainTopics +unknown +2000000 +-\n/)
 })
 
-test('large usage reports are split, and malformed ones are ignored', () => {
-  const report = Object.fromEntries(Array.from({ length: 600 }, (_, i) => [`t${i}`, { connections: i }]))
-  const letters = encodeUsageMessages(report, true).map((bytes) => decodeUsageMessage(bytes)!)
-  expect(letters.map(({ whole }) => whole)).toEqual([true, false, false])
-  expect(Object.assign({}, ...letters.map((letter) => letter.report))).toEqual(report)
-  expect(encodeUsageMessages({}, true)).toHaveLength(1)
+test('malformed usage messages are ignored', () => {
   for (const text of ['', '{}', '{"whole":true,"report":{"a":{"connections":"x"}}}', '{"whole":1,"report":{}}']) {
     expect(decodeUsageMessage(Buffer.from(text))).toBeNull()
   }

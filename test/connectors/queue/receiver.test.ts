@@ -11,11 +11,7 @@ import { TenantQuotaUsage } from '../../../src/tenant/quota/tenant-usage.ts'
 
 test("each copy in a connector's queue is charged to the tenant's fan-out rate", () => {
   const tenant = 'acme' as TenantId
-  const use = new TenantQuotaUsage(
-    tenant,
-    () => {},
-    () => () => true,
-  )
+  const use = new TenantQuotaUsage(tenant)
   const rate = use.rates.persistentFanoutBytesPerSecond
   rate.setShare(1_000)
   const parts = { quotas: { of: () => use }, inbox: { insert() {}, fullQueues: { has: () => false } } }

@@ -42,6 +42,8 @@ class Cluster {
         allows: null,
         exceeded: () => {},
         reportNow: () => {},
+        tickSoon: () => {},
+        nowMs: () => this.nowMs,
       })
       allocator.setOthers(names.filter((other) => other !== name))
       return { name, allocator, demand: 0, owed: 0, up: true }
@@ -83,11 +85,14 @@ class Cluster {
   }
 
   #broadcast({ name, allocator }: { name: string; allocator: QuotaAllocator }): void {
-    const report = allocator.report()
+    const report = Object.fromEntries(allocator.takeChanges())
     for (const other of this.#nodes) {
       if (other.name === name || this.#random.below(100) < this.#lossPercent) continue
       const atMs = this.nowMs + 10 * (1 + this.#random.below(5))
-      this.#wires.push({ atMs, deliver: () => other.allocator.receiveReport(name, report, true, atMs) })
+      this.#wires.push({
+        atMs,
+        deliver: () => other.allocator.reports.receiveLegacy(name, { whole: true, report }, atMs),
+      })
     }
   }
 

@@ -1,0 +1,70 @@
+/** The messages with which nodes exchange their tenants' quota usage. They travel as JSON. */
+import type { Resource } from './resources.ts'
+
+/**
+ * One tenant's usage on a node: the amount held of each resource with a total quota, and the demand per second for each
+ * with a rate quota.
+ */
+export type ResourceUsage = { readonly [resource in Resource]?: number }
+
+/** Usage by tenant. An empty entry withdraws what was reported for that tenant. */
+export type Report = { readonly [tenant: string]: ResourceUsage }
+
+/** A message of a series, which is one full report and all changes after it (feature gate `tenant-lifecycle`). */
+export interface NumberedUsage {
+  series: string
+  /** Counts the messages of the series from 0. */
+  sequence: number
+  /** False while further parts of the full report follow. */
+  complete: boolean
+  report: Report
+}
+
+/** Requests a new series. It names the one that has a gap, or is null if the requesting node has none. */
+export interface ResendRequest {
+  resend: string | null
+}
+
+/** The message of releases up to 0.5.0. */
+export interface LegacyUsage {
+  /** True for the first part of a full report. Its further parts look like changes. */
+  whole: boolean
+  report: Report
+}
+
+export type UsageMessage = NumberedUsage | ResendRequest | LegacyUsage
+
+/** Maximum tenants per message, which usually keeps it under 64 KiB. All releases split their reports at this size. */
+export const PART_TENANTS = 250
+
+export function encodeUsageMessage(message: UsageMessage): Uint8Array {
+  return Buffer.from(JSON.stringify(message))
+}
+
+/** Returns null if the message is malformed. */
+export function decodeUsageMessage(bytes: Uint8Array): UsageMessage | null {
+  try {
+    const fields = JSON.parse(Buffer.from(bytes).toString()) as NumberedUsage & ResendRequest & LegacyUsage
+    const { resend, whole, series, sequence, complete, report } = fields
+    if (resend === null || typeof resend === 'string') return { resend }
+    if (!Object.values(report).every((usage) => Object.values(usage).every(Number.isFinite))) return null
+    if (typeof whole === 'boolean') return { whole, report }
+    const isValid = typeof series === 'string' && Number.isSafeInteger(sequence) && typeof complete === 'boolean'
+    return isValid ? { series, sequence, complete, report } : null
+  } catch {
+    return null
+  }
+}
+
+/**
+ * Sets a tenant's entry in a node's usage, or removes it if `usage` is empty.
+ * @returns whether that changed anything
+ */
+export function updateUsage(tenants: Map<string, ResourceUsage>, tenant: string, usage: ResourceUsage): boolean {
+  const names = Object.keys(usage) as Resource[]
+  if (names.length === 0) return tenants.delete(tenant)
+  const before = tenants.get(tenant) ?? {}
+  if (Object.keys(before).length === names.length && names.every((name) => before[name] === usage[name])) return false
+  tenants.set(tenant, usage)
+  return true
+}
