@@ -125,6 +125,11 @@ export class DelayedStoreClient {
     return { cancelled: ids.length === 0 ? 0 : countCancelled(await this.#cancel(tenant, ids)), next }
   }
 
+  /** Deletes all that is stored for a tenant, including the messages that are being delivered. */
+  async removeTenant(tenant: TenantId): Promise<void> {
+    if (await this.#space.confirm()) await this.#ranges.mutate(tenantStart(tenant), { type: 'remove-tenant', tenant })
+  }
+
   /** Returns what counts against the tenant settings `delayedMessagesMax` and `delayedBytesMax`. */
   async usage(tenant: TenantId): Promise<DelayedUsage> {
     if (!(await this.#space.confirm())) return { messages: 0, bytes: 0 }

@@ -25,6 +25,7 @@ import { commandBytesOf } from './store/command-size.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
 import { loadExtensions } from './store/extensions.ts'
 import { InboxStoreClient, type InboxStoreClientOptions } from './store-client.ts'
+import { TenantInboxes } from './tenant-inboxes.ts'
 import { withPacedTimers } from './timer-pacing.ts'
 
 export type { QueueClient } from './backlog/client.ts'
@@ -104,6 +105,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   readonly deadLetters: DeadLetterClient
   readonly queueMetrics: QueueMetrics
   readonly divider: GroupDivider
+  readonly tenantInboxes: TenantInboxes
 } {
   const { clock, defer, log, node, incarnations, leases: ports } = options
   const scheduleScan = (resume: () => void) => options.scheduler.add('background', { tenant: '', resume })
@@ -141,6 +143,7 @@ export function createInbox(options: InboxOptions): Inbox & {
     queues: new QueueClient(ranges, options.isOpen),
     queueMetrics: new QueueMetrics(observer.backlogs, led, clock, { divider, endedGroups }),
     divider,
+    tenantInboxes: new TenantInboxes(ranges, observer),
     close: () => {
       divider.stop()
       return close()

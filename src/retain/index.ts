@@ -1,4 +1,6 @@
 import type { Clock } from '../base/clock.ts'
+import type { TenantId } from '../base/ids.ts'
+import type { TenantWalk } from '../kv/client/tenant-walk.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { Retain } from './contract.ts'
 import { RetainExporter } from './export.ts'
@@ -11,6 +13,7 @@ import { commandBytes, type RetainCommand } from './store/codec.ts'
 import { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 import type { UsageUpdate } from './store/usage-index.ts'
 import { RetainStoreClient } from './store-client.ts'
+import { tenantRemoval } from './tenant-removal.ts'
 import { RetainedTree } from './tree.ts'
 
 export { createRetainClient, RETAIN_SERVICE, type RetainClient } from './client.ts'
@@ -45,6 +48,8 @@ export function createRetain(options: RetainOptions): Retain & {
   readonly restorer: RetainRestorer
   readonly tree: RetainedTree
   readonly lastValues: LastValues
+  readonly removal: TenantWalk
+  forget(tenant: TenantId): void
 } {
   const { serve, clock, others } = options
   const observer = new RetainObserver()
@@ -53,6 +58,7 @@ export function createRetain(options: RetainOptions): Retain & {
     exporter: new RetainExporter(ranges),
     restorer: new RetainRestorer(ranges),
     lastValues: new LastValues(ranges, observer),
+    removal: tenantRemoval(ranges),
     tree: new RetainedTree(ranges),
   })
 }

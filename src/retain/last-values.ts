@@ -23,6 +23,11 @@ export class LastValues {
     return this.#observer.countLastValues(led)
   }
 
+  /** Drops the cached usage of a deleted tenant. */
+  forget(tenant: TenantId): void {
+    this.#quota.forget(lastValueTenant(tenant))
+  }
+
   /** Resolves when the step is committed. The steps on one record are applied in call order. */
   async step(tenant: TenantId, name: string, step: LastValueStep, recordsMax: number): Promise<LastValueResult> {
     const owner = lastValueTenant(tenant)

@@ -81,6 +81,10 @@ export class RetainQuota {
     return usages
   }
 
+  forget(tenant: TenantId): void {
+    this.#known.delete(tenant)
+  }
+
   /** Caches the number and size of a tenant's retained messages in the range that contains `key`. */
   note(tenant: TenantId, key: Uint8Array, usage: Usage): void {
     const known = this.#known.get(tenant)

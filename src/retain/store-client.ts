@@ -148,6 +148,11 @@ export class RetainStoreClient implements Retain {
     return sum
   }
 
+  /** Drops the cached usage of a deleted tenant. */
+  forget(tenant: TenantId): void {
+    this.#quota.forget(tenant)
+  }
+
   async #set(tenant: TenantId, key: Buffer, message: Message, options: RetainSetOptions): Promise<RetainResult> {
     const { payload, timestamp } = message
     // Encode now, because the payload may be a view into a buffer that is reused after this call.

@@ -1,5 +1,7 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
+import { TenantWalk } from '../kv/client/tenant-walk.ts'
+import type { StepResponse } from '../kv/range/tenant-removal.ts'
 import { type CatalogOptions, StreamCatalog } from './catalog/index.ts'
 import { STREAM_MARKS_GATE } from './catalog/records.ts'
 import type { StreamStore } from './contract.ts'
@@ -9,6 +11,7 @@ import { type ReaderServiceOptions, StreamReaders } from './read/readers.ts'
 import { RetentionDriver, type RetentionParts } from './retention-driver.ts'
 import { commandBytes } from './store/codec.ts'
 import { type StreamCoprocessor, streamCoprocessor } from './store/coprocessor.ts'
+import { tenantSpan } from './store/schema.ts'
 import { StreamStoreClient } from './store-client.ts'
 
 export interface StreamServiceOptions
@@ -28,6 +31,8 @@ export class StreamService implements MetricSource {
   readonly store: StreamStore
   readonly catalog: StreamCatalog
   readonly readers: StreamReaders
+  /** Removes all keys of a tenant. Its streams must have been deleted from the catalog. */
+  readonly removal: TenantWalk
   readonly #retention: RetentionDriver
 
   constructor(options: StreamServiceOptions) {
@@ -37,6 +42,11 @@ export class StreamService implements MetricSource {
     const countsMarks = () => options.ranges.meta.state.isOpen(STREAM_MARKS_GATE)
     store.countsMarks = countsMarks
     this.store = store
+    this.removal = new TenantWalk<Uint8Array>(async (name, key) => {
+      if (!(await options.space.confirm())) return null
+      const response = await ranges.mutate(key ?? tenantSpan(name).start, { type: 'remove-tenant', name })
+      return (response as StepResponse).next
+    })
     this.catalog = new StreamCatalog({ ...options, store })
     this.readers = new StreamReaders({ ...options, store, catalog: this.catalog })
     const { repairer, meter } = this.catalog

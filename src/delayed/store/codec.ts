@@ -1,6 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
 import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import type { TenantId } from '../../base/ids.ts'
+import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
 import type { CancelOutcome, DelayedRestoreOutcome } from '../contract.ts'
 import { decodeRecord, ID_BYTES } from './schema.ts'
@@ -35,6 +36,8 @@ export type DelayedCommand =
   | ClaimCommand
   /** Deletes the batch and its messages, if it is the batch with this first number. */
   | { type: 'finish'; tenant: TenantId; firstNumber: number }
+  /** Deletes all keys of the tenant (feature gate `tenant-lifecycle`). */
+  | { type: 'remove-tenant'; tenant: TenantId }
 
 /** `unfinished` means that an earlier claim created the batch, so some of it may have been published. */
 export type ClaimOutcome = 'claimed' | 'unfinished' | 'none-due'
@@ -45,6 +48,7 @@ export type DelayedResponse =
   | { type: 'cancel'; outcomes: CancelOutcome[] }
   | { type: 'claim'; outcome: ClaimOutcome; firstNumber: number }
   | { type: 'finish' }
+  | StepResponse
 
 /**
  * Format of a batch of commands in the Raft log. The part in braces occurs once per command.
@@ -52,7 +56,7 @@ export type DelayedResponse =
  *     version u8 | count varint | { op u8 | tenant text | fields }
  */
 const VERSION = 1
-const OPS = ['add', 'restore', 'cancel', 'claim', 'finish', 'civil-claim'] as const
+const OPS = ['add', 'restore', 'cancel', 'claim', 'finish', 'civil-claim', 'remove-tenant'] as const
 
 export function encodeCommands(commands: readonly DelayedCommand[]): Uint8Array {
   const writer = createEntryWriter()
@@ -90,6 +94,8 @@ function writeCommand(writer: BinaryWriter, command: DelayedCommand): void {
       if (!command.now) return
       writer.varint(command.now.clusterMs)
       return writer.varint(command.now.civilMs)
+    case 'remove-tenant':
+      return
     case 'finish':
       return writer.varint(command.firstNumber)
     default:
@@ -134,6 +140,8 @@ function readCommand(reader: BinaryReader): DelayedCommand {
     }
     case 'finish':
       return { type, tenant, firstNumber: reader.varint() }
+    case 'remove-tenant':
+      return { type, tenant }
     case undefined:
       throw reader.malformed(`unknown operation code ${op}`)
     default:

@@ -6,6 +6,7 @@ import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
 import type { Coprocessor, Mutation, Reader } from '../../kv/range/coprocessor.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
+import { type TenantRemoval, type TenantRemover, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
 import type { CancelOutcome, DelayedUsage } from '../contract.ts'
 import {
   type AddCommand,
@@ -34,6 +35,8 @@ import {
   PART,
   parseKey,
   partKey,
+  tenantEnd,
+  tenantStart,
 } from './schema.ts'
 
 /** A publisher's QoS 2 numbers are kept for at least this long after its last delayed publish. */
@@ -60,6 +63,18 @@ export type DelayedCoprocessor = Coprocessor<
   TenantUpdate
 >
 
+type EntryCommand = Exclude<DelayedCommand, TenantRemoval>
+
+/** A range holds all keys of a tenant, so one range deletion removes them. */
+const REMOVER: TenantRemover<Extract<DelayedCommand, TenantRemoval>, TenantUpdate> = {
+  spanOf: ({ tenant }) => ({ start: tenantStart(tenant), end: tenantEnd(tenant) }),
+  remove: (span) => ({
+    writes: [{ type: 'deleteRange', ...span }],
+    effects: [updateOf(parseKey(span.start).tenant, decodeHead(undefined))],
+    stoppedAt: null,
+  }),
+}
+
 /** The state machine of delayed messages. It has no timed commands, because the leader's publisher paces the claims. */
 export const delayedCoprocessor: DelayedCoprocessor = {
   service: 'delayed',
@@ -67,7 +82,10 @@ export const delayedCoprocessor: DelayedCoprocessor = {
   encode: encodeCommands,
   decode: decodeCommands,
   grows: (command) => command.type === 'add' || command.type === 'restore',
-  mutate: (commands, reader, { nowMs }) => new Entry(reader, nowMs).run(commands),
+  mutate: withTenantRemoval(
+    (commands: readonly EntryCommand[], reader, { nowMs }) => new Entry(reader, nowMs).run(commands),
+    REMOVER,
+  ),
   query,
   isExport: (request) => request.type === 'export',
   alignSplitKey,
@@ -94,7 +112,7 @@ class Entry {
     this.#nowMs = nowMs
   }
 
-  run(commands: readonly DelayedCommand[]): Mutation<DelayedResponse, TenantUpdate> {
+  run(commands: readonly EntryCommand[]): Mutation<DelayedResponse, TenantUpdate> {
     const responses = commands.map((command) => this.#apply(command))
     const effects: TenantUpdate[] = []
     for (const [tenant, head] of this.#heads) {
@@ -106,7 +124,7 @@ class Entry {
     return { writes: [...this.#writes.values()], responses, effects }
   }
 
-  #apply(command: DelayedCommand): DelayedResponse {
+  #apply(command: EntryCommand): DelayedResponse {
     const { tenant } = command
     switch (command.type) {
       case 'add':

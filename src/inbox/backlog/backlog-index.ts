@@ -57,6 +57,10 @@ export class BacklogIndex {
     if (ranking.queues.size === 0 && ranking.omitted === 0) rankings.delete(tenantOf(name))
   }
 
+  deleteTenant(tenant: string): void {
+    for (const rankings of Object.values(this.#rankings)) rankings.delete(tenant)
+  }
+
   deleteWithin(bounds: Bounds): void {
     for (const { name } of [...this.within(bounds, 'session'), ...this.within(bounds, 'group')]) this.delete(name)
   }

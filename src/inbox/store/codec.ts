@@ -93,6 +93,8 @@ const TYPES: readonly Command['type'][] = [
   'drop-expired',
   'begin-pause',
   'end-pause',
+  'remove-tenant',
+  'prune-timers',
 ]
 /**
  * The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). Its depth is
@@ -267,6 +269,8 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
     case 'drop-expired':
     case 'begin-pause':
     case 'end-pause':
+    case 'remove-tenant':
+    case 'prune-timers':
     case 'retire':
       return
     case 'enter':
@@ -635,6 +639,8 @@ function readCommand(
     case 'drop-expired':
     case 'begin-pause':
     case 'end-pause':
+    case 'remove-tenant':
+    case 'prune-timers':
     case 'retire':
       return { type, key }
     case 'enter':

@@ -3,6 +3,7 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { OfflineReason } from '../../base/presence.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import type { BacklogQuery, BacklogResult, ProblemsResult } from '../backlog/types.ts'
 import type {
   Allowance,
@@ -114,6 +115,9 @@ type FixedCommand =
   | DeadLetterPauseCommand
   /** Deletes the queue of a connector's partition. */
   | { type: 'retire'; key: Uint8Array }
+  | RemoveTenantCommand
+  /** Deletes some stale timers of the range that contains `key` (feature gate `tenant-lifecycle`). */
+  | { type: 'prune-timers'; key: Uint8Array }
   | DiscardCommand
   | DeadLettersCommand
   | RestoreCommand
@@ -559,6 +563,7 @@ export type Response =
   | 'held'
   | AttachResponse
   | RestoreResponse
+  | StepResponse
   | { type: 'discarded'; messages: number; more: boolean }
   /** `next` is the `from` of the next step, or null after the last one. `isFull`: a retry ended at the queue's limits. */
   | { type: 'dead-letters'; messages: number; next: number | null; isFull?: true }
@@ -687,6 +692,8 @@ export type Query =
   | BacklogQuery
   /** Lists the consumers of the range's filling queues (feature gate `filling-queues`). */
   | { type: 'filling' }
+  /** Counts some of a tenant's inboxes, from `key` on (feature gate `tenant-lifecycle`). */
+  | { type: 'count-tenant'; key: Uint8Array }
   | ExportQuery
   | { type: 'preview-restore'; keys: readonly Uint8Array[]; backup: string }
 
@@ -729,6 +736,7 @@ export type InboxQueryResult =
   | BacklogResult
   | ProblemsResult
   | FillingResult
+  | TenantCountResult
   | ExportResult
   | { type: 'preview-restore'; outcomes: RestoreOutcome[] }
 
@@ -878,4 +886,17 @@ export interface CountEffect extends InboxUsage {
   inserts: number
   drops: number
   wills: number
+}
+
+/** Deletes some of a tenant's inboxes, from `key` on (feature gate `tenant-lifecycle`). */
+export interface RemoveTenantCommand {
+  type: 'remove-tenant'
+  key: Uint8Array
+}
+
+export interface TenantCountResult {
+  type: 'count-tenant'
+  sessions: number
+  messages: number
+  next: Uint8Array | null
 }

@@ -1,5 +1,6 @@
 import { unreachable } from '../../base/assert.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/range/coprocessor.ts'
+import { type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type { Command, Effect, InboxQueryResult, Query, Response } from './command.ts'
 import { configure, retire } from './connector.ts'
@@ -31,7 +32,8 @@ import { finishRestore, restore } from './restore.ts'
 import { alignSplitKey } from './schema.ts'
 import { attach, detach, due, expire, remove } from './session.ts'
 import { advance, confirm, subscribe, unsubscribe } from './subscriptions.ts'
-import { dueCommands, indexSlice, mergeIndexes, nextDue } from './timers.ts'
+import { INBOX_REMOVER } from './tenant-removal.ts'
+import { dueCommands, indexSlice, mergeIndexes, nextDue, pruneTimers } from './timers.ts'
 import { InboxTxn } from './transaction.ts'
 import { fired } from './will.ts'
 
@@ -63,7 +65,7 @@ export const inboxCoprocessor: InboxCoprocessor = {
   // A replay slows down when writes queue, and must not take its own position writes for live traffic.
   isBackground: ({ type }) => type === 'advance',
   alignSplitKey,
-  mutate,
+  mutate: withTenantRemoval(mutate, INBOX_REMOVER),
   query,
   scanOf,
   isExport: (request) => request.type === 'export',
@@ -72,7 +74,11 @@ export const inboxCoprocessor: InboxCoprocessor = {
   merge: mergeIndexes,
 }
 
-function mutate(commands: readonly Command[], reader: Reader, context: MutateContext): Mutation<Response, Effect> {
+function mutate(
+  commands: readonly Exclude<Command, TenantRemoval>[],
+  reader: Reader,
+  context: MutateContext,
+): Mutation<Response, Effect> {
   const txn = new InboxTxn(reader, context)
   const responses: Response[] = []
   for (const command of commands) responses.push(apply(txn, command))
@@ -104,7 +110,7 @@ function mayRepeat({ type }: Effect): boolean {
   )
 }
 
-function apply(txn: InboxTxn, command: Command): Response {
+function apply(txn: InboxTxn, command: Exclude<Command, TenantRemoval>): Response {
   switch (command.type) {
     case 'insert':
       return insert(txn, command)
@@ -153,6 +159,8 @@ function apply(txn: InboxTxn, command: Command): Response {
       return command.kind === 'handover' ? handoverDue(txn, command) : due(txn, command)
     case 'index':
       return indexSlice(txn)
+    case 'prune-timers':
+      return pruneTimers(txn, command.key)
     case 'enter':
       return enter(txn, command)
     case 'fence':

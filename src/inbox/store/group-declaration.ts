@@ -4,6 +4,7 @@
  * A queue's versions only rise, also from a deleted definition to the next one, and `undeclare` leaves a tombstone with
  * its version. So a late command can neither bring a deleted group back, nor delete the messages of its successor.
  */
+
 import type { Command, DeclareCommand, Response, UndeclareCommand } from './command.ts'
 import { REVOKED } from './discard.ts'
 import { endGroup, offlineMember, openGroup, openOrCreateGroup } from './group.ts'
@@ -13,6 +14,7 @@ import { type GroupContext, isOnline, onlineMembers } from './group-entries.ts'
 import { offerUnclaimed } from './group-unclaimed.ts'
 import { childrenOf, firstDepth } from './partitions.ts'
 import { isTransientMember } from './schema.ts'
+import { disarm, groupTimers } from './timers.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /** Creates the partition if it does not exist. Otherwise it keeps its messages and members. */
@@ -72,6 +74,8 @@ export function undeclare(txn: InboxTxn, command: UndeclareCommand): Response {
 function deletePartition(txn: InboxTxn, opened: GroupContext, { key, limits }: UndeclareCommand): void {
   const { inbox, queue, group } = opened
   for (const { connection } of onlineMembers(group)) txn.effects.push({ type: 'edited', name: inbox.name, connection })
+  // Replicas of earlier releases keep these timers until they are due.
+  if (queue.hasJobRules) for (const timer of groupTimers(key, group)) disarm(txn, timer)
   endGroup(txn, opened)
   const persistent = group.members.filter((member) => !isTransientMember(member))
   if (inbox.partition > 0 || persistent.length === 0) return

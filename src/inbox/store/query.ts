@@ -56,6 +56,7 @@ import {
   textOf,
   withKind,
 } from './schema.ts'
+import { countTenant } from './tenant-removal.ts'
 
 export function query(request: Query, reader: Reader, context: QueryContext): InboxQueryResult {
   switch (request.type) {
@@ -90,6 +91,8 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
     }
     case 'list':
       return list(request, reader, context)
+    case 'count-tenant':
+      return countTenant(request.key, reader, context)
     case 'filters':
       return { type: 'filters', subscriptions: readFilters(request.key, reader) }
     case 'queue': {

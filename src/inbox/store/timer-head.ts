@@ -22,6 +22,11 @@ export interface IndexHead {
   covered: Uint8Array | null
   /** True while the sessions of a failed node are being marked as offline in this range. */
   sweeping: boolean
+  /**
+   * The progress of deleting stale timers (feature gate `tenant-lifecycle`): the next timer's key, or an empty one at the
+   * end. It is valid only while the range's end key has this hash, and a merge drops it.
+   */
+  pruned?: { endHash: number; next: Uint8Array }
 }
 
 export function readHead(txn: InboxTxn): IndexHead {
@@ -45,13 +50,18 @@ export function setSweeping(txn: InboxTxn, sweeping: boolean): void {
 const HEAD_VERSION = 2
 const COMPLETE = 1
 const SWEEPING = 2
+const PRUNED = 4
 
 export function encodeHead(head: IndexHead): Uint8Array {
   const writer = new BinaryWriter(64)
   writer.u8(HEAD_VERSION)
   writer.varint(head.incarnation)
-  writer.u8((head.covered === null ? COMPLETE : 0) | (head.sweeping ? SWEEPING : 0))
+  writer.u8((head.covered === null ? COMPLETE : 0) | (head.sweeping ? SWEEPING : 0) | (head.pruned ? PRUNED : 0))
   writer.bytes(head.covered ?? NO_KEY)
+  if (head.pruned) {
+    writer.varint(head.pruned.endHash)
+    writer.bytes(head.pruned.next)
+  }
   return writer.finish()
 }
 
@@ -67,5 +77,6 @@ export function decodeHead(bytes: Uint8Array): IndexHead {
     incarnation,
     covered: (flags & COMPLETE) !== 0 ? null : Buffer.from(covered),
     sweeping: (flags & SWEEPING) !== 0,
+    ...((flags & PRUNED) !== 0 && { pruned: { endHash: reader.varint(), next: Buffer.from(reader.bytes()) } }),
   }
 }

@@ -2,7 +2,7 @@
  * A range's timer index: the pending timers of its sessions, such as expiries and wills, stored in order of due time.
  *
  * The index is stored at the start of its range, so after a range split it stays with the left half. Timers of sessions
- * that have left the range are discarded when they come due. The right half builds its own index from its records, a
+ * that have left the range are discarded when they come due, or when a tenant is deleted. The right half builds its own index from its records, a
  * batch at a time, and the index's header records the progress. Until it is complete, timers may fire late but are
  * never lost.
  *
@@ -11,13 +11,15 @@
  */
 
 import { asBuffer } from '../../base/binary.ts'
+import { hashBytes } from '../../base/hash.ts'
 import { compareBytes, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
+import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import type { Command } from './command.ts'
 import { mergeNodes, recordHolder } from './fencing.ts'
-import { decodeGroup } from './group-record.ts'
+import { decodeGroup, type SharedGroupRecord } from './group-record.ts'
 import { decodePresenceRecord } from './presence-record.ts'
 import { decodeSession, decodeWill, sessionEndMs } from './records.ts'
 import { scanInboxes } from './scan.ts'
@@ -32,7 +34,9 @@ import {
   rangeMetadataEnd,
   readTimer,
   readU64,
+  TIMERS,
   type Timer,
+  type TimerKind,
   timerHeadKey,
   timerKey,
   timersStart,
@@ -43,6 +47,8 @@ import type { InboxTxn } from './transaction.ts'
 
 /** Number of session or group queues that one command scans while the index of pending timers is being rebuilt. */
 const INDEX_SLICE = 256
+/** Number of timers that one `prune-timers` compares with their records. */
+const PRUNE_SLICE = 256
 
 const NO_KEY = Buffer.alloc(0)
 
@@ -113,33 +119,83 @@ export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): 
 }
 
 function armAll(txn: InboxTxn, start: Buffer): void {
-  const stored = txn.get(withKind(start, KIND_SESSION))
-  if (stored !== undefined) {
-    const session = decodeSession(stored)
-    const dueMs = sessionEndMs(session)
-    if (dueMs !== Number.POSITIVE_INFINITY) arm(txn, { dueMs, kind: 'expiry', number: 0, start })
-    if (session.attached) recordHolder(txn, session.node, session.nodeIncarnation)
-  }
-  const group = txn.get(withKind(start, KIND_GROUP))
-  const record = group === undefined ? undefined : decodeGroup(group)
-  if (record?.handover?.dueMs) arm(txn, { dueMs: record.handover.dueMs, kind: 'handover', number: 0, start })
-  for (const { dueMs, sequence } of record?.pins ?? []) {
-    if (dueMs > 0) arm(txn, { dueMs, kind: 'handover', number: sequence, start })
-  }
-  for (const member of record?.members ?? []) {
+  for (const timer of timersOf(txn, start)) arm(txn, timer)
+  const session = readRecord(txn, start, KIND_SESSION, decodeSession)
+  if (session?.attached) recordHolder(txn, session.node, session.nodeIncarnation)
+  for (const member of readRecord(txn, start, KIND_GROUP, decodeGroup)?.members ?? []) {
     if (member.connection !== '') recordHolder(txn, member.node, member.nodeIncarnation)
   }
-  const will = txn.get(withKind(start, KIND_WILL))
-  const willDueMs = will === undefined ? 0 : decodeWill(will).dueMs
-  if (willDueMs > 0) arm(txn, { dueMs: willDueMs, kind: 'will', number: 0, start })
-  const presence = txn.get(withKind(start, KIND_PRESENCE))
-  const presenceDueMs = presence === undefined ? 0 : decodePresenceRecord(presence).dueMs
-  if (presenceDueMs > 0) arm(txn, { dueMs: presenceDueMs, kind: 'presence', number: 0, start })
-  const prefix = withKind(start, KIND_FIRING)
-  for (const { key, value } of txn.scan({ start: prefix, end: after(prefix) })) {
-    const number = readU64(asBuffer(key), prefix.length)
-    arm(txn, { dueMs: decodeWill(value).dueMs, kind: 'firing', number, start })
+}
+
+/** Returns the timers that an inbox's records demand. It misses changes that this batch has made through `txn.inbox`. */
+export function timersOf(txn: InboxTxn, start: Uint8Array): Timer[] {
+  return TIMERS.flatMap((kind) => timersOfKind(txn, start, kind))
+}
+
+function timersOfKind(txn: InboxTxn, start: Uint8Array, kind: TimerKind): Timer[] {
+  const at = (dueMs = 0): Timer[] => (dueMs > 0 ? [{ dueMs, kind, number: 0, start }] : [])
+  switch (kind) {
+    case 'expiry': {
+      const session = readRecord(txn, start, KIND_SESSION, decodeSession)
+      const dueMs = session === null ? Number.POSITIVE_INFINITY : sessionEndMs(session)
+      return dueMs === Number.POSITIVE_INFINITY ? [] : [{ dueMs, kind, number: 0, start }]
+    }
+    case 'will':
+      return at(readRecord(txn, start, KIND_WILL, decodeWill)?.dueMs)
+    case 'presence':
+      return at(readRecord(txn, start, KIND_PRESENCE, decodePresenceRecord)?.dueMs)
+    case 'handover':
+      return groupTimers(start, readRecord(txn, start, KIND_GROUP, decodeGroup))
+    case 'firing': {
+      const prefix = withKind(start, KIND_FIRING)
+      return txn.scan({ start: prefix, end: after(prefix) }).map(({ key, value }) => ({
+        dueMs: decodeWill(value).dueMs,
+        kind,
+        number: readU64(asBuffer(key), prefix.length),
+        start,
+      }))
+    }
   }
+}
+
+export function groupTimers(start: Uint8Array, group: SharedGroupRecord | null): Timer[] {
+  return [{ dueMs: group?.handover?.dueMs ?? 0, sequence: 0 }, ...(group?.pins ?? [])]
+    .filter(({ dueMs }) => dueMs > 0)
+    .map(({ dueMs, sequence }) => ({ dueMs, kind: 'handover', number: sequence, start }))
+}
+
+function readRecord<Value>(
+  txn: InboxTxn,
+  start: Uint8Array,
+  kind: number,
+  decode: (bytes: Uint8Array) => Value,
+): Value | null {
+  const stored = txn.get(withKind(start, kind))
+  return stored === undefined ? null : decode(stored)
+}
+
+/**
+ * Deletes the stale timers among the next ones. A split leaves them, so the index is scanned only once for each
+ * boundary, however many tenants are deleted. The next step is at `key` again, or in the next range.
+ */
+export function pruneTimers(txn: InboxTxn, key: Uint8Array): StepResponse {
+  const { start, end = null } = txn.context.boundary
+  const prefix = timersStart(start)
+  const head = readHead(txn)
+  const endHash = end === null ? 0 : hashBytes(end, 0, end.length) >>> 0
+  const from = head.pruned?.endHash === endHash ? head.pruned.next : prefix
+  if (from.length === 0) return { type: 'step', next: end }
+  const rows = txn.scan({ start: from, end: after(prefix) }, PRUNE_SLICE + 1)
+  for (const row of rows.slice(0, PRUNE_SLICE)) {
+    // The record of a timer that this batch has armed is not written yet.
+    if (txn.hasWritten(row.key)) continue
+    const timer = readTimer(row.key, prefix)
+    const demanded = isHere(txn, timer.start) ? timersOfKind(txn, timer.start, timer.kind) : []
+    if (!demanded.some((each) => timerKey(start, each).equals(row.key))) txn.delete(row.key)
+  }
+  const next = rows[PRUNE_SLICE]?.key
+  writeHead(txn, { ...head, pruned: { endHash, next: next ?? NO_KEY } })
+  return { type: 'step', next: next === undefined ? end : key }
 }
 
 /**

@@ -1,6 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
 import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
 import type { RetainLimits, RetainResult } from '../contract.ts'
 import { type LastValueResult, type LastValueStep, readStep, writeStep } from './last-value.ts'
@@ -14,7 +15,14 @@ export type RetainCommand =
   | ExpireCommand
   | RestoreCommand
   | LastValueCommand
+  | RemoveTenantCommand
   | { type: 'rebuild' }
+
+/** Deletes some of a tenant's slots, from the key `from` on (feature gate `tenant-lifecycle`). */
+export interface RemoveTenantCommand {
+  type: 'remove-tenant'
+  from: Uint8Array
+}
 
 /** A command on a rule's last value. It may be used only once the feature gate `changed-memory` is open. */
 export interface LastValueCommand {
@@ -85,6 +93,7 @@ export type RetainResponse =
   | { type: 'restore'; outcome: RestoreOutcome }
   | { type: 'last-value'; result: LastValueResult; usage: Usage }
   | { type: 'none' }
+  | StepResponse
 
 /**
  * Format of a batch of commands on retained messages, as stored in the Raft log. The part in braces occurs `count`
@@ -93,7 +102,7 @@ export type RetainResponse =
  *     version u8 | count varint | { op u8 | fields }
  */
 const BATCH_VERSION = 1
-const OPS = ['set', 'clear', 'purge', 'expire', 'rebuild', 'restore', 'last-value'] as const
+const OPS = ['set', 'clear', 'purge', 'expire', 'rebuild', 'restore', 'last-value', 'remove-tenant'] as const
 
 export function encodeCommands(commands: readonly RetainCommand[]): Uint8Array {
   const writer = createEntryWriter()
@@ -130,6 +139,8 @@ function writeCommand(writer: BinaryWriter, command: RetainCommand): void {
       writer.bytes(command.key)
       writeStep(writer, command.step)
       return writeLimit(writer, command.topicsMax)
+    case 'remove-tenant':
+      return writer.bytes(command.from)
     case 'rebuild':
       return
     default:
@@ -184,6 +195,8 @@ function readCommand(reader: BinaryReader): RetainCommand {
       return { type, deadlineMs: reader.varint(), key: reader.bytes().slice() }
     case 'last-value':
       return { type, key: reader.bytes().slice(), step: readStep(reader), topicsMax: readLimit(reader) }
+    case 'remove-tenant':
+      return { type, from: reader.bytes().slice() }
     case 'rebuild':
       return { type }
     case undefined:

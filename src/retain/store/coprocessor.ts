@@ -9,6 +9,7 @@ import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst } from '../../kv/engine/scan.ts'
 import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
+import { type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
 import {
   type ClearCommand,
   decodeCommands,
@@ -44,6 +45,7 @@ import {
   tombstoneSlot,
   usageIndexStart,
 } from './schema.ts'
+import { RETAIN_REMOVER } from './tenant-removal.ts'
 import { TextMatcher } from './text-matcher.ts'
 import { needsRebuild, readUsage, type Usage, UsageIndex, type UsageUpdate } from './usage-index.ts'
 
@@ -116,7 +118,10 @@ export const retainCoprocessor: RetainCoprocessor = {
     command.type === 'restore' ||
     (command.type === 'last-value' && command.step.op !== 'settle'),
   clampTimestamps,
-  mutate: (commands, reader, context) => new Entry(reader, context).run(commands),
+  mutate: withTenantRemoval(
+    (commands: readonly EntryCommand[], reader, context) => new Entry(reader, context).run(commands),
+    RETAIN_REMOVER,
+  ),
   query,
   isExport: (request) => request.type === 'export',
   scanOf: (request) => (request.type === 'export' ? exportScan(request) : null),
@@ -155,6 +160,8 @@ function timestampOf(command: RetainCommand): number {
   return command.type === 'clear' ? command.timestamp : 0
 }
 
+type EntryCommand = Exclude<RetainCommand, TenantRemoval>
+
 /** Applies the retained-message commands of one Raft log entry. */
 class Entry {
   readonly #reader: Reader
@@ -173,13 +180,13 @@ class Entry {
     this.#usageIndex = new UsageIndex(reader, context.boundary)
   }
 
-  run(commands: readonly RetainCommand[]): Mutation<RetainResponse, UsageUpdate> {
+  run(commands: readonly EntryCommand[]): Mutation<RetainResponse, UsageUpdate> {
     const responses = commands.map((command) => this.#apply(command))
     const counted = this.#usageIndex.finish(this.#writes)
     return { writes: this.#writes, responses, effects: counted === null ? [] : [counted] }
   }
 
-  #apply(command: RetainCommand): RetainResponse {
+  #apply(command: EntryCommand): RetainResponse {
     switch (command.type) {
       case 'set':
         return this.#set(command)

@@ -28,6 +28,10 @@ export const delayedService = {
     return {
       parts: { delayed },
       prefixes: [new DelayedPrefix(context, delayed)],
+      tenantData: {
+        count: async (tenant) => ({ delayedMessages: (await delayed.usage(tenant)).messages }),
+        remove: (tenant) => delayed.removeTenant(tenant).then(() => true),
+      },
       start: (router) => service.start(delayedOutlet({ ...context, router })),
       routes: () => delayedRoutes(new DelayedAdmin({ delayed, settings, clock })),
       collect: (sink) => service.collect(sink),

@@ -3,6 +3,7 @@ import type { DistService } from '../../dist/index.ts'
 import { nameRoute, reconcileRoutes } from '../../dist/store/reconcile.ts'
 import { readRoute } from '../../dist/store/schema.ts'
 import type { ServiceDescriptor } from '../descriptor.ts'
+import { tenantRoutes } from './tenant-data.ts'
 
 export const distService = {
   keySpace: {
@@ -12,7 +13,7 @@ export const distService = {
     // Every other route is implied by a connection, a session or a definition.
     isUserData: (key, value) => readRoute(key, value).receiver.kind === 'plugin',
   },
-  open: ({ dist }) => ({ collect: (sink) => collect(sink, dist) }),
+  open: ({ dist }) => ({ tenantData: tenantRoutes(dist), collect: (sink) => collect(sink, dist) }),
 } satisfies ServiceDescriptor
 
 function collect(sink: MetricSink, dist: DistService): void {

@@ -19,7 +19,10 @@ export const inboxService = {
     isUserData: isSessionOrMessageKey,
     deferring: inboxCoprocessor,
   },
-  open: ({ inbox, ledIds }) => ({ collect: (sink) => collect(sink, inbox.stats(ledIds('inbox'))) }),
+  open: ({ inbox, ledIds }) => ({
+    tenantData: inbox.tenantInboxes,
+    collect: (sink) => collect(sink, inbox.stats(ledIds('inbox'))),
+  }),
 } satisfies ServiceDescriptor
 
 function collect(sink: MetricSink, sessions: InboxStats): void {

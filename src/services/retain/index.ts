@@ -10,6 +10,13 @@ export const retainService = {
     reconcile: reconcileRetained,
   },
   open: ({ retain, ledIds }) => ({
+    tenantData: {
+      count: async (tenant) => ({ retainedMessages: (await retain.usage(tenant)).topics }),
+      remove: (tenant) => retain.removal.advance(tenant),
+      forget: (tenant) => {
+        for (const part of [retain, retain.lastValues, retain.removal]) part.forget(tenant)
+      },
+    },
     collect: (sink) => {
       const { topics, bytes } = retain.stats(ledIds('retain'))
       sink.gauge('flockmq_retain_topics', 'Retained messages in ranges that this node leads', topics)

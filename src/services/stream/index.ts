@@ -15,6 +15,7 @@ import { StreamReceiver } from './receiver.ts'
 import { barRestoringStreams } from './restore-barriers.ts'
 import { streamRoutes } from './routes.ts'
 import { STREAM_SALVAGE } from './salvage.ts'
+import { tenantRecords } from './tenant-data.ts'
 
 export const streamService = {
   keySpace: {
@@ -45,6 +46,7 @@ export const streamService = {
         of: (tenant) => ({ streamBytes: meter.bytesOf(tenant) }),
         watch: (listener) => meter.watch(listener),
       },
+      tenantData: tenantRecords(streams),
       start: () => streams.start(),
       configuration: configurationOf(streams),
       routes: ({ names, rpc, hasClients }) => {

@@ -1,4 +1,6 @@
 import { asBuffer, type BinaryReader, type BinaryWriter } from '../../base/binary.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
 import type { AppendOutcome } from '../contract.ts'
 import type { PartitionName, Segment, Totals } from './schema.ts'
@@ -61,7 +63,13 @@ export interface PurgeCommand {
   filter: string | null
 }
 
-export type StreamCommand = HeadCommand | DropCommand | PurgeCommand
+/** Deletes some of a tenant's partitions in the range that receives it (feature gate `tenant-lifecycle`). */
+export interface RemoveTenantCommand {
+  type: 'remove-tenant'
+  name: TenantId
+}
+
+export type StreamCommand = HeadCommand | DropCommand | PurgeCommand | RemoveTenantCommand
 
 /** The response to each command. Those of a head are `absent` if the partition does not exist. */
 export interface Responses {
@@ -80,6 +88,7 @@ export interface Responses {
   /** The segment number to continue from. */
   drop: number
   purge: { count: number; next: number; purged: Purged }
+  'remove-tenant': StepResponse
 }
 export type StreamResponse = Responses[keyof Responses]
 
@@ -106,6 +115,7 @@ const NUMBERS = {
   repair: ['version', 'retentionMs', 'retentionBytes'],
   recovered: [],
   countMarks: [],
+  'remove-tenant': [],
 } as const satisfies { [Type in StreamCommand['type']]: readonly (keyof Extract<StreamCommand, { type: Type }>)[] }
 const OPS = Object.keys(NUMBERS) as StreamCommand['type'][]
 const DEDUP = { none: 0, withoutFloor: 1, withFloor: 2 } as const

@@ -1,10 +1,12 @@
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/range/coprocessor.ts'
+import { isTenantRemoval, type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
 import type { RecoveryNotice } from '../../kv/store/offline/unsafe-recovery.ts'
 import { decodeCommands, encodeCommands, type StreamCommand, type StreamResponse } from './codec.ts'
 import { drop, isRemoval, purge } from './erase.ts'
 import { type HeadUpdate, Partition } from './partition.ts'
 import { query, type StreamQuery, type StreamQueryResult, scanOf } from './queries.ts'
 import { alignSplitKey, type PartitionName, partitionsIn } from './schema.ts'
+import { STREAM_REMOVER } from './tenant-removal.ts'
 import { Transaction } from './transaction.ts'
 
 export type StreamCoprocessor = Coprocessor<StreamCommand, StreamResponse, StreamQuery, StreamQueryResult, HeadUpdate>
@@ -16,8 +18,9 @@ export const streamCoprocessor: StreamCoprocessor = {
   encode: encodeCommands,
   decode: decodeCommands,
   grows: (command) => command.type === 'append' || command.type === 'restore',
-  erases: (command) => command.type === 'purge' || command.type === 'remove' || isRemoval(command),
-  mutate,
+  erases: (command) =>
+    command.type === 'purge' || command.type === 'remove' || isRemoval(command) || isTenantRemoval(command),
+  mutate: withTenantRemoval(mutate, STREAM_REMOVER),
   query,
   scanOf,
   isExport: (request) =>
@@ -34,7 +37,7 @@ export const STREAM_RECOVERY: RecoveryNotice = {
 }
 
 function mutate(
-  commands: readonly StreamCommand[],
+  commands: readonly Exclude<StreamCommand, TenantRemoval>[],
   reader: Reader,
   context: MutateContext,
 ): Mutation<StreamResponse, HeadUpdate> {

@@ -15,11 +15,13 @@
  * An `end` is the offset after the last record, so a seek to `offset + 1` finds what holds `offset`. A range splits only
  * at the start of a partition or segment. The keys under 'z' thus stay together, with the newest segments.
  */
+
 import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
 import type { Marks } from '../../base/dedup-marks.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { shortLived } from '../../base/slab.ts'
 import { utf8Length, writeUtf8 } from '../../base/utf8.ts'
+import type { Span } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { Jump, PartitionStatus, StreamRef } from '../contract.ts'
 
@@ -130,6 +132,10 @@ export function partitionName({ tenant, id }: Pick<StreamRef, 'tenant' | 'id'>, 
   return `${tenant}\0${id}${String.fromCharCode(partition)}`
 }
 
+export function tenantSpan(tenant: TenantId): Span {
+  return { start: Buffer.from(`${tenant}\0`), end: Buffer.from(`${tenant}\x01`) }
+}
+
 export function streamOf(name: PartitionName): Pick<StreamRef, 'tenant' | 'id'> {
   return { tenant: name.slice(0, -ID_BYTES - 2) as TenantId, id: name.slice(-ID_BYTES - 1, -1) }
 }
@@ -230,11 +236,11 @@ export function alignSplitKey(key: Uint8Array): Uint8Array | null {
 }
 
 /** Lists the partitions that have keys in a range, with one seek for each. */
-export function partitionsIn(reader: Reader): PartitionName[] {
+export function partitionsIn(reader: Reader, limit = Number.POSITIVE_INFINITY): PartitionName[] {
   const names: PartitionName[] = []
   const cursor = reader.cursor()
   try {
-    for (let found = cursor.next(); found; found = cursor.seek(partitionEnd(names.at(-1)!))) {
+    for (let found = cursor.next(); found && names.length < limit; found = cursor.seek(partitionEnd(names.at(-1)!))) {
       names.push(parseKey(cursor.key).name)
     }
     return names
