@@ -20,6 +20,10 @@ export class ExpiringMap<Value> {
     return entry.value
   }
 
+  deleteIf(matches: (value: Value, key: string) => boolean): void {
+    for (const [key, { value }] of this.#entries) if (matches(value, key)) this.#entries.delete(key)
+  }
+
   set(key: string, value: Value, untilMs: number): void {
     this.#entries.delete(key)
     if (this.#entries.size >= this.#entriesMax) {

@@ -156,6 +156,12 @@ export class FileAuth implements AuthPlugin, MetricSource {
     return new FilePermissions(this.#current, { tenant, user, clientId, by }).publish(topic)
   }
 
+  hasUsersOf(tenant: string): boolean {
+    const prefix = userKey(tenant, '')
+    for (const key of this.#current.rules.users.keys()) if (key.startsWith(prefix)) return true
+    return false
+  }
+
   collect(sink: MetricSink): void {
     if (this.#options.passwords === undefined) this.#passwords.collect(sink)
     collectUserCount(sink, this.#current.rules.users.size)

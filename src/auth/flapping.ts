@@ -96,6 +96,11 @@ export class FlapGuard {
     return record !== undefined && record.bannedUntilMs > nowMs ? record.bannedUntilMs : 0
   }
 
+  /** Drops the counts and bans of a deleted tenant. */
+  forget(tenant: string): void {
+    for (const key of this.#records.keys()) if (key.startsWith(`${tenant}\0`)) this.#records.delete(key)
+  }
+
   #counted(known: DisconnectRecord | undefined, nowMs: number): DisconnectRecord {
     const windowEndMs = nowMs + this.#options.windowSeconds * 1000
     if (known === undefined) return { disconnects: 1, windowEndMs, bannedUntilMs: 0 }

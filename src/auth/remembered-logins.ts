@@ -52,6 +52,11 @@ export class RememberedLogins {
     this.#results.set(key, result, this.#clock.monotonic() + keptMs)
   }
 
+  /** Drops the logins of a deleted tenant. */
+  forget(tenant: string): void {
+    this.#results.deleteIf((login) => login.result === 'accepted' && login.identity.tenant === tenant)
+  }
+
   /** Returns the result of a login that failed with `error`. A service that gave an invalid response is not down. */
   afterFailure(key: string | null, error: unknown): AuthResult {
     if (key === null || error instanceof InvalidPluginResponse) return UNAVAILABLE

@@ -146,3 +146,7 @@ export function seededRandom(seed: number): Random {
   }
   return { float, below: (boundExclusive) => Math.floor(float() * boundExclusive) }
 }
+
+export function sleep(clock: Clock, ms: number): Promise<void> {
+  return new Promise((resolve) => void clock.after(ms, resolve))
+}

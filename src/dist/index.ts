@@ -48,6 +48,8 @@ export interface DistService extends Dist {
    * topic may miss subscribers.
    */
   ready(): boolean
+  /** Whether a publish of the tenant waits for a match lease. */
+  isAwaitingLease(tenant: TenantId): boolean
   /**
    * Starts recording which subscription routes of a tenant change. Throws UNAVAILABLE if the routes are not loaded yet:
    * see {@link ready}.

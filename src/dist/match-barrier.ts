@@ -116,6 +116,10 @@ export class MatchBarrier {
     return nowMs < this.#untilMs || (!this.#waitingOf.has(tenant) && this.#holds(tenant, nowMs))
   }
 
+  isAwaitingLease(tenant: TenantId): boolean {
+    return this.#waitingOf.has(tenant)
+  }
+
   isStarting(tenant: TenantId): boolean {
     this.#starting &&= !this.hasMatchLease(tenant)
     return this.#starting

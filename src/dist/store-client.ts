@@ -75,6 +75,10 @@ export class DistStoreClient implements Dist {
     return this.#barrier.hasMatchLease(tenant)
   }
 
+  isAwaitingLease(tenant: TenantId): boolean {
+    return this.#barrier.isAwaitingLease(tenant)
+  }
+
   isStarting(tenant: TenantId): boolean {
     return this.#barrier.isStarting(tenant)
   }

@@ -46,6 +46,12 @@ export class DropCounters implements MetricSource {
     }
   }
 
+  /** Drops the counters of a deleted tenant. */
+  forget(tenant: string): void {
+    this.#byTenant.delete(tenant)
+    this.#lastTenant = null
+  }
+
   collect(sink: MetricSink): void {
     const help = 'Dropped messages, by tenant and reason.'
     const tenants = new Set([...this.expected()].slice(0, this.#tenantsMax))

@@ -27,6 +27,12 @@ export class QueueDrops {
     return this.#tenants.get(tenant) ?? new Map()
   }
 
+  /** Drops the counts of a deleted tenant. */
+  forget(tenant: string): void {
+    this.#size -= this.of(tenant).size
+    this.#tenants.delete(tenant)
+  }
+
   #evict(): void {
     const [tenant, counts] = [...this.#tenants].reduce((a, b) => (b[1].size > a[1].size ? b : a))
     this.#tenants.delete(tenant)

@@ -22,6 +22,10 @@ export interface AuthProvidersOptions extends AuthChoice {
   certificateRoles?: boolean
 }
 
+interface CachingAuth extends AuthPlugin {
+  forgetTenant?(tenant: string): void
+}
+
 export interface AuthProviders {
   readonly auth: ListenerAuth
   readonly passwords: PasswordChecker
@@ -36,6 +40,10 @@ export interface AuthProviders {
   refreshAuthFiles(files: AuthFiles, listener?: string): Promise<boolean>
   /** Describes the users, ACLs and JWT keys that the providers have loaded from files. */
   loadedFiles(): TrustItem[]
+  /** Whether a users file has a user of the tenant. */
+  hasFileUsers(tenant: string): boolean
+  /** Drops the cached responses of the webhook and of PostgreSQL for a deleted tenant. */
+  forgetLogins(tenant: string): void
 }
 
 /**
@@ -97,6 +105,11 @@ export async function startAuthProviders(
     attachRecords(records) {
       for (const { plugin } of providers.values())
         if (plugin instanceof BuiltinAuth) auth.bindings = plugin.attach(records)
+    },
+    hasFileUsers: (tenant) =>
+      [...providers.values()].some(({ plugin }) => plugin instanceof FileAuth && plugin.hasUsersOf(tenant)),
+    forgetLogins(tenant) {
+      for (const { plugin, trusted } of providers.values()) if (trusted) (plugin as CachingAuth).forgetTenant?.(tenant)
     },
     loadedFiles: () =>
       [...providers].flatMap(([key, { plugin }]) => loadedAuth(plugin, key.split('\0')[1], options.authJwt?.secret)),

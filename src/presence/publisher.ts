@@ -63,6 +63,11 @@ export class Presence implements PresencePublisher {
     }
   }
 
+  /** Drops the unpublished states of a deleted tenant. */
+  forget(tenant: string): void {
+    for (const [name, { change }] of this.#waiting) if (change.tenant === tenant) this.#waiting.delete(name)
+  }
+
   collect(sink: MetricSink): void {
     sink.counter('flockmq_presence_published_total', 'Presence states published', this.#published)
     sink.counter('flockmq_presence_failed_total', 'Failed attempts to publish a presence state', this.#failed)

@@ -97,6 +97,11 @@ export class SharedScans {
     return { ...(pageOf(entry, query) ?? { clients: [], hasMore: true }), ...this.#statusOf(entry) }
   }
 
+  /** Drops the scans and results of a deleted tenant. */
+  forget(tenant: string): void {
+    for (const entry of this.#entries.values()) if (entry.scope.tenant === tenant) this.#drop(entry)
+  }
+
   stop(): void {
     for (const entry of this.#entries.values()) this.#drop(entry)
     this.#cancelSweep?.()

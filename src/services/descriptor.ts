@@ -20,6 +20,7 @@ import type { Config, LoadedConfig } from '../config/index.ts'
 import type { DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import type { createInbox } from '../inbox/index.ts'
+import type { CatalogEntry, CatalogKind } from '../kv/catalog/kind.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
@@ -41,6 +42,8 @@ export interface ServiceDescriptor {
   keySpace?: StoredKeySpace
   /** The sections of the cluster metadata that hold the service's user data. */
   sections?: readonly StoredSection[]
+  /** The catalog of its definitions. When a tenant is deleted, these go before any service's `tenantData`. */
+  catalog?: CatalogKind<CatalogEntry>
   /** How the service's data is backed up and restored. For one of its `sections`, use `sectionStage`. */
   backup?: BackupStage
   /** For a service without a key space: stores lost records again, before and after a mend reconciles the key spaces. */

@@ -52,9 +52,11 @@ export function entryOf(call: AuditedCall, timeMs: number, node: string): AuditE
  * Returns the names of the audit logs to which a call is written. A tenant's log gets all calls made with that tenant's
  * tokens. It also gets the calls of cluster-wide tokens that concern the tenant, unless they were refused.
  */
-export function logsOf({ caller, tenant, outcome }: AuditedCall): string[] {
+export function logsOf({ caller, operation, tenant, outcome }: AuditedCall): string[] {
   if (caller?.tenant) return [OTHERS_LOG, caller.tenant]
   if (outcome === 'refused' || caller === null) return [OTHERS_LOG]
+  // A repeated request can end after the deletion, when the log already belongs to the next customer.
+  if (operation === 'DELETE /tenants/:tenant') return [OPERATORS_LOG]
   return tenant !== null && isTenantName(tenant) ? [OPERATORS_LOG, tenant] : [OPERATORS_LOG]
 }
 

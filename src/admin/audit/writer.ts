@@ -35,6 +35,8 @@ const DOWNLOADS_MAX = 1_000
 
 export interface AuditWriterOptions {
   records: Pick<RecordStore, 'writable' | 'append'>
+  /** Whether a tenant is being deleted. Its own log then takes no entry, because the next customer would read it. */
+  isDeleting?(tenant: string): boolean
   node: string
   clock: Clock
   /** A rate-limited logger. */
@@ -73,6 +75,8 @@ export class AuditWriter {
    * download's last audit entry.
    */
   readonly #downloads = new Map<string, number>()
+  /** The pending entries of tenants that have been deleted since. */
+  readonly #withdrawn = new WeakSet<RecordAppend>()
   #flushing: Promise<void> | null = null
   #cancelRetry = () => {}
   #stopped = false
@@ -90,6 +94,7 @@ export class AuditWriter {
     const value = Buffer.from(JSON.stringify(entry))
     const holder = holderOf(call.caller ?? ANONYMOUS)
     for (const tenant of logsOf(call)) {
+      if (this.#options.isDeleting?.(tenant)) continue
       const queue = tenant === OPERATORS_LOG ? this.#operators : tenant === OTHERS_LOG ? this.#others : this.#tenants
       const share = this.#stopped ? null : queue.pool.tryTake(holder)
       if (share === null) log.warn({ entry }, QUEUE_FULL)
@@ -108,6 +113,11 @@ export class AuditWriter {
   async flushed(msMax: number): Promise<void> {
     this.#flush()
     if (this.#flushing !== null) await within(this.#options.clock, msMax, this.#flushing)
+  }
+
+  /** Withdraws the pending entries of a deleted tenant's own log. */
+  forget(tenant: string): void {
+    for (const entry of this.#tenants.entries) if (entry.tenant === tenant) this.#withdrawn.add(entry)
   }
 
   async stop(msMax: number): Promise<void> {
@@ -152,7 +162,8 @@ export class AuditWriter {
       for (const { kept, entries, shares } of this.#queues) {
         const batch = firstBatch(entries)
         if (batch.length === 0) continue
-        await records.append(batch, kept)
+        const wanted = batch.filter((entry) => !this.#withdrawn.has(entry))
+        if (wanted.length > 0) await records.append(wanted, kept)
         entries.splice(0, batch.length)
         for (const share of shares.splice(0, batch.length)) share.release()
       }

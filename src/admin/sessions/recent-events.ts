@@ -114,6 +114,12 @@ export class RecentEvents {
     return { events, more: false }
   }
 
+  /** Drops the events of a deleted tenant. */
+  forget(tenant: string): void {
+    for (const event of this.#events) if (tenantOfEvent(event) === tenant) this.#bytes -= bytesOf(event)
+    this.#events = this.#events.filter((event) => tenantOfEvent(event) !== tenant)
+  }
+
   #watch(): void {
     this.#watchedUntilMs = this.#clock.monotonic() + WATCH_MS
     this.#endWatch ??= this.#bus.add({

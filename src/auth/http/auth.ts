@@ -126,6 +126,13 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     )
   }
 
+  /** Drops what is kept of a deleted tenant. */
+  forgetTenant(tenant: string): void {
+    this.#logins.forget(tenant)
+    const field = `"tenant":${JSON.stringify(tenant)}`
+    this.#checked.deleteIf((_, question) => question.includes(field))
+  }
+
   collect(sink: MetricSink): void {
     this.#guard.collect(sink)
     if (this.#checks !== null) this.#checkGuard.collect(sink)

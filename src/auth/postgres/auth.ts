@@ -111,6 +111,11 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
     )
   }
 
+  /** Drops what is kept of a deleted tenant. */
+  forgetTenant(tenant: string): void {
+    this.#logins.forget(tenant)
+  }
+
   collect(sink: MetricSink): void {
     this.#guard.collect(sink)
     this.#database.collect(sink)

@@ -7,6 +7,7 @@ import { defined, type Field, type Fields } from '../files/decide.ts'
 import { FileFollower, type FollowerParts } from '../files/follower.ts'
 import { STORED_SETTINGS } from '../files/records.ts'
 import { GATE_HOLD, type SettingChange } from '../meta/index.ts'
+import { isDeleting } from '../meta/tenant-deletions.ts'
 import type { CatalogChanges } from './changes.ts'
 import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, keyOf, type Named, titleOf } from './kind.ts'
@@ -71,6 +72,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
         noun,
         blocked: () => copy.blocked,
         inForce: (key) => (copy.records.has(key) ? defined(rules.fieldsOf(copy.records.get(key)!)) : null),
+        isDeleting: (key) => isDeleting(meta.state, parts.self, key.slice(0, key.indexOf('/'))),
         isStored: (key) => this.#isStored(key),
         store: (key, value, changes) => this.#store(key, value, changes),
         refused: (key, reason) =>

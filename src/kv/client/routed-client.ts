@@ -15,6 +15,7 @@ import { RangeCache } from './range-cache.ts'
 import { CUT_OFF_MS, RangeMonitor } from './range-monitor.ts'
 import { nextTimeoutFactor, type RetryLimits, resendAfterMs, retryDelayMs } from './retry.ts'
 import { tenantOfKey } from './tenant-shares.ts'
+import type { PartialRefusal } from './transport.ts'
 import { type RangeTransport, refusesGrowth } from './transport.ts'
 
 export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
@@ -61,6 +62,8 @@ export interface ClientLimits extends ProposalStreamLimits, RetryLimits {
   commandsMax: number
   bytesMax: number
 }
+
+export type PendingVisitor = (service: ServiceName, key: Uint8Array, command: unknown) => void
 
 const MIB = 1024 * 1024
 
@@ -210,6 +213,16 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   isReachable(key: Uint8Array): boolean {
     const range = this.#rangeCache.locate(key)
     return range !== undefined && this.#monitor.isReachable(range, this.#options.clock.monotonic())
+  }
+
+  /** Visits the commands that have no outcome yet. */
+  forEachPending(visit: PendingVisitor): void {
+    const each = ({ key, command }: Call<Command, Response>): boolean => {
+      visit(this.#options.service, key, command)
+      return false
+    }
+    for (const call of this.#unrouted) each(call)
+    for (const stream of this.#proposalStreams.all()) stream.hasPending(each)
   }
 
   async close(): Promise<void> {
@@ -409,6 +422,14 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   #failed(stream: ProposalStream<Command, Response>, run: Run, answered: number, error: BrokerError): void {
     stream.lastError = error
     const growth = refusesGrowth(error)
+    const { refused } = (error.hint ?? {}) as Partial<PartialRefusal>
+    if (refused !== undefined) {
+      const positions = new Set(refused)
+      const failed = stream.extract(({ number, answered }) => !answered && positions.has(number - run.first))
+      for (const call of failed) this.#finish(call, error, null)
+      this.#release(stream)
+      return this.#retry(stream, true)
+    }
     if (ERRORS[error.code].retry === 'never' || growth) {
       // If the disk is full, also fail all later commands that need disk space. Otherwise, once space is freed, they
       // could overtake the callers' retries of the failed commands.

@@ -95,3 +95,9 @@ export type BatchCallback<Response> = (
 ) => void
 
 export type QueryCallback<QueryResult> = (error: BrokerError | null, answer: QueryResult | null) => void
+
+/** The hint of an error that refuses some commands of a batch for good. None was applied, and the others are sent again. */
+export interface PartialRefusal {
+  /** Their positions in the batch. */
+  refused: number[]
+}

@@ -7,6 +7,7 @@ import { RetriedTasks, type WantedTask } from '../../base/retried-tasks.ts'
 import type { MetaAccess, MetaSettings } from '../controller/meta-settings.ts'
 import type { SettingChange } from '../meta/index.ts'
 import { META_LIMITS } from '../meta/limits.ts'
+import { DELETIONS_SECTION, NOTICES_SECTION } from '../meta/tenant-deletions.ts'
 import { decide, defined, type Field, type Fields, type FileRecord, isEmpty, NO_RECORD } from './decide.ts'
 import { DueKeys } from './due-keys.ts'
 import { encodeFileRecord, fileRecord, hasReported, REPORTED_SECTION, STORED_SETTINGS, sectionOf } from './records.ts'
@@ -34,6 +35,8 @@ export interface FileTarget {
   isStored(key: string): boolean
   /** Stores a value in one write with `changes`. Returns false after a version conflict. */
   store(key: string, value: Fields, changes: readonly SettingChange[]): Promise<boolean>
+  /** Whether a subject's tenant is being deleted. The file then waits, and creates the subject again afterwards. */
+  isDeleting?(key: string): boolean
   /** Whether a refused value is tried again without a change. */
   retriesRefused?: boolean
   refused(key: string, reason: string): void
@@ -119,6 +122,9 @@ export class FileFollower {
       if (section === sectionOf(name) && !target) this.#dueKeys.mark(key)
       else if (section === REPORTED_SECTION ? key.startsWith(`${name}/`) : section === null && change.type !== 'member')
         this.#dueKeys.markAll(this.#keys())
+      const endsDeletion =
+        change.type === 'setting-removed' && (section === DELETIONS_SECTION || section === NOTICES_SECTION)
+      if (endsDeletion && target?.isDeleting && this.#hasDefinitions) this.#schedule(0)
       if (section === null || sections.includes(section)) this.#schedule(0)
     })
     this.#reconcile()
@@ -154,6 +160,10 @@ export class FileFollower {
 
   get #isActive(): boolean {
     return this.#file !== null && (this.#kind.target !== undefined || this.#parts.meta.state.isOpen(STORED_SETTINGS))
+  }
+
+  get #hasDefinitions(): boolean {
+    return Boolean(this.#file?.size) || this.#parts.meta.state.settings.has(sectionOf(this.#kind.name))
   }
 
   get #isChecking(): boolean {
@@ -220,7 +230,7 @@ export class FileFollower {
       const [section, expected] = [sectionOf(name), state.setting(sectionOf(name), key)?.version ?? 0]
       changes.push({ section, name: key, value: kept && encodeFileRecord(kept), expected })
     }
-    const isDue = isChanged || changes.length > 0 || target?.isStored(key) === false
+    const isDue = (isChanged || changes.length > 0 || target?.isStored(key) === false) && !target?.isDeleting?.(key)
     return { key, file, value: next.value, changes, isDue }
   }
 

@@ -41,6 +41,7 @@ import {
   writeRecord,
 } from './schema.ts'
 import { exceededLimit } from './setting-limits.ts'
+import { DELETIONS_SECTION } from './tenant-deletions.ts'
 
 export type MetaCoprocessor = Coprocessor<MetaCommand, MetaResponse, MetaQuery, MetaQueryResult, MetaChange>
 
@@ -93,11 +94,12 @@ export const metaCoprocessor: MetaCoprocessor = {
  * Replacing a setting, or exchanging it for a tombstone, is allowed on a full disk. That is how an operator shortens or
  * deletes a stream to free space. The first timeline is allowed too, because purges and connectors wait for it.
  * So is the first permission to stop, because a node may have to restart to get a larger disk. An upgraded node
- * cannot register until it has recorded its checks.
+ * cannot register until it has recorded its checks. Deleting a tenant frees space, so its steps are allowed.
  */
 function grows(command: MetaCommand): boolean {
   if (command.type === 'write-records') return command.writes.some(({ value }) => value !== null)
   if (command.type !== 'set') return command.type === 'append-records'
+  if (command.changes.some(({ section }) => section === DELETIONS_SECTION)) return false
   const added = command.changes.filter(
     ({ section, value, expected }) => value !== null && !expected && !ALWAYS_WRITABLE.includes(section),
   )

@@ -2,6 +2,10 @@ import { unreachable } from '../../base/assert.ts'
 import type { Gate } from '../../base/feature-gates.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 
+type OwnerIndex = Map<string, Map<string, Setting>>
+
+const NO_SETTINGS: ReadonlyMap<string, Setting> = new Map()
+
 /** An in-memory copy of the cluster metadata at one revision. */
 export class MetaState {
   revision = 0
@@ -13,6 +17,8 @@ export class MetaState {
   readonly members = new Map<string, MetaMember>()
   readonly gone = new Map<string, RemovedNode>()
   readonly #changeCounts = new Map<string, number>()
+  /** The settings by section and owner. A section is indexed when {@link under} is first called for it. */
+  readonly #owned = new Map<string, OwnerIndex>()
 
   apply(change: MetaChange): void {
     switch (change.type) {
@@ -43,6 +49,16 @@ export class MetaState {
 
   setting(section: string, name: string): Setting | null {
     return this.settings.get(section)?.get(name) ?? null
+  }
+
+  /** Returns the settings of a section that are named `OWNER/...`, by their full names. */
+  under(section: string, owner: string): ReadonlyMap<string, Setting> {
+    let index = this.#owned.get(section)
+    if (index === undefined) {
+      this.#owned.set(section, (index = new Map()))
+      for (const setting of this.settings.get(section)?.values() ?? []) this.#index(section, setting.name, setting)
+    }
+    return index.get(owner) ?? NO_SETTINGS
   }
 
   /** Returns how often a section has changed in this copy, so that a cache can outlast changes to other sections. */
@@ -78,13 +94,26 @@ export class MetaState {
     ]
   }
 
+  #index(section: string, name: string, setting: Setting | null): void {
+    const index = this.#owned.get(section)
+    if (index === undefined || !name.includes('/')) return
+    const owner = name.slice(0, name.indexOf('/'))
+    const owned = index.get(owner) ?? new Map<string, Setting>()
+    if (setting === null) owned.delete(name)
+    else owned.set(name, setting)
+    if (owned.size === 0) index.delete(owner)
+    else index.set(owner, owned)
+  }
+
   #set(setting: Setting): void {
+    this.#index(setting.section, setting.name, setting)
     this.#changeCounts.set(setting.section, this.changeCount(setting.section) + 1)
     const section = this.settings.get(setting.section) ?? new Map<string, Setting>()
     this.settings.set(setting.section, section.set(setting.name, setting))
   }
 
   #remove(section: string, name: string): void {
+    this.#index(section, name, null)
     this.#changeCounts.set(section, this.changeCount(section) + 1)
     const names = this.settings.get(section)
     names?.delete(name)

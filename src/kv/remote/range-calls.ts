@@ -39,6 +39,13 @@ const QUERY: RequestChannel<Uint8Array, Uint8Array> = {
   answer: BYTES,
 }
 
+/** Returns why another node's batch or query is refused, or null. */
+type Refusal = (
+  from: NodeId,
+  service: ServiceName,
+  request: { keys: readonly Uint8Array[]; commands?: readonly unknown[] },
+) => BrokerError | null
+
 type AnyTransport = RangeTransport<unknown, unknown, unknown, unknown>
 
 interface Served {
@@ -52,6 +59,7 @@ interface Served {
  */
 export class RangeCalls {
   readonly #peers: Peers
+  readonly #refusal: Refusal
   readonly #defer: (callback: () => void) => void
   readonly #served = new Map<ServiceName, Served>()
   readonly #receipts: MemoryAcks
@@ -59,7 +67,8 @@ export class RangeCalls {
   readonly #waiting = new Map<string, Set<() => void>>()
 
   /** @param defer runs a callback asynchronously, like `setImmediate` */
-  constructor(peers: Peers, defer: (callback: () => void) => void) {
+  constructor(peers: Peers, defer: (callback: () => void) => void, refusal: Refusal = () => null) {
+    this.#refusal = refusal
     this.#peers = peers
     this.#defer = defer
     this.#receipts = new MemoryAcks(peers)
@@ -180,8 +189,11 @@ export class RangeCalls {
 
   #propose(frame: Uint8Array, call: IncomingCall<Uint8Array>): void {
     const cursor = createFrameReader(frame, 'a batch of commands')
-    const { transport, codec } = this.#of(serviceOf(cursor))
+    const service = serviceOf(cursor)
+    const { transport, codec } = this.#of(service)
     const batch = decodeBatch(cursor, codec)
+    const refusal = this.#refusal(call.from, service, batch)
+    if (refusal !== null) throw refusal
     transport.propose(this.#peers.node, batch, (error, responses) => {
       if (error !== null) call.fail(error)
       else if (responses === null) this.#receipts.send(call.from, batch.run.stream, batch.receipt)
@@ -191,8 +203,12 @@ export class RangeCalls {
 
   #query(frame: Uint8Array, call: IncomingCall<Uint8Array>): void {
     const cursor = createFrameReader(frame, 'a range query')
-    const { transport, codec } = this.#of(serviceOf(cursor))
-    transport.query(this.#peers.node, decodeRequest(cursor, codec.values), (error, answer) => {
+    const service = serviceOf(cursor)
+    const { transport, codec } = this.#of(service)
+    const request = decodeRequest(cursor, codec.values)
+    const refusal = this.#refusal(call.from, service, { keys: [request.key] })
+    if (refusal !== null) throw refusal
+    transport.query(this.#peers.node, request, (error, answer) => {
       if (error !== null) call.fail(error)
       else call.answer(codec.values.encode([answer]))
     })

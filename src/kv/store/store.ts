@@ -5,6 +5,7 @@ import type { HealthReason } from '../../base/health.ts'
 import { isKeySpace } from '../../base/key-spaces.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { RangeClient } from '../client/client.ts'
+import type { PendingVisitor } from '../client/routed-client.ts'
 import { RoutedClient } from '../client/routed-client.ts'
 import type { RangeTransport } from '../client/transport.ts'
 import type { Witness } from '../raft/index.ts'
@@ -31,7 +32,7 @@ export class Store implements MetricSource {
   readonly #context: StoreContext
   readonly #registry: ReplicaRegistry
   readonly #router: RaftRouter
-  readonly #clients: { close(): Promise<void> }[] = []
+  readonly #clients: { close(): Promise<void>; forEachPending(visit: PendingVisitor): void }[] = []
 
   constructor(options: StoreOptions) {
     this.#loop = new StoreLoop(options)
@@ -89,6 +90,11 @@ export class Store implements MetricSource {
     })
     this.#clients.push(client)
     return client
+  }
+
+  /** Visits the commands of all this store's clients that have no outcome yet. */
+  forEachPending(visit: PendingVisitor): void {
+    for (const client of this.#clients) client.forEachPending(visit)
   }
 
   /** Opens or creates the ranges of a service, and returns the in-process transport to their local replicas. */

@@ -102,6 +102,14 @@ export class TenantTraffic implements MetricSource {
     }
   }
 
+  /** Drops the counters of a deleted tenant. The node's totals keep them. */
+  forget(tenant: string): void {
+    const traffic = this.#byTenant.get(tenant)
+    if (traffic !== undefined) this.#evicted.add(traffic)
+    this.#byTenant.delete(tenant)
+    this.#lastTenant = null
+  }
+
   collect(sink: MetricSink): void {
     for (const portion of this.portions()) portion.collect(sink)
   }

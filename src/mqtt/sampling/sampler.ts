@@ -91,6 +91,13 @@ export class MessageSampler implements MessageTap {
     })
   }
 
+  /** Drops the tree and the samples of a deleted tenant. */
+  forget(tenant: string): void {
+    for (const lease of this.#samples) if (lease.tenant === tenant) lease.share?.release()
+    this.#samples = this.#samples.filter((lease) => lease.tenant !== tenant)
+    this.#trees = this.#trees.filter((lease) => lease.tenant !== tenant)
+  }
+
   #renew<Value>(
     leases: Lease<Value>[],
     tenant: TenantId,

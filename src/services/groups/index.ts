@@ -1,9 +1,11 @@
 import { DeadLetterAdmin } from '../../admin/queues/dead-letter-admin.ts'
+import { sectionData } from '../../admin/tenants/deletion/metadata.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { GroupCatalog } from '../../groups/catalog.ts'
 import { configuredGroups } from '../../groups/file-rules.ts'
-import { GROUP_KIND } from '../../groups/records.ts'
+import { GROUP_KIND, RETIRED_SECTION } from '../../groups/records.ts'
 import { isDeclared } from '../../kv/catalog/kind.ts'
+import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../descriptor.ts'
 import { GROUP_BACKUP } from './backup.ts'
 import { restoreDefinitions, restoreQueues } from './mend.ts'
@@ -12,13 +14,18 @@ import { GroupViews } from './views.ts'
 
 export const groupsService = {
   sections: [{ name: GROUP_KIND.section, verify, isConfigured: (value) => isDeclared(GROUP_KIND.decode(value)) }],
+  catalog: GROUP_KIND,
   backup: GROUP_BACKUP,
   mend: { before: restoreDefinitions, after: restoreQueues },
   open(context) {
-    const { inbox, settings, clock } = context
+    const { ranges, inbox, settings, clock } = context
     const groups = new GroupCatalog(context)
     return {
       parts: { groups },
+      tenantData: sectionData(
+        new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock),
+        RETIRED_SECTION,
+      ),
       start: () => groups.start(),
       configuration: configurationOf(groups),
       routes: ({ names }) =>

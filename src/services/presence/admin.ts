@@ -53,6 +53,11 @@ export class PresenceAdmin {
     this.#scans = new SharedScans(parts.retain, parts.clock)
   }
 
+  /** Drops what is kept of a deleted tenant. */
+  forget(tenant: string): void {
+    this.#scans.forget(tenant)
+  }
+
   stop(): void {
     this.#scans.stop()
   }

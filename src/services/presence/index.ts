@@ -33,6 +33,15 @@ export const presenceService = {
         const isUpgraded = () => isOpen(PRESENCE_CLIENT_IDS_GATE)
         repair = new PresenceRepair({ retain, settings, led, isUpgraded, clock, log })
       },
+      // The states are retained messages, and go with those.
+      tenantData: {
+        count: async () => ({}),
+        remove: async () => true,
+        forget: (tenant) => {
+          publisher?.forget(tenant)
+          admin.forget(tenant)
+        },
+      },
       routes: () => presenceRoutes(admin),
       collect: (sink) => publisher?.collect(sink),
       // `inbox` waits for the pending states when it leaves.

@@ -99,6 +99,12 @@ export class RuleCatalog {
     return [...new Set(keys.map(tenantOf))].sort() as TenantId[]
   }
 
+  /** Resets the counters and last errors of a deleted tenant, whose rules from a file stay. */
+  forget(tenant: string): void {
+    this.#parts.statistics.detach(tenant)
+    if (this.#compiled.delete(tenant)) this.#parts.changed()
+  }
+
   /** Returns the broken rules among those that this process has compiled. */
   brokenCount(): number {
     let count = 0

@@ -1,4 +1,5 @@
 import { RULES_SERVICE } from '../../admin/rules-rpc.ts'
+import { removeSettings } from '../../admin/tenants/deletion/metadata.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { SPARKPLUG_PREFIX } from '../../base/sparkplug.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -58,6 +59,15 @@ export const rulesService = {
           builtInRules: true,
         },
       ],
+      tenantData: {
+        count: async (tenant) => ({ rules: catalog.stored(tenant, 'api').length }),
+        configured: (tenant) => catalog.stored(tenant, 'file').map(({ rule }) => `the rule "${rule.name}"`),
+        remove: (tenant) => removeSettings(meta, [meta.state.setting(RULES_SECTION, keyOf(tenant)) ?? []].flat()),
+        forget: (tenant) => {
+          catalog.forget(tenant)
+          memory.forget(tenant)
+        },
+      },
       start: (started) => {
         router = started
       },

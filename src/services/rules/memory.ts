@@ -85,6 +85,11 @@ export class ChangeMemory {
     }
   }
 
+  /** Gives up the retries for a deleted tenant. */
+  forget(tenant: string): void {
+    for (const [name, stale] of this.#stale) if (stale.tenant === tenant) this.#stale.delete(name)
+  }
+
   stop(): void {
     this.#isStopped = true
     this.#cancelRetry?.()

@@ -1,5 +1,7 @@
 /** A small stored service, and the example for src/services/README.md. Nothing outside this folder knows it. */
+
 import { sectionStage } from '../../../src/admin/backup/stages/section.ts'
+import { sectionData } from '../../../src/admin/tenants/deletion/metadata.ts'
 import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
 import type { RunningService, ServiceDescriptor } from '../../../src/services/descriptor.ts'
 import { decodeNote, NOTES_GATE, NOTES_SECTION } from './note.ts'
@@ -20,6 +22,7 @@ export const notesService = {
     const meta = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
     const count = () => meta.state.settings.get(NOTES_SECTION)?.size ?? 0
     return {
+      tenantData: sectionData(meta, NOTES_SECTION, 'notes'),
       start: () => log.info({}, 'Notes started'),
       configuration: {
         apply: (config) => log.info({ node: config.node.name }, 'Notes configured'),

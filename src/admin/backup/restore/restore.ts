@@ -2,6 +2,7 @@ import { CIVIL_TIME_GATE, civilNow } from '../../../base/civil-time.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { Gate } from '../../../base/feature-gates.ts'
 import { BACKUP_GATE } from '../../../inbox/index.ts'
+import { DELETIONS_SECTION } from '../../../kv/meta/tenant-deletions.ts'
 import { decodeRecords } from '../format/index.ts'
 import { RecordSequence } from '../format/validation.ts'
 import { checkScope } from '../scope.ts'
@@ -34,6 +35,7 @@ export async function restoreBatch(
   const sequence = new RecordSequence(format, { id: options.backup, createdAtMs: 0, source: '', tenant: null })
   for (const record of records) sequence.add(record)
   if (options.tenant !== undefined) checkScope(format, records, options.tenant)
+  for (const record of records) checkNotDeleting(parts, format.tenantOf(record))
   for (const gate of format.stages.flatMap((stage) => stage.requiredGates?.(records) ?? [])) checkGate(parts, gate)
   if (!parts.meta.state.isOpen('withdrawn-commands')) {
     for (const record of records) if ('message' in record) delete record.message?.withdrawEarlyMs
@@ -47,6 +49,11 @@ export async function restoreBatch(
     if (stage.passOn) step.records = await stage.passOn(step, parts.services)
   }
   return report
+}
+
+function checkNotDeleting({ meta: { state } }: RestoreParts, tenant: string | null | undefined): void {
+  if (!tenant || state.setting(DELETIONS_SECTION, tenant) === null) return
+  throw new BrokerError('CONFLICT', `Cannot restore tenant "${tenant}" while it is being deleted: try again afterwards`)
 }
 
 function checkGate({ meta: { state } }: RestoreParts, gate: Gate): void {

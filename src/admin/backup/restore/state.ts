@@ -67,7 +67,7 @@ export function hasLapsed({ phase, untilMs }: RestoreRecord, state: MetaState, n
 }
 
 /** Returns the restores that refuse clients, by the id of their backup. */
-function activeRestores(state: MetaState, nowMs: number): [string, RestoreRecord][] {
+export function activeRestores(state: MetaState, nowMs: number): [string, RestoreRecord][] {
   return [...(state.settings.get(RESTORES_SECTION)?.values() ?? [])]
     .map(({ name, value }): [string, RestoreRecord] => [name, decodeRestore(value)])
     .filter(([, record]) => !hasLapsed(record, state, nowMs))

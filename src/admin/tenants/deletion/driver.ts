@@ -1,0 +1,69 @@
+import { DeadlineTimer } from '../../../base/deadline-timer.ts'
+import { RetriedTasks, type WantedTask } from '../../../base/retried-tasks.ts'
+import type { MetaObserver, Setting } from '../../../kv/meta/index.ts'
+import { DELETIONS_SECTION, NOTICES_SECTION } from '../../../kv/meta/tenant-deletions.ts'
+import { Deletion, type DeletionParts } from './deletion.ts'
+import { removeSettings } from './metadata.ts'
+
+/** Maximum tenants that the cluster deletes at a time. The others wait in a queue. */
+export const DELETIONS_MAX = 16
+const CHECK_MS = 500
+
+/** Runs the stored deletions while this process leads the meta range. No timer runs while there are none. */
+export class DeletionDriver {
+  readonly #parts: DeletionParts
+  readonly #timer: DeadlineTimer
+  readonly #tasks: RetriedTasks
+  readonly #unfollow: () => void
+  #isStopped = false
+
+  constructor(parts: DeletionParts, local: Pick<MetaObserver, 'follow'>) {
+    const { clock, log } = parts
+    this.#parts = { ...parts, isLeader: () => !this.#isStopped && parts.isLeader() }
+    this.#timer = new DeadlineTimer(clock, () => this.#reconcile())
+    this.#tasks = new RetriedTasks({
+      clock,
+      blocked: () => null,
+      warn: (task, reason) => {
+        if (this.#parts.isLeader()) log.warn({ task, reason }, 'Cannot delete a tenant yet: retrying')
+      },
+      attempted: () => this.#schedule(0),
+    })
+    this.#unfollow = local.follow((change) => {
+      if (change.type === 'gone' || (change.type === 'setting' && change.setting.section === DELETIONS_SECTION))
+        this.#schedule(0)
+    })
+    this.#reconcile()
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#unfollow()
+    this.#timer.cancel()
+  }
+
+  #schedule(delayMs: number): void {
+    if (!this.#isStopped) this.#timer.at(this.#parts.clock.monotonic() + delayMs)
+  }
+
+  #reconcile(): void {
+    const { meta, isLeader } = this.#parts
+    const wanted = new Map<string, WantedTask>()
+    for (const setting of meta.state.settings.get(DELETIONS_SECTION)?.values() ?? []) {
+      if (wanted.size === DELETIONS_MAX) break
+      wanted.set(`delete ${setting.name}`, { delayMs: 0, run: () => this.#delete(setting) })
+    }
+    for (const member of meta.state.gone.keys()) {
+      const notices = meta.state.under(NOTICES_SECTION, member)
+      const run = async (): Promise<void> => void (await removeSettings(meta, [...notices.values()]))
+      if (notices.size > 0) wanted.set(`drop the notices of removed node ${member}`, { delayMs: 0, run })
+    }
+    this.#tasks.reconcile(isLeader() ? wanted : new Map())
+    if (wanted.size > 0) this.#schedule(CHECK_MS)
+  }
+
+  async #delete(setting: Setting): Promise<void> {
+    await new Deletion(this.#parts, setting).run()
+    this.#parts.log.info({ tenant: setting.name }, 'Deleted tenant')
+  }
+}
