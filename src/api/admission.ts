@@ -93,7 +93,7 @@ export class AdmittedRequest {
     this.grant = grant
     this.#admission = admission
     this.#response = response
-    this.#cleanups.push(grant.watch(() => this.#onRevoked()))
+    this.#cleanups.push(grant.watch((cause) => this.#onRevoked(cause)))
     response.once('close', () => {
       this.#isClosed = true
       // A change is carried out even if its client does not wait for the response.
@@ -161,9 +161,9 @@ export class AdmittedRequest {
    * A read is aborted. A change stops at its next checkpoint, and otherwise responds with its result, so that a caller
    * can delete its own token.
    */
-  #onRevoked(): void {
+  #onRevoked(cause: Error = revoked()): void {
     const response = this.#response
-    this.#fail(revoked())
+    this.#fail(cause)
     if (response.writableEnded) this.#cleanups.push(this.#admission.clock.after(LINGER_MS, () => response.destroy()))
     else if (this.#isRead) response.destroy()
   }

@@ -1,7 +1,7 @@
 import type { AddressInfo } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { FastifyInstance } from 'fastify'
-import type { StoredTokens } from '../base/api-access.ts'
+import type { StoredTokens, TenantCheck } from '../base/api-access.ts'
 import type { AuditSink } from '../base/audit.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
@@ -41,6 +41,8 @@ export interface ApiOptions {
   tokens: readonly ApiToken[]
   /** The tokens that are stored in the cluster. Default: none. */
   storedTokens?: StoredTokens
+  /** The states of tenants. By default, all are active. */
+  tenants?: TenantCheck
   /** Paths of the PEM files with the HTTPS certificate and key. If both are null, the server speaks plain HTTP. */
   tls: { cert: string | null; key: string | null }
   certificatesInUse?: CertificatesInUse | undefined

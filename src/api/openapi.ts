@@ -97,6 +97,11 @@ const PROBLEM_SCHEMA = {
       description: 'The generated secrets that an import of users may have stored before it failed, as in its result',
       items: { type: 'object', additionalProperties: true },
     },
+    tenantState: {
+      type: 'string',
+      enum: ['suspended', 'deleting'],
+      description: 'Set if the request was refused for the state of its tenant',
+    },
     mistake: {
       type: 'object',
       description: 'Where the mistake is, if the request had an invalid rule',

@@ -1,5 +1,5 @@
 import { InterruptedImport } from '../admin/users/secrets.ts'
-import { BrokerError, type ErrorCode } from '../base/errors.ts'
+import { BrokerError, type ErrorCode, TenantInactive } from '../base/errors.ts'
 import type { DeviceSecret } from '../base/secrets-csv.ts'
 import { InvalidRule, type RuleProblem } from '../rules/contract.ts'
 
@@ -64,6 +64,8 @@ export interface Problem {
   mistake?: RuleProblem
   /** The generated secrets that an import may have stored before it failed. */
   secrets?: DeviceSecret[]
+  /** Set if the request was refused for the state of its tenant. */
+  tenantState?: TenantInactive['state']
 }
 
 export function problemOf(code: ProblemCode, detail: string): Problem {
@@ -94,6 +96,7 @@ const HTTP_FAILURES: Readonly<Record<string, ProblemCode>> = {
 export function problemOfError(error: unknown): Problem | null {
   if (error instanceof InvalidRule) return { ...problemOf(error.code, error.message), mistake: error.detail }
   if (error instanceof InterruptedImport) return { ...problemOf(error.code, error.message), secrets: error.secrets }
+  if (error instanceof TenantInactive) return { ...problemOf(error.code, error.message), tenantState: error.state }
   if (error instanceof BrokerError || error instanceof HttpError) return problemOf(error.code, error.message)
   const { code = '', message, statusCode = 500 } = error as Error & { code?: string; statusCode?: number }
   if (statusCode < 400 || statusCode > 499) return null

@@ -1,6 +1,7 @@
 import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
+import type { TenantCheck } from '../base/api-access.ts'
 import { InvariantError } from '../base/assert.ts'
 import type { AuditSink } from '../base/audit.ts'
 import type { Clock } from '../base/clock.ts'
@@ -18,6 +19,7 @@ import { checkJsonShape } from './json-body.ts'
 import { HttpError, PROBLEM_TYPE, type Problem, problemOf, problemOfError } from './problems.ts'
 import type { ApiCaller, ApiRequest, ApiRoute } from './routes.ts'
 import type { Streams } from './sse.ts'
+import { changesTenant, checkTenantState } from './tenant-check.ts'
 import { Validation } from './validation.ts'
 
 /** Maximum length of a URL path parameter. It fits the longest MQTT client id with every byte percent-encoded. */
@@ -55,7 +57,8 @@ export function createServer(
     scheduler,
     log,
     filesMax = Infinity,
-  }: { clock: Clock; scheduler: Scheduler; log: Logger; filesMax?: number },
+    tenants,
+  }: { clock: Clock; scheduler: Scheduler; log: Logger; filesMax?: number; tenants?: TenantCheck },
 ): FastifyInstance {
   const http = {
     maxHeaderSize: HEADER_BYTES_MAX,
@@ -81,7 +84,7 @@ export function createServer(
   const admission = new Admission(clock, scheduler)
   server.addHook('onRequest', async (request, reply) => {
     if (connections.isFlooding(request.socket)) reply.header('connection', 'close')
-    if (request.socket.destroyed) throw new BrokerError('CANCELLED', 'Request cancelled: the client disconnected')
+    checkConnected(request)
     const { guard } = request.routeOptions.config as { guard?: Guard }
     if (guard === 'anybody') return
     const { authorization, host, origin } = request.headers
@@ -89,9 +92,17 @@ export function createServer(
     request.setDecorator<ApiCaller>('caller', caller)
     takeParamsFromQuery(request)
     if (guard !== undefined) checkAllowed(caller, guard, request.params as ApiRequest['params'])
-    const holder = holderOf(caller, (request.params as ApiRequest['params']).tenant)
+    const { tenant } = request.params as ApiRequest['params']
+    const holder = holderOf(caller, tenant)
     connections.charge(request.socket, holder)
-    const grant = callers.grantOf(authorization, caller)
+    let grant = callers.grantOf(authorization, caller)
+    if (tenants !== undefined) {
+      const changed = tenant !== undefined && guard && changesTenant(guard, request.method) ? tenant : null
+      const catchingUp = caller.tenant === null && changed === null ? null : tenants.catchUp()
+      if (catchingUp !== null) await catchingUp
+      checkConnected(request)
+      grant = checkTenantState(tenants, caller, changed, grant)
+    }
     request.setDecorator('admitted', admission.admit(reply.raw, holder, grant, bodyBytesOf(request)))
   })
   server.addHook('onSend', async (_request, reply) => void reply.header('x-content-type-options', 'nosniff'))
@@ -104,6 +115,10 @@ export function createServer(
   })
   readBodies(server)
   return server
+}
+
+function checkConnected({ socket }: FastifyRequest): void {
+  if (socket.destroyed) throw new BrokerError('CANCELLED', 'Request cancelled: the client disconnected')
 }
 
 /** What API routes need besides JSON responses: the senders of event streams and downloads, and the audit log. */

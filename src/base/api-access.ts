@@ -23,7 +23,20 @@ export interface Grant {
   /** False once the token is deleted, has expired or was changed, or if a request without a token would now need one. */
   isValid(): boolean
   /** Calls `onRevoked` within a second after the grant becomes invalid. Returns a function that stops watching. */
-  watch(onRevoked: () => void): () => void
+  watch(onRevoked: (cause?: Error) => void): () => void
+}
+
+/** The states of tenants, as the HTTP API and the gRPC services check them. */
+export interface TenantCheck {
+  /**
+   * Returns why a call is refused, or null: its token's tenant is not active, or it changes one that is being deleted.
+   * @param changed the tenant whose data the call changes, if any
+   */
+  callRefusal(caller: ApiCaller, changed: string | null): BrokerError | null
+  /** Reports each change of a state. Returns a function that unsubscribes. */
+  watch(listener: () => void): () => void
+  /** Returns a bounded wait while this node is receiving the changes from before its start, and otherwise null. */
+  catchUp(): Promise<void> | null
 }
 
 /** The prefix of every API token that is stored in the cluster. */

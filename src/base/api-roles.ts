@@ -172,7 +172,7 @@ export type ParamsIn<Name> = Name extends `${string}{${infer Param}}${infer Rest
  */
 const CLUSTER_WIDE = /^(POST|PUT|DELETE) (\/tenants\/\{tenant\})?\/(settings|connectors)\b/
 /** So does a tenant's life cycle: its state and its deletion. */
-const LIFE_CYCLE = /^\w+ \/tenants\/\{tenant\}(\/(state|suspend|resume|deletion))?$/
+export const LIFE_CYCLE = /^\w+ \/tenants\/\{tenant\}(\/(state|suspend|resume|deletion))?$/
 
 export interface Access {
   role: ApiRole

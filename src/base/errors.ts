@@ -109,8 +109,11 @@ export class MessageBarred extends BrokerError {
 
 /** A request was refused because its tenant is suspended or being deleted. */
 export class TenantInactive extends BrokerError {
-  constructor(tenant: string, state: 'suspended' | 'deleting') {
-    super('NOT_AUTHORIZED', `Tenant "${tenant}" is ${state === 'deleting' ? 'being deleted' : state}`)
+  readonly state: 'suspended' | 'deleting'
+
+  constructor(tenant: string, state: TenantInactive['state'], code: 'NOT_AUTHORIZED' | 'CONFLICT' = 'NOT_AUTHORIZED') {
+    super(code, `Tenant "${tenant}" is ${state === 'deleting' ? 'being deleted' : state}`)
+    this.state = state
   }
 }
 

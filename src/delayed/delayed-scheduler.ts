@@ -33,6 +33,8 @@ export interface SchedulerParts {
   observer: Pick<DelayedObserver, 'ranges' | 'onDue'>
   /** Returns the ids of the ranges that this node leads. */
   led(): ReadonlySet<string>
+  /** Whether a tenant's due messages stay stored, because it is suspended. By default, none do. */
+  isHeld?(tenant: TenantId): boolean
   outlet: DelayedOutlet
   delay: Pick<QueueingDelay, 'longestMs'>
   clock: Clock
@@ -127,7 +129,9 @@ export class DelayedScheduler {
       for (const [tenant, update] of tenants) {
         const dueMs = nextDueMs(update, civil)
         if (dueMs > nowMs) nextMs = Math.min(nextMs, dueMs)
-        else lanes.set(tenant, this.#lanes.get(tenant) ?? this.#newLane(tenant))
+        // A batch that has begun is finished, so that no message is repeated later.
+        else if (!this.#parts.isHeld?.(tenant) || this.#turns.has(tenant) || this.#lanes.get(tenant)?.batch)
+          lanes.set(tenant, this.#lanes.get(tenant) ?? this.#newLane(tenant))
       }
     }
     this.#lanes = lanes
@@ -158,6 +162,7 @@ export class DelayedScheduler {
     if (lane.batch === null) {
       // A claimed message cannot be cancelled, so none is claimed while it could not be routed.
       await outlet.whenReady(tenant)
+      if (this.#parts.isHeld?.(tenant)) return
       // An older release cannot read a claim with a time, and has no message that needs one.
       const hasCivil = [...observer.ranges.values()].some((tenants) => tenants.get(tenant)?.civilDueMs !== undefined)
       const now = hasCivil ? claimTime(clock) : undefined

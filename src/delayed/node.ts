@@ -9,7 +9,7 @@ import { commandBytes } from './store/codec.ts'
 import { type DelayedCoprocessor, delayedCoprocessor } from './store/coprocessor.ts'
 import { type DelayedClientParts, DelayedStoreClient } from './store-client.ts'
 
-export interface DelayedOptions extends DelayedClientParts, Pick<SchedulerParts, 'led' | 'delay' | 'log'> {
+export interface DelayedOptions extends DelayedClientParts, Pick<SchedulerParts, 'led' | 'isHeld' | 'delay' | 'log'> {
   serve(
     coprocessor: DelayedCoprocessor,
     observer: DelayedObserver,
@@ -62,9 +62,10 @@ export class DelayedService implements MetricSource {
     const total = { messages: 0, bytes: 0, overdueMs: 0 }
     for (const [range, tenants] of this.#observer.ranges) {
       if (!led.has(range)) continue
-      for (const update of tenants.values()) {
+      for (const [tenant, update] of tenants) {
         total.messages += update.messages
         total.bytes += update.bytes
+        if (this.#options.isHeld?.(tenant)) continue
         total.overdueMs = Math.max(total.overdueMs, nowMs - nextDueMs(update, civil))
       }
     }

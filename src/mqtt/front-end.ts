@@ -146,12 +146,19 @@ export class MqttServer implements MetricSource {
     })
     this.#services.exclusions.useListeners(this.#listeners)
     this.#listenerMetrics = new ListenerMetrics(this.#listeners)
-    this.#endWatch = this.#parts.settings.onChange((tenant, settings, before) => {
+    const unwatchSettings = this.#parts.settings.onChange((tenant, settings, before) => {
       this.#services.presenceClients.settingsChanged(tenant, settings, before)
       this.#changed.add(tenant)
       // This setting restricts what open connections may read, so it cannot wait for the next tick.
       if (settings.sparkplugAware) this.#services.defer(() => this.#renewSettings())
     })
+    const unwatchStates = this.#parts.barriers?.states.watch(() =>
+      this.#services.defer(() => this.#aclRevocation.check()),
+    )
+    this.#endWatch = () => {
+      unwatchSettings()
+      unwatchStates?.()
+    }
     this.#tick()
     return this.#listeners
   }

@@ -218,7 +218,10 @@ export class ClusterNode {
   /**
    * Gives access to the running RPC server, for its API tokens, audit log and certificates.
    */
-  get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'useStoredTokens' | 'useAudit' | 'refreshCertificates' | 'health'> {
+  get rpcAccess(): Pick<
+    NodeRpc,
+    'setTokens' | 'useStoredTokens' | 'useTenants' | 'useAudit' | 'refreshCertificates' | 'health'
+  > {
     return this.#rpc
   }
 

@@ -1,4 +1,5 @@
 import { COMMON_SECTION, TENANT_SECTION } from '../admin/tenants/records.ts'
+import { STATE_SECTION } from '../admin/tenants/state-records.ts'
 import { TRAFFIC_SECTION } from '../admin/traffic-rules/records.ts'
 import { FIRST_USER_MARKER } from '../auth/builtin/first-user.ts'
 import { BrokerError } from '../base/errors.ts'
@@ -22,6 +23,7 @@ const TABLES = ['users', 'roles', 'tokens', 'bans'] as const
 const SECTIONS: readonly StoredSection[] = [
   { name: CONNECTORS_SECTION, isConfigured: (value) => isDeclared(decodeRecord(value)) },
   { name: TENANT_SECTION },
+  { name: STATE_SECTION },
   { name: COMMON_SECTION },
   { name: TRAFFIC_SECTION },
 ]

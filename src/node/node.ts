@@ -182,6 +182,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   const bans = new BanList(ranges.records, civilClock(clock), cluster.overlay.keys)
   if (lossy || repair.record.phase === 'rebuilding') bans.assumeBans()
   const services = startNodeServices(core, clientsLog, bans)
+  cluster.rpcAccess.useTenants(services.parts.states)
   stops.push(() => services.stop(budget.msFor('services')))
   if (plugins.splitPoints !== null && context.worker === undefined) {
     const stopPolling = followSplitPoints(plugins.splitPoints, ranges, clock)
@@ -519,6 +520,7 @@ async function startHttp(
     certificatesInUse,
     filesMax: openFilesMax(),
     storedTokens: new Tokens(parts.ranges.records, civilClock(clock)),
+    tenants: parts.services.parts.states,
     clock: clock.system,
     scheduler: parts.services.parts.scheduler,
     log,

@@ -191,6 +191,8 @@ export interface RangeLayer extends MetricSource, ServiceRanges {
   isEvicted?(): boolean
   /** Whether this node's copy of the cluster metadata has all changes from before its start. Default true. */
   isCaughtUp?(): boolean
+  /** See `TenantCheck.catchUp`. By default, there is nothing to wait for. */
+  catchUp?(): Promise<void> | null
   metadata: MqttParts['metadata']
   close(): Promise<void>
   /** Stops serving the ranges that are already open, without further disk writes. Used when node startup fails. */
@@ -223,6 +225,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const readScheduler = new ReadScheduler({ clock, defer, delay })
   const readBudget = new ReadBudget(options.memory?.readBytesMax)
+  const states = followStates(ranges.meta, () => ranges.catchUp?.() ?? null)
   const inbox = createInbox({
     serve,
     clock,
@@ -248,7 +251,6 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   const retain = createRetain({ clock, others: { peers, watchAlive: others.watchAlive, isSkipped }, serve })
   const { settings, events, reservedTopics } = plugins
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
-  const states = followStates(ranges.meta)
   const barriers = new Barriers(states)
   followRestores(ranges.meta, barriers, options.awaitsRestore === true, clock)
   const context: ServiceContext = {

@@ -3,7 +3,7 @@ import { type Message, NO_BYTES } from '../base/message.ts'
 import { presenceStateOf } from '../base/presence.ts'
 import type { Router } from '../mqtt/index.ts'
 import { type Retain, RetainFull } from '../retain/index.ts'
-import type { SettingsSource } from '../tenant/index.ts'
+import type { SettingsSource, TenantStates } from '../tenant/index.ts'
 
 const NO_LIMITS = { topicsMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY }
 
@@ -11,6 +11,8 @@ export interface RetainStateParts {
   router: Pick<Router, 'retainer'>
   retain: Retain
   settings: SettingsSource
+  /** Nothing is stored for a tenant that is being deleted. */
+  states?: Pick<TenantStates, 'of'>
 }
 
 /**
@@ -18,10 +20,11 @@ export interface RetainStateParts {
  * state gets none. An existing state must not become wrong, so it is replaced, or deleted if the user name has grown.
  */
 export async function retainState(
-  { router, retain, settings }: RetainStateParts,
+  { router, retain, settings, states }: RetainStateParts,
   tenant: TenantId,
   message: Message,
 ): Promise<boolean> {
+  if (states?.of(tenant) === 'deleting') return true
   const { retainTopicsMax, retainBytesMax: bytesMax } = settings.of(tenant)
   // Like `retainEnabled: false`, a limit of 0 topics only turns off the tenant's own retained messages.
   const topicsMax = retainTopicsMax || NO_LIMITS.topicsMax

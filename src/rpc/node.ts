@@ -1,5 +1,5 @@
 import { performance } from 'node:perf_hooks'
-import type { ApiToken, StoredTokens } from '../base/api-access.ts'
+import type { ApiToken, StoredTokens, TenantCheck } from '../base/api-access.ts'
 import type { AuditSink } from '../base/audit.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
@@ -66,6 +66,8 @@ export interface Rpc {
    * Makes the gRPC services accept the API tokens that are stored in the cluster, in addition to the configured ones.
    */
   useStoredTokens(tokens: StoredTokens): void
+  /** Makes the gRPC services check the states of tenants. */
+  useTenants(tenants: TenantCheck): void
   /** Reports operators' calls to the audit log. */
   useAudit(audit: AuditSink): void
   /** Rejects new calls, and waits up to `msMax` for those in flight. */
@@ -151,6 +153,9 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     setTokens: (renewed) => callers.setTokens(renewed),
     useStoredTokens(stored) {
       callers.storedTokens = stored
+    },
+    useTenants(tenants) {
+      gateway.tenants = tenants
     },
     useAudit(audit) {
       gateway.audit = audit

@@ -1,3 +1,4 @@
+import type { ApiCaller, TenantCheck } from '../base/api-access.ts'
 import { TenantInactive } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 
@@ -7,9 +8,14 @@ export type TenantState = (typeof TENANT_STATES)[number]
 type Listener = (tenant: TenantId, state: TenantState) => void
 
 /** Which tenants are suspended or being deleted, according to this process's copy of the cluster metadata. */
-export class TenantStates {
+export class TenantStates implements TenantCheck {
+  readonly catchUp: TenantCheck['catchUp']
   readonly #inactive = new Map<string, Exclude<TenantState, 'active'>>()
   readonly #listeners = new Set<Listener>()
+
+  constructor(catchUp: TenantCheck['catchUp'] = () => null) {
+    this.catchUp = catchUp
+  }
 
   of(tenant: string): TenantState {
     return this.#inactive.get(tenant) ?? 'active'
@@ -32,7 +38,17 @@ export class TenantStates {
 
   /** Throws if the tenant is being deleted. Not even the operator may then store anything for it. */
   checkWritable(tenant: string): void {
-    if (this.of(tenant) === 'deleting') throw this.refusal(tenant)
+    const refusal = this.#writeRefusal(tenant)
+    if (refusal !== null) throw refusal
+  }
+
+  callRefusal({ tenant }: ApiCaller, changed: string | null): TenantInactive | null {
+    if (tenant !== null) return this.refusal(tenant)
+    return changed === null ? null : this.#writeRefusal(changed)
+  }
+
+  #writeRefusal(tenant: string): TenantInactive | null {
+    return this.of(tenant) === 'deleting' ? new TenantInactive(tenant, 'deleting', 'CONFLICT') : null
   }
 
   /** Reports each later change, once it is in effect. Returns a function that unsubscribes. */

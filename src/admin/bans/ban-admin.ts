@@ -3,6 +3,7 @@ import {
   BAN_LIMITS,
   type Ban,
   type BanKind,
+  type BanSetter,
   type BanTarget,
   banKey,
   banName,
@@ -14,7 +15,7 @@ import { isRevocation } from '../../auth/bans/revocation-records.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
-import { RECORD_LIMITS } from '../../kv/records/index.ts'
+import { RECORD_LIMITS, type RecordWrite } from '../../kv/records/index.ts'
 import { banWarnings, type NetworkWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 
 export type BanInfo = Ban & Warned
@@ -43,6 +44,8 @@ export interface BanTerms {
  * batch, even with the longest names.
  */
 const PRUNED_MAX = RECORD_LIMITS.batchMax / 2
+/** Maximum compare-and-set attempts when a ban is changed concurrently. */
+const TRIES_MAX = 20
 
 /**
  * Creates, lists and deletes bans. Expired bans are hidden, and are deleted the next time a ban is created for the same
@@ -53,8 +56,17 @@ export class BanAdmin {
   readonly #networkWarnings: NetworkWarnings
   readonly #bans: BanList
   readonly #clock: Clock
+  readonly #storesSetter: () => boolean
 
-  constructor(records: RecordStore, bans: BanList, clock: Clock, networkWarnings: NetworkWarnings = () => []) {
+  /** @param storesSetter whether every node protects the operator's bans */
+  constructor(
+    records: RecordStore,
+    bans: BanList,
+    clock: Clock,
+    networkWarnings: NetworkWarnings = () => [],
+    storesSetter = (): boolean => false,
+  ) {
+    this.#storesSetter = storesSetter
     this.#records = records
     this.#networkWarnings = networkWarnings
     this.#bans = bans
@@ -77,14 +89,23 @@ export class BanAdmin {
   }
 
   /** Creates a ban, or replaces the reason and expiry of an existing one. */
-  async set(target: BanTarget, { reason = '', seconds = null }: BanTerms): Promise<BanInfo> {
+  async set(
+    target: BanTarget,
+    { reason = '', seconds = null }: BanTerms,
+    by: BanSetter = 'operator',
+  ): Promise<BanInfo> {
     const createdMs = Math.floor(this.#clock.now())
-    const write = encodeBan({ ...target, reason, createdMs, expiresMs: seconds && createdMs + seconds * 1_000 })
-    const records = this.#records
-    await records.sync()
+    const setter = target.tenant !== null && this.#storesSetter() && { setBy: by }
+    const write = encodeBan({
+      ...target,
+      ...setter,
+      reason,
+      createdMs,
+      expiresMs: seconds && createdMs + seconds * 1_000,
+    })
+    await this.#records.sync()
     const expired = this.#bans.expired(write.tenant).filter(({ name }) => name !== write.name)
-    const options = { onConflict: 'skip', countMax: BAN_LIMITS.bansMax } as const
-    if ((await records.write([write, ...expired.slice(0, PRUNED_MAX)], options)).isOverLimit) {
+    if ((await this.#write(write, by, expired.slice(0, PRUNED_MAX))).isOverLimit) {
       const message = `Cannot add the ban: ${ownerOf(target)} already has ${BAN_LIMITS.bansMax} bans; delete some, or ban a range`
       throw new BrokerError('QUOTA_EXCEEDED', message)
     }
@@ -92,7 +113,7 @@ export class BanAdmin {
   }
 
   /** Deletes a ban and returns it. Throws NOT_FOUND if there is none. */
-  async remove(target: BanTarget): Promise<Ban> {
+  async remove(target: BanTarget, by: BanSetter = 'operator'): Promise<Ban> {
     const key = banKey(target)
     await this.#records.sync()
     const record = this.#records.get(key)
@@ -101,8 +122,30 @@ export class BanAdmin {
       const message = `Cannot delete the ban: ${ownerOf(target)} has no ban of ${target.kind} ${JSON.stringify(target.value)}`
       throw new BrokerError('NOT_FOUND', message)
     }
-    await this.#records.write([{ ...key, value: null }])
+    await this.#write({ ...key, value: null }, by)
     return ban
+  }
+
+  /** A tenant's write is a compare-and-set, so that it cannot undo a ban that the operator sets at the same time. */
+  async #write(
+    write: RecordWrite,
+    by: BanSetter,
+    pruned: readonly RecordWrite[] = [],
+  ): ReturnType<RecordStore['write']> {
+    const records = this.#records
+    const options = { onConflict: 'skip', ...(write.value !== null && { countMax: BAN_LIMITS.bansMax }) } as const
+    if (by === 'operator') return records.write([write, ...pruned], options)
+    const failure = `Cannot ${write.value === null ? 'delete' : 'replace'} the ban`
+    for (let tries = 0; tries < TRIES_MAX; tries++) {
+      const record = records.get(write)
+      const ban = record && decodeBan(record)
+      if (ban?.setBy === 'operator' && !isExpired(ban, this.#clock.now()))
+        throw new BrokerError('NOT_AUTHORIZED', `${failure}: the operator set it, so it needs a cluster-wide token`)
+      const result = await records.write([{ ...write, expected: record?.version ?? 0 }, ...pruned], options)
+      if (!result.conflicts.includes(0)) return result
+      await records.sync()
+    }
+    throw new BrokerError('CONFLICT', `${failure}: too many concurrent changes; try again`)
   }
 
   #infoOf(ban: Ban): BanInfo {

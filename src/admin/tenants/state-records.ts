@@ -40,13 +40,13 @@ export function decodeState(value: Uint8Array): StateRecord {
     state: state === 'deleting' ? state : 'suspended',
     reason: typeof reason === 'string' ? reason : '',
     by: typeof by === 'string' ? by : '',
-    sinceMs: typeof sinceMs === 'number' ? sinceMs : 0,
+    sinceMs: typeof sinceMs === 'number' && !Number.isNaN(new Date(sinceMs).getTime()) ? sinceMs : 0,
   }
 }
 
 /** Returns states that follow a process's copy of the cluster metadata. */
-export function followStates(meta: Pick<MetaObserver, 'watch'>): TenantStates {
-  const states = new TenantStates()
+export function followStates(meta: Pick<MetaObserver, 'watch'>, catchUp?: TenantStates['catchUp']): TenantStates {
+  const states = new TenantStates(catchUp)
   meta.watch((change) => {
     if (change.type === 'setting' && change.setting.section === STATE_SECTION)
       states.set(change.setting.name as TenantId, decodeState(change.setting.value).state)

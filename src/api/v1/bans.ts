@@ -1,8 +1,16 @@
 import type { BanAdmin } from '../../admin/bans/ban-admin.ts'
 import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
-import { BAN_KINDS, BAN_LIMITS, type BanKind, type BanTarget } from '../../auth/bans/records.ts'
+import {
+  BAN_KINDS,
+  BAN_LIMITS,
+  BAN_SETTERS,
+  type BanKind,
+  type BanSetter,
+  type BanTarget,
+} from '../../auth/bans/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
 import { route, type Scope } from '../define-route.ts'
+import type { ApiCaller } from '../routes.ts'
 import { choice, field, list, object, optional, orNull, refine } from '../schema.ts'
 import { NEXT } from './session-schemas.ts'
 import { PAGE, warned } from './user-schemas.ts'
@@ -22,6 +30,11 @@ const BAN = warned({
   reason: REASON,
   createdMs: field('integer', 'Time of creation, in milliseconds since 1970.'),
   expiresMs: orNull('integer', 'Time of expiry, in milliseconds since 1970, or null if the ban does not expire.'),
+  ...optional({
+    setBy: choice(BAN_SETTERS, {
+      description: "Who set a tenant's ban, if known. A tenant's token cannot change the operator's.",
+    }),
+  }),
 })
 const BANS = object({
   bans: list(BAN),
@@ -56,18 +69,22 @@ export function banRoutes(admin: BanAdmin) {
         params,
         body: TERMS,
         result: BAN,
-        handle: (request) => admin.set(targetOf(request.params), request.body),
+        handle: (request) => admin.set(targetOf(request.params), request.body, setterOf(request.caller)),
       }),
       route(`DELETE ${prefix}/bans/{kind}/{value}`, {
         tag: 'bans',
         summary: `Delete a ban that applies ${scope}.`,
         params,
         result: BAN,
-        handle: (request) => admin.remove(targetOf(request.params)),
+        handle: (request) => admin.remove(targetOf(request.params), setterOf(request.caller)),
       }),
     ]
   }
   return [...routesUnder('', 'in all tenants'), ...routesUnder('/tenants/{tenant}', 'in one tenant')]
+}
+
+function setterOf({ tenant }: ApiCaller): BanSetter {
+  return tenant === null ? 'operator' : 'tenant'
 }
 
 function targetOf({ tenant, kind, value }: { tenant: string | undefined; kind: string; value: string }): BanTarget {

@@ -10,6 +10,9 @@ import { validateTenant } from '../identity.ts'
 export const BAN_KINDS = ['client', 'user', 'address', 'certificate'] as const
 export type BanKind = (typeof BAN_KINDS)[number]
 
+export const BAN_SETTERS = ['operator', 'tenant'] as const
+export type BanSetter = (typeof BAN_SETTERS)[number]
+
 export const BAN_LIMITS = {
   /** Maximum bans of one tenant, and maximum cluster-wide bans. */
   bansMax: 10_000,
@@ -35,6 +38,8 @@ export interface Ban extends BanTarget {
   createdMs: number
   /** When the ban expires, as Unix time in ms. Null if it never does. */
   expiresMs: number | null
+  /** Whose token set a tenant's ban. Absent if it was set before the feature gate `tenant-lifecycle` opened. */
+  setBy?: BanSetter
 }
 
 type RecordPut = RecordWrite & { value: Uint8Array }
@@ -59,7 +64,7 @@ export function canonicalFingerprint(fingerprint: string): string {
 
 /** Validates a ban and returns the storage write that saves it. Throws INVALID_ARGUMENT if the ban is invalid. */
 export function encodeBan(ban: Ban): RecordPut {
-  const { reason, createdMs, expiresMs } = ban
+  const { reason, createdMs, expiresMs, setBy } = ban
   const key = banKey(ban)
   if (typeof reason !== 'string' || [...reason].length > BAN_LIMITS.reasonCharsMax) {
     throw invalid(`the reason must be text of at most ${BAN_LIMITS.reasonCharsMax} characters`)
@@ -67,7 +72,8 @@ export function encodeBan(ban: Ban): RecordPut {
   if (!isTime(createdMs) || (expiresMs !== null && !isTime(expiresMs))) {
     throw invalid('a time must be a whole number of ms since 1970')
   }
-  return { ...key, value: Buffer.from(JSON.stringify({ reason, createdMs, expiresMs })) }
+  if (setBy !== undefined && !BAN_SETTERS.includes(setBy)) throw invalid('"setBy" must be operator or tenant')
+  return { ...key, value: Buffer.from(JSON.stringify({ reason, createdMs, expiresMs, setBy })) }
 }
 
 /** Parses a stored ban. Its fields are not validated: {@link checkBanRecord} does that. */
@@ -75,8 +81,8 @@ export function decodeBan({ tenant, name, value }: Pick<StoredRecord, 'tenant' |
   const colon = name.indexOf(':')
   const target = { tenant: tenant || null, kind: name.slice(0, colon) as BanKind, value: name.slice(colon + 1) }
   try {
-    const { reason, createdMs, expiresMs } = JSON.parse(Buffer.from(value).toString()) as Ban
-    return { ...target, reason, createdMs, expiresMs }
+    const { reason, createdMs, expiresMs, setBy } = JSON.parse(Buffer.from(value).toString()) as Ban
+    return { ...target, reason, createdMs, expiresMs, ...(setBy && { setBy }) }
   } catch (cause) {
     const message = `Cannot read the ban ${JSON.stringify(name)}: it is not a JSON object`
     throw new BrokerError('STORAGE_FAILED', message, { cause })

@@ -4,6 +4,7 @@ import { EXACT } from '../typed-names.ts'
 import { explain } from './explain.ts'
 import { endSession, expireSessions, listSessions, showSession } from './sessions.ts'
 import { addSubscription, listSubscriptions, removeSubscription } from './subscriptions.ts'
+import { addTenantStates } from './tenant-states.ts'
 import { tenants } from './tenants.ts'
 import { top } from './top.ts'
 import { endTrace, listTraces, readTrace, trace } from './traces.ts'
@@ -75,14 +76,15 @@ function addKick(program: Command, finish: Finish): void {
 }
 
 function addTenants(program: Command, finish: Finish): void {
-  withNode(program.command('tenants'))
-    .description('List tenants that have clients, persistent sessions, retained messages or custom settings.')
+  const command = withNode(program.command('tenants'))
+    .description('List, suspend, resume or delete tenants.')
     .option('--after <tenant>', 'start after this tenant, for paging')
     .option('--limit <n>', 'maximum number of tenants, up to 1000', integerFrom(1), 100)
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText('after', examples('flockmq tenants', 'flockmq tenants --limit 1000 --json'))
     .action(async (flags) => finish(await tenants(flags)))
+  addTenantStates(command, finish)
 }
 
 function addSubscriptions(program: Command, finish: Finish): void {

@@ -18,11 +18,12 @@ export async function tenants(flags: WatchFlags & { after?: string; limit: numbe
 }
 
 export function formatTenants({ tenants: found, next, silent }: TenantList): string {
-  const rows = found.map(({ tenant, connections, sessions, retained, configured }) => {
-    return [tenant, ...[connections, sessions, retained].map(String), configured ? 'own' : '-']
+  // An older node reports no state.
+  const rows = found.map(({ tenant, connections, sessions, retained, configured, state = 'active' }) => {
+    return [tenant, ...[connections, sessions, retained].map(String), configured ? 'own' : '-', state]
   })
   const counts = ['CONNECTIONS', 'STORED SESSIONS', 'RETAINED']
-  const table = formatTable([['TENANT', ...counts, 'SETTINGS'], ...rows], new Set(counts))
+  const table = formatTable([['TENANT', ...counts, 'SETTINGS', 'STATE'], ...rows], new Set(counts))
   const more = next === null ? '' : formatLine(`More tenants exist: use --after ${next} or raise --limit`)
   return `${rows.length === 0 ? 'There are no tenants.\n' : table}${more}${formatUnreachableNodes(silent)}`
 }

@@ -28,6 +28,8 @@ class Ranking {
  * Followers keep it too, so rates survive a change of leader. Splits and merges do not change it.
  */
 export class BacklogIndex {
+  /** The queues of a suspended tenant are expected to stall, so they have no metrics and are no problem of the cluster. */
+  isActive: (tenant: string) => boolean = () => true
   readonly #rankings = { session: new Map<string, Ranking>(), group: new Map<string, Ranking>() }
   /** The time of the latest applied entry. */
   #nowMs = 0

@@ -18,10 +18,16 @@ const NAME_CHARACTERS_MAX = 256
 export class EndedGroups implements MetricSource {
   readonly #clock: Pick<Clock, 'monotonic'>
   readonly #log: Pick<Logger, 'warn'>
+  readonly #isActive: (tenant: string) => boolean
   readonly #groups = new Map<string, { tenant: string; queue: string; messages: number; untilMs: number }>()
   #logged = { lines: 0, untilMs: Number.NEGATIVE_INFINITY }
 
-  constructor(clock: Pick<Clock, 'monotonic'>, log: Pick<Logger, 'warn'>) {
+  constructor(
+    clock: Pick<Clock, 'monotonic'>,
+    log: Pick<Logger, 'warn'>,
+    isActive: (tenant: string) => boolean = () => true,
+  ) {
+    this.#isActive = isActive
     this.#clock = clock
     this.#log = log
   }
@@ -46,7 +52,7 @@ export class EndedGroups implements MetricSource {
   collect(sink: MetricSink): void {
     const help = 'Messages lost when the last member left an undeclared group. The series lasts 15 minutes'
     for (const { tenant, queue, messages, untilMs } of this.#groups.values()) {
-      if (this.#clock.monotonic() < untilMs)
+      if (this.#clock.monotonic() < untilMs && this.#isActive(tenant))
         sink.gauge('flockmq_queue_abandoned_messages', help, messages, { tenant, queue })
     }
   }

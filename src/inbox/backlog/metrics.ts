@@ -51,6 +51,7 @@ export class QueueMetrics {
       const all = this.#led()
         .flatMap(({ bounds }) => this.#index.within(bounds, kind))
         .filter(({ name, state }) => scoreOf(state) >= scoreMin && (kind === 'session' || partitionIn(name) === 0))
+        .filter(({ name }) => this.#index.isActive(tenantOf(name)))
       const named = all.filter(({ name }) => name.length <= NAME_BYTES_MAX)
       const nowMs = this.#clock.now()
       const suspects = suspectsAmong(named, nowMs).slice(0, SUSPECTS_MAX)

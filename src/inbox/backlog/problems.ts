@@ -62,7 +62,9 @@ export function readProblems(
   reader: Reader,
   { boundary, nowMs }: QueryContext,
 ): ProblemsResult {
-  const indexed = QUEUE_KINDS.flatMap((kind) => index.within(boundary, kind, tenant ?? undefined))
+  const indexed = QUEUE_KINDS.flatMap((kind) => index.within(boundary, kind, tenant ?? undefined)).filter(
+    ({ name }) => tenant !== null || index.isActive(tenantOf(name)),
+  )
   for (const queue of indexed) {
     if (kindOf(queue.name) === 'group') queue.qos0AtMs ??= qos0AtMsOf(readGroup(reader, keyOf(queue.name)))
   }

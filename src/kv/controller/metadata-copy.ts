@@ -56,7 +56,7 @@ export class MetadataCopy {
   }
 
   /** Resolves when the metadata has arrived, or after `msMax`. */
-  async wait(msMax: number): Promise<void> {
+  async wait(msMax = EXPECTED_MS): Promise<void> {
     if (!this.#missing) return
     let end = (): void => {}
     await within(this.#clock, msMax, new Promise<void>((resolve) => this.#waiting.add((end = resolve))))

@@ -17,6 +17,11 @@ const BANNED: Readonly<Record<BanKind, Refusal>> = {
   address: { reasonCode: REASON.BANNED, reason: 'The address is banned' },
   certificate: { reasonCode: REASON.BANNED, reason: 'The client certificate is banned' },
 }
+/** With the reason code of a ban, a refusal does not count as a failed login. */
+const INACTIVE = {
+  suspended: { reasonCode: REASON.BANNED, reason: 'The tenant is suspended' },
+  deleting: { reasonCode: REASON.BANNED, reason: 'The tenant is being deleted' },
+} as const satisfies Record<string, Refusal>
 const OTHER_NETWORK: Refusal = {
   reasonCode: REASON.NOT_AUTHORIZED,
   reason: 'The user may not connect from this network',
@@ -24,6 +29,11 @@ const OTHER_NETWORK: Refusal = {
 const NOT_LOADED: Refusal = {
   reasonCode: REASON.SERVER_UNAVAILABLE,
   reason: 'This node has not loaded the ban list of the cluster yet',
+}
+
+/** Whether a client was refused for the state of its tenant. */
+export function isForTenantState({ reason }: Pick<Refusal, 'reason'>): boolean {
+  return reason === INACTIVE.suspended.reason || reason === INACTIVE.deleting.reason
 }
 
 /** This node's copy of the cluster metadata, which a new node lacks at first. */
@@ -47,7 +57,7 @@ interface Connecting {
 
 /**
  * Decides whether a client is refused because it is banned, because its listener no longer trusts its certificate, or
- * because it is outside its user's networks. This overrides the auth plugin.
+ * because it is outside its user's networks, or for the state of its tenant. This overrides the auth plugin.
  */
 export class Exclusions {
   readonly #bans: BanList | null
@@ -71,7 +81,7 @@ export class Exclusions {
   }
 
   /**
-   * A number that changes when the bans or barriers change, the metadata arrives or a listener's CAs or CRLs change. Open connections must
+   * A number that changes when the bans, barriers or tenants' states change, the metadata arrives or a listener's CAs or CRLs change. Open connections must
    * then be checked again.
    */
   get generation(): number {
@@ -130,10 +140,16 @@ export class Exclusions {
   }
 
   /**
-   * Returns why the client is shut out, or null if no known ban, revocation, CRL or limit on networks applies.
+   * Returns why the client is shut out, or null if it is not.
    * @param identity null before authentication, when the tenant and the user are unknown
    */
-  check({ clientId, socket }: Connecting, identity: Identity | null): Refusal | null {
+  check(client: Connecting, identity: Identity | null): Refusal | null {
+    const state = (identity && this.#barriers?.states.of(identity.tenant)) ?? 'active'
+    return state === 'active' ? this.checkClient(client, identity) : INACTIVE[state]
+  }
+
+  /** Like {@link check}, but ignores the tenant's state. It checks bans, revocations, CRLs and limits on networks. */
+  checkClient({ clientId, socket }: Connecting, identity: Identity | null): Refusal | null {
     if (this.#barriers?.ofClient(null)?.kind === 'cluster') return this.barred(null)
     const { certificate, remoteAddress: address } = socket
     const distrust = certificate && this.#distrust(socket.listener, certificate, identity?.tenant ?? null)

@@ -36,6 +36,7 @@ import { SubscriptionHandler, type SubscriptionServices } from '../subscriptions
 import { Arrival, type ArrivalServices, type Arriving } from './arrival.ts'
 import { type AttachingClient, type AttachServices, attach, needsPresence } from './attach.ts'
 import { applyCertificate, toAuthRequest } from './auth-request.ts'
+import { isForTenantState } from './exclusions.ts'
 import { offlineReason } from './offline-reason.ts'
 import type { QueueLimitUpdates } from './queue-limit-updates.ts'
 
@@ -661,7 +662,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       admission.lanes.failed(this.socket.remoteAddress)
     }
     clientEvents.refused(this, refusal)
-    counters.refused(refusal.reasonCode)
+    if (isForTenantState(refusal)) counters.refusedSuspended++
+    else counters.refused(refusal.reasonCode)
   }
 
   #reportClose(effect: Close): void {
@@ -737,7 +739,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   /** Checks the will again, because permissions, bans and CRLs may have changed since CONNECT. Reports an ACL denial. */
   #isWillDenied(): boolean {
-    if (this.#willDelaySeconds !== null && this.#services.exclusions.check(this, this.#session.identity)) return true
+    if (this.#willDelaySeconds !== null && this.#services.exclusions.checkClient(this, this.#session.identity))
+      return true
     if (this.#will === null) return false
     const { permissions } = this.#session.identity!
     const { topic, qos, retain } = this.#will

@@ -18,6 +18,8 @@ export class Counters implements MetricSource {
   turnDeferrals = 0
   subscriptions: () => number = () => 0
   readonly #traffic: TenantTraffic
+  /** Counted apart from the other refusals, so that the devices of a suspended tenant raise no alert. */
+  refusedSuspended = 0
   /** The numbers of refused and of ended connections, keyed by the reason names that events use. */
   readonly #refused = new Map<string, number>(REFUSAL_REASONS.map((reason) => [reason, 0]))
   readonly #disconnected = new Map<string, number>(DISCONNECT_REASONS.map((reason) => [reason, 0]))
@@ -44,6 +46,8 @@ export class Counters implements MetricSource {
     for (const [reason, value] of this.#refused) {
       sink.counter('flockmq_mqtt_connections_refused_total', 'CONNECTs that were refused or failed', value, { reason })
     }
+    const suspendedHelp = 'CONNECTs that were refused because their tenant is suspended or being deleted'
+    sink.counter('flockmq_mqtt_connections_suspended_total', suspendedHelp, this.refusedSuspended)
     for (const [reason, value] of this.#disconnected) {
       sink.counter('flockmq_mqtt_disconnects_total', 'Client disconnects after an accepted CONNECT', value, { reason })
     }

@@ -16,13 +16,15 @@ export interface Origin {
   rates: 'pause' | 'refuse' | 'wait' | 'exempt'
   /** True if a full receiver may refuse the message. Otherwise only that receiver misses it. */
   isRefusable: boolean
+  /** True if its messages are routed while the tenant is suspended, because a refusal would lose them. */
+  passesSuspension: boolean
   /** What the acknowledgement waits for: what the tenant's `durability` says, or always the commit of every write. */
   durability: 'tenant' | 'commit'
 }
 
-const CALLER = { authorizer: 'caller', isRefusable: true, durability: 'commit' } as const
+const CALLER = { authorizer: 'caller', isRefusable: true, passesSuspension: false, durability: 'commit' } as const
 /** A message that was accepted earlier has no publisher left to receive a refusal. */
-const ACCEPTED = { isRefusable: false, durability: 'commit', prefixes: 'ignore' } as const
+const ACCEPTED = { isRefusable: false, passesSuspension: true, durability: 'commit', prefixes: 'ignore' } as const
 
 /** Every origin of a message. */
 export const ORIGINS = {
@@ -33,6 +35,7 @@ export const ORIGINS = {
     prefixes: 'apply',
     rates: 'pause',
     isRefusable: true,
+    passesSuspension: false,
     durability: 'tenant',
   },
   /** A POST to a listener of type `http` or `https`. Waiting for the commit bounds a connection to one pending message. */
@@ -42,12 +45,13 @@ export const ORIGINS = {
     prefixes: 'apply',
     rates: 'refuse',
     isRefusable: true,
+    passesSuspension: false,
     durability: 'commit',
   },
   /** The HTTP API, gRPC and the library. */
   api: { ...CALLER, isBroker: false, prefixes: 'apply', rates: 'refuse' },
   /** A delayed message does not record its connector, and could loop back to it. Storing prefixes are therefore refused. */
-  connector: { ...CALLER, isBroker: false, prefixes: 'refuse', rates: 'refuse' },
+  connector: { ...CALLER, isBroker: false, prefixes: 'refuse', rates: 'refuse', passesSuspension: true },
   /** A plugin's broker access, which also publishes the events of the topic sink. */
   plugin: { ...CALLER, isBroker: true, prefixes: 'apply', rates: 'exempt' },
   sys: { ...CALLER, isBroker: true, prefixes: 'ignore', rates: 'exempt' },

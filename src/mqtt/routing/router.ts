@@ -309,6 +309,8 @@ export class Router {
     const active = prefix?.isOn(tenant) ? prefix : null
     if (active?.kind === 'reserved' && !mayUse(name, active))
       return this.#refuseReserved(origin, active, tenant, input, done)
+    if (!this.topics.states.isActive(tenant) && this.#stopsInactive(origin, tenant, active?.kind === 'reserved', done))
+      return
     if (active?.kind === 'storing' && origin.prefixes !== 'ignore')
       return this.#store(name, active, tenant, messageOf(input), context, done)
 
@@ -330,6 +332,17 @@ export class Router {
     completion.close()
   }
 
+  /** Ends the publish of a tenant that is not active, and returns true, unless the message must still be routed. */
+  #stopsInactive(origin: Origin, tenant: TenantId, isReserved: boolean, done: Published): boolean {
+    const refusal = this.topics.states.refusal(tenant)!
+    if (refusal.state === 'suspended' && origin.passesSuspension) return false
+    // The broker's own messages are dropped, because it would retry or log a failure.
+    if (!origin.isRefusable || (origin.isBroker && isReserved)) done(null, 0)
+    // A client is about to be disconnected. After a temporary error it keeps its message.
+    else done(origin === ORIGINS.client ? new MessageBarred(refusal.message) : refusal, 0)
+    return true
+  }
+
   /** Returns the error for a message if a barrier covers `topic`, which is its own or that of a rule's result. */
   barred(origin: Origin, tenant: TenantId, input: Message | Publication, topic: string): MessageBarred | null {
     const barrier = this.topics.barrierOf(tenant, topic)
@@ -345,6 +358,7 @@ export class Router {
    * caller then continues with {@link shortcut} or {@link passMoved}. Returns null if the packet needs {@link pass}.
    */
   move(slot: TopicSlot, packet: Publication): TopicEntry | null {
+    if (!this.topics.states.isActive(slot.tenant)) return null
     return slot.prefix === null && this.#rules.move(slot, packet) ? this.topics.match(slot.tenant, packet.topic) : null
   }
 
@@ -376,6 +390,7 @@ export class Router {
       await this.#parts.metadata?.arrival()
       await new Promise<void>((resolve) => this.#inTurn(tenant, message, resolve))
     }
+    this.topics.states.checkWritable(tenant)
     const refusal = this.#refuseIfEvicted(ORIGINS.api, tenant, message, true)
     if (refusal !== null) throw refusal
     const barrier = this.topics.barrierOf(tenant, message.topic)

@@ -74,9 +74,16 @@ export class Topics {
       slot.move = undefined
       const { tenant, prefix, entry } = slot
       slot.isPlain =
-        !prefix?.isOn(tenant) && !this.hasRules(tenant, entry.topic) && this.barrierOf(tenant, entry.topic) === null
+        this.states.isActive(tenant) &&
+        !prefix?.isOn(tenant) &&
+        !this.hasRules(tenant, entry.topic) &&
+        this.barrierOf(tenant, entry.topic) === null
     }
     return slot.isPlain
+  }
+
+  get states(): Barriers['states'] {
+    return this.#barriers.states
   }
 
   barrierOf(tenant: TenantId, topic: string): Barrier | null {

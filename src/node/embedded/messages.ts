@@ -72,6 +72,19 @@ export class EmbeddedMessages {
     this.#path = path
     this.#log = log
     this.#publisher = new ApiPublisher({ ...path, packetBytesMax })
+    this.#followDeletions(path)
+  }
+
+  /** Ends the subscriptions of a tenant that is deleted, so that they receive nothing of a later one with its name. */
+  #followDeletions({ router, table }: MessagePath): void {
+    router.topics.states.watch((changed, state) => {
+      if (state !== 'deleting') return
+      for (const [subscriber, { tenant, filter }] of this.#subscriptions) {
+        if (tenant !== changed) continue
+        table.unsubscribe(tenant, filter, subscriber)
+        this.#subscriptions.delete(subscriber)
+      }
+    })
   }
 
   /** Continues on a node that has restarted for a repair. Pending calls fail, and subscriptions are made again. */
@@ -80,6 +93,7 @@ export class EmbeddedMessages {
     this.#pending.clear()
     this.#path = path
     this.#publisher = new ApiPublisher({ ...path, packetBytesMax: this.#packetBytesMax })
+    this.#followDeletions(path)
     for (const subscriber of this.#subscriptions.keys()) this.#resubscribe(path, subscriber)
   }
 
@@ -131,7 +145,9 @@ export class EmbeddedMessages {
     if (typeof handler !== 'function') throw invalid('subscribe', 'the handler must be a function')
     checkOptions('subscribe', options, SUBSCRIBE_RULES)
     const tenant = (options.tenant ?? DEFAULT_TENANT) as TenantId
-    const { table } = this.#path
+    const { table, router } = this.#path
+    const refusal = router.topics.states.refusal(tenant)
+    if (refusal !== null) throw refusal
 
     let isActive = true
     // Run the application's handler in a microtask, so that it can neither re-enter the message router nor throw an
@@ -144,6 +160,7 @@ export class EmbeddedMessages {
     // after it.
     let liveTimestamps: Map<string, number> | null = new Map()
     const subscriber = new InternalSubscriber((message) => {
+      if (!this.#path.router.topics.states.isActive(tenant)) return
       if (liveTimestamps !== null && liveTimestamps.size < LIVE_TOPICS_MAX) {
         liveTimestamps.set(message.topic, message.timestamp)
       }

@@ -1,4 +1,5 @@
 import { COMMON_SECTION, TENANT_SECTION } from '../../admin/tenants/records.ts'
+import { STATE_SECTION } from '../../admin/tenants/state-records.ts'
 import { banEveryone, denyLostPermissions } from '../../auth/mend.ts'
 import { mendConnectors } from '../../connectors/manager/mend.ts'
 import type { Damage } from '../../kv/engine/damage.ts'
@@ -75,6 +76,7 @@ export function nameRecord(family: Family, key: Uint8Array): string {
 export const RESTRICTING_SECTIONS = [
   TENANT_SECTION,
   COMMON_SECTION,
+  STATE_SECTION,
   ...SECTIONS.flatMap(({ name, restricts }) => (restricts ? name : [])),
 ]
 const LOST_RESTRICTIONS = 'Settings or rules were lost to disk damage: set them again, then delete this ban'

@@ -1,5 +1,6 @@
 import { BanAdmin } from '../../admin/bans/ban-admin.ts'
 import { RevocationAdmin } from '../../admin/bans/revocation-admin.ts'
+import { LIFECYCLE_GATE } from '../../admin/tenants/state-records.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { banRoutes } from '../../api/v1/bans.ts'
 import { revocationRoutes } from '../../api/v1/revocations.ts'
@@ -35,8 +36,9 @@ export function wireBans(parts: NodeParts, bans: BanList, listening: readonly Li
       ),
     proxied: () => [...new Set(keys.entries(PROXIED_PREFIX).map(({ key }) => key.slice(PROXIED_PREFIX.length)))].sort(),
   })
+  const storesSetter = () => meta.state.isOpen(LIFECYCLE_GATE)
   return [
-    ...banRoutes(new BanAdmin(records, bans, clock, (networks) => hidden.warnings(networks))),
+    ...banRoutes(new BanAdmin(records, bans, clock, (networks) => hidden.warnings(networks), storesSetter)),
     ...revocationRoutes(revocations, listeners),
   ]
 }

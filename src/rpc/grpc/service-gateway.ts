@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import type { Http2Server, Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import type { Server, ServerUnaryCall, ServerWritableStream, sendUnaryData } from '@grpc/grpc-js'
-import { type ApiCaller, checkRole } from '../../base/api-access.ts'
+import { type ApiCaller, checkRole, type TenantCheck } from '../../base/api-access.ts'
 import type { AuditSink } from '../../base/audit.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
@@ -54,6 +54,7 @@ type IncomingCall = ServerUnaryCall<Buffer, Buffer> | ServerWritableStream<Buffe
  */
 export class ServiceGateway implements StreamRouter {
   audit: AuditSink = () => {}
+  tenants: TenantCheck | null = null
   readonly #options: GatewayOptions
   /** Created by the first call, so that a node without peers does not load grpc-js. */
   #grpc: { server: Server; http2: Http2Server } | null = null
@@ -239,6 +240,11 @@ export class ServiceGateway implements StreamRouter {
     const aborter = new AbortController()
     const { signal } = aborter
     this.#streams.add(aborter)
+    const caller = callerOf(call)
+    const unwatch = this.tenants?.watch(() => {
+      const refusal = caller && this.tenants!.callRefusal(caller, null)
+      if (refusal) aborter.abort(refusal)
+    })
     try {
       const { invocation, encode } = await this.#prepare(method, handler, call, aborter)
       this.#checkTenant(invocation)
@@ -248,6 +254,7 @@ export class ServiceGateway implements StreamRouter {
         if (!call.write(encode(response))) await once(call, 'drain', { signal }).catch(() => {})
       }
     } finally {
+      unwatch?.()
       this.#streams.delete(aborter)
     }
   }
@@ -258,6 +265,7 @@ export class ServiceGateway implements StreamRouter {
     const codec = (await import('./message-codec.ts')).codecOf(method)
     const request = codec.decodeRequest(call.request)
     const caller = callerOf(call)
+    if (caller !== null && method.tenantField !== undefined) await this.tenants?.catchUp()
     const authorization = call.metadata.get('authorization')[0]?.toString()
     if (caller !== null && !this.#options.callers.stillIdentifies(authorization, caller)) {
       throw new BrokerError('NOT_AUTHORIZED', 'Invalid token: it was deleted, changed or expired during the call')
@@ -273,6 +281,8 @@ export class ServiceGateway implements StreamRouter {
     const tenant = (request as Record<string, string | null>)[method.tenantField]!
     checkTenant(caller, method.tenantField, tenant)
     if (tenant !== null) this.#options.validateTenant?.(tenant)
+    const refusal = this.tenants?.callRefusal(caller, isAudited(method) ? tenant : null)
+    if (refusal) throw refusal
   }
 }
 

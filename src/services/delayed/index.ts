@@ -22,6 +22,7 @@ export const delayedService = {
       ...context,
       space: ranges.keySpace('delayed'),
       led: () => ledIds('delayed'),
+      isHeld: (tenant) => !context.states.isActive(tenant),
       isOpen: (gate) => ranges.isOpen(gate),
     })
     const delayed = service.client

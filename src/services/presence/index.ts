@@ -10,7 +10,7 @@ import { presenceRoutes } from './routes.ts'
 /** Presence has no key space. `inbox` records each change with its session, and `retain` keeps the published states. */
 export const presenceService = {
   backup: PRESENCE_BACKUP,
-  open({ ranges, inbox, retain, settings, clock, log }) {
+  open({ ranges, inbox, retain, settings, states, clock, log }) {
     const isOpen = (gate: Gate) => ranges.isOpen(gate)
     const admin = new PresenceAdmin({ retain, settings, isOpen, clock })
     let publisher: Presence | undefined
@@ -26,7 +26,7 @@ export const presenceService = {
         },
       ],
       start: (router) => {
-        publisher = new Presence({ router, retain, settings, clock, log })
+        publisher = new Presence({ router, retain, settings, states, clock, log })
         inbox.announcePresenceTo(publisher)
         const led = () => ranges.led('retain')
         // Every node that has this gate also encodes control characters in topics.
