@@ -40,6 +40,8 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation'>, Met
   readonly verifiesUsers?: boolean
   /** Absent if no client has limits of its own. */
   readonly offlineLimits?: OfflineLimits
+  /** Returns a test for whether a tenant's access rules may have changed since this call. */
+  trackChanges?(): (tenant: string) => boolean
   authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult>
   /** Reads credentials without verifying them. Returns null if the provider cannot. */
   claimedLogin?(request: AuthRequest): ClaimedLogin | null
@@ -54,6 +56,8 @@ interface BuiltInAuth extends Pick<ClientAuth, 'claimedLogin'> {
   /** False if the provider's options rule out {@link Identity.ownsClientId}. */
   readonly bindsClientIds?: boolean
   readonly directory?: UserDirectory
+  /** Whether a tenant's access rules have changed since a generation. Without it, every change affects all tenants. */
+  hasChanged?(tenant: string, generation: number): boolean
   authenticate(request: AuthRequest, owner: string, wait?: LoginWait): AuthResult | Promise<AuthResult>
 }
 
@@ -98,6 +102,12 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
 
   get generation(): number {
     return this.#plugin.generation
+  }
+
+  trackChanges(): (tenant: string) => boolean {
+    const { generation } = this
+    const builtIn = this.#trusted ? (this.#plugin as BuiltInAuth) : null
+    return (tenant) => builtIn?.hasChanged?.(tenant, generation) ?? generation !== this.generation
   }
 
   authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult> {

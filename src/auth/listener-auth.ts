@@ -58,6 +58,11 @@ export class ListenerAuth implements ClientAuth {
     return sum
   }
 
+  trackChanges(): (tenant: string) => boolean {
+    const tests = this.providers.map((provider) => provider.trackChanges())
+    return (tenant) => tests.some((hasChanged) => hasChanged(tenant))
+  }
+
   /**
    * Names the listener if it has its own provider. The role of a client without a stored user follows after U+0000. To
    * an earlier release that is an unknown listener, so it keeps the decision made at CONNECT.

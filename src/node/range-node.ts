@@ -50,6 +50,7 @@ import type { Peers } from '../rpc/index.ts'
 import { damageReportOf } from './repair/plan.ts'
 import { ClusterSettings } from './settings/cluster-settings.ts'
 import type { SettingsReport } from './settings/report.ts'
+import { StoredTenantIndex } from './settings/stored-index.ts'
 import { TimelineKeeper } from './timeline-keeper.ts'
 
 /** The part of `ClusterNode` that the range layer uses. */
@@ -111,6 +112,7 @@ export class RangeNode implements MetricSource {
   readonly clusterSettings: ClusterSettings
   readonly splitPoints: SplitPoints
   readonly meta = new MetaObserver()
+  readonly storedTenants = new StoredTenantIndex(this.meta)
   readonly metaRanges: MetaRanges
   /** The users, roles, API tokens, bans and audit entries of the cluster. */
   readonly records: RecordStore

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../base/errors.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
+import { firstKeys, SortedMap } from '../base/sorted-map.ts'
 import { GROUP_FALLBACKS, withGroupFallbacks } from './group-limits.ts'
 import type { SettingsPlugin } from './plugins.ts'
 import type { PrefixSetting } from './prefixes.ts'
@@ -53,7 +54,9 @@ export type SettingLayers = { readonly [Source in SettingSource]?: Partial<Tenan
 /** Called when the settings of a tenant change. */
 export type SettingsListener = (tenant: TenantId, settings: TenantSettings, before: TenantSettings) => void
 
-const TENANTS_MAX = 100_000
+/** This exceeds the number of tenants that can have stored settings. */
+const TENANTS_MAX = 250_000
+const INHERITED_BY_GROUPS = Object.values(GROUP_FALLBACKS)
 const OVERRIDING = SETTING_SOURCES.filter((source) => source !== 'default')
 
 /**
@@ -72,12 +75,12 @@ export class SettingsSource {
   readonly #incomplete = new Set<TenantId>()
   readonly #listeners = new Set<SettingsListener>()
   #defaults = defaultSettings()
-  #configured: ConfiguredSettings
+  #configured: SortedMap<string, Partial<TenantSettings>>
   #peers: readonly PeerSettings[] = []
   /** Once this has the entry `default`, it replaces the stored settings of `#configured`, and all of `#peers`. */
-  readonly #stored = new Map<string, StoredOverrides>()
+  readonly #stored = new SortedMap<string, StoredOverrides>()
   /** Overrides set at run time through the API or CLI, by tenant and for all tenants. */
-  readonly #set = new Map<TenantId, Partial<TenantSettings>>()
+  readonly #set = new SortedMap<TenantId, Partial<TenantSettings>>()
   #setForAll: Partial<TenantSettings> = {}
   /** The settings that count as false whatever their sources say, because their prefix is still an ordinary one. */
   #suspended: Partial<TenantSettings> = {}
@@ -94,7 +97,7 @@ export class SettingsSource {
   constructor(options: SettingsSourceOptions) {
     this.#options = options
     this.#tenantsMax = options.tenantsMax ?? TENANTS_MAX
-    this.#configured = options.configured
+    this.#configured = sorted(options.configured)
     this.#base = this.#common()
   }
 
@@ -120,7 +123,7 @@ export class SettingsSource {
 
   /** Replaces the tenant setting overrides that come from the configuration. */
   configure(configured: ConfiguredSettings): void {
-    this.#configured = configured
+    this.#configured = sorted(configured)
     this.#rebuildBase()
   }
 
@@ -238,12 +241,10 @@ export class SettingsSource {
     }
   }
 
-  /** Returns the tenants whose settings are overridden in the configuration or through the API. */
-  named(): Set<string> {
-    const configured = [...Object.keys(this.#configured), ...this.#stored.keys()].filter(
-      (tenant) => tenant !== DEFAULT_TENANT,
-    )
-    return new Set([...configured, ...this.#set.keys()])
+  /** Returns a sorted page of the tenants whose settings are overridden in the configuration or through the API. */
+  namedAfter(after: string, limit: number): string[] {
+    const entries = [this.#configured, this.#stored].flatMap((each) => each.keysAfter(after, limit + 1))
+    return firstKeys([entries.filter((tenant) => tenant !== DEFAULT_TENANT), this.#set.keysAfter(after, limit)], limit)
   }
 
   /** The number of tenants whose settings are cached. */
@@ -271,7 +272,7 @@ export class SettingsSource {
   #isConfigured(tenant: TenantId): boolean {
     if (tenant === DEFAULT_TENANT) return false
     if (this.#stored.has(tenant)) return true
-    return Object.hasOwn(this.#configured, tenant) || this.#peers.some(({ tenants }) => Object.hasOwn(tenants, tenant))
+    return this.#configured.has(tenant) || this.#peers.some(({ tenants }) => Object.hasOwn(tenants, tenant))
   }
 
   #common(): TenantSettings {
@@ -295,7 +296,7 @@ export class SettingsSource {
   }
 
   #inFile(name: string): Partial<TenantSettings> {
-    return Object.hasOwn(this.#configured, name) ? definedOnly(this.#configured[name]) : {}
+    return definedOnly(this.#configured.get(name))
   }
 
   #inForce(name: string): StoredOverrides {
@@ -340,9 +341,14 @@ export class SettingsSource {
   }
 
   #merge(tenant: TenantId, provided: Partial<TenantSettings> | null): TenantSettings {
-    const configured = this.#configuredOf(tenant)
     const set = this.#set.get(tenant)
-    if (provided === null && set === undefined && !this.#isConfigured(tenant)) return this.#base
+    if (provided === null && !this.#isConfigured(tenant)) {
+      if (set === undefined) return this.#base
+      // A change for all tenants merges each one again. This shortcut applies if no other value follows from `set`.
+      if (this.#stored.has(DEFAULT_TENANT) && !INHERITED_BY_GROUPS.some((name) => name in set))
+        return { ...this.#base, ...set, ...this.#suspended }
+    }
+    const configured = this.#configuredOf(tenant)
     const merged = this.resolve(tenant, { ...this.layers(null), configured, set: set ?? {}, plugin: provided ?? {} })
     return Object.assign(merged, this.#suspended)
   }
@@ -380,6 +386,12 @@ export class SettingsSource {
       'Settings plugin failed or returned an invalid value: ignoring it',
     )
   }
+}
+
+function sorted(configured: ConfiguredSettings): SortedMap<string, Partial<TenantSettings>> {
+  const entries = new SortedMap<string, Partial<TenantSettings>>()
+  for (const [tenant, settings] of Object.entries(configured)) entries.set(tenant, settings)
+  return entries
 }
 
 /** Merges the tenant settings of all sources. The source with the highest precedence wins. */

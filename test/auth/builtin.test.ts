@@ -10,9 +10,12 @@ import {
   type RoleRule,
   type User,
 } from '../../src/auth/builtin/records.ts'
+import { GuardedAuth } from '../../src/auth/guard.ts'
+import { ListenerAuth } from '../../src/auth/listener-auth.ts'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { systemClock } from '../../src/base/clock.ts'
 import { DEFAULT_TENANT } from '../../src/base/ids.ts'
+import { AclRevocation } from '../../src/mqtt/subscriptions/acl-revocation.ts'
 import type { AuthRequest, AuthResult, Permissions } from '../../src/plugin/index.ts'
 import { authRequest, metricsOf } from '../plugin/helpers.ts'
 import { MemoryRecords } from '../support/memory-records.ts'
@@ -205,4 +208,24 @@ test('an invalid user or role is refused with its cause, and a password is never
   expect(() => encodeRole({ tenant: 'acme', name: 'r', rules: [deny('a/#/b')] })).toThrow(
     'Invalid rule 1 of role "r": topic pattern "a/#/b" is not a valid topic filter',
   )
+})
+
+test("a changed user or role rechecks the subscriptions of only its tenant's clients", async () => {
+  const { auth: plugin, connect, setRole, setUser } = scene()
+  const checked: string[] = []
+  const connections = []
+  for (const tenant of ['a', 'b', 'c']) {
+    await setUser({ tenant })
+    const permissions = await connect(`${tenant}/alice`)
+    connections.push({ tenant, permissions, enforceAcl: () => void checked.push(tenant), enforceExclusions: () => {} })
+  }
+  const fallback = new GuardedAuth(plugin, { trusted: true, clock: systemClock } as never)
+  const auth = new ListenerAuth({ fallback, own: new Map(), passwords: null, tenantFromUser: true })
+  const scheduler = { forEach: async (_: string, all: unknown[], visit: () => void) => all.forEach(visit) }
+  const revocation = new AclRevocation(connections, { auth, scheduler, exclusions: { generation: 0 } } as never)
+  await setRole('default', [deny('#')], 'b')
+  revocation.check()
+  await setUser({ tenant: 'c', disabled: true })
+  revocation.check()
+  expect(checked).toEqual(['b', 'c'])
 })

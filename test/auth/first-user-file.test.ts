@@ -9,6 +9,7 @@ import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { sectionOf } from '../../src/kv/files/records.ts'
 import { FIRST_USER_KIND, FirstUserFile } from '../../src/node/settings/first-user-file.ts'
 import { storedValues } from '../../src/node/settings/in-force.ts'
+import { StoredTenantIndex } from '../../src/node/settings/stored-index.ts'
 import { FakeCluster } from '../connectors/manager/cluster.ts'
 import { MemoryRecords } from '../support/memory-records.ts'
 import { until } from '../support/wait.ts'
@@ -50,7 +51,11 @@ test('an edit sets the password once, and neither an old file nor the same edit 
   for (const node of ['b', 'rebuilt', 'rebuilt']) await start(node, OLD)
   expect(user()).toMatchObject({ ...NEW, roles: ['reader'], disabled: true })
   await start('without', NONE)
-  const shown = () => storedValues({ state: cluster.state, settings: null!, nameOf: String }).stored
+  const shown = () =>
+    storedValues(
+      { state: cluster.state, settings: null!, nameOf: String },
+      new StoredTenantIndex({ watch: () => () => {} }),
+    ).stored
   expect(shown()).toMatchObject([
     { key: 'plugins.authBuiltin.firstUser.passwordHash', value: '', origin: 'a', differing: ['b', 'rebuilt'] },
   ])

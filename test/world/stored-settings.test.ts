@@ -53,7 +53,9 @@ async function cluster(files: string[][], gates = ALL_GATES) {
   const status = (key: string) => {
     const { ranges, settings } = it.up[0]!.node!
     const nameOf = (id: string) => 'abc'[it.machines.findIndex(({ hostId }) => hostId === id)]!
-    return storedValues({ state: ranges.meta.state, settings, nameOf }).stored.find((each) => each.key === key)?.message
+    return storedValues({ state: ranges.meta.state, settings, nameOf }, ranges.storedTenants).stored.find(
+      (each) => each.key === key,
+    )?.message
   }
   return { it, machines: it.machines as Three, reload, restart, expectInForce, status }
 }

@@ -23,7 +23,7 @@ export interface DiagnosticsParts {
   queueDrops: QueueDrops
   /** Returns the usage of each tenant in the ranges that this node leads. */
   storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
-  settings: Pick<SettingsSource, 'named'>
+  settings: Pick<SettingsSource, 'namedAfter'>
 }
 
 /** Serves flockmq.node.v1.Diagnostics. Every response covers only this node. */
@@ -98,7 +98,7 @@ export class DiagnosticsServer implements rpc.DiagnosticsRpc {
   async listStoredTenants(request: rpc.ListStoredTenantsRequest): Promise<rpc.ListStoredTenantsResponse> {
     const { after, limit } = checkPage(request)
     const { sessions, retained } = this.#parts.storedByTenant()
-    const configured = this.#parts.settings.named()
+    const configured = new Set(this.#parts.settings.namedAfter(after, limit + 1))
     const first = new TopKStrings(limit)
     const isNext = sortsAfter(after)
     for (const tenant of new Set([...sessions.keys(), ...retained.keys(), ...configured])) {

@@ -14,6 +14,7 @@ import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
 import { UnknownStores } from '../../kv/controller/unknown-stores.ts'
 import { META_LIMITS, type MetaCommand, type MetaState, MetaWatch } from '../../kv/meta/index.ts'
+import { MEMBERS } from '../../kv/meta/schema.ts'
 import type { NodeNames } from '../node-names.ts'
 
 export interface DecommissionerOptions {
@@ -221,7 +222,8 @@ export class Decommissioner {
    */
   async #pollMetadata(): Promise<void> {
     const { meta, hasMetaReplica, log } = this.#options
-    this.#watch = hasMetaReplica() ? null : (this.#watch ?? new MetaWatch())
+    // The members and the removed nodes are stored last, so this skips the settings of all tenants.
+    this.#watch = hasMetaReplica() ? null : (this.#watch ?? new MetaWatch(MEMBERS.start))
     const watch = this.#watch
     if (watch === null || this.#polling) return
     this.#polling = true

@@ -77,8 +77,9 @@ export interface SettingsChange {
  * Maximum size of the stored settings of all tenants together. They are stored in the cluster metadata and may use half
  * of its capacity. The rest is needed for other data, such as the rules for balancing ranges.
  */
-const BYTES_MAX = 8 * 2 ** 20
-const TENANTS_MAX = 50_000
+const LIMITS = { countMax: 200_000, bytesMax: 128 * 2 ** 20 }
+/** These apply until the gate `tenant-lifecycle` is open. */
+const EARLIER_LIMITS = { countMax: 50_000, bytesMax: 8 * 2 ** 20 }
 /** Maximum compare-and-set attempts when a tenant's settings are changed concurrently. */
 const TRIES_MAX = 5
 
@@ -143,7 +144,8 @@ export class SettingsAdmin {
       return current === null ? { version: 0 } : { conflict: current }
     }
     const change = { ...recordOf(tenant), value, expected: versionOf(record) }
-    const response = await setWithinLimits(this.#options.meta, this.#options.state(), [change], limitsOf(tenant))
+    const state = this.#options.state()
+    const response = await setWithinLimits(this.#options.meta, state, [change], limitsOf(tenant, state))
     if (response.type === 'done') return { version: value === null ? 0 : response.revision }
     if (response.reason === 'conflict') return { conflict: response.current ?? null }
     const code = response.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
@@ -219,11 +221,12 @@ function listOf(
   return { tenant, version, settings, warnings }
 }
 
-function limitsOf(tenant: TenantId | null): CountLimit[] {
+function limitsOf(tenant: TenantId | null, state: MetaState): CountLimit[] {
   if (tenant === null) return []
-  const text = `Cannot store more settings for tenant "${tenant}": the limit is reached (${TENANTS_MAX} tenants or ${BYTES_MAX} bytes)`
+  const { countMax, bytesMax } = state.isOpen('tenant-lifecycle') ? LIMITS : EARLIER_LIMITS
+  const text = `Cannot store more settings for tenant "${tenant}": the limit is reached (${countMax} tenants or ${bytesMax} bytes)`
   const refusal = `${text}; move common values to the defaults for all tenants, or use a settings plugin`
-  return [{ section: TENANT_SECTION, prefix: '', countMax: TENANTS_MAX, bytesMax: BYTES_MAX, refusal }]
+  return [{ section: TENANT_SECTION, prefix: '', countMax, bytesMax, refusal }]
 }
 
 function versionOf(record: Setting | null): number {

@@ -119,6 +119,10 @@ export class Accounts {
   /** How often each tenant's users or roles have changed, and how often all records were replaced. */
   readonly #changes = new Map<string, number>()
   #replacements = 0
+  /** The generation at which all records were last replaced. */
+  #replacedAt = 0
+  /** The generation at which each tenant's access rules last changed. */
+  readonly #changedAt = new Map<string, number>()
   readonly #unwatch: () => void
 
   constructor(records: RecordReader) {
@@ -135,6 +139,11 @@ export class Accounts {
   /** Rises with every change of the tenant's users and roles, connected or not. */
   revision(tenant: string): number {
     return this.#replacements + (this.#changes.get(tenant) ?? 0)
+  }
+
+  /** Whether the access rules of a tenant's connected users may differ from those at an earlier generation. */
+  hasChanged(tenant: string, generation: number): boolean {
+    return Math.max(this.#replacedAt, this.#changedAt.get(tenant) ?? 0) > generation
   }
 
   limitsOf(tenant: string, name: string, certificateRole?: string): ClientLimits | undefined | 'no-user' {
@@ -179,23 +188,23 @@ export class Accounts {
     if (changed === null) {
       this.#replacements++
       for (const tenant of [...this.#policies.keys()]) this.#expire(tenant)
-      this.generation++
+      this.#replacedAt = ++this.generation
       return
     }
     for (const { table, tenant, name } of changed) {
       if (table === 'roles' || table === 'users') this.#changes.set(tenant, (this.#changes.get(tenant) ?? 0) + 1)
       if (table === 'roles') this.#expire(tenant)
       if (table !== 'users') continue
-      this.#reload(accountKey(tenant, name))
-      for (const role of this.#certificateRoles.get(tenant) ?? []) this.#reload(accountKey(tenant, name, role))
+      this.#reload(tenant, name)
+      for (const role of this.#certificateRoles.get(tenant) ?? []) this.#reload(tenant, name, role)
     }
   }
 
-  #reload(key: string): void {
-    const account = this.#accounts.get(key)?.deref()
+  #reload(tenant: string, name: string, certificateRole?: string): void {
+    const account = this.#accounts.get(accountKey(tenant, name, certificateRole))?.deref()
     if (account === undefined || account.deleted) return
     account.reload()
-    this.generation++
+    this.#changedAt.set(tenant, ++this.generation)
   }
 
   /**
@@ -207,6 +216,6 @@ export class Accounts {
     if (policies === undefined) return
     policies.stale = true
     this.#policies.delete(tenant)
-    this.generation++
+    this.#changedAt.set(tenant, ++this.generation)
   }
 }

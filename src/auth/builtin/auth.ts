@@ -53,6 +53,10 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
     return this.#accounts?.generation ?? 0
   }
 
+  hasChanged(tenant: string, generation: number): boolean {
+    return this.#accounts?.hasChanged(tenant, generation) ?? false
+  }
+
   /**
    * Gives this auth plugin access to the stored users and roles. It is a separate step because storage is opened only
    * after the plugins have started. Until then, logins are refused with 0x88 (server unavailable).

@@ -48,8 +48,7 @@ export async function setWithinLimits(
   }
   const exceeded = exceededLimit(limits, changes, {
     get: (section, name) => state.setting(section, name),
-    list: (section, prefix) =>
-      [...(state.settings.get(section)?.values() ?? [])].filter(({ name }) => name.startsWith(prefix)),
+    list: (section, prefix) => state.settingsFrom(section, prefix),
   })
   if (exceeded >= 0) throw refusal(exceeded)
   return meta.mutate(ANY_KEY, { type: 'set', changes })

@@ -70,12 +70,16 @@ export function fileRecord(state: MetaState, kind: string, key: string): FileRec
   return decoded.get(setting)!
 }
 
-/** Lists every field that a file has set, of all kinds. */
-export function valuesInForce(state: MetaState): ValueInForce[] {
+/**
+ * Lists every field that a file has set, of all kinds.
+ * @param only restricts some kinds to these keys
+ */
+export function valuesInForce(state: MetaState, only: Readonly<Record<string, string[]>> = {}): ValueInForce[] {
   return [...state.settings].flatMap(([section, settings]) => {
     if (!section.startsWith(SECTION_PREFIX)) return []
     const kind = section.slice(SECTION_PREFIX.length)
-    return [...settings.keys()].sort().flatMap((key) => valuesOfRecord(kind, key, fileRecord(state, kind, key)))
+    const keys = only[kind] ?? [...settings.keysFrom('')]
+    return keys.flatMap((key) => valuesOfRecord(kind, key, fileRecord(state, kind, key)))
   })
 }
 

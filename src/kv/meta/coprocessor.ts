@@ -19,7 +19,7 @@ import type {
   RemovedNode,
   Setting,
 } from './contract.ts'
-import { isRecordCommand, META_LIMITS, RAISED_META_LIMITS } from './limits.ts'
+import { isRecordCommand, META_LIMITS, RAISED_META_LIMITS, SECTION_TOTALS_GATE } from './limits.ts'
 import {
   clusterKey,
   GATES,
@@ -33,6 +33,7 @@ import {
   readTotals,
   recordsEnd,
   recordsStart,
+  type SettingTotals,
   type StoredChange,
   settingBounds,
   settingKey,
@@ -40,7 +41,7 @@ import {
   totalsValue,
   writeRecord,
 } from './schema.ts'
-import { exceededLimit } from './setting-limits.ts'
+import { countChange, exceededLimit, totalsOf } from './setting-limits.ts'
 import { DELETIONS_SECTION } from './tenant-deletions.ts'
 
 export type MetaCoprocessor = Coprocessor<MetaCommand, MetaResponse, MetaQuery, MetaQueryResult, MetaChange>
@@ -236,10 +237,8 @@ class Entry {
     }
     const limit = exceededLimit(limits, changes, {
       get: (section, name) => this.#setting(section, name),
-      list: (section, prefix) =>
-        this.#records(settingBounds(section, prefix)).flatMap((each) =>
-          each.type === 'setting' ? [each.setting] : [],
-        ),
+      list: (section, prefix) => this.#settings(section, prefix),
+      sectionTotals: (section) => this.#sectionTotals(section),
       totals: this.#totals,
     })
     if (limit >= 0) return { ...this.#refuse('limit', `the section "${limits[limit]!.section}" is full`), limit }
@@ -357,7 +356,23 @@ class Entry {
     return change?.type === 'setting' ? change.setting : null
   }
 
+  #settings(section: string, prefix: string): Setting[] {
+    return this.#records(settingBounds(section, prefix)).flatMap((each) =>
+      each.type === 'setting' ? each.setting : [],
+    )
+  }
+
+  /** A section is scanned when its totals are first needed. From then on, each change updates them. */
+  #sectionTotals(section: string): SettingTotals | null {
+    if (this.#get(gateKey(SECTION_TOTALS_GATE)) === null) return null
+    const sections = (this.#totals.sections ??= new Map())
+    if (!sections.has(section)) sections.set(section, totalsOf(this.#settings(section, '')))
+    return sections.get(section)!
+  }
+
   #putSetting(section: string, name: string, value: Uint8Array | null): void {
+    const counted = this.#totals.sections?.get(section)
+    if (counted !== undefined) countChange(counted, this.#setting(section, name)?.value ?? null, value)
     if (value !== null) this.#put({ type: 'setting', setting: { section, name, value, version: this.#revision + 1 } })
     else if (this.#setting(section, name) !== null) {
       this.#pending.push({ type: 'delete', key: settingKey(section, name) })

@@ -32,6 +32,9 @@ export const RAISED_META_LIMITS = {
   settingsMax: 500_000,
 } as const
 
+/** Once this gate is open, the metadata stores the totals of each section that has a limit. */
+export const SECTION_TOTALS_GATE = 'tenant-lifecycle'
+
 /**
  * The size in bytes that is assumed for every cluster metadata command when queue limits are checked. A constant
  * suffices because these commands are rare and mostly small.

@@ -11,7 +11,8 @@ import {
   revisionKey,
 } from '../records/schema.ts'
 import type { Setting } from './contract.ts'
-import { readRecord, readTotals, recordsStart, totalsKey, totalsValue } from './schema.ts'
+import { readRecord, readTotals, recordsStart, type SettingTotals, totalsKey, totalsValue } from './schema.ts'
+import { countChange, totalsOf } from './setting-limits.ts'
 
 /**
  * Reconciles the cluster's metadata. Every record must decode, no version may exceed its revision, and the counts must
@@ -20,6 +21,8 @@ import { readRecord, readTotals, recordsStart, totalsKey, totalsValue } from './
  */
 export function reconcileMeta(pass: Pass, verifySetting?: (setting: Setting) => void): void {
   const found = { revision: 0, settings: 0, bytes: 0 }
+  const bySection = new Map<string, SettingTotals>()
+  const foundIn = (section: string) => bySection.get(section) ?? bySection.set(section, totalsOf([])).get(section)!
   pass.visit({ end: revisionKey }, (key, value) => {
     if (compareBytes(key, totalsKey) === 0) return
     demand(compareBytes(key, recordsStart) >= 0, OUTSIDE)
@@ -28,17 +31,29 @@ export function reconcileMeta(pass: Pass, verifySetting?: (setting: Setting) => 
     found.revision = Math.max(found.revision, change.setting.version)
     found.settings++
     found.bytes += key.length + change.setting.value.length
+    countChange(foundIn(change.setting.section), null, change.setting.value)
     verifySetting?.(change.setting)
   })
   pass.check(totalsKey, () => {
-    const { revision, settings, bytes } = readTotals(pass.scope.reader.get(totalsKey))
+    const {
+      revision,
+      settings,
+      bytes,
+      sections = new Map<string, SettingTotals>(),
+    } = readTotals(pass.scope.reader.get(totalsKey))
     pass.expect(
       found.revision <= revision,
       `${CORRUPT} a setting's version is higher than the latest metadata revision`,
     )
     expectCount(pass, totalsKey, settings, found.settings)
     pass.expect(bytes === found.bytes, `${CORRUPT} the settings should have ${bytes} bytes, but have ${found.bytes}`)
-    pass.set(totalsKey, totalsValue({ ...found, revision: Math.max(revision, found.revision) }))
+    for (const [section, counted] of sections) {
+      const actual = foundIn(section)
+      const isRight = counted.settings === actual.settings && counted.bytes === actual.bytes
+      pass.expect(isRight, `${CORRUPT} the totals of the section "${section}" differ from its settings`)
+      sections.set(section, actual)
+    }
+    pass.set(totalsKey, totalsValue({ ...found, sections, revision: Math.max(revision, found.revision) }))
   })
   if (pass.affects({ start: revisionKey })) reconcileTables(pass)
 }

@@ -13,7 +13,8 @@ import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Settin
  *     0x04 gate               -> an enabled feature gate: no fields
  *     0x05 node id            -> a member: incarnation varint | flags u8 | feature count varint | features
  *     0x06 node id            -> a removed node: time of removal in ms
- *     0x07                    -> totals: revision varint | number of settings varint | their bytes varint
+ *     0x07                    -> totals: revision varint | number of settings varint | their bytes varint,
+ *                                then for each counted section: name | number of settings varint | value bytes varint
  *
  * Every value begins with a format version (u8). Names are UTF-8 and never contain U+0000. The keys from 0x10 on belong
  * to `kv/records`.
@@ -117,25 +118,45 @@ export function goneValue({ goneMs }: RemovedNode): Uint8Array {
   return writer.view()
 }
 
+/** The number of some settings, and the size of their values. */
+export interface SettingTotals {
+  settings: number
+  bytes: number
+}
+
 export interface MetaTotals {
   /** The revision of the cluster metadata: the number of Raft entries that have changed it. */
   revision: number
   settings: number
   /** The total size in bytes of the keys and values of all settings in the cluster metadata. */
   bytes: number
+  /** The sections whose limit has been checked since the gate `tenant-lifecycle` opened. Absent if there are none. */
+  sections?: Map<string, SettingTotals>
 }
 
-export function totalsValue({ revision, settings, bytes }: MetaTotals): Uint8Array {
+export function totalsValue({ revision, settings, bytes, sections }: MetaTotals): Uint8Array {
   const writer = begin()
   writer.varint(revision)
   writer.varint(settings)
   writer.varint(bytes)
+  for (const [section, totals] of sections ?? []) {
+    writer.text(section)
+    writer.varint(totals.settings)
+    writer.varint(totals.bytes)
+  }
   return writer.view()
 }
 
 export function readTotals(value: Uint8Array | undefined): MetaTotals {
   if (value === undefined) return { revision: 0, settings: 0, bytes: 0 }
-  return read(value, (reader) => ({ revision: reader.varint(), settings: reader.varint(), bytes: reader.varint() }))
+  return read(value, (reader) => {
+    const totals: MetaTotals = { revision: reader.varint(), settings: reader.varint(), bytes: reader.varint() }
+    while (!reader.done) {
+      totals.sections ??= new Map()
+      totals.sections.set(reader.text(), { settings: reader.varint(), bytes: reader.varint() })
+    }
+    return totals
+  })
 }
 
 /** A change that stores a record. */

@@ -1,11 +1,14 @@
 import type { Setting, SettingChange, SettingLimit } from './contract.ts'
+import type { SettingTotals } from './schema.ts'
 
 /** The stored settings, as the state machine or a node's copy sees them. */
 export interface SettingsView {
   get(section: string, name: string): Setting | null
   list(section: string, prefix: string): Iterable<Setting>
   /** Upper bounds on the number and size of all settings. They spare the scan of a section that is far from its limit. */
-  totals?: { settings: number; bytes: number }
+  totals?: SettingTotals
+  /** Returns the totals of a whole section, or null if they are not stored. */
+  sectionTotals?(section: string): SettingTotals | null
 }
 
 /**
@@ -21,19 +24,26 @@ export function exceededLimit(
     const added = { settings: 0, bytes: 0 }
     for (const change of changes) {
       if (change.section !== section || !change.name.startsWith(prefix)) continue
-      const current = view.get(section, change.name)
-      added.settings += Number(change.value !== null) - Number(current !== null)
-      added.bytes += (change.value?.length ?? 0) - (current?.value.length ?? 0)
+      countChange(added, view.get(section, change.name)?.value ?? null, change.value)
     }
     const isOver = (stored: typeof added) =>
       (added.settings > 0 && stored.settings + added.settings > countMax) ||
       (added.bytes > 0 && stored.bytes + added.bytes > bytesMax)
+    const counted = prefix === '' ? view.sectionTotals?.(section) : null
+    if (counted) return isOver(counted)
     if (!isOver(view.totals ?? { settings: Number.POSITIVE_INFINITY, bytes: Number.POSITIVE_INFINITY })) return false
-    const stored = { settings: 0, bytes: 0 }
-    for (const { value } of view.list(section, prefix)) {
-      stored.settings++
-      stored.bytes += value.length
-    }
-    return isOver(stored)
+    return isOver(totalsOf(view.list(section, prefix)))
   })
+}
+
+export function totalsOf(settings: Iterable<Setting>): SettingTotals {
+  const totals = { settings: 0, bytes: 0 }
+  for (const { value } of settings) countChange(totals, null, value)
+  return totals
+}
+
+/** Updates totals for a setting whose value changes. Null stands for no setting. */
+export function countChange(totals: SettingTotals, before: Uint8Array | null, after: Uint8Array | null): void {
+  totals.settings += Number(after !== null) - Number(before !== null)
+  totals.bytes += (after?.length ?? 0) - (before?.length ?? 0)
 }

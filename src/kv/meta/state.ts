@@ -1,5 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
 import type { Gate } from '../../base/feature-gates.ts'
+import { SortedMap } from '../../base/sorted-map.ts'
+import { compareUtf16 } from '../../base/top-k.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 
 type OwnerIndex = Map<string, Map<string, Setting>>
@@ -12,7 +14,7 @@ export class MetaState {
   cluster: ClusterRecord | null = null
   readonly origins = new Map<string, Origin>()
   /** The settings stored in the cluster metadata, by section and then by name. */
-  readonly settings = new Map<string, Map<string, Setting>>()
+  readonly settings = new Map<string, SortedMap<string, Setting>>()
   readonly gates = new Set<string>()
   readonly members = new Map<string, MetaMember>()
   readonly gone = new Map<string, RemovedNode>()
@@ -59,6 +61,15 @@ export class MetaState {
       for (const setting of this.settings.get(section)?.values() ?? []) this.#index(section, setting.name, setting)
     }
     return index.get(owner) ?? NO_SETTINGS
+  }
+
+  /** Yields a section's settings whose names start with `prefix`, from the name `first` on, in UTF-16 order. */
+  *settingsFrom(section: string, prefix: string, first = ''): Generator<Setting> {
+    const settings = this.settings.get(section)
+    for (const name of settings?.keysFrom(first > prefix ? first : prefix) ?? []) {
+      if (!name.startsWith(prefix)) return
+      yield settings!.get(name)!
+    }
   }
 
   /** Returns how often a section has changed in this copy, so that a cache can outlast changes to other sections. */
@@ -108,7 +119,7 @@ export class MetaState {
   #set(setting: Setting): void {
     this.#index(setting.section, setting.name, setting)
     this.#changeCounts.set(setting.section, this.changeCount(setting.section) + 1)
-    const section = this.settings.get(setting.section) ?? new Map<string, Setting>()
+    const section = this.settings.get(setting.section) ?? new SortedMap<string, Setting>(compareUtf16)
     this.settings.set(setting.section, section.set(setting.name, setting))
   }
 

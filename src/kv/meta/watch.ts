@@ -1,4 +1,5 @@
 import type { MetaChange, MetaQuery, MetaQueryResult } from './contract.ts'
+import { recordsStart } from './schema.ts'
 import { difference, MetaState } from './state.ts'
 
 /** The size in bytes that is requested for each page of the cluster metadata. */
@@ -15,6 +16,12 @@ export class MetaWatch {
   #pages: MetaChange[] = []
   #revision: number | null = null
   #from: Uint8Array | null = null
+  readonly #start: Uint8Array
+
+  /** @param start the first key to copy */
+  constructor(start: Uint8Array = recordsStart) {
+    this.#start = start
+  }
 
   get state(): MetaState {
     return this.#state
@@ -29,7 +36,12 @@ export class MetaWatch {
 
   next(): MetaQuery {
     const known = this.#state.revision === 0 ? null : this.#state.revision
-    return { type: 'snapshot', from: this.#from, bytesMax: PAGE_BYTES, unless: this.#from === null ? known : null }
+    return {
+      type: 'snapshot',
+      from: this.#from ?? this.#start,
+      bytesMax: PAGE_BYTES,
+      unless: this.#from === null ? known : null,
+    }
   }
 
   /**

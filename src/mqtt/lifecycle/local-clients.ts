@@ -1,5 +1,6 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Slot } from '../../base/slot-list.ts'
+import { SortedMap } from '../../base/sorted-map.ts'
 
 /** The part of a connection that the node's table of connected clients needs. */
 export interface LocalClient {
@@ -13,7 +14,7 @@ export interface LocalClient {
  * release the session.
  */
 export class LocalClients<Entry extends LocalClient = LocalClient> {
-  readonly #tenants = new Map<TenantId, Map<string, Slot<Entry>>>()
+  readonly #tenants = new SortedMap<TenantId, Map<string, Slot<Entry>>>()
   readonly #onCountChanged: (tenant: TenantId, connections: number) => void
 
   /** @param onCountChanged called whenever a tenant's connection count changes */
@@ -35,9 +36,9 @@ export class LocalClients<Entry extends LocalClient = LocalClient> {
     return this.#tenants.get(tenant)?.keys() ?? []
   }
 
-  /** The tenants that have at least one connection. */
-  tenants(): Iterable<TenantId> {
-    return this.#tenants.keys()
+  /** Returns a sorted page of the tenants that have at least one connection. */
+  tenantsAfter(after: string, limit: number): TenantId[] {
+    return this.#tenants.keysAfter(after, limit)
   }
 
   /**

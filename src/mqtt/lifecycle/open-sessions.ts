@@ -60,12 +60,9 @@ export class OpenSessions {
 
   /** Returns up to `limit` tenants that have clients on this node and sort after `after`. */
   tenants({ after, limit }: { after: string; limit: number }): TenantPage {
-    const first = new TopKStrings(limit)
-    const isNext = sortsAfter(after)
-    for (const tenant of this.#clients.tenants()) if (isNext(tenant)) first.add(tenant)
-    const { texts, more } = first.finish()
-    const tenants = texts.map((tenant) => ({ tenant, connections: this.#clients.count(tenant as TenantId) }))
-    return { tenants, until: more ? texts.at(-1)! : null }
+    const names = this.#clients.tenantsAfter(after, limit + 1)
+    const tenants = names.slice(0, limit).map((tenant) => ({ tenant, connections: this.#clients.count(tenant) }))
+    return { tenants, until: names.length > limit ? names[limit - 1]! : null }
   }
 
   /** Measures the busiest clients and tenants over `query.ms`. Scans all connections at the start and at the end. */

@@ -5,6 +5,7 @@ import type { Services } from '../services.ts'
  * have changed.
  */
 interface AclSubject {
+  readonly tenant: string
   enforceAcl(): void
   enforceExclusions(): void
 }
@@ -19,17 +20,20 @@ export class AclRevocation {
   readonly #services: Services<'auth' | 'exclusions' | 'scheduler'>
   #generation: number
   #exclusionsGeneration: number
+  /** Whether a tenant's rules have changed since the last scan began. */
+  #hasChanged: ((tenant: string) => boolean) | undefined
   #isScanning = false
 
   constructor(connections: Iterable<AclSubject>, services: Services<'auth' | 'exclusions' | 'scheduler'>) {
     this.#connections = connections
     this.#services = services
     this.#generation = services.auth.generation
+    this.#hasChanged = services.auth.trackChanges?.()
     this.#exclusionsGeneration = services.exclusions.generation
   }
 
   /**
-   * Called periodically. If the users or ACL rules have changed, checks all connections against them. A scan in progress
+   * Called periodically. If a tenant's users or ACL rules have changed, checks its connections. A scan in progress
    * is finished first: if it started again, frequent changes could keep it from ever reaching the last connections.
    */
   check(): void {
@@ -41,9 +45,11 @@ export class AclRevocation {
     this.#exclusionsGeneration = exclusionsGeneration
     this.#generation = generation
     this.#isScanning = true
+    const hasChanged = this.#hasChanged ?? (() => true)
+    this.#hasChanged = this.#services.auth.trackChanges?.()
     const enforce = (connection: AclSubject) => {
       connection.enforceExclusions()
-      if (checksAcl) connection.enforceAcl()
+      if (checksAcl && hasChanged(connection.tenant)) connection.enforceAcl()
     }
     void this.#services.scheduler.forEach('', this.#connections, enforce).then(() => {
       this.#isScanning = false

@@ -10,6 +10,7 @@ import type { SettingsSource } from '../../tenant/index.ts'
 import { REPLICAS_KIND } from './cluster-settings.ts'
 import { listed, shortened } from './compare.ts'
 import { FIRST_USER_KIND } from './first-user-file.ts'
+import { isListed, type StoredTenantIndex } from './stored-index.ts'
 
 /** Maximum values that are described. Further ones are only counted. */
 const VALUES_MAX = 100
@@ -38,12 +39,15 @@ const UPDATE_OPTIONS: Readonly<Record<string, (value: unknown) => string>> = {
   dropPolicy: (value) => `--drop-policy ${value}`,
 }
 
-const cache = new WeakMap<MetaState, { version: string; values: ValueInForce[] }>()
+const cache = new WeakMap<MetaState, { version: string; values: ValueInForce[]; count: number }>()
 
 /** Lists waiting changes first, and then the values on which files differ. */
-export function storedValues(parts: InForceParts): Pick<SettingsComparison, 'stored' | 'storedCount'> {
-  const values = valuesOf(parts.state)
-  return { storedCount: values.length, stored: values.slice(0, VALUES_MAX).map((each) => describe(each, parts)) }
+export function storedValues(
+  parts: InForceParts,
+  tenants: StoredTenantIndex,
+): Pick<SettingsComparison, 'stored' | 'storedCount'> {
+  const { values, count } = firstValues(parts.state, tenants)
+  return { storedCount: count, stored: values.map((each) => describe(each, parts)) }
 }
 
 /** Returns the values of the entry of `tenants` with this name, by setting. */
@@ -54,26 +58,27 @@ export function storedTenantValues(entry: string, parts: InForceParts): Map<stri
   return new Map(values.map((each) => [settingOf(each.field)!, describe(each, parts)]))
 }
 
-function valuesOf(state: MetaState): ValueInForce[] {
+function firstValues(state: MetaState, tenants: StoredTenantIndex): { values: ValueInForce[]; count: number } {
   const [cached, version] = [cache.get(state), filesVersion(state)]
-  if (cached?.version === version) return cached.values
+  if (cached?.version === version) return cached
   const rank = ({ waiting, differing, kind }: ValueInForce): number =>
     waiting ? 0 : differing.length > 0 ? 1 : kind === REPLICAS_KIND ? 2 : kind === TENANTS_KIND ? 3 : 4
-  const values = valuesInForce(state)
+  const values = valuesInForce(state, { [TENANTS_KIND]: tenants.first(VALUES_MAX) })
     .flatMap((each) => (each.kind === TENANTS_KIND ? ofTenant(each, state) : each))
     .flatMap((each) => (each.kind === FIRST_USER_KIND ? ofFirstUser(each, state) : each))
     .sort((a, b) => rank(a) - rank(b))
-  cache.set(state, { version, values })
-  return values
+  const count = tenants.count + values.filter(({ kind }) => kind !== TENANTS_KIND).length
+  const first = { version, values: values.slice(0, VALUES_MAX), count }
+  cache.set(state, first)
+  return first
 }
 
-/** A file without the tenant differs too. A limit is listed for groups only while it differs from that of sessions. */
+/** A file without the tenant differs too. */
 function ofTenant(stored: ValueInForce, state: MetaState): ValueInForce[] {
   const { field } = stored
-  const [name, record] = [settingOf(field), fileRecord(state, TENANTS_KIND, stored.key)!]
+  const record = fileRecord(state, TENANTS_KIND, stored.key)!
   const value = record.value!
-  if (name === null) return []
-  if (name !== field && (name in value || value[field] === value[field.replace(FOR_GROUPS, '')])) return []
+  if (!isListed(field, value)) return []
   const differing = [...filesOf(state, record)].flatMap(([node, file]) => (file[field] === value[field] ? [] : node))
   return [{ ...stored, differing }]
 }

@@ -32,7 +32,8 @@ export function mqttMetadata(ranges: Parts['ranges']): NonNullable<MqttParts['me
 }
 
 export function settingsStatus(parts: Parts): SettingsComparison {
-  return { ...parts.ranges.clusterSettings.comparison(), ...storedValues(inForceParts(parts)) }
+  const { clusterSettings, storedTenants } = parts.ranges
+  return { ...clusterSettings.comparison(), ...storedValues(inForceParts(parts), storedTenants) }
 }
 
 export function inForceParts({ cluster, ranges, plugins }: Parts): InForceParts {

@@ -4,6 +4,7 @@ import type { NodeId } from '../../../src/base/ids.ts'
 import { decodeFileRecord, encodeFileRecord, valuesInForce } from '../../../src/kv/files/records.ts'
 import { GATE_HOLD } from '../../../src/kv/meta/index.ts'
 import { storedValues } from '../../../src/node/settings/in-force.ts'
+import { StoredTenantIndex } from '../../../src/node/settings/stored-index.ts'
 import { FakeCluster } from '../../connectors/manager/cluster.ts'
 import { type File, type FileNode, KINDS, type Kind } from './kinds.ts'
 
@@ -131,7 +132,9 @@ describe.each(KINDS.filter(({ limit }) => limit !== null))('limits of $section',
       await cluster.run()
       return outcome
     }
-    const status = () => storedValues({ state: cluster.state, nameOf: String } as never).stored[0]!.message
+    const status = () =>
+      storedValues({ state: cluster.state, nameOf: String } as never, new StoredTenantIndex({ watch: () => () => {} }))
+        .stored[0]!.message
     for (const name of 'cba') await reload(name, high)
     await nodes.c!.stop()
     nodes.c!.stop = () => {}

@@ -163,3 +163,10 @@ test('the bytes of commands with limits are frozen', () => {
   expect(Buffer.from(encodeCommands(commands)).toString('hex')).toBe(hex)
   expect(decodeCommands(Buffer.from(hex, 'hex'))).toEqual(commands)
 })
+
+test('the gate tenant-lifecycle raises the limit of tenant settings', async () => {
+  const it = scene([COUNT_LIMITS_GATE, 'stored-settings', 'tenant-lifecycle'])
+  it.fillSection('tenants', 17, Buffer.alloc(2 ** 20))
+  await settingsAdmin(it)('new')
+  expect(it.sent).toMatchObject([{ limits: [{ countMax: 200_000, bytesMax: 128 * 2 ** 20 }] }])
+})
