@@ -41,6 +41,7 @@ import { READ_WITNESS } from '../kv/remote/call-codec.ts'
 import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { StoreLinks } from '../kv/remote/store-links.ts'
+import { fenceRefusal, tenantsOfRequest } from '../kv/remote/tenant-fence.ts'
 import type { RepairPort } from '../kv/store/lifecycle/repair-port.ts'
 import type { StoreLimits } from '../kv/store/limits.ts'
 import { SCRUB_INTERVAL_MS } from '../kv/store/scrub/contract.ts'
@@ -151,7 +152,9 @@ export class RangeNode implements MetricSource {
     const { defer = (callback) => void setImmediate(callback) } = options
     this.#options = options
     this.#links = new StoreLinks(peers, { clock, log, isOpen: (gate) => this.meta.state.isOpen(gate) })
-    this.#calls = new RangeCalls(peers, defer)
+    this.#calls = new RangeCalls(peers, defer, (from, service, request) =>
+      fenceRefusal(this.meta.state, from, service, request),
+    )
     this.leaseLinks = new LeaseLinks(peers)
     this.matchLeases = new MatchLeases({
       name: id,
@@ -301,6 +304,15 @@ export class RangeNode implements MetricSource {
 
   led(service: ServiceName): RangeDescriptor[] {
     return this.store.led(service)
+  }
+
+  /** Returns the tenants for which this process has writes in flight. */
+  writingTenants(): Set<string> {
+    const tenants = new Set<string>()
+    this.store.forEachPending((service, key, command) => {
+      for (const tenant of tenantsOfRequest(service, key, command)) tenants.add(tenant)
+    })
+    return tenants
   }
 
   /**

@@ -146,7 +146,7 @@ export interface RunningService extends MetricSource {
   /** Stored data that counts against the tenants' quotas. */
   usage?: UsageMeter
   /** Counts and removes a tenant's data when the tenant is deleted. */
-  tenantData?: TenantData
+  tenantData: TenantData
   /** Starts the background work. */
   start?(router: Router): void
   configuration?: ServiceConfiguration

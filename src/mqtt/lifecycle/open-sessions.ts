@@ -65,6 +65,10 @@ export class OpenSessions {
     return { tenants, until: names.length > limit ? names[limit - 1]! : null }
   }
 
+  hasClients(tenant: TenantId): boolean {
+    return this.#clients.count(tenant) > 0
+  }
+
   /** Measures the busiest clients and tenants over `query.ms`. Scans all connections at the start and at the end. */
   busiest(query: BusyQuery): Promise<Busy> {
     return findBusy(this.#clients.all(), this.#services, query)

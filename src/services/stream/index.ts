@@ -1,5 +1,5 @@
 import { isDeclared } from '../../kv/catalog/kind.ts'
-import { decodeRecord, STREAMS_SECTION } from '../../stream/catalog/records.ts'
+import { decodeRecord, STREAM_KIND, STREAMS_SECTION } from '../../stream/catalog/records.ts'
 import { StreamService } from '../../stream/node.ts'
 import { nameStreamRecord, reconcileStreams } from '../../stream/store/reconcile.ts'
 import { AREA, parseKey } from '../../stream/store/schema.ts'
@@ -27,6 +27,7 @@ export const streamService = {
     isUserData: (key) => parseKey(key).rest[0] === AREA.segments,
   },
   sections: [{ name: STREAMS_SECTION, isConfigured: (value) => isDeclared(decodeRecord(value)) }],
+  catalog: STREAM_KIND,
   backup: STREAM_BACKUP,
   open(context) {
     const { ranges, ledIds, inbox, clock, log } = context

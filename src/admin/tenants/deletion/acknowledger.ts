@@ -12,8 +12,6 @@ export interface AcknowledgerParts {
   meta: MetaSettings
   /** Returns a test of whether this process now has clients, requests or writes of a tenant. */
   busyTenants(): (tenant: TenantId) => boolean
-  /** Stores what this process has collected for the tenant in memory. */
-  flush(tenant: TenantId): Promise<unknown>
   forget(tenant: TenantId): void
   clock: Clock
   log: Logger
@@ -68,17 +66,13 @@ export class NoticeAcknowledger {
   }
 
   async #acknowledgeIdle(): Promise<void> {
-    const { meta, busyTenants, flush, forget } = this.#parts
+    const { meta, busyTenants, forget } = this.#parts
     const isBusy = busyTenants()
     const idle: Setting[] = []
     for (const notice of this.#notices.values()) {
       if (!isBusy(tenantOf(notice)) && idle.push(notice) === META_LIMITS.changesMax) break
     }
-    for (const notice of idle) {
-      const { isFenced, isFinal } = decodeNotice(notice)
-      if (isFinal) forget(tenantOf(notice))
-      else if (!isFenced) await flush(tenantOf(notice))
-    }
+    for (const notice of idle) if (decodeNotice(notice).isFinal) forget(tenantOf(notice))
     await removeSettings(meta, idle)
   }
 }

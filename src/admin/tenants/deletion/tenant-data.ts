@@ -14,8 +14,6 @@ export interface TenantData {
   remove(tenant: TenantId): Promise<boolean>
   /** Names what configuration files define for the tenant, and so would bring back, such as `the stream "history"`. */
   configured?(tenant: TenantId): string[]
-  /** Stores what this process has collected in memory. Every live process calls it before anything is removed. */
-  flush?(tenant: TenantId): Promise<void>
   /** Drops what this process remembers of the tenant. Every process calls it, after all stored data is removed. */
   forget?(tenant: TenantId): void
 }
