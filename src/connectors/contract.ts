@@ -356,6 +356,8 @@ export interface ConnectorView
   type: string
   /** The definition with its secrets masked. */
   definition: Record<string, unknown>
+  /** Set while it does not run because its tenant is not active. */
+  isSuspended?: true
   /** The node that each partition is assigned to. Null while the connector is paused or no node is eligible. */
   nodes: (NodeId | null)[]
 }

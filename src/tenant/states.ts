@@ -1,6 +1,7 @@
 import type { ApiCaller, TenantCheck } from '../base/api-access.ts'
 import { TenantInactive } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
+import { SortedMap } from '../base/sorted-map.ts'
 
 export const TENANT_STATES = ['active', 'suspended', 'deleting'] as const
 export type TenantState = (typeof TENANT_STATES)[number]
@@ -10,7 +11,7 @@ type Listener = (tenant: TenantId, state: TenantState) => void
 /** Which tenants are suspended or being deleted, according to this process's copy of the cluster metadata. */
 export class TenantStates implements TenantCheck {
   readonly catchUp: TenantCheck['catchUp']
-  readonly #inactive = new Map<string, Exclude<TenantState, 'active'>>()
+  readonly #inactive = new SortedMap<string, Exclude<TenantState, 'active'>>()
   readonly #listeners = new Set<Listener>()
 
   constructor(catchUp: TenantCheck['catchUp'] = () => null) {
@@ -28,6 +29,11 @@ export class TenantStates implements TenantCheck {
   /** The tenants that are not active, in no order. There may be many, so no timer should visit them. */
   get inactive(): ReadonlyMap<string, Exclude<TenantState, 'active'>> {
     return this.#inactive
+  }
+
+  /** Returns the first `limit` tenants after `after` that are not active. */
+  inactiveAfter(after: string, limit: number): string[] {
+    return this.#inactive.keysAfter(after, limit)
   }
 
   /** Returns why the tenant's own clients and tokens are refused, or null if it is active. */

@@ -55,11 +55,12 @@ export class ConnectorMetrics implements MetricSource {
 
   /**
    * Returns the connectors whose backlog this node reports. They are divided among the live nodes by a hash of the
-   * connector id, so nodes with the same member list never pick the same connector.
+   * connector id, so nodes with the same member list never pick the same connector. Those of a suspended tenant are left
+   * out, so that they raise no alert.
    */
   #reported(): ConnectorView[] {
     const { control, nodes } = this.#parts
-    const connectors = control.known()
+    const connectors = control.known().filter(({ isSuspended }) => !isSuspended)
     if (connectors.length === 0) return []
     const alive = nodes.alive().sort()
     const position = alive.indexOf(nodes.self)

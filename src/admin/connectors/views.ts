@@ -50,7 +50,7 @@ export interface PartitionInfo extends Progress {
   since: string | null
 }
 
-export interface ConnectorInfo extends Progress, Omit<ConnectorView, 'id' | 'nodes'> {
+export interface ConnectorInfo extends Progress, Omit<ConnectorView, 'isSuspended' | 'id' | 'nodes'> {
   typeLabel: string
   target: string
   partitions: PartitionInfo[]
@@ -134,7 +134,7 @@ function partitionInfo(
   )
   const { sent = 0, received = 0, deadLetters = 0, retries = 0, sessionsLost = 0, lastError = null } = status ?? {}
   let state: ConnectorState
-  if (view.paused) state = 'paused'
+  if (view.paused || view.isSuspended) state = 'paused'
   else if (node === null) state = 'unassigned'
   else if (onNode === undefined) state = 'unknown'
   else state = runningState(status, backlog)

@@ -12,13 +12,16 @@ export class TenantLister {
     this.#diagnostics = diagnostics
   }
 
-  async list(page: { after: string; limit: number }): Promise<TenantList> {
+  /** @param marked further tenants to list, in order. If more than a page exist, it must have more than a page. */
+  async list(page: { after: string; limit: number }, marked: readonly string[] = []): Promise<TenantList> {
     const [open, stored] = await Promise.all([
       this.#mqtt.tenants(page),
       this.#diagnostics.all((stub) => stub.listStoredTenants(page)),
     ])
     const pages = [...open.answers, ...stored.answers].map(({ answer }) => answer)
+    const own = marked.slice(0, page.limit)
+    const more = { tenants: own.map((tenant) => ({ tenant })), until: marked.length > own.length ? own.at(-1)! : null }
     const silent = new Map([...open.silent, ...stored.silent].map((each) => [each.node, each]))
-    return { ...mergeTenants(pages, page.limit), silent: [...silent.values()] }
+    return { ...mergeTenants([...pages, more], page.limit), silent: [...silent.values()] }
   }
 }

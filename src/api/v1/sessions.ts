@@ -147,12 +147,14 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
 export function tenantsRoute(tenants: TenantLister, states: TenantStates) {
   return route('GET /tenants', {
     tag: 'sessions',
-    summary: 'List the tenants that have clients, persistent sessions, retained messages or their own settings.',
+    summary:
+      'List the tenants that have clients, persistent sessions, retained messages or their own settings, or are not active.',
     query: { ...PAGE, prefix: field('string', 'Only tenants whose name starts with this prefix.') },
     result: TENANTS,
     async handle({ query: { prefix = '', ...query } }) {
       const { after, limit } = pageOf(query)
-      const page = await tenants.list({ after: after < prefix ? cursorBefore(prefix) : after, limit })
+      const from = after < prefix ? cursorBefore(prefix) : after
+      const page = await tenants.list({ after: from, limit }, states.inactiveAfter(from, limit + 1))
       return {
         ...page,
         tenants: page.tenants

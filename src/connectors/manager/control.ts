@@ -21,7 +21,7 @@ import { type ConnectorRecord, recordKey } from './records.ts'
 
 export interface ControlOptions {
   catalog: ConnectorCatalog
-  manager: Pick<ConnectorManager, 'nodesOf' | 'localStatus'>
+  manager: Pick<ConnectorManager, 'nodesOf' | 'isSuspended' | 'localStatus'>
   /** Checks that the connector's remote system is reachable and accepts the credentials. */
   test(connector: Connector): Promise<void>
   nodeName(node: string): string
@@ -184,6 +184,7 @@ export class ConnectorOperations implements ConnectorControl {
       type: definition.type,
       definition: redactDefinition(definition),
       nodes,
+      ...(this.#options.manager.isSuspended(record) && { isSuspended: true }),
     }
   }
 }

@@ -8,7 +8,7 @@ export type { ConnectorManager }
 
 export interface ConnectorsOptions
   extends Omit<CatalogOptions, 'queues'>,
-    Pick<ManagerOptions, 'startRunner' | 'nodes' | 'peers'>,
+    Pick<ManagerOptions, 'startRunner' | 'nodes' | 'peers' | 'states'>,
     Pick<ControlOptions, 'test' | 'nodeName'> {
   self: NodeId
   /** The `connectors` section of this node's configuration. */

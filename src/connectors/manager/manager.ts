@@ -6,6 +6,7 @@ import type { PeerConfigurations } from '../../base/peer-configurations.ts'
 import { ConfiguredDefinitions } from '../../kv/catalog/configured.ts'
 import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
+import type { TenantStates } from '../../tenant/index.ts'
 import type {
   ConnectorDefinition,
   ConnectorQueues,
@@ -27,6 +28,8 @@ export interface ManagerOptions {
   /** The configurations of the other nodes. By default, there are none. */
   peers?: PeerConfigurations
   queues: Pick<ConnectorQueues, 'setConnectors'>
+  /** Only an active tenant's connectors run. By default, all tenants are active. */
+  states?: Pick<TenantStates, 'isActive' | 'watch' | 'catchUp'>
   startRunner: StartRunner
   /** Returns the nodes that are currently available to run connectors. */
   nodes(): readonly NodeId[]
@@ -101,6 +104,7 @@ export class ConnectorManager {
       this.#schedule(0)
     })
     catalog.copy.follow(() => {})
+    this.#options.states?.watch(() => this.#schedule(0))
   }
 
   /**
@@ -171,7 +175,13 @@ export class ConnectorManager {
   }
 
   nodesOf(record: ConnectorRecord): (NodeId | null)[] {
-    return this.#ownersOf(record, this.#options.nodes()).map((node) => (record.paused ? null : node))
+    return this.#ownersOf(record, this.#options.nodes()).map((node) =>
+      record.paused || this.isSuspended(record) ? null : node,
+    )
+  }
+
+  isSuspended({ tenant }: ConnectorRecord): boolean {
+    return this.#options.states?.isActive(tenant) === false
   }
 
   localStatus(): PartitionStatus[] {
@@ -184,6 +194,8 @@ export class ConnectorManager {
 
   #reconcile(): void {
     const isIdle = this.#options.catalog.copy.records.size === 0
+    // A tenant may have been suspended while this node was down.
+    if (!isIdle && this.#running.size === 0 && this.#options.states?.catchUp()) return this.#schedule(CHECK_MS)
     this.#reconcileRunners(isIdle ? [] : this.#options.nodes())
     if (!isIdle) this.#schedule(CHECK_MS)
   }
@@ -194,7 +206,7 @@ export class ConnectorManager {
     const handovers = new Map<string, number>()
     const kept = new Set<string>()
     for (const record of catalog.copy.records.values()) {
-      if (record.paused) continue
+      if (record.paused || this.isSuspended(record)) continue
       for (const [partition, owner] of this.#ownersOf(record, nodes).entries()) {
         const key = `${record.id}/${partition}`
         const startMs = owner === self ? Math.min(this.#handovers.get(key) ?? nowMs, nowMs + HANDOVER_MS) : Infinity

@@ -65,6 +65,7 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
     settings,
     meta: ranges.metaRanges,
     local: ranges.meta,
+    states: services.parts.states,
     queues,
     clock,
     random,
@@ -86,9 +87,9 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
   }
   const configuration = configurationOf(manager)
   const outgoingTls = (): OutgoingTls[] =>
-    control.known().flatMap(({ tenant, name, paused, definition }) => {
+    control.known().flatMap(({ tenant, name, paused, isSuspended, definition }) => {
       const endpoint = `connectors.${tenant === DEFAULT_TENANT ? name : `${tenant}/${name}`}`
-      return paused ? [] : { endpoint, tls: definition.tls as OutgoingTls['tls'] }
+      return paused || isSuspended ? [] : { endpoint, tls: definition.tls as OutgoingTls['tls'] }
     })
   return { manager, configuration, outgoingTls, routes: [...routes, ...wireRestore(parts, control)], metrics, close }
 }

@@ -5,6 +5,7 @@ import type { DelayedOutlet } from '../../delayed/index.ts'
 import type { Dist } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { Router } from '../../mqtt/index.ts'
+import type { TenantStates } from '../../tenant/index.ts'
 
 const LOAD_MS_MAX = 5_000
 
@@ -13,11 +14,12 @@ interface OutletParts {
   router: Router
   dist: Pick<Dist, 'hasMatchLease' | 'awaitMatchLease'>
   events: EventBus
+  states?: Pick<TenantStates, 'catchUp'>
   bans?: Pick<BanList, 'match' | 'loaded' | 'whenLoaded'> | undefined
 }
 
 /** Authorizes and routes delayed messages that are due. The sender may be offline, so it is authorized as for a will. */
-export function delayedOutlet({ router, dist, events, bans, scheduler }: OutletParts): DelayedOutlet {
+export function delayedOutlet({ router, dist, events, bans, states, scheduler }: OutletParts): DelayedOutlet {
   const whenReady: DelayedOutlet['whenReady'] = (tenant) => {
     // Without the stored bans and users, every sender would pass. Overdue messages are ready just after a restart.
     if (bans?.loaded === false) {
@@ -26,6 +28,8 @@ export function delayedOutlet({ router, dist, events, bans, scheduler }: OutletP
         await whenReady(tenant)
       })
     }
+    const catchingUp = states?.catchUp()
+    if (catchingUp) return catchingUp
     scheduler.begin()
     if (scheduler.exhausted()) return scheduler.turn('live', `\0delayed ${tenant}`)
     if (dist.hasMatchLease(tenant)) return null
