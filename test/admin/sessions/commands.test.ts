@@ -150,7 +150,7 @@ test('top, tenants, members, services: show the busiest clients and the serving 
   )
   expect(await flockmq('members', 'show', 'n9')).toMatch(/^1 flockmq: There is no node "n9"/)
   expect(await flockmq('tenants')).toMatch(
-    /^TENANT +CONNECTIONS +STORED SESSIONS +RETAINED +SETTINGS\nbooked +0 +0 +0 +own\ndefault +\d+ +1 +0 +-\n$/,
+    /^TENANT +CONNECTIONS +STORED SESSIONS +RETAINED +SETTINGS +STATE\nbooked +0 +0 +0 +own +active\ndefault +\d+ +1 +0 +- +active\n$/,
   )
   expect(await flockmq('tenants', '--after', 'default')).toBe('There are no tenants.\n')
   expect(await flockmq('services')).toMatch(/\ninbox +n1 +serves .* big\n/)
@@ -195,7 +195,7 @@ test('tenants: includes those with only stored data or settings', async () => {
   await (await connect('gone', { ...stored, username: 'x-away/u' })).endAsync()
   await flockmq('retained', 'set', 'a', '1', '--tenant', 'x-kept')
   await flockmq('settings', 'set', 'x-set', 'maximumQos=1')
-  const none = { connections: 0, sessions: 0, retained: 0, configured: false }
+  const none = { connections: 0, sessions: 0, retained: 0, configured: false, state: 'active' }
   await until(async () =>
     expect(await json('tenants', '--after', 'x', '--limit', '2')).toEqual({
       tenants: [

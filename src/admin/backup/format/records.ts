@@ -19,6 +19,7 @@ export const SETTING_SECTIONS = [
   'tenants-common',
   'tenants',
   'tenants-in-force',
+  'tenant-states',
   'traffic',
   'balancer',
   'limits',

@@ -39,6 +39,7 @@ import {
   USER_NETWORKS_GATE,
 } from '../../../tenant/index.ts'
 import { decodeSettings, encodeSettings, TENANT_SECTION } from '../../tenants/records.ts'
+import { LIFECYCLE_GATE, STATE_SECTION } from '../../tenants/state-records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
 import {
   backupMessage,
@@ -60,6 +61,7 @@ import {
 } from './disputed-settings.ts'
 import { isNetworkLimited, toBackupRow, toStoredRow } from './network-limited-rows.ts'
 import { readInOrder, settingsIn, textOf } from './section.ts'
+import { restoreState } from './tenant-states.ts'
 
 /** Maximum number of settings that a restore reads or writes concurrently. */
 const SETTINGS_IN_FLIGHT_MAX = 100
@@ -92,7 +94,9 @@ const SETTING: RecordType<SettingRecord> = {
     return valueProblem(value) ?? (isName(name) ? null : 'an invalid name')
   },
   tenantOf: ({ section, name }) =>
-    section === 'tenants' || (section === DISPUTED_SECTION && name !== ALL_TENANTS) ? name : null,
+    section === 'tenants' || section === STATE_SECTION || (section === DISPUTED_SECTION && name !== ALL_TENANTS)
+      ? name
+      : null,
   staysWith: ({ section, name }, previous) =>
     section === DISPUTED_SECTION && previous.type === 'setting' && disputedNameOf(previous) === name,
   precheck: 'always',
@@ -115,6 +119,9 @@ export const SETTINGS_STAGE: BackupStage = {
   order: 10,
   types: [SETTING],
   export: { code: 0, read: exportSettings },
+  // Skipping a suspension would grant access.
+  requiredGates: (records) =>
+    ofType(records, 'setting').some(({ section }) => section === STATE_SECTION) ? [LIFECYCLE_GATE] : [],
   restore: restoreSettings,
 }
 
@@ -140,6 +147,7 @@ function tableStage(table: RecordTable, code: number): BackupStage {
 function describe(record: SettingRecord | RowRecord): string {
   if (record.type === 'row') return named(record.table.replace(/s$/, ''), record.name, record.tenant)
   if (record.section === DISPUTED_SECTION) return named('the settings in force for tenant', record.name)
+  if (record.section === STATE_SECTION) return named('the suspension of tenant', record.name)
   if (record.section === LIMITS_SECTION) return named("the cluster's limit", record.name)
   if (record.section === 'tenants-common') return 'the settings for all tenants'
   return named(record.section === 'tenants' ? 'the settings of tenant' : `${record.section} rule`, record.name)
@@ -148,9 +156,9 @@ function describe(record: SettingRecord | RowRecord): string {
 function exportSettings(step: ExportStep): ExportPosition | null {
   const { state } = step.parts.meta
   const { tenant } = step.scope
-  const own = tenant === null ? null : state.setting(TENANT_SECTION, tenant)
-  const settings =
-    tenant === null ? SETTING_SECTIONS.flatMap((each) => settingsIn(state, each, null)) : own ? [own] : []
+  const own =
+    tenant === null ? [] : [TENANT_SECTION, STATE_SECTION].flatMap((each) => state.setting(each, tenant) ?? [])
+  const settings = tenant === null ? SETTING_SECTIONS.flatMap((each) => settingsIn(state, each, null)) : own
   const disputed = new Map<string | null, Setting>(disputedSettings(state, tenant).map((each) => [each.name, each]))
   const paired = new Set(settings.map(disputedNameOf))
   const unpaired = [...disputed.values()].filter(({ name }) => !paired.has(name))
@@ -195,6 +203,7 @@ export async function restoreSettings(step: RestoreStep): Promise<void> {
   const disputedByName = new Map<string | null, SettingRecord>(disputed.map((each) => [each.name, each]))
   const restoreOne = async (record: SettingRecord) => {
     const { section, name } = record
+    if (section === STATE_SECTION) return restoreState(step, record)
     if (section === LIMITS_SECTION) return restoreLimit(step, record)
     if (section === 'balancer') {
       return report.leaveOut(record, 'balancer rules depend on the nodes; set them with `flockmq balancers`')
