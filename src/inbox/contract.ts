@@ -901,8 +901,8 @@ type DropCause = 'full-oldest' | 'full-newest' | 'expired' | 'session-ended' | '
 
 /** Per-tenant usage of the session store: sessions, queued messages and subscriptions. */
 export interface InboxUsageByTenant {
-  /** Sets the function that is called at the first write after each call of {@link changes}. */
-  watch(listener: () => void): void
+  /** Sets the function that is called at each change. All are urgent, except those of queued messages. */
+  watch(listener: (isUrgent: boolean) => void): void
   /** Returns the tenants whose session storage usage in the given ranges has changed since the last call. */
   changes(ranges: Iterable<string>): Iterable<TenantId>
   /**

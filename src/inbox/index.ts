@@ -27,6 +27,7 @@ import { loadExtensions } from './store/extensions.ts'
 import { InboxStoreClient, type InboxStoreClientOptions } from './store-client.ts'
 import { TenantInboxes } from './tenant-inboxes.ts'
 import { withPacedTimers } from './timer-pacing.ts'
+import { withUsageHandover } from './usage-handover.ts'
 
 export type { QueueClient } from './backlog/client.ts'
 export {
@@ -123,7 +124,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   const listing = withBacklogQueries(withFillingQuery(inboxCoprocessor, observer.backlogs), observer, scheduleScan)
   const sweeping = withIndexedSweep(listing, observer, () => options.isOpen(INDEXED_SWEEP))
   const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)
-  const watch = withOrphanedWills(leases.leaders.watch, ports, clock)
+  const watch = withUsageHandover(withOrphanedWills(leases.leaders.watch, ports, clock), observer.stored, clock)
   const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })
   const { division: policy = NO_DIVISION } = options
   const led = () => observer.readers(options.others.led())

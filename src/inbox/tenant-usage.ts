@@ -57,10 +57,18 @@ export class InboxUsageTracker implements InboxUsageByTenant {
    */
   #changed = new Set<TenantId>()
   #lastRanges: ReadonlySet<string> = new Set()
-  #listener: () => void = () => {}
+  readonly #electing = new Set<string>()
+  #listener: (isUrgent: boolean) => void = () => {}
 
-  watch(listener: () => void): void {
+  watch(listener: (isUrgent: boolean) => void): void {
     this.#listener = listener
+  }
+
+  /** While a range is electing a leader, it stays counted here if it was before. */
+  setElecting(range: string, isElecting: boolean): void {
+    if (isElecting) this.#electing.add(range)
+    else this.#electing.delete(range)
+    this.#listener(true)
   }
 
   /** Starts tracking the per-tenant usage of a range, with all counters at zero. */
@@ -81,7 +89,7 @@ export class InboxUsageTracker implements InboxUsageByTenant {
     if (sum === undefined) tenants.set(tenant, (sum = emptyInboxUsage()))
     add(sum, stored, sign)
     if (isNothing(sum)) tenants.delete(tenant)
-    if (this.#changed.size === 0) this.#listener()
+    this.#listener(stored.sessions !== 0 || stored.subscriptions !== 0 || stored.members !== 0)
     this.#changed.add(tenant)
   }
 
@@ -128,7 +136,7 @@ export class InboxUsageTracker implements InboxUsageByTenant {
 
   changes(ranges: Iterable<string>): ReadonlySet<TenantId> {
     const before = this.#lastRanges
-    this.#lastRanges = new Set(ranges)
+    this.#lastRanges = new Set([...ranges, ...[...this.#electing].filter((range) => before.has(range))])
     for (const range of before) if (!this.#lastRanges.has(range)) this.#touchAll(range)
     for (const range of this.#lastRanges) if (!before.has(range)) this.#touchAll(range)
     const changed = this.#changed

@@ -114,6 +114,7 @@ export class MqttServer implements MetricSource {
     this.#offload = offloads ? new Offload({ ...tlsProcesses, clock: wallClock(parts.clock), logger: parts.log }) : null
     this.redirector = new Redirector(this.#connections, parts, (tenant) => parts.balancer.places?.(tenant) === true)
     this.#services = this.#createServices()
+    parts.table.quotas.useClients((tenant, id) => this.#localClients.get(tenant, id)?.session.identity?.user ?? null)
     this.sessions = new OpenSessions(this.#localClients, this.#services)
     this.#aclRevocation = new AclRevocation(this.#connections, this.#services)
     const forHttp = listeners.filter(({ type }) => servesHttp(type))
@@ -338,7 +339,7 @@ export class MqttServer implements MetricSource {
     return { reasonCode: REASON.SERVER_BUSY, reason: `The server is overloaded: ${this.#overload}` }
   }
 
-  #checkAdmission(flapping: FlapGuard, tenant: TenantId, clientId: string): Refusal | null {
+  #checkAdmission(flapping: FlapGuard, tenant: TenantId, clientId: string, isTakeover: boolean): Refusal | null {
     const draining = this.redirector.refusal()
     if (draining !== null) return draining
     if (flapping.bannedUntilMs(tenant, clientId, this.#parts.clock.monotonic()) > 0) {
@@ -349,6 +350,7 @@ export class MqttServer implements MetricSource {
     }
     if (this.#localClients.get(tenant, clientId) !== undefined) return null
     if (this.#overload !== null) return this.#overloadRefusal()
+    if (isTakeover) return null
     const { connections, sessionMemoryBytes } = this.#parts.table.quotas.of(tenant).totals
     if (!connections.fits()) return temporaryQuotaRefusal('The tenant has reached its connection quota')
     return sessionMemoryBytes.fits() ? null : temporaryQuotaRefusal('The tenant has reached its session memory quota')
@@ -394,7 +396,8 @@ export class MqttServer implements MetricSource {
       limits: connectionLimitsOf(options),
       assignClientId: () => `flockmq-${randomBytes(12).toString('base64url')}`,
       nextConnectionId: () => `${run}-${++this.#nextConnection}`,
-      checkAdmission: (tenant, clientId) => this.#checkAdmission(flapping, tenant, clientId),
+      checkAdmission: (tenant, clientId, isTakeover = false) =>
+        this.#checkAdmission(flapping, tenant, clientId, isTakeover),
       nowMs: () => parts.clock.now(),
       stopping: () => this.#stopping,
       leavesWills: () => this.#leavesWills,

@@ -74,8 +74,11 @@ export interface MqttServices {
   stopping(): boolean
   /** True if the shutdown has no time left to pace wills. Their sessions are then left for the fence to detach. */
   leavesWills(): boolean
-  /** Returns why draining, flapping, memory or a quota rules out this connection, or null to accept it. */
-  checkAdmission(tenant: TenantId, clientId: string): Refusal | null
+  /**
+   * Returns why draining, flapping, memory or a quota rules out this connection, or null to accept it.
+   * @param isTakeover true if the client id is known to be connected, so that the quotas already count it
+   */
+  checkAdmission(tenant: TenantId, clientId: string, isTakeover?: boolean): Refusal | null
 }
 
 export interface ConnectionLimits {

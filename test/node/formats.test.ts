@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { decodeSettings, encodeSettings } from '../../src/admin/tenants/records.ts'
 import { decodeRule, encodeRule } from '../../src/admin/traffic-rules/records.ts'
-import type { NodeId } from '../../src/base/ids.ts'
+import type { NodeId, TenantId } from '../../src/base/ids.ts'
 import { identityOf, metadataOf, type NodeIdentity } from '../../src/cluster/member-metadata.ts'
 import { decodeMetadata, encodeMetadata } from '../../src/cluster/overlay/metadata.ts'
 import type { Address } from '../../src/cluster/underlay/index.ts'
@@ -114,6 +114,8 @@ frozen(
       { series: '2.1', sequence: 0, complete: true, report },
       '{"series":"2.1","sequence":0,"complete":true,"report":{"t1":{"connections":300}}}',
     ],
+    query: [{ query: '2.1', tenant: 't1' as TenantId, clientId: 'c' }, '{"query":"2.1","tenant":"t1","clientId":"c"}'],
+    response: [{ response: '2.1', user: 'u' }, '{"response":"2.1","user":"u"}'],
     resend: [{ resend: '2.1' }, '{"resend":"2.1"}'],
   },
 )

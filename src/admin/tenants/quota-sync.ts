@@ -58,7 +58,7 @@ export function joinQuotas({
   })
   // A message that fails to send is not retried. The receiver notices the gap, and requests a full report.
   const send: QuotaExchange['send'] = (node, message) => peers.send(node as NodeId, QUOTAS, encodeUsageMessage(message))
-  stored.watch(() => quotas.tickSoon())
+  stored.watch((isUrgent) => (isUrgent ? quotas.recountSoon() : quotas.tickSoon()))
   for (const meter of meters) meter.watch((tenant) => quotas.storedChanged(tenant))
   quotas.connect(
     { send, incarnation, isNumbered },

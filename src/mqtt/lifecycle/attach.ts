@@ -1,5 +1,4 @@
 import { isUtf8 } from 'node:buffer'
-import { currentLimits } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
@@ -15,6 +14,7 @@ import type { Services } from '../services.ts'
 import type { Attachment, Refusal } from '../session/effects.ts'
 import type { Agreement } from '../session/negotiate.ts'
 import { deniedShares, reportDenied } from '../subscriptions/acl-checks.ts'
+import { checkLimits, mayExceedLimits } from './connection-limits.ts'
 import type { DeferredCleanStarts } from './deferred-clean-start.ts'
 import type { LocalClient, LocalClients } from './local-clients.ts'
 import { sessionLimitsOf } from './queue-limit-updates.ts'
@@ -53,6 +53,7 @@ export type AttachServices = Services<
   | 'router'
   | 'routes'
   | 'settings'
+  | 'table'
 > & {
   userConnections: UserConnections
   deferredCleanStarts: DeferredCleanStarts
@@ -175,21 +176,18 @@ export async function attach(
     // No session can reserve an id that the broker has just assigned.
     const access = agreement.assigned && cleanStart ? 'own' : await rights.decide()
     if (isRefusal(access)) return access
-    const connectionsMax = currentLimits(identity!)?.connectionsMax
-    if (
-      connectionsMax !== undefined &&
-      !(await services.userConnections.admit(client, identity!.user, connectionsMax))
-    ) {
-      const reason = `The user has reached its limit connectionsMax (${connectionsMax})`
-      return { reasonCode: REASON.QUOTA_EXCEEDED, reason, temporary: true }
-    }
+    const limited = mayExceedLimits(client) && (await checkLimits(services, client))
+    if (typeof limited === 'object') return limited
+    const isTakeover = limited
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot
     // exceed the quota.
-    const refusal = services.checkAdmission(client.tenant, agreement.clientId)
+    const refusal = services.checkAdmission(client.tenant, agreement.clientId, isTakeover)
     if (refusal !== null) return refusal
     const older = services.localClients.claim(client.tenant, agreement.clientId, client)
     if (older !== null) await older
+    // The other nodes must count this connection before the old one closes, or a new client could take its place.
+    else if (isTakeover) services.table.quotas.flush()
     const startedMs = services.clock.monotonic()
     if (!(await isLatest(services, client, agreement.clientId))) return TAKEN_OVER
     return await attachSession(services, client, reads, { agreement, connect, hasPresence, startedMs, rights, access })
@@ -330,7 +328,7 @@ async function attachSession(
   const attached: Attached = await services.inbox.attach({ left: closed.signal, waitedMs, ...request })
   client.abortOnClose(null)
   if (attached.willPending) willPending()
-  if (attached.sessionPresent) persistentSessions.claim(-claimed)
+  if (attached.sessionPresent || attached.ended !== null) persistentSessions.claim(-claimed)
   if (attached.ended !== null) {
     services.events.report('session.stopped', key.tenant, key.inbox, 0, { reason: 'clean-start' })
     void services.routes.removeEnded(key, attached.ended.incarnation, attached.ended.subscriptions)

@@ -16,7 +16,7 @@ import { checkDeclaredGroup } from './declared-groups.ts'
 import { type PersistentServices, PersistentSubscriptions } from './persistent-subscriptions.ts'
 import { mayReplay, namesStream } from './stream-requests.ts'
 import { type StreamServices, StreamSubscriptions } from './stream-subscriptions.ts'
-import type { Subscribed, Subscriptions } from './subscriptions.ts'
+import { hasCapacityFor, type Subscribed, type Subscriptions } from './subscriptions.ts'
 import { type TransientServices, TransientSubscriptions } from './transient-subscriptions.ts'
 
 /**
@@ -58,6 +58,8 @@ export class SubscriptionHandler {
   #subscriptions: Subscriptions
   /** Subscriptions that an ACL change removed. They are restored if the ACL allows them again. */
   #revoked = NONE
+  /** True once current usage has confirmed that the tenant is at a quota. This client then causes no more queries. */
+  #isQuotaConfirmed = false
   readonly #client: SubscribingClient
   readonly #reads: SubscribeFlowControl
   readonly #sender: ClientSender
@@ -296,10 +298,29 @@ export class SubscriptionHandler {
     const rate = this.#client.persistent ? persistentSubscribesPerSecond : transientSubscribesPerSecond
     return new Promise((resolve, reject) =>
       this.#whenAllowed(rate, filters.length, this.#services.clock.monotonic() + RATE_WAIT_MS, (granted) => {
-        if (granted) this.#add(filters).then(resolve, reject)
+        if (granted) this.#withCurrentUsage(filters, () => this.#add(filters).then(resolve, reject))
         else resolve(filters.map(refusedByRate))
       }),
     )
+  }
+
+  /**
+   * Calls `then`, after fetching the other nodes' usage if the filters seem to exceed a quota. The last reports may still
+   * count the subscriptions of this client's previous connection.
+   */
+  #withCurrentUsage(filters: readonly FilterRequest[], then: () => void): void {
+    const { tenant, quota, persistent } = this.#client
+    if (this.#isQuotaConfirmed || hasCapacityFor(quota, persistent, filters)) return then()
+    let isDone = false
+    let isPaused = false
+    this.#services.table.quotas.refresh(tenant, null, () => {
+      isDone = true
+      this.#isQuotaConfirmed = !hasCapacityFor(quota, persistent, filters)
+      if (this.#client.session.state !== 'closed') then()
+      if (isPaused) this.#reads.resume()
+    })
+    isPaused = !isDone
+    if (isPaused) this.#reads.pause()
   }
 
   #unsubscribeExcept(packetId: number, filters: readonly string[], denied: ReadonlySet<string> | null): void {

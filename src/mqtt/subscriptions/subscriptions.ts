@@ -39,6 +39,17 @@ export interface Subscriptions {
   settled(): Promise<void>
 }
 
+/** Whether the tenant's quotas have capacity for all of these subscriptions. */
+export function hasCapacityFor(
+  { totals }: TenantQuotaUsage,
+  isPersistent: boolean,
+  filters: readonly { filter: string }[],
+): boolean {
+  const shared = filters.reduce((count, { filter }) => count + Number(isShared(filter)), 0)
+  const total = isPersistent ? totals.persistentSubscriptions : totals.transientSubscriptions
+  return total.hasCapacity(filters.length) && (shared === 0 || totals.sharedSubscriptions.hasCapacity(shared))
+}
+
 /** Reserves tenant quota for one more persistent subscription. Returns false if the quota is used up. */
 export function claimPersistent({ totals }: TenantQuotaUsage, filter: string): boolean {
   const { persistentSubscriptions, sharedSubscriptions } = totals

@@ -40,7 +40,8 @@ const CHECK_MS = 1_000
 const THROTTLE_POLL_MS = 100
 /**
  * A node reports its usage of a quota only if that usage exceeds `quota / nodes / REPORT_THRESHOLD_DIVISOR`. Less needs
- * no report, because every node is always granted at least that much.
+ * no report, because every node is always granted at least that much. For a total, the usage of all nodes counts, so a
+ * total near its limit is exact.
  */
 const REPORT_THRESHOLD_DIVISOR = 40
 /**
@@ -232,7 +233,10 @@ export class QuotaAllocator implements QuotaNode {
   #reportOf(use: TenantQuotaUsage): ResourceUsage {
     const usage: { [resource in Resource]?: number } = {}
     const factor = this.nodes * REPORT_THRESHOLD_DIVISOR
-    for (const total of use.usedTotals) if (total.markReported() * factor > total.limit) usage[total.name] = total.own
+    for (const total of use.usedTotals) {
+      const own = total.markReported()
+      if (own > 0 && (own + total.others) * factor > total.limit) usage[total.name] = own
+    }
     for (const { name, limit, wanted } of use.usedRates) {
       if (wanted * factor > limit) usage[name] = Math.round(wanted * 100) / 100
     }

@@ -106,8 +106,11 @@ export class GaugeQuota {
   }
 
   setOthers(others: number): void {
+    if (others === this.#others) return
     this.#settle(others - this.#others)
     this.#others = others
+    // Whether this node's usage is worth reporting depends on the sum.
+    if (this.own > 0) this.#owner.usageChanged(false)
   }
 
   /**

@@ -10,8 +10,9 @@ import type { SettingsSource } from '../settings-source.ts'
 import { QuotaAllocator, TICK_MS, WAITING_REFILL_MS } from './allocator.ts'
 import { type QuotaExchange, ReportSender } from './report-sender.ts'
 import { limitOf, RATES, type Resource, type StoredUsage, TOTALS } from './resources.ts'
-import type { QuotaIndex, TenantQuotaUsage } from './tenant-usage.ts'
+import type { QuotaIndex, TenantQuotaUsage, UserOfClient } from './tenant-usage.ts'
 import type { UsageMessage } from './usage-messages.ts'
+import { UsageQueries } from './usage-queries.ts'
 
 export interface QuotasOptions {
   clock: Clock
@@ -49,7 +50,6 @@ export class Quotas implements QuotaIndex, MetricSource {
   readonly #options: QuotasOptions
   readonly #allocator: QuotaAllocator
   readonly #labelsMax: number
-  readonly #storedListeners: ((tenant: TenantId) => void)[] = []
   readonly #reported = new Set<string>()
   #reportedSinceMs = 0
   /** The number of seconds during which a quota was exceeded, by tenant and resource. */
@@ -57,6 +57,10 @@ export class Quotas implements QuotaIndex, MetricSource {
   #exchange: QuotaExchange | null = null
   #stored: StoredSource | null = null
   #sender: ReportSender | null = null
+  #queries: UsageQueries | null = null
+  #userOf: UserOfClient = () => null
+  #isStarted = false
+  #isRecountScheduled = false
   #isReportScheduled = false
   /** The nodes that have joined, and of which no report has been requested yet. */
   #joined: readonly string[] = []
@@ -75,16 +79,18 @@ export class Quotas implements QuotaIndex, MetricSource {
       reportNow: () => this.#reportNow(),
       tickSoon: () => this.tickSoon(),
       nowMs: () => options.clock.monotonic(),
-      storedOf: (tenant) => this.storedOf(tenant),
+      storedOf: (tenant) => this.#stored?.of(tenant) ?? NOTHING_STORED,
     })
     settings.onChange((tenant) => this.#allocator.recount(tenant))
   }
 
   start(): void {
+    this.#isStarted = true
     this.#scheduleTick()
   }
 
   stop(): void {
+    this.#isStarted = false
     this.#isIdle = false
     this.#endTicks()
   }
@@ -122,29 +128,45 @@ export class Quotas implements QuotaIndex, MetricSource {
   connect(exchange: QuotaExchange, stored: StoredSource): void {
     this.#exchange = exchange
     this.#sender = new ReportSender(exchange)
+    this.#queries = new UsageQueries(exchange, this.#options.clock)
     this.#stored = stored
   }
 
   /** Recounts a tenant's stored data now, instead of at the next tick. */
   storedChanged(tenant: TenantId): void {
     this.#allocator.recount(tenant)
-    for (const listener of this.#storedListeners) listener(tenant)
   }
 
-  /** Returns what a tenant stores in the ranges that this node leads, whether or not it has a quota. */
-  storedOf(tenant: TenantId): StoredUsage {
-    return this.#stored?.of(tenant) ?? NOTHING_STORED
+  /** Recounts all changed stored data after this event loop iteration, instead of at the next tick. */
+  recountSoon(): void {
+    if (this.#isRecountScheduled || !this.#isStarted) return
+    this.#isRecountScheduled = true
+    this.#options.clock.after(0, () => {
+      this.#isRecountScheduled = false
+      this.#recountStored()
+    })
   }
 
-  /** Calls `listener` whenever {@link storedOf} may have changed for a tenant, which can be at every write. */
-  watchStored(listener: (tenant: TenantId) => void): void {
-    this.#storedListeners.push(listener)
+  useClients(userOf: UserOfClient): void {
+    this.#userOf = userOf
+  }
+
+  refresh(tenant: TenantId, clientId: string | null, done: (user: string | null) => void): void {
+    this.#allocator.recount(tenant)
+    const user = clientId === null ? null : this.#userOf(tenant, clientId)
+    if (user !== null || this.#queries === null) return done(user)
+    this.#queries.send(this.#allocator.reports.reporting(this.#options.clock.monotonic()), tenant, clientId, done)
+  }
+
+  flush(): void {
+    this.#sendReport(this.#options.clock.monotonic())
   }
 
   setOthers(nodes: readonly string[]): void {
     this.#allocator.setOthers(nodes)
     this.#sender?.setNodes(nodes)
     this.#joined = nodes.filter((node) => !this.#allocator.reports.has(node))
+    if (this.#isStarted) this.#reportNow()
   }
 
   /** Handles another node's message. Nodes that only store data and serve no clients send reports too. */
@@ -154,7 +176,13 @@ export class Quotas implements QuotaIndex, MetricSource {
     if ('resend' in message) {
       this.#sender?.resend(node, message.resend, nowMs)
       this.#reportNow()
-    } else if ('whole' in message) reports.receiveLegacy(node, message, nowMs)
+    } else if ('query' in message) {
+      const { query, tenant, clientId } = message
+      this.#allocator.recount(tenant)
+      this.flush()
+      this.#exchange?.send(node, { response: query, user: clientId === null ? null : this.#userOf(tenant, clientId) })
+    } else if ('response' in message) this.#queries?.receive(node, message)
+    else if ('whole' in message) reports.receiveLegacy(node, message, nowMs)
     else if (!reports.receive(node, message, nowMs)) this.#exchange?.send(node, { resend: message.series })
   }
 
@@ -193,7 +221,7 @@ export class Quotas implements QuotaIndex, MetricSource {
         return this.#tickAt(tickAtMs)
       }
       this.#isIdle = false
-      for (const tenant of this.#stored?.changes() ?? []) this.storedChanged(tenant)
+      this.#recountStored()
       if (this.#allocator.tick(nowMs)) this.#sendReport(nowMs)
       this.#scheduleTick()
     }
@@ -202,6 +230,10 @@ export class Quotas implements QuotaIndex, MetricSource {
     this.#endTicks = this.#allocator.hasWaiters
       ? clock.after(WAITING_REFILL_MS, run)
       : atMonotonic(clock, tickAtMs, run)
+  }
+
+  #recountStored(): void {
+    for (const tenant of this.#stored?.changes() ?? []) this.#allocator.recount(tenant)
   }
 
   #sendReport(nowMs: number): void {

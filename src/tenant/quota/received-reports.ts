@@ -82,6 +82,11 @@ export class ReceivedReports {
     })
   }
 
+  /** Returns the nodes that have reported recently, including those that serve no clients. */
+  reporting(nowMs: number): string[] {
+    return [...this.#nodes].flatMap(([node, { atMs }]) => (nowMs - atMs < STALE_MS ? [node] : []))
+  }
+
   drop(node: string): void {
     const tenants = this.#nodes.get(node)?.tenants.keys() ?? []
     this.#nodes.delete(node)

@@ -241,12 +241,29 @@ export class TenantQuotaUsage {
 /** Looks up a tenant's quota usage on this node. */
 export interface QuotaIndex {
   of(tenant: TenantId): TenantQuotaUsage
+  /**
+   * Fetches the tenant's current usage from the other nodes, for a request that their last reports would refuse. If
+   * `clientId` is connected to any node, `done` gets its user instead, without waiting for the other nodes.
+   */
+  refresh(tenant: TenantId, clientId: string | null, done: (user: string | null) => void): void
+  /** Sends this node's changed usage to the other nodes before it returns. */
+  flush(): void
+  /** Supplies this node's clients to {@link refresh}. */
+  useClients(userOf: UserOfClient): void
 }
+
+/** Returns the user of a client that is connected to this process, or null if it is not. */
+export type UserOfClient = (tenant: TenantId, clientId: string) => string | null
 
 const sharedUsage = new TenantQuotaUsage('' as TenantId)
 
 /** A tenant quota lookup that enforces no limits: it returns the same unlimited usage object for every tenant. */
-export const NO_QUOTAS: QuotaIndex = { of: () => sharedUsage }
+export const NO_QUOTAS: QuotaIndex = {
+  of: () => sharedUsage,
+  refresh: (_tenant, _clientId, done) => done(null),
+  flush: () => {},
+  useClients: () => {},
+}
 
 /** Returns the rate quotas that a message is charged to when it is retained, or copied to queues and streams. */
 export function storageRates(isRetained: boolean, isCopied: boolean): RateName[] {

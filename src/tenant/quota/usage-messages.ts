@@ -1,4 +1,5 @@
 /** The messages with which nodes exchange their tenants' quota usage. They travel as JSON. */
+import type { TenantId } from '../../base/ids.ts'
 import type { Resource } from './resources.ts'
 
 /**
@@ -25,6 +26,20 @@ export interface ResendRequest {
   resend: string | null
 }
 
+/** Requests all usage that has not been reported yet, and asks whether a client is connected to the receiver. */
+interface UsageQuery {
+  query: string
+  tenant: TenantId
+  clientId: string | null
+}
+
+/** Follows the requested usage on the same link, so it cannot overtake it. */
+export interface QueryResponse {
+  response: string
+  /** The user of the client's connection, or null if there is none. */
+  user: string | null
+}
+
 /** The message of releases up to 0.5.0. */
 export interface LegacyUsage {
   /** True for the first part of a full report. Its further parts look like changes. */
@@ -32,7 +47,7 @@ export interface LegacyUsage {
   report: Report
 }
 
-export type UsageMessage = NumberedUsage | ResendRequest | LegacyUsage
+export type UsageMessage = NumberedUsage | ResendRequest | UsageQuery | QueryResponse | LegacyUsage
 
 /** Maximum tenants per message, which usually keeps it under 64 KiB. All releases split their reports at this size. */
 export const PART_TENANTS = 250
@@ -44,9 +59,16 @@ export function encodeUsageMessage(message: UsageMessage): Uint8Array {
 /** Returns null if the message is malformed. */
 export function decodeUsageMessage(bytes: Uint8Array): UsageMessage | null {
   try {
-    const fields = JSON.parse(Buffer.from(bytes).toString()) as NumberedUsage & ResendRequest & LegacyUsage
-    const { resend, whole, series, sequence, complete, report } = fields
-    if (resend === null || typeof resend === 'string') return { resend }
+    const fields = JSON.parse(Buffer.from(bytes).toString()) as NumberedUsage &
+      ResendRequest &
+      UsageQuery &
+      QueryResponse &
+      LegacyUsage
+    const { resend, query, tenant, clientId, response, user, whole, series, sequence, complete, report } = fields
+    if (isTextOrNull(resend)) return { resend }
+    if (typeof query === 'string' && typeof tenant === 'string' && isTextOrNull(clientId))
+      return { query, tenant, clientId }
+    if (typeof response === 'string' && isTextOrNull(user)) return { response, user }
     if (!Object.values(report).every((usage) => Object.values(usage).every(Number.isFinite))) return null
     if (typeof whole === 'boolean') return { whole, report }
     const isValid = typeof series === 'string' && Number.isSafeInteger(sequence) && typeof complete === 'boolean'
@@ -54,6 +76,10 @@ export function decodeUsageMessage(bytes: Uint8Array): UsageMessage | null {
   } catch {
     return null
   }
+}
+
+function isTextOrNull(value: unknown): boolean {
+  return value === null || typeof value === 'string'
 }
 
 /**
