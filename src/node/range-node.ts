@@ -220,6 +220,12 @@ export class RangeNode implements MetricSource {
     return !this.currentMetadata.missing
   }
 
+  /** Returns a bounded wait for {@link isCaughtUp}, or null. Without a quorum, only a node that has just started waits. */
+  catchUp(): Promise<void> | null {
+    const copy = this.currentMetadata
+    return copy.missing && this.readiness.hasQuorum('cluster') ? copy.wait() : copy.arrival()
+  }
+
   /** True while `meta` still shows the cluster that this node has dissolved. */
   get hasAbandonedMetadata(): boolean {
     return this.meta.state === this.#abandonedMetadata

@@ -25,8 +25,8 @@ export function mqttMetadata(ranges: Parts['ranges']): NonNullable<MqttParts['me
     get missing() {
       return ranges.metadata.missing
     },
-    // A restore may have begun while the node was down.
-    arrival: () => ranges.currentMetadata.arrival(),
+    // A restore or a suspension may have begun while the node was down.
+    arrival: () => ranges.catchUp(),
     current: ranges.currentMetadata,
   }
 }
