@@ -6,7 +6,12 @@ import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
 import type { Coprocessor, Mutation, Reader } from '../../kv/range/coprocessor.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
-import { type TenantRemoval, type TenantRemover, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
+import {
+  isTenantRemoval,
+  type TenantRemoval,
+  type TenantRemover,
+  withTenantRemoval,
+} from '../../kv/range/tenant-removal.ts'
 import type { CancelOutcome, DelayedUsage } from '../contract.ts'
 import {
   type AddCommand,
@@ -82,6 +87,7 @@ export const delayedCoprocessor: DelayedCoprocessor = {
   encode: encodeCommands,
   decode: decodeCommands,
   grows: (command) => command.type === 'add' || command.type === 'restore',
+  erases: isTenantRemoval,
   mutate: withTenantRemoval(
     (commands: readonly EntryCommand[], reader, { nowMs }) => new Entry(reader, nowMs).run(commands),
     REMOVER,

@@ -1,6 +1,6 @@
 import { unreachable } from '../../base/assert.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/range/coprocessor.ts'
-import { type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
+import { isTenantRemoval, type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type { Command, Effect, InboxQueryResult, Query, Response } from './command.ts'
 import { configure, retire } from './connector.ts'
@@ -65,6 +65,7 @@ export const inboxCoprocessor: InboxCoprocessor = {
   // A replay slows down when writes queue, and must not take its own position writes for live traffic.
   isBackground: ({ type }) => type === 'advance',
   alignSplitKey,
+  erases: isTenantRemoval,
   mutate: withTenantRemoval(mutate, INBOX_REMOVER),
   query,
   scanOf,

@@ -116,6 +116,8 @@ type Change =
   | { type: 'delete'; key: Uint8Array }
   | {
       type: 'deleteRange'
+      /** True if these are the keys of a replica that is removed, or replaced by a snapshot: see `erasure.ts`. */
+      clearsReplica?: true
       start: Uint8Array
       end: Uint8Array
       /** Marks a routine expiry, and estimates the size of what it deletes. The engine frees that when it pays. */

@@ -107,7 +107,7 @@ export function emptyRange(
 ): FamilyWrite[] {
   const writes: FamilyWrite[] = []
   for (const { start = FIRST_KEY, end = LATE_KEY } of boundaries) {
-    writes.push({ family: service, write: { type: 'deleteRange', start, end } })
+    writes.push({ family: service, write: { type: 'deleteRange', start, end, clearsReplica: true } })
   }
   const prefix = recordsPrefix(service, id)
   writes.push({ family: 'meta', write: { type: 'deleteRange', start: prefix, end: afterPrefix(prefix)! } })

@@ -499,7 +499,7 @@ export class ReplicaSet implements ReplicaOwner {
     // Delete this replica's data, except for the keys that another local replica has taken over in a range split or
     // merge.
     for (const { start = FIRST_KEY, end = LATE_KEY } of subtract(bounds, this.#covering(bounds))) {
-      writes.push({ family: this.coprocessor.service, write: { type: 'deleteRange', start, end } })
+      writes.push({ family: this.coprocessor.service, write: { type: 'deleteRange', start, end, clearsReplica: true } })
     }
     const record = gone === null ? null : encodeTombstone(gone.replica, gone.absorption)
     this.#context.batches.writeLast([...writes, ...destroyReplicaWrites(this.coprocessor.service, id, log, record)])

@@ -9,7 +9,7 @@ import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst } from '../../kv/engine/scan.ts'
 import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
-import { type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
+import { isTenantRemoval, type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
 import {
   type ClearCommand,
   decodeCommands,
@@ -118,6 +118,7 @@ export const retainCoprocessor: RetainCoprocessor = {
     command.type === 'restore' ||
     (command.type === 'last-value' && command.step.op !== 'settle'),
   clampTimestamps,
+  erases: isTenantRemoval,
   mutate: withTenantRemoval(
     (commands: readonly EntryCommand[], reader, context) => new Entry(reader, context).run(commands),
     RETAIN_REMOVER,

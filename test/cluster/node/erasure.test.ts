@@ -1,9 +1,9 @@
 /** Purged and deleted messages leave the data directories of real nodes. */
 import { randomBytes } from 'node:crypto'
-import { connectAsync } from 'mqtt'
+import { connectAsync, type IClientOptions } from 'mqtt'
 import { expect, test } from 'vitest'
 import { filesWith } from '../../kv/engine/search-files.ts'
-import { using } from '../../support/fleet.ts'
+import { type Fleet, using } from '../../support/fleet.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
 
@@ -51,3 +51,74 @@ test('one purged message and a deleted stream leave every node, also one that is
     expect(await call(last, 'GET', '/a/messages')).toMatchObject({ messages: [{ topic: 'a/kept' }] })
   })
 }, 900_000)
+
+/** Stores a payload in each place where a tenant can have one, and returns them by place. */
+async function fillTenant(node: NodeProcess, tenant: string): Promise<Record<string, Buffer>> {
+  const topics = ['delivered', 'queued', 'fan-out', 'job', 'recorded', '$delayed/3000/later']
+  const payloads = Object.fromEntries(
+    [...topics, 'replaced', 'retained', 'will'].map((name) => [name, randomBytes(512)]),
+  )
+  const connect = (clientId: string, options: IClientOptions = {}) =>
+    connectAsync(`mqtt://127.0.0.1:${node.port('tcp')}`, {
+      clientId,
+      username: `${tenant}/u`,
+      protocolVersion: 5,
+      clean: false,
+      properties: { sessionExpiryInterval: 3_600 },
+      reconnectPeriod: 0,
+      ...options,
+    })
+  await node.call('POST', `/api/v1/tenants/${tenant}/streams`, { name: 's', filters: ['recorded'] })
+  for (let i = 0; i < 10; i++) {
+    const offline = await connect(`offline${i}`)
+    await offline.subscribeAsync(i === 0 ? ['queued', '$share/g/job'] : 'fan-out', { qos: 1 })
+    await offline.endAsync()
+  }
+  const will = { topic: 'will', payload: payloads.will!, properties: { willDelayInterval: 3_000 } }
+  const client = await connect('sender', { will })
+  await client.subscribeAsync('delivered', { qos: 1 })
+  for (const topic of topics) await client.publishAsync(topic, payloads[topic]!, { qos: 1 })
+  for (const payload of [payloads.replaced!, payloads.retained!])
+    await client.publishAsync('state', payload, { qos: 1, retain: true })
+  await client.endAsync(true)
+  return payloads
+}
+
+test.concurrent.for(['rocksdb', 'lmdb'])(
+  'a deleted tenant leaves every node on %s, also one that was down',
+  { timeout: 900_000 },
+  async (engine, { expect }) => {
+    const run = async (fleet: Fleet) => {
+      const nodes = await fleet.star(3)
+      const [first, second, last] = nodes as [NodeProcess, NodeProcess, NodeProcess]
+      await fleet.replicated(3)
+      await fleet.gatesOpen()
+      const { delivered: _, replaced: __, ...kept } = await fillTenant(first, 'acme-2')
+      for (const range of ['"stream-1"', '"delayed-1"'])
+        await until('three voters', async () => (await first.metric('flockmq_range_voters', range)) === 3)
+      const deleted = await fillTenant(first, 'acme')
+      const found = (node: NodeProcess, payloads: Record<string, Buffer>) =>
+        Object.keys(payloads).filter((name) => holds(node, payloads[name]!))
+      const erased = (node: NodeProcess) =>
+        expect
+          .poll(() => Object.keys(deleted).find((name) => holds(node, deleted[name]!)), {
+            interval: 5_000,
+            timeout: 300_000,
+          })
+          .toBeUndefined()
+      for (const node of nodes) await until(async () => expect(found(node, deleted)).toEqual(Object.keys(deleted)))
+
+      await last.kill()
+      await until(async () => void (await first.call('DELETE', '/api/v1/tenants/acme')))
+      await erased(first)
+      await erased(second)
+      // The logs are compacted by now, so this node gets snapshots and never applies the deletion.
+      await last.start()
+      await erased(last)
+
+      expect(await last.get('/api/v1/tenants/acme/deletion')).toMatchObject({ progress: null })
+      for (const node of nodes) expect(found(node, kept)).toEqual(Object.keys(kept))
+    }
+    await using(run, { engine })
+  },
+)

@@ -9,12 +9,18 @@ const MIB = 1024 * 1024
 const span = (start: string, end: string) => ({ start: Buffer.from(start), end: Buffer.from(end) })
 const latin1 = (bytes: Uint8Array) => Buffer.from(bytes).toString('latin1')
 
-function setUp({ rows = [] as Uint8Array[], isEmpty = false, written = Promise.resolve() } = {}) {
+function setUp({
+  rows = [] as Uint8Array[],
+  isEmpty = false,
+  written = Promise.resolve(),
+  collectShared = async () => true,
+} = {}) {
   const world = new World({ seed: 1 })
   const removed: Uint8Array[] = []
   const erasures = new Erasures({
     clock: world.clock,
     rows,
+    collectShared,
     isEmpty: () => isEmpty,
     fileBytes: () => 100_000 * MIB,
     remove: (keys) => written.then(() => void removed.push(...keys)),
@@ -83,6 +89,49 @@ test('a stream at its limit gets a pass once an hour, and one that shrinks gets 
   await run(true)
   expire()
   expect(isDue()).toBe(true)
+})
+
+const inInbox = (name: string) => {
+  const write: Write = { type: 'deleteRange', ...span(name, name), erases: span(name, `${name}~`) }
+  return { writes: [{ family: 'inbox' as const, write }], sync: false }
+}
+
+test('a hundred deleted tenants share two rewrites of a family, which do not delay a purge', async () => {
+  const { world, erasures, record, run, isDue } = setUp()
+  const passes: string[] = []
+  for (let second = 0; second < 300; second++) {
+    if (second < 100) erasures.record(inInbox(`t${100 + second}`))
+    if (second === 50) record({ type: 'deleteRange', ...span('a', 'b') })
+    await world.run(1_000)
+    await erasures.release()
+    if (isDue()) passes.push(`${second + 1} s: ${await run(true)}`)
+  }
+  expect(passes).toEqual(['30 s: inbox t100-t129~', '55 s: stream a-b', '150 s: inbox t130-t199~'])
+})
+
+test('a rewrite is repeated after a restart, a failed collection and a failed pass', async () => {
+  const rows = setUp()
+    .erasures.record(inInbox('t'))!
+    .flatMap(({ key, value }) => [key, value])
+  let collections = 0
+  const { world, erasures, removed, run, isDue } = setUp({ rows, collectShared: async () => ++collections > 1 })
+  const passes: string[][] = []
+  for (const succeeds of [true, false, true, true]) {
+    await world.run(120_000)
+    await erasures.release()
+    passes.push(isDue() ? await run(succeeds) : [])
+  }
+  expect(passes).toEqual([[], ['inbox t-t~'], ['inbox t-t~'], []])
+  expect(removed).toEqual([rows[0]])
+})
+
+test('clearing a replica erases it if it held payloads, and an ordinary deletion does not', () => {
+  const write: Write = { type: 'deleteRange', ...span('a', 'c') }
+  const erases = (family: 'inbox' | 'dist', write: Write, isEmpty = false) =>
+    setUp({ isEmpty }).erasures.record({ writes: [{ family, write }], sync: false }) !== undefined
+  const clear: Write = { ...write, clearsReplica: true }
+  expect(erases('inbox', clear)).toBe(true)
+  expect([erases('inbox', write), erases('dist', clear), erases('inbox', clear, true)]).toEqual([false, false, false])
 })
 
 /** `keys` ends with ")" if the last key is exclusive. */

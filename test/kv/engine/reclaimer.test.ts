@@ -14,7 +14,7 @@ function setUp(result: PassResult | null = { scanMs: 10, outcome: 'unneeded' }) 
     passes.push(family)
     return result
   }
-  const erasures = { isDue: () => false, run: async () => {} }
+  const erasures = { release: async () => {}, isDue: () => false, run: async () => {} }
   const reclaimer = new Reclaimer({ clock: world.clock, tuning: {}, files: () => files, shared, erasures, runPass })
   const run = async (seconds: number, eachSecond = () => {}) => {
     for (let second = 0; second < seconds; second++) {

@@ -36,7 +36,9 @@ async function setUp(marked: readonly number[], onTestFinished: (cleanUp: () => 
   await restart()
   await write('raft', ...marked.map((n): Write => ({ type: 'delete', key: key(n) })))
   return {
+    path,
     write,
+    get: (family: Family, n: number) => engine.get(family, key(n)),
     restart,
     found: () => marked.filter((n) => filesWith(path, values[n]!.subarray(4_000, 4_032)).length > 0),
     changed: () => [...values.keys()].filter((n) => !values[n]!.equals(engine.get('stream', key(n)) ?? key(0))),
@@ -76,6 +78,32 @@ describe.concurrent('erasing', () => {
       clearInterval(timer)
     }
     expect(changed()).toEqual([100, ...Array.from({ length: 30 }, (_, i) => 500 + i)])
+  })
+
+  test('queued messages, also those that were shared or deleted earlier', { tags: 'long', timeout: 600_000 }, async ({
+    expect,
+    onTestFinished,
+  }) => {
+    const { path, write, get, restart } = await setUp([], onTestFinished)
+    const [queued, delivered, shared, kept] = [randomBytes(512), randomBytes(512), randomBytes(512), randomBytes(512)]
+    const put = (from: number, count: number, value: () => Buffer) =>
+      write(
+        'inbox',
+        ...Array.from({ length: count }, (_, i): Write => ({ type: 'put', key: key(from + i), value: value() })),
+      )
+    await put(0, 1, () => queued)
+    await put(1, 1, () => delivered)
+    await put(10, 10, () => shared)
+    await put(20, 10, () => kept)
+    for (let from = 1_000; from < 200_000; from += 1_000) await put(from, 1_000, () => randomBytes(300))
+    await write('inbox', { type: 'delete', key: key(1) })
+    await write('inbox', { type: 'deleteRange', ...span(0, 20), erases: span(0, 20) })
+    await restart()
+    const found = () =>
+      [queued, delivered, shared].filter((value) => filesWith(path, value.subarray(240, 272)).length > 0)
+    expect(found()).toHaveLength(3)
+    await expect.poll(() => found().length, { interval: 5_000, timeout: 300_000 }).toBe(0)
+    expect(kept.equals(get('inbox', 29)!)).toBe(true)
   })
 
   test('an expiry that shrinks the family', async ({ expect, onTestFinished }) => {

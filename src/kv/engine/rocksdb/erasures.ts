@@ -3,15 +3,21 @@
  * batch that deletes the values, and stays until a pass of the reclaimer has removed them. Older releases ignore it.
  *
  *     'erase' id u64 BE -> index of the family in FAMILIES u8 | length of start u32 BE | start | end
+ *
+ * A span whose erasure rewrites its family is first held, so that many share one pass:
+ *
+ *     held -> the shared values are collected -> waiting -> pass
  */
 
 import { asBuffer } from '../../../base/binary.ts'
 import type { Clock } from '../../../base/clock.ts'
-import { within } from '../bytes.ts'
+import { type Pace, restMs } from '../../../base/rest.ts'
+import { compareBytes, within } from '../bytes.ts'
 import { decodeNumber, encodeNumber } from '../disk/layout.ts'
 import type { InternalPut } from '../disk/write-group.ts'
 import { type Batch, FAMILIES, type Family, type Span } from '../engine.ts'
 import { erasedBy } from '../erasure.ts'
+import { isRewrittenToErase } from './tuning.ts'
 
 export const ERASURE_KEYS = { gte: Buffer.from('erase'), lt: Buffer.from('erasf') }
 const HEADER_BYTES = 5
@@ -20,6 +26,9 @@ const HEADER_BYTES = 5
 const ERASE_DELAY_MS = 5_000
 /** Expired data waits this long, unless it is worth a pass. Under steady writes, RocksDB compacts most of it meanwhile. */
 const EXPIRY_DELAY_MS = 3_600_000
+/** A rewrite is held this long, and until the rest after the previous one has ended. */
+const REWRITE_DELAY_MS = 30_000
+const REWRITE_PACE: Pace = { share: 0.2, msMin: 120_000, msMax: 3_600_000 }
 /** This many spans start a pass without further delay. */
 const SPANS_MAX = 4_096
 /**
@@ -42,6 +51,8 @@ export interface ErasuresSource {
   rows: readonly Uint8Array[]
   isEmpty(family: Family, span: Span): boolean
   fileBytes(family: Family): number
+  /** Deletes the shared values that no written key refers to. Resolves to false if that failed. */
+  collectShared(): Promise<boolean>
   /** Deletes some of the engine's internal keys. Resolves when that and all earlier batches are written. */
   remove(keys: readonly Uint8Array[]): Promise<void>
 }
@@ -56,11 +67,15 @@ export class Erasures {
   readonly #balances = new Map<Family, number>()
   #dueMs = Number.POSITIVE_INFINITY
   #lastId = 0
+  #held: Erasure[] = []
+  #heldSinceMs = 0
+  /** No held erasure is released before this time. It is infinite from a release to the end of its pass. */
+  #restUntilMs = Number.NEGATIVE_INFINITY
 
   constructor(source: ErasuresSource) {
     this.#source = source
     const { rows } = source
-    for (let at = 0; at < rows.length; at += 2) this.#waiting.add(decode(rows[at]!, asBuffer(rows[at + 1]!)))
+    for (let at = 0; at < rows.length; at += 2) this.#enqueue(decode(rows[at]!, asBuffer(rows[at + 1]!)))
     if (rows.length === 0) return
     this.#lastId = decodeNumber(rows.at(-2)!.subarray(ERASURE_KEYS.gte.length))
     this.#dueIn(ERASE_DELAY_MS)
@@ -89,6 +104,21 @@ export class Erasures {
     if (balance !== undefined) this.#balances.set(family, Math.min(balance + bytes, this.#creditMax(family)))
   }
 
+  /** Prepares the held erasures for a pass, if their time has come. Never rejects. */
+  async release(): Promise<void> {
+    const dueMs = Math.max(this.#heldSinceMs + REWRITE_DELAY_MS, this.#restUntilMs)
+    if (this.#held.length === 0 || this.#source.clock.monotonic() < dueMs) return
+    const released = this.#held.splice(0)
+    this.#restUntilMs = Number.POSITIVE_INFINITY
+    if ((await this.#written()) && (await this.#source.collectShared())) {
+      for (const erasure of released) this.#waiting.add(erasure)
+      this.#dueIn(0)
+    } else {
+      this.#held.push(...released)
+      this.#restAfter(this.#source.clock.monotonic())
+    }
+  }
+
   /** Whether a pass should start. Expired data is worth one if a family has shrunk by `gainMin` bytes. */
   isDue(gainMin: number, urgent: boolean): boolean {
     if (this.#waiting.size === 0) return false
@@ -103,17 +133,47 @@ export class Erasures {
     this.#byEnd.clear()
     this.#dueMs = Number.POSITIVE_INFINITY
     for (const family of this.#balances.keys()) this.#balances.set(family, 0)
-    // A span is recorded when its batch is queued, but a pass erases only what was deleted before it started.
-    const isWritten = await this.#source.remove([]).then(
-      () => true,
-      () => false,
-    )
-    if (isWritten && (await erase(taken.map(({ family, start, end }) => ({ family, start, end }))))) {
+    const startedMs = this.#source.clock.monotonic()
+    const isErased =
+      (await this.#written()) && (await erase(taken.map(({ family, start, end }) => ({ family, start, end }))))
+    if (taken.some(({ family }) => isRewrittenToErase(family))) this.#restAfter(startedMs)
+    if (isErased) {
       // If the engine is closing, the records stay, and the next start repeats the pass.
       return this.#source.remove(taken.map(({ key }) => key)).catch(() => {})
     }
-    for (const erasure of taken) this.#waiting.add(erasure)
+    for (const erasure of taken) this.#enqueue(erasure)
     this.#dueIn(0)
+  }
+
+  /** A span is recorded when its batch is queued, but a pass erases only what was deleted before it started. */
+  #written(): Promise<boolean> {
+    return this.#source.remove([]).then(
+      () => true,
+      () => false,
+    )
+  }
+
+  #restAfter(startedMs: number): void {
+    const nowMs = this.#source.clock.monotonic()
+    this.#restUntilMs = nowMs + restMs(REWRITE_PACE, nowMs - startedMs)
+  }
+
+  #enqueue(erasure: Erasure): Erasure {
+    if (!isRewrittenToErase(erasure.family)) this.#waiting.add(erasure)
+    else if (this.#held.push(erasure) === 1) this.#heldSinceMs = this.#source.clock.monotonic()
+    return erasure
+  }
+
+  #create(span: FamilySpan): Erasure {
+    return this.#enqueue({ key: Buffer.concat([ERASURE_KEYS.gte, encodeNumber(++this.#lastId)]), ...span })
+  }
+
+  /** One record covers all held spans of a family, because the keys between them are rewritten anyway. */
+  #hold(span: FamilySpan): Erasure {
+    const erasure = this.#held.find(({ family }) => family === span.family) ?? this.#create(span)
+    if (compareBytes(span.start, erasure.start) < 0) erasure.start = span.start
+    if (compareBytes(span.end, erasure.end) > 0) erasure.end = span.end
+    return erasure
   }
 
   /** A new replica clears its keys before it installs a snapshot, which must not cost a pass. */
@@ -129,11 +189,9 @@ export class Erasures {
     const nameOf = (key: Uint8Array) => `${family} ${asBuffer(key).toString('latin1')}`
     // The keys are copied, because they may be views of large buffers.
     const [start, end] = [new Uint8Array(span.start), new Uint8Array(span.end)]
-    let erasure = this.#byEnd.get(nameOf(end)) ?? this.#byEnd.get(nameOf(start))
-    if (erasure === undefined) {
-      const key = Buffer.concat([ERASURE_KEYS.gte, encodeNumber(++this.#lastId)])
-      this.#waiting.add((erasure = { key, family, start, end }))
-    }
+    if (isRewrittenToErase(family)) return this.#hold({ family, start, end })
+    const erasure =
+      this.#byEnd.get(nameOf(end)) ?? this.#byEnd.get(nameOf(start)) ?? this.#create({ family, start, end })
     this.#byEnd.delete(nameOf(erasure.end))
     this.#byEnd.set(nameOf(end), erasure)
     if (Buffer.compare(start, erasure.start) < 0) erasure.start = start

@@ -190,6 +190,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     this.#erasures = new Erasures({
       clock,
       rows: readErasures(parts),
+      collectShared: () => this.#valueGc.collectAll(),
       isEmpty: (family, span) => this.#isEmpty(family, span),
       fileBytes: (family) => monitor.engineStats.families[family]?.bytes ?? 0,
       remove: (keys) => this.commit.removeInternal(keys),

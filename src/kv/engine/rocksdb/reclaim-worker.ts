@@ -11,6 +11,7 @@ import { collectYoungBuffers } from '../../../base/io/buffer-collector.ts'
 import { isBulk } from '../../../base/key-spaces.ts'
 import { keyAfter } from '../bytes.ts'
 import { diskSpace } from '../disk/disk-space.ts'
+import { SHARED_END, SHARED_PREFIX } from '../disk/value-dedup.ts'
 import type { Span } from '../engine.ts'
 import { withIterator } from './database.ts'
 import { readDatabaseFiles } from './files.ts'
@@ -19,7 +20,15 @@ import { Manifest } from './manifest.ts'
 import { findOverlaps } from './overlaps.ts'
 import { Padding } from './padding.ts'
 import type { PassRequest, PassResult } from './reclaimer.ts'
-import { ballastBytes, COLUMN_NAMES, type ColumnName, garbageBytesMin, isUniversal, reclaimBytesMin } from './tuning.ts'
+import {
+  ballastBytes,
+  COLUMN_NAMES,
+  type ColumnName,
+  garbageBytesMin,
+  isRewrittenToErase,
+  isUniversal,
+  reclaimBytesMin,
+} from './tuning.ts'
 
 /** A family is compacted if at most this fraction of its files is live data. A compaction rewrites that part. */
 const LIVE_SHARE_MAX = { roomy: 0.5, urgent: 0.8 }
@@ -39,7 +48,7 @@ const POLL_MS = 100
 /** A pass ends if RocksDB's background work takes longer than this. A later pass continues. */
 const IDLE_WAIT_MS_MAX = 30_000
 /** On a busy node, compactions never end. An erasure adds more padding after this long without progress. */
-const PROGRESS_WAIT_MS = { bulk: 10_000, other: 1_000 }
+const PROGRESS_WAIT_MS = { large: 10_000, small: 1_000 }
 /** The tombstones of an erasure's first round fill this fraction of the memtables. They double up to the second. */
 const ERASE_TOMBSTONES = { first: 1 / 8, most: 2 }
 /** Tombstones that are spread over more anchors than this are too few behind each to slow a scan. */
@@ -147,7 +156,7 @@ async function overlapsOf(name: ColumnName, spans: readonly Span[], sequence: nu
 /** Returns the overlaps that remain once RocksDB's compactions have ended or no longer reduce them. */
 async function settledOverlaps(name: ColumnName, spans: readonly Span[], sequence: number): Promise<Uint8Array[]> {
   let anchors = await overlapsOf(name, spans, sequence)
-  const patienceMs = PROGRESS_WAIT_MS[isBulk(name) ? 'bulk' : 'other']
+  const patienceMs = PROGRESS_WAIT_MS[name === 'raft' || name === INTERNAL_FAMILY ? 'small' : 'large']
   for (let waitedMs = 0; anchors.length > 0 && waitedMs < patienceMs; waitedMs += POLL_MS) {
     await pause(POLL_MS)
     const wasIdle = isIdle('flushes', 'compactions')
@@ -187,17 +196,14 @@ async function compactSpans(name: ColumnName, spans: readonly Span[], sequence: 
   return false
 }
 
-/** Removes the old values of `spans` from the disk, and their copies in the Raft logs, pending batches and the log. */
+/** Removes the old values of `spans` from the disk, and their copies in the Raft logs, pending batches, shared values and the log. */
 async function erase(): Promise<PassResult> {
   const sequence = binding.db_get_latest_sequence(database)
-  const targets = new Map<ColumnName, readonly Span[]>()
-  for (const name of COLUMN_NAMES.filter(isBulk)) {
-    targets.set(
-      name,
-      spans.filter((span) => span.family === name),
-    )
-  }
-  targets.set('raft', [ALL_KEYS]).set(INTERNAL_FAMILY, [{ start: PENDING_KEY, end: keyAfter(PENDING_KEY) }])
+  const targets = new Map<ColumnName, Span[]>(spans.map((span) => [span.family, []]))
+  for (const span of spans) targets.get(span.family)!.push(span)
+  const internal: Span[] = [{ start: PENDING_KEY, end: keyAfter(PENDING_KEY) }]
+  if (spans.some((span) => isRewrittenToErase(span.family))) internal.push({ start: SHARED_PREFIX, end: SHARED_END })
+  targets.set('raft', [ALL_KEYS]).set(INTERNAL_FAMILY, internal)
   // Once the log is replaced, all writes up to `sequence` are in files.
   if (!(await replaceLog())) throw await failure('flush its write-ahead log')
   const left: ColumnName[] = []

@@ -35,7 +35,7 @@ export interface ReclaimerOptions {
   files(): DatabaseFiles
   /** The garbage collector of the values that several keys share. */
   shared: { readonly bytes: number; readonly running: boolean; collect(): void }
-  erasures: Pick<Erasures, 'isDue' | 'run'>
+  erasures: Pick<Erasures, 'release' | 'isDue' | 'run'>
   /** Resolves to null if the pass had neither a family nor spans, was stopped or threw. Never rejects. */
   runPass(family: ColumnName | null, urgent: boolean, spans: readonly FamilySpan[]): Promise<PassResult | null>
 }
@@ -123,8 +123,9 @@ export class Reclaimer {
     const { families, logBytes } = this.#options.files()
     for (const [name, subject] of this.#families) resize(subject, families[name]?.bytes ?? 0, nowMs)
     this.#collectShared(nowMs, urgent)
-    if (this.#pass !== null) return
     const { erasures, tuning } = this.#options
+    void erasures.release()
+    if (this.#pass !== null) return
     if (nowMs >= this.#eraseDueMs && erasures.isDue(garbageBytesMin(tuning, urgent), urgent)) {
       this.#pass = this.#erase(urgent)
       return

@@ -116,6 +116,11 @@ const COMPRESSED_WHEN_LARGE: ReadonlySet<string> = new Set<Family>(['retain', 'd
 const PERMANENT_COLUMNS = Object.keys(SHARES) as readonly ColumnName[]
 export const COLUMN_NAMES = [...PERMANENT_COLUMNS, ...KEY_SPACE_NAMES]
 
+/** Whether erasing a span rewrites all data of its family. The Raft logs do not count, because they are small. */
+export function isRewrittenToErase(family: Family): boolean {
+  return family !== 'raft' && isUniversal(family)
+}
+
 export function isUniversal(name: string): boolean {
   return isKeySpace(name) ? shareOf(name).compaction === 'universal' : UNIVERSAL.has(name)
 }

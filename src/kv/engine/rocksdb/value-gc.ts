@@ -78,6 +78,8 @@ export class ValueGc {
   #cursorsClosed: () => boolean = () => true
   #stopTimer: (() => void) | null = null
   #stopped = false
+  /** Callbacks for the end of the running count or collection. */
+  readonly #onEnd: ((isComplete: boolean) => void)[] = []
 
   constructor(source: ValueGcSource, slackBytes = SLACK_BYTES) {
     this.#source = source
@@ -125,9 +127,28 @@ export class ValueGc {
     if (this.#phase === 'idle') this.#begin()
   }
 
+  /** Deletes every value that has no reference now. Resolves to false if the collection was abandoned. */
+  async collectAll(): Promise<boolean> {
+    // A running collection may have marked a value that has lost its references since.
+    if (this.running) await this.#ended()
+    if (this.#bytes === 0 && !this.#stopped) return true
+    this.collect()
+    return this.#ended()
+  }
+
   stop(): void {
     this.#stopped = true
     this.#stopTimer?.()
+    for (const done of this.#onEnd.splice(0)) done(false)
+  }
+
+  async #ended(): Promise<boolean> {
+    return !this.#stopped && new Promise<boolean>((resolve) => this.#onEnd.push(resolve))
+  }
+
+  #end(isComplete: boolean): void {
+    this.#phase = 'idle'
+    for (const done of this.#onEnd.splice(0)) done(isComplete)
   }
 
   #begin(): void {
@@ -159,7 +180,7 @@ export class ValueGc {
       if (corruption === null && !isEnvironmentError(error)) throw error
       // Without a complete count, a later collection could overlook a family.
       if (this.#phase === 'count') this.stop()
-      else this.#phase = 'idle'
+      else this.#end(false)
       this.#usedBytes = this.#bytes
       if (corruption !== null) this.#source.onDamage(corruption.reason)
     }
@@ -173,7 +194,7 @@ export class ValueGc {
       return true
     })
     if (!done) return
-    this.#phase = 'idle'
+    this.#end(true)
     this.onWritten(this.#writtenId)
   }
 
@@ -210,7 +231,7 @@ export class ValueGc {
     })
     const next = () => {
       this.#bytes -= bytes
-      if (done) this.#phase = 'idle'
+      if (done) this.#end(true)
       else this.#scheduleSlice()
     }
     if (keys.length === 0) next()
