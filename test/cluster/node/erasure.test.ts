@@ -68,7 +68,7 @@ async function fillTenant(node: NodeProcess, tenant: string): Promise<Record<str
       reconnectPeriod: 0,
       ...options,
     })
-  await node.call('POST', `/api/v1/tenants/${tenant}/streams`, { name: 's', filters: ['recorded'] })
+  await node.call('POST', `/tenants/${tenant}/streams`, { name: 's', filters: ['recorded'] })
   for (let i = 0; i < 10; i++) {
     const offline = await connect(`offline${i}`)
     await offline.subscribeAsync(i === 0 ? ['queued', '$share/g/job'] : 'fan-out', { qos: 1 })
@@ -109,7 +109,7 @@ test.concurrent.for(['rocksdb', 'lmdb'])(
       for (const node of nodes) await until(async () => expect(found(node, deleted)).toEqual(Object.keys(deleted)))
 
       await last.kill()
-      await until(async () => void (await first.call('DELETE', '/api/v1/tenants/acme')))
+      await until(async () => void (await first.call('DELETE', '/tenants/acme')))
       await erased(first)
       await erased(second)
       // The logs are compacted by now, so this node gets snapshots and never applies the deletion.
