@@ -35,6 +35,7 @@ export const GUARANTEES: Tests = {
   'A backup is not a snapshot': ['admin/backup/cluster: every kind of stored data', 'admin/backup/restore: a rerun'],
   'No silent drop': ['world/drops: a healthy cluster drops only', 'telemetry/drops: counts each once'],
   'Tenants are isolated': ['world/isolation: at its limit', 'embedded/broker: keeps tenants apart'],
+  'An idle tenant costs no CPU time': ['tenant/quota/many-tenants: no timer visits or reports an idle tenant'],
   'One tenant cannot block another through the API': ['api/fairness: block neither another tenant'],
   'Overload slows, and never stops': ['world/overload: the cluster slows down, and recovers'],
   'A secured fleet returns as fast': [

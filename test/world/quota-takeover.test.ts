@@ -100,3 +100,24 @@ test("a user's devices move together at its limit, but it gains no place from an
     REFUSED,
   ])
 })
+
+test('when leadership moves, a stored session is miscounted only while the reports travel', async () => {
+  const { tenant, connect } = tenantWith({ persistentSessionsMax: 1 }, PERSISTENT_SESSION)
+  await together(connect(0, 'only'))
+  await it.world.run(3_010)
+  const totals = () => it.up.map(({ node }) => node!.quotas.of(tenant).totals.persistentSessions)
+  const leader = it.up.find(({ node }) => node!.ranges.led('inbox').length > 0)!
+  const next = it.up.find((each) => each !== leader)!
+  const { ranges } = leader.node!
+  const moved = ranges.store.transfer(ranges.led('inbox')[0]!.id, next.hostId)
+  let wrongMs = 0
+  for (let ms = 0; ms < 400; ms++) {
+    await it.world.run(1)
+    if (totals().some(({ own, others }) => own + others !== 1)) wrongMs++
+  }
+  expect(wrongMs).toBeLessThanOrEqual(10)
+  await it.world.resolve(moved)
+  expect(totals().map(({ own, others }) => [own, others])).toEqual(
+    it.up.map((each) => (each === next ? [1, 0] : [0, 1])),
+  )
+})
