@@ -39,6 +39,7 @@ import { scaleModelCommand } from './scale-model/command.ts'
 import { slowNodeCommand } from './slow-node/command.ts'
 import { streamsCommands } from './streams/commands.ts'
 import { tenantsCommand } from './tenants/command.ts'
+import { definitionsCommand } from './tenants/definitions.ts'
 import { workersCommand } from './workers.ts'
 
 interface Given extends Partial<Omit<Spec, 'scenario'>> {
@@ -168,6 +169,7 @@ scrapeCommand(program)
 sessionsCommand(program)
 usersCommand(program)
 tenantsCommand(program)
+definitionsCommand(program)
 isolationCommand(program)
 bystanderCommand(program)
 overheadCommand(program)

@@ -64,13 +64,16 @@ export class ApiAuthenticator {
         'Missing token: send the header "Authorization: Bearer TOKEN" (see api.token and api.tokens)',
       )
     }
-    if (this.#throttle.tooMany(address)) {
+    const caller = this.#throttle.check(
+      address,
+      given,
+      () => this.#tokens.find(given) ?? (stored === null ? null : (this.#stored?.find(stored) ?? null)),
+      () => this.#log.warn({ address }, 'HTTP API authentication failed repeatedly: throttling the address'),
+    )
+    if (caller === 'throttled') {
       throw new HttpError('TOO_MANY_GUESSES', `Too many invalid tokens from ${address}: retry in a second`)
     }
-    const caller = this.#tokens.find(given) ?? (stored === null ? null : this.#stored?.find(stored))
-    if (caller) return caller
-    if (this.#throttle.count(address))
-      this.#log.warn({ address }, 'HTTP API authentication failed repeatedly: throttling the address')
+    if (caller !== null) return caller
     throw new HttpError(
       'TOKEN_NEEDED',
       stored === null

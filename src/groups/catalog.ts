@@ -15,8 +15,10 @@ import { type GroupOptions, isGroupName, validateGroupName } from './definition.
 import { type ConfiguredGroup, configuredGroups, fieldsOf, groupFileRules, retire } from './file-rules.ts'
 import { GROUP_KIND, type GroupRecord } from './records.ts'
 
-/** Interval at which all groups are declared again. That restores a queue or route that an unsafe recovery has lost. */
+/** Interval at which groups are declared again. That restores a queue or route that an unsafe recovery has lost. */
 const REDECLARE_MS = 5 * 60_000
+/** Maximum groups in one such round. The next round continues after them, so more groups cost no more. */
+const REDECLARED_MAX = 1_000
 
 export interface GroupCatalogParts extends ChangeParts {
   ranges: {
@@ -38,6 +40,8 @@ export class GroupCatalog implements GroupAdmin {
   readonly #changes: GroupChanges
   readonly #finisher: ChangeFinisher<GroupRecord>
   readonly #timer: DeadlineTimer
+  /** The key of the last group that was declared again. */
+  #redeclaredKey = ''
 
   constructor(parts: GroupCatalogParts) {
     const { ranges, inbox, clock, log } = parts
@@ -161,8 +165,10 @@ export class GroupCatalog implements GroupAdmin {
     const { clock, log } = this.#parts
     const untilMs = clock.monotonic() + REDECLARE_MS
     if (this.#copy.records.size > 0) this.#timer.at(untilMs)
-    for (const record of this.#copy.records.values()) {
+    for (let count = 0; count < Math.min(REDECLARED_MAX, this.#copy.records.size); count++) {
       if (!this.#leadsMetadata || clock.monotonic() >= untilMs) return
+      const record = this.#copy.after(null, this.#redeclaredKey) ?? this.#copy.after(null, '')!
+      this.#redeclaredKey = keyOf(record)
       if (record.state !== 'collecting') continue
       await this.#changes.declare(record).catch((error: unknown) => {
         log.debug({ err: error, group: record.name, tenant: record.tenant }, "Cannot verify a declared group's queue")

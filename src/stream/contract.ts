@@ -161,10 +161,10 @@ export interface StreamStore {
   leader(stream: StreamRef, partition: number): string
   /** Returns the id of the range that is believed to hold a partition's head, or '' if none is known. */
   rangeOf(stream: StreamRef, partition: number): string
-  /** Returns each stream's totals over the partitions that this node leads. It visits every partition. */
-  usage(): StreamUsage[]
-  /** Returns the bytes of {@link usage} without visiting partitions: one entry per range and stream that stores any. */
-  storedBytes(): StoredBytes[]
+  /** Returns the totals of some streams, or of all, over the partitions that this node leads. */
+  usage(streams?: readonly StreamRef[]): StreamUsage[]
+  /** Returns the bytes of {@link usage} for the streams in which they may have changed since the last call. */
+  changedBytes(): StoredBytes[]
 }
 
 /** With `micros`, the start is the stamp `timeMs * 1000 + micros`. */

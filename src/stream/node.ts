@@ -50,10 +50,10 @@ export class StreamService implements MetricSource {
     this.catalog = new StreamCatalog({ ...options, store })
     this.readers = new StreamReaders({ ...options, store, catalog: this.catalog })
     const { repairer, meter } = this.catalog
-    observer.onBytes = (tenant, bytes) => meter.add(tenant, bytes)
+    observer.onBytes = (stream, bytes) => meter.add(stream, bytes)
     store.onAbsent = ({ id }) => repairer.check(id, 0)
     this.#retention = new RetentionDriver({ ...options, ranges, observer, repairer, countsMarks })
-    this.catalog.watch(() => this.#retention.catalogChanged())
+    this.catalog.watch((changed) => this.#retention.catalogChanged(changed))
   }
 
   start(): void {
@@ -68,6 +68,6 @@ export class StreamService implements MetricSource {
 
   collect(sink: MetricSink): void {
     this.catalog.collect(sink)
-    this.readers.collect(sink, this.catalog.names())
+    this.readers.collect(sink, this.catalog.meter.withSeries())
   }
 }

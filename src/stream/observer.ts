@@ -1,9 +1,9 @@
-import type { TenantId } from '../base/ids.ts'
+import { DueHeap } from '../base/due-heap.ts'
 import { within } from '../kv/engine/bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
-import type { StoredBytes } from './contract.ts'
+import type { StoredBytes, StreamRef } from './contract.ts'
 import type { HeadUpdate } from './store/partition.ts'
-import { mayExpire } from './store/retention.ts'
+import { retentionDueMs } from './store/retention.ts'
 import {
   decodeHead,
   type Head,
@@ -22,18 +22,22 @@ export interface LocalHead {
 
 /**
  * Tracks the partition heads in this node's replicas, and notifies those that follow a partition. Periodic work reads
- * `expiring` and `storedBytes`, which have no entries for empty partitions (benchmark: `idle-nodes`).
+ * `expiring`, `unchecked` and `resized`, and so never visits an idle partition (benchmark: `definitions`).
  */
 export class StreamObserver implements RangeObserver<HeadUpdate> {
   readonly heads = new Map<PartitionName, LocalHead>()
   /** The heads that have something to expire or delete, now or later. */
-  readonly expiring = new Map<PartitionName, LocalHead>()
+  readonly expiring = new DueHeap<PartitionName>()
+  /** The heads whose version has not been found to match the catalog's yet. The retention driver removes them. */
+  readonly unchecked = new Set<PartitionName>()
+  /** The streams whose entries in `storedBytes` have changed, by the same prefix. The store client removes them. */
+  readonly resized = new Set<string>()
   /** The bytes that each stream stores, by range id and then by the common prefix of its partitions' names. */
   readonly storedBytes = new Map<string, Map<string, StoredBytes>>()
   /** Called with each head that is opened or changed. `leader` is true if this node is known to lead its range. */
-  onHead: (head: Head, before: Head | null, leader: boolean) => void = () => {}
+  onHead: (head: Head, leader: boolean) => void = () => {}
   /** Called when the stored bytes of a partition that this node leads have changed by `bytes`. */
-  onBytes: (tenant: TenantId, bytes: number) => void = () => {}
+  onBytes: (stream: Pick<StreamRef, 'tenant' | 'id'>, bytes: number) => void = () => {}
   readonly #listeners = new Map<PartitionName, Set<(nextOffset: number) => void>>()
 
   watch(name: PartitionName, listener: (nextOffset: number) => void): () => void {
@@ -71,9 +75,9 @@ export class StreamObserver implements RangeObserver<HeadUpdate> {
     if (head === null) return this.#set(name, null)
     const before = this.heads.get(name)?.head ?? null
     this.#set(name, { range: range.id, head })
-    this.onHead(head, before, leader)
+    this.onHead(head, leader)
     const added = storedBytesOf(head) - (before === null ? 0 : storedBytesOf(before))
-    if (leader && added !== 0 && head.removedMs === 0) this.onBytes(streamOf(name).tenant, added)
+    if (leader && added !== 0 && head.removedMs === 0) this.onBytes(streamOf(name), added)
     if (head.nextOffset <= (before?.nextOffset ?? 0)) return
     for (const listener of this.#listeners.get(name) ?? []) listener(head.nextOffset)
   }
@@ -85,8 +89,8 @@ export class StreamObserver implements RangeObserver<HeadUpdate> {
     if (before !== undefined) this.#addBytes(name, before, -1)
     if (local === null) this.heads.delete(name)
     else this.heads.set(name, local)
-    if (local !== null && mayExpire(local.head)) this.expiring.set(name, local)
-    else this.expiring.delete(name)
+    this.expiring.set(name, local === null ? Number.POSITIVE_INFINITY : retentionDueMs(local.head))
+    if (local !== null && local.head.version !== before?.head.version) this.unchecked.add(name)
   }
 
   #addBytes(name: PartitionName, { range, head }: LocalHead, sign: 1 | -1): void {
@@ -97,6 +101,7 @@ export class StreamObserver implements RangeObserver<HeadUpdate> {
     const prefix = name.slice(0, -1)
     const total = streams.get(prefix) ?? { ...streamOf(name), bytes: 0 }
     total.bytes += sign * bytes
+    this.resized.add(prefix)
     if (total.bytes === 0) streams.delete(prefix)
     else streams.set(prefix, total)
   }

@@ -2,10 +2,11 @@ import type { Clock } from '../base/clock.ts'
 import { DeadlineTimer } from '../base/deadline-timer.ts'
 import type { Logger } from '../base/logging.ts'
 import type { StreamRepairer } from './catalog/repairer.ts'
+import type { StreamRef } from './contract.ts'
 import type { StreamObserver } from './observer.ts'
 import { mutate, type StreamRanges } from './ranges.ts'
 import { areMarksExpired, hasUncountedMarks, isOverRetention, isTombstoneExpired } from './store/retention.ts'
-import { type Head, OFFSET_MAX, type PartitionName, streamOf } from './store/schema.ts'
+import { type Head, OFFSET_MAX, type PartitionName, partitionName, streamOf } from './store/schema.ts'
 
 const POLL_MS = 1_000
 /** The delay before segments that have just expired are deleted. */
@@ -38,24 +39,25 @@ export class RetentionDriver {
   /** The partitions with work to do, in order of arrival. */
   readonly #waiting = new Set<PartitionName>()
   readonly #running = new Set<PartitionName>()
-  /** True if a head may have an older version of its stream than the catalog has. */
-  #mayBeOutdated = false
   #stopped = false
 
   constructor(parts: RetentionParts) {
     this.#parts = parts
     this.#timer = new DeadlineTimer(parts.clock, () => this.#poll())
-    parts.observer.onHead = (head, before, leader) => {
-      if (head.version !== before?.version) this.#mayBeOutdated = true
+    parts.observer.onHead = (head, leader) => {
       this.#pollIn(leader && head.dropFrom < head.dropTo ? SOON_MS : POLL_MS)
     }
-    this.catalogChanged()
+    this.catalogChanged([])
   }
 
-  /** Makes the next poll compare every head with the catalog. */
-  catalogChanged(): void {
-    this.#mayBeOutdated = true
-    if (this.#parts.observer.heads.size > 0) this.#pollIn(POLL_MS)
+  /** Makes the next poll compare the heads of these streams with the catalog. */
+  catalogChanged(streams: readonly StreamRef[]): void {
+    const { heads, unchecked } = this.#parts.observer
+    const names = streams.flatMap((stream) =>
+      Array.from({ length: stream.partitions }, (_, at) => partitionName(stream, at)),
+    )
+    for (const name of names) if (heads.has(name)) unchecked.add(name)
+    if (unchecked.size > 0) this.#pollIn(POLL_MS)
   }
 
   stop(): void {
@@ -71,28 +73,28 @@ export class RetentionDriver {
     const { observer, clock } = this.#parts
     const led = this.#parts.led()
     const nowMs = clock.now()
-    if (this.#mayBeOutdated) this.#mayBeOutdated = this.#repairOutdated(led)
-    for (const [name, { range, head }] of observer.expiring) {
+    this.#repairOutdated(led)
+    for (const name of observer.expiring.due(nowMs)) {
+      const { range, head } = observer.heads.get(name)!
       if (!led.has(range)) continue
       const hasWork = head.dropFrom < head.dropTo || isOverRetention(head, nowMs) || isTombstoneExpired(head, nowMs)
       const hasMarkWork = areMarksExpired(head, nowMs) || this.#mustCountMarks(head)
       if ((hasWork || hasMarkWork) && !this.#running.has(name)) this.#waiting.add(name)
     }
     this.#startWaiting()
-    if (observer.expiring.size > 0 || this.#mayBeOutdated) this.#pollIn(POLL_MS)
+    if (observer.expiring.size > 0 || observer.unchecked.size > 0) this.#pollIn(POLL_MS)
   }
 
-  /** Returns true if any head is outdated. That includes those of followers, because this node may lead them later. */
-  #repairOutdated(led: ReadonlySet<string>): boolean {
+  /** An outdated head stays unchecked. That includes those of followers, because this node may lead them later. */
+  #repairOutdated(led: ReadonlySet<string>): void {
     const { observer, repairer } = this.#parts
-    let found = false
-    for (const [name, { range, head }] of observer.heads) {
+    for (const name of observer.unchecked) {
       const { id } = streamOf(name)
-      if (head.removedMs > 0 || !repairer.isOutdated(id, head.version)) continue
-      found = true
-      if (led.has(range)) repairer.check(id, head.version)
+      const local = observer.heads.get(name)
+      if (local === undefined || local.head.removedMs > 0 || !repairer.isOutdated(id, local.head.version))
+        observer.unchecked.delete(name)
+      else if (led.has(local.range)) repairer.check(id, local.head.version)
     }
-    return found
   }
 
   #startWaiting(): void {

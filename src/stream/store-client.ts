@@ -52,6 +52,8 @@ export class StreamStoreClient implements StreamStore {
   readonly #scans = new Map<string, Scan>()
   /** The appends that wait until this node knows of the key space. Later ones queue behind them. */
   #held: { key: Uint8Array; command: AppendCommand; done: AppendDone }[] | null = null
+  /** The ranges that this node led at the last call of {@link changedBytes}. */
+  #measuredRanges: ReadonlySet<string> = new Set()
 
   constructor(ranges: StreamRanges, space: KeySpace, observer: StreamObserver, led: () => ReadonlySet<string>) {
     this.#ranges = ranges
@@ -226,10 +228,15 @@ export class StreamStoreClient implements StreamStore {
     return this.leader(stream, partition) === '' ? '' : this.#ranges.locate(this.#target(stream, partition).key).id
   }
 
-  usage(): StreamUsage[] {
+  usage(only?: readonly StreamRef[]): StreamUsage[] {
+    const { heads } = this.#observer
+    const names = only?.flatMap((stream) =>
+      Array.from({ length: stream.partitions }, (_, at) => partitionName(stream, at)),
+    )
     const led = this.#led()
     const streams = new Map<string, StreamUsage>()
-    for (const [name, { range, head }] of this.#observer.heads) {
+    for (const name of names?.filter((each) => heads.has(each)) ?? heads.keys()) {
+      const { range, head } = heads.get(name)!
       if (head.removedMs > 0 || !led.has(range)) continue
       const key = name.slice(0, -1)
       const total = streams.get(key) ?? { ...streamOf(name), messages: 0, bytes: 0, oldestMs: null, newestMs: null }
@@ -243,11 +250,21 @@ export class StreamStoreClient implements StreamStore {
     return [...streams.values()]
   }
 
-  storedBytes(): StoredBytes[] {
-    const { storedBytes } = this.#observer
-    if (storedBytes.size === 0) return []
-    const led = this.#led()
-    return [...storedBytes].flatMap(([range, streams]) => (led.has(range) ? [...streams.values()] : []))
+  changedBytes(): StoredBytes[] {
+    const { storedBytes, resized } = this.#observer
+    if (storedBytes.size + resized.size === 0) return []
+    const led = new Set(this.#led())
+    for (const [range, streams] of storedBytes) {
+      if (led.has(range) !== this.#measuredRanges.has(range)) for (const prefix of streams.keys()) resized.add(prefix)
+    }
+    this.#measuredRanges = led
+    const ranges = [...led].flatMap((range) => storedBytes.get(range) ?? [])
+    const changed = [...resized].map((prefix) => ({
+      ...streamOf(`${prefix}\0`),
+      bytes: ranges.reduce((sum, streams) => sum + (streams.get(prefix)?.bytes ?? 0), 0),
+    }))
+    resized.clear()
+    return changed
   }
 
   /** Turns the times of a purge into a span of offsets per partition. */

@@ -48,16 +48,11 @@ test('the balancers split a growing partition, and merge its ranges once the ret
   await world.resolve(append(store(), stream, 0, 'last'))
   expect(await world.resolve(countRecords(store(), stream))).toBe(81)
   expect(store().usage()).toMatchObject([{ id: stream.id, messages: 81 }])
-  const storedBytes = () =>
-    store()
-      .storedBytes()
-      .reduce((sum, { bytes }) => sum + bytes, 0)
-  expect(storedBytes()).toBe(store().usage()[0]!.bytes)
 
   await world.resolve(store().configure({ ...stream, version: 2, retentionMs: 1_000 }))
   await until(it, () => ranges() === 1)
   expect(await world.resolve(store().status(stream))).toMatchObject([{ firstOffset: 81, messages: 0, bytes: 0 }])
-  expect(store().storedBytes()).toEqual([])
+  expect(store().usage([stream])).toMatchObject([{ bytes: 0 }])
   expect(checkDisk(machine)).toBeNull()
 })
 

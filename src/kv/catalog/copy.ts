@@ -22,7 +22,7 @@ export class CatalogCopy<Entry extends CatalogEntry> {
   stop = (): void => {}
   readonly #listeners = new Set<CatalogListener<Entry>>()
   readonly #keysByTenant = new Map<TenantId, Set<string>>()
-  /** The keys of `records` in order, or null if one was added since they were sorted. Some may have been deleted. */
+  /** The keys of `records` in order. Null until the order is first needed. */
   #sortedKeys: string[] | null = null
   readonly #local: MetaAccess['local']
   readonly #log: Logger
@@ -50,21 +50,17 @@ export class CatalogCopy<Entry extends CatalogEntry> {
     return this.isEnabled ? null : `the feature gate "${this.kind.gate}" is not open yet`
   }
 
-  list(tenant: TenantId | null): Entry[] {
-    return this.#keysOf(tenant).flatMap((key) => this.records.get(key) ?? [])
+  /** Lists the first `countMax` records of one tenant, or of all, in the order of their keys. */
+  list(tenant: TenantId | null, countMax?: number): Entry[] {
+    return this.#keysOf(tenant)
+      .slice(0, countMax)
+      .map((key) => this.records.get(key)!)
   }
 
   /** Returns the first record of {@link list} whose key is above `key`. */
   after(tenant: TenantId | null, key: string): Entry | undefined {
     const keys = this.#keysOf(tenant)
-    let [low, high] = [0, keys.length]
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (keys[middle]! > key) high = middle
-      else low = middle + 1
-    }
-    while (low < keys.length && !this.records.has(keys[low]!)) low++
-    return low < keys.length ? this.records.get(keys[low]!) : undefined
+    return this.records.get(keys[indexAbove(keys, key)] ?? '')
   }
 
   /** Returns the nodes whose configuration file has the definition, except decommissioned ones. */
@@ -102,8 +98,9 @@ export class CatalogCopy<Entry extends CatalogEntry> {
     if (record?.state === 'starting') this.starting.add(record)
     if (record !== null && before === null) {
       this.#keysByTenant.set(record.tenant, (this.#keysByTenant.get(record.tenant) ?? new Set<string>()).add(key))
-      this.#sortedKeys = null
+      this.#sortedKeys?.splice(indexAbove(this.#sortedKeys, key), 0, key)
     } else if (record === null && before !== null) {
+      this.#sortedKeys?.splice(indexAbove(this.#sortedKeys, key) - 1, 1)
       const keys = this.#keysByTenant.get(before.tenant)
       if (keys?.delete(key) && keys.size === 0) this.#keysByTenant.delete(before.tenant)
     }
@@ -114,4 +111,14 @@ export class CatalogCopy<Entry extends CatalogEntry> {
     this.#sortedKeys ??= [...this.records.keys()].sort()
     return this.#sortedKeys
   }
+}
+
+function indexAbove(sorted: readonly string[], key: string): number {
+  let [low, high] = [0, sorted.length]
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (sorted[middle]! > key) high = middle
+    else low = middle + 1
+  }
+  return low
 }

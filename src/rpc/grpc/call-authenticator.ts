@@ -126,14 +126,16 @@ export class CallAuthenticator {
         'Missing token: send the metadata "authorization: Bearer TOKEN" with an API token or cluster.secret'
       throw new Refusal(status.UNAUTHENTICATED, message)
     }
-    if (this.#throttle.tooMany(address)) {
+    const caller = this.#throttle.check(
+      address,
+      given,
+      () => this.#tokens.find(given) ?? (stored === null ? null : this.#findStored(stored)),
+      () => this.#options.log.warn({ address }, 'gRPC authentication failed repeatedly: throttling the address'),
+    )
+    if (caller === 'throttled') {
       throw new Refusal(status.RESOURCE_EXHAUSTED, `Too many invalid tokens from ${address}: retry in a second`)
     }
-    const caller = this.#tokens.find(given) ?? (stored === null ? null : this.#findStored(stored))
     if (caller !== null) return caller
-    if (this.#throttle.count(address)) {
-      this.#options.log.warn({ address }, 'gRPC authentication failed repeatedly: throttling the address')
-    }
     throw new Refusal(
       status.UNAUTHENTICATED,
       'Invalid token: it matches neither an API token nor cluster.secret on this node',

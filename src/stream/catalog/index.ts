@@ -36,7 +36,7 @@ export interface MetadataRanges {
 
 export interface CatalogOptions extends ChangeParts {
   ranges: MetadataRanges
-  store: Pick<StreamStore, 'configure' | 'repair' | 'remove' | 'append' | 'rangeOf' | 'usage' | 'storedBytes'>
+  store: Pick<StreamStore, 'configure' | 'repair' | 'remove' | 'append' | 'rangeOf' | 'usage' | 'changedBytes'>
   node: string
   log: Logger
 }
@@ -81,11 +81,6 @@ export class StreamCatalog implements MetricSource {
     this.#finisher.stop()
     this.#configured.follower.stop()
     this.#copy.stop()
-  }
-
-  /** Returns the streams of all tenants. */
-  names(): Iterable<{ tenant: TenantId; name: string }> {
-    return this.#copy.records.values()
   }
 
   /** Returns the streams that record nothing because of a restore. */

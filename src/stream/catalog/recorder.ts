@@ -86,6 +86,13 @@ export class StreamRecorder {
     return counts
   }
 
+  /** Returns the ids of the streams that have failed to record a message. */
+  failing(): string[] {
+    const ids: string[] = []
+    for (const [id, { overQuota, failed }] of this.#counts) if (overQuota + failed > 0) ids.push(id)
+    return ids
+  }
+
   #check(matched: MatchedStream): void {
     const { clock, log } = this.#parts
     const { id, name: stream, tenant } = matched

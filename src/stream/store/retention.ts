@@ -48,10 +48,16 @@ export function hasUncountedMarks(head: Head): boolean {
   return head.marks === undefined && head.publishers + head.generation > 0
 }
 
-/** Whether the partition has records, marks, expired segments or a tombstone. Otherwise retention has nothing to do. */
-export function mayExpire(head: Head): boolean {
-  const hasMarks = markBytesOf(head) > 0 || hasUncountedMarks(head)
-  return head.messages > 0 || hasMarks || head.dropFrom < head.dropTo || head.removedMs > 0
+/** Returns the time from which retention has work on a partition that does not change, or Infinity if it never has. */
+export function retentionDueMs(head: Head): number {
+  const never = Number.POSITIVE_INFINITY
+  if (head.dropFrom < head.dropTo || hasUncountedMarks(head) || isOverRetention(head, 0) || areMarksExpired(head, 0))
+    return 0
+  return Math.min(
+    head.messages > 0 ? head.expiryBaseMs + head.retentionMs : never,
+    areMarksExpired(head, never) ? head.generationMs + MARKS_MIN.ms : never,
+    head.removedMs > 0 ? head.removedMs + TOMBSTONE_MS : never,
+  )
 }
 
 export function isTombstoneExpired(head: Head, nowMs: number): boolean {

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import type { Stream } from '../../../src/stream/contract.ts'
 import { mutate } from '../../../src/stream/ranges.ts'
-import { mayExpire } from '../../../src/stream/store/retention.ts'
+import { retentionDueMs } from '../../../src/stream/store/retention.ts'
 import { HEAD_PART, headPartKey, markBytesOf, partitionName, storedBytesOf } from '../../../src/stream/store/schema.ts'
 import { messageOf, STREAM, StoreHarness } from './harness.ts'
 
@@ -50,10 +50,10 @@ test('marks outlive a short retention by an hour, and are then deleted', async (
   for (const number of [1, 2, 3]) await append('a', number)
   expect(markBytesOf(it.head()!)).toBe(markBytes())
   await wait(HOUR_MS - 10)
-  expect([it.head()!.messages, await append('a'), mayExpire(it.head()!)]).toEqual([0, 'repeated', true])
+  expect([it.head()!.messages, await append('a'), retentionDueMs(it.head()!) < Infinity]).toEqual([0, 'repeated', true])
   await wait(HOUR_MS)
   await wait(HOUR_MS)
-  expect([markBytes(), storedBytesOf(it.head()!), mayExpire(it.head()!)]).toEqual([0, 0, false])
+  expect([markBytes(), storedBytesOf(it.head()!), retentionDueMs(it.head()!) < Infinity]).toEqual([0, 0, false])
 })
 
 test('marks last as long as their records under a long retention', async () => {
@@ -68,7 +68,7 @@ test('marks of an earlier release are left alone until they are counted, and the
   await append('a')
   const before = markBytes()
   for (let hours = 0; hours < 3; hours++) await wait(HOUR_MS)
-  expect([markBytes(), it.head()!.marks, mayExpire(it.head()!)]).toEqual([before, undefined, true])
+  expect([markBytes(), it.head()!.marks, retentionDueMs(it.head()!) < Infinity]).toEqual([before, undefined, true])
   await mutate(it.ranges, { type: 'countMarks', name })
   expect(storedBytesOf(it.head()!)).toBeGreaterThanOrEqual(before)
   await wait(HOUR_MS)
