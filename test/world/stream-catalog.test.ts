@@ -359,6 +359,9 @@ test('a definition alone is user data, and a tenant has a limited number of stre
   expect(hasStoredData(machine.process.disk(machine.disk))).toBe(false)
   for (let count = 0; count < STREAMS_PER_TENANT_MAX; count++) await add(`s${count}`)
   expect(hasStoredData(machine.process.disk(machine.disk))).toBe(true)
-  await expect(add('more')).rejects.toThrow('tenant "acme" has the maximum of 100')
+  expect(await add('restored')).toMatchObject({ state: 'restoring' })
+  await expect(single.world.resolve(catalog.create(define('more', ['t'], {}, acme)))).rejects.toThrow(
+    'tenant "acme" has the maximum of 100',
+  )
   expect(await add('more', 'other' as TenantId)).toMatchObject({ name: 'more' })
 })
