@@ -23,6 +23,7 @@ import type { restorePhaseRoutes, restoreRoute } from '../api/v1/restore.ts'
 import type { retainedRoutes } from '../api/v1/retained.ts'
 import type { revocationRoutes } from '../api/v1/revocations.ts'
 import type { clientRoutes, tenantsRoute } from '../api/v1/sessions.ts'
+import type { tenantDeletionRoutes } from '../api/v1/tenant-deletion.ts'
 import type { tenantStateRoutes } from '../api/v1/tenant-states.ts'
 import type { quotaRoute, settingsRoutes } from '../api/v1/tenants.ts'
 import type { topicRoutes } from '../api/v1/topics.ts'
@@ -67,6 +68,7 @@ type Route =
         | typeof clientRoutes
         | typeof tenantsRoute
         | typeof tenantStateRoutes
+        | typeof tenantDeletionRoutes
         | typeof settingsRoutes
         | typeof quotaRoute
         | typeof topicRoutes

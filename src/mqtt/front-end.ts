@@ -378,6 +378,7 @@ export class MqttServer implements MetricSource {
     const { defer = (callback: () => void) => void setImmediate(callback), run = randomBytes(8).toString('hex') } =
       parts
     const flapping = new FlapGuard(options.flapping)
+    parts.barriers?.states.onDeleted((tenant) => flapping.forget(tenant))
     counters.subscriptions = () => parts.table.subscriptions
     const admission = new AdmissionControl({
       clock: parts.clock,

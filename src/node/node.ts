@@ -71,6 +71,7 @@ import { createReloader, type FollowedConfiguration, followConfiguration } from 
 import { nodeRoutes } from './wiring/routes.ts'
 import { followSettings, mqttMetadata, settingsStatus } from './wiring/settings.ts'
 import { startMetrics } from './wiring/telemetry.ts'
+import { startTenantDeletion } from './wiring/tenant-deletion.ts'
 import { startPrefixCheck } from './wiring/tenants.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
 import { startTrustDigests } from './wiring/trust.ts'
@@ -301,7 +302,7 @@ async function serve(
   }
   adminRoutes.push(...monitorRoutes, ...wireDoctor(parts, examined, stops))
   const allRoutes = [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...adminRoutes]
-  const routes = withNodeNamesInErrors(allRoutes, cluster.names)
+  const routes = withNodeNamesInErrors(startTenantDeletion(parts, allRoutes, stops), cluster.names)
   const starting: Promise<Api | null> = isWorker
     ? Promise.resolve(null)
     : startHttp(parts, { context, health, routes, audit: audit.record, metrics, clientsLog }, stops)

@@ -13,6 +13,7 @@ export class TenantStates implements TenantCheck {
   readonly catchUp: TenantCheck['catchUp']
   readonly #inactive = new SortedMap<string, Exclude<TenantState, 'active'>>()
   readonly #listeners = new Set<Listener>()
+  readonly #onDeleted: ((tenant: TenantId) => void)[] = []
 
   constructor(catchUp: TenantCheck['catchUp'] = () => null) {
     this.catchUp = catchUp
@@ -63,8 +64,19 @@ export class TenantStates implements TenantCheck {
     return () => this.#listeners.delete(listener)
   }
 
+  /** Registers a function that drops what this process has in memory of a deleted tenant. It may be called repeatedly. */
+  onDeleted(forget: (tenant: TenantId) => void): void {
+    this.#onDeleted.push(forget)
+  }
+
+  reportDeleted(tenant: TenantId): void {
+    for (const forget of this.#onDeleted) forget(tenant)
+  }
+
   set(tenant: TenantId, state: TenantState): void {
     if (state === this.of(tenant)) return
+    // Refused clients cause events until the very end of a deletion.
+    if (this.of(tenant) === 'deleting') this.reportDeleted(tenant)
     if (state === 'active') this.#inactive.delete(tenant)
     else this.#inactive.set(tenant, state)
     for (const listener of this.#listeners) listener(tenant, state)

@@ -4,6 +4,7 @@ import { EXACT } from '../typed-names.ts'
 import { explain } from './explain.ts'
 import { endSession, expireSessions, listSessions, showSession } from './sessions.ts'
 import { addSubscription, listSubscriptions, removeSubscription } from './subscriptions.ts'
+import { addTenantDelete } from './tenant-delete.ts'
 import { addTenantStates } from './tenant-states.ts'
 import { tenants } from './tenants.ts'
 import { top } from './top.ts'
@@ -85,6 +86,7 @@ function addTenants(program: Command, finish: Finish): void {
     .addHelpText('after', examples('flockmq tenants', 'flockmq tenants --limit 1000 --json'))
     .action(async (flags) => finish(await tenants(flags)))
   addTenantStates(command, finish)
+  addTenantDelete(command, finish)
 }
 
 function addSubscriptions(program: Command, finish: Finish): void {

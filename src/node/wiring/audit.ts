@@ -16,8 +16,24 @@ export interface NodeAudit {
 }
 
 /** Opens the audit log and connects the gRPC services to it. The caller connects the HTTP API. */
-export function openAudit({ config, cluster, ranges: { records }, clock, log }: Omit<NodeParts, 'mqtt'>): NodeAudit {
-  const writer = new AuditWriter({ records, node: config.node.name, clock, log: rateLimitedLogger(log, clock) })
+export function openAudit({
+  config,
+  cluster,
+  ranges: { records },
+  services,
+  clock,
+  log,
+}: Omit<NodeParts, 'mqtt'>): NodeAudit {
+  const { states } = services.parts
+  const isDeleting = (tenant: string): boolean => states.of(tenant) === 'deleting'
+  const writer = new AuditWriter({
+    records,
+    isDeleting,
+    node: config.node.name,
+    clock,
+    log: rateLimitedLogger(log, clock),
+  })
+  states.onDeleted((tenant) => writer.forget(tenant))
   const record: AuditSink = (call) => writer.record(call)
   cluster.rpcAccess.useAudit(record)
   const routes = auditRoutes(async (query) => {

@@ -112,6 +112,10 @@ function startDiagnostics({ cluster, mqtt, services, plugins, clock }: NodeParts
   const sessions = mqtt?.sessions ?? null
   const traces = new LocalTraces({ sessions, events, clock: civilClock(clock) })
   const recentEvents = new RecentEvents(events, clock)
+  services.parts.states.onDeleted((tenant) => {
+    recentEvents.forget(tenant)
+    for (const { id } of traces.list(tenant)) traces.end(tenant, id)
+  })
   const storedByTenant = () => services.storedByTenant()
   cluster.services.serve(
     DIAGNOSTICS_SERVICE,

@@ -16,6 +16,7 @@ export function wireTopics({ cluster, services, mqtt, plugins, clock }: NodePart
   const { router, table, dist, inbox, retain } = services.parts
   if (mqtt !== null) {
     const sampler = new MessageSampler(router, clock, systemRandom)
+    services.parts.states.onDeleted((tenant) => sampler.forget(tenant))
     cluster.services.serve(TOPICS_SERVICE, topicsServer({ sampler, table, queues: dist.groupQueues, clock }))
   }
   const nodes = cluster.services.client(TOPICS_SERVICE)

@@ -1,0 +1,103 @@
+import { NoticeAcknowledger } from '../../admin/tenants/deletion/acknowledger.ts'
+import { DeletionAdmin } from '../../admin/tenants/deletion/admin.ts'
+import { DeletionDriver } from '../../admin/tenants/deletion/driver.ts'
+import { definitionData, recordData, settingsData } from '../../admin/tenants/deletion/metadata.ts'
+import type { TenantData } from '../../admin/tenants/deletion/tenant-data.ts'
+import { TenantWork } from '../../admin/tenants/deletion/tenant-work.ts'
+import { StateAdmin } from '../../admin/tenants/state-admin.ts'
+import type { ApiRoute } from '../../api/index.ts'
+import { tenantDeletionRoutes } from '../../api/v1/tenant-deletion.ts'
+import { civilClock } from '../../base/civil-time.ts'
+import type { NodeId, TenantId } from '../../base/ids.ts'
+import { CONNECTOR_KIND } from '../../connectors/manager/records.ts'
+import { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { SERVICES } from '../../services/index.ts'
+import { outsideSources } from '../outside-sources.ts'
+import type { NodeParts } from './parts.ts'
+
+const CATALOGS = [CONNECTOR_KIND, ...SERVICES.flatMap(({ catalog }) => catalog ?? [])]
+
+/** Starts this process's part in deleting tenants. Returns `routes`, whose requests a deletion now waits for, and its own. */
+export function startTenantDeletion(
+  parts: NodeParts,
+  routes: readonly ApiRoute[],
+  stops: (() => Promise<void>)[],
+): ApiRoute[] {
+  const { cluster, ranges, clock, log } = parts
+  const { records } = ranges
+  const meta = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
+  const configuredHere = (tenant: TenantId): string[] =>
+    Object.keys(parts.plugins.settings.layers(tenant).configured ?? {})
+  const data = [
+    definitionData(meta, CATALOGS),
+    ...serviceData(parts),
+    recordData(records),
+    settingsData(meta, configuredHere),
+  ]
+  const work = new TenantWork()
+  const isLeader = (): boolean => ranges.led('cluster').length > 0
+  const isDown = (id: NodeId): boolean => {
+    if (id === cluster.underlay.self.id) return false
+    const member = cluster.underlay.member(id)
+    return member === null || member.stopped || member.state === 'dead' || member.state === 'left'
+  }
+  const driver = new DeletionDriver({ meta, data, work, isLeader, isDown, clock, log }, ranges.meta)
+  const acknowledger = startAcknowledger(parts, meta, data, work)
+  stops.push(async () => {
+    driver.stop()
+    acknowledger.stop()
+  })
+  const comesBack = (tenant: TenantId): string[] => [
+    ...data.flatMap((each) => each.configured?.(tenant) ?? []).map((what) => `A configuration file defines ${what}.`),
+    ...outsideSources(parts, tenant),
+  ]
+  const states = new StateAdmin(meta, civilClock(clock), log)
+  const admin = new DeletionAdmin({ meta, records, states, data, comesBack, names: cluster.names, clock })
+  return [...routes.map((route) => tracked(route, work)), ...tenantDeletionRoutes(admin)]
+}
+
+/** The sessions come first, because they would store their routes and presence again. */
+function serviceData({ services }: NodeParts): TenantData[] {
+  const all = services.running.map(({ tenantData }) => tenantData)
+  const sessions = all.splice(
+    SERVICES.findIndex(({ keySpace }) => keySpace?.name === 'inbox'),
+    1,
+  )
+  return [...sessions, ...all]
+}
+
+function startAcknowledger(
+  { cluster, ranges, services, plugins, mqtt, clock, log }: NodeParts,
+  meta: MetaSettings,
+  data: readonly TenantData[],
+  work: TenantWork,
+): NoticeAcknowledger {
+  const { states, dist, traffic } = services.parts
+  states.onDeleted((tenant) => {
+    for (const each of [...data, traffic, plugins.events.drops, plugins.events.queueDrops]) each.forget?.(tenant)
+    plugins.forgetLogins(tenant)
+  })
+  return new NoticeAcknowledger(
+    {
+      self: cluster.underlay.self.id,
+      meta,
+      busyTenants: () => {
+        const writing = ranges.writingTenants()
+        return (tenant) =>
+          writing.has(tenant) ||
+          work.has(tenant) ||
+          dist.isAwaitingLease(tenant) ||
+          mqtt?.sessions.hasClients(tenant) === true
+      },
+      forget: (tenant) => states.reportDeleted(tenant),
+      clock,
+      log,
+    },
+    ranges.meta,
+  )
+}
+
+function tracked(route: ApiRoute, work: TenantWork): ApiRoute {
+  if (!('handle' in route) || route.method === 'GET' || !route.path.startsWith('/tenants/:tenant/')) return route
+  return { ...route, handle: (request) => work.run(request.params.tenant!, () => route.handle(request)) }
+}
