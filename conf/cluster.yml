@@ -341,8 +341,11 @@ api:
     # PEM file: private key. If unset: HTTP.
     #key:
 
-# Pushing metrics to external systems.
+# The labels of metrics, and pushing them to external systems.
 metrics:
+  # Maximum tenants with their own label in the metrics. The rest share the label `(other)`. (an integer from
+  # 1 to 100000)
+  #tenantsMax: 1000
   # Pushes the metrics of /metrics to InfluxDB, in line protocol.
   influx:
     # URL of the InfluxDB write endpoint. If unset: nothing is pushed.
@@ -353,6 +356,13 @@ metrics:
     #tokenFile:
     # Interval between pushes. (an integer from 1 to 3600 seconds)
     #periodSeconds: 10
+
+# The tenants' daily usage, for bills.
+usage:
+  # Number of days before today for which usage is kept. (an integer from 1 to 3660)
+  #retentionDays: 100
+  # Interval at which this node adds its counts to the stored totals. (an integer from 1 to 30 seconds)
+  #flushSeconds: 30
 
 # Authentication, destinations for broker events, and plugin modules. A module is a package name, or a path
 # (./my.js) relative to the working directory.

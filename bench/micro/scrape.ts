@@ -6,6 +6,7 @@
  */
 
 import type { TenantId } from '../../src/base/ids.ts'
+import { DEFAULT_TENANT } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'
 import { MetricReader } from '../../src/telemetry/metric-reader.ts'
@@ -19,8 +20,8 @@ function busyTenants(): TenantTraffic {
   for (let i = 0; i < TENANTS; i++) {
     const traffic = tenants.of(`tenant-${i}` as TenantId)
     for (const qos of [0, 1, 2]) {
-      traffic.receive(qos, 1_000 + i, 100_000 + i)
-      traffic.send(qos, 2_000 + i, 200_000 + i)
+      traffic.receive(DEFAULT_TENANT, qos, 1_000 + i, 100_000 + i)
+      traffic.send(DEFAULT_TENANT, qos, 2_000 + i, 200_000 + i)
     }
     traffic.connects = traffic.disconnects = traffic.bytesRead = traffic.bytesWritten = 100_000 + i
     traffic.sentStored = traffic.sentStoredBytes = traffic.queued = traffic.queuedBytes = traffic.resent = 1 + i

@@ -23,6 +23,7 @@ import { addSettings } from './commands/settings.ts'
 import { start } from './commands/start.ts'
 import { status, stop } from './commands/stop-status.ts'
 import { addTraffic } from './commands/traffic-rules.ts'
+import { addUsage } from './commands/usage.ts'
 import { collect, examples, integerFrom, WATCH, withConfig, withNode } from './common-options.ts'
 import { completionScript, SHELLS } from './completion.ts'
 import { startDaemon } from './daemon.ts'
@@ -65,6 +66,7 @@ const COMMAND_GROUPS = {
     'tenants',
     'settings',
     'quotas',
+    'usage',
     'limits',
     'traffic',
     'users',
@@ -114,6 +116,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addTraffic(program, finish)
   addBans(program, finish)
   addAudit(program, finish)
+  addUsage(program, finish)
   addUsers(program, finish)
   addRoles(program, finish)
   addTokens(program, finish)

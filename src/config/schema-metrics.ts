@@ -1,7 +1,14 @@
 import type { OptionTable } from '../base/option.ts'
 
-/** Options for pushing metrics. `/metrics` needs no configuration. */
 export const METRICS_OPTIONS = {
+  tenantsMax: {
+    type: 'integer',
+    default: 1_000,
+    min: 1,
+    max: 100_000,
+    unit: 'count',
+    sentence: 'Maximum tenants with their own label in the metrics. The rest share the label `(other)`.',
+  },
   influx: {
     type: 'group',
     sentence: 'Pushes the metrics of /metrics to InfluxDB, in line protocol.',
@@ -30,6 +37,26 @@ export const METRICS_OPTIONS = {
         sentence: 'Interval between pushes.',
       },
     },
+  },
+} as const satisfies OptionTable
+
+export const USAGE_OPTIONS = {
+  retentionDays: {
+    type: 'integer',
+    default: 100,
+    min: 1,
+    max: 3_660,
+    unit: 'count',
+    equalOn: ['mqtt', 'dist', 'inbox', 'retain', 'api'],
+    sentence: 'Number of days before today for which usage is kept.',
+  },
+  flushSeconds: {
+    type: 'integer',
+    default: 30,
+    min: 1,
+    max: 30,
+    unit: 'seconds',
+    sentence: 'Interval at which this node adds its counts to the stored totals.',
   },
 } as const satisfies OptionTable
 

@@ -11,7 +11,7 @@ import { API_OPTIONS } from './schema-api.ts'
 import { CLUSTER_OPTIONS, RPC_OPTIONS } from './schema-cluster.ts'
 import { LIMIT_OPTIONS } from './schema-limits.ts'
 import { LISTENER_OPTIONS } from './schema-listener.ts'
-import { METRICS_OPTIONS, SYS_OPTIONS } from './schema-metrics.ts'
+import { METRICS_OPTIONS, SYS_OPTIONS, USAGE_OPTIONS } from './schema-metrics.ts'
 import { PLUGIN_OPTIONS } from './schema-plugins.ts'
 import { RANGE_OPTIONS } from './schema-ranges.ts'
 import { REBALANCE_OPTIONS } from './schema-rebalance.ts'
@@ -146,7 +146,12 @@ export const SCHEMA = {
     sentence: 'The HTTP server: /healthz, /readyz, /metrics and /api/v1.',
     options: API_OPTIONS,
   },
-  metrics: { type: 'group', sentence: 'Pushing metrics to external systems.', options: METRICS_OPTIONS },
+  metrics: {
+    type: 'group',
+    sentence: 'The labels of metrics, and pushing them to external systems.',
+    options: METRICS_OPTIONS,
+  },
+  usage: { type: 'group', sentence: "The tenants' daily usage, for bills.", options: USAGE_OPTIONS },
   plugins: {
     type: 'group',
     sentence:

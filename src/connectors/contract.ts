@@ -279,6 +279,8 @@ export interface PartitionQueue {
    * message to remove it from the queue.
    */
   reportExpired(message: Message): void
+  /** Counts a message that the remote system has accepted in its tenant's usage. */
+  reportSent?(message: Message): void
   /** Called each time the partition has connected to the remote system. */
   connected?(): void
   /** Counts an inbound or outbound message as dropped without a dead letter. */

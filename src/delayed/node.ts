@@ -1,4 +1,5 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import type { RangeBytes } from '../base/range-bytes.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import type { DelayedOutlet, DropReason } from './batch-publisher.ts'
 import { DelayedScheduler, type SchedulerParts } from './delayed-scheduler.ts'
@@ -23,6 +24,7 @@ export class DelayedService implements MetricSource {
   readonly client: DelayedStoreClient
   readonly #options: DelayedOptions
   readonly #observer = new DelayedObserver()
+  readonly bytes: RangeBytes = this.#observer.bytes
   readonly #ranges: DelayedRanges
   #scheduler: DelayedScheduler | null = null
   #published = 0

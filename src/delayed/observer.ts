@@ -1,4 +1,5 @@
 import type { TenantId } from '../base/ids.ts'
+import type { RangeBytes } from '../base/range-bytes.ts'
 import { within } from '../kv/engine/bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import { type TenantUpdate, updateOf } from './store/coprocessor.ts'
@@ -6,6 +7,11 @@ import { decodeHead, PART, parseKey, partKey, tenantEnd, tenantStart } from './s
 
 /** Tracks the usage and the next due time of each tenant that has delayed messages in a replica on this node. */
 export class DelayedObserver implements RangeObserver<TenantUpdate> {
+  readonly bytes: RangeBytes = {
+    bytesIn: (range, tenant) => this.ranges.get(range)?.get(tenant)?.bytes ?? 0,
+    tenantsIn: (range) => this.ranges.get(range)?.keys() ?? [],
+    onChange: () => {},
+  }
   /** The tenants of each range, by range id. */
   readonly ranges = new Map<string, Map<TenantId, TenantUpdate>>()
   /** Called with a tenant's state whenever its next due time may have changed. */
@@ -41,6 +47,7 @@ export class DelayedObserver implements RangeObserver<TenantUpdate> {
 
   #note(range: RangeDescriptor, update: TenantUpdate): void {
     const tenants = this.ranges.get(range.id)
+    this.bytes.onChange(range.id, update.tenant)
     if (update.dueMs === null) return void tenants?.delete(update.tenant)
     tenants?.set(update.tenant, update)
     this.onDue(update)

@@ -4,6 +4,7 @@ import type { GroupSettings } from '../base/group-settings.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Message, QoS } from '../base/message.ts'
 import type { OfflineReason, PresenceState } from '../base/presence.ts'
+import type { RangeBytes } from '../base/range-bytes.ts'
 import type { SharedFilter } from '../base/topic.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
 import type { Isolation } from './feed/core/isolation.ts'
@@ -903,6 +904,7 @@ type DropCause = 'full-oldest' | 'full-newest' | 'expired' | 'session-ended' | '
 export interface InboxUsageByTenant {
   /** Sets the function that is called at each change. All are urgent, except those of queued messages. */
   watch(listener: (isUrgent: boolean) => void): void
+  readonly bytes: RangeBytes
   /** Returns the tenants whose session storage usage in the given ranges has changed since the last call. */
   changes(ranges: Iterable<string>): Iterable<TenantId>
   /**

@@ -1,5 +1,6 @@
 import { isConnectorInbox } from '../base/connector-inbox.ts'
 import type { TenantId } from '../base/ids.ts'
+import type { RangeBytes } from '../base/range-bytes.ts'
 import { OTHER_TENANTS } from '../events/index.ts'
 import type { Cursor } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
@@ -50,6 +51,11 @@ type RangeStored = Map<TenantId, InboxUsage>
  * node.
  */
 export class InboxUsageTracker implements InboxUsageByTenant {
+  readonly bytes: RangeBytes = {
+    bytesIn: (range, tenant) => this.#ranges.get(range)?.get(tenant)?.bytes ?? 0,
+    tenantsIn: (range) => this.#ranges.get(range)?.keys() ?? [],
+    onChange: () => {},
+  }
   readonly #ranges = new Map<string, RangeStored>()
   /**
    * The tenants whose counters (stored sessions, queued messages, subscriptions) have changed since the last call of
@@ -88,6 +94,7 @@ export class InboxUsageTracker implements InboxUsageByTenant {
     let sum = tenants.get(tenant)
     if (sum === undefined) tenants.set(tenant, (sum = emptyInboxUsage()))
     add(sum, stored, sign)
+    if (stored.bytes !== 0) this.bytes.onChange(range, tenant)
     if (isNothing(sum)) tenants.delete(tenant)
     this.#listener(stored.sessions !== 0 || stored.subscriptions !== 0 || stored.members !== 0)
     this.#changed.add(tenant)

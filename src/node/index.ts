@@ -130,6 +130,7 @@ function loadPlugins(
       Object.values(config.mqtt.listeners).some(({ tls }) => tls.userFromCert !== 'none'),
     hashesMax: config.mqtt.limits.passwordHashesMax,
     http: httpEnvironment(),
+    labelsMax: config.metrics.tenantsMax,
     logLevel: eventLevel(config.log.level),
     clock,
     logger: log,

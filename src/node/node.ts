@@ -30,6 +30,7 @@ import { recordAddresses } from './data-dir/address-book.ts'
 import { ClockFile } from './data-dir/clock-file.ts'
 import { StoredIncarnations } from './data-dir/incarnations.ts'
 import { SuccessionFile } from './data-dir/succession-file.ts'
+import { usageFile } from './data-dir/usage-file.ts'
 import { exitOnDiskFailure } from './engine.ts'
 import { connectionsBeside, connectionsWithin, openFilesMax, storeFilesWithin } from './fd-limit.ts'
 import { hasStoredData } from './has-data.ts'
@@ -487,6 +488,8 @@ function startNodeServices(
     matches: hasMatchingRole(config.node.roles),
     packetBytesMax: config.mqtt.limits.packetBytesMax,
     turnMsMax: config.mqtt.limits.turnMsMax,
+    usage: { spool: usageFile(context.dataPath), ...config.usage },
+    labelsMax: config.metrics.tenantsMax,
     awaitsRestore: config.node.awaitRestore,
     incarnations: new StoredIncarnations(context.dataPath, repair.record),
     leases: ranges.leasePorts('inbox'),

@@ -4,6 +4,7 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { EventLevel } from '../events/catalogue.ts'
 import { EventBus } from '../events/event-bus.ts'
 import { EventLog } from '../events/event-log.ts'
+import { DropCounters } from '../events/index.ts'
 import { ReservedTopics } from '../events/reserved-topics.ts'
 import { makeSinks } from '../events/sinks/index.ts'
 import type { SinkOptions } from '../events/sinks/options.ts'
@@ -56,6 +57,8 @@ export interface PluginHostOptions extends AuthProvidersOptions {
   deadlineMs?: number
   /** Minimum level of the events that are logged. */
   logLevel?: EventLevel
+  /** Maximum tenants with their own label in the metrics. */
+  labelsMax?: number
 }
 
 /** The loaded plugins of a node. Each plugin is wrapped so that no call to it throws or exceeds its timeout. */
@@ -132,7 +135,7 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
   const loadOr = <Plugin>(kind: PluginKind, specifier: string | null | undefined, other: Plugin) =>
     specifier ? load<Plugin>(kind, specifier) : Promise.resolve(other)
 
-  const events = new EventBus({ clock, logger })
+  const events = new EventBus({ clock, logger, drops: new DropCounters(options.labelsMax) })
   const log = new EventLog(
     { clock, logger, level: options.logLevel ?? 'info', linesMax: LOG_LINES_MAX, periodMs: LOG_PERIOD_MS },
     events.drops,
@@ -181,7 +184,7 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
   })
   const endRefresh = settingsPlugin === null ? () => {} : refreshSteadily(settings, clock)
   const guardedThrottle = throttle === unlimited ? unlimited : guardThrottle(throttle, guards.throttle)
-  const quotas = new Quotas({ clock, settings, events, throttle: guardedThrottle })
+  const quotas = new Quotas({ clock, settings, events, throttle: guardedThrottle, labelsMax: options.labelsMax })
   quotas.start()
   let stopped: Promise<void> | null = null
   return {

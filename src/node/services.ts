@@ -2,6 +2,7 @@ import { followRestores } from '../admin/backup/restore/state.ts'
 import { joinQuotas, type UsageMeter } from '../admin/tenants/quota-sync.ts'
 import { followStates } from '../admin/tenants/state-records.ts'
 import type { BanList, ClientAuth } from '../auth/index.ts'
+import { civilNow } from '../base/civil-time.ts'
 import { type Clock, type Random, within } from '../base/clock.ts'
 import type { Health } from '../base/health.ts'
 import type { HybridClock } from '../base/hlc.ts'
@@ -12,6 +13,7 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { ReadBudget } from '../base/read-budget.ts'
 import { ReadScheduler } from '../base/read-scheduler.ts'
 import { Scheduler } from '../base/scheduler.ts'
+import { METRICS_OPTIONS, USAGE_OPTIONS } from '../config/schema-metrics.ts'
 import { ConnectorReceiver } from '../connectors/queue/receiver.ts'
 import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
@@ -42,6 +44,7 @@ import {
   type RouterParts,
   SessionRoutes,
   TenantTraffic,
+  TrafficMeter,
   UserConnections,
 } from '../mqtt/index.ts'
 import {
@@ -56,12 +59,16 @@ import type { Peers } from '../rpc/index.ts'
 import type { RunningService, ServiceContext, ServiceRanges } from '../services/descriptor.ts'
 import { SERVICES, type ServiceParts } from '../services/index.ts'
 import type { StoredTotals } from '../telemetry/node-stats.ts'
-import { retainedPortions, storedPortions, TENANTS_MAX } from '../telemetry/tenant-usage.ts'
+import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
 import type { Quotas, SettingsSource, TenantStates } from '../tenant/index.ts'
 import { routeEventReporter } from './route-events.ts'
 import { NodeRouteGc } from './route-gc.ts'
 import { Wills } from './wills.ts'
 
+const DEFAULT_USAGE = {
+  retentionDays: USAGE_OPTIONS.retentionDays.default,
+  flushSeconds: USAGE_OPTIONS.flushSeconds.default,
+}
 const LOADING_ROUTES = { part: 'dist', message: 'The node is still loading subscriptions into its routing table' }
 
 export interface ServiceOptions {
@@ -108,6 +115,9 @@ export interface ServiceOptions {
   defer?: (callback: () => void) => void
   /** The scheduler's budget for live messages in one event loop turn. */
   turnMsMax?: number
+  usage?: ServiceContext['usage']
+  /** Maximum tenants with their own label in the metrics. */
+  labelsMax?: number
 }
 
 type ScheduledOptions = ServiceOptions & { defer: (callback: () => void) => void; scheduler: Scheduler }
@@ -273,22 +283,28 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     reservedTopics,
     barriers,
     states,
+    meter: new TrafficMeter(() => civilNow(clock)),
+    rangeBytes: new Map([
+      ['inbox', inbox.stored.bytes],
+      ['retain', retain.bytes],
+    ]),
+    usage: options.usage ?? DEFAULT_USAGE,
     quotas: table.quotas,
     bans: options.bans,
     peers,
     ledIds: (keySpace) => idsOf(ranges, keySpace),
   }
   const running = SERVICES.map((service) => service.open(context))
-  return { dist, inbox, retain, running, table, delay, barriers }
+  return { dist, inbox, retain, running, meter: context.meter, table, delay, barriers }
 }
 
 function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
-  const { clock, random, log, node, plugins, hlc, scheduler } = options
-  const { dist, inbox, retain, running, table, delay, barriers } = openStores(ranges, options)
+  const { clock, random, log, node, plugins, hlc, scheduler, labelsMax = METRICS_OPTIONS.tenantsMax.default } = options
+  const { dist, inbox, retain, running, meter, table, delay, barriers } = openStores(ranges, options)
   const { settings } = plugins
   const offered: ServiceParts = Object.assign({}, ...running.map(({ parts }) => parts))
-  const traffic = new TenantTraffic()
-  plugins.events.drops.expected = () => tenantsInUse(inbox.stored, traffic)
+  const traffic = new TenantTraffic(labelsMax, meter)
+  plugins.events.drops.expected = () => tenantsInUse(inbox.stored, traffic, labelsMax)
   const routes = new SessionRoutes({ dist, groupQueues: dist.groupQueues, inbox, settings, clock, log })
   const redeliver: Router['redeliver'] = (...unfinished) => router.redeliver(...unfinished)
   const meters = running.flatMap(({ usage }) => usage ?? [])
@@ -335,9 +351,9 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
   }
   const portions = () => [
     own,
-    ...storedPortions(inbox.stored, idsOf(ranges, 'inbox')),
+    ...storedPortions(inbox.stored, idsOf(ranges, 'inbox'), labelsMax),
     ...inbox.queueMetrics.portions(),
-    ...retainedPortions(retain.tenants(idsOf(ranges, 'retain'))),
+    ...retainedPortions(retain.tenants(idsOf(ranges, 'retain')), labelsMax),
     ...traffic.portions(),
   ]
   return {
@@ -504,8 +520,8 @@ function storedByTenant(ranges: RangeLayer, stored: InboxUsageByTenant, retain: 
   return { sessions: stored.named(Number.POSITIVE_INFINITY, only('inbox')), retained: retain.tenants(only('retain')) }
 }
 
-function tenantsInUse(stored: InboxUsageByTenant, traffic: TenantTraffic): Set<string> {
-  return new Set([DEFAULT_TENANT, ...stored.named(TENANTS_MAX).keys(), ...new Map(traffic.tenants()).keys()])
+function tenantsInUse(stored: InboxUsageByTenant, traffic: TenantTraffic, labelsMax: number): Set<string> {
+  return new Set([DEFAULT_TENANT, ...stored.named(labelsMax).keys(), ...new Map(traffic.tenants()).keys()])
 }
 
 function idsOf(ranges: RangeLayer, service: ServiceName): ReadonlySet<string> {

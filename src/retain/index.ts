@@ -1,5 +1,6 @@
 import type { Clock } from '../base/clock.ts'
 import type { TenantId } from '../base/ids.ts'
+import type { RangeBytes } from '../base/range-bytes.ts'
 import type { TenantWalk } from '../kv/client/tenant-walk.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { Retain } from './contract.ts'
@@ -46,6 +47,7 @@ export interface RetainOptions {
 export function createRetain(options: RetainOptions): Retain & {
   readonly exporter: RetainExporter
   readonly restorer: RetainRestorer
+  readonly bytes: RangeBytes
   readonly tree: RetainedTree
   readonly lastValues: LastValues
   readonly removal: TenantWalk
@@ -59,6 +61,7 @@ export function createRetain(options: RetainOptions): Retain & {
     restorer: new RetainRestorer(ranges),
     lastValues: new LastValues(ranges, observer),
     removal: tenantRemoval(ranges),
+    bytes: observer.bytes,
     tree: new RetainedTree(ranges),
   })
 }

@@ -1,4 +1,5 @@
 import type { TenantId } from '../base/ids.ts'
+import type { RangeBytes } from '../base/range-bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import type { RetainStats } from './contract.ts'
 import { lastValueOwner, tenantOfStart, usageIndexStart } from './store/schema.ts'
@@ -14,9 +15,14 @@ interface RangeUsage {
 
 /**
  * Tracks the number and size of the retained messages in the ranges that are open on this node. It is used for metrics
- * only, never for quotas.
+ * and bills, never for quotas.
  */
 export class RetainObserver implements RangeObserver<UsageUpdate> {
+  readonly bytes: RangeBytes = {
+    bytesIn: (range, tenant) => this.#ranges.get(range)?.tenants.get(tenant)?.bytes ?? 0,
+    tenantsIn: (range) => this.#ranges.get(range)?.tenants.keys() ?? [],
+    onChange: () => {},
+  }
   readonly #ranges = new Map<string, RangeUsage>()
 
   opened(range: RangeDescriptor, reader: Reader): void {
@@ -79,12 +85,14 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   #note(range: string, { total, tenants: changed, wasReset }: UsageUpdate): void {
+    if (wasReset) for (const tenant of this.bytes.tenantsIn(range)) this.bytes.onChange(range, tenant)
     const known = wasReset ? undefined : this.#ranges.get(range)
     const usage: RangeUsage = known ?? { total, tenants: new Map(), lastValues: new Map() }
     usage.total = total
     for (const { tenant, topics, bytes } of changed) {
       const name = tenantOfStart(tenant)
       const usages = lastValueOwner(name) === null ? usage.tenants : usage.lastValues
+      if (usages === usage.tenants) this.bytes.onChange(range, name)
       if (topics === 0) usages.delete(name)
       else usages.set(name, { topics, bytes })
     }

@@ -37,6 +37,8 @@ export interface RetainServerParts {
   events: Pick<EventBus, 'report'>
   /** Applies the tenant's rules and quotas for a retained PUBLISH to the message, and stores it. */
   store(tenant: TenantId, message: ProtoMessage): Promise<RetainResult>
+  /** Called for each message that is returned with its payload. */
+  onSent(tenant: TenantId, message: Message): void
   /** Converts a message to protobuf, with or without its payload and properties. */
   present(message: Message, content: boolean): StoredMessage
 }
@@ -55,6 +57,7 @@ export class RetainServer implements RetainRpc {
   async get(request: GetRequest): Promise<StoredMessage> {
     const message = await this.#read(request)
     if (message === null) throw new BrokerError('NOT_FOUND', 'No message is retained for the topic')
+    this.#parts.onSent(request.tenant as TenantId, message)
     return this.#parts.present(message, true)
   }
 
@@ -96,6 +99,7 @@ export class RetainServer implements RetainRpc {
 
   async #presentPage(request: MatchRequest, content: boolean): Promise<MatchResponse> {
     const { messages, next } = await this.#page(request)
+    if (content) for (const message of messages) this.#parts.onSent(request.tenant as TenantId, message)
     return { messages: messages.map((message) => this.#parts.present(message, content)), next }
   }
 

@@ -13,6 +13,7 @@ import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import type { PeerConfigurations } from '../base/peer-configurations.ts'
 import type { QueueingDelay } from '../base/queueing-delay.ts'
+import type { RangeBytes } from '../base/range-bytes.ts'
 import type { ReadBudget } from '../base/read-budget.ts'
 import type { ReadScheduler } from '../base/read-scheduler.ts'
 import type { Scheduler } from '../base/scheduler.ts'
@@ -25,12 +26,12 @@ import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
 import type { Mend } from '../kv/mend/mend.ts'
-import type { Setting } from '../kv/meta/index.ts'
+import type { MetaObserver, Setting } from '../kv/meta/index.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
 import type { Reconciler } from '../kv/range/reconcile.ts'
 import type { ErasedCoprocessor } from '../kv/store/erased-types.ts'
 import type { ServeOptions } from '../kv/store/store.ts'
-import type { Barriers, Receiver, Router, RulesRow, TopicPrefix } from '../mqtt/index.ts'
+import type { Barriers, Receiver, Router, RulesRow, TopicPrefix, TrafficMeter } from '../mqtt/index.ts'
 import type { createRetain } from '../retain/index.ts'
 import type { Peers, ServiceHost } from '../rpc/index.ts'
 import type { QuotaIndex, SettingsSource, TenantStates } from '../tenant/index.ts'
@@ -110,7 +111,19 @@ export interface ServiceContext {
   events: EventBus
   reservedTopics: ReservedTopics
   barriers: Barriers
+  /** Counts traffic for the tenants' bills. */
+  meter: TrafficMeter
+  /** The key spaces whose bytes are billed. A service adds its own when it opens. */
+  rangeBytes: Map<ServiceName, RangeBytes>
+  usage: UsageOptions
   bans?: BanList | undefined
+}
+
+export interface UsageOptions {
+  retentionDays: number
+  flushSeconds: number
+  /** Keeps the usage that a stop could not store, for the next start. */
+  spool?: { read(): string | null; write(text: string): void; remove(): void } | undefined
 }
 
 /** The replicated storage, as a service uses it. */
@@ -121,7 +134,7 @@ export interface ServiceRanges {
     options?: ServeOptions<Command>,
   ): RangeClient<Command, Response, Query, QueryResult>
   /** This node's copy of the cluster metadata. */
-  meta: MetaAccess['local']
+  meta: MetaObserver
   /** The client of the range that stores the cluster metadata. */
   metaRanges: MetaAccess['meta']
   /** The configurations of the other nodes. By default, there are none. */

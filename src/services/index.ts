@@ -7,6 +7,7 @@ import { presenceService } from './presence/index.ts'
 import { retainService } from './retain/index.ts'
 import { rulesService } from './rules/index.ts'
 import { streamService } from './stream/index.ts'
+import { usageService } from './usage/index.ts'
 
 /** To register a service, add its descriptor here. Services open, start and stop in this order. */
 const REGISTERED = [
@@ -18,6 +19,7 @@ const REGISTERED = [
   groupsService,
   presenceService,
   rulesService,
+  usageService,
 ] as const
 
 export const SERVICES: readonly ServiceDescriptor[] = REGISTERED

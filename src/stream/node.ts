@@ -1,4 +1,5 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import type { RangeBytes } from '../base/range-bytes.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import { TenantWalk } from '../kv/client/tenant-walk.ts'
 import type { StepResponse } from '../kv/range/tenant-removal.ts'
@@ -30,6 +31,7 @@ export interface StreamServiceOptions
 export class StreamService implements MetricSource {
   readonly store: StreamStore
   readonly catalog: StreamCatalog
+  readonly bytes: RangeBytes
   readonly readers: StreamReaders
   /** Removes all keys of a tenant. Its streams must have been deleted from the catalog. */
   readonly removal: TenantWalk
@@ -37,6 +39,7 @@ export class StreamService implements MetricSource {
 
   constructor(options: StreamServiceOptions) {
     const observer = new StreamObserver()
+    this.bytes = observer.bytes
     const ranges = options.serve(streamCoprocessor, observer, { commandBytes })
     const store = new StreamStoreClient(ranges, options.space, observer, options.led)
     const countsMarks = () => options.ranges.meta.state.isOpen(STREAM_MARKS_GATE)

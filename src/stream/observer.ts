@@ -1,4 +1,6 @@
 import { DueHeap } from '../base/due-heap.ts'
+import type { TenantId } from '../base/ids.ts'
+import type { RangeBytes } from '../base/range-bytes.ts'
 import { within } from '../kv/engine/bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import type { StoredBytes, StreamRef } from './contract.ts'
@@ -38,6 +40,12 @@ export class StreamObserver implements RangeObserver<HeadUpdate> {
   onHead: (head: Head, leader: boolean) => void = () => {}
   /** Called when the stored bytes of a partition that this node leads have changed by `bytes`. */
   onBytes: (stream: Pick<StreamRef, 'tenant' | 'id'>, bytes: number) => void = () => {}
+  readonly bytes: RangeBytes = {
+    bytesIn: (range, tenant) => this.#tenantBytes.get(range)?.get(tenant) ?? 0,
+    tenantsIn: (range) => this.#tenantBytes.get(range)?.keys() ?? [],
+    onChange: () => {},
+  }
+  readonly #tenantBytes = new Map<string, Map<TenantId, number>>()
   readonly #listeners = new Map<PartitionName, Set<(nextOffset: number) => void>>()
 
   watch(name: PartitionName, listener: (nextOffset: number) => void): () => void {
@@ -69,6 +77,7 @@ export class StreamObserver implements RangeObserver<HeadUpdate> {
   closed(range: RangeDescriptor): void {
     for (const [name, local] of this.heads) if (local.range === range.id) this.#set(name, null)
     this.storedBytes.delete(range.id)
+    this.#tenantBytes.delete(range.id)
   }
 
   #note(range: RangeDescriptor, { name, head }: HeadUpdate, leader: boolean): void {
@@ -104,5 +113,11 @@ export class StreamObserver implements RangeObserver<HeadUpdate> {
     this.resized.add(prefix)
     if (total.bytes === 0) streams.delete(prefix)
     else streams.set(prefix, total)
+    const tenants = this.#tenantBytes.get(range) ?? new Map<TenantId, number>()
+    this.#tenantBytes.set(range, tenants)
+    const sum = (tenants.get(total.tenant) ?? 0) + sign * bytes
+    if (sum === 0) tenants.delete(total.tenant)
+    else tenants.set(total.tenant, sum)
+    this.bytes.onChange(range, total.tenant)
   }
 }

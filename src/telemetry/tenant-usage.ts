@@ -3,22 +3,24 @@ import { OTHER_TENANTS } from '../events/index.ts'
 import type { InboxUsage, InboxUsageByTenant } from '../inbox/index.ts'
 import type { RetainStats } from '../retain/index.ts'
 
-/** Maximum tenants that get their own label value in the storage metrics. The traffic metrics have the same limit. */
-export const TENANTS_MAX = 1_000
 /** The number of tenants whose metrics are collected in one step of a scrape, which takes about 0.1 ms. */
 const PORTION = 32
 
 /** Returns per-tenant metrics of the stored sessions in the ranges that this node leads. */
-export function storedPortions(stored: InboxUsageByTenant, led: ReadonlySet<string>): MetricSource[] {
-  return inPortions([...stored.named(TENANTS_MAX, led)], collectTenant)
+export function storedPortions(
+  stored: InboxUsageByTenant,
+  led: ReadonlySet<string>,
+  tenantsMax: number,
+): MetricSource[] {
+  return inPortions([...stored.named(tenantsMax, led)], collectTenant)
 }
 
 /** Returns per-tenant metrics of retained messages. */
-export function retainedPortions(retained: ReadonlyMap<string, RetainStats>): MetricSource[] {
+export function retainedPortions(retained: ReadonlyMap<string, RetainStats>, tenantsMax: number): MetricSource[] {
   const named: [string, RetainStats][] = []
   const others = { topics: 0, bytes: 0 }
   for (const [tenant, usage] of retained) {
-    if (named.length < TENANTS_MAX) named.push([tenant, usage])
+    if (named.length < tenantsMax) named.push([tenant, usage])
     else {
       others.topics += usage.topics
       others.bytes += usage.bytes

@@ -1,4 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest'
+import { civilNow } from '../../src/base/civil-time.ts'
 import { NodeLeader } from '../../src/kv/lease/index.ts'
 import { RaftNode } from '../../src/kv/raft/index.ts'
 import { StreamRepairer } from '../../src/stream/catalog/repairer.ts'
@@ -25,6 +26,8 @@ function untilQuiesced(it: BrokerWorld): Promise<void> {
 
 /** Counts the work of a cluster that is left alone. The frames are per node and second. */
 async function idleWork(it: BrokerWorld) {
+  // A node with clients stores a heartbeat for their connected time every 30 s. The count begins after one.
+  await it.world.run(31_000 - (civilNow(it.up[0]!.node!.clock) % 30_000))
   await untilQuiesced(it)
   await it.world.run(2_000)
   const steps = vi.spyOn(RaftNode.prototype, 'step')

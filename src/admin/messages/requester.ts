@@ -6,6 +6,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { isValidTopicName } from '../../base/topic.ts'
 import { decodeForwarded, REASON } from '../../mqtt/codec/index.ts'
+import type { TrafficMeter } from '../../mqtt/index.ts'
 import { InternalSubscriber, type LocalTable, type Router } from '../../mqtt/index.ts'
 import { fromMessageJson } from '../../mqtt/message-json.ts'
 import type { Message as PublishedMessage } from '../../rpc/generated/message.ts'
@@ -38,6 +39,7 @@ export type RequestOutcome = { reply: MessageOutput } | { reply: null; topic: st
 export interface RequesterParts {
   table: Pick<LocalTable, 'subscribe' | 'unsubscribe'>
   topics: Pick<Router['topics'], 'fitsLimits'>
+  meter?: TrafficMeter
   publisher: Pick<ApiPublisher, 'publish'>
   clock: Clock
   /** Whether the feature gate `withdrawn-commands` is open. */
@@ -94,6 +96,7 @@ export class Requester {
           if (stage !== 'publishing' && stage !== 'published') return
           if (!isReply(message, request, command)) return
           stage = 'ended'
+          this.#parts.meter?.sentMessage(request.tenant, message)
           resolve({ reply: showMessage(message, clock, true) })
         })
         const publish = (error: Error | null): void => {

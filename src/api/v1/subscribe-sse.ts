@@ -5,6 +5,7 @@ import { type Holder, tenantHolder } from '../../base/fair-pool.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { isShared, isValidTopicFilter, topicMatches } from '../../base/topic.ts'
+import type { TrafficMeter } from '../../mqtt/index.ts'
 import { InternalSubscriber, type LocalTable } from '../../mqtt/index.ts'
 import type { Retain, RetainPage } from '../../retain/index.ts'
 import { STREAM_PREFIX } from '../../stream/index.ts'
@@ -37,6 +38,7 @@ const OPTIONS = { qos: 0, noLocal: false, retainAsPublished: true, subscriptionI
 
 export interface LiveParts {
   table: LocalTable
+  meter: TrafficMeter
   retain: Retain
   settings: SettingsSource
   clock: Clock
@@ -93,7 +95,9 @@ export class LiveMessages {
     const shared = this.#holders.get(holder.key) ?? { allowance: new Allowance(HOLDER_PER_SECOND_MAX), readers: 0 }
     this.#holders.set(holder.key, shared)
     shared.readers++
-    const reader = new Reader(clock, sink, retained, shared.allowance)
+    const reader = new Reader(clock, sink, retained, shared.allowance, (message) =>
+      this.#parts.meter.sentMessage(tenant, message),
+    )
     const unsubscribe = () => {
       if (--shared.readers === 0) this.#holders.delete(holder.key)
       reader.gone = true
@@ -188,9 +192,11 @@ class Reader {
   readonly #sink: LiveSink
   readonly #own = new Allowance(PER_SECOND_MAX)
   readonly #shared: Allowance
+  readonly #onSent: (message: Message) => void
   #dropped = 0
 
-  constructor(clock: Clock, sink: LiveSink, retained: boolean, shared: Allowance) {
+  constructor(clock: Clock, sink: LiveSink, retained: boolean, shared: Allowance, onSent: (message: Message) => void) {
+    this.#onSent = onSent
     this.#shared = shared
     this.#clock = clock
     this.#sink = sink
@@ -203,7 +209,7 @@ class Reader {
    */
   sendRetainedMessage(message: Message): boolean {
     if ((this.live?.get(message.topic) ?? 0) > message.timestamp) return false
-    return this.#sink.send('retained', showMessage(message, this.#clock, true))
+    return this.#send('retained', message)
   }
 
   #onMessage(message: Message): void {
@@ -216,7 +222,13 @@ class Reader {
     const cost = Math.max(1, message.payload.length / COST_UNIT_BYTES)
     this.#own.left -= cost
     this.#shared.left -= cost
-    this.#sink.send('message', showMessage(message, this.#clock, true))
+    this.#send('message', message)
+  }
+
+  #send(event: 'retained' | 'message', message: Message): boolean {
+    const isSent = this.#sink.send(event, showMessage(message, this.#clock, true))
+    if (isSent) this.#onSent(message)
+    return isSent
   }
 
   async #reportDropped(): Promise<void> {

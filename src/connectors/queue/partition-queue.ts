@@ -15,7 +15,7 @@ import { partitionKey, type QueueParts } from './parts.ts'
  */
 const IN_MEMORY = { credit: 2_048, bytesMax: 16 * 1024 * 1024 }
 
-type Parts = Pick<QueueParts, 'inbox' | 'events' | 'clock' | 'random'>
+type Parts = Pick<QueueParts, 'inbox' | 'router' | 'events' | 'clock' | 'random'>
 
 /**
  * Reads the stored message queue (inbox) of one connector partition, as its only consumer. It works like a client
@@ -101,6 +101,10 @@ export class InboxPartitionQueue implements PartitionQueue {
       this.#lastAcknowledged = this.#unacknowledged.shift()!
       this.#attached!.feed.acknowledge(this.#lastAcknowledged)
     }
+  }
+
+  reportSent(message: Message): void {
+    this.#parts.router.meter.sentMessage(this.#attached!.owner.tenant, message)
   }
 
   reportExpired(message: Message): void {

@@ -15,7 +15,7 @@ export interface QueueParts {
   inbox: Pick<Inbox, 'connectors' | 'fullQueues' | 'open' | 'detach' | 'insert' | 'lease'>
   dist: Pick<Dist, 'change'>
   retain: Pick<Retain, 'match'>
-  router: Pick<Router, 'publish'>
+  router: Pick<Router, 'publish' | 'meter'>
   /**
    * Applies the tenant's limits and rate quotas to a message. It throws INVALID_ARGUMENT if the message breaks a limit,
    * and QUOTA_EXCEEDED if a rate is exceeded.

@@ -278,14 +278,19 @@ export class Sender {
     return entries
   }
 
+  #markSent(entry: Entry): void {
+    entry.isDone = true
+    this.#options.status.current.sent++
+    this.#queue.reportSent?.(entry.outbound.message)
+  }
+
   /** Removes the expired messages from a batch, and those at its start that were delivered as probes. */
   #withoutDone(entries: Entry[]): Entry[] {
     const nowMs = this.#options.clock.now()
     let isAtStart = this.#sentAhead.size > 0
     for (const entry of entries) {
       if (this.#sentAhead.size > 0 && this.#sentAhead.delete(entry) && isAtStart) {
-        entry.isDone = true
-        this.#options.status.current.sent++
+        this.#markSent(entry)
       } else if (isExpired(entry, nowMs)) {
         entry.isDone = true
         this.#queue.reportExpired(entry.outbound.message)
@@ -326,8 +331,7 @@ export class Sender {
       const entry = entries[i]!
       const result = results![i] as SendResult
       if (result === null) {
-        entry.isDone = true
-        this.#options.status.current.sent++
+        this.#markSent(entry)
         if (this.#sentAhead.size > 0) this.#resendProbesOf(entry.outbound.message.topic)
       } else if (result === 'deferred') {
         deferred.push(entry)

@@ -47,7 +47,9 @@ export function isDeleting(state: MetaState, member: string, tenant: string): bo
 
 /** Returns the tenants whose data a command may change. The name of a tenant's setting begins with the tenant. */
 export function tenantsOfCommand(command: MetaCommand): string[] {
-  if (command.type === 'write-records') return command.writes.map(({ tenant }) => tenant)
+  // Usage outlives its tenant.
+  if (command.type === 'write-records')
+    return command.writes.flatMap(({ table, tenant }) => (table === 'usage' ? [] : tenant))
   if (command.type === 'append-records') return command.entries.map(({ tenant }) => tenant)
   if (command.type !== 'set') return []
   return command.changes.flatMap(({ section, name }) => (section === NOTICES_SECTION ? [] : name.split('/', 1)))

@@ -2,7 +2,7 @@
  * The tables in which administrative data is stored and replicated. `markers` records which one-time actions have been
  * done. The order must not change, because a table's position is part of its keys on disk.
  */
-export const RECORD_TABLES = ['users', 'roles', 'tokens', 'bans', 'audit', 'markers', 'verifiers'] as const
+export const RECORD_TABLES = ['users', 'roles', 'tokens', 'bans', 'audit', 'markers', 'verifiers', 'usage'] as const
 export type RecordTable = (typeof RECORD_TABLES)[number]
 
 /**

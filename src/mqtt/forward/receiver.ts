@@ -300,7 +300,7 @@ export class Receiver {
       taken += sendQos0(plain[i]!, packets, 0, packets.length, count, topic.names.topic)
       if (plain[i]!.streaming) plain[i]!.noteLive(topic.names.topic, timestamp)
     }
-    if (taken > 0) plain[0]!.traffic.send(0, taken * count, taken * packets.length)
+    if (taken > 0) plain[0]!.traffic.send(topic.tenant, 0, taken * count, taken * packets.length)
     return true
   }
 

@@ -31,7 +31,7 @@ export class PacketLoader {
 
   /** Adds packets to the tenant's traffic counters and rate quotas. By default, it adds the current packet. */
   count(qos = view.qos, count = 1, size = view.end - view.frameStart): void {
-    this.#client.traffic.receive(qos, count, size)
+    this.#client.traffic.receive(this.#client.tenant, qos, count, size)
     this.receivedMessages += count
     this.#client.quota.receive(count, size)
   }

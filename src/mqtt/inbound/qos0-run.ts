@@ -84,7 +84,7 @@ export class Qos0Run implements PublicationSource {
       taken += sendQos0(subscriber, buffer, this.#start, size, count, topic)
       if (subscriber.streaming) subscriber.noteLive(topic, hlc.next(clock.now()))
     }
-    traffic.send(0, taken * count, taken * size)
+    traffic.send(this.#client.tenant, 0, taken * count, taken * size)
     if (fanout.remotes.length > 0) {
       const timestamp = hlc.next(clock.now())
       const packets = { version, buffer, start: this.#start, end: this.#end, count }

@@ -609,6 +609,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#clientPacketBytesMax = this.#session.agreement!.clientPacketBytesMax
     this.#traffic.connects++
     this.#traffic.connections++
+    services.traffic.meter.addConnections(this.#tenant, 1)
     const isResumed = attachment.sessionPresent || attachment.isInherited === true
     this.#sender = new ClientSender(this, connection.output, connection, services, isResumed)
     this.#inbound = new Inbound(this, connection, services)
@@ -673,6 +674,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     clientEvents.ended(this, effect, this.#openedAtMs)
     counters.disconnected(effect.reasonCode)
     this.#traffic.connections--
+    this.#services.traffic.meter.addConnections(this.#tenant, -1)
     this.#traffic.disconnects++
   }
 

@@ -2,6 +2,7 @@ import type { TenantId } from '../../base/ids.ts'
 import { Histogram, type MetricLabels, type MetricSink, type MetricSource } from '../../base/metrics.ts'
 import { OTHER_TENANTS } from '../../events/index.ts'
 import { ACK_LATENCY_BOUNDS, TrafficCounters } from './traffic-counters.ts'
+import { TrafficMeter } from './traffic-meter.ts'
 
 /** Number of tenants whose metrics are collected in one step of a metrics scrape, which takes about 0.1 ms. */
 const PORTION = 8
@@ -16,6 +17,7 @@ const IDLE_TICKS = 2_400
  * which bounds cardinality. Idle tenants are evicted to make room for new ones.
  */
 export class TenantTraffic implements MetricSource {
+  readonly meter: TrafficMeter
   /** Counters for connections whose tenant is not known yet. */
   readonly unknownTenant = new TrafficCounters()
   /** Accumulated counters of evicted tenants, so that node totals never decrease. */
@@ -28,7 +30,8 @@ export class TenantTraffic implements MetricSource {
   /** Number of authentication failures for tenants that have no metric label of their own. */
   #otherAuthFailures = 0
 
-  constructor(tenantsMax = 1_000) {
+  constructor(tenantsMax = 1_000, meter = new TrafficMeter(() => 0)) {
+    this.meter = meter
     this.#tenantsMax = tenantsMax
   }
 
@@ -128,7 +131,7 @@ export class TenantTraffic implements MetricSource {
   #find(tenant: string): TrafficCounters {
     const name = this.#byTenant.has(tenant) || this.#byTenant.size < this.#tenantsMax ? tenant : OTHER_TENANTS
     let traffic = this.#byTenant.get(name)
-    if (traffic === undefined) this.#byTenant.set(name, (traffic = new TrafficCounters()))
+    if (traffic === undefined) this.#byTenant.set(name, (traffic = new TrafficCounters(this.meter)))
     traffic.quietTicks = 0
     return traffic
   }

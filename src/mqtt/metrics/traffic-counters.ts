@@ -4,7 +4,10 @@
  * Hot path: each connection holds its tenant's {@link TrafficCounters}, so counting needs no lookup. QoS 0 is counted once per
  * batch of consecutive messages (bench: `pairs`).
  */
+
+import type { TenantId } from '../../base/ids.ts'
 import { Histogram } from '../../base/metrics.ts'
+import type { TrafficMeter } from './traffic-meter.ts'
 
 /** Latency histogram bounds in seconds, from a purely local delivery to a publish that waited for a leader election. */
 export const ACK_LATENCY_BOUNDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
@@ -74,6 +77,12 @@ export class TrafficCounters {
    * a time.
    */
   readonly acknowledgements = new Histogram(ACK_LATENCY_BOUNDS)
+  readonly #meter: TrafficMeter | null
+
+  /** @param meter also gets each message, with its tenant, because several tenants may share these counters */
+  constructor(meter: TrafficMeter | null = null) {
+    this.#meter = meter
+  }
 
   /**
    * Adds all counters of `other` to these, so that an idle tenant's totals are not lost when its own counters are
@@ -89,12 +98,14 @@ export class TrafficCounters {
     }
   }
 
-  receive(qos: number, count: number, bytes: number): void {
+  receive(tenant: TenantId, qos: number, count: number, bytes: number): void {
+    this.#meter?.received(tenant, count, bytes)
     this.received[qos]! += count
     this.receivedBytes[qos]! += bytes
   }
 
-  send(qos: number, count: number, bytes: number): void {
+  send(tenant: TenantId, qos: number, count: number, bytes: number): void {
+    this.#meter?.sent(tenant, count, bytes)
     this.sent[qos]! += count
     this.sentBytes[qos]! += bytes
   }

@@ -86,6 +86,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       waitingBytesMax: this.outputBytesMax,
       queueBytesMax: settings!.queueBytesMax,
       target: output,
+      tenant: client.tenant,
       traffic: this.traffic,
       nowMs: services.nowMs,
       dropped: this.dropped.bind(this),

@@ -3,6 +3,7 @@
  *
  * Hot path: allocates nothing for plain subscribers (bench: `pairs`, `fan-out`).
  */
+import type { TenantId } from '../../base/ids.ts'
 import { type Fanout, withoutNoLocal } from './fanout.ts'
 import type { Publication } from './publication.ts'
 import type { LocalTarget, Subscriber } from './subscriber.ts'
@@ -14,8 +15,8 @@ export function deliverLocal(publication: Publication, fanout: Fanout): void {
     for (let i = 0; i < targets.length; i++) deliverTo(publication, targets[i]!)
     return
   }
-  if (fanout.plain3.length > 0) sendPlain(publication, fanout.plain3, 4)
-  if (fanout.plain5.length > 0) sendPlain(publication, fanout.plain5, 5)
+  if (fanout.plain3.length > 0) sendPlain(fanout.tenant, publication, fanout.plain3, 4)
+  if (fanout.plain5.length > 0) sendPlain(fanout.tenant, publication, fanout.plain5, 5)
   const special = fanout.special
   for (let i = 0; i < special.length; i++) deliverTo(publication, special[i]!)
 }
@@ -45,7 +46,12 @@ export function deliverTo(publication: Publication, target: LocalTarget): void {
   target.subscriber.deliver(publication, target)
 }
 
-function sendPlain(publication: Publication, subscribers: readonly Subscriber[], version: 4 | 5): void {
+function sendPlain(
+  tenant: TenantId,
+  publication: Publication,
+  subscribers: readonly Subscriber[],
+  version: 4 | 5,
+): void {
   const template = publication.template(version, false)
   const size = template.end - template.start
   let taken = 0
@@ -53,7 +59,7 @@ function sendPlain(publication: Publication, subscribers: readonly Subscriber[],
     taken += sendQos0(subscribers[i]!, template.buffer, template.start, size, 1, publication.topic)
     if (subscribers[i]!.streaming) subscribers[i]!.noteLive(publication.topic, publication.timestamp)
   }
-  subscribers[0]!.traffic.send(0, taken, taken * size)
+  subscribers[0]!.traffic.send(tenant, 0, taken, taken * size)
 }
 
 /**

@@ -264,6 +264,7 @@ export class Dispatcher {
     }
     completion.matched++
     const { filter, receiver, incarnation } = route
+    this.#parts.traffic.meter.sentMessage(tenant, message)
     broker.deliver({ tenant, filter, receiver, incarnation, message }, completion.waits ? completion.expect() : null)
   }
 

@@ -1,3 +1,4 @@
+import type { TenantId } from '../../base/ids.ts'
 import {
   countQueues,
   countStored,
@@ -53,6 +54,7 @@ export class Fanout {
   remotes: readonly NodeRoute[] = NONE
   /** The ids of the other nodes that this topic's messages are forwarded to, in the same order as {@link remotes}. */
   remoteNodes: readonly string[] = NONE
+  readonly tenant: TenantId
   /** The tenant's quota on delivered bytes per second. Deliveries to subscribers on this node count against it. */
   readonly rate: RateQuota
   /** The approximate memory in bytes of this topic's cached subscriber lists, not counting {@link inserts}. */
@@ -96,6 +98,7 @@ export class Fanout {
 
   constructor(entry: FanoutEntry, table: LocalTable, node: string, others: OtherNodes | null = null) {
     this.watch = table.watch
+    this.tenant = entry.tenant
     this.rate = table.quotas.of(entry.tenant).rates.transientFanoutBytesPerSecond
     let remote = false
     for (const matched of entry.nodes) {

@@ -25,6 +25,7 @@ import type { PublishDecision } from '../../plugin/index.ts'
 import type { Retain, RetainResult } from '../../retain/index.ts'
 import { publishRates, storageRates } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
+import type { TrafficMeter } from '../metrics/traffic-meter.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { CurrentLimits, type CurrentLimitsParts } from './current-limits.ts'
 import { deliverLocal } from './deliver.ts'
@@ -140,6 +141,8 @@ export class Router {
     const { rates } = ORIGINS[name]
     const use = this.#parts.table.quotas.of(tenant)
     if (rates === 'wait') {
+      // A delayed message was counted when it arrived.
+      if (name === 'will') this.meter.received(tenant, 1, packetBytes(message))
       if (!this.hasRates(tenant)) return this.#awaitRates(tenant, [message], done)
       return this.#inTurn(tenant, message, () =>
         this.#awaitRates(tenant, this.#rules.preview(tenant, message, user), done),
@@ -153,7 +156,7 @@ export class Router {
         )
       const bytes = packetBytes(message)
       use.receive(1, bytes)
-      this.#parts.traffic.of(tenant).receive(message.qos, 1, bytes)
+      this.#parts.traffic.of(tenant).receive(tenant, message.qos, 1, bytes)
     }
     done(null)
   }
@@ -163,6 +166,11 @@ export class Router {
     const rates = storageRates(isRetained, this.#copies(tenant, messages) > 0)
     const tooMany = () => new BrokerError('OVERLOADED', `Too many messages wait for the rates of tenant "${tenant}"`)
     this.#parts.table.quotas.of(tenant).whenAvailable(rates, (isAvailable) => done(isAvailable ? null : tooMany()))
+  }
+
+  /** Counts traffic for the tenants' bills. */
+  get meter(): TrafficMeter {
+    return this.#parts.traffic.meter
   }
 
   /** Returns the number of queues and streams that a message and its outputs may be copied to. */

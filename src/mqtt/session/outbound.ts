@@ -10,7 +10,9 @@
  *
  * Source: MQTT 5.0 4.3 (QoS), 4.9 (flow control), 3.3.2.3.4 (topic alias).
  */
+
 import { Fifo } from '../../base/fifo.ts'
+import type { TenantId } from '../../base/ids.ts'
 import { isWithdrawn, type Message, NO_EXPIRY, remainingExpirySeconds } from '../../base/message.ts'
 import { isPresenceState, isPresenceTopic, withCurrentTopic } from '../../base/presence.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
@@ -75,6 +77,7 @@ export interface OutboundOptions {
   /** Maximum bytes of QoS 1 and 2 messages queued in memory for a clean session. */
   queueBytesMax: number
   target: PacketTarget
+  tenant: TenantId
   /** The counters of the client's tenant. */
   traffic: TrafficCounters
   /** Milliseconds since the Unix epoch. Used to check message expiry when a message leaves a queue. */
@@ -579,7 +582,7 @@ export class Outbound {
       buffer[at + template.packetIdAt + 1] = id & 0xff
       if (this.#timedId === 0) this.#time(id)
     }
-    options.traffic.send(qos, 1, size)
+    options.traffic.send(options.tenant, qos, 1, size)
     this.sentMessages++
     if (options.watch?.messages) {
       options.sent?.({ topic: publication.topic, qos, packetId: id, bytes: size, retained: false, again: false })
@@ -627,7 +630,7 @@ export class Outbound {
     const at = output.reserve(size)
     writePublish(output.buffer!, at, out)
     if (qos > 0 && this.#timedId === 0) this.#time(out.packetId)
-    options.traffic.send(qos, 1, size)
+    options.traffic.send(options.tenant, qos, 1, size)
     this.sentMessages++
     if (options.watch?.messages) {
       const packetId = qos === 0 ? 0 : out.packetId

@@ -152,10 +152,12 @@ export class EmbeddedMessages {
     let isActive = true
     // Run the application's handler in a microtask, so that it can neither re-enter the message router nor throw an
     // exception into it.
-    const deliver = (message: Message) =>
-      Promise.resolve(toReceived(message))
+    const deliver = (message: Message) => {
+      this.#path.router.meter.sentMessage(tenant, message)
+      return Promise.resolve(toReceived(message))
         .then((received) => isActive && !this.#isClosed && handler(received))
         .catch((error: unknown) => this.#log.error({ err: error, filter }, 'Handler passed to subscribe() failed'))
+    }
     // Record the timestamp of the latest live message on each topic, so that an older retained message is not delivered
     // after it.
     let liveTimestamps: Map<string, number> | null = new Map()

@@ -18,7 +18,7 @@ import { copyStore, markerOf } from '../../kv/engine/salvage/copy.ts'
 import type { Scratch } from '../../kv/engine/salvage/scratch.ts'
 import { type MetaState, TIMELINE_SETTING } from '../../kv/meta/index.ts'
 import { engineReader } from '../../kv/range/boundary.ts'
-import { scanRecords } from '../../kv/records/scan.ts'
+import { LocalRecords } from '../../kv/records/local-records.ts'
 import { backupFormat } from '../../services/backup.ts'
 import type { SalvageContext } from '../../services/salvage.ts'
 import { readFormat } from '../data-dir/data-dir.ts'
@@ -68,14 +68,15 @@ export async function salvageStore(store: string, scratch: Scratch, findings: Fi
     }
     Object.assign(services, await open(context))
   }
-  const records = { scan: scanRecords.bind(null, engineReader(scratch.engine, 'cluster')) }
+  const records = new LocalRecords()
+  records.attach(engineReader(scratch.engine, 'cluster'))
   // The stages use the other members only to restore.
   const parts = {
     format: backupFormat(),
     services,
     exporters: services,
     meta: { state: meta },
-    records,
+    records: records as Pick<LocalRecords, 'get' | 'scan'>,
     clock,
   } as ExportParts
   return {

@@ -49,6 +49,7 @@ export function messageRoutes({
     retain,
     events,
     store: (tenant, message) => router.retain(tenant, publisher.accept(tenant, checkMessage(message))),
+    onSent: (tenant, message) => router.meter.sentMessage(tenant, message),
     present: (message, content) => toStoredMessage(message, clock, content),
   })
   const hasClients = roles.includes('mqtt')
@@ -57,6 +58,7 @@ export function messageRoutes({
   if (hasClients || roles.includes('retain')) cluster.services.serve(RETAIN_SERVICE, retainServer)
   const retained = new RetainedAdmin(createRetainClient(cluster.services, retainServer, isEvicted))
   const live = new LiveMessages({
+    meter: router.meter,
     table,
     retain,
     settings,

@@ -16,7 +16,9 @@ export function wireRequests(parts: NodeParts, publisher: ApiPublisher): ApiRout
     registry: cluster.registry,
     clock,
     requester:
-      parts.mqtt === null ? null : new Requester({ table, topics: router.topics, publisher, clock, canWithdraw }),
+      parts.mqtt === null
+        ? null
+        : new Requester({ table, topics: router.topics, meter: router.meter, publisher, clock, canWithdraw }),
     isEvicted: () => ranges.isEvicted(),
   })
   return requestRoutes(requests, messageBodyBytes(config.mqtt.limits.packetBytesMax))

@@ -44,6 +44,26 @@ export interface Record {
   delayed: Delayed | null
   stream: Stream | null
   streamMessage: StreamMessage | null
+  usage: Usage | null
+}
+
+/** What one cluster has counted for a tenant on one day. These records come last. */
+export interface Usage {
+  tenant: string
+  /** The UTC day, such as "2027-01-31". */
+  day: string
+  /** Tells apart the clusters that counted, and successive tenants of one name. Hexadecimal. */
+  account: string
+  /** When the tenant was deleted, as Unix time in ms. Absent for a current tenant. */
+  deletedAtMs: number | null
+  messagesIn: number
+  bytesIn: number
+  messagesOut: number
+  bytesOut: number
+  connectedMs: number
+  storedByteSeconds: number
+  /** The last level of the day. */
+  storedBytes: number
 }
 
 /** A tenant's settings, the settings for all tenants, a traffic rule or a balancer rule. */

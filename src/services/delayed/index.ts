@@ -26,6 +26,7 @@ export const delayedService = {
       isOpen: (gate) => ranges.isOpen(gate),
     })
     const delayed = service.client
+    context.rangeBytes.set('delayed', service.bytes)
     return {
       parts: { delayed },
       prefixes: [new DelayedPrefix(context, delayed)],

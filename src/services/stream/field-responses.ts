@@ -20,6 +20,7 @@ export async function sendEvents(
   sink: SinkOf<typeof FIELD_EVENTS>,
   clock: Clock,
   log: Logger,
+  onRows?: (bytes: number) => void,
 ): Promise<void> {
   const send: (...event: Parameters<typeof sink.send>) => Promise<void> = async (event, data) => {
     if (!sink.send(event, data)) query.close()
@@ -38,7 +39,10 @@ export async function sendEvents(
     let progressDueMs = clock.monotonic() + PROGRESS_MS
     for (let rows = await query.next(); rows !== null; rows = await query.next()) {
       await reportGaps()
-      if (rows.length > 0) await send('rows', { rows })
+      if (rows.length > 0) {
+        onRows?.(Buffer.byteLength(JSON.stringify(rows)))
+        await send('rows', { rows })
+      }
       if (clock.monotonic() < progressDueMs) continue
       await send('progress', query.scan.progress())
       progressDueMs = clock.monotonic() + PROGRESS_MS
@@ -59,11 +63,20 @@ export async function sendEvents(
  * CSV has no comment that could keep a connection alive. The last bytes are therefore held back, and released one at a
  * time while there are no rows. Only when they run out is an empty line sent, which then falls between two rows.
  */
-export async function* csvChunks(query: FieldQuery, csv: FieldsCsv, clock: Clock): AsyncGenerator<Uint8Array> {
+export async function* csvChunks(
+  query: FieldQuery,
+  csv: FieldsCsv,
+  clock: Clock,
+  onRows?: (bytes: number) => void,
+): AsyncGenerator<Uint8Array> {
   let held = Buffer.from(csv.header())
   let keepaliveDueMs = clock.monotonic()
   for (let rows = await query.next(); rows !== null; rows = await query.next()) {
-    if (rows.length > 0) held = Buffer.concat([held, Buffer.from(csv.rows(rows))])
+    if (rows.length > 0) {
+      const added = Buffer.from(csv.rows(rows))
+      onRows?.(added.length)
+      held = Buffer.concat([held, added])
+    }
     if (held.length <= RESERVE_BYTES && clock.monotonic() < keepaliveDueMs) continue
     const length = Math.max(1, held.length - RESERVE_BYTES)
     yield held.length === 0 ? Buffer.from('\n') : held.subarray(0, length)

@@ -2,6 +2,7 @@ import { type MessageOutput, showMessage } from '../../admin/messages/dto.ts'
 import { toCivil } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { TimeZone } from '../../base/time-zone.ts'
+import type { TrafficMeter } from '../../mqtt/index.ts'
 import { QUERY_LIMIT_MAX, queryStream, type Stream, type StreamRecord, type StreamStore } from '../../stream/index.ts'
 import { parseSelection, type Selection } from './selection.ts'
 
@@ -19,8 +20,10 @@ export interface RecordOutput extends MessageOutput {
 export class StreamHistory {
   readonly #store: Pick<StreamStore, 'seek' | 'read' | 'purge'>
   readonly #clock: Clock
+  readonly #meter: TrafficMeter | undefined
 
-  constructor(store: Pick<StreamStore, 'seek' | 'read' | 'purge'>, clock: Clock) {
+  constructor(store: Pick<StreamStore, 'seek' | 'read' | 'purge'>, clock: Clock, meter?: TrafficMeter) {
+    this.#meter = meter
     this.#store = store
     this.#clock = clock
   }
@@ -35,6 +38,7 @@ export class StreamHistory {
     const { records, ...rest } = await queryStream(this.#store, stream, query)
     const messages: RecordOutput[] = []
     for (const record of records) if (messages.push(this.#show(record, zone)) % SHOW_BATCH === 0) await checkpoint()
+    for (const { message } of records) this.#meter?.sentMessage(stream.tenant, message)
     return { messages, ...rest }
   }
 

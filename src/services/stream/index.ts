@@ -38,6 +38,7 @@ export const streamService = {
     })
     const { store, catalog } = streams
     const { meter } = catalog
+    context.rangeBytes.set('stream', streams.bytes)
     barRestoringStreams(catalog, context.barriers)
     return {
       parts: { streams },
@@ -54,7 +55,8 @@ export const streamService = {
         if (hasClients) rpc.serve(STREAM_READERS_SERVICE, streamReadersServer(streams.readers))
         return streamRoutes({
           admin: new StreamAdmin({ streams, names, clock }),
-          history: new StreamHistory(store, clock),
+          history: new StreamHistory(store, clock, context.meter),
+          meter: context.meter,
           fields: new FieldQueries(store, clock, context.scheduler),
           clock,
           log,

@@ -4,6 +4,7 @@ import { choice, field, list, object, optional } from '../../api/schema.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { TrafficMeter } from '../../mqtt/index.ts'
 import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
 import { FieldsCsv } from '../../stream/fields/csv.ts'
 import { FIELDS_MAX } from '../../stream/fields/names.ts'
@@ -67,6 +68,7 @@ export interface StreamServices {
   readers: ReaderSearch
   clock: Clock
   log: Logger
+  meter?: TrafficMeter
 }
 
 export function streamRoutes(services: StreamServices) {
@@ -166,7 +168,7 @@ export function streamRoutes(services: StreamServices) {
   ]
 }
 
-function fieldRoutes({ admin, fields, clock, log }: StreamServices) {
+function fieldRoutes({ meter, admin, fields, clock, log }: StreamServices) {
   return [
     streamRoute('GET /tenants/{tenant}/streams/{name}/fields', {
       role: 'publish',
@@ -176,7 +178,7 @@ function fieldRoutes({ admin, fields, clock, log }: StreamServices) {
       result: FIELD_EVENTS,
       stream: async (request, sink) => {
         const query = await fields.open(await admin.find(request.params), request.query, request)
-        void sendEvents(query, sink, clock, log)
+        void sendEvents(query, sink, clock, log, (bytes) => meter?.sent(request.params.tenant, 0, bytes))
         return query.close
       },
     }),
@@ -200,7 +202,9 @@ function fieldRoutes({ admin, fields, clock, log }: StreamServices) {
       download: async (request) => {
         const query = await fields.open(await admin.find(request.params), request.query, request)
         const filename = `${request.params.name}.csv`
-        const body = csvChunks(query, new FieldsCsv(query.fields, request.query), clock)
+        const body = csvChunks(query, new FieldsCsv(query.fields, request.query), clock, (bytes) =>
+          meter?.sent(request.params.tenant, 0, bytes),
+        )
         return { body, type: 'text/csv; charset=utf-8', filename, close: query.close }
       },
     }),

@@ -20,7 +20,7 @@ export interface QuotasOptions {
   events: EventBus
   throttle?: ThrottlePlugin
   /** Maximum number of tenants with their own metric label. */
-  labelsMax?: number
+  labelsMax?: number | undefined
 }
 
 /** Provides each tenant's usage in the ranges that this node leads. */

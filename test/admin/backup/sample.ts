@@ -152,8 +152,9 @@ export async function bytesOf(records: Iterable<BackupRecord>, header = HEADER):
   return Buffer.concat(chunks)
 }
 
+/** Leaves out usage, which a running node adds to on a timer. */
 export async function recordsOf(source: BackupSource): Promise<BackupRecord[]> {
   const records: BackupRecord[] = []
   for await (const part of readBackup(FORMAT, source)) if (part.type === 'records') records.push(...part.records)
-  return records
+  return records.filter(({ type }) => type !== 'usage')
 }

@@ -90,7 +90,7 @@ test('connections, retained messages and queues', async () => {
 test('tenants beyond the bound are counted together', () => {
   const traffic = new TenantTraffic(2)
   const names = ['a', 'b', 'c', 'd', 'a', 'c']
-  for (const name of names) traffic.of(name as TenantId).receive(0, 1, 10)
+  for (const name of names) traffic.of(name as TenantId).receive(name as TenantId, 0, 1, 10)
   const seen: Record<string, number> = {}
   const counter = (name: string, _help: string, value: number, { tenant = '' } = {}) => {
     if (name === 'flockmq_tenant_received_messages_total') seen[tenant] = value
@@ -114,17 +114,17 @@ test('idle tenants are evicted to make room, and stay in the node totals', () =>
   for (const name of ['stays', 'publishes', 'goes', 'late']) {
     of(name).connections++
     of(name).connects++
-    of(name).receive(1, 2, 10)
+    of(name).receive(name as TenantId, 1, 2, 10)
     of(name).publishLatency.observe(0.1)
   }
   expect(figures()).toEqual([4, 8, 4])
   for (const name of ['publishes', 'goes', 'late']) of(name).connections--
   ticks(2_000)
-  of('publishes').receive(1, 1, 10) // without a client: as the API does
+  of('publishes').receive('publishes' as TenantId, 1, 1, 10) // without a client: as the API does
   ticks(500)
   expect([...traffic.tenants()].map(([name]) => name)).toEqual(['stays', 'publishes'])
   expect(figures()).toEqual([4, 9, 4])
-  of('new').receive(1, 1, 10)
+  of('new').receive('new' as TenantId, 1, 1, 10)
   expect([...traffic.tenants()].map(([name]) => name)).toEqual(['stays', 'publishes', 'new'])
   expect(figures()).toEqual([4, 10, 4])
 })

@@ -1,6 +1,7 @@
 import { ok } from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
+import { DEFAULT_TENANT } from '../../../src/base/ids.ts'
 import { setWithdrawal } from '../../../src/base/message.ts'
 import { encodePresence } from '../../../src/base/presence.ts'
 import type { Feed, FeedEntry } from '../../../src/inbox/index.ts'
@@ -33,6 +34,7 @@ function setup(fields: { clientReceiveMaximum?: number; clientPacketBytesMax?: n
   const target = new FakeTarget(5)
   const drops: string[] = []
   const outbound = new Outbound({
+    tenant: DEFAULT_TENANT,
     traffic: new TrafficCounters(),
     version: 5,
     clientReceiveMaximum: 65_535,

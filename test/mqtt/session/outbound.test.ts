@@ -2,6 +2,7 @@ import { ok } from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
+import { DEFAULT_TENANT } from '../../../src/base/ids.ts'
 import type { Message, QoS } from '../../../src/base/message.ts'
 import type { Publish } from '../../../src/mqtt/codec/index.ts'
 import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
@@ -18,6 +19,7 @@ function setup(fields: Setup = {}) {
   const target = new FakeTarget(fields.version ?? 5)
   const drops: string[] = []
   const outbound = new Outbound({
+    tenant: DEFAULT_TENANT,
     traffic: new TrafficCounters(),
     version: 5,
     clientReceiveMaximum: 65_535,

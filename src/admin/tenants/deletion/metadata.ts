@@ -11,7 +11,7 @@ import { TENANTS_KIND } from '../file-fields.ts'
 import { decodeSettings, TENANT_SECTION } from '../records.ts'
 import type { TenantData } from './tenant-data.ts'
 
-/** For each table, the kind under which its records are counted, or null for those that are only bookkeeping. */
+/** For each table, the kind under which its records are counted, or null for those that are only bookkeeping. Usage stays. */
 const TABLE_KINDS = {
   users: 'users',
   roles: 'roles',
@@ -20,7 +20,7 @@ const TABLE_KINDS = {
   audit: 'auditEntries',
   markers: null,
   verifiers: null,
-} satisfies Record<RecordTable, string | null>
+} satisfies Record<Exclude<RecordTable, 'usage'>, string | null>
 const TABLES = Object.entries(TABLE_KINDS) as [RecordTable, string | null][]
 /** This many keys of the greatest length fit in one batch. */
 const RECORDS_PER_STEP = Math.floor(

@@ -1,0 +1,65 @@
+import { civilClock } from '../../base/civil-time.ts'
+import { MetaRecordStore } from '../../kv/controller/record-store.ts'
+import type { RunningService, ServiceDescriptor } from '../descriptor.ts'
+import { USAGE_BACKUP } from './backup.ts'
+import { expire } from './expiry.ts'
+import { Ledger } from './ledger.ts'
+import { UsageReader } from './reader.ts'
+import { Transaction, USAGE_GATE } from './records.ts'
+import { usageRoutes } from './routes.ts'
+import { StoredBytes } from './stored-bytes.ts'
+import { UsageWriter } from './writer.ts'
+
+/** Keeps each tenant's daily usage. It opens after the services that add to `rangeBytes`. */
+export const usageService = {
+  backup: USAGE_BACKUP,
+  open(context) {
+    const { ranges, scheduler, states, usage: options } = context
+    const clock = civilClock(context.clock)
+    const records = new MetaRecordStore({
+      meta: ranges.metaRanges,
+      local: ranges.meta,
+      isRegistered: () => true,
+      clock,
+    })
+    const isOpen = (): boolean => ranges.isOpen(USAGE_GATE)
+    const reader = new UsageReader(records, clock, options.retentionDays)
+    let expiredBefore = 0
+    const writer = new UsageWriter({
+      ...options,
+      node: context.node,
+      log: context.log,
+      meter: context.meter,
+      clock,
+      records,
+      isOpen,
+      stored: new StoredBytes(context.rangeBytes, (keySpace) => ranges.led(keySpace)),
+      isDeleting: (tenant) => states.of(tenant) === 'deleting',
+      pause: () => scheduler.turn('background', ''),
+      expire: async () => {
+        const { from } = reader.kept
+        if (from > expiredBefore && ranges.led('cluster').length > 0 && (await expire(records, from)))
+          expiredBefore = from
+      },
+    })
+    return {
+      parts: { usage: reader },
+      tenantData: {
+        // A deletion removes no usage. It only hides it from the next tenant of that name.
+        count: async () => ({}),
+        remove: async (tenant) => {
+          await records.sync()
+          const transaction = new Transaction(records)
+          const isClosed = new Ledger(transaction, tenant).close(Math.round(clock.now()))
+          return (await transaction.commit()) && isClosed
+        },
+        forget: (tenant) => writer.forget(tenant),
+      },
+      start: () => writer.start(),
+      routes: () => usageRoutes(reader, isOpen),
+      collect: () => {},
+      drain: (msMax) => writer.drain(msMax),
+      stop: () => writer.stop(),
+    } satisfies RunningService
+  },
+} satisfies ServiceDescriptor

@@ -1,0 +1,103 @@
+/** Adds a process's counts to the stored totals, exactly once. */
+import { createHash } from 'node:crypto'
+import type { TenantId } from '../../base/ids.ts'
+import type { Totals } from './days.ts'
+import { Ledger } from './ledger.ts'
+import { KEYS, scan, type Transaction } from './records.ts'
+import type { Measure } from './stored-bytes.ts'
+
+/** What one process has counted for a tenant between two times. */
+export interface Counts {
+  fromMs: number
+  toMs: number
+  days: Record<number, Totals>
+  /** The open connections at `toMs`. */
+  connections: number
+  /** The account that was open when the first of the counts was taken. */
+  account: string | null
+  /** Whether the tenant has been deleted since. */
+  isDeleted: boolean
+}
+
+/** Without counts, only the tenant's stored bytes may have changed. */
+export type Entry = [tenant: TenantId, counts: Counts | null]
+
+/** All changes of one process until `toMs`. Its entries keep their positions, because its progress is an index. */
+export interface Round {
+  writer: string
+  number: number
+  toMs: number
+  needsHeartbeat: boolean
+  entries: Entry[]
+  /** The number of entries that are known to be stored. */
+  written: number
+}
+
+export interface BatchContext {
+  transaction: Transaction
+  measure: Measure
+  isDeleting(tenant: TenantId): boolean
+}
+
+/**
+ * Fills a transaction with the next entries of a round, and returns how many are stored once it has committed. The
+ * writer's progress is part of it, so of two attempts for the same entries only one can commit.
+ */
+export function planBatch(round: Round, context: BatchContext): number {
+  const { transaction } = context
+  const { entries } = round
+  const key = KEYS.writer(round.writer)
+  const progress = transaction.get(key) ?? { round: 0, written: 0, seenMs: 0 }
+  if (progress.round > round.number) return entries.length
+  let written = Math.max(round.written, progress.round === round.number ? progress.written : 0)
+  const newAccount = createHash('sha256').update(`${round.writer}/${round.number}`).digest('hex').slice(0, 12)
+  while (written < entries.length && !transaction.isFull) {
+    if (!addEntry(entries[written]!, round, newAccount + written.toString(16), context)) break
+    written++
+  }
+  const isLast = written === entries.length
+  if (!transaction.isEmpty || (isLast && round.needsHeartbeat))
+    transaction.set(key, { round: round.number, written, seenMs: isLast ? round.toMs : progress.seenMs })
+  return written
+}
+
+/** Returns false if the entry must be repeated in the next transaction. */
+function addEntry([tenant, counts]: Entry, round: Round, newAccount: string, context: BatchContext): boolean {
+  const { transaction, measure, isDeleting } = context
+  const ledger = new Ledger(transaction, tenant)
+  const open = ledger.levels.account
+  const addCounts = (account: string): void => {
+    for (const [day, totals] of Object.entries(counts?.days ?? {})) {
+      const { storedBytes: _, ...sums } = totals
+      ledger.add(account, Number(day), sums)
+    }
+  }
+  const earlier = counts?.account ?? null
+  if (earlier !== null && earlier !== open && transaction.get(KEYS.account(tenant, earlier)) !== null) {
+    addCounts(earlier)
+    return true
+  }
+  if (isDeleting(tenant) ? open === null : counts?.isDeleted) {
+    if (counts !== null) addCounts(closedAccount(transaction, tenant, counts, newAccount))
+    return true
+  }
+  const stored = measure(tenant, ledger.levels.stored)
+  if (stored === null && counts === null) return true
+  if (!ledger.settle(round.toMs)) return false
+  addCounts(ledger.open(newAccount))
+  if (counts !== null) ledger.setConnections(round.writer, counts.connections, counts.fromMs, counts.toMs)
+  if (stored !== null) ledger.setStored(stored)
+  return true
+}
+
+/** Returns the account for counts that arrive after their tenant's deletion, and creates it if they are its first. */
+function closedAccount(transaction: Transaction, tenant: TenantId, counts: Counts, newAccount: string): string {
+  const [first] = [...scan(transaction.records, KEYS.account(tenant, ''))]
+    .filter(([, { deletedAtMs }]) => deletedAtMs !== null && deletedAtMs >= counts.fromMs)
+    .sort(([, a], [, b]) => Math.abs(a.deletedAtMs! - counts.toMs) - Math.abs(b.deletedAtMs! - counts.toMs))
+  if (first !== undefined) return first[0]
+  transaction.set(KEYS.account(tenant, newAccount), { deletedAtMs: counts.toMs })
+  // Rewriting the levels makes two processes that do this together conflict, so that they share one account.
+  transaction.set(KEYS.levels(tenant), new Ledger(transaction, tenant).levels)
+  return newAccount
+}

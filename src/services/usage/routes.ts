@@ -1,0 +1,93 @@
+import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
+import { downloadRoute, route } from '../../api/define-route.ts'
+import type { Download } from '../../api/routes.ts'
+import { field, list, object, orNull, TEXT } from '../../api/schema.ts'
+import { PAGE } from '../../api/v1/user-schemas.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { isTenantName } from '../../base/ids.ts'
+import type { UsageReader } from './reader.ts'
+import { USAGE_GATE } from './records.ts'
+import { UsageReport } from './report.ts'
+
+const SPAN = {
+  from: field('string', 'The first UTC day, such as 2027-01-01. Default: 30 days before `to`.'),
+  to: field('string', 'The last UTC day, which is included. Default: today.'),
+}
+const OF_ALL = { ...SPAN, tenant: field('string', 'Only the current and the deleted tenants of this name.') }
+const ROW = object({
+  tenant: TEXT,
+  day: field('string', 'The UTC day, such as 2027-01-31.'),
+  messagesIn: field('integer', 'Messages that the broker received.'),
+  bytesIn: field('integer', 'Their size as PUBLISH packets.'),
+  messagesOut: field('integer', 'Messages that the broker sent, one for each receiver.'),
+  bytesOut: field('integer', 'Their size as PUBLISH packets.'),
+  connectedSeconds: field('integer', 'The sum of the durations of all MQTT connections.'),
+  storedBytes: field('integer', 'Bytes of stored messages at the end of the day, or now, before replication.'),
+  storedByteHours: field('integer', 'Stored bytes multiplied by the hours for which they were stored.'),
+  deletedAtMs: orNull('integer', 'When the tenant was deleted, in milliseconds since 1970. Null for a current tenant.'),
+})
+const ROWS = object({
+  days: list(ROW),
+  next: orNull('string', 'Pass as `after` to continue. null on the last page.'),
+  from: field('string', 'The first day that was selected.'),
+  to: field('string', 'The last day that was selected.'),
+})
+const CSV = { description: 'CSV in UTF-8, with a header and all selected rows.' }
+const COMMON = { role: 'read', tag: 'tenants' } as const
+
+interface UsageRequest {
+  params: { tenant?: string }
+  query: { tenant?: string; from?: string; to?: string; after?: string; limit?: number }
+  checkpoint(): Promise<void>
+}
+
+export function usageRoutes(reader: UsageReader, isOpen: () => boolean) {
+  const reportOf = ({ params, query: { tenant = params.tenant, from, to }, checkpoint }: UsageRequest): UsageReport => {
+    if (!isOpen()) {
+      const reason = `the feature gate "${USAGE_GATE}" opens once every node supports it (see \`flockmq gates\`)`
+      throw new BrokerError('UNAVAILABLE', `Usage is not recorded yet: ${reason}`)
+    }
+    if (tenant !== undefined && !isTenantName(tenant))
+      throw new BrokerError('INVALID_ARGUMENT', '"tenant" must have 1 to 64 letters, digits and _ . : @ -')
+    return new UsageReport(reader, { tenant, from, to, withDeleted: params.tenant === undefined, checkpoint })
+  }
+  const handle = async (request: UsageRequest) => {
+    const report = reportOf(request)
+    const { days, next } = await report.page(request.query.after, request.query.limit ?? PAGE_DEFAULT)
+    return { days, next, from: report.from, to: report.to }
+  }
+  const download = (request: UsageRequest): Download => {
+    const report = reportOf(request)
+    return { body: report.csv(), type: 'text/csv; charset=utf-8', filename: `usage-${report.from}-${report.to}.csv` }
+  }
+  return [
+    route('GET /usage', {
+      ...COMMON,
+      summary: 'List the usage of all tenants, including deleted ones, by tenant and day.',
+      query: { ...OF_ALL, ...PAGE },
+      result: ROWS,
+      handle,
+    }),
+    downloadRoute('GET /usage.csv', {
+      ...COMMON,
+      summary: 'Download the daily usage of all tenants, including deleted ones, as CSV.',
+      query: OF_ALL,
+      result: CSV,
+      download,
+    }),
+    route('GET /tenants/{tenant}/usage', {
+      ...COMMON,
+      summary: "List a tenant's usage by day.",
+      query: { ...SPAN, ...PAGE },
+      result: ROWS,
+      handle,
+    }),
+    downloadRoute('GET /tenants/{tenant}/usage.csv', {
+      ...COMMON,
+      summary: "Download a tenant's daily usage as CSV.",
+      query: SPAN,
+      result: CSV,
+      download,
+    }),
+  ]
+}

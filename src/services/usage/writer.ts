@@ -1,0 +1,180 @@
+import { type Clock, within } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import { nextMultiple } from '../../base/next-multiple.ts'
+import type { RecordStore } from '../../kv/client/record-store.ts'
+import type { MeteredInterval, TrafficMeter } from '../../mqtt/index.ts'
+import type { UsageOptions } from '../descriptor.ts'
+import { DAY_MS } from './days.ts'
+import { PendingCounts } from './pending.ts'
+import { KEYS, Transaction } from './records.ts'
+import { planBatch, type Round } from './rounds.ts'
+import type { StoredBytes } from './stored-bytes.ts'
+
+/** A stop waits this long for a quorum, and then saves its counts for the next start. */
+const STOP_MS_MAX = 1_000
+/** Each conflict means that another process has stored a batch. After this many in a row, the next interval retries. */
+const CONFLICTS_MAX = 200
+
+export interface WriterParts extends Pick<UsageOptions, 'flushSeconds' | 'spool'> {
+  node: string
+  /** Shows civil time. */
+  clock: Clock
+  log: Logger
+  records: RecordStore
+  meter: TrafficMeter
+  stored: StoredBytes
+  isOpen(): boolean
+  isDeleting(tenant: TenantId): boolean
+  /** Lets other work run. */
+  pause(): Promise<void>
+  /** Runs after each flush. */
+  expire(): Promise<void>
+}
+
+/** Stores the usage of one process at the end of each interval. It writes nothing without a change or a connection. */
+export class UsageWriter {
+  readonly #parts: WriterParts
+  readonly #id: string
+  readonly #pending = new PendingCounts()
+  /** Oldest first. There are several only after a stop without a quorum. */
+  readonly #rounds: Round[] = []
+  #number = 0
+  #takenMs = 0
+  #flushing: Promise<void> | null = null
+  #hasSpool = false
+  #isDropping = false
+  #isStopped = false
+  #cancel: () => void = () => {}
+
+  constructor(parts: WriterParts) {
+    this.#parts = parts
+    this.#id = `${parts.node}/${Math.round(parts.clock.now()).toString(36)}`
+  }
+
+  start(): void {
+    try {
+      this.#rounds.push(...(JSON.parse(this.#parts.spool?.read() ?? '[]') as Round[]))
+      this.#hasSpool = this.#rounds.length > 0
+    } catch (error) {
+      this.#hasSpool = true
+      this.#parts.log.warn({ err: error }, 'Cannot read the usage that the last stop saved: it is not counted')
+    }
+    this.#schedule()
+  }
+
+  /** Marks everything that this process has counted for the tenant as that of a deleted tenant. */
+  forget(tenant: TenantId): void {
+    this.#collect(this.#parts.meter.takeTenant(tenant))
+    this.#pending.markDeleted(tenant)
+    for (const { entries } of this.#rounds)
+      for (const [name, counts] of entries) if (name === tenant && counts !== null) counts.isDeleted = true
+  }
+
+  async drain(msMax: number): Promise<void> {
+    this.#cancel()
+    this.#endInterval()
+    if (!this.#hasCounts()) return
+    const flushed = Promise.resolve(this.#flushing).then(() => this.#flush())
+    await within(this.#parts.clock, Math.min(msMax, STOP_MS_MAX), flushed)
+  }
+
+  stop(): void {
+    this.#cancel()
+    this.#isStopped = true
+    this.#endInterval()
+    if (!this.#hasCounts() || !this.#parts.isOpen()) return
+    this.#beginRound([])
+    try {
+      this.#parts.spool?.write(JSON.stringify(this.#rounds))
+    } catch (error) {
+      this.#parts.log.warn({ err: error }, 'Cannot save the latest usage for the next start: it is not counted')
+    }
+  }
+
+  #hasCounts(): boolean {
+    return this.#pending.size > 0 || this.#rounds.some(({ entries }) => entries.some(([, counts]) => counts !== null))
+  }
+
+  /** All processes write at the same moments, so that the meta range can quiesce in between. */
+  #schedule(afterMs = 0): void {
+    const { clock, flushSeconds } = this.#parts
+    const nowMs = clock.now()
+    const periodMs = flushSeconds * 1_000
+    // A timer can fire slightly early.
+    const fromMs = afterMs > nowMs && afterMs - nowMs < periodMs ? afterMs : nowMs
+    const dueMs = Math.min(nextMultiple(fromMs, periodMs), nextMultiple(fromMs, DAY_MS))
+    this.#cancel = clock.after(Math.ceil(dueMs - nowMs), () => {
+      this.#schedule(dueMs)
+      this.#endInterval()
+      this.#flushing ??= this.#flush().finally(() => (this.#flushing = null))
+    })
+  }
+
+  #endInterval(): void {
+    const interval = this.#parts.meter.take()
+    this.#takenMs = interval.toMs
+    this.#collect(interval)
+  }
+
+  #collect(interval: MeteredInterval): void {
+    if (this.#pending.add(interval, (tenant) => this.#accountOf(tenant)) || this.#isDropping) return
+    this.#isDropping = true
+    this.#parts.log.warn({ tenants: this.#pending.size }, 'Usage has not been stored for too long: dropping new counts')
+  }
+
+  #accountOf(tenant: TenantId): string | null {
+    try {
+      return new Transaction(this.#parts.records).get(KEYS.levels(tenant))?.account ?? null
+    } catch {
+      // The local copy is missing or damaged. The flush reports that.
+      return null
+    }
+  }
+
+  /** Never rejects. What it cannot store stays for the next call. */
+  async #flush(): Promise<void> {
+    const { records, stored, pause, spool, isOpen, expire, log } = this.#parts
+    try {
+      if (this.#isStopped || !records.loaded || !isOpen()) return
+      await this.#writeRounds()
+      if (this.#hasSpool) spool?.remove()
+      this.#hasSpool = false
+      this.#beginRound(await stored.changes(records, pause))
+      await this.#writeRounds()
+      this.#isDropping = false
+      await expire()
+    } catch (error) {
+      const isExpected = this.#isStopped || (error instanceof BrokerError && error.code !== 'INVALID_ARGUMENT')
+      log[isExpected ? 'debug' : 'warn']({ err: error }, 'Cannot store usage: retrying after the next interval')
+    }
+  }
+
+  #beginRound(measured: Iterable<TenantId>): void {
+    const entries = this.#pending.take(measured)
+    const needsHeartbeat = this.#parts.meter.hasConnections
+    if (entries.length === 0 && !needsHeartbeat) return
+    const number = ++this.#number
+    this.#rounds.push({ writer: this.#id, number, toMs: this.#takenMs, needsHeartbeat, entries, written: 0 })
+  }
+
+  async #writeRounds(): Promise<void> {
+    const { records, stored, isDeleting, pause } = this.#parts
+    if (this.#rounds.length > 0) await records.sync()
+    for (let conflicts = 0; this.#rounds.length > 0 && !this.#isStopped; ) {
+      const round = this.#rounds[0]!
+      const transaction = new Transaction(records)
+      const written = planBatch(round, { transaction, measure: stored.measureIn(transaction), isDeleting })
+      if (await transaction.commit()) {
+        conflicts = 0
+        round.written = written
+        if (written === round.entries.length) this.#rounds.shift()
+        else await pause()
+      } else if (++conflicts === CONFLICTS_MAX) {
+        throw new BrokerError('UNAVAILABLE', 'Other processes keep changing the same usage records')
+      }
+    }
+    if (this.#isStopped) throw new BrokerError('CANCELLED', 'The node has stopped')
+  }
+}
