@@ -133,9 +133,11 @@ export async function restore(file: string | undefined, flags: RestoreFlags): Pr
   }
 }
 
-/** Returns the tenants whose clients must wait, or null for all. Settings and users alone are no reason to wait. */
+/** Returns the tenants whose clients must wait, or null for all. Settings, users and usage alone are no reason to wait. */
 function refusedTenants(counts: RecordCounts, { tenants, hasMoreTenants }: BackupContents): string[] | null {
-  const hasData = Object.entries(counts).some(([type, count]) => count > 0 && type !== 'setting' && type !== 'row')
+  const hasData = Object.entries(counts).some(
+    ([type, count]) => count > 0 && !['setting', 'row', 'usage'].includes(type),
+  )
   if (!hasData) return []
   return hasMoreTenants ? null : tenants
 }

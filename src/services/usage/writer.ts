@@ -12,7 +12,7 @@ import { KEYS, Transaction } from './records.ts'
 import { planBatch, type Round } from './rounds.ts'
 import type { StoredBytes } from './stored-bytes.ts'
 
-/** A stop waits this long for a quorum, and then saves its counts for the next start. */
+/** A stop waits this long for each batch, and otherwise saves its counts for the next start. */
 const STOP_MS_MAX = 1_000
 /** Each conflict means that another process has stored a batch. After this many in a row, the next interval retries. */
 const CONFLICTS_MAX = 200
@@ -42,6 +42,7 @@ export class UsageWriter {
   readonly #rounds: Round[] = []
   #number = 0
   #takenMs = 0
+  #batches = 0
   #flushing: Promise<void> | null = null
   #hasSpool = false
   #isDropping = false
@@ -77,7 +78,10 @@ export class UsageWriter {
     this.#endInterval()
     if (!this.#hasCounts()) return
     const flushed = Promise.resolve(this.#flushing).then(() => this.#flush())
-    await within(this.#parts.clock, Math.min(msMax, STOP_MS_MAX), flushed)
+    for (let leftMs = msMax, batches = -1; leftMs > 0 && batches < this.#batches; leftMs -= STOP_MS_MAX) {
+      batches = this.#batches
+      if ((await within(this.#parts.clock, Math.min(leftMs, STOP_MS_MAX), flushed)) !== null) return
+    }
   }
 
   stop(): void {
@@ -168,6 +172,7 @@ export class UsageWriter {
       const written = planBatch(round, { transaction, measure: stored.measureIn(transaction), isDeleting })
       if (await transaction.commit()) {
         conflicts = 0
+        this.#batches++
         round.written = written
         if (written === round.entries.length) this.#rounds.shift()
         else await pause()

@@ -12,7 +12,7 @@ import { type Broker, startBroker } from '../../../src/index.ts'
 import { runCli } from '../../cli/run-cli.ts'
 import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
-import { FORMAT, recordsOf } from './sample.ts'
+import { FORMAT, recordsOf, withoutUsage } from './sample.ts'
 
 const ADMIN = 'admin-1b9d6bcd0bb5a1'
 const ACME = 'acme-9b1deb4d3b7d4b'
@@ -136,7 +136,7 @@ test("a tenant's admin gets only that tenant, without connector secrets", async 
   const { next } = decodePage(Buffer.from(await (await send('/backup/pages')).arrayBuffer()))
   const foreign = await send(`/tenants/acme/backup/pages?after=${next}`, { token: ACME })
   const { block } = decodePage(Buffer.from(await foreign.arrayBuffer()))
-  expect(decodeRecords(FORMAT, block).map(nameOf)).toEqual(own.slice(2).map(nameOf))
+  expect(withoutUsage(decodeRecords(FORMAT, block)).map(nameOf)).toEqual(own.slice(2).map(nameOf))
   expect((await send('/backup/pages?after=nonsense')).status).toBe(400)
 })
 
@@ -182,7 +182,7 @@ test('a backup continues across a split, a leader transfer and the loss of its n
     records.push(...decodeRecords(FORMAT, page.block))
   }
   expect(retries[0]).toContain(target.api)
-  expect(records.map(nameOf)).toEqual(everything.map(nameOf))
+  expect(withoutUsage(records).map(nameOf)).toEqual(everything.map(nameOf))
 })
 
 test.each([

@@ -152,9 +152,13 @@ export async function bytesOf(records: Iterable<BackupRecord>, header = HEADER):
   return Buffer.concat(chunks)
 }
 
-/** Leaves out usage, which a running node adds to on a timer. */
+/** A running node adds usage on a timer, so two backups of the same data can differ in it. */
+export function withoutUsage(records: readonly BackupRecord[]): BackupRecord[] {
+  return records.filter(({ type }) => type !== 'usage')
+}
+
 export async function recordsOf(source: BackupSource): Promise<BackupRecord[]> {
   const records: BackupRecord[] = []
   for await (const part of readBackup(FORMAT, source)) if (part.type === 'records') records.push(...part.records)
-  return records.filter(({ type }) => type !== 'usage')
+  return withoutUsage(records)
 }
