@@ -90,6 +90,8 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
   leases: LeasePorts
   /** When a busy group's queue is divided. By default, none is. */
   division?: DivisionPolicy
+  /** Whether a tenant's queues are monitored. By default, all are. */
+  isActive?: (tenant: string) => boolean
 }
 
 /**
@@ -121,6 +123,7 @@ export function createInbox(options: InboxOptions): Inbox & {
     nodeGone: (gone, incarnation) => client.nodeGone(gone, incarnation),
   })
   loadExtensions()
+  if (options.isActive) observer.backlogs.isActive = options.isActive
   const listing = withBacklogQueries(withFillingQuery(inboxCoprocessor, observer.backlogs), observer, scheduleScan)
   const sweeping = withIndexedSweep(listing, observer, () => options.isOpen(INDEXED_SWEEP))
   const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)
@@ -130,7 +133,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   const led = () => observer.readers(options.others.led())
   const divider = new GroupDivider({ ranges, clock, log, led, policy })
   observer.groupChanged = (name) => divider.watch(name)
-  const endedGroups = new EndedGroups(clock, log)
+  const endedGroups = new EndedGroups(clock, log, options.isActive)
   observer.groupAbandoned = (key, count) => endedGroups.record(key, count)
   const mayDivide = () => policy.copysets() > 1
   const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases, mayDivide })

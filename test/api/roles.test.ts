@@ -25,6 +25,7 @@ async function operationsWith(field: string, value: unknown): Promise<string[]> 
   return found.sort()
 }
 
+const LIFE_CYCLE = ['post /tenants/{tenant}/suspend', 'post /tenants/{tenant}/resume']
 const SETTINGS = [
   ...['put /settings', 'delete /settings/{name}'],
   ...['put /tenants/{tenant}/settings', 'delete /tenants/{tenant}/settings/{name}'],
@@ -60,12 +61,13 @@ test('changing the cluster, connectors or tenant settings requires the role admi
     ...['put /balancers/rules/{name}', 'delete /balancers/rules/{name}', 'post /ranges/{id}/{act}'],
     ...['post /decommission/{node}', 'delete /decommission/{node}'],
     ...['put /traffic/{prefix}', 'delete /traffic/{prefix}', 'put /gates/hold', 'delete /gates/hold'],
-    ...['get /config', 'get /doctor/bundle', 'post /config/reload', 'post /restore/{backup}'],
+    ...['put /limits', 'get /config', 'get /doctor/bundle', 'post /config/reload', 'post /restore/{backup}'],
     ...['put /restores/{backup}', 'delete /restores', 'post /backup/attempt', 'post /backup/success'],
   ]
   expect(await operationsWith('x-role', 'admin')).toEqual(
     [
       ...cluster,
+      ...LIFE_CYCLE,
       ...SETTINGS,
       ...CONNECTORS,
       ...STREAMS,
@@ -86,9 +88,11 @@ test('changing the cluster, connectors or tenant settings requires the role admi
 })
 
 test('the documentation marks the routes that need a cluster-wide token', async () => {
-  expect(await operationsWith('x-over-tenant', true)).toEqual([...SETTINGS, ...CONNECTORS, ...PAUSES].sort())
+  expect(await operationsWith('x-over-tenant', true)).toEqual(
+    [...SETTINGS, ...CONNECTORS, ...PAUSES, ...LIFE_CYCLE, 'get /tenants/{tenant}/state'].sort(),
+  )
   const page = await (await fetch(`${broker.api}/api/docs`)).text()
   expect(page.split('Needs the role admin and a cluster-wide token.')).toHaveLength(
-    SETTINGS.length + CONNECTORS.length + 1,
+    SETTINGS.length + CONNECTORS.length + LIFE_CYCLE.length + 1,
   )
 })

@@ -374,6 +374,16 @@ describe('problems', () => {
     expect(await queues.problems(null)).toEqual({ queues: [], more: false, incomplete: true })
   })
 
+  test("a suspended tenant's queue has no metrics, and is a problem only within its tenant", async () => {
+    const { world, queues, put, join, gauges, troubled } = setUp()
+    await put((await join(group, 'a')).queue, 'x')
+    await world.advance(60_000)
+    expect([await troubled(), gauges('flockmq_queue_stuck')]).toEqual([[GROUP], { [GROUP]: 1 }])
+    world.observer.backlogs.isActive = () => false
+    expect([await troubled(), gauges('flockmq_queue_stuck')]).toEqual([[], {}])
+    expect((await queues.problems(TENANT)).queues).toHaveLength(1)
+  })
+
   test('an idle connected member is listed before offline ones', async () => {
     const { world, queues, join } = setUp()
     const { queue } = await join(group, 'a')

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/clock.ts'
+import type { BrokerError } from '../../../src/base/errors.ts'
 import type { InboxId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Dist, MatchedInbox, RouteChange, TopicEntry } from '../../../src/dist/index.ts'
@@ -10,7 +11,7 @@ import { Publication } from '../../../src/mqtt/routing/publication.ts'
 import type { DedupKey } from '../../../src/mqtt/routing/publish-completion.ts'
 import type { TopicSlot } from '../../../src/mqtt/routing/topic-cache.ts'
 import type { SubBrokerDispatcher, TenantSettings } from '../../../src/plugin/index.ts'
-import { SettingsSource } from '../../../src/tenant/index.ts'
+import { SettingsSource, type TenantState } from '../../../src/tenant/index.ts'
 import { ClusterOfOne } from '../../support/cluster-of-one.ts'
 import { realScheduler } from '../../support/scheduler.ts'
 import { FakeInbox, FakeRetain } from '../connection/fake-services.ts'
@@ -558,4 +559,26 @@ describe('rows', () => {
     await router.publish('api', TENANT, messageOf({ topic: 'queued', qos: 0 }))
     expect(seen).toEqual(['queued'])
   })
+})
+
+test.each([
+  ['client', 'UNAVAILABLE', 'UNAVAILABLE'],
+  ['device', 'NOT_AUTHORIZED', 'NOT_AUTHORIZED'],
+  ['api', 'NOT_AUTHORIZED', 'NOT_AUTHORIZED'],
+  ['plugin', 'NOT_AUTHORIZED', 'NOT_AUTHORIZED'],
+  ['connector', 'routed', 'NOT_AUTHORIZED'],
+  ['will', 'routed', 'dropped'],
+  ['delayed', 'routed', 'dropped'],
+  ['presence', 'routed', 'dropped'],
+] as const)('origin %s: %s while its tenant is suspended, %s while it is deleted', async (origin, ...expected) => {
+  const { router } = setup()
+  const outcomeIn = (state: TenantState) =>
+    new Promise((resolve) => {
+      router.topics.states.set(TENANT, state)
+      router.pass(origin, TENANT, messageOf({ topic: 'queued', qos: 1 }), {}, (error, matched) =>
+        resolve((error as BrokerError | null)?.code ?? (matched > 0 ? 'routed' : 'dropped')),
+      )
+    })
+  expect([await outcomeIn('suspended'), await outcomeIn('deleting')]).toEqual(expected)
+  expect(await outcomeIn('active')).toBe('routed')
 })
