@@ -87,6 +87,7 @@ const commands: EachType<DelayedCommand> = {
   ],
   cancel: [{ type: 'cancel', tenant, ids: [id] }, '010102017401018bcfe5680000062f3f95a00000c3c2a363'],
   claim: [{ type: 'claim', tenant, ...limits }, '010103017408ac02'],
+  'remove-tenant': [{ type: 'remove-tenant', tenant }, '0101060174'],
   finish: [{ type: 'finish', tenant, firstNumber }, '0101040174808080adf9e78b03'],
 }
 frozen<DelayedCommand>(

@@ -260,6 +260,8 @@ const commands: EachType<Command> = {
   due: [{ type: 'due', key, kind: 'firing', dueMs: MS, number: 400 }, '010001120574006331000280d095ffbc319003'],
   index: [{ type: 'index', key }, '01000113057400633100'],
   sweep: [{ type: 'sweep', key }, '01000118057400633100'],
+  'remove-tenant': [{ type: 'remove-tenant', key }, '01000133057400633100'],
+  'prune-timers': [{ type: 'prune-timers', key }, '01000134057400633100'],
   'sweep-inbox': [{ type: 'sweep-inbox', key }, '01000122057400633100'],
   swept: [{ type: 'swept', key, node: 'n1', incarnation: 3 }, '01000123057400633100026e3103'],
   discard: [{ type: 'discard', key, incarnation: 300, sequence: 4 }, '01000125057400633100ac0205'],
@@ -716,6 +718,10 @@ frozen(
   'the head of the time index',
   { encode: encodeHead, decode: decodeHead },
   {
+    pruned: [
+      { incarnation: 300, covered: null, sweeping: false, pruned: { endHash: 7, next: key } },
+      '02ac02050007057400633100',
+    ],
     head: [{ incarnation: 300, covered: key, sweeping: true }, '02ac0202057400633100'],
   },
 )

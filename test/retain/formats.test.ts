@@ -39,6 +39,7 @@ const commands: EachType<RetainCommand> = {
     { type: 'last-value', key, step: { op: 'ensure', value: 'v' }, topicsMax: 2 },
     '0101060674016101620102017603',
   ],
+  'remove-tenant': [{ type: 'remove-tenant', from: key }, '01010706740161016201'],
   rebuild: [{ type: 'rebuild' }, '010104'],
   restore: [
     { type: 'restore', key, slot, replace: true },

@@ -183,6 +183,7 @@ export const SIMULATIONS: readonly string[] = [
   'world/partitions',
   'world/rules',
   'world/streams',
+  'world/tenant-removal',
 ]
 
 /** These must run alone, although their imports do not show it. */

@@ -100,12 +100,7 @@ test.concurrent.for(['rocksdb', 'lmdb'])(
       const found = (node: NodeProcess, payloads: Record<string, Buffer>) =>
         Object.keys(payloads).filter((name) => holds(node, payloads[name]!))
       const erased = (node: NodeProcess) =>
-        expect
-          .poll(() => Object.keys(deleted).find((name) => holds(node, deleted[name]!)), {
-            interval: 5_000,
-            timeout: 300_000,
-          })
-          .toBeUndefined()
+        until(() => expect(Object.keys(deleted).find((name) => holds(node, deleted[name]!))).toBeUndefined())
       for (const node of nodes) await until(async () => expect(found(node, deleted)).toEqual(Object.keys(deleted)))
 
       await last.kill()

@@ -102,7 +102,7 @@ describe.concurrent('erasing', () => {
     const found = () =>
       [queued, delivered, shared].filter((value) => filesWith(path, value.subarray(240, 272)).length > 0)
     expect(found()).toHaveLength(3)
-    await expect.poll(() => found().length, { interval: 5_000, timeout: 300_000 }).toBe(0)
+    await until(() => expect(found()).toEqual([]))
     expect(kept.equals(get('inbox', 29)!)).toBe(true)
   })
 

@@ -123,6 +123,7 @@ const commands: EachType<StreamCommand> = {
     '010103000f74006162636465666768696a6b6c02040580d095ffbc311e01013ff0000000000000ffffffff00030001000000000000612f62706869',
   ],
   advance: [{ type: 'advance', name, after: 4, offset: 5 }, '010104000f74006162636465666768696a6b6c020405'],
+  'remove-tenant': [{ type: 'remove-tenant', name: 't' as TenantId }, '01010e000174'],
   countMarks: [{ type: 'countMarks', name }, '01010d000f74006162636465666768696a6b6c02'],
   expire: [{ type: 'expire', name }, '010105000f74006162636465666768696a6b6c02'],
   dropped: [{ type: 'dropped', name, segment: 4 }, '010106000f74006162636465666768696a6b6c0204'],
