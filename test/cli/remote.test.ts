@@ -95,7 +95,7 @@ test('quotas shows the usage and limits of a tenant', async () => {
     expect(await flockmq('quotas', 'acme')).toMatch(/^QUOTA +USED +LIMIT\n(.*\n)*retainTopics +1 +4 +25 %\n/),
   )
   expect(await flockmq('quotas', 'acme')).not.toContain('sharedSubscriptions')
-  expect(JSON.parse(await flockmq('quotas', 'acme', '--all', '--json')).quotas).toHaveLength(23)
+  expect(JSON.parse(await flockmq('quotas', 'acme', '--all', '--json')).quotas).toHaveLength(33)
 })
 
 test('pub and sub over the API deliver retained messages, then live ones', async () => {

@@ -16,6 +16,7 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite } from '../../kv/records/index.ts'
+import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import { banWarnings, type NetworkWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 
 export type BanInfo = Ban & Warned
@@ -44,6 +45,8 @@ export interface BanTerms {
  * batch, even with the longest names.
  */
 const PRUNED_MAX = RECORD_LIMITS.batchMax / 2
+/** Further bans that only the operator can add to a tenant's list, so that a tenant gains nothing by filling it. */
+const OPERATOR_RESERVE = 1_000
 /** Maximum compare-and-set attempts when a ban is changed concurrently. */
 const TRIES_MAX = 20
 
@@ -56,6 +59,7 @@ export class BanAdmin {
   readonly #networkWarnings: NetworkWarnings
   readonly #bans: BanList
   readonly #clock: Clock
+  readonly #quotas: CountQuotas | undefined
   readonly #storesSetter: () => boolean
 
   /** @param storesSetter whether every node protects the operator's bans */
@@ -65,7 +69,9 @@ export class BanAdmin {
     clock: Clock,
     networkWarnings: NetworkWarnings = () => [],
     storesSetter = (): boolean => false,
+    quotas?: CountQuotas,
   ) {
+    this.#quotas = quotas
     this.#storesSetter = storesSetter
     this.#records = records
     this.#networkWarnings = networkWarnings
@@ -106,7 +112,8 @@ export class BanAdmin {
     await this.#records.sync()
     const expired = this.#bans.expired(write.tenant).filter(({ name }) => name !== write.name)
     if ((await this.#write(write, by, expired.slice(0, PRUNED_MAX))).isOverLimit) {
-      const message = `Cannot add the ban: ${ownerOf(target)} already has ${BAN_LIMITS.bansMax} bans; delete some, or ban a range`
+      const limit = `${this.#limitOf(write.tenant, by)} bans${by === 'tenant' ? ' (bansMax)' : ''}`
+      const message = `Cannot add the ban: ${ownerOf(target)} already has ${limit}; delete some, or ban a range`
       throw new BrokerError('QUOTA_EXCEEDED', message)
     }
     return this.#infoOf(decodeBan(write))
@@ -133,7 +140,10 @@ export class BanAdmin {
     pruned: readonly RecordWrite[] = [],
   ): ReturnType<RecordStore['write']> {
     const records = this.#records
-    const options = { onConflict: 'skip', ...(write.value !== null && { countMax: BAN_LIMITS.bansMax }) } as const
+    const options = {
+      onConflict: 'skip',
+      ...(write.value !== null && { countMax: this.#limitOf(write.tenant, by) }),
+    } as const
     if (by === 'operator') return records.write([write, ...pruned], options)
     const failure = `Cannot ${write.value === null ? 'delete' : 'replace'} the ban`
     for (let tries = 0; tries < TRIES_MAX; tries++) {
@@ -146,6 +156,11 @@ export class BanAdmin {
       await records.sync()
     }
     throw new BrokerError('CONFLICT', `${failure}: too many concurrent changes; try again`)
+  }
+
+  #limitOf(tenant: string, by: BanSetter): number {
+    if (by === 'tenant') return countQuotaOf(this.#quotas, tenant, 'bansMax')
+    return BAN_LIMITS.bansMax + (tenant !== '' && this.#storesSetter() ? OPERATOR_RESERVE : 0)
   }
 
   #infoOf(ban: Ban): BanInfo {

@@ -13,15 +13,15 @@ const NAME_LENGTH_MAX = 128
 /**
  * Assigns new connections to the lanes between which admissions are divided. A client is authenticated only after it is
  * admitted, so its tenant is just a claim. The claim is believed if the tenant has logged in on this node before, and
- * no login from the client's address has failed recently. Wrong passwords therefore compete with each other, and not
- * with the clients of the tenant that they name.
+ * none of its logins from the client's address has failed recently. Wrong passwords therefore compete with each other,
+ * and not with the clients of the tenant that they name, or with other tenants behind the same proxy.
  *
  * Each listener has its own lanes, so that a back end on a separate port does not wait among its tenant's devices.
  */
 export class Lanes {
   /** The verified lanes, by name. */
   readonly #tenants = new Map<string, LaneKey>()
-  /** The monotonic time of each address's last failed login. */
+  /** The monotonic time of the last failed login, by address and verified lane. All other claims of an address share a key. */
   readonly #failures = new Map<string, number>()
   readonly #clock: Pick<Clock, 'monotonic'>
 
@@ -31,9 +31,9 @@ export class Lanes {
 
   /** The lane of a connection whose CONNECT has this user name. */
   ofClaim(listener: string, username: string | null, address: string): LaneKey {
-    const name = `${listener} ${splitUserName(username ?? '').tenant.slice(0, NAME_LENGTH_MAX)}`
+    const name = claimedName(listener, username)
     const known = this.#tenants.get(name)
-    const failedMs = this.#failures.get(address)
+    const failedMs = this.#failures.get(failureKey(address, known))
     const isDistrusted = failedMs !== undefined && this.#clock.monotonic() - failedMs < DISTRUST_MS
     if (known !== undefined && !isDistrusted) return known
     return { name: `?${isDistrusted ? networkOf(address) : ''} ${name}`, isVerified: false }
@@ -55,9 +55,18 @@ export class Lanes {
   }
 
   /** Records a login that failed because of its credentials. */
-  failed(address: string): void {
-    setBounded(this.#failures, address, this.#clock.monotonic(), REMEMBERED_MAX)
+  failed(listener: string, username: string | null, address: string): void {
+    const key = failureKey(address, this.#tenants.get(claimedName(listener, username)))
+    setBounded(this.#failures, key, this.#clock.monotonic(), REMEMBERED_MAX)
   }
+}
+
+function claimedName(listener: string, username: string | null): string {
+  return `${listener} ${splitUserName(username ?? '').tenant.slice(0, NAME_LENGTH_MAX)}`
+}
+
+function failureKey(address: string, lane: LaneKey | undefined): string {
+  return lane === undefined ? address : `${address} ${lane.name}`
 }
 
 /** Returns the first three groups of an address: its /24 network for IPv4, and about its /48 network for IPv6. */

@@ -261,7 +261,9 @@ export class ConnectionLogin {
 
   #refuse(claim: Claim, identity: Identity | null, refusal: Refusal): RequestRefused {
     if (refusal.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || refusal.reasonCode === REASON.NOT_AUTHORIZED) {
-      this.#services.admission.lanes.failed(claim.socket.remoteAddress)
+      const { admission, auth } = this.#services
+      const username = auth.tenantFromUser === false ? null : claim.username
+      admission.lanes.failed(claim.socket.listener, username, claim.socket.remoteAddress)
     }
     this.#report(claim, identity, refusal)
     return refusedAs(refusal)

@@ -53,6 +53,7 @@ export class Arrival implements Applicant {
   readonly #reads: ArrivalReads
   readonly #services: ArrivalServices
   #ticket: Ticket | null
+  #username: string | null = null
   #proceed: (() => void) | null = null
 
   /** @param ticket set if the listener has already had the connection admitted */
@@ -75,12 +76,19 @@ export class Arrival implements Applicant {
   beforeLogin(username: string | null, proceed: () => void): void {
     const { admission } = this.#services
     const { type, listener, remoteAddress } = this.#client.socket
+    this.#username = username
     let next = proceed
     if (this.#ticket !== null) admission.resume(this.#ticket)
     else next = () => this.#enter(admission.lanes.ofClaim(listener, this.#naming(username), remoteAddress), proceed)
     // On the other listener types, a handshake has just shown that the client is there.
     if (type === 'tcp' && admission.expectsStaleConnects) this.#unlessClosed(next)
     else next()
+  }
+
+  /** Reports that the client's credentials were refused. */
+  loginFailed(): void {
+    const { listener, remoteAddress } = this.#client.socket
+    this.#services.admission.lanes.failed(listener, this.#naming(this.#username), remoteAddress)
   }
 
   /** Follows a login that has no immediate result, while reads are paused. Returns the function to call when it has one. */

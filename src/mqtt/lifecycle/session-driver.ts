@@ -658,9 +658,9 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   #reportRefusal(refusal: Pick<Close, 'reasonCode' | 'reason' | 'initiator'>): void {
-    const { admission, counters, clientEvents } = this.#services
+    const { counters, clientEvents } = this.#services
     if (refusal.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || refusal.reasonCode === REASON.NOT_AUTHORIZED) {
-      admission.lanes.failed(this.socket.remoteAddress)
+      this.#arrival?.loginFailed()
     }
     clientEvents.refused(this, refusal)
     if (isForTenantState(refusal)) counters.refusedSuspended++

@@ -38,7 +38,9 @@ export function wireBans(parts: NodeParts, bans: BanList, listening: readonly Li
   })
   const storesSetter = () => meta.state.isOpen(LIFECYCLE_GATE)
   return [
-    ...banRoutes(new BanAdmin(records, bans, clock, (networks) => hidden.warnings(networks), storesSetter)),
+    ...banRoutes(
+      new BanAdmin(records, bans, clock, (networks) => hidden.warnings(networks), storesSetter, parts.plugins.settings),
+    ),
     ...revocationRoutes(revocations, listeners),
   ]
 }

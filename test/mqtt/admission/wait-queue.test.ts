@@ -84,7 +84,9 @@ test('a claim is believed after a login of that tenant, but not for a minute fro
   const isVerified = (address: string) => lanes.ofClaim('tcp', 'acme/anna', address).isVerified
   expect(isVerified('192.0.2.1')).toBe(false)
   lanes.accepted('tcp', 'acme')
-  lanes.failed('192.0.2.2')
+  lanes.accepted('tcp', 'other')
+  for (const neighbour of ['other/bob', 'unknown/bob']) lanes.failed('tcp', neighbour, '192.0.2.1')
+  lanes.failed('tcp', 'acme/bob', '192.0.2.2')
   expect([isVerified('192.0.2.1'), isVerified('192.0.2.2')]).toEqual([true, false])
   nowMs = 60_000
   expect(isVerified('192.0.2.2')).toBe(true)

@@ -439,12 +439,15 @@ describe('calls by operators', () => {
     expect(() => new CallAuthenticator({ ...options, host: '0.0.0.0' }).identify(session, {})).toThrow('Missing token')
   })
 
-  test('wrong tokens throttle the address, but not the nodes there', async () => {
+  test('wrong tokens throttle the address, but not the nodes or generated tokens there', async () => {
     const clock = { ...systemClock, monotonic: () => 0 }
-    const [a, b] = [await start('a', null), await start('b', {}, { clock })]
+    const token = '7d20c9e41b5a8341f7a09c3be652c85e13d7f0a40b93e6f2'
+    const options = { clock, tokens: [{ name: 'init', token, role: 'admin', tenant: null } as const] }
+    const [a, b] = [await start('a', null), await start('b', {}, options)]
     const codes: string[] = []
     for (let i = 0; i < 11; i++) codes.push(status[(await rawCall(b.rpc.port, MATCH, {}, bearer('wrong'))).code]!)
     expect(codes).toEqual([...Array(10).fill('UNAUTHENTICATED'), 'RESOURCE_EXHAUSTED'])
+    expect((await rawCall(b.rpc.port, MATCH, { tenant: 't' }, bearer(token))).code).toBe(status.OK)
     expect((await a.client.on(b.id).match({})).nodeId).toBe('b')
   })
 

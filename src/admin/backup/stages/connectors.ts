@@ -117,7 +117,7 @@ async function restoreConnector({ parts, options, report }: RestoreStep, record:
     checkStorable(record, definition)
     const origin = originToAdopt(parts, record, { definition }, report)
     if (!options.dryRun) {
-      const { id } = await connectors.create(tenant, name, definition, paused, origin)
+      const { id } = await connectors.create(tenant, name, definition, paused, origin, true)
       await prepareQueues({ id, name, definition })
     }
     return report.add(record, 'restored')
