@@ -1,5 +1,6 @@
 /** The `tenants` benchmark: how each cost of running a service grows with its number of tenants. */
 import { type Command, Option } from 'commander'
+import { setOnLost } from '../../src/loadgen/link.ts'
 import { liveBytes } from '../fleet/heap.ts'
 import { formatNumber, table } from '../report.ts'
 import { positive } from '../streams/commands.ts'
@@ -28,7 +29,11 @@ export function tenantsCommand(program: Command): void {
 
 async function measure(options: Options): Promise<string> {
   const sizes = [...new Set(options.tenants.map((text) => positive(text)))].sort((a, b) => a - b)
-  const [service, control] = [await Service.start(options), await Service.start(options)]
+  const [service, control] = await Promise.all([
+    Service.start(options),
+    options.parts.includes('busy') ? Service.start(options) : null,
+  ])
+  setOnLost((error) => process.stderr.write(`${error}\n`))
   const rows = new Map<string, string[]>()
   const report = (row: string, value: string) => {
     rows.set(row, [...(rows.get(row) ?? [row]), value])
@@ -39,22 +44,23 @@ async function measure(options: Options): Promise<string> {
   const steady = service.cluster.nodes.slice(0, -1)
   const heapBytes = async () => (await liveBytes(service.cluster, steady)) / steady.length
   try {
-    await control.growTo(1)
+    await control?.growTo(1)
     const emptyBytes = await heapBytes()
     for (const size of sizes) {
       await timed(context, 'growing to this size', 1, () => service.growTo(size - TIMED_SIGN_UPS))
       await timed(context, 'sign-up', size - service.tenants, () => service.signUp({ tls: true }))
       await untilListed(service, size)
-      for (const part of options.parts) await MEASUREMENTS[part](context)
       const bytes = await heapBytes()
       report('heap of a node, MiB', formatNumber(bytes / 2 ** 20))
       report('heap per tenant, KiB', formatNumber((bytes - emptyBytes) / size / 1_024))
+      for (const part of options.parts) await MEASUREMENTS[part](context)
+      report('retries so far', String(service.retries))
     }
     return table(['tenants', ...sizes.map(String)], [...rows.values()])
   } catch (error) {
     for (const { name, child } of service.cluster.nodes) process.stderr.write(`${name}: ${child.output()}\n`)
     throw error
   } finally {
-    await Promise.all([service.stop(), control.stop()])
+    await Promise.all([service.stop(), control?.stop()])
   }
 }

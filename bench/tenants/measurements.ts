@@ -12,8 +12,8 @@ import { NODES, Service, type ServiceOptions, tenantName, WAIT_MS_MAX } from './
 
 export interface Context {
   service: Service
-  /** A cluster that has only the busy tenant. */
-  control: Service
+  /** A cluster that has only the busy tenant. Null if that is not measured. */
+  control: Service | null
   options: ServiceOptions & { seconds: number }
   report(row: string, value: string): void
 }
@@ -95,7 +95,7 @@ async function busy({ service, control, options, report }: Context): Promise<voi
     return runSensors(node.target, { ...load, expects: 'readings', login: on.login(0, node) })
   }
   const rounds: { among: Sample; alone: Sample }[] = []
-  for (let i = 0; i < BUSY_ROUNDS; i++) rounds.push({ among: await run(service), alone: await run(control) })
+  for (let i = 0; i < BUSY_ROUNDS; i++) rounds.push({ among: await run(service), alone: await run(control!) })
   const median = (of: (round: (typeof rounds)[number]) => number) => formatNumber(medianOf(rounds.map(of)))
   for (const where of ['among', 'alone'] as const) {
     const values = [median((round) => round[where].perSecond), median((round) => round[where].cpuMicros)]

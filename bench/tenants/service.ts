@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { Agent, type IncomingMessage, request } from 'node:http'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { disconnectPacket } from '../../src/loadgen/codec.ts'
 import type { LinkOptions } from '../../src/loadgen/link.ts'
 import { temporaryDirectory } from '../brokers/index.ts'
@@ -16,9 +17,17 @@ export interface ServiceOptions {
   checkout?: string
 }
 
+interface Secret {
+  password?: string
+}
+
 export const NODES = 3
 export const WAIT_MS_MAX = 300_000
-const SIGN_UPS_IN_FLIGHT = 384
+const SIGN_UPS_IN_FLIGHT = 240
+const PROGRESS_EVERY = 2_500
+const ATTEMPTS_MAX = 10
+const RETRY_MS = 1_000
+const PUBACK_MS_MAX = 30_000
 /** One tenant in this many also has a rule, a stream and a group. */
 const EXTRAS_EVERY = 250
 /** The rates are high enough that they never slow the busy tenant. */
@@ -44,6 +53,8 @@ export class Service {
   readonly cluster: LocalCluster
   /** The number of tenants whose sign-up has begun. */
   tenants = 0
+  /** The requests and connections that failed and were retried. */
+  retries = 0
   readonly #checkout: string | undefined
   readonly #agent = new Agent({ keepAlive: true, timeout: WAIT_MS_MAX })
   readonly #passwords = new Map<number, string>()
@@ -72,6 +83,7 @@ export class Service {
     const work = async () => {
       while (this.tenants < tenants) {
         const index = await this.signUp({ tls: false })
+        if ((index + 1) % PROGRESS_EVERY === 0) process.stderr.write(`${index + 1} tenants have signed up\n`)
         if (index % EXTRAS_EVERY === 1) await this.#addExtras(index)
       }
     }
@@ -87,13 +99,14 @@ export class Service {
     const user = { name: 'device', roles: ['device'], generatePassword: true }
     await this.call('PUT', `${path}/settings`, { settings: QUOTAS }, node)
     await this.call('PUT', `${path}/roles/device`, { rules }, node)
-    this.#passwords.set(index, (await this.call<{ password: string }>('POST', `${path}/users`, user, node)).password)
+    const created = await this.call<Secret>('POST', `${path}/users`, user, node)
+    // A retry that finds the user already created gets no secret.
+    const { password } = created.password
+      ? created
+      : await this.call<Secret>('PUT', `${path}/users/device`, { generatePassword: true }, node)
+    this.#passwords.set(index, password!)
     await this.call('POST', `${path}/tokens`, { name: 'owner', role: 'admin' }, node)
-    const device = new TimedClient({ ...this.login(index, node, tls), clientId: 'device', clean: false })
-    await device.open()
-    await device.subscribe(['cmd/device/#'], 1)
-    await device.publish('site/state', true)
-    await device.close(disconnectPacket)
+    await this.#retried(() => storeDeviceData(this.login(index, node, tls)))
     return index
   }
 
@@ -109,13 +122,17 @@ export class Service {
       authorization: `Bearer ${this.cluster.api.token}`,
       ...(body && { 'content-type': 'application/json' }),
     }
-    const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      request({ host, port, method, path: `/api/v1${path}`, headers, agent: this.#agent }, resolve)
-        .on('error', reject)
-        .end(body && JSON.stringify(body))
+    const { status, text } = await this.#retried(async (isRetry) => {
+      const response = await new Promise<IncomingMessage>((resolve, reject) => {
+        request({ host, port, method, path: `/api/v1${path}`, headers, agent: this.#agent }, resolve)
+          .on('error', reject)
+          .end(body && JSON.stringify(body))
+      })
+      const [status, text] = [response.statusCode!, Buffer.concat(await response.toArray()).toString()]
+      if (status === 503 || status === 504) throw new Error(`${method} ${path}: ${status} ${text}`)
+      return { status: isRetry && method === 'POST' && status === 409 ? 200 : status, text }
     })
-    const text = Buffer.concat(await response.toArray()).toString()
-    if (response.statusCode! >= 300) throw new Error(`${method} ${path}: ${response.statusCode} ${text}`)
+    if (status >= 300) throw new Error(`${method} ${path}: ${status} ${text}`)
     return JSON.parse(text)
   }
 
@@ -131,11 +148,35 @@ export class Service {
     await this.cluster.stop()
   }
 
+  async #retried<Result>(run: (isRetry: boolean) => Promise<Result>): Promise<Result> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await run(attempt > 1)
+      } catch (error) {
+        if (attempt === ATTEMPTS_MAX) throw error
+        if (this.retries++ % 100 === 0) process.stderr.write(`Retrying after ${error}\n`)
+        await delay(RETRY_MS)
+      }
+    }
+  }
+
   async #addExtras(index: number): Promise<void> {
     const path = `/tenants/${tenantName(index)}`
     const rule = { name: 'stamp', filter: 'site/#', set: { userProperties: { sender: '{clientId}' } } }
     await this.call('PUT', `${path}/rules`, { rules: [rule] })
     await this.call('POST', `${path}/streams`, { name: 'history', filters: ['site/#'] })
     await this.call('POST', `${path}/declared-groups`, { name: 'workers', filter: 'site/#' })
+  }
+}
+
+async function storeDeviceData(login: Omit<LinkOptions, 'clientId'>): Promise<void> {
+  const device = new TimedClient({ ...login, clientId: 'device', clean: false })
+  try {
+    await device.open()
+    await device.subscribe(['cmd/device/#'], 1)
+    const tookMs = await Promise.race([device.publish('site/state', true), delay(PUBACK_MS_MAX, null, { ref: false })])
+    if (tookMs === null) throw new Error('A retained message was not acknowledged')
+  } finally {
+    await device.close(disconnectPacket)
   }
 }

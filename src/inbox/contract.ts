@@ -6,6 +6,7 @@ import type { Message, QoS } from '../base/message.ts'
 import type { OfflineReason, PresenceState } from '../base/presence.ts'
 import type { RangeBytes } from '../base/range-bytes.ts'
 import type { SharedFilter } from '../base/topic.ts'
+import type { UsageView } from '../base/usage-view.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
 import type { Isolation } from './feed/core/isolation.ts'
 import type { LeaseWatch } from './leases/contract.ts'
@@ -912,6 +913,8 @@ export interface InboxUsageByTenant {
    * latest call of {@link changes} are counted.
    */
   of(tenant: TenantId): InboxUsage
+  /** Returns the usage in the given ranges, or by default in all. */
+  view(ranges?: ReadonlySet<string>): UsageView<InboxUsage>
   /**
    * Returns usage for metrics: up to `tenantsMax` tenants by name, and the rest summed as `(other)`.
    * @param ranges the ranges to count; default: all

@@ -1,6 +1,8 @@
 import { isConnectorInbox } from '../base/connector-inbox.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { RangeBytes } from '../base/range-bytes.ts'
+import { SortedMap } from '../base/sorted-map.ts'
+import { UsageView } from '../base/usage-view.ts'
 import { OTHER_TENANTS } from '../events/index.ts'
 import type { Cursor } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
@@ -44,7 +46,9 @@ function isNothing({ sessions, attached, messages, bytes, subscriptions, members
 }
 
 /** The usage of one range, by tenant. Tenants without usage are omitted. */
-type RangeStored = Map<TenantId, InboxUsage>
+class RangeStored extends SortedMap<TenantId, InboxUsage> {
+  readonly total = emptyInboxUsage()
+}
 
 /**
  * Tracks each tenant's sessions, queued messages and subscriptions in the session store's ranges that are open on this
@@ -80,7 +84,7 @@ export class InboxUsageTracker implements InboxUsageByTenant {
   /** Starts tracking the per-tenant usage of a range, with all counters at zero. */
   open(range: string): void {
     this.close(range)
-    this.#ranges.set(range, new Map())
+    this.#ranges.set(range, new RangeStored())
   }
 
   close(range: string): void {
@@ -95,6 +99,7 @@ export class InboxUsageTracker implements InboxUsageByTenant {
     if (sum === undefined) tenants.set(tenant, (sum = emptyInboxUsage()))
     add(sum, stored, sign)
     if (stored.bytes !== 0) this.bytes.onChange(range, tenant)
+    add(tenants.total, stored, sign)
     if (isNothing(sum)) tenants.delete(tenant)
     this.#listener(stored.sessions !== 0 || stored.subscriptions !== 0 || stored.members !== 0)
     this.#changed.add(tenant)
@@ -113,7 +118,7 @@ export class InboxUsageTracker implements InboxUsageByTenant {
   sum(ranges?: ReadonlySet<string>): InboxUsage {
     const sum = emptyInboxUsage()
     for (const [range, tenants] of this.#ranges) {
-      if (ranges?.has(range) ?? true) for (const stored of tenants.values()) add(sum, stored)
+      if (ranges?.has(range) ?? true) add(sum, tenants.total)
     }
     return sum
   }
@@ -130,6 +135,11 @@ export class InboxUsageTracker implements InboxUsageByTenant {
       }
     }
     return named
+  }
+
+  view(ranges?: ReadonlySet<string>): UsageView<InboxUsage> {
+    const counted = [...this.#ranges].filter(([range]) => ranges?.has(range) ?? true)
+    return new UsageView(counted.map(([, tenants]) => ({ total: tenants.total, tenants })))
   }
 
   of(tenant: TenantId): InboxUsage {

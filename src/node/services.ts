@@ -13,6 +13,7 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { ReadBudget } from '../base/read-budget.ts'
 import { ReadScheduler } from '../base/read-scheduler.ts'
 import { Scheduler } from '../base/scheduler.ts'
+import type { UsageView } from '../base/usage-view.ts'
 import { METRICS_OPTIONS, USAGE_OPTIONS } from '../config/schema-metrics.ts'
 import { ConnectorReceiver } from '../connectors/queue/receiver.ts'
 import { createDist, type DistService } from '../dist/index.ts'
@@ -130,8 +131,8 @@ export interface Services extends MetricSource {
   /** Statistics of the ranges that this node leads. */
   stored(): StoredTotals
   storedByTenant(scope?: 'led' | 'replicas'): {
-    sessions: ReadonlyMap<string, InboxUsage>
-    retained: ReadonlyMap<string, RetainStats>
+    sessions: UsageView<InboxUsage>
+    retained: UsageView<RetainStats>
   }
   parts: Pick<
     MqttParts,
@@ -517,7 +518,7 @@ function connectMqttServers(
 
 function storedByTenant(ranges: RangeLayer, stored: InboxUsageByTenant, retain: Retain, scope = 'led') {
   const only = (service: ServiceName) => (scope === 'led' ? idsOf(ranges, service) : undefined)
-  return { sessions: stored.named(Number.POSITIVE_INFINITY, only('inbox')), retained: retain.tenants(only('retain')) }
+  return { sessions: stored.view(only('inbox')), retained: retain.view(only('retain')) }
 }
 
 function tenantsInUse(stored: InboxUsageByTenant, traffic: TenantTraffic, labelsMax: number): Set<string> {

@@ -35,7 +35,7 @@ const NO_LIMITS = { topicsMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITI
 type Range = Pick<RangeDescriptor, 'id' | 'start' | 'end'>
 
 export interface PresenceRepairParts {
-  retain: Pick<Retain, 'match' | 'set' | 'stats' | 'tenants'>
+  retain: Pick<Retain, 'match' | 'set' | 'view' | 'watchTenants'>
   settings: Pick<SettingsSource, 'of' | 'onChange'>
   /** The `retain` ranges that this node leads. */
   led: () => readonly Range[]
@@ -62,7 +62,14 @@ interface Schedule {
 export class PresenceRepair {
   readonly #parts: PresenceRepairParts
   readonly #schedules = new Map<TenantId, Schedule>()
-  readonly #unsubscribe: () => void
+  /** The tenants that may need a scan. A check visits no others. */
+  readonly #pending = new Set<TenantId>()
+  /** The tenants whose next scan is not due yet, with its time, and the earliest of those times. */
+  readonly #deferred = new Map<TenantId, number>()
+  #deferredMs = Number.POSITIVE_INFINITY
+  /** The conditions of the previous check. */
+  #checked = { ranges: new Set<string>(), isUpgraded: false }
+  readonly #unsubscribe: (() => void)[]
   #cancel: () => void
   #checkMs = CHECK_MS_MIN
   #isStopped = false
@@ -70,19 +77,23 @@ export class PresenceRepair {
   constructor(parts: PresenceRepairParts) {
     this.#parts = parts
     this.#cancel = this.#checkLater()
-    this.#unsubscribe = parts.settings.onChange((tenant, settings) => this.#settingsChanged(tenant, settings))
+    this.#unsubscribe = [
+      parts.settings.onChange((tenant, settings) => this.#settingsChanged(tenant, settings)),
+      parts.retain.watchTenants((tenant) => this.#pending.add(tenant)),
+    ]
   }
 
   stop(): void {
     this.#isStopped = true
     this.#schedules.clear()
-    this.#unsubscribe()
+    for (const unsubscribe of this.#unsubscribe) unsubscribe()
     this.#cancel()
   }
 
   #settingsChanged(tenant: TenantId, { presence, presenceClientIds }: TenantSettings): void {
     if (presence && sameSetting(this.#schedules.get(tenant)?.patterns, presenceClientIds)) return
     this.#schedules.delete(tenant)
+    if (presence) this.#pending.add(tenant)
   }
 
   #checkLater(): () => void {
@@ -90,24 +101,70 @@ export class PresenceRepair {
   }
 
   async #check(): Promise<void> {
-    const { retain, led, clock, log } = this.#parts
+    const { retain, led, log } = this.#parts
     this.#checkMs = Math.min(2 * this.#checkMs, CHECK_MS_MAX)
-    try {
-      for (const range of retain.stats().topics === 0 ? [] : led()) {
-        for (const tenant of retain.tenants(new Set([range.id])).keys()) {
-          const schedule = this.#scheduleOf(tenant)
-          const last = schedule?.ranges.get(range.id)
-          if (schedule === null || clock.monotonic() < (last?.dueMs ?? schedule.firstMs)) continue
-          await this.#scan(tenant, range, schedule)
-          const intervalMs = last === undefined ? RESCAN_MS_MIN : RESCAN_FACTOR * last.intervalMs
-          const dueMs = schedule.patterns.length === 0 ? Number.POSITIVE_INFINITY : clock.monotonic() + intervalMs
-          schedule.ranges.set(range.id, { dueMs, intervalMs })
+    const ranges = led()
+    const views = ranges.map((range) => ({ range, stored: retain.view(new Set([range.id])) }))
+    this.#findPending(ranges)
+    for (const tenant of [...this.#pending]) {
+      this.#pending.delete(tenant)
+      try {
+        for (const { range, stored } of views) {
+          const schedule = stored.has(tenant) ? this.#dueSchedule(tenant, range) : null
+          if (schedule !== null) await this.#repair(tenant, range, schedule)
         }
+      } catch (error) {
+        this.#pending.add(tenant)
+        log.debug({ err: error }, 'Cannot repair presence states: retrying later')
+        break
       }
-    } catch (error) {
-      log.debug({ err: error }, 'Cannot repair presence states: retrying later')
     }
     if (!this.#isStopped) this.#cancel = this.#checkLater()
+  }
+
+  /** Adds the tenants of newly led ranges, and those whose deferred scan is due. */
+  #findPending(ranges: readonly Range[]): void {
+    const { retain, clock } = this.#parts
+    const [before, isUpgraded] = [this.#checked, this.#parts.isUpgraded()]
+    const ids = ranges.map(({ id }) => id)
+    this.#checked = { ranges: new Set(ids), isUpgraded }
+    const added = ids.filter((id) => isUpgraded !== before.isUpgraded || !before.ranges.has(id))
+    for (const tenant of retain.view(new Set(added)).tenantsAfter('', Infinity)) this.#pending.add(tenant as TenantId)
+    const nowMs = clock.monotonic()
+    if (nowMs < this.#deferredMs) return
+    this.#deferredMs = Number.POSITIVE_INFINITY
+    for (const [tenant, dueMs] of this.#deferred) {
+      if (dueMs > nowMs) this.#defer(tenant, dueMs)
+      else {
+        this.#deferred.delete(tenant)
+        this.#pending.add(tenant)
+      }
+    }
+  }
+
+  #defer(tenant: TenantId, dueMs: number): void {
+    if (dueMs === Number.POSITIVE_INFINITY) return
+    this.#deferred.set(tenant, Math.min(dueMs, this.#deferred.get(tenant) ?? dueMs))
+    this.#deferredMs = Math.min(this.#deferredMs, dueMs)
+  }
+
+  /** Returns the tenant's schedule if a scan of this range is due. A later scan is deferred. */
+  #dueSchedule(tenant: TenantId, { id }: Range): Schedule | null {
+    const schedule = this.#scheduleOf(tenant)
+    if (schedule === null) return null
+    const dueMs = schedule.ranges.get(id)?.dueMs ?? schedule.firstMs
+    if (this.#parts.clock.monotonic() >= dueMs) return schedule
+    this.#defer(tenant, dueMs)
+    return null
+  }
+
+  async #repair(tenant: TenantId, range: Range, schedule: Schedule): Promise<void> {
+    await this.#scan(tenant, range, schedule)
+    const last = schedule.ranges.get(range.id)
+    const intervalMs = last === undefined ? RESCAN_MS_MIN : RESCAN_FACTOR * last.intervalMs
+    const dueMs = schedule.patterns.length === 0 ? Number.POSITIVE_INFINITY : this.#parts.clock.monotonic() + intervalMs
+    schedule.ranges.set(range.id, { dueMs, intervalMs })
+    this.#defer(tenant, dueMs)
   }
 
   /** Returns null if the tenant needs no scan. */

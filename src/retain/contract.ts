@@ -1,5 +1,6 @@
 import type { TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
+import type { UsageView } from '../base/usage-view.ts'
 
 /** The `retain` service stores the last retained message of each topic and finds messages by topic filter. */
 export interface Retain {
@@ -46,6 +47,10 @@ export interface Retain {
    * @param led the ids of the ranges whose messages are counted. If omitted, every range on this node is counted.
    */
   tenants(led?: ReadonlySet<string>): ReadonlyMap<TenantId, RetainStats>
+  /** Like {@link tenants}, for a caller that needs only some of them. */
+  view(led?: ReadonlySet<string>): UsageView<RetainStats>
+  /** Reports each tenant whose first messages are counted in a range on this node. Returns a function that unsubscribes. */
+  watchTenants(listener: (tenant: TenantId) => void): () => void
 }
 
 export type RetainResult = 'stored' | 'cleared' | 'unchanged'

@@ -1,16 +1,20 @@
 import type { TenantId } from '../base/ids.ts'
 import type { RangeBytes } from '../base/range-bytes.ts'
+import { SortedMap } from '../base/sorted-map.ts'
+import { UsageView } from '../base/usage-view.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import type { RetainStats } from './contract.ts'
 import { lastValueOwner, tenantOfStart, usageIndexStart } from './store/schema.ts'
 import { readAllUsage, type Usage, type UsageUpdate } from './store/usage-index.ts'
 
 interface RangeUsage {
+  /** The sum of `tenants`. */
   total: Usage
   /** The retained message usage of each tenant in this range. Tenants without retained messages are omitted. */
-  tenants: Map<TenantId, Usage>
-  /** The same for the last values of rules, which `total` includes. */
+  tenants: SortedMap<TenantId, Usage>
+  /** The same for the last values of rules. */
   lastValues: Map<TenantId, Usage>
+  lastValuesTotal: Usage
 }
 
 /**
@@ -24,6 +28,12 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
     onChange: () => {},
   }
   readonly #ranges = new Map<string, RangeUsage>()
+  readonly #listeners = new Set<(tenant: TenantId) => void>()
+
+  watchTenants(listener: (tenant: TenantId) => void): () => void {
+    this.#listeners.add(listener)
+    return () => this.#listeners.delete(listener)
+  }
 
   opened(range: RangeDescriptor, reader: Reader): void {
     this.closed(range)
@@ -59,16 +69,13 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
 
   stats(led?: ReadonlySet<string>): RetainStats {
     const sum = { topics: 0, bytes: 0 }
-    for (const { total, lastValues } of this.#held(led)) {
-      add(sum, total)
-      for (const { topics, bytes } of lastValues.values()) add(sum, { topics: -topics, bytes: -bytes })
-    }
+    for (const { total } of this.#held(led)) add(sum, total)
     return sum
   }
 
   countLastValues(led: ReadonlySet<string>): number {
     let count = 0
-    for (const { lastValues } of this.#held(led)) for (const { topics } of lastValues.values()) count += topics
+    for (const { lastValuesTotal } of this.#held(led)) count += lastValuesTotal.topics
     return count
   }
 
@@ -80,6 +87,10 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
     return sums
   }
 
+  view(led?: ReadonlySet<string>): UsageView<RetainStats> {
+    return new UsageView(this.#held(led))
+  }
+
   #held(led?: ReadonlySet<string>): RangeUsage[] {
     return [...this.#ranges].filter(([range]) => led?.has(range) ?? true).map(([, held]) => held)
   }
@@ -87,17 +98,29 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   #note(range: string, { total, tenants: changed, wasReset }: UsageUpdate): void {
     if (wasReset) for (const tenant of this.bytes.tenantsIn(range)) this.bytes.onChange(range, tenant)
     const known = wasReset ? undefined : this.#ranges.get(range)
-    const usage: RangeUsage = known ?? { total, tenants: new Map(), lastValues: new Map() }
-    usage.total = total
+    const usage: RangeUsage = known ?? {
+      total,
+      tenants: new SortedMap(),
+      lastValues: new Map(),
+      lastValuesTotal: { topics: 0, bytes: 0 },
+    }
     for (const { tenant, topics, bytes } of changed) {
       const name = tenantOfStart(tenant)
       const usages = lastValueOwner(name) === null ? usage.tenants : usage.lastValues
       if (usages === usage.tenants) this.bytes.onChange(range, name)
+      const before = usages.get(name)
+      if (usages === usage.lastValues) add(usage.lastValuesTotal, minus({ topics, bytes }, before))
+      else if (before === undefined && topics > 0) for (const listener of this.#listeners) listener(name)
       if (topics === 0) usages.delete(name)
       else usages.set(name, { topics, bytes })
     }
+    usage.total = minus(total, usage.lastValuesTotal)
     this.#ranges.set(range, usage)
   }
+}
+
+function minus({ topics, bytes }: Usage, other: Usage | undefined): Usage {
+  return { topics: topics - (other?.topics ?? 0), bytes: bytes - (other?.bytes ?? 0) }
 }
 
 function add(sum: RetainStats, { topics, bytes }: Usage): RetainStats {

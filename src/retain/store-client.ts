@@ -3,6 +3,7 @@ import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../base/topic.ts'
+import type { UsageView } from '../base/usage-view.ts'
 import type { CallOptions } from '../kv/client/client.ts'
 import type { PeerClocks } from '../rpc/index.ts'
 import type {
@@ -133,6 +134,14 @@ export class RetainStoreClient implements Retain {
 
   stats(led?: ReadonlySet<string>): RetainStats {
     return this.#observer.stats(led)
+  }
+
+  view(led?: ReadonlySet<string>): UsageView<RetainStats> {
+    return this.#observer.view(led)
+  }
+
+  watchTenants(listener: (tenant: TenantId) => void): () => void {
+    return this.#observer.watchTenants(listener)
   }
 
   tenants(led?: ReadonlySet<string>): ReadonlyMap<TenantId, RetainStats> {

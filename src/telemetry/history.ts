@@ -2,7 +2,9 @@
  * One hour of a node's traffic, in total and by tenant, for the charts of the console. The history is sampled from
  * counters that exist anyway, so it adds no cost to a message.
  */
+
 import type { Clock } from '../base/clock.ts'
+import type { UsageView } from '../base/usage-view.ts'
 import { DROP_REASONS, type DropReason, OTHER_TENANTS } from '../events/index.ts'
 import type { InboxUsage } from '../inbox/index.ts'
 import { ACK_LATENCY_BOUNDS, type TenantTraffic, type TrafficCounters } from '../mqtt/index.ts'
@@ -40,8 +42,8 @@ export interface HistorySources {
    * or over all its replicas.
    */
   storedByTenant(scope: 'led' | 'replicas'): {
-    sessions: ReadonlyMap<string, InboxUsage>
-    retained: ReadonlyMap<string, RetainStats>
+    sessions: UsageView<InboxUsage>
+    retained: UsageView<RetainStats>
   }
   /** Returns the CPU time that the process has used, in ms. */
   cpuMs(): number
@@ -93,7 +95,7 @@ export class History {
   }
 
   #replaceOldest(tenant: string): Series | null {
-    const row = this.#collect((name) => name === tenant).rows.get(tenant)
+    const row = this.#collect([tenant], (name) => name === tenant).rows.get(tenant)
     if (row === undefined) return null
     this.#tenants.delete(this.#tenants.keys().next().value!)
     return new Series(row)
@@ -119,7 +121,7 @@ export class History {
     this.cpu = usedMs / elapsedMs
 
     const slot = Math.floor(clock.now() / SLOT_MS + 0.1)
-    const { total, rows } = this.#collect((tenant) => this.#track(tenant))
+    const { total, rows } = this.#collect([...this.#tenants.keys()], (tenant) => this.#track(tenant))
     this.#total.append(slot, total, elapsedMs)
     for (const [tenant, series] of this.#tenants) {
       series.append(slot, rows.get(tenant) ?? new Float64Array(WIDTH), elapsedMs)
@@ -139,9 +141,13 @@ export class History {
 
   /**
    * Reads the current values of the traffic gauges and counters. Returns the total, and one row for each tenant that
-   * `isWanted` accepts.
+   * `isWanted` accepts. Stored data is looked up only for those with traffic, for `known`, and for the first
+   * tenants by name.
    */
-  #collect(isWanted: (tenant: string) => boolean): { total: Float64Array; rows: Map<string, Float64Array> } {
+  #collect(
+    known: readonly string[],
+    isWanted: (tenant: string) => boolean,
+  ): { total: Float64Array; rows: Map<string, Float64Array> } {
     const { traffic, drops, storedByTenant } = this.#sources
     const total = new Float64Array(WIDTH)
     const rows = new Map<string, Float64Array>()
@@ -162,12 +168,18 @@ export class History {
     for (const scope of ['led', 'replicas'] as const) {
       const { sessions, retained } = storedByTenant(scope)
       const [sessionsAt, retainedAt, messagesAt, bytesAt] = scope === 'led' ? LED_COLUMNS : REPLICA_COLUMNS
-      for (const [tenant, usage] of sessions) {
-        add(tenant, sessionsAt!, usage.sessions)
-        add(tenant, messagesAt!, usage.messages)
-        add(tenant, bytesAt!, usage.bytes)
+      const fill = (tenant: string | null, row: Float64Array | undefined) => {
+        if (row === undefined) return
+        row[sessionsAt!] = sessions.count(tenant, 'sessions')
+        row[messagesAt!] = sessions.count(tenant, 'messages')
+        row[bytesAt!] = sessions.count(tenant, 'bytes')
+        row[retainedAt!] = retained.count(tenant, 'topics')
       }
-      for (const [tenant, { topics }] of retained) add(tenant, retainedAt!, topics)
+      fill(null, total)
+      const first = [sessions, retained].flatMap((view) => view.tenantsAfter('', HISTORY_TENANTS_MAX))
+      for (const tenant of new Set([...known, ...rows.keys(), ...first])) {
+        if (sessions.has(tenant) || retained.has(tenant)) fill(tenant, rowOf(tenant))
+      }
     }
     drops.forEach((tenant, reason, count) => {
       add(tenant, DROPS_AT + DROP_REASONS.indexOf(reason), count)

@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest'
 import { mergeHistories } from '../../src/admin/monitor/history.ts'
 import type { TenantId } from '../../src/base/ids.ts'
+import { SortedMap } from '../../src/base/sorted-map.ts'
+import { UsageView } from '../../src/base/usage-view.ts'
 import { DropCounters } from '../../src/events/drop-counters.ts'
 import { emptyInboxUsage } from '../../src/inbox/tenant-usage.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'
@@ -8,6 +10,10 @@ import { HISTORY_TENANTS_MAX, History, SLOT_MS, SLOTS_KEPT } from '../../src/tel
 
 const ACME = 'acme' as TenantId
 const FIRST = 1_001
+
+function viewOf<Usage extends Record<keyof Usage, number>>(total: Usage): UsageView<Usage> {
+  return new UsageView([{ total, tenants: new SortedMap<string, Usage>().set(ACME, total) }])
+}
 
 function startNode(leads = true) {
   let nowMs = (FIRST - 1) * SLOT_MS
@@ -18,9 +24,9 @@ function startNode(leads = true) {
     traffic,
     drops,
     storedByTenant: (scope) => {
-      if (scope === 'led' && !leads) return { sessions: new Map(), retained: new Map() }
+      if (scope === 'led' && !leads) return { sessions: new UsageView([]), retained: new UsageView([]) }
       const usage = { ...emptyInboxUsage(), sessions: 2, messages: 40, bytes: 400 }
-      return { sessions: new Map([[ACME, usage]]), retained: new Map([[ACME, { topics: 7, bytes: 70 }]]) }
+      return { sessions: viewOf(usage), retained: viewOf({ topics: 7, bytes: 70 }) }
     },
     cpuMs: () => nowMs / 4,
     clock: {

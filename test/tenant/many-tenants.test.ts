@@ -1,14 +1,26 @@
 /** Timers and single requests do the same work however many tenants there are. */
+
 import { expect, test, vi } from 'vitest'
+import { DiagnosticsServer } from '../../src/admin/diagnostics-service/server.ts'
 import { TENANTS_KIND } from '../../src/admin/tenants/file-fields.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import { SortedMap } from '../../src/base/sorted-map.ts'
+import { DropCounters } from '../../src/events/drop-counters.ts'
+import { emptyInboxUsage, InboxUsageTracker } from '../../src/inbox/tenant-usage.ts'
 import type { FileRecord } from '../../src/kv/files/decide.ts'
 import { encodeFileRecord, sectionOf } from '../../src/kv/files/records.ts'
+import { TenantTraffic } from '../../src/mqtt/index.ts'
+import { LocalClients } from '../../src/mqtt/lifecycle/local-clients.ts'
+import { OpenSessions } from '../../src/mqtt/lifecycle/open-sessions.ts'
 import { storedValues } from '../../src/node/settings/in-force.ts'
 import { StoredTenantIndex } from '../../src/node/settings/stored-index.ts'
+import { PresenceRepair } from '../../src/presence/repair.ts'
+import { topicKey } from '../../src/retain/index.ts'
+import { History } from '../../src/telemetry/history.ts'
 import { SettingsSource } from '../../src/tenant/index.ts'
 import { LocalMeta } from '../kv/meta/harness.ts'
+import { LocalRanges, message, NO_LIMITS } from '../retain/harness.ts'
 
 const namesOf = (length: number) => Array.from({ length }, (_, i) => `t${String(i).padStart(4, '0')}` as TenantId)
 const newSettings = (configured = {}) => new SettingsSource({ configured, plugin: null, logger: silentLogger })
@@ -24,6 +36,91 @@ async function expectSameWork(work: (tenants: TenantId[]) => number | Promise<nu
   expect(steps).toBeGreaterThan(0)
   expect(await work(namesOf(900))).toBe(steps)
 }
+
+/** Counts the lookups in all sorted maps, and the entries that their iterators yield. */
+async function countVisits(run: () => unknown): Promise<number> {
+  let visits = 0
+  const maps = SortedMap.prototype as unknown as Record<PropertyKey, (...args: unknown[]) => Iterable<unknown>>
+  const iterators = ['keysFrom', 'keys', 'values', 'entries', Symbol.iterator].map((name) => {
+    const iterate = maps[name]!
+    return vi.spyOn(maps, name as string).mockImplementation(function* (this: unknown, ...args) {
+      for (const item of iterate.apply(this, args)) {
+        visits++
+        yield item
+      }
+    })
+  })
+  const lookups = [vi.spyOn(maps, 'get'), vi.spyOn(maps, 'has')]
+  try {
+    await run()
+    return visits + lookups.flatMap(({ mock }) => mock.calls).length
+  } finally {
+    for (const spy of [...iterators, ...lookups]) spy.mockRestore()
+  }
+}
+
+/** Gives each tenant settings, a session and a retained message. The clock has one timer, which `tick` fires. */
+async function populated(tenants: readonly TenantId[]) {
+  const [inbox, retain] = [new InboxUsageTracker(), new LocalRanges()]
+  const settings = newSettings({ default: {}, [`${tenants[11]}-file`]: {} })
+  inbox.open('inbox-1')
+  for (const tenant of tenants) {
+    settings.set(tenant, { connectionsMax: 1 })
+    inbox.add('inbox-1', tenant, { ...emptyInboxUsage(), sessions: 1 })
+    await retain.client.set(tenant, message('a', 'b'), NO_LIMITS)
+  }
+  let timer = () => {}
+  const after = (_ms: number, callback: () => void) => {
+    timer = callback
+    return () => {}
+  }
+  const clock = { now: () => 5_000_000, monotonic: () => 0, after }
+  const storedByTenant = () => ({ sessions: inbox.view(), retained: retain.client.view() })
+  return { inbox, retain, settings, storedByTenant, clock, tick: () => timer() }
+}
+
+test('a page of the tenant list', () =>
+  expectSameWork(async (tenants) => {
+    const server = new DiagnosticsServer((await populated(tenants)) as never)
+    const clients = new LocalClients<never>()
+    for (const tenant of tenants) clients.claim(tenant, 'device', {} as never)
+    const page = { after: 't0010', limit: 2 }
+    return countVisits(async () => {
+      expect(await server.listStoredTenants(page)).toEqual({
+        tenants: [
+          { tenant: 't0011', sessions: 1, retained: 1, configured: true },
+          { tenant: 't0011-file', sessions: 0, retained: 0, configured: true },
+        ],
+        until: 't0011-file',
+      })
+      expect(new OpenSessions(clients, null!).tenants(page).until).toBe('t0012')
+    })
+  }))
+
+test("a sample of the traffic history, and the node's totals", () =>
+  expectSameWork(async (tenants) => {
+    const node = await populated(tenants)
+    const history = new History({ ...node, traffic: new TenantTraffic(), drops: new DropCounters(), cpuMs: () => 0 })
+    history.start()
+    return countVisits(() => {
+      node.tick()
+      history.read('t0250', 0)
+      node.tick()
+      expect(history.read('t0250', 0)).toMatchObject([{ sessions: 1, retained: 1 }])
+      expect(history.latest()).toMatchObject({ sessions: tenants.length, retained: tenants.length })
+      expect([node.inbox.sum().sessions, node.retain.client.stats().topics]).toEqual([tenants.length, tenants.length])
+    })
+  }))
+
+test('after its first check, the repair of presence visits only new tenants', () =>
+  expectSameWork(async (tenants) => {
+    const { retain, settings, clock, tick } = await populated(tenants)
+    const led = () => [retain.locate(topicKey(tenants[0]!, 'a'))]
+    new PresenceRepair({ retain: retain.client, settings, clock, led, isUpgraded: () => true, log: silentLogger })
+    tick()
+    await retain.client.set('new' as TenantId, message('a', 'b'), NO_LIMITS)
+    return countVisits(tick)
+  }))
 
 test('the status finds waiting and differing values of a file without reading all its tenants', () =>
   expectSameWork((tenants) => {

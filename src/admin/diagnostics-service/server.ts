@@ -1,5 +1,6 @@
 import type { NodeId } from '../../base/ids.ts'
-import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
+import { firstKeys } from '../../base/sorted-map.ts'
+import type { UsageView } from '../../base/usage-view.ts'
 import type { QueueDrops } from '../../events/queue-drops.ts'
 import type { InboxUsage } from '../../inbox/index.ts'
 import { toClient } from '../../mqtt/conversions.ts'
@@ -22,7 +23,7 @@ export interface DiagnosticsParts {
   sessions: OpenSessions | null
   queueDrops: QueueDrops
   /** Returns the usage of each tenant in the ranges that this node leads. */
-  storedByTenant(): { sessions: ReadonlyMap<string, InboxUsage>; retained: ReadonlyMap<string, RetainStats> }
+  storedByTenant(): { sessions: UsageView<InboxUsage>; retained: UsageView<RetainStats> }
   settings: Pick<SettingsSource, 'namedAfter'>
 }
 
@@ -99,18 +100,14 @@ export class DiagnosticsServer implements rpc.DiagnosticsRpc {
     const { after, limit } = checkPage(request)
     const { sessions, retained } = this.#parts.storedByTenant()
     const configured = new Set(this.#parts.settings.namedAfter(after, limit + 1))
-    const first = new TopKStrings(limit)
-    const isNext = sortsAfter(after)
-    for (const tenant of new Set([...sessions.keys(), ...retained.keys(), ...configured])) {
-      if (isNext(tenant)) first.add(tenant)
-    }
-    const { texts, more } = first.finish()
-    const tenants = texts.map((tenant) => ({
+    const pages = [sessions, retained].map((view) => view.tenantsAfter(after, limit + 1))
+    const names = firstKeys([...pages, [...configured]], limit + 1)
+    const tenants = names.slice(0, limit).map((tenant) => ({
       tenant,
-      sessions: sessions.get(tenant)?.sessions ?? 0,
-      retained: retained.get(tenant)?.topics ?? 0,
+      sessions: sessions.count(tenant, 'sessions'),
+      retained: retained.count(tenant, 'topics'),
       configured: configured.has(tenant),
     }))
-    return { tenants, until: more ? texts.at(-1)! : null }
+    return { tenants, until: names.length > limit ? names[limit - 1]! : null }
   }
 }

@@ -1,6 +1,7 @@
 import type { InboxId, TenantId } from '../../../src/base/ids.ts'
 import type { Message } from '../../../src/base/message.ts'
 import { topicMatches } from '../../../src/base/topic.ts'
+import { UsageView } from '../../../src/base/usage-view.ts'
 import type {
   Attached,
   AttachRequest,
@@ -367,6 +368,14 @@ export class FakeRetain implements Retain {
 
   stats() {
     return { topics: this.topics.size, bytes: 0 }
+  }
+
+  view(): ReturnType<Retain['view']> {
+    return new UsageView([])
+  }
+
+  watchTenants() {
+    return () => {}
   }
 
   tenants() {
