@@ -22,6 +22,7 @@ import { OpenSessions } from './lifecycle/open-sessions.ts'
 import { QueueLimitUpdates } from './lifecycle/queue-limit-updates.ts'
 import { Redirector } from './lifecycle/redirector.ts'
 import { type DriverServices, SessionDriver } from './lifecycle/session-driver.ts'
+import { SessionMemory } from './lifecycle/session-memory.ts'
 import { UserConnections } from './lifecycle/user-connections.ts'
 import {
   Admission,
@@ -94,6 +95,7 @@ export class MqttServer implements MetricSource {
    * The number of timer ticks so far. It is used to restart each tenant's memory total at every tick, and to schedule
    * retries of failed routing table updates.
    */
+  readonly #sessionMemory = new SessionMemory()
   #round = 0
   readonly #memory: MemoryGuard
   /** Why new connections are being refused, or null if they are accepted. */
@@ -266,7 +268,7 @@ export class MqttServer implements MetricSource {
     this.#renewSettings()
     this.#aclRevocation.check()
     if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.retryDeferred()
-    new ConnectionSweep(this.#connections, this.#services, this.#round, readUntilMs).run((heldBytes) => {
+    new ConnectionSweep(this.#connections, this.#services, this.#sessionMemory, readUntilMs).run((heldBytes) => {
       if (this.#stopped) return
       this.#onSweepDone(heldBytes)
       this.#endTicks = atMonotonic(clock, nextMs, () => this.#tick(nextMs))
@@ -359,8 +361,7 @@ export class MqttServer implements MetricSource {
   #onConnectionCount(tenant: TenantId, count: number): void {
     const { connections, sessionMemoryBytes } = this.#parts.table.quotas.of(tenant).totals
     connections.setOwn(count)
-    // Reset the tenant's session memory usage when its last connection closes. The periodic measurement visits only
-    // open connections, so it would leave the old value in place.
+    // A tenant without connections need not wait for the next sweep to get its memory back.
     if (count === 0) sessionMemoryBytes.setOwn(0)
   }
 

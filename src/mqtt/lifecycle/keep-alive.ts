@@ -1,6 +1,7 @@
 import type { Slot, SlotList } from '../../base/slot-list.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
+import type { SessionMemory } from './session-memory.ts'
 
 /** The part of a client's connection that the periodic sweep reads and checks. */
 export interface SweptClient extends Pick<ClientInfo, 'traffic' | 'quota'> {
@@ -26,27 +27,23 @@ export type SweepServices = Services<'clock' | 'scheduler'>
 export class ConnectionSweep {
   readonly #services: SweepServices
   readonly #rest: Iterator<Readonly<Slot<SweptClient>>>
-  readonly #round: number
+  readonly #memory: SessionMemory
   readonly #beganMs: number
   /** Counts down from the initial number of connections, so that new ones cannot keep the sweep from ending. */
   #left: number
   #heldBytes = 0
 
-  /**
-   * @param round numbers this periodic check of all connections, so that each check totals the tenants' memory use from
-   * zero
-   * @param atMs the time against which deadlines are checked
-   */
+  /** @param atMs the time against which deadlines are checked */
   constructor(
     connections: Pick<SlotList<SweptClient>, 'slots' | 'size'>,
     services: SweepServices,
-    round: number,
+    memory: SessionMemory,
     atMs = services.clock.monotonic(),
   ) {
     this.#services = services
     this.#rest = connections.slots()
     this.#left = connections.size
-    this.#round = round
+    this.#memory = memory
     this.#beganMs = atMs
   }
 
@@ -65,17 +62,17 @@ export class ConnectionSweep {
       if (clock.monotonic() > untilMs)
         return scheduler.add('background', { tenant: '\0sweep', resume: () => this.run(done) })
     }
+    this.#memory.endSweep()
     done(this.#heldBytes)
   }
 
   #check(connection: SweptClient): void {
-    // The tenant's memory total must be renewed even if all its connections are idle.
-    if (this.#beganMs < connection.idleUntilMs) return connection.quota.addMemory(0, this.#round)
+    if (this.#beganMs < connection.idleUntilMs) return
     connection.checkOutput()
     const { heldBytes, traffic, inFlight, quota } = connection
     this.#heldBytes += heldBytes
     traffic.countedBytes += heldBytes
-    quota.addMemory(heldBytes, this.#round)
+    this.#memory.add(quota, heldBytes)
     traffic.countedInFlight += inFlight
     if (connection.deadlineMs <= this.#beganMs) connection.onDeadline()
     else if (heldBytes + inFlight === 0) connection.markIdle()

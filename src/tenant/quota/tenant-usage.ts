@@ -69,9 +69,6 @@ export class TenantQuotaUsage {
   readonly #node: QuotaNode
   /** The publishers that are paused because the tenant exceeds a rate quota, in arrival order. */
   #held: Set<PausedPublisher> | null = null
-  #memoryBytes = 0
-  #memoryRound = 0
-  #hasCountedMemory = false
 
   constructor(tenant: TenantId, node: QuotaNode = ALONE) {
     this.tenant = tenant
@@ -147,21 +144,6 @@ export class TenantQuotaUsage {
   /** Removes a disconnected client from the publishers that are paused until the tenant is within its quotas. */
   release(who: PausedPublisher): void {
     this.#held?.delete(who)
-  }
-
-  /**
-   * Adds one client's memory use to its tenant's total. `round` numbers the periodic scan over all clients. A scan's
-   * total counts against the tenant's quota once the next scan begins.
-   */
-  addMemory(bytes: number, round: number): void {
-    if (bytes + this.#memoryBytes === 0 && !this.#hasCountedMemory) return
-    if (round !== this.#memoryRound) {
-      this.#hasCountedMemory = this.#memoryBytes > 0
-      this.totals.sessionMemoryBytes.setOwn(this.#memoryBytes)
-      this.#memoryBytes = 0
-      this.#memoryRound = round
-    }
-    this.#memoryBytes += bytes
   }
 
   get held(): number {

@@ -3,7 +3,10 @@ import { Scheduler } from '../../../src/base/scheduler.ts'
 import { SlotList } from '../../../src/base/slot-list.ts'
 import { Connection } from '../../../src/mqtt/connection/connection.ts'
 import { ConnectionSweep, type SweepServices, type SweptClient } from '../../../src/mqtt/lifecycle/keep-alive.ts'
+import { SessionMemory } from '../../../src/mqtt/lifecycle/session-memory.ts'
 import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
+import { TenantQuotaUsage } from '../../../src/tenant/quota/tenant-usage.ts'
+import { tenant } from '../../plugin/helpers.ts'
 import { Loop } from '../../support/scheduler.ts'
 import { Harness } from './harness.ts'
 
@@ -20,7 +23,7 @@ function sweep(count: number, liveMs: number, between = (_add: () => void, _remo
     traffic: new TrafficCounters(),
     inFlight: 0,
     deadlineMs: Infinity,
-    quota: { addMemory: () => {} },
+    quota: new TenantQuotaUsage(tenant('t')),
     checkOutput: () => {
       perTurn[perTurn.length - 1]!++
       nowMs += CHECK_MS
@@ -31,15 +34,23 @@ function sweep(count: number, liveMs: number, between = (_add: () => void, _remo
   const clock = { monotonic: () => nowMs, after: () => () => {} }
   const services = { clock, scheduler: new Scheduler({ clock, defer: loop.defer }) } as unknown as SweepServices
   const told: number[] = []
-  new ConnectionSweep(connections, services, 1).run((heldBytes) => told.push(heldBytes))
+  const memory = new SessionMemory()
+  new ConnectionSweep(connections, services, memory).run((heldBytes) => told.push(heldBytes))
   while (told.length === 0) {
     between(() => connections.add(connection), removes)
     perTurn.push(0)
     nowMs += liveMs
     loop.turn()
   }
-  return { perTurn, told, nowMs }
+  return { perTurn, told, nowMs, memory, quota: connection.quota }
 }
+
+test("a tenant's buffered bytes count until a sweep finds none", () => {
+  const { memory, quota } = sweep(300, 0)
+  expect(quota.totals.sessionMemoryBytes.own).toBe(300)
+  memory.endSweep()
+  expect(quota.totals.sessionMemoryBytes.own).toBe(0)
+})
 
 test('a few connections are swept synchronously', () => {
   expect(sweep(0, 0)).toMatchObject({ perTurn: [0], told: [0] })
