@@ -236,7 +236,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   const incarnations: Incarnations = { next: () => (nodeIncarnation = options.incarnations.next()) }
   const readScheduler = new ReadScheduler({ clock, defer, delay })
   const readBudget = new ReadBudget(options.memory?.readBytesMax)
-  const states = followStates(ranges.meta, () => ranges.catchUp?.() ?? null)
+  const states = followStates(ranges.meta, node, () => ranges.catchUp?.() ?? null)
   const inbox = createInbox({
     serve,
     clock,

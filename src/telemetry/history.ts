@@ -90,6 +90,11 @@ export class History {
     return series.read(fromSlot)
   }
 
+  /** Drops the samples of a deleted tenant. */
+  forget(tenant: string): void {
+    this.#tenants.delete(tenant)
+  }
+
   latest(): Sample | null {
     return this.#total.read(this.#total.lastSlot)[0] ?? null
   }

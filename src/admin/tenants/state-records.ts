@@ -3,10 +3,12 @@
  *
  *     tenant-states   <tenant>   {"state":"suspended","reason":"unpaid","by":"ops","sinceMs":0}
  */
+
 import { asBuffer } from '../../base/binary.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { isMapping } from '../../base/mapping.ts'
 import type { MetaObserver } from '../../kv/meta/index.ts'
+import { NOTICES_SECTION, noticeOf, parseNoticeName } from '../../kv/meta/tenant-deletions.ts'
 import { type TenantState, TenantStates } from '../../tenant/index.ts'
 
 export const LIFECYCLE_GATE = 'tenant-lifecycle'
@@ -44,14 +46,24 @@ export function decodeState(value: Uint8Array): StateRecord {
   }
 }
 
-/** Returns states that follow a process's copy of the cluster metadata. */
-export function followStates(meta: Pick<MetaObserver, 'watch'>, catchUp?: TenantStates['catchUp']): TenantStates {
+/**
+ * Returns states that follow a process's copy of the cluster metadata. If the process has missed a deletion, the tenant
+ * is `deleting` there until the process has acknowledged its notice.
+ */
+export function followStates(
+  meta: Pick<MetaObserver, 'watch'>,
+  self: string,
+  catchUp?: TenantStates['catchUp'],
+): TenantStates {
   const states = new TenantStates(catchUp)
-  meta.watch((change) => {
-    if (change.type === 'setting' && change.setting.section === STATE_SECTION)
-      states.set(change.setting.name as TenantId, decodeState(change.setting.value).state)
-    else if (change.type === 'setting-removed' && change.section === STATE_SECTION)
-      states.set(change.name as TenantId, 'active')
+  meta.watch((change, state) => {
+    if (change.type !== 'setting' && change.type !== 'setting-removed') return
+    const { section, name } = change.type === 'setting' ? change.setting : change
+    if (section !== STATE_SECTION && section !== NOTICES_SECTION) return
+    const tenant = (section === STATE_SECTION ? name : parseNoticeName(name).tenant) as TenantId
+    const stored = state.setting(STATE_SECTION, tenant)
+    if (noticeOf(state, self, tenant) !== null) states.set(tenant, 'deleting')
+    else states.set(tenant, stored === null ? 'active' : decodeState(stored.value).state)
   })
   return states
 }

@@ -28,6 +28,7 @@ export function startMonitor(
     clock,
   })
   history.start()
+  services.parts.states.onDeleted((tenant) => history.forget(tenant))
   stops.push(async () => history.stop())
   const server = new MonitorServer({
     history,
