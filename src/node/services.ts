@@ -238,6 +238,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   const readBudget = new ReadBudget(options.memory?.readBytesMax)
   const states = followStates(ranges.meta, node, () => ranges.catchUp?.() ?? null)
   const inbox = createInbox({
+    isActive: (tenant) => states.isActive(tenant),
     serve,
     clock,
     random,

@@ -5,6 +5,7 @@
  * It also moves states to their current topics: release fa4c17ad wrote the control characters of a client id into the
  * topic, and such a state stays there for as long as its client is connected.
  */
+
 import type { Clock } from '../base/clock.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
@@ -15,7 +16,13 @@ import { isValidTopicName } from '../base/topic.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
 import type { TenantSettings } from '../plugin/index.ts'
 import { PAGE_MESSAGES_MAX, type Retain, topicKey } from '../retain/index.ts'
-import { isPresenceClient, PRESENCE_GRACE_MS, type SettingsSource, sameSetting } from '../tenant/index.ts'
+import {
+  isPresenceClient,
+  PRESENCE_GRACE_MS,
+  type SettingsSource,
+  sameSetting,
+  type TenantStates,
+} from '../tenant/index.ts'
 import { READ_BYTES_MAX } from './state-keys.ts'
 
 /** The repair checks for unscanned ranges at an interval that doubles, because leaders change mostly after a start. */
@@ -37,6 +44,8 @@ type Range = Pick<RangeDescriptor, 'id' | 'start' | 'end'>
 export interface PresenceRepairParts {
   retain: Pick<Retain, 'match' | 'set' | 'view' | 'watchTenants'>
   settings: Pick<SettingsSource, 'of' | 'onChange'>
+  /** Nothing is stored for a tenant that is being deleted. */
+  states?: Pick<TenantStates, 'of'>
   /** The `retain` ranges that this node leads. */
   led: () => readonly Range[]
   /** Whether every node encodes control characters and knows `presenceClientIds`. */
@@ -217,13 +226,15 @@ export class PresenceRepair {
     const { retain, log } = this.#parts
     const { clientId } = presenceStateOf(message)!
     const topic = presenceTopic(clientId)
-    if (isValidTopicName(topic)) await retain.set(tenant, { ...message, topic }, NO_LIMITS)
+    if (isValidTopicName(topic) && this.#parts.states?.of(tenant) !== 'deleting')
+      await retain.set(tenant, { ...message, topic }, NO_LIMITS)
     await this.#delete(tenant, message)
     log.info({ tenant, clientId }, 'Moved a presence state to a topic without control characters')
   }
 
   /** The deletion has the state's version, so a newer state survives it. */
   #delete(tenant: TenantId, message: Message): Promise<unknown> {
+    if (this.#parts.states?.of(tenant) === 'deleting') return Promise.resolve()
     return this.#parts.retain.set(tenant, { ...message, payload: NO_BYTES }, NO_LIMITS)
   }
 }

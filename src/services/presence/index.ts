@@ -31,7 +31,7 @@ export const presenceService = {
         const led = () => ranges.led('retain')
         // Every node that has this gate also encodes control characters in topics.
         const isUpgraded = () => isOpen(PRESENCE_CLIENT_IDS_GATE)
-        repair = new PresenceRepair({ retain, settings, led, isUpgraded, clock, log })
+        repair = new PresenceRepair({ retain, settings, states, led, isUpgraded, clock, log })
       },
       // The states are retained messages, and go with those.
       tenantData: {
