@@ -24,8 +24,8 @@ interface TenantPage {
 }
 
 /** The last tenants of each size sign up one at a time. */
-export const TIMED_SIGN_UPS = 50
-const REQUESTS = 100
+export const TIMED_SIGN_UPS = 30
+const REQUESTS = 50
 const BUSY_ROUNDS = 5
 const SETTLE_MS = 5_000
 

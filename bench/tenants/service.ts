@@ -97,15 +97,17 @@ export class Service {
     const path = `/tenants/${tenantName(index)}`
     const rules = [{ effect: 'allow', action: 'both', topics: ['site/#', 'cmd/%c/#'] }]
     const user = { name: 'device', roles: ['device'], generatePassword: true }
-    await this.call('PUT', `${path}/settings`, { settings: QUOTAS }, node)
-    await this.call('PUT', `${path}/roles/device`, { rules }, node)
+    await Promise.all([
+      this.call('PUT', `${path}/settings`, { settings: QUOTAS }, node),
+      this.call('PUT', `${path}/roles/device`, { rules }, node),
+      this.call('POST', `${path}/tokens`, { name: 'owner', role: 'admin' }, node),
+    ])
     const created = await this.call<Secret>('POST', `${path}/users`, user, node)
     // A retry that finds the user already created gets no secret.
     const { password } = created.password
       ? created
       : await this.call<Secret>('PUT', `${path}/users/device`, { generatePassword: true }, node)
     this.#passwords.set(index, password!)
-    await this.call('POST', `${path}/tokens`, { name: 'owner', role: 'admin' }, node)
     await this.#retried(() => storeDeviceData(this.login(index, node, tls)))
     return index
   }

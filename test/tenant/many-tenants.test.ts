@@ -1,6 +1,8 @@
 /** Timers and single requests do the same work however many tenants there are. */
 
 import { expect, test, vi } from 'vitest'
+import { positionAt } from '../../src/admin/backup/stage.ts'
+import { SETTINGS_STAGE } from '../../src/admin/backup/stages/metadata.ts'
 import { DiagnosticsServer } from '../../src/admin/diagnostics-service/server.ts'
 import { TENANTS_KIND } from '../../src/admin/tenants/file-fields.ts'
 import type { TenantId } from '../../src/base/ids.ts'
@@ -158,4 +160,18 @@ test('a change for all tenants resolves the layers again only for those with lim
     for (const tenant of tenants.slice(0, 3))
       expect(settings.of(tenant)).toEqual(settings.resolve(tenant, settings.layers(tenant)))
     return steps
+  }))
+
+test('a page of a backup', () =>
+  expectSameWork((tenants) => {
+    const meta = new LocalMeta().found()
+    store(meta, 'tenants', tenants, Buffer.from('{}'))
+    const names: string[] = []
+    const page = { add: ({ name }: { name: string }) => names.push(name), isFull: () => names.length === 2 }
+    const position = positionAt('tenants\0t0100')
+    const step = { ...page, parts: { meta: meta.observer }, scope: { tenant: null }, position }
+    return countVisits(async () => {
+      expect(await SETTINGS_STAGE.export!.read(step as never, null!)).toEqual(positionAt('tenants\0t0102'))
+      expect(names).toEqual(['t0100', 't0101'])
+    })
   }))

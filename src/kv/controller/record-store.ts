@@ -119,11 +119,11 @@ export class MetaRecordStore implements RecordStore {
 
   #reach(revision: number): Promise<boolean> {
     const { records } = this.#options.local
-    return this.#until(() => records.loaded && records.revision >= revision)
+    return this.#until(() => records.loaded && records.revision >= revision, { readsMetadata: false })
   }
 
   /** Waits until the local replica meets the condition. Returns false if it does not within {@link CATCH_UP_MS_MAX}. */
-  async #until(condition: () => boolean): Promise<boolean> {
+  async #until(condition: () => boolean, { readsMetadata = true } = {}): Promise<boolean> {
     if (condition()) return true
     const { local, clock } = this.#options
     const cancels: (() => void)[] = []
@@ -131,7 +131,8 @@ export class MetaRecordStore implements RecordStore {
       const check = (): void => {
         if (condition()) resolve()
       }
-      cancels.push(clock.after(CATCH_UP_MS_MAX, resolve), local.follow(check), local.records.watch(check))
+      cancels.push(clock.after(CATCH_UP_MS_MAX, resolve), local.records.watch(check))
+      if (readsMetadata) cancels.push(local.follow(check))
     })
     for (const cancel of cancels) cancel()
     return condition()

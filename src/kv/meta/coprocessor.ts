@@ -19,7 +19,7 @@ import type {
   RemovedNode,
   Setting,
 } from './contract.ts'
-import { isRecordCommand, META_LIMITS, RAISED_META_LIMITS, SECTION_TOTALS_GATE } from './limits.ts'
+import { FEWER_SCANS_GATE, isRecordCommand, META_LIMITS, RAISED_META_LIMITS } from './limits.ts'
 import {
   clusterKey,
   GATES,
@@ -151,7 +151,7 @@ class Entry {
     if (this.#get(gateKey(USERS_GATE)) === null) {
       return this.#refuse('lacks-gate', `the feature gate "${USERS_GATE}" is not open`)
     }
-    const { writes, result } = applyRecordCommand(command, this.#overlay)
+    const { writes, result } = applyRecordCommand(command, this.#overlay, this.#avoidsScans())
     this.#pending = writes
     return result
   }
@@ -261,7 +261,9 @@ class Entry {
     }
     Object.assign(this.#totals, { settings: totals.settings, bytes: totals.bytes })
     for (const { section, name, value } of changes) this.#putSetting(section, name, value)
-    this.#openGates()
+    // Only releasing the hold can open a gate. Earlier releases check after every change, and all replicas must agree.
+    const mayOpen = changes.some(({ section }) => section === GATE_HOLD.section)
+    if (mayOpen || !this.#avoidsScans()) this.#openGates()
     return null
   }
 
@@ -338,6 +340,10 @@ class Entry {
     }
   }
 
+  #avoidsScans(): boolean {
+    return this.#get(gateKey(FEWER_SCANS_GATE)) !== null
+  }
+
   #members(): MetaMember[] {
     return this.#records(MEMBERS).flatMap((change) => (change.type === 'member' ? [change.member] : []))
   }
@@ -364,7 +370,7 @@ class Entry {
 
   /** A section is scanned when its totals are first needed. From then on, each change updates them. */
   #sectionTotals(section: string): SettingTotals | null {
-    if (this.#get(gateKey(SECTION_TOTALS_GATE)) === null) return null
+    if (!this.#avoidsScans()) return null
     const sections = (this.#totals.sections ??= new Map())
     if (!sections.has(section)) sections.set(section, totalsOf(this.#settings(section, '')))
     return sections.get(section)!

@@ -32,8 +32,8 @@ export const RAISED_META_LIMITS = {
   settingsMax: 500_000,
 } as const
 
-/** Once this gate is open, the metadata stores the totals of each section that has a limit. */
-export const SECTION_TOTALS_GATE = 'tenant-lifecycle'
+/** Once this gate is open, commands skip scans that earlier releases made, and a section with a limit has stored totals. */
+export const FEWER_SCANS_GATE = 'tenant-lifecycle'
 
 /**
  * The size in bytes that is assumed for every cluster metadata command when queue limits are checked. A constant

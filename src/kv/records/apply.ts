@@ -1,6 +1,6 @@
 import type { Write } from '../engine/engine.ts'
 import type { Reader } from '../range/coprocessor.ts'
-import type { RecordAppend, RecordCommand, RecordKey, RecordTable, RecordWriteResult } from './contract.ts'
+import type { RecordAppend, RecordCommand, RecordKey, RecordPage, RecordTable, RecordWriteResult } from './contract.ts'
 import { RECORD_LIMITS } from './limits.ts'
 import { scanRecords } from './scan.ts'
 import { countKey, numberValue, readNumber, recordKey, recordValue, revisionKey } from './schema.ts'
@@ -10,15 +10,17 @@ const SEQUENCE_DIGITS = 16
 /**
  * Computes the storage writes for one Raft command that changes users, bans or similar records. It is deterministic and
  * performs no writes itself.
+ * @param seeksOldest whether a log's oldest entry is found by its number. All replicas must agree on this.
  */
 export function applyRecordCommand(
   command: RecordCommand,
   reader: Reader,
+  seeksOldest = false,
 ): { writes: Write[]; result: RecordWriteResult } {
   const batch = new RecordBatch(reader)
   const conflicts: number[] = []
   if (command.type === 'append-records') {
-    append(command, reader, batch)
+    append(command, reader, batch, seeksOldest)
   } else {
     for (const [index, write] of command.writes.entries()) {
       const version = readNumber(reader, recordKey(write))
@@ -44,6 +46,7 @@ function append(
   { entries, keep }: RecordCommand & { type: 'append-records' },
   reader: Reader,
   batch: RecordBatch,
+  seeksOldest: boolean,
 ): void {
   const logs = new Map<string, RecordAppend[]>()
   for (const entry of entries) {
@@ -54,17 +57,37 @@ function append(
   for (const added of logs.values()) {
     const { table, tenant } = added[0]!
     const kept = added.slice(-keep)
-    const [last] = scanRecords(reader, { table, tenant, reverse: true, limit: 1 }).records
-    let sequence = Number.parseInt(last?.name ?? '', 10) || 0
+    const count = readNumber(reader, countKey(table, tenant))
+    const last = lastSequence(reader, added[0]!, count < keep ? count : null)
+    let sequence = last
     for (const { value } of kept) {
-      const key = { table, tenant, name: String(++sequence).padStart(SEQUENCE_DIGITS, '0') }
+      const key = { table, tenant, name: nameOf(++sequence) }
       batch.set(key, value, readNumber(reader, recordKey(key)) > 0)
     }
-    const excess = readNumber(reader, countKey(table, tenant)) + kept.length - keep
+    const excess = count + kept.length - keep
     if (excess <= 0) continue
     const limit = Math.min(excess, 2 * kept.length, RECORD_LIMITS.pageMax)
-    for (const old of scanRecords(reader, { table, tenant, limit }).records) batch.set(old, null, true)
+    // A scan from the start would pass the engine's tombstones of all trimmed entries. Only a log with gaps needs it.
+    const has = (number: number) => reader.get(recordKey({ table, tenant, name: nameOf(number) })) !== undefined
+    const trimmed = last - count
+    const after = seeksOldest && !has(trimmed) && has(trimmed + 1) ? { tenant, name: nameOf(trimmed) } : null
+    for (const old of scanRecords(reader, { table, tenant, after, limit }).records) batch.set(old, null, true)
   }
+}
+
+/** Returns the number of a log's newest entry, or 0. It tries `likely` first, because a backward scan is much slower. */
+function lastSequence(reader: Reader, { table, tenant }: RecordAppend, likely: number | null): number {
+  const numberOf = ({ records }: RecordPage) => Number.parseInt(records[0]?.name ?? '', 10) || 0
+  if (likely !== null) {
+    const after = likely === 0 ? null : { tenant, name: nameOf(likely - 1) }
+    const page = scanRecords(reader, { table, tenant, after, limit: 1 })
+    if (page.next === null && numberOf(page) === likely) return likely
+  }
+  return numberOf(scanRecords(reader, { table, tenant, reverse: true, limit: 1 }))
+}
+
+function nameOf(sequence: number): string {
+  return String(sequence).padStart(SEQUENCE_DIGITS, '0')
 }
 
 /**

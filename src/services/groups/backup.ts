@@ -44,7 +44,7 @@ export const GROUP_BACKUP: BackupStage<{ groups: GroupCatalog }> = {
     code: 12,
     gate,
     read: (step) =>
-      readInOrder(step, settingsIn(step.parts.meta.state, section, step.scope.tenant), (setting) => {
+      readInOrder(step, settingsIn(step, section), (setting) => {
         const group = decode(setting.value)
         if (group === null)
           throw new BrokerError(

@@ -51,7 +51,7 @@ export const CONNECTOR_STAGE: BackupStage = {
   export: {
     code: 5,
     read(step) {
-      const settings = settingsIn(step.parts.meta.state, CONNECTORS_SECTION, step.scope.tenant)
+      const settings = settingsIn(step, CONNECTORS_SECTION)
       return readInOrder(step, settings, (setting) => exportConnector(step, setting))
     },
   },

@@ -24,20 +24,39 @@ import { metaSettingsOf, type RestoreStep } from '../stage.ts'
 export const DISPUTED_SECTION = 'tenants-in-force'
 export const ALL_TENANTS = '*'
 
-/** @param only the backup's tenant, or null for a full backup */
-export function disputedSettings(state: MetaState, only: TenantId | null): Setting[] {
-  const defaults = defaultSettings()
+/**
+ * Returns the disputed settings that belong to a record of settings set by commands.
+ * @param only the backup's tenant, or null for a full backup
+ */
+export function disputedBeside(state: MetaState, only: TenantId | null, record: RecordName): Setting[] {
+  const name = disputedNameOf(record)
+  if (name === null) return []
+  const entry = name === ALL_TENANTS ? DEFAULT_TENANT : name
+  return disputedSettings(state, only, [entry]).filter((each) => each.name === name)
+}
+
+/** Returns the remaining disputed settings, sorted by name. */
+export function unpairedDisputed(state: MetaState, only: TenantId | null): Setting[] {
+  const entries = only === null ? [...(state.settings.get(sectionOf(TENANTS_KIND))?.keys() ?? [])] : [only]
+  const unpaired = disputedSettings(state, only, entries).filter((each) => {
+    const { section, name } = recordOf(each.name === ALL_TENANTS ? null : (each.name as TenantId))
+    return state.setting(section, name) === null
+  })
+  return unpaired.sort((a, b) => (a.name < b.name ? -1 : 1))
+}
+
+function disputedSettings(state: MetaState, only: TenantId | null, entries: readonly string[]): Setting[] {
   const layersOf = (tenant: TenantId | null): Fields[] => {
     const { section, name } = recordOf(tenant)
     const stored = tenant === DEFAULT_TENANT ? null : fileRecord(state, TENANTS_KIND, tenant ?? DEFAULT_TENANT)
     return [toFields(decodeSettings(state.setting(section, name)).settings), stored?.value ?? {}]
   }
-  const entries = only === null ? [...(state.settings.get(sectionOf(TENANTS_KIND))?.keys() ?? [])] : [only]
   return entries.flatMap((entry) => {
     const names = [...disputedIn(state, entry), ...(only === null ? [] : disputedIn(state, DEFAULT_TENANT))]
     if (names.length === 0) return []
     const tenant = only ?? (entry === DEFAULT_TENANT ? null : (entry as TenantId))
     const layers = [...layersOf(tenant), ...layersOf(null)]
+    const defaults = defaultSettings()
     const value = encodeSettings(Object.fromEntries(names.map((name) => [name, valueIn(layers, name, defaults)])))!
     return { section: DISPUTED_SECTION, name: tenant ?? ALL_TENANTS, value, version: 0 }
   })

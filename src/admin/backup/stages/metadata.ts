@@ -55,9 +55,10 @@ import { type BackupStage, type ExportStep, metaSettingsOf, ofType, positionAt, 
 import {
   ALL_TENANTS,
   DISPUTED_SECTION,
+  disputedBeside,
   disputedNameOf,
-  disputedSettings,
   restoreDisputed,
+  unpairedDisputed,
 } from './disputed-settings.ts'
 import { isNetworkLimited, toBackupRow, toStoredRow } from './network-limited-rows.ts'
 import { readInOrder, settingsIn, textOf } from './section.ts'
@@ -156,17 +157,24 @@ function describe(record: SettingRecord | RowRecord): string {
 function exportSettings(step: ExportStep): ExportPosition | null {
   const { state } = step.parts.meta
   const { tenant } = step.scope
-  const own =
-    tenant === null ? [] : [TENANT_SECTION, STATE_SECTION].flatMap((each) => state.setting(each, tenant) ?? [])
-  const settings = tenant === null ? SETTING_SECTIONS.flatMap((each) => settingsIn(state, each, null)) : own
-  const disputed = new Map<string | null, Setting>(disputedSettings(state, tenant).map((each) => [each.name, each]))
-  const paired = new Set(settings.map(disputedNameOf))
-  const unpaired = [...disputed.values()].filter(({ name }) => !paired.has(name))
   // A tenant's two records stay together, because a restore needs both to recognize its own earlier result.
-  return readInOrder(step, [...settings, ...unpaired], (setting) => {
-    for (const { section, name, value } of [setting, disputed.get(disputedNameOf(setting)) ?? []].flat())
+  return readInOrder(step, settingsOfScope(step), (setting) => {
+    for (const { section, name, value } of [setting, ...disputedBeside(state, tenant, setting)])
       step.add({ type: 'setting', section: section as SettingRecord['section'], name, value })
   })
+}
+
+function* settingsOfScope(step: ExportStep): Generator<Setting> {
+  const { state } = step.parts.meta
+  const { tenant } = step.scope
+  for (const section of SETTING_SECTIONS.toSorted()) {
+    if (section === DISPUTED_SECTION) yield* unpairedDisputed(state, tenant)
+    else if (tenant === null) yield* settingsIn(step, section)
+    else if (section === TENANT_SECTION || section === STATE_SECTION) {
+      const own = state.setting(section, tenant)
+      if (own !== null) yield own
+    }
+  }
 }
 
 function exportRows({ parts, scope, position, add }: ExportStep, table: RecordTable): ExportPosition | null {

@@ -83,7 +83,7 @@ export function sectionStage(declared: SectionBackup): BackupStage {
       code,
       gate,
       read: (step) =>
-        readInOrder(step, settingsIn(step.parts.meta.state, section, step.scope.tenant), ({ name: key, value }) => {
+        readInOrder(step, settingsIn(step, section), ({ name: key, value }) => {
           const [tenant, name] = key.split(/\/(.*)/s)
           step.add({ type: type.name, tenant, name, value: toBackup(value) } as BackupRecord)
         }),
@@ -98,26 +98,30 @@ export function sectionStage(declared: SectionBackup): BackupStage {
 }
 
 /**
- * Returns the settings of a section, or those named `TENANT/NAME` for one tenant. A cursor contains the name of the next
- * setting, so the list must be restricted to the backup's tenant before it is divided into pages.
+ * Returns the settings of a section in order, from the step's position on. A backup of one tenant gets only those named
+ * `TENANT/NAME`, whatever its position says.
  */
-export function settingsIn(state: MetaState, section: string, tenant: string | null): Setting[] {
-  const all = [...(state.settings.get(section)?.values() ?? [])]
-  return tenant === null ? all : all.filter(({ name }) => name.startsWith(`${tenant}/`))
+export function settingsIn({ parts, scope, position }: ExportStep, section: string): Iterable<Setting> {
+  const [current = '', name = ''] = textOf(position).split(/\0(.*)/s)
+  if (section < current) return []
+  const prefix = scope.tenant === null ? '' : `${scope.tenant}/`
+  return parts.meta.state.settingsFrom(section, prefix, section === current ? name : '')
 }
 
 /**
  * Calls `visit` for each setting from the step's position on, until the page is full. Returns the position at which the
  * next page must continue, or null if no settings remain.
+ * @param settings sorted by section and name
  */
 export function readInOrder(
   { position, isFull }: ExportStep,
-  settings: readonly Setting[],
+  settings: Iterable<Setting>,
   visit: (setting: Setting) => void,
 ): ExportPosition | null {
   const from = textOf(position)
-  const keyed = settings.map((setting) => ({ key: `${setting.section}\0${setting.name}`, setting }))
-  for (const { key, setting } of keyed.filter(({ key }) => key >= from).sort((a, b) => (a.key < b.key ? -1 : 1))) {
+  for (const setting of settings) {
+    const key = `${setting.section}\0${setting.name}`
+    if (key < from) continue
     if (isFull()) return positionAt(key)
     visit(setting)
   }

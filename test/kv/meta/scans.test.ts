@@ -1,8 +1,9 @@
 import { expect, test, vi } from 'vitest'
 import { type MetaCommand, MetaWatch, metaCoprocessor, reconcileMeta } from '../../../src/kv/meta/index.ts'
-import { MEMBERS, readTotals, SETTINGS, totalsKey, totalsValue } from '../../../src/kv/meta/schema.ts'
+import { MEMBERS, readTotals, totalsKey, totalsValue } from '../../../src/kv/meta/schema.ts'
 import { PendingWritesReader } from '../../../src/kv/range/pending-writes-reader.ts'
 import { Pass } from '../../../src/kv/range/reconcile.ts'
+import { recordKey } from '../../../src/kv/records/schema.ts'
 import { host, LocalMeta } from './harness.ts'
 
 const LIMITS = [{ section: 's', prefix: '', countMax: 3, bytesMax: 10 }]
@@ -34,8 +35,7 @@ test('checking the limit of a section reads none of its other settings', () => {
   const cursor = vi.spyOn(reader, 'cursor')
   const { responses } = metaCoprocessor.mutate([set('d', 1), set('a', 2)], reader, { nowMs: 1 } as never)
   expect(responses.map(({ type }) => type)).toEqual(['refused', 'done'])
-  expect(cursor).toHaveBeenCalled()
-  expect(cursor.mock.calls.filter(([{ start }]) => start?.[0] === SETTINGS.start[0])).toEqual([])
+  expect(cursor).not.toHaveBeenCalled()
 })
 
 test('the reconciler corrects wrong totals of a section', () => {
@@ -54,4 +54,19 @@ test('the reconciler corrects wrong totals of a section', () => {
 test('a watch of the members fetches no settings', () => {
   const watch = new MetaWatch(MEMBERS.start)
   expect(watch.handleResponse(scene().query(watch.next())).map(({ type }) => type)).toEqual(['member'])
+})
+
+test('an audit log is trimmed without passing its deleted entries, unless it has a gap', () => {
+  const meta = scene(['users', 'tenant-lifecycle'])
+  const log = { table: 'audit', tenant: 'acme' } as const
+  const entry = (number: number) => ({ ...log, name: String(number).padStart(16, '0') })
+  const append: MetaCommand = { type: 'append-records', entries: [{ ...log, value: Buffer.of(1) }], keep: 4 }
+  const numbers = () => meta.observer.records.scan({ ...log, limit: 9 }).records.map(({ name }) => Number(name))
+  for (let i = 0; i < 9; i++) meta.one(append)
+  const cursor = vi.spyOn(meta.reader, 'cursor')
+  metaCoprocessor.mutate([append], meta.reader, { nowMs: 1 } as never)
+  expect(Buffer.compare(cursor.mock.lastCall![0]!.start!, recordKey(entry(5)))).toBe(1)
+  expect(numbers()).toEqual([6, 7, 8, 9])
+  meta.run({ type: 'write-records', writes: [{ ...entry(8), value: null }], skipConflicts: false }, append, append)
+  expect(numbers()).toEqual([7, 9, 10, 11])
 })
