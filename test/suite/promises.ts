@@ -36,6 +36,10 @@ export const GUARANTEES: Tests = {
   'No silent drop': ['world/drops: a healthy cluster drops only', 'telemetry/drops: counts each once'],
   'Tenants are isolated': ['world/isolation: at its limit', 'embedded/broker: keeps tenants apart'],
   'An idle tenant costs no CPU time': ['tenant/quota/many-tenants: no timer visits or reports an idle tenant'],
+  'A deleted tenant leaves nothing to the next': [
+    'admin/tenants/deletion/deletion: leaves nothing in any key space',
+    'admin/tenants/deletion/protocol',
+  ],
   'One tenant cannot block another through the API': ['api/fairness: block neither another tenant'],
   'Overload slows, and never stops': ['world/overload: the cluster slows down, and recovers'],
   'A secured fleet returns as fast': [

@@ -4,10 +4,6 @@ import { SortedMap } from '../../base/sorted-map.ts'
 import { compareUtf16 } from '../../base/top-k.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 
-type OwnerIndex = Map<string, Map<string, Setting>>
-
-const NO_SETTINGS: ReadonlyMap<string, Setting> = new Map()
-
 /** An in-memory copy of the cluster metadata at one revision. */
 export class MetaState {
   revision = 0
@@ -19,8 +15,6 @@ export class MetaState {
   readonly members = new Map<string, MetaMember>()
   readonly gone = new Map<string, RemovedNode>()
   readonly #changeCounts = new Map<string, number>()
-  /** The settings by section and owner. A section is indexed when {@link under} is first called for it. */
-  readonly #owned = new Map<string, OwnerIndex>()
 
   apply(change: MetaChange): void {
     switch (change.type) {
@@ -51,16 +45,6 @@ export class MetaState {
 
   setting(section: string, name: string): Setting | null {
     return this.settings.get(section)?.get(name) ?? null
-  }
-
-  /** Returns the settings of a section that are named `OWNER/...`, by their full names. */
-  under(section: string, owner: string): ReadonlyMap<string, Setting> {
-    let index = this.#owned.get(section)
-    if (index === undefined) {
-      this.#owned.set(section, (index = new Map()))
-      for (const setting of this.settings.get(section)?.values() ?? []) this.#index(section, setting.name, setting)
-    }
-    return index.get(owner) ?? NO_SETTINGS
   }
 
   /** Yields a section's settings whose names start with `prefix`, from the name `first` on, in UTF-16 order. */
@@ -105,26 +89,13 @@ export class MetaState {
     ]
   }
 
-  #index(section: string, name: string, setting: Setting | null): void {
-    const index = this.#owned.get(section)
-    if (index === undefined || !name.includes('/')) return
-    const owner = name.slice(0, name.indexOf('/'))
-    const owned = index.get(owner) ?? new Map<string, Setting>()
-    if (setting === null) owned.delete(name)
-    else owned.set(name, setting)
-    if (owned.size === 0) index.delete(owner)
-    else index.set(owner, owned)
-  }
-
   #set(setting: Setting): void {
-    this.#index(setting.section, setting.name, setting)
     this.#changeCounts.set(setting.section, this.changeCount(setting.section) + 1)
     const section = this.settings.get(setting.section) ?? new SortedMap<string, Setting>(compareUtf16)
     this.settings.set(setting.section, section.set(setting.name, setting))
   }
 
   #remove(section: string, name: string): void {
-    this.#index(section, name, null)
     this.#changeCounts.set(section, this.changeCount(section) + 1)
     const names = this.settings.get(section)
     names?.delete(name)

@@ -40,6 +40,15 @@ export function noticeOf(state: MetaState, member: string, tenant: string): Noti
   return setting && decodeNotice(setting)
 }
 
+export function noticesTo(state: MetaState, member: string): Generator<Setting> {
+  return state.settingsFrom(NOTICES_SECTION, noticeName(member, ''))
+}
+
+/** It allocates nothing while no process has a notice, because a range asks for every batch. */
+export function hasNotices(state: MetaState, member: string): boolean {
+  return state.settings.has(NOTICES_SECTION) && !noticesTo(state, member).next().done
+}
+
 /** Whether a tenant is being deleted, or was deleted without this process, which has yet to acknowledge that. */
 export function isDeleting(state: MetaState, member: string, tenant: string): boolean {
   return state.setting(DELETIONS_SECTION, tenant) !== null || noticeOf(state, member, tenant) !== null

@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { tenantOfKey } from '../client/tenant-shares.ts'
 import type { PartialRefusal } from '../client/transport.ts'
 import type { MetaCommand, MetaState } from '../meta/index.ts'
-import { NOTICES_SECTION, noticeOf, tenantsOfCommand } from '../meta/tenant-deletions.ts'
+import { hasNotices, noticeOf, tenantsOfCommand } from '../meta/tenant-deletions.ts'
 import type { ServiceName } from '../range/coprocessor.ts'
 
 /** Returns the tenants that a request to a range concerns. A query has no `command`. */
@@ -21,7 +21,7 @@ export function fenceRefusal(
   service: ServiceName,
   { keys, commands }: { keys: readonly Uint8Array[]; commands?: readonly unknown[] },
 ): BrokerError | null {
-  if (state.under(NOTICES_SECTION, from).size === 0) return null
+  if (!hasNotices(state, from)) return null
   const isFenced = (tenant: string): boolean => noticeOf(state, from, tenant)?.isFenced === true
   const refused = keys.flatMap((key, at) => (tenantsOfRequest(service, key, commands?.[at]).some(isFenced) ? at : []))
   if (refused.length === 0) return null

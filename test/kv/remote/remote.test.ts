@@ -1,5 +1,6 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { systemClock, systemRandom } from '../../../src/base/clock.ts'
+import { BrokerError } from '../../../src/base/errors.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { RangeClient } from '../../../src/kv/client/client.ts'
@@ -43,6 +44,11 @@ async function stop({ store, rpc, client }: Node): Promise<void> {
   rpc.close()
 }
 
+function refusalOf(keys: readonly Uint8Array[]): BrokerError | null {
+  const refused = keys.flatMap((key, at) => (Buffer.from(key).includes('fenced') ? at : []))
+  return refused.length === 0 ? null : new BrokerError('NOT_AUTHORIZED', 'fenced', { hint: { refused } })
+}
+
 /** Starts a store on real links. It uses real time, so election timeouts are short. */
 async function start(name: string, founders: readonly string[], electionTicks = 4): Promise<Node> {
   const common = { clock: systemClock, random: systemRandom, log: silentLogger }
@@ -72,7 +78,12 @@ async function start(name: string, founders: readonly string[], electionTicks = 
   const local = store.open(toy, observer, { splits: [bytes('km')], stores })
   const codec = { encode: toy.encode, decode: toy.decode, values: RESPONSE_CODEC }
   const descriptors = () => open.flatMap((node) => node.store.ranges().map(({ descriptor }) => descriptor))
-  const transport = new RangeCalls(rpc.peers, setImmediate).join('inbox', local, codec, descriptors)
+  const transport = new RangeCalls(rpc.peers, setImmediate, (_from, _service, { keys }) => refusalOf(keys)).join(
+    'inbox',
+    local,
+    codec,
+    descriptors,
+  )
   const client: Client = new RoutedClient({ service: 'inbox', transport, incarnation: `${name}-1`, ...common })
   const node = { name: name as NodeId, rpc, store, observer, transport, client }
   for (const other of open) {
@@ -94,6 +105,13 @@ function leaderOf(nodes: readonly Node[]): Node {
   if (leader === undefined) throw new Error('The range has no leader')
   return leader
 }
+
+test('a refusal of some commands of a batch fails no other', async () => {
+  await start('n1', ['n1'])
+  const { client } = await start('n2', ['n1'])
+  const results = await Promise.allSettled(['fenced', 'a', 'fenced', 'a'].map((key) => append(client, key, 'x')))
+  expect(results.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'rejected', 'fulfilled'])
+})
 
 test('a large catch-up is split into messages that fit the link limit', () => {
   const sizes: number[] = []

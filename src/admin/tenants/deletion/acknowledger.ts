@@ -4,7 +4,7 @@ import type { TenantId } from '../../../base/ids.ts'
 import type { Logger } from '../../../base/logging.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { META_LIMITS, type MetaObserver, type Setting } from '../../../kv/meta/index.ts'
-import { decodeNotice, NOTICES_SECTION, parseNoticeName } from '../../../kv/meta/tenant-deletions.ts'
+import { decodeNotice, hasNotices, noticesTo, parseNoticeName } from '../../../kv/meta/tenant-deletions.ts'
 import { removeSettings } from './metadata.ts'
 
 export interface AcknowledgerParts {
@@ -38,18 +38,18 @@ export class NoticeAcknowledger {
     this.#unfollow()
   }
 
-  get #notices(): ReadonlyMap<string, Setting> {
-    return this.#parts.meta.state.under(NOTICES_SECTION, this.#parts.self)
+  get #hasNotices(): boolean {
+    return hasNotices(this.#parts.meta.state, this.#parts.self)
   }
 
   #start(): void {
-    if (!this.#isRunning && this.#notices.size > 0) void this.#run()
+    if (!this.#isRunning && this.#hasNotices) void this.#run()
   }
 
   async #run(): Promise<void> {
     const { clock, log } = this.#parts
     this.#isRunning = true
-    for (let pauseMs = 0; this.#notices.size > 0; ) {
+    for (let pauseMs = 0; this.#hasNotices; ) {
       await sleep(clock, pauseMs)
       if (this.#isStopped) return
       try {
@@ -66,10 +66,10 @@ export class NoticeAcknowledger {
   }
 
   async #acknowledgeIdle(): Promise<void> {
-    const { meta, busyTenants, forget } = this.#parts
+    const { self, meta, busyTenants, forget } = this.#parts
     const isBusy = busyTenants()
     const idle: Setting[] = []
-    for (const notice of this.#notices.values()) {
+    for (const notice of noticesTo(meta.state, self)) {
       if (!isBusy(tenantOf(notice)) && idle.push(notice) === META_LIMITS.changesMax) break
     }
     for (const notice of idle) if (decodeNotice(notice).isFinal) forget(tenantOf(notice))

@@ -1,7 +1,7 @@
 import { DeadlineTimer } from '../../../base/deadline-timer.ts'
 import { RetriedTasks, type WantedTask } from '../../../base/retried-tasks.ts'
 import type { MetaObserver, Setting } from '../../../kv/meta/index.ts'
-import { DELETIONS_SECTION, NOTICES_SECTION } from '../../../kv/meta/tenant-deletions.ts'
+import { DELETIONS_SECTION, hasNotices, noticesTo } from '../../../kv/meta/tenant-deletions.ts'
 import { Deletion, type DeletionParts } from './deletion.ts'
 import { removeSettings } from './metadata.ts'
 
@@ -54,9 +54,8 @@ export class DeletionDriver {
       wanted.set(`delete ${setting.name}`, { delayMs: 0, run: () => this.#delete(setting) })
     }
     for (const member of meta.state.gone.keys()) {
-      const notices = meta.state.under(NOTICES_SECTION, member)
-      const run = async (): Promise<void> => void (await removeSettings(meta, [...notices.values()]))
-      if (notices.size > 0) wanted.set(`drop the notices of removed node ${member}`, { delayMs: 0, run })
+      const run = async (): Promise<void> => void (await removeSettings(meta, [...noticesTo(meta.state, member)]))
+      if (hasNotices(meta.state, member)) wanted.set(`drop the notices of removed node ${member}`, { delayMs: 0, run })
     }
     this.#tasks.reconcile(isLeader() ? wanted : new Map())
     if (wanted.size > 0) this.#schedule(CHECK_MS)

@@ -11,13 +11,13 @@ import { TENANTS_KIND } from '../file-fields.ts'
 import { decodeSettings, TENANT_SECTION } from '../records.ts'
 import type { TenantData } from './tenant-data.ts'
 
-/** For each table, the kind under which its records are counted, or null for those that are only bookkeeping. Usage stays. */
+/** For each table, the kind under which its records are counted, or null if the operator loses nothing with them. Usage stays. */
 const TABLE_KINDS = {
   users: 'users',
   roles: 'roles',
   tokens: 'tokens',
   bans: 'bans',
-  audit: 'auditEntries',
+  audit: null,
   markers: null,
   verifiers: null,
 } satisfies Record<Exclude<RecordTable, 'usage'>, string | null>
@@ -27,7 +27,11 @@ const RECORDS_PER_STEP = Math.floor(
   RECORD_LIMITS.batchBytesMax / (RECORD_LIMITS.tenantBytesMax + RECORD_LIMITS.nameBytesMax),
 )
 
-export function removalOf({ section, name, version }: Setting): SettingChange {
+function settingsIn({ state }: MetaSettings, section: string, tenant: string): Setting[] {
+  return [...state.settingsFrom(section, `${tenant}/`)]
+}
+
+function removalOf({ section, name, version }: Setting): SettingChange {
   return { section, name, value: null, expected: version }
 }
 
@@ -79,8 +83,8 @@ export function settingsData(meta: MetaSettings, configuredHere: (tenant: Tenant
  */
 export function sectionData(meta: MetaSettings, section: string, kind?: string): TenantData {
   return {
-    count: async (tenant) => (kind === undefined ? {} : { [kind]: meta.state.under(section, tenant).size }),
-    remove: (tenant) => removeSettings(meta, [...meta.state.under(section, tenant).values()]),
+    count: async (tenant) => (kind === undefined ? {} : { [kind]: settingsIn(meta, section, tenant).length }),
+    remove: (tenant) => removeSettings(meta, settingsIn(meta, section, tenant)),
   }
 }
 
@@ -97,10 +101,10 @@ export function definitionData(meta: MetaSettings, kinds: readonly CatalogKind<C
   }
   return {
     count: async (tenant) =>
-      Object.fromEntries(kinds.map(({ noun, section }) => [`${noun}s`, meta.state.under(section, tenant).size])),
+      Object.fromEntries(kinds.map(({ noun, section }) => [`${noun}s`, settingsIn(meta, section, tenant).length])),
     configured: (tenant) =>
       kinds.flatMap((kind) =>
-        [...meta.state.under(kind.section, tenant).values()].flatMap(({ value }) => {
+        settingsIn(meta, kind.section, tenant).flatMap(({ value }) => {
           const record = kind.decode(value)
           return record?.declaredBy.some((node) => !meta.state.gone.has(node))
             ? `the ${kind.noun} "${record.name}"`
@@ -109,7 +113,7 @@ export function definitionData(meta: MetaSettings, kinds: readonly CatalogKind<C
       ),
     async remove(tenant) {
       for (const kind of kinds) {
-        const [setting] = meta.state.under(kind.section, tenant).values()
+        const [setting] = meta.state.settingsFrom(kind.section, `${tenant}/`)
         if (setting === undefined) continue
         await meta.write(kind.noun, [removalOf(setting), ...tombstoneFor(kind, setting)])
         return false
