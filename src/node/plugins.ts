@@ -182,10 +182,10 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
   settings.onChange((tenant) => {
     if (events.enabled('settings.changed')) events.report('settings.changed', tenant, '', 0, {})
   })
-  const endRefresh = settingsPlugin === null ? () => {} : refreshSteadily(settings, clock)
   const guardedThrottle = throttle === unlimited ? unlimited : guardThrottle(throttle, guards.throttle)
   const quotas = new Quotas({ clock, settings, events, throttle: guardedThrottle, labelsMax: options.labelsMax })
   quotas.start()
+  const endRefresh = settingsPlugin === null ? () => {} : refreshSteadily(settings, quotas, clock)
   let stopped: Promise<void> | null = null
   return {
     ...providers,
@@ -251,14 +251,17 @@ async function loadSubBrokers(
 }
 
 /**
- * Keeps reloading all tenants' settings from the settings plugin. Each timer step reloads a fiftieth of the tenants, so
+ * Keeps reloading the settings of the tenants in use from the plugin. Each timer step reloads a fiftieth of them, so
  * that even 100,000 tenants do not block the event loop.
  */
-function refreshSteadily(settings: SettingsSource, clock: Clock): () => void {
+function refreshSteadily(settings: SettingsSource, quotas: Quotas, clock: Clock): () => void {
   let cancel = () => {}
+  let count = 0
   const step = (): void => {
     cancel = clock.after(SETTINGS_STEP_MS, () => {
-      settings.refreshNext(Math.ceil((settings.size * SETTINGS_STEP_MS) / SETTINGS_REFRESH_MS))
+      // A pass must not slow down as idle tenants drop out of it.
+      count = Math.max(count, Math.ceil((settings.polled * SETTINGS_STEP_MS) / SETTINGS_REFRESH_MS))
+      if (settings.refreshNext(count, (tenant) => quotas.isInUse(tenant))) count = 0
       step()
     })
   }

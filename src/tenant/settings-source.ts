@@ -73,6 +73,9 @@ export class SettingsSource {
   readonly #byTenant = new Map<TenantId, TenantSettings>()
   /** The cached tenants for which the settings plugin has only failed so far. */
   readonly #incomplete = new Set<TenantId>()
+  /** The cached tenants for which the plugin is polled. For the others, it is called at their next use. */
+  readonly #polled = new Set<TenantId>()
+  readonly hasPlugin: boolean
   readonly #listeners = new Set<SettingsListener>()
   #defaults = defaultSettings()
   #configured: SortedMap<string, Partial<TenantSettings>>
@@ -92,10 +95,11 @@ export class SettingsSource {
    * settings and make the plugin fail again, so this flag prevents endless recursion.
    */
   #reporting = false
-  #cursor: MapIterator<TenantId> | null = null
+  #cursor: SetIterator<TenantId> | null = null
 
   constructor(options: SettingsSourceOptions) {
     this.#options = options
+    this.hasPlugin = options.plugin !== null
     this.#tenantsMax = options.tenantsMax ?? TENANTS_MAX
     this.#configured = sorted(options.configured)
     this.#base = this.#common()
@@ -107,6 +111,10 @@ export class SettingsSource {
   }
 
   of(tenant: TenantId): TenantSettings {
+    if (this.hasPlugin && !this.#polled.has(tenant)) {
+      this.#polled.add(tenant)
+      if (this.#byTenant.has(tenant)) this.#refreshOne(tenant)
+    }
     return this.#byTenant.get(tenant) ?? this.#load(tenant)
   }
 
@@ -225,20 +233,31 @@ export class SettingsSource {
   }
 
   /**
-   * Reloads the settings of the next `count` cached tenants from the settings plugin. Frequent small calls avoid
-   * blocking the event loop.
+   * Reloads the settings of the next `count` polled tenants from the settings plugin. Frequent small calls avoid
+   * blocking the event loop. A tenant that is not in use is no longer polled.
+   * @returns true if a pass over all of them has ended
    */
-  refreshNext(count: number): void {
-    if (this.#options.plugin === null) return
+  refreshNext(count: number, isInUse: (tenant: TenantId) => boolean = () => true): boolean {
     for (let i = 0; i < count; i++) {
-      this.#cursor ??= this.#byTenant.keys()
+      this.#cursor ??= this.#polled.keys()
       const next = this.#cursor.next()
       if (next.done) {
         this.#cursor = null
-        return
+        return true
       }
-      this.#refreshOne(next.value)
+      if (isInUse(next.value)) this.#refreshOne(next.value)
+      else {
+        this.#polled.delete(next.value)
+        // Caches of derived values must read this tenant's settings again.
+        this.revision++
+      }
     }
+    return false
+  }
+
+  /** The number of tenants for which the plugin is polled. */
+  get polled(): number {
+    return this.#polled.size
   }
 
   /** Returns a sorted page of the tenants whose settings are overridden in the configuration or through the API. */
@@ -329,6 +348,7 @@ export class SettingsSource {
       if (!oldest.done) {
         this.#byTenant.delete(oldest.value)
         this.#incomplete.delete(oldest.value)
+        this.#polled.delete(oldest.value)
       }
       // A change of the evicted tenant's settings would go unnoticed.
       this.revision++

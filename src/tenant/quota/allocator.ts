@@ -20,6 +20,8 @@ export interface QuotaAllocatorOptions {
   reportNow(): void
   /** Requests a tick within {@link TICK_MS}, because a tenant has become active. */
   tickSoon(): void
+  /** True if an idle tenant's limits can change unnoticed, so that stored data must be reported whatever they are. */
+  reportsAllStored?: boolean
   /** Returns the monotonic time. */
   nowMs(): number
   /** Returns the tenant's quota usage in the ranges that this node leads. Absent if the node has no ranges. */
@@ -95,6 +97,7 @@ export class QuotaAllocator implements QuotaNode {
     }
     const stored = this.#options.storedOf?.(tenant)
     if (stored === undefined || STORED.every((name) => stored[name] === 0)) return
+    if (this.#options.reportsAllStored) return void this.of(tenant)
     const limits = this.#options.limitsOf(tenant)
     // Track a tenant that has a storage quota, even if none of its clients are connected to this node. Other nodes
     // enforce the quota, and they need this node to report how much of the tenant's data it stores.
@@ -235,7 +238,8 @@ export class QuotaAllocator implements QuotaNode {
     const factor = this.nodes * REPORT_THRESHOLD_DIVISOR
     for (const total of use.usedTotals) {
       const own = total.markReported()
-      if (own > 0 && (own + total.others) * factor > total.limit) usage[total.name] = own
+      const isForced = this.#options.reportsAllStored && STORED.some((name) => name === total.name)
+      if (own > 0 && (isForced || (own + total.others) * factor > total.limit)) usage[total.name] = own
     }
     for (const { name, limit, wanted } of use.usedRates) {
       if (wanted * factor > limit) usage[name] = Math.round(wanted * 100) / 100

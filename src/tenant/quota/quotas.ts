@@ -77,6 +77,7 @@ export class Quotas implements QuotaIndex, MetricSource {
       allows: throttle === unlimited ? null : (tenant, resource) => throttle.hasResource(tenant, resource),
       exceeded: (tenant, resource, limit) => this.#noteExceeded(tenant, resource, limit),
       reportNow: () => this.#reportNow(),
+      reportsAllStored: settings.hasPlugin,
       tickSoon: () => this.tickSoon(),
       nowMs: () => options.clock.monotonic(),
       storedOf: (tenant) => this.#stored?.of(tenant) ?? NOTHING_STORED,
@@ -97,6 +98,12 @@ export class Quotas implements QuotaIndex, MetricSource {
 
   of(tenant: TenantId): TenantQuotaUsage {
     return this.#allocator.of(tenant)
+  }
+
+  /** Whether the tenant has connections or recent traffic on this process. */
+  isInUse(tenant: TenantId): boolean {
+    const use = this.#allocator.uses.get(tenant)
+    return use !== undefined && (use.isActive || use.totals.connections.own > 0)
   }
 
   /** Shortens the wait for the next tick, which is long while all tenants are idle. */

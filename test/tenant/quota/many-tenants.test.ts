@@ -22,7 +22,7 @@ const NOTHING_STORED = { ...STORED, persistentSessions: 0 }
 
 class Cluster {
   readonly clock = new ManualClock()
-  readonly settings = new SettingsSource({ configured: { default: LIMITS }, plugin: null, logger: silentLogger })
+  settings = new SettingsSource({ configured: { default: LIMITS }, plugin: null, logger: silentLogger })
   readonly nodes = new Map<string, Quotas>()
   sent: UsageMessage[] = []
   isNumbered = true
@@ -92,6 +92,29 @@ test('no timer visits or reports an idle tenant, even beside a busy one', () => 
     expect(cluster.run(250)).toBeLessThanOrEqual(1)
   }
   expect([...touched]).toEqual([FIRST])
+})
+
+test('a settings plugin is polled only for tenants in use, and its new limits still count idle stored data', () => {
+  const cluster = new Cluster()
+  const provide = vi.fn((_tenant: string) => ({}))
+  const settings = (cluster.settings = new SettingsSource({
+    configured: {},
+    plugin: { provide },
+    logger: silentLogger,
+  }))
+  const a = cluster.start('a', STORED)
+  cluster.settings = new SettingsSource({ configured: {}, plugin: { provide }, logger: silentLogger })
+  const b = cluster.start('b')
+  for (const each of TENANTS) a.storedChanged(each)
+  a.of(FIRST).totals.connections.setOwn(1)
+  cluster.run(1_000)
+  provide.mockClear().mockReturnValue({ persistentSessionsMax: 1 })
+  settings.refreshNext(TENANTS.length, (each) => a.isInUse(each))
+  expect([provide.mock.calls, settings.polled]).toEqual([[[FIRST]], 1])
+  const idle = TENANTS[1]!
+  expect(b.of(idle).totals.persistentSessions.hasCapacity()).toBe(false)
+  expect(settings.of(idle).persistentSessionsMax).toBe(1)
+  expect(a.of(idle).totals.persistentSessions.hasCapacity()).toBe(false)
 })
 
 test('an idle bucket refills when it is used, by the time that has passed', () => {
