@@ -35,6 +35,8 @@ export interface SchedulerParts {
   led(): ReadonlySet<string>
   /** Whether a tenant's due messages stay stored, because it is suspended. By default, none do. */
   isHeld?(tenant: TenantId): boolean
+  /** Reports each tenant for which `isHeld` may have changed. */
+  watchHeld?(listener: (tenant: TenantId) => void): void
   outlet: DelayedOutlet
   delay: Pick<QueueingDelay, 'longestMs'>
   clock: Clock
@@ -77,6 +79,11 @@ export class DelayedScheduler {
   constructor(parts: SchedulerParts) {
     this.#parts = parts
     parts.observer.onDue = (update) => this.#wakeIn(nextDueMs(update, claimTime(parts.clock)) - parts.clock.now())
+    parts.watchHeld?.((tenant) => {
+      for (const tenants of parts.observer.ranges.values()) {
+        if (tenants.has(tenant)) tenants.set(tenant, tenants.get(tenant)!)
+      }
+    })
     if ([...parts.observer.ranges.values()].some(({ size }) => size > 0)) this.#wakeIn(0)
   }
 
@@ -126,12 +133,13 @@ export class DelayedScheduler {
     for (const [range, tenants] of observer.ranges) {
       if (tenants.size > 0) nextMs = Math.min(nextMs, nowMs + POLL_MS)
       if (!led.has(range)) continue
-      for (const [tenant, update] of tenants) {
+      for (const [tenant, update] of tenants.earliest((each) => nextDueMs(each, civil) <= nowMs)) {
         const dueMs = nextDueMs(update, civil)
         if (dueMs > nowMs) nextMs = Math.min(nextMs, dueMs)
         // A batch that has begun is finished, so that no message is repeated later.
         else if (!this.#parts.isHeld?.(tenant) || this.#turns.has(tenant) || this.#lanes.get(tenant)?.batch)
           lanes.set(tenant, this.#lanes.get(tenant) ?? this.#newLane(tenant))
+        else tenants.park(tenant)
       }
     }
     this.#lanes = lanes

@@ -10,7 +10,9 @@ import { commandBytes } from './store/codec.ts'
 import { type DelayedCoprocessor, delayedCoprocessor } from './store/coprocessor.ts'
 import { type DelayedClientParts, DelayedStoreClient } from './store-client.ts'
 
-export interface DelayedOptions extends DelayedClientParts, Pick<SchedulerParts, 'led' | 'isHeld' | 'delay' | 'log'> {
+export interface DelayedOptions
+  extends DelayedClientParts,
+    Pick<SchedulerParts, 'led' | 'isHeld' | 'watchHeld' | 'delay' | 'log'> {
   serve(
     coprocessor: DelayedCoprocessor,
     observer: DelayedObserver,

@@ -1,7 +1,7 @@
-import type { TenantId } from '../base/ids.ts'
 import type { RangeBytes } from '../base/range-bytes.ts'
 import { within } from '../kv/engine/bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
+import { DueTenants } from './due-tenants.ts'
 import { type TenantUpdate, updateOf } from './store/coprocessor.ts'
 import { decodeHead, PART, parseKey, partKey, tenantEnd, tenantStart } from './store/schema.ts'
 
@@ -13,12 +13,12 @@ export class DelayedObserver implements RangeObserver<TenantUpdate> {
     onChange: () => {},
   }
   /** The tenants of each range, by range id. */
-  readonly ranges = new Map<string, Map<TenantId, TenantUpdate>>()
+  readonly ranges = new Map<string, DueTenants>()
   /** Called with a tenant's state whenever its next due time may have changed. */
   onDue: (update: TenantUpdate) => void = () => {}
 
   opened(range: RangeDescriptor, reader: Reader): void {
-    this.ranges.set(range.id, new Map())
+    this.ranges.set(range.id, new DueTenants())
     const cursor = reader.cursor()
     try {
       for (let found = cursor.next(); found; ) {

@@ -8,6 +8,8 @@ import { TENANTS_KIND } from '../../src/admin/tenants/file-fields.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { SortedMap } from '../../src/base/sorted-map.ts'
+import { DelayedScheduler } from '../../src/delayed/delayed-scheduler.ts'
+import { DueTenants } from '../../src/delayed/due-tenants.ts'
 import { DropCounters } from '../../src/events/drop-counters.ts'
 import { emptyInboxUsage, InboxUsageTracker } from '../../src/inbox/tenant-usage.ts'
 import type { FileRecord } from '../../src/kv/files/decide.ts'
@@ -20,7 +22,7 @@ import { StoredTenantIndex } from '../../src/node/settings/stored-index.ts'
 import { PresenceRepair } from '../../src/presence/repair.ts'
 import { topicKey } from '../../src/retain/index.ts'
 import { History } from '../../src/telemetry/history.ts'
-import { SettingsSource } from '../../src/tenant/index.ts'
+import { SettingsSource, TenantStates } from '../../src/tenant/index.ts'
 import { LocalMeta } from '../kv/meta/harness.ts'
 import { LocalRanges, message, NO_LIMITS } from '../retain/harness.ts'
 
@@ -61,7 +63,7 @@ async function countVisits(run: () => unknown): Promise<number> {
   }
 }
 
-/** Gives each tenant settings, a session and a retained message. The clock has one timer, which `tick` fires. */
+/** Gives each tenant settings, a session and a retained message. */
 async function populated(tenants: readonly TenantId[]) {
   const [inbox, retain] = [new InboxUsageTracker(), new LocalRanges()]
   const settings = newSettings({ default: {}, [`${tenants[11]}-file`]: {} })
@@ -71,14 +73,19 @@ async function populated(tenants: readonly TenantId[]) {
     inbox.add('inbox-1', tenant, { ...emptyInboxUsage(), sessions: 1 })
     await retain.client.set(tenant, message('a', 'b'), NO_LIMITS)
   }
+  const storedByTenant = () => ({ sessions: inbox.view(), retained: retain.client.view() })
+  return { inbox, retain, settings, storedByTenant, ...stoppedClock() }
+}
+
+/** The clock has one timer, which `tick` fires. */
+function stoppedClock() {
   let timer = () => {}
   const after = (_ms: number, callback: () => void) => {
     timer = callback
     return () => {}
   }
   const clock = { now: () => 5_000_000, monotonic: () => 0, after }
-  const storedByTenant = () => ({ sessions: inbox.view(), retained: retain.client.view() })
-  return { inbox, retain, settings, storedByTenant, clock, tick: () => timer() }
+  return { clock, tick: () => timer() }
 }
 
 test('a page of the tenant list', () =>
@@ -174,4 +181,30 @@ test('a page of a backup', () =>
       expect(await SETTINGS_STAGE.export!.read(step as never, null!)).toEqual(positionAt('tenants\0t0102'))
       expect(names).toEqual(['t0100', 't0101'])
     })
+  }))
+
+test('the scheduler of delayed messages visits only the tenants that are due and not suspended', () =>
+  expectSameWork(async (tenants) => {
+    const { clock, tick } = stoppedClock()
+    const range = new DueTenants()
+    const put = (tenant: TenantId, times: object) => range.set(tenant, { tenant, dueMs: 2 ** 52, ...times } as never)
+    for (const tenant of tenants) put(tenant, { dueMs: 7 })
+    for (const tenant of tenants) put(tenant, { dueMs: 10_000_000, civilDueMs: 10_000_000 })
+    put(tenants[200]!, { dueMs: 900 })
+    put(tenants[100]!, { civilDueMs: 900 })
+    const states = new TenantStates()
+    for (const tenant of tenants.slice(250)) {
+      put(tenant, { dueMs: 800 })
+      states.set(tenant, 'suspended')
+    }
+    const held = { isHeld: (tenant: string) => !states.isActive(tenant), watchHeld: states.watch.bind(states) }
+    const whenReady = vi.fn(() => new Promise(() => {}))
+    const observer = { ranges: new Map([['delayed-1', range]]) }
+    const outlet = { whenReady, hasRates: () => false }
+    new DelayedScheduler({ ...held, clock, observer, outlet, led: () => new Set(['delayed-1']) } as never)
+    tick()
+    states.set(tenants[260]!, 'active')
+    const visits = await countVisits(tick)
+    expect(whenReady.mock.calls.flat()).toEqual(['t0200', 't0100', 't0260'])
+    return visits
   }))

@@ -23,6 +23,7 @@ export const delayedService = {
       space: ranges.keySpace('delayed'),
       led: () => ledIds('delayed'),
       isHeld: (tenant) => !context.states.isActive(tenant),
+      watchHeld: (listener) => context.states.watch(listener),
       isOpen: (gate) => ranges.isOpen(gate),
     })
     const delayed = service.client
