@@ -35,6 +35,7 @@ import type { Engine } from '../kv/engine/engine.ts'
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 import { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import { checkCommand, type MetaChange, MetaObserver, metaCommandBytes, metaCoprocessor } from '../kv/meta/index.ts'
+import { isErasureRequired } from '../kv/meta/tenant-deletions.ts'
 import { cutFor } from '../kv/range/boundary.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
 import { READ_WITNESS } from '../kv/remote/call-codec.ts'
@@ -241,6 +242,7 @@ export class RangeNode implements MetricSource {
    * {@link serve}.
    */
   start(): void {
+    this.#options.engine.rewriteOnlyIf?.(() => isErasureRequired(this.meta.state))
     this.#options.engine.useGates?.((gate) => this.isOpen(gate))
     this.balanceController.start()
     this.readiness.start()

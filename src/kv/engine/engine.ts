@@ -58,6 +58,8 @@ export interface Engine {
    * The caller repeats it at least every second while that lasts.
    */
   reclaim?(): void
+  /** An erasure that would rewrite a whole family is only recorded until `isRequired` returns true. */
+  rewriteOnlyIf?(isRequired: () => boolean): void
   /** Lets the engine check feature gates. Until this is called, all gates count as closed. */
   useGates?(isOpen: (gate: Gate) => boolean): void
   /** Waits for pending writes, then releases all resources. Idempotent. */

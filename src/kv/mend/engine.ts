@@ -125,6 +125,10 @@ export class MendingEngine implements Engine {
     this.#engine.reclaim?.()
   }
 
+  rewriteOnlyIf(isRequired: () => boolean): void {
+    this.#engine.rewriteOnlyIf?.(isRequired)
+  }
+
   useGates(isOpen: (gate: Gate) => boolean): void {
     this.#engine.useGates?.(isOpen)
   }

@@ -3,6 +3,7 @@
  *
  *     tenant-deletions   <tenant>             the progress, as JSON
  *     tenant-notices     <process>/<tenant>   a {@link Notice}: isFenced u8 | isFinal u8
+ *     erasure            required             `true`. It stays afterwards.
  */
 import type { MetaCommand, Setting } from './contract.ts'
 import type { MetaState } from './state.ts'
@@ -62,4 +63,11 @@ export function tenantsOfCommand(command: MetaCommand): string[] {
   if (command.type === 'append-records') return command.entries.map(({ tenant }) => tenant)
   if (command.type !== 'set') return []
   return command.changes.flatMap(({ section, name }) => (section === NOTICES_SECTION ? [] : name.split('/', 1)))
+}
+
+/** This setting exists from the cluster's first deletion on. Until then, no node compacts its files to erase a former replica. */
+export const ERASURE_REQUIRED = { section: 'erasure', name: 'required' } as const
+
+export function isErasureRequired(state: MetaState): boolean {
+  return Boolean(state.setting(ERASURE_REQUIRED.section, ERASURE_REQUIRED.name))
 }

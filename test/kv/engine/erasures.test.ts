@@ -125,6 +125,17 @@ test('a rewrite is repeated after a restart, a failed collection and a failed pa
   expect(removed).toEqual([rows[0]])
 })
 
+test('no family is rewritten until the cluster has deleted a tenant', async () => {
+  const { world, erasures, isDue } = setUp()
+  erasures.record(inInbox('t'))
+  await world.run(3_600_000)
+  for (const isRequired of [false, true]) {
+    erasures.isRewriteRequired = () => isRequired
+    await erasures.release()
+    expect(isDue()).toBe(isRequired)
+  }
+})
+
 test('clearing a replica erases it if it held payloads, and an ordinary deletion does not', () => {
   const write: Write = { type: 'deleteRange', ...span('a', 'c') }
   const erases = (family: 'inbox' | 'dist', write: Write, isEmpty = false) =>

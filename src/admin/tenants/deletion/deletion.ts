@@ -4,7 +4,13 @@ import type { NodeId, TenantId } from '../../../base/ids.ts'
 import type { Logger } from '../../../base/logging.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { META_LIMITS, type Setting, type SettingChange } from '../../../kv/meta/index.ts'
-import { DELETIONS_SECTION, encodeNotice, NOTICES_SECTION, noticeName } from '../../../kv/meta/tenant-deletions.ts'
+import {
+  DELETIONS_SECTION,
+  ERASURE_REQUIRED,
+  encodeNotice,
+  NOTICES_SECTION,
+  noticeName,
+} from '../../../kv/meta/tenant-deletions.ts'
 import { STATE_SECTION } from '../state-records.ts'
 import { awaitedMembers, type DeletionProgress, encodeProgress, QUEUED } from './progress.ts'
 import type { TenantData } from './tenant-data.ts'
@@ -49,7 +55,9 @@ export class Deletion {
   /** Throws if the attempt has lost the deletion or cannot write the metadata. */
   async run(): Promise<void> {
     await this.#notifyAll('disconnecting')
-    await this.#store({ step: 'removing', problem: null })
+    await this.#store({ step: 'removing', problem: null }, [
+      { ...ERASURE_REQUIRED, value: Buffer.from('true'), expected: null },
+    ])
     await this.#removeAll()
     await this.#notifyAll('finishing')
     // A removal can cause writes of its own, such as the presence of an ended session.

@@ -35,6 +35,7 @@ export class RocksEngine implements Engine {
   #reader!: RocksInstance
   #writer!: RocksInstance
   #isOpen: ((gate: Gate) => boolean) | null = null
+  #isRewriteRequired = (): boolean => true
   #mending: Promise<void> | null = null
   /** Each repeats one of the writes that were rejected during a replacement. */
   #retries: (() => void)[] = []
@@ -144,6 +145,11 @@ export class RocksEngine implements Engine {
     this.#writer.reclaim()
   }
 
+  rewriteOnlyIf(isRequired: () => boolean): void {
+    this.#isRewriteRequired = isRequired
+    this.#writer.rewriteOnlyIf(isRequired)
+  }
+
   useGates(isOpen: (gate: Gate) => boolean): void {
     this.#isOpen = isOpen
     this.#writer.useGates(isOpen)
@@ -173,6 +179,7 @@ export class RocksEngine implements Engine {
   #use(instance: RocksInstance): void {
     this.#reader = instance
     this.#writer = instance
+    instance.rewriteOnlyIf(this.#isRewriteRequired)
     if (this.#isOpen !== null) instance.useGates(this.#isOpen)
   }
 

@@ -58,6 +58,8 @@ export interface ErasuresSource {
 }
 
 export class Erasures {
+  /** The held erasures stay held while this returns false. */
+  isRewriteRequired = (): boolean => true
   readonly #source: ErasuresSource
   /** The erasures that no pass is working on. */
   #waiting = new Set<Erasure>()
@@ -107,7 +109,7 @@ export class Erasures {
   /** Prepares the held erasures for a pass, if their time has come. Never rejects. */
   async release(): Promise<void> {
     const dueMs = Math.max(this.#heldSinceMs + REWRITE_DELAY_MS, this.#restUntilMs)
-    if (this.#held.length === 0 || this.#source.clock.monotonic() < dueMs) return
+    if (this.#held.length === 0 || this.#source.clock.monotonic() < dueMs || !this.isRewriteRequired()) return
     const released = this.#held.splice(0)
     this.#restUntilMs = Number.POSITIVE_INFINITY
     if ((await this.#written()) && (await this.#source.collectShared())) {

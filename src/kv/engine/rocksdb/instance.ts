@@ -384,6 +384,10 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     this.#reclaimer.hurry()
   }
 
+  rewriteOnlyIf(isRequired: () => boolean): void {
+    this.#erasures.isRewriteRequired = isRequired
+  }
+
   useGates(isOpen: (gate: Gate) => boolean): void {
     this.#dropper.useGates(isOpen)
   }
