@@ -83,6 +83,8 @@ export class FileFollower {
   readonly #refusals = new Map<string, { reason: string; isDue: boolean }>()
   /** Used only for a kind without a target, which can have 100,000 keys. */
   readonly #dueKeys = new DueKeys((key) => this.#plan(key).isDue)
+  /** The target's keys that a file may define. The others, such as 50,000 streams from the API, are never visited again. */
+  readonly #targetKeys = new Set<string>()
   #failure: string | null = null
   #unwatch: (() => void) | null = null
 
@@ -119,6 +121,7 @@ export class FileFollower {
       const section = change.type === 'setting' ? change.setting.section : 'section' in change ? change.section : null
       if (section === target?.section) for (const refusal of this.#refusals.values()) refusal.isDue = true
       const key = change.type === 'setting' ? change.setting.name : change.type === 'setting-removed' ? change.name : ''
+      if (section === target?.section) this.#targetKeys[change.type === 'setting' ? 'add' : 'delete'](key)
       if (section === sectionOf(name) && !target) this.#dueKeys.mark(key)
       else if (section === REPORTED_SECTION ? key.startsWith(`${name}/`) : section === null && change.type !== 'member')
         this.#dueKeys.markAll(this.#keys())
@@ -236,9 +239,10 @@ export class FileFollower {
 
   /** Yields the keys that have left the file first, because they can free space for the others. */
   *#keys(): Generator<string> {
-    const { name, target } = this.#kind
-    for (const section of [sectionOf(name), target?.section ?? ''])
-      for (const key of this.#parts.meta.state.settings.get(section)?.keys() ?? []) if (!this.#file?.has(key)) yield key
+    const kind = this.#kind
+    for (const key of this.#targetKeys) if ([...kind.nodes(key)].length === 0) this.#targetKeys.delete(key)
+    for (const keys of [this.#parts.meta.state.settings.get(sectionOf(kind.name))?.keys() ?? [], this.#targetKeys])
+      for (const key of keys) if (!this.#file?.has(key)) yield key
     yield* this.#file?.keys() ?? []
   }
 
