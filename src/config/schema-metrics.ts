@@ -1,4 +1,5 @@
 import type { OptionTable } from '../base/option.ts'
+import { USAGE_DAYS_DEFAULT } from '../base/usage-retention.ts'
 
 export const METRICS_OPTIONS = {
   tenantsMax: {
@@ -43,11 +44,11 @@ export const METRICS_OPTIONS = {
 export const USAGE_OPTIONS = {
   retentionDays: {
     type: 'integer',
-    default: 100,
+    default: USAGE_DAYS_DEFAULT,
     min: 1,
     max: 3_660,
     unit: 'count',
-    equalOn: ['mqtt', 'dist', 'inbox', 'retain', 'api'],
+    equalOn: ['dist', 'inbox', 'retain'],
     sentence: 'Number of days before today for which usage is kept.',
   },
   flushSeconds: {

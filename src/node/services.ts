@@ -66,10 +66,7 @@ import { routeEventReporter } from './route-events.ts'
 import { NodeRouteGc } from './route-gc.ts'
 import { Wills } from './wills.ts'
 
-const DEFAULT_USAGE = {
-  retentionDays: USAGE_OPTIONS.retentionDays.default,
-  flushSeconds: USAGE_OPTIONS.flushSeconds.default,
-}
+const DEFAULT_USAGE = { flushSeconds: USAGE_OPTIONS.flushSeconds.default }
 const LOADING_ROUTES = { part: 'dist', message: 'The node is still loading subscriptions into its routing table' }
 
 export interface ServiceOptions {

@@ -120,7 +120,6 @@ export interface ServiceContext {
 }
 
 export interface UsageOptions {
-  retentionDays: number
   flushSeconds: number
   /** Keeps the usage that a stop could not store, for the next start. */
   spool?: { read(): string | null; write(text: string): void; remove(): void } | undefined

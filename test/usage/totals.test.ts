@@ -42,7 +42,7 @@ class FaultyRecords extends MemoryRecords {
 class Cluster {
   readonly clock = Object.assign(new ManualClock(), { nowMs: Date.parse('2027-01-01T23:00Z') })
   readonly records = new FaultyRecords()
-  readonly reader = new UsageReader(this.records, this.clock, 1_000)
+  readonly reader = new UsageReader(this.records, this.clock, () => 1_000)
   readonly spools = new Map<string, string>()
 
   start(node: string) {

@@ -107,6 +107,8 @@ export interface BackupScope {
   withSecrets: boolean
   /** If false, the backup has definitions without the messages that they have recorded. Default: true. */
   withHistory?: boolean
+  /** Default: true. */
+  withUsage?: boolean
 }
 
 export interface ExportStep {

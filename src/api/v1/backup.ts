@@ -14,6 +14,11 @@ const history = choice(['true', 'false'], {
   type: 'string',
   description: 'With false, the backup leaves out the messages of streams.',
 })
+const usage = choice(['true', 'false'], {
+  type: 'string',
+  description:
+    'Whether to include daily usage, which releases before 0.6.0 cannot read. Default: true for a file, false for pages.',
+})
 const file = { description: 'A backup file, for `flockmq restore`.' }
 const page = {
   description:
@@ -25,10 +30,10 @@ export function backupRoutes(parts: BackupDownloadParts) {
     downloadRoute(`GET ${prefix}/backup`, {
       tag: 'backup',
       summary: `Download a backup of ${subject} as one file.`,
-      query: { history },
+      query: { history, usage },
       result: file,
       download: (request) => {
-        const scope = scopeOf(request, request.query.history)
+        const scope = scopeOf(request, request.query.history, request.query.usage !== 'false')
         const time = formatCivil(civilNow(parts.clock)).replaceAll(/[-:]|\.\d+/g, '')
         const filename = `flockmq-${scope.tenant ?? 'cluster'}-${time}.backup`
         return { filename, body: downloadBackup(parts, scope, request.caller.name) }
@@ -37,10 +42,11 @@ export function backupRoutes(parts: BackupDownloadParts) {
     downloadRoute(`GET ${prefix}/backup/pages`, {
       tag: 'backup',
       summary: `Read one page of a backup of ${subject}. Any node can serve the next page.`,
-      query: { after, history },
+      query: { after, history, usage },
       result: page,
       download: async (request) => {
-        const read = await parts.pages.page(scopeOf(request, request.query.history), request.query.after ?? null)
+        const scope = scopeOf(request, request.query.history, request.query.usage === 'true')
+        const read = await parts.pages.page(scope, request.query.after ?? null)
         const { id, foundedMs } = read.origin!
         const headers = { [ORIGIN_HEADERS.id]: id, [ORIGIN_HEADERS.foundedMs]: String(foundedMs) }
         return { body: encodePage(read), headers }
@@ -74,6 +80,7 @@ export function backupTimeRoutes(freshness: BackupFreshness) {
 function scopeOf(
   { params: { tenant }, caller }: ApiRequest<{ tenant: TenantId | undefined }>,
   history: string | undefined,
+  withUsage: boolean,
 ): BackupScope {
-  return { tenant: tenant ?? null, withSecrets: caller.tenant === null, withHistory: history !== 'false' }
+  return { tenant: tenant ?? null, withSecrets: caller.tenant === null, withHistory: history !== 'false', withUsage }
 }

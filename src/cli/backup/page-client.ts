@@ -38,6 +38,8 @@ const RETRY_DELAY_MS = 500
 export class PageClient {
   readonly #options: PageClientOptions
   #current = 0
+  /** The nodes of a release before 0.6.0, which refuse the parameter `usage`. */
+  readonly #withoutUsage = new Set<Target>()
 
   constructor(options: PageClientOptions) {
     this.#options = options
@@ -57,6 +59,11 @@ export class PageClient {
         return await this.#fetch(targets[this.#current]!, cursor)
       } catch (error) {
         signal.throwIfAborted()
+        const { status, detail } = ((error as Error).cause ?? {}) as Partial<Problem>
+        if (status === 400 && detail?.includes('usage') && !this.#withoutUsage.has(this.target)) {
+          this.#withoutUsage.add(this.target)
+          continue
+        }
         if (!this.#mayRetry(error, cursor)) throw error
         if (performance.now() >= untilMs) {
           throw new CommandError(
@@ -85,6 +92,7 @@ export class PageClient {
 
   async #fetch(target: Target, cursor: string | null): Promise<BackupPage> {
     const { tenant, withHistory = true, signal } = this.#options
+    const usage = this.#withoutUsage.has(target) ? null : 'true'
     const attempt = new AbortController()
     const abort = () => attempt.abort()
     const timer = setTimeout(abort, REQUEST_MS_MAX)
@@ -94,7 +102,11 @@ export class PageClient {
       const response = await openApiStream(
         target,
         'GET /backup/pages',
-        { to: 'read the backup', scope: tenant, query: { after: cursor, history: withHistory ? null : 'false' } },
+        {
+          to: 'read the backup',
+          scope: tenant,
+          query: { after: cursor, history: withHistory ? null : 'false', usage },
+        },
         attempt.signal,
       )
       const bytes = await readBounded(response, PAGE_BYTES_MAX).catch((error) => {

@@ -1,6 +1,8 @@
 /** Describes the stored values for `flockmq status`: which one is in force, where it came from, and what waits. */
+
 import { FOR_GROUPS, filesOf, settingOf, TENANTS_KIND } from '../../admin/tenants/file-fields.ts'
 import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
+import { USAGE_DAYS_DEFAULT, USAGE_KIND } from '../../base/usage-retention.ts'
 import { SERVICE_RULES } from '../../kv/balance/rules.ts'
 import { textsOf } from '../../kv/controller/rules.ts'
 import { fileRecord, filesVersion, type ValueInForce, valuesInForce, valuesOfRecord } from '../../kv/files/records.ts'
@@ -104,7 +106,7 @@ function describe(stored: ValueInForce, parts: InForceParts): StoredValue {
   if (waitsFor.length > 0) {
     const wanted = stored.waiting!.value
     message += `. A change${wanted === null ? '' : ` to ${shortened(String(wanted))}`} could delete data, and waits for ${listed(waitsFor, ', ')}`
-    message += `: make the same edit there and ${stored.kind === REPLICAS_KIND ? 'restart' : 'reload'}`
+    message += `: make the same edit there and ${[REPLICAS_KIND, USAGE_KIND].includes(stored.kind) ? 'restart' : 'reload'}`
     message += command ? `, or run \`flockmq ${command}\`` : ', or decommission a node that is gone'
   } else if (differing.length > 0 && !override) {
     message += `. The file differs on ${listed(differing, ', ')}: configure the same value on every node`
@@ -123,6 +125,7 @@ function subjectOf({ kind, key, field, value, waiting }: ValueInForce, { state, 
       command: `balancers set ${rule} ${waiting?.value ?? SERVICE_RULES.voters}`,
     }
   }
+  if (kind === USAGE_KIND) return { key: `${key}.${field}`, value: value ?? USAGE_DAYS_DEFAULT }
   if (kind === FIRST_USER_KIND) return { key: `${key}.${field}`, value }
   if (kind !== TENANTS_KIND) {
     const [tenant, name] = key.split('/')

@@ -1,6 +1,7 @@
 import { filesOf, settingOf, TENANTS_KIND, toFields, toOverrides, valueIn } from '../../admin/tenants/file-fields.ts'
 import { COMMON_SECTION } from '../../admin/tenants/records.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { USAGE_DAYS_DEFAULT, USAGE_KIND } from '../../base/usage-retention.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { Config } from '../../config/index.ts'
 import { SERVICE_RULES } from '../../kv/balance/rules.ts'
@@ -17,13 +18,15 @@ export interface StoredSettingsParts extends FollowerParts {
 }
 
 /**
- * Connects the replica counts and the stored tenant settings to the rules of `kv/files`. Every process follows the stored
- * values. Only a main process calls {@link apply}, and only the files of nodes whose roles use a key count for it.
+ * Connects the replica counts, the retention of usage and the stored tenant settings to the rules of `kv/files`.
+ * Every process follows the stored values.
+ * Only a main process calls {@link apply}, and only the files of nodes whose roles use a key count for it.
  */
 export class StoredSettings {
   readonly #parts: StoredSettingsParts
   readonly #tenants: FileFollower
   readonly #replicas: FileFollower
+  readonly #usage: FileFollower
   readonly #unwatch: () => void
   /** The nodes whose files count, by role. */
   #nodes: Readonly<Record<string, readonly string[]>> = {}
@@ -42,6 +45,11 @@ export class StoredSettings {
       nodes: (service) => this.#nodes[service] ?? [],
       deletes: (_service, _field, from = SERVICE_RULES.voters, to = SERVICE_RULES.voters) => to < from,
     })
+    this.#usage = new FileFollower(parts, {
+      name: USAGE_KIND,
+      nodes: () => [...new Set(STATEFUL_ROLES.flatMap((role) => this.#nodes[role] ?? []))],
+      deletes: (_key, _field, from = USAGE_DAYS_DEFAULT, to = USAGE_DAYS_DEFAULT) => to < from,
+    })
     this.#updateNodes()
     parts.nodes.reportUnstored(() => this.#failure())
     parts.nodes.watch(() => this.#updateNodes())
@@ -58,7 +66,7 @@ export class StoredSettings {
   /** Stores the file in the background. Await it before storing the file's groups, which take their tenant's settings. */
   async apply(config: Config): Promise<void> {
     this.#replace(config)
-    await Promise.all([this.#tenants.settled(CONFIGURED_MS_MAX), this.#replicas.settled(CONFIGURED_MS_MAX)])
+    await Promise.all([this.#tenants, this.#replicas, this.#usage].map((each) => each.settled(CONFIGURED_MS_MAX)))
   }
 
   #replace(config: Config): void {
@@ -70,6 +78,9 @@ export class StoredSettings {
     if (counts.length > 0) {
       this.#replicas.replace(new Map(counts))
       this.#replicas.start()
+      const { retentionDays } = config.usage
+      this.#usage.replace(new Map([[USAGE_KIND, retentionDays === USAGE_DAYS_DEFAULT ? {} : { retentionDays }]]))
+      this.#usage.start()
     }
     if (!roles.includes('mqtt')) return
     this.#file = new Map()
@@ -103,6 +114,7 @@ export class StoredSettings {
     this.#unwatch()
     this.#tenants.stop()
     this.#replicas.stop()
+    this.#usage.stop()
   }
 
   #failure(): string | null {
@@ -153,5 +165,6 @@ export class StoredSettings {
     this.#nodes = nodes
     this.#tenants.recheck()
     this.#replicas.recheck()
+    this.#usage.recheck()
   }
 }

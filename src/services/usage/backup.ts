@@ -54,9 +54,10 @@ export const USAGE_BACKUP: BackupStage<Service> = {
     code: 13,
     gate: USAGE_GATE,
     read({ parts, scope, position, add, isFull }, service: Partial<Service>) {
+      if (scope.withUsage === false) return null
       // A salvage has no running service, and knows no retention.
       const usage =
-        service.usage ?? new UsageReader(parts.records, civilClock(parts.clock), USAGE_OPTIONS.retentionDays.max)
+        service.usage ?? new UsageReader(parts.records, civilClock(parts.clock), () => USAGE_OPTIONS.retentionDays.max)
       let tenant = scope.tenant ?? tenantAfter(usage.records, textOf(position))
       for (let count = 0; tenant !== null; tenant = tenantAfter(usage.records, tenant)) {
         const days = usage.accountDays(tenant, usage.kept)

@@ -1,5 +1,8 @@
 import { civilClock } from '../../base/civil-time.ts'
+import { USAGE_DAYS_DEFAULT, USAGE_KIND } from '../../base/usage-retention.ts'
+import { USAGE_OPTIONS } from '../../config/schema-metrics.ts'
 import { MetaRecordStore } from '../../kv/controller/record-store.ts'
+import { fileRecord } from '../../kv/files/records.ts'
 import type { RunningService, ServiceDescriptor } from '../descriptor.ts'
 import { USAGE_BACKUP } from './backup.ts'
 import { expire } from './expiry.ts'
@@ -23,7 +26,11 @@ export const usageService = {
       clock,
     })
     const isOpen = (): boolean => ranges.isOpen(USAGE_GATE)
-    const reader = new UsageReader(records, clock, options.retentionDays)
+    const reader = new UsageReader(records, clock, () => {
+      const stored = fileRecord(ranges.meta.state, USAGE_KIND, USAGE_KIND)?.value
+      // Until the files of all nodes are known, nothing that one of them could keep may expire.
+      return stored ? Number(stored.retentionDays ?? USAGE_DAYS_DEFAULT) : USAGE_OPTIONS.retentionDays.max
+    })
     let expiredBefore = 0
     const writer = new UsageWriter({
       ...options,
@@ -38,7 +45,7 @@ export const usageService = {
       pause: () => scheduler.turn('background', ''),
       expire: async () => {
         const { from } = reader.kept
-        if (from > expiredBefore && ranges.led('cluster').length > 0 && (await expire(records, from)))
+        if (from !== expiredBefore && ranges.led('cluster').length > 0 && (await expire(records, from)))
           expiredBefore = from
       },
     })

@@ -27,10 +27,10 @@ export interface UsageRow {
 export class UsageReader {
   readonly records: UsageTable
   readonly #clock: Clock
-  readonly #retentionDays: number
+  readonly #retentionDays: () => number
 
   /** @param clock shows civil time */
-  constructor(records: UsageTable, clock: Clock, retentionDays: number) {
+  constructor(records: UsageTable, clock: Clock, retentionDays: () => number) {
     this.records = records
     this.#clock = clock
     this.#retentionDays = retentionDays
@@ -39,7 +39,7 @@ export class UsageReader {
   /** The days that are kept. */
   get kept(): DaySpan {
     const today = dayOf(this.#clock.now())
-    return { from: today - this.#retentionDays, to: today }
+    return { from: today - this.#retentionDays(), to: today }
   }
 
   /** Returns the stored totals of each account, plus what the levels have accrued since. */

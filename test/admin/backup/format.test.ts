@@ -108,7 +108,7 @@ test.each<[string, () => Uint8Array[]]>([
   ['it is empty', () => []],
   ['compressed with gzip', () => [gzipSync(fixture)]],
   ['has format version 2', () => [encodePreamble(2)]],
-  ['a record of an unknown type', () => startingWith(Buffer.from('0a027a00', 'hex'))],
+  ['a record of an unknown type', () => startingWith(Buffer.from('0a03fa0700', 'hex'))],
   ['other data follows its end', () => [fixture, Buffer.of(0)]],
   ['more than the limit', () => startingWith(Buffer.alloc(BLOCK_BYTES_MAX + 1))],
   [
