@@ -269,6 +269,7 @@ export const LONG: readonly string[] = [
   'docs/certificates',
   'docs/history',
   'docs/rules',
+  'docs/tenant-service',
   'docs/tutorial',
   'docs/tutorial-cluster',
   'durability/bad-disk',
