@@ -16,6 +16,7 @@ import { rulesTests } from './screens/rules.ts'
 import { secretsTests } from './screens/secrets.ts'
 import { shellTests } from './screens/shell.ts'
 import { streamsTests } from './screens/streams.ts'
+import { tenantLifeCycleTests } from './screens/tenant-life-cycle.ts'
 import { tenantsTests } from './screens/tenants.ts'
 import { topicsTests } from './screens/topics.ts'
 import { usersTests } from './screens/users.ts'
@@ -36,6 +37,7 @@ describe('delayed', { tags: 'long' }, () => delayedTests(harness))
 describe('rules', { tags: 'long' }, () => rulesTests(harness))
 describe('streams', { tags: 'long' }, () => streamsTests(harness))
 describe('tenants', { tags: 'long' }, () => tenantsTests(harness))
+describe('tenant life cycle', () => tenantLifeCycleTests(harness))
 describe('users', { tags: 'long' }, () => usersTests(harness))
 describe('secrets', () => secretsTests(harness))
 describe('connectors', { tags: 'long' }, () => connectorsTests(harness))

@@ -22,7 +22,7 @@ export class DemoCluster {
     engine: 'auto',
     keepsPorts: true,
     token: TOKEN,
-    set: [`api.token=${TOKEN}`, 'plugins.auth=builtin', 'log.level=warn'],
+    set: [`api.token=${TOKEN}`, 'plugins.auth=builtin', 'log.level=warn', 'usage.flushSeconds=5'],
   })
   readonly nodes = this.#fleet.nodes
   readonly #clients: MqttClient[] = []

@@ -3,7 +3,7 @@ import { useEffect } from 'preact/hooks'
 import { rejection, setToken, token } from '../api/client.ts'
 import { caller, usePoll } from '../api/index.ts'
 import { useStore } from '../store.ts'
-import { Loaded } from '../ui/index.ts'
+import { Button, Loaded, Text } from '../ui/index.ts'
 import { Frame } from './frame.tsx'
 import { SignIn } from './sign-in.tsx'
 
@@ -26,12 +26,32 @@ function SignedIn(): VNode {
   // while they render.
   if (identity.data !== undefined) caller.set(identity.data)
   useEffect(() => () => caller.set(null), [])
+  if (identity.error?.status === 403 && 'tenantState' in identity.error.problem)
+    return <TenantInactive message={identity.error.message} />
   if (identity.data !== undefined)
     return <Frame caller={identity.data} onSignOut={token.value === null ? null : signOut} />
   return (
     <main class="centered">
       <h1 class="sr-only">FlockMQ</h1>
       <Loaded resource={identity}>{() => null}</Loaded>
+    </main>
+  )
+}
+
+function TenantInactive({ message }: { message: string }): VNode {
+  return (
+    <main class="centered">
+      <div class="card sign-in" role="alert">
+        <img src="icon.svg" alt="" width="40" height="40" />
+        <h1>
+          <Text value={message} />
+        </h1>
+        <p class="muted">
+          Its clients and API tokens are refused. Contact the operator of this service. If access is restored, the
+          console continues by itself.
+        </p>
+        <Button onClick={signOut}>Sign out</Button>
+      </div>
     </main>
   )
 }

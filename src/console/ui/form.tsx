@@ -70,7 +70,7 @@ export function FieldError({ id, error }: { id: string; error: string | null }):
 }
 
 interface InputProps extends FieldProps<string> {
-  type?: 'text' | 'password' | 'number' | 'datetime-local'
+  type?: 'text' | 'password' | 'number' | 'date' | 'datetime-local'
   placeholder?: string
   required?: boolean
   mono?: boolean

@@ -8,6 +8,7 @@ import { Text, visible } from './text.tsx'
 
 const LISTED_MAX = 50
 const ALL_TENANTS = 'All tenants'
+const STATE_NOTES = { active: '', suspended: 'Suspended', deleting: 'Being deleted' }
 
 interface TenantPickerProps {
   label: string
@@ -56,7 +57,8 @@ function TenantSearch({ value, withAll, onChange, onClose }: TenantPickerProps &
     note,
     isChosen: name === value,
   })
-  const options = [...names].sort().map((name) => optionOf(name))
+  const notes = new Map(listed.map(({ tenant, state }) => [tenant, STATE_NOTES[state]]))
+  const options = [...names].sort().map((name) => optionOf(name, notes.get(name)))
   // A tenant needs no record, so every valid name can be opened.
   if (prefix !== '' && problem === null && !names.has(prefix)) options.push(optionOf(prefix, 'Open by name'))
   const pick = (name: string) => {

@@ -11,9 +11,9 @@ export function tenantsTests(harness: Harness): void {
   }
 
   test('shows usage against quotas, and changes and resets settings', async () => {
-    await cluster.api('PUT', PATH, { settings: { connectionsMax: 1 } })
+    await cluster.api('PUT', PATH, { settings: { connectionsMax: 1, streamsMax: 0 } })
     await cluster.connect('only', { tenant: 'quota-test' })
-    const page = await harness.open('/tenants')
+    const page = await harness.open('/tenants?prefix=quota')
     await page.getByRole('row', { name: /quota-test.*1 \/ 1.*100 %/ }).waitFor()
     await harness.checkAccessibility(page)
     await page.getByRole('link', { name: 'quota-test' }).click()

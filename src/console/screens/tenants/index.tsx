@@ -2,6 +2,7 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, caller, can, useLoad, usePoll } from '../../api/index.ts'
 import { formatRate, UNKNOWN } from '../../format.ts'
+import { tenantProblem } from '../../name-problems.ts'
 import { href, navigate, setQuery, useRoute } from '../../router.ts'
 import {
   Badge,
@@ -20,8 +21,11 @@ import {
   Text,
   TextField,
 } from '../../ui/index.ts'
+import { DailyUsage } from './daily-usage.tsx'
+import { fullestOf, labelOf, type Quota, QuotaShare, QuotaUsage } from './quotas.tsx'
 import { Settings } from './settings.tsx'
-import { fullestOf, labelOf, type Quota, QuotaShare, QuotaUsage, Usage } from './usage.tsx'
+import { StateBadge } from './state.tsx'
+import { TenantPage } from './tenant.tsx'
 
 /**
  * The console's tenant list sends a separate request for the quotas of each tenant that it shows. To limit that load,
@@ -34,14 +38,15 @@ const QUOTA_REQUESTS_MAX = 3
 export function TenantsScreen(): VNode {
   const { path, query } = useRoute()
   const tenant = caller.value?.tenant ?? path[1]
-  if (tenant !== undefined) return <TenantPage key={tenant} tenant={tenant} isSettings={path[2] === 'settings'} />
-  return <AllTenants isDefaults={query.view === 'defaults'} />
+  if (tenant !== undefined) return <TenantPage key={tenant} tenant={tenant} tab={path[2]} />
+  return <AllTenants view={query.view === 'defaults' || query.view === 'usage' ? query.view : 'list'} />
 }
 
-function AllTenants({ isDefaults }: { isDefaults: boolean }): VNode {
+function AllTenants({ view }: { view: 'list' | 'usage' | 'defaults' }): VNode {
   const [name, setName] = useState<string | null>(null)
   const tabs = [
-    { id: 'list', label: 'Usage', href: href(['tenants']) },
+    { id: 'list', label: 'All tenants', href: href(['tenants']) },
+    { id: 'usage', label: 'Usage by day', href: href(['tenants'], { view: 'usage' }) },
     { id: 'defaults', label: 'Default settings', href: href(['tenants'], { view: 'defaults' }) },
   ]
   const open = async () => {
@@ -60,8 +65,10 @@ function AllTenants({ isDefaults }: { isDefaults: boolean }): VNode {
         )
       }
     >
-      <Tabs label="Tenants" current={isDefaults ? 'defaults' : 'list'} tabs={tabs} />
-      {isDefaults ? <Settings tenant={null} /> : <TenantList />}
+      <Tabs label="Tenants" current={view} tabs={tabs} />
+      {view === 'list' && <TenantList />}
+      {view === 'usage' && <DailyUsage tenant={null} />}
+      {view === 'defaults' && <Settings tenant={null} />}
       {name !== null && (
         <FormDialog title="Set up a tenant" action="Open its settings" onSubmit={open} onClose={() => setName(null)}>
           <p>A tenant needs no creation. It is listed once it has a client, stored data or a setting of its own.</p>
@@ -118,6 +125,7 @@ function TenantList(): VNode {
         </a>
       ),
     },
+    { header: 'State', cell: (row) => <StateBadge state={row.state} /> },
     {
       header: 'Settings',
       wide: true,
@@ -170,7 +178,18 @@ function TenantList(): VNode {
               rowKey={(row) => row.tenant}
               columns={columns}
               empty={
-                <Empty icon="tenants" title={prefix === '' ? 'No tenants yet' : 'No matching tenants'}>
+                <Empty
+                  icon="tenants"
+                  action={
+                    prefix !== '' &&
+                    tenantProblem(prefix) === null && (
+                      <a class="button" href={href(['tenants', prefix])}>
+                        Open {prefix} by name
+                      </a>
+                    )
+                  }
+                  title={prefix === '' ? 'No tenants yet' : 'No matching tenants'}
+                >
                   A tenant is listed once it has a client, stored data or its own settings.
                 </Empty>
               }
@@ -180,24 +199,5 @@ function TenantList(): VNode {
         )}
       </Loaded>
     </Card>
-  )
-}
-
-function TenantPage({ tenant, isSettings }: { tenant: string; isSettings: boolean }): VNode {
-  const tabs = [
-    { id: 'usage', label: 'Usage', href: href(['tenants', tenant]) },
-    { id: 'settings', label: 'Settings', href: href(['tenants', tenant, 'settings']) },
-  ]
-  const links = ['Clients', 'Topics', 'Users'].map((screen) => (
-    <a key={screen} class="button" href={href([screen.toLowerCase()], { tenant })}>
-      {screen}
-    </a>
-  ))
-  const back = can('GET /tenants') && { back: { href: href(['tenants']), label: 'Tenants' } }
-  return (
-    <Page title={<Text value={tenant} />} description="Usage and limits across all nodes." actions={links} {...back}>
-      <Tabs label="Tenant" current={isSettings ? 'settings' : 'usage'} tabs={tabs} />
-      {isSettings ? <Settings tenant={tenant} /> : <Usage tenant={tenant} />}
-    </Page>
   )
 }

@@ -22,6 +22,16 @@ const LABELS: Readonly<Record<string, string>> = {
   retainTopics: 'Retained topics',
   retainBytes: 'Retained bytes',
   streamBytes: 'Stream bytes',
+  streams: 'Streams',
+  partitionsPerStream: 'Partitions of the largest stream',
+  declaredGroups: 'Declared groups',
+  connectors: 'Connectors',
+  rules: 'Rules',
+  ruleBytes: 'Size of the rules',
+  users: 'Users',
+  roles: 'Roles',
+  tokens: 'API tokens',
+  bans: 'Bans',
   connectsPerSecond: 'Connects',
   inboundBytesPerSecond: 'Bytes in',
   inboundMessagesPerSecond: 'Messages in',
@@ -50,8 +60,15 @@ function shareOf({ used, limit }: Quota): number | null {
   return limit === 0 ? 1 : used / limit
 }
 
+/** A limit of 0 turns a feature off, as in a plan without streams. That needs no attention while nothing is in use. */
+function isTurnedOff({ used, limit }: Quota): boolean {
+  return limit === 0 && used === 0
+}
+
 export function fullestOf(quotas: readonly Quota[]): Quota | undefined {
-  return quotas.filter((quota) => shareOf(quota) !== null).sort((a, b) => shareOf(b)! - shareOf(a)!)[0]
+  return quotas
+    .filter((quota) => shareOf(quota) !== null && !isTurnedOff(quota))
+    .sort((a, b) => shareOf(b)! - shareOf(a)!)[0]
 }
 
 function formatAmount({ name, kind }: Quota, amount: number | null): string {
@@ -71,6 +88,7 @@ export function QuotaUsage({ quota }: { quota: Quota }): VNode {
 }
 
 export function QuotaShare({ quota }: { quota: Quota }): VNode {
+  if (isTurnedOff(quota)) return <span class="muted">Not allowed</span>
   const share = shareOf(quota)
   if (share === null) return <span class="muted">{quota.limit === null ? 'No limit' : 'Unknown'}</span>
   return (
@@ -81,7 +99,7 @@ export function QuotaShare({ quota }: { quota: Quota }): VNode {
   )
 }
 
-export function Usage({ tenant }: { tenant: string }): VNode {
+export function Quotas({ tenant }: { tenant: string }): VNode {
   const usage = usePoll('GET /tenants/{tenant}/quotas', { params: { tenant } })
   const columns: (Column<Quota> | false)[] = [
     { header: 'Resource', cell: labelOf },
@@ -106,7 +124,7 @@ export function Usage({ tenant }: { tenant: string }): VNode {
   return (
     <Loaded resource={usage}>
       {({ quotas, silent }) => {
-        const full = quotas.filter((quota) => (shareOf(quota) ?? 0) >= NEARLY_FULL)
+        const full = quotas.filter((quota) => (shareOf(quota) ?? 0) >= NEARLY_FULL && !isTurnedOff(quota))
         const card = (kind: Quota['kind'], title: string, description: string) => (
           <Card flush title={title} description={description}>
             <Table
