@@ -7,7 +7,7 @@ const RELEASED = GATE_RELEASES.slice(0, -1).map((release, index) => [release, in
 
 test.each(RELEASED)('the guarantees hold with only the gates of %s, seed %i', async (release, seed) => {
   const meanMs = { crash: 4_000, transfer: 2_000, split: 3_000 }
-  const { counts, gates } = await run(seed, { release, nodes: 3, durationMs: 4_000, meanMs })
+  const { counts, gates } = await run(seed, { release, nodes: 3, durationMs: 5_000, meanMs })
   expect(gates).toEqual(gatesOfRelease(release).sort())
   expect(counts['published 1 accepted']).toBeGreaterThan(10)
   expect(counts.received).toBeGreaterThan(50)
