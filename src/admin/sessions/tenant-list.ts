@@ -25,3 +25,15 @@ export class TenantLister {
     return { ...mergeTenants([...pages, more], page.limit), silent: [...silent.values()] }
   }
 }
+
+/** Returns a cursor between `prefix` and all tenant names below it. `~` sorts after every character of a name. */
+export function cursorBefore(prefix: string): string {
+  return `${prefix.slice(0, -1)}${String.fromCharCode(prefix.charCodeAt(prefix.length - 1) - 1)}~`
+}
+
+/** Returns the number of a tenant's connections on the nodes that respond. */
+export async function countConnections(mqtt: MqttServiceClient, tenant: string): Promise<number> {
+  const { answers } = await mqtt.tenants({ after: cursorBefore(tenant), limit: 1 })
+  const own = answers.flatMap(({ answer }) => answer.tenants).filter((each) => each.tenant === tenant)
+  return own.reduce((sum, { connections }) => sum + connections, 0)
+}

@@ -1,7 +1,7 @@
 import { Type } from '@sinclair/typebox'
 import type { SessionAdmin } from '../../admin/sessions/sessions.ts'
 import type { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
-import type { TenantLister } from '../../admin/sessions/tenant-list.ts'
+import { cursorBefore, type TenantLister } from '../../admin/sessions/tenant-list.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
 import type { RedirectTarget } from '../../mqtt/index.ts'
@@ -164,11 +164,6 @@ export function tenantsRoute(tenants: TenantLister, states: TenantStates) {
       }
     },
   })
-}
-
-/** Returns a cursor between `prefix` and all tenant names below it. `~` sorts after every character of a name. */
-function cursorBefore(prefix: string): string {
-  return `${prefix.slice(0, -1)}${String.fromCharCode(prefix.charCodeAt(prefix.length - 1) - 1)}~`
 }
 
 export function pageOf({ after = '', limit = PAGE_DEFAULT }: QueryOf<typeof PAGE>) {

@@ -8,7 +8,7 @@ const DELETION = object({
   tenant: TEXT,
   state: choice(TENANT_STATES),
   counts: record(field('integer'), {
-    description: 'What the tenant has stored, by kind, such as `users` or `sessions`. A kind with nothing is left out.',
+    description: 'What the tenant has, by kind, such as `users` or `sessions`. A kind with nothing is left out.',
   }),
   uncounted: list(field('string', 'Why a service is missing from `counts`.')),
   comesBack: list(field('string', 'Something that a configuration file or an outside provider would bring back.')),

@@ -1,3 +1,4 @@
+import { countConnections } from '../../admin/sessions/tenant-list.ts'
 import { NoticeAcknowledger } from '../../admin/tenants/deletion/acknowledger.ts'
 import { DeletionAdmin } from '../../admin/tenants/deletion/admin.ts'
 import { DeletionDriver } from '../../admin/tenants/deletion/driver.ts'
@@ -11,6 +12,7 @@ import { civilClock } from '../../base/civil-time.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
 import { CONNECTOR_KIND } from '../../connectors/manager/records.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { MqttServiceClient } from '../../mqtt/index.ts'
 import { SERVICES } from '../../services/index.ts'
 import { outsideSources } from '../outside-sources.ts'
 import type { NodeParts } from './parts.ts'
@@ -52,7 +54,17 @@ export function startTenantDeletion(
     ...outsideSources(parts, tenant),
   ]
   const states = new StateAdmin(meta, civilClock(clock), log)
-  const admin = new DeletionAdmin({ meta, records, states, data, comesBack, names: cluster.names, clock })
+  const mqtt = new MqttServiceClient(cluster.services, cluster.control, () => ranges.isEvicted())
+  const clients = { count: async (tenant: TenantId) => ({ connections: await countConnections(mqtt, tenant) }) }
+  const admin = new DeletionAdmin({
+    meta,
+    records,
+    states,
+    data: [clients, ...data],
+    comesBack,
+    names: cluster.names,
+    clock,
+  })
   return [...routes.map((route) => tracked(route, work)), ...tenantDeletionRoutes(admin)]
 }
 

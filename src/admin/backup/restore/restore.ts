@@ -35,8 +35,8 @@ export async function restoreBatch(
   const sequence = new RecordSequence(format, { id: options.backup, createdAtMs: 0, source: '', tenant: null })
   for (const record of records) sequence.add(record)
   if (options.tenant !== undefined) checkScope(format, records, options.tenant)
-  for (const record of records) checkNotDeleting(parts, format.tenantOf(record))
   for (const gate of format.stages.flatMap((stage) => stage.requiredGates?.(records) ?? [])) checkGate(parts, gate)
+  for (const record of records) checkNotDeleting(parts, format.tenantOf(record))
   if (!parts.meta.state.isOpen('withdrawn-commands')) {
     for (const record of records) if ('message' in record) delete record.message?.withdrawEarlyMs
   }

@@ -97,6 +97,7 @@ test('a deleted tenant leaves nothing in any key space or route', () =>
     const asked = await cli(node, 'tenants', 'delete', TENANT)
     expect(asked).toMatchObject({ code: 2, stderr: expect.stringContaining('--yes') })
     for (const kind of [
+      'connections',
       'users',
       'roles',
       'tokens',
