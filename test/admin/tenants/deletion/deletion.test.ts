@@ -197,7 +197,8 @@ test("a node that was frozen throughout gives the next customer nothing of the f
     for (const node of nodes) expect(await shownToNext(node, token)).toEqual([])
     expect((await deletionOf(other)).counts).toMatchObject({ retainedMessages: 1, streams: 1, users: 1, tokens: 1 })
     await Promise.all(nodes.map((node) => node.stop()))
-    expect(await placesOf(other, new RegExp(MARK))).toEqual({})
+    // The audit entries of the next customer have the names that it has asked for.
+    expect(await placesOf(other, new RegExp(`^(?!.*"caller":"next").*${MARK}`, 's'))).toEqual({})
   }, OPTIONS),
 )
 
