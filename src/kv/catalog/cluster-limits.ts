@@ -6,7 +6,7 @@ export const LIMITS_GATE = 'tenant-lifecycle'
 
 const MIB = 2 ** 20
 
-/** Each `max` is the largest value that has been measured (benchmark: `definitions`). */
+/** Run the benchmark `definitions` before raising a `max`. */
 export const CLUSTER_LIMITS = {
   streamsMax: limit('count', 1_000, 50_000, 'Maximum streams of all tenants.'),
   declaredGroupsMax: limit('count', 1_000, 50_000, 'Maximum declared groups of all tenants.'),
