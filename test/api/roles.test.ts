@@ -25,7 +25,7 @@ async function operationsWith(field: string, value: unknown): Promise<string[]> 
   return found.sort()
 }
 
-const LIFE_CYCLE = ['post /tenants/{tenant}/suspend', 'post /tenants/{tenant}/resume']
+const LIFE_CYCLE = ['post /tenants/{tenant}/suspend', 'post /tenants/{tenant}/resume', 'delete /tenants/{tenant}']
 const SETTINGS = [
   ...['put /settings', 'delete /settings/{name}'],
   ...['put /tenants/{tenant}/settings', 'delete /tenants/{tenant}/settings/{name}'],
@@ -89,7 +89,14 @@ test('changing the cluster, connectors or tenant settings requires the role admi
 
 test('the documentation marks the routes that need a cluster-wide token', async () => {
   expect(await operationsWith('x-over-tenant', true)).toEqual(
-    [...SETTINGS, ...CONNECTORS, ...PAUSES, ...LIFE_CYCLE, 'get /tenants/{tenant}/state'].sort(),
+    [
+      ...SETTINGS,
+      ...CONNECTORS,
+      ...PAUSES,
+      ...LIFE_CYCLE,
+      'get /tenants/{tenant}/state',
+      'get /tenants/{tenant}/deletion',
+    ].sort(),
   )
   const page = await (await fetch(`${broker.api}/api/docs`)).text()
   expect(page.split('Needs the role admin and a cluster-wide token.')).toHaveLength(
