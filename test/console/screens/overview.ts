@@ -52,7 +52,7 @@ export function overviewTests(harness: Harness): void {
     harness.allowFailedRequest(/400.*\/(history|settings|queue-problems)/)
     await page.goto(page.url().replace(/#.*/, `#/overview?of=${encodeURIComponent(`${MARKUP}\u202e`)}`))
     await page.getByRole('alert').getByText('Could not load this.').waitFor()
-    expect(await page.locator('option:checked').textContent()).toBe(`${MARKUP}\\u202E`)
+    expect(await page.getByLabel('Traffic of').textContent()).toBe(`${MARKUP}\\u202E`)
     await Promise.all([publisher.endAsync(), subscriber.endAsync()])
   })
 
