@@ -92,7 +92,7 @@ test('a page of the tenant list', () =>
   expectSameWork(async (tenants) => {
     const server = new DiagnosticsServer((await populated(tenants)) as never)
     const clients = new LocalClients<never>()
-    for (const tenant of tenants) clients.claim(tenant, 'device', {} as never)
+    for (const tenant of tenants) void clients.claim(tenant, 'device', {} as never)
     const page = { after: 't0010', limit: 2 }
     return countVisits(async () => {
       expect(await server.listStoredTenants(page)).toEqual({
