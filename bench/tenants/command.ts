@@ -11,16 +11,17 @@ interface Options extends ServiceOptions {
   tenants: string[]
   parts: (keyof typeof MEASUREMENTS)[]
   seconds: number
+  signUps: number
 }
 
 export function tenantsCommand(program: Command): void {
   const parts = Object.keys(MEASUREMENTS)
-  const usual = parts.filter((part) => part !== 'restore')
   program
     .command('tenants')
     .description('grow a secured cluster to many tenants, and measure idling, requests and operations at each size')
     .option('--tenants <n...>', 'numbers of tenants', ['500', '5000', '50000'])
-    .addOption(new Option('--parts <names...>', 'what to measure').choices(parts).default(usual))
+    .option('--sign-ups <n>', 'tenants that sign up through the API; further ones are restored copies', positive, 5_000)
+    .addOption(new Option('--parts <names...>', 'what to measure').choices(parts).default(parts))
     .option('--seconds <n>', "duration of idling, and of the busy tenant's rounds together", positive, 15)
     .option('--checkout <directory>', 'run the FlockMQ that is built in this checkout')
     .option('--set <key=value>', 'FlockMQ setting (repeatable)', (one, all: string[]) => [...all, one], [])
@@ -45,14 +46,18 @@ async function measure(options: Options): Promise<string> {
   const heapBytes = async () => (await liveBytes(service.cluster, steady)) / steady.length
   try {
     await control?.growTo(1)
-    const emptyBytes = await heapBytes()
+    let before = { size: 0, bytes: await heapBytes() }
     for (const size of sizes) {
-      await timed(context, 'growing to this size', 1, () => service.growTo(size - TIMED_SIGN_UPS))
+      await timed(context, 'growing to this size', 1, async () => {
+        await service.growTo(Math.min(options.signUps, size - TIMED_SIGN_UPS))
+        await service.copyTo(size - TIMED_SIGN_UPS)
+      })
       await timed(context, 'sign-up', size - service.tenants, () => service.signUp({ tls: true }))
       await untilListed(service, size)
       const bytes = await heapBytes()
       report('heap of a node, MiB', formatNumber(bytes / 2 ** 20))
-      report('heap per tenant, KiB', formatNumber((bytes - emptyBytes) / size / 1_024))
+      report('heap per added tenant, KiB', formatNumber((bytes - before.bytes) / (size - before.size) / 1_024))
+      before = { size, bytes }
       for (const part of options.parts) await MEASUREMENTS[part](context)
       report('retries so far', String(service.retries))
     }

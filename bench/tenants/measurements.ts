@@ -8,13 +8,13 @@ import type { LocalClusterNode } from '../cluster/local-cluster.ts'
 import { until } from '../cluster/until.ts'
 import { formatNumber, medianOf } from '../report.ts'
 import { runSensors, type Sample } from '../rules/sensors.ts'
-import { NODES, Service, type ServiceOptions, tenantName, WAIT_MS_MAX } from './service.ts'
+import { NODES, type Service, tenantName, WAIT_MS_MAX } from './service.ts'
 
 export interface Context {
   service: Service
   /** A cluster that has only the busy tenant. Null if that is not measured. */
   control: Service | null
-  options: ServiceOptions & { seconds: number }
+  options: { seconds: number }
   report(row: string, value: string): void
 }
 
@@ -29,7 +29,7 @@ const REQUESTS = 50
 const BUSY_ROUNDS = 5
 const SETTLE_MS = 5_000
 
-export const MEASUREMENTS = { idle, requests, busy, backup, restart, join: joinNode, restore }
+export const MEASUREMENTS = { idle, requests, busy, backup, restart, join: joinNode }
 
 /** Reports the mean elapsed time of `count` runs in a row, and the CPU time that all nodes together used per run. */
 export async function timed(
@@ -108,18 +108,6 @@ async function busy({ service, control, options, report }: Context): Promise<voi
 async function backup(context: Context): Promise<void> {
   const file = join(temporaryDirectory('tenants'), 'all.backup')
   await timed(context, 'backup', 1, () => context.service.cli('backup', file))
-}
-
-async function restore(context: Context): Promise<void> {
-  const file = join(temporaryDirectory('tenants'), 'all.backup')
-  await context.service.cli('backup', file)
-  const service = await Service.start(context.options)
-  try {
-    await timed({ ...context, service }, 'restore', 1, () => service.cli('restore', file))
-    await untilListed(service, context.service.tenants)
-  } finally {
-    await service.stop()
-  }
 }
 
 async function restart(context: Context): Promise<void> {

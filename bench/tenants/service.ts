@@ -11,6 +11,7 @@ import { LocalCluster, type LocalClusterNode } from '../cluster/local-cluster.ts
 import { TimedClient } from '../cluster/timed-client.ts'
 import { COLLECT_ON_SIGNAL } from '../fleet/heap.ts'
 import { initSecure, runProgram } from '../fleet/security.ts'
+import { multiplyBackup } from './copies.ts'
 
 export interface ServiceOptions {
   set: readonly string[]
@@ -29,7 +30,7 @@ const ATTEMPTS_MAX = 10
 const RETRY_MS = 1_000
 const PUBACK_MS_MAX = 30_000
 /** One tenant in this many also has a rule, a stream and a group. */
-const EXTRAS_EVERY = 250
+const EXTRAS_EVERY = 500
 /** The rates are high enough that they never slow the busy tenant. */
 const QUOTAS = {
   connectionsMax: 1_000,
@@ -88,6 +89,20 @@ export class Service {
       }
     }
     await Promise.all(Array.from({ length: SIGN_UPS_IN_FLIGHT }, work))
+  }
+
+  /** Adds copies of the first tenant by a restore. They have its password. */
+  async copyTo(tenants: number): Promise<void> {
+    const indexes = Array.from({ length: tenants - this.tenants }, () => this.tenants++)
+    if (indexes.length === 0) return
+    const file = join(temporaryDirectory('copies'), 'copies.backup')
+    await this.cli('backup', file, '--tenant', tenantName(0))
+    await multiplyBackup(file, indexes.map(tenantName))
+    await this.cli('restore', file, '--keep-serving', '--quiet')
+    for (const index of indexes) {
+      this.#passwords.set(index, this.#passwords.get(0)!)
+      if (index % EXTRAS_EVERY === 1) await this.#addExtras(index)
+    }
   }
 
   /** Creates a tenant's quotas, role, user, token, persistent session and retained message. Returns its index. */

@@ -115,6 +115,8 @@ class Entry {
   readonly #effects: MetaChange[] = []
   readonly #totals: MetaTotals
   readonly #revision: number
+  /** A gate never closes, so an open one is read once for all commands of the entry. */
+  readonly #knownOpen = new Set<string>()
   /** The storage writes of the command that is being applied. */
   #pending: Write[] = []
 
@@ -148,7 +150,7 @@ class Entry {
   }
 
   #changeRecords(command: RecordCommand): MetaResponse | RecordWriteResult {
-    if (this.#get(gateKey(USERS_GATE)) === null) {
+    if (!this.#isOpen(USERS_GATE)) {
       return this.#refuse('lacks-gate', `the feature gate "${USERS_GATE}" is not open`)
     }
     const { writes, result } = applyRecordCommand(command, this.#overlay, this.#avoidsScans())
@@ -228,8 +230,9 @@ class Entry {
   }
 
   #set({ changes, limits = [] }: MetaCommand & { type: 'set' }): MetaResponse | null {
-    for (const { section, name, expected } of changes) {
-      const current = this.#setting(section, name)
+    const before = changes.map(({ section, name }) => this.#setting(section, name))
+    for (const [at, { section, name, expected }] of changes.entries()) {
+      const current = before[at] ?? null
       if (expected === null || expected === (current?.version ?? 0)) continue
       const is = current === null ? 'does not exist' : `has version ${current.version}`
       const detail = `setting "${section}/${name}" ${is}, not ${expected}`
@@ -243,16 +246,15 @@ class Entry {
     })
     if (limit >= 0) return { ...this.#refuse('limit', `the section "${limits[limit]!.section}" is full`), limit }
     const totals = { ...this.#totals }
-    for (const { section, name, value } of changes) {
-      const current = this.#setting(section, name)
+    for (const [at, { section, name, value }] of changes.entries()) {
+      const current = before[at] ?? null
       const bytes = settingKey(section, name).length
       totals.settings += Number(value !== null) - Number(current !== null)
       totals.bytes +=
         (value === null ? 0 : bytes + value.length) - (current === null ? 0 : bytes + current.value.length)
     }
     const grows = totals.bytes > this.#totals.bytes || totals.settings > this.#totals.settings
-    const { settingsMax, settingsBytesMax } =
-      this.#get(gateKey(RAISED_META_LIMITS.gate)) === null ? META_LIMITS : RAISED_META_LIMITS
+    const { settingsMax, settingsBytesMax } = this.#isOpen(RAISED_META_LIMITS.gate) ? RAISED_META_LIMITS : META_LIMITS
     if (grows && (totals.settings > settingsMax || totals.bytes > settingsBytesMax)) {
       return this.#refuse(
         'full',
@@ -341,7 +343,12 @@ class Entry {
   }
 
   #avoidsScans(): boolean {
-    return this.#get(gateKey(FEWER_SCANS_GATE)) !== null
+    return this.#isOpen(FEWER_SCANS_GATE)
+  }
+
+  #isOpen(gate: string): boolean {
+    if (!this.#knownOpen.has(gate) && this.#get(gateKey(gate)) !== null) this.#knownOpen.add(gate)
+    return this.#knownOpen.has(gate)
   }
 
   #members(): MetaMember[] {
