@@ -112,7 +112,7 @@ export class PresenceRepair {
   async #check(): Promise<void> {
     const { retain, led, log } = this.#parts
     this.#checkMs = Math.min(2 * this.#checkMs, CHECK_MS_MAX)
-    const ranges = led()
+    const ranges = retain.view().count(null, 'topics') === 0 ? [] : led()
     const views = ranges.map((range) => ({ range, stored: retain.view(new Set([range.id])) }))
     this.#findPending(ranges)
     for (const tenant of [...this.#pending]) {
