@@ -19,6 +19,8 @@ import { GROUP_KIND, type GroupRecord } from './records.ts'
 const REDECLARE_MS = 5 * 60_000
 /** Maximum groups in one such round. The next round continues after them, so more groups cost no more. */
 const REDECLARED_MAX = 1_000
+/** Groups that are declared concurrently, and so share their Raft entries. */
+const REDECLARE_BATCH = 100
 
 export interface GroupCatalogParts extends ChangeParts {
   ranges: {
@@ -58,6 +60,10 @@ export class GroupCatalog implements GroupAdmin {
     this.#changes = changes
     this.#finisher = new ChangeFinisher({ copy, changes, isResponsible: () => this.#leadsMetadata, clock, log })
     this.#timer = new DeadlineTimer(clock, () => void this.#redeclare())
+    inbox.declared.onUnclaimed = async ({ tenant, group: name }) => {
+      const record = copy.records.get(keyOf({ tenant, name }))
+      if (record !== undefined) await this.#declareAgain(record)
+    }
     copy.follow((_, record, before) => {
       if (before !== null && before.filter !== record?.filter) inbox.declared.set(groupKeyOf(before), null)
       if (record === null) return
@@ -88,8 +94,8 @@ export class GroupCatalog implements GroupAdmin {
     return this.configured.follower.settled(msMax)
   }
 
-  list(tenant: TenantId | null): DeclaredGroup[] {
-    return this.#copy.list(tenant).map((record) => this.#groupOf(record))
+  list(tenant: TenantId | null, countMax?: number, after?: string): DeclaredGroup[] {
+    return this.#copy.list(tenant, countMax, after).map((record) => this.#groupOf(record))
   }
 
   async get(tenant: TenantId, name: string): Promise<DeclaredGroup> {
@@ -162,18 +168,27 @@ export class GroupCatalog implements GroupAdmin {
   }
 
   async #redeclare(): Promise<void> {
-    const { clock, log } = this.#parts
+    const { clock } = this.#parts
     const untilMs = clock.monotonic() + REDECLARE_MS
     if (this.#copy.records.size > 0) this.#timer.at(untilMs)
-    for (let count = 0; count < Math.min(REDECLARED_MAX, this.#copy.records.size); count++) {
+    for (let count = 0; count < REDECLARED_MAX; count += REDECLARE_BATCH) {
       if (!this.#leadsMetadata || clock.monotonic() >= untilMs) return
-      const record = this.#copy.after(null, this.#redeclaredKey) ?? this.#copy.after(null, '')!
-      this.#redeclaredKey = keyOf(record)
-      if (record.state !== 'collecting') continue
-      await this.#changes.declare(record).catch((error: unknown) => {
-        log.debug({ err: error, group: record.name, tenant: record.tenant }, "Cannot verify a declared group's queue")
-      })
+      const records = this.#copy.list(null, REDECLARE_BATCH + 1, this.#redeclaredKey)
+      const batch = records.slice(0, REDECLARE_BATCH)
+      this.#redeclaredKey = records.length > batch.length ? keyOf(batch.at(-1)!) : ''
+      await Promise.all(batch.map((record) => this.#declareAgain(record)))
+      if (this.#redeclaredKey === '') return
     }
+  }
+
+  async #declareAgain(record: GroupRecord): Promise<void> {
+    if (record.state !== 'collecting') return
+    await this.#changes.declare(record).catch((err: unknown) => {
+      this.#parts.log.debug(
+        { err, group: record.name, tenant: record.tenant },
+        "Cannot verify a declared group's queue",
+      )
+    })
   }
 }
 

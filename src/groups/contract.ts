@@ -24,7 +24,7 @@ export interface DeclaredGroup extends GroupDefinition {
 /** Each `input` is an unvalidated mapping with keys of `GROUP_OPTIONS`. A bad one is rejected with INVALID_ARGUMENT. */
 export interface GroupAdmin {
   /** Lists one tenant's groups by name, or all if `tenant` is null, from this node's copy of the catalog. */
-  list(tenant: TenantId | null): DeclaredGroup[]
+  list(tenant: TenantId | null, countMax?: number, after?: string): DeclaredGroup[]
   /** Rejects with NOT_FOUND if there is no such group. */
   get(tenant: TenantId, name: string): Promise<DeclaredGroup>
   /** Resolves once every later publish on any node is collected. Rejects with CONFLICT if the name is taken. */

@@ -14,6 +14,8 @@ type ResponseOf<Type> = Extract<Response, { type: Type }>
 
 /** The queues of declared groups. The catalog changes them through this class, and keeps its settings current. */
 export class DeclaredQueues implements DeclaredGroups {
+  /** Called every five minutes for a group with jobs that its members have declined. Declaring it offers them again. */
+  onUnclaimed: (group: GroupKey) => Promise<void> = async () => {}
   readonly #ranges: Pick<InboxRanges, 'mutate'>
   readonly #isOpen: (gate: Gate) => boolean
   readonly #changed: (queue: string) => void

@@ -4,46 +4,41 @@ import { within } from '../kv/engine/bytes.ts'
 import type { Bounds } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
 import type { GroupKey, InboxHead, InboxKey } from './contract.ts'
+import { rootOf } from './declared-queues.ts'
 import type { InboxRanges } from './feed/types.ts'
 import { groupsOf } from './observer.ts'
 import type { InboxQueryResult } from './store/command.ts'
-import { decodeGroup, type GroupMember, NO_MEMBER } from './store/group-record.ts'
+import { isOnline } from './store/group-entries.ts'
+import { decodeGroup, type GroupMember, NO_MEMBER, type SharedGroupRecord } from './store/group-record.ts'
 import { partitionIn } from './store/partitions.ts'
 import {
-  GROUP_MARK,
   groupInbox,
-  inboxEnd,
   inboxStart,
   isTransientMember,
   KIND_GROUP,
+  keyOf,
   nameOf,
   parseGroupInbox,
   parseStart,
-  rangeMetadataEnd,
-  startOf,
   withKind,
 } from './store/schema.ts'
 
 /**
- * Interval between scans of all shared subscriptions for members whose session has ended or has unsubscribed. A scan
+ * Interval between scans of shared subscriptions for members whose session has ended or has unsubscribed. A scan
  * costs one short read per member.
  */
 const CHECK_MS = 5 * 60_000
-
-/**
- * A range (shard) of the session store that this node leads. This node scans it for members of shared subscriptions
- * whose session has ended or has unsubscribed.
- */
-export interface LedRange {
-  bounds: Bounds
-  reader: Reader
-}
 
 export interface GroupMemberGcOptions {
   clock: Clock
   scheduler: Scheduler
   ranges: InboxRanges
-  led: () => readonly LedRange[]
+  /** The group partitions to check. A partition is added whenever it changes, and when its replica opens. */
+  names: Set<string>
+  replicas: () => readonly { bounds: Bounds; reader: Reader }[]
+  led: () => readonly Bounds[]
+  /** Called once per scan for each group that has unclaimed jobs and a connected member. */
+  unclaimed: (group: GroupKey) => Promise<void>
   /** Called for each stale member of a shared subscription: one whose session has ended or has unsubscribed. */
   found: (session: InboxKey, incarnation: number, group: GroupKey) => Promise<void>
 }
@@ -54,6 +49,8 @@ export interface GroupMemberGcOptions {
  * Normally the node that handles the session removes such a member immediately. That fails if the node crashes or
  * cannot reach the group's storage. Without this scan, the member would stay, and the messages kept for it would never
  * be delivered.
+ *
+ * The same scan reports unclaimed jobs. It visits a declared group without members only once after each change.
  */
 export class GroupMemberGc {
   readonly #options: GroupMemberGcOptions
@@ -79,23 +76,36 @@ export class GroupMemberGc {
   }
 
   async #check(): Promise<void> {
-    for (const { bounds, reader } of this.#options.led()) {
-      for (let found = firstIn(reader, bounds); found !== null; ) {
-        const { group, next } = found
-        // The next periodic scan repeats a check that fails.
-        if (group !== null) await this.#checkGroup(group, reader).catch(() => {})
-        await this.#options.scheduler.turn('background', '')
-        if (this.#stopped) return
-        found = within(next, bounds) ? firstIn(reader, { ...bounds, start: next }) : null
+    const { names, scheduler, led, unclaimed } = this.#options
+    const offered = new Set<string>()
+    for (const name of [...names]) {
+      await scheduler.turn('background', '')
+      if (this.#stopped) return
+      const start = keyOf(name)
+      const group = parseGroupInbox(parseStart(start))
+      const record = this.#read(start)
+      if (group === null || record === null || (record.declared !== undefined && record.members.length === 0)) {
+        names.delete(name)
+        continue
       }
+      if (!led().some((bounds) => within(start, bounds))) continue
+      // The next periodic scan repeats a check that fails.
+      await this.#checkMembers(start, group, record).catch(() => {})
+      const root = nameOf(rootOf(group))
+      if (!record.unclaimed?.waiting || !record.members.some(isOnline) || offered.has(root)) continue
+      offered.add(root)
+      await unclaimed(group)
     }
   }
 
-  async #checkGroup(start: Uint8Array, reader: Reader): Promise<void> {
-    const stored = reader.get(withKind(start, KIND_GROUP))
-    const group = parseGroupInbox(parseStart(start))
-    if (stored === undefined || group === null) return
-    const { members, declared, handover } = decodeGroup(stored)
+  #read(start: Uint8Array): SharedGroupRecord | null {
+    const replica = this.#options.replicas().find(({ bounds }) => within(start, bounds))
+    const stored = replica?.reader.get(withKind(start, KIND_GROUP))
+    return stored === undefined ? null : decodeGroup(stored)
+  }
+
+  async #checkMembers(start: Uint8Array, group: GroupKey, record: SharedGroupRecord): Promise<void> {
+    const { members, declared, handover } = record
     if (members.length === 0 && declared === undefined && !handover?.dueMs) await this.#endIfOrphaned(start, group)
     for (const member of members) {
       if (isTransientMember(member)) continue
@@ -110,7 +120,7 @@ export class GroupMemberGc {
 
   async #endIfOrphaned(key: Uint8Array, group: GroupKey): Promise<void> {
     const { ranges } = this.#options
-    const root = inboxStart(group.tenant, groupInbox(group))
+    const root = rootOf(group)
     // A root without members was created for a clean member whose node failed before it joined.
     if (partitionIn(nameOf(key)) > 0 && (await ranges.query(root, { type: 'queue', key: root })) !== null) return
     await ranges.mutate(key, { type: 'leave', key, member: NO_MEMBER, incarnation: null })
@@ -129,25 +139,5 @@ export class GroupMemberGc {
       { type: 'filters' }
     >
     return groupsOf(session, subscriptions).some((each) => groupInbox(each) === groupInbox(group))
-  }
-}
-
-/**
- * Reads the first session or group within the bounds. Returns its key if it is a group, and the key to continue from. A
- * tenant's groups sort before its sessions, so the first session ends that tenant.
- */
-function firstIn(reader: Reader, bounds: Bounds): { group: Buffer | null; next: Uint8Array } | null {
-  const cursor = reader.cursor(bounds)
-  try {
-    if (!cursor.next()) return null
-    const own = startOf(cursor.key)
-    // The first range also holds metadata keys, which sort before all tenants.
-    if (own === null) return { group: null, next: rangeMetadataEnd(undefined) }
-    const start = Buffer.from(own)
-    const { tenant, inbox } = parseStart(start)
-    if (inbox.startsWith(GROUP_MARK)) return { group: start, next: inboxEnd(start) }
-    return { group: null, next: Buffer.from(`${tenant}\x01`) }
-  } finally {
-    cursor.close()
   }
 }

@@ -58,6 +58,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   readonly stored = new InboxUsageTracker()
   readonly holders = new HolderIndex()
   readonly backlogs = new BacklogIndex()
+  /** The names of the group partitions that may need a periodic check. `GroupMemberGc` removes those that do not. */
+  readonly groupsToCheck = new Set<string>()
   /**
    * The publications of will messages that are in flight. If a publication is never recorded as complete, the will is
    * published again.
@@ -288,7 +290,12 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
 
   #recordQueues(changes: readonly QueueChange[], leader: boolean, nowMs: number): void {
     this.backlogs.apply(changes, nowMs)
-    if (leader) for (const { name } of changes) if (kindOf(name) === 'group') this.groupChanged(name)
+    for (const { name, queue } of changes) {
+      if (kindOf(name) !== 'group') continue
+      if (queue === null) this.groupsToCheck.delete(name)
+      else this.groupsToCheck.add(name)
+      if (leader) this.groupChanged(name)
+    }
   }
 
   #recordReplicas({ id, replicas }: RangeDescriptor): void {
@@ -334,7 +341,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     this.stored.open(range)
     const count = new InboxUsageScan(
       reader,
-      { tracker: this.stored, holders: this.holders, backlogs: this.backlogs, range, from },
+      { tracker: this.stored, holders: this.holders, backlogs: this.backlogs, groups: this.groupsToCheck, range, from },
       this.#scheduleScan,
     )
     if (from === null || this.isScanning) this.#filling = [...this.#filling, count].filter(({ ended }) => !ended)

@@ -267,7 +267,10 @@ export class InboxStoreClient implements Inbox {
       clock,
       scheduler,
       ranges,
-      led: () => observer.readers(others.led()),
+      names: observer.groupsToCheck,
+      replicas: () => observer.replicas(),
+      led: () => others.led(),
+      unclaimed: (group) => this.declared.onUnclaimed(group),
       found: async (session, incarnation, group) => this.#publisher?.memberLost(session, incarnation, group),
     })
     observer.connect(this.#scheduler, confirm, this.#watchServer)

@@ -180,6 +180,7 @@ export type ScheduleScan = (step: () => void) => void
 export class InboxUsageScan {
   readonly #holders: HolderIndex
   readonly #backlogs: BacklogIndex
+  readonly #groups: Set<string>
   readonly #cursor: Cursor
   readonly #usage: InboxUsageTracker
   readonly #schedule: ScheduleScan
@@ -202,14 +203,23 @@ export class InboxUsageScan {
       tracker,
       holders,
       backlogs,
+      groups,
       range,
       from,
-    }: { tracker: InboxUsageTracker; holders: HolderIndex; backlogs: BacklogIndex; range: string; from: string | null },
+    }: {
+      tracker: InboxUsageTracker
+      holders: HolderIndex
+      backlogs: BacklogIndex
+      groups: Set<string>
+      range: string
+      from: string | null
+    },
     schedule: ScheduleScan,
   ) {
     this.#usage = tracker
     this.#holders = holders
     this.#backlogs = backlogs
+    this.#groups = groups
     this.#range = range
     this.#from = from
     this.#schedule = schedule
@@ -288,6 +298,7 @@ export class InboxUsageScan {
       if (partitionIn(inbox) === 0)
         stored.members += group.members.filter((member) => !isTransientMember(member)).length
       this.#holders.add(nameOf(start), groupHolders(group))
+      this.#groups.add(nameOf(start))
     }
     if (!isConnectorInbox(inbox)) this.#found(tenant, stored)
     this.#more = skipInbox(cursor, start)

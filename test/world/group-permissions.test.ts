@@ -1,9 +1,10 @@
 /** A declared group whose members may read only some of its jobs, on three simulated nodes. */
 
-import { beforeAll, describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { GuardedAuth } from '../../src/auth/guard.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { groupInbox } from '../../src/inbox/index.ts'
+import { CatalogCopy } from '../../src/kv/catalog/copy.ts'
 import { checkDisk } from './disks.ts'
 import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
@@ -124,4 +125,18 @@ test('keys keep their order when workers join while others are declining', { tag
   expect(arrivals.length).toBeLessThan(600)
   await it.world.runUntil(() => arrivals.length >= 600, 100_000)
   expect(byKey(arrivals)).toEqual(byKey(upTo(600)))
+})
+
+test('declined jobs are offered again within five minutes, however many groups there are', {
+  tags: 'long',
+}, async () => {
+  // The catalog's own rounds never reach the group, as when 50,000 others come before it.
+  const list = vi.spyOn(CatalogCopy.prototype, 'list').mockReturnValue([])
+  onTestFinished(() => list.mockRestore())
+  const { id, arrivals } = await setUp(KEYS, {})
+  await it.world.run(1_000)
+  expect(arrivals).toEqual([])
+  restricted.delete(id)
+  await it.world.runUntil(() => arrivals.length >= KEYS, 301_000)
+  expect(byKey(arrivals)).toEqual(upTo(KEYS))
 })

@@ -1,5 +1,6 @@
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
+import { CatalogCopy } from '../../src/kv/catalog/copy.ts'
 import { BrokerWorld } from './world.ts'
 
 const TENANTS = 40
@@ -22,7 +23,7 @@ async function scansDuring(run: () => Promise<unknown>): Promise<string[]> {
   } finally {
     for (const restore of restores) restore()
   }
-  return stacks.filter((stack) => /src\/(stream|groups|kv\/(catalog|files))\//.test(stack))
+  return stacks.filter((stack) => /src\/(stream|groups|kv\/(catalog|files))\/|group-member-gc|divider/.test(stack))
 }
 
 test('neither a change nor idling visits the streams and groups of other tenants', async () => {
@@ -49,4 +50,18 @@ test('neither a change nor idling visits the streams and groups of other tenants
   await it.world.run(3_000)
   expect(await scansDuring(() => it.world.resolve(define(TENANTS)).then(() => it.world.run(5_000)))).toEqual([])
   expect(await scansDuring(async () => streams.store.usage())).not.toEqual([])
+})
+
+test('the periodic check of members visits an unused group only once', { tags: 'long' }, async () => {
+  const it = new BrokerWorld({ seed: 1, nodes: 1 })
+  it.start(it.machines[0]!)
+  await it.untilReady()
+  const { groups } = it.up[0]!.node!.services.parts
+  // This leaves out the catalog's own rounds, which change a fixed number of groups.
+  const list = vi.spyOn(CatalogCopy.prototype, 'list').mockReturnValue([])
+  onTestFinished(() => list.mockRestore())
+  for (let index = 0; index < TENANTS; index++)
+    await it.world.resolve(groups.create(`t${index}` as TenantId, 'g', { filter: 't' }))
+  expect((await scansDuring(() => it.world.run(301_000))).join()).toContain('group-member-gc')
+  expect(await scansDuring(() => it.world.run(301_000))).toEqual([])
 })

@@ -132,7 +132,7 @@ export class GroupDivider {
       watched.busyPeriods = 0
       await this.divide(name, depth)
     }
-    if (division === undefined) return isActive
+    if (division === undefined) return isActive && queue.tail > 0
     const isRoot = partitionIn(name) === 0
     const isDue = isRoot && watched.checks++ % REPORT_CHECKS === 0
     if (isDue || fillOf(queue) >= FILL_MAX) watched.others = (await this.#shareLimits(rootOf(name))).slice(1)

@@ -1,7 +1,7 @@
 /**
  * The jobs of a declared group that every connected member has declined (feature gate `job-rules`). They stay queued in a
  * backlog that belongs to no member, and cost nothing until they are offered again: when a member connects, and when the
- * group is declared, which the catalog repeats every five minutes.
+ * group is declared, which is repeated every five minutes while it has such jobs.
  */
 import type { GroupContext } from './group-entries.ts'
 import { addToBacklog, dropOldestOf, isDeclined, returnFromBacklog, waitingFor } from './group-ordered.ts'

@@ -50,17 +50,16 @@ export class CatalogCopy<Entry extends CatalogEntry> {
     return this.isEnabled ? null : `the feature gate "${this.kind.gate}" is not open yet`
   }
 
-  /** Lists the first `countMax` records of one tenant, or of all, in the order of their keys. */
-  list(tenant: TenantId | null, countMax?: number): Entry[] {
-    return this.#keysOf(tenant)
-      .slice(0, countMax)
-      .map((key) => this.records.get(key)!)
+  /** Lists the first `countMax` records above the key `after`, of one tenant or of all, in the order of their keys. */
+  list(tenant: TenantId | null, countMax = Number.POSITIVE_INFINITY, after = ''): Entry[] {
+    const keys = this.#keysOf(tenant)
+    const start = indexAbove(keys, after)
+    return keys.slice(start, start + countMax).map((key) => this.records.get(key)!)
   }
 
   /** Returns the first record of {@link list} whose key is above `key`. */
   after(tenant: TenantId | null, key: string): Entry | undefined {
-    const keys = this.#keysOf(tenant)
-    return this.records.get(keys[indexAbove(keys, key)] ?? '')
+    return this.list(tenant, 1, key)[0]
   }
 
   /** Returns the nodes whose configuration file has the definition, except decommissioned ones. */
