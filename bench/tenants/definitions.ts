@@ -13,13 +13,15 @@ interface Options {
   tenants: string[]
   nodes: number
   seconds: number
+  settle: number
   set: string[]
 }
 
 const IN_FLIGHT = 256
 /** The last tenants of each size get their definitions one at a time. */
 const TIMED = 50
-const SETTLE_MS = 5_000
+/** The daily usage of the tenants that were active is stored up to 30 s later. */
+const SETTLE_SECONDS = 45
 /** With this text, 50,000 lists nearly fill the largest `ruleBytesMax`. */
 const RULE = { name: 'stamp', filter: 'site/#', set: { userProperties: { note: 'x'.repeat(540) } } }
 const STEPS = {
@@ -36,11 +38,12 @@ export function definitionsCommand(program: Command): void {
     .option('--tenants <n...>', 'numbers of tenants', ['1000', '10000', '50000'])
     .option('--nodes <n>', 'number of nodes', positive, 1)
     .option('--seconds <n>', 'duration of idling', positive, 15)
+    .option('--settle <n>', 'seconds between the load and idling', positive, SETTLE_SECONDS)
     .option('--set <key=value>', 'FlockMQ setting (repeatable)', (one, all: string[]) => [...all, one], [])
     .action(async (options: Options) => void process.stdout.write(`${await measure(options)}\n`))
 }
 
-async function measure({ tenants, nodes, seconds, set }: Options): Promise<string> {
+async function measure({ tenants, nodes, seconds, settle, set }: Options): Promise<string> {
   const sizes = tenants.map((text) => positive(text)).sort((a, b) => a - b)
   const cluster = await LocalCluster.start({ nodes, set, nodeOptions: COLLECT_ON_SIGNAL, msMax: WAIT_MS_MAX })
   const agent = new Agent({ keepAlive: true })
@@ -57,20 +60,21 @@ async function measure({ tenants, nodes, seconds, set }: Options): Promise<strin
   try {
     const limits = Object.fromEntries(Object.entries(CLUSTER_LIMITS).map(([name, { max }]) => [name, max]))
     await call(cluster, agent, 'PUT', '/limits', { limits })
-    for (const [index, size] of sizes.entries()) {
+    const define = async (from: number, to: number, inFlight: number, suffix: string) => {
       for (const [row, [method, path, body]] of Object.entries(STEPS)) {
-        let next = sizes[index - 1] ?? 0
-        const growTo = async (end: number) => {
-          while (next < end) await call(cluster, agent, method, `/tenants/${tenantName(next++)}/${path}`, body)
+        let next = from
+        const work = async () => {
+          while (next < to) await call(cluster, agent, method, `/tenants/${tenantName(next++)}/${path}`, body)
         }
-        await reportCpu(`${row}, concurrently`, size - TIMED - next, () =>
-          Promise.all(Array.from({ length: IN_FLIGHT }, () => growTo(size - TIMED))),
-        )
-        await reportCpu(row, size - next, () => growTo(size))
+        await reportCpu(row + suffix, to - from, () => Promise.all(Array.from({ length: inFlight }, work)))
       }
+    }
+    for (const [index, size] of sizes.entries()) {
+      await define(sizes[index - 1] ?? 0, size - TIMED, IN_FLIGHT, ', concurrently')
       report('heap of a node, MiB', (await liveBytes(cluster, cluster.nodes)) / nodes / 2 ** 20)
-      await delay(SETTLE_MS)
+      await reportCpu('a second after the load', settle, () => delay(settle * 1_000))
       await reportCpu('an idle second', seconds, () => delay(seconds * 1_000))
+      await define(size - TIMED, size, 1, '')
       await reportCpu('a scrape', 1, () => cluster.metricPages())
     }
     return table(['tenants', ...sizes.map(String)], [...rows.values()])
