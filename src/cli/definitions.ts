@@ -6,6 +6,7 @@ import { type WatchFlags, watch } from './output.ts'
 
 /** The timeout of a change, which waits for all nodes, and may create a range or work through many messages. */
 export const CHANGE_MS_MAX = 60_000
+const PAGE_LIMIT = 1_000
 
 export type ListFlags = TenantFlags & WatchFlags & { allTenants?: boolean }
 
@@ -28,6 +29,22 @@ export async function listDefinitions<Found>(
     format: all ? format : withTenantTitle(flags, format),
   })
   return EXIT.ok
+}
+
+/** Fetches all pages of a list. A node of an earlier release refuses `limit`, and sends everything in one response. */
+export async function allPages<Page extends { next: string | null }>(
+  fetchPage: (query: { after?: string; limit?: number }) => Promise<Page>,
+): Promise<Page[]> {
+  let page = await fetchPage({ limit: PAGE_LIMIT }).catch((error: unknown) => {
+    if (error instanceof CommandError && error.message.includes('unknown field "limit"')) return fetchPage({})
+    throw error
+  })
+  const pages = [page]
+  while (page.next) {
+    page = await fetchPage({ after: page.next, limit: PAGE_LIMIT })
+    pages.push(page)
+  }
+  return pages
 }
 
 export async function showDefinition<Found>(

@@ -148,3 +148,26 @@ test("a tenant's tokens stay within their role, tenant and limits, and are audit
     expect(await (await send('GET', '/tenants/roles/audit')).text()).toContain('"name":"g","sequence":"2"'),
   )
 })
+
+test.each([
+  ['declared-groups', 'groups', { filter: 't' }],
+  ['streams', 'streams', { filters: ['t'] }],
+])('GET /%s lists everything, or one page', async (path, field, definition) => {
+  for (const [tenant, name] of [
+    ['z1', 'b'],
+    ['z2', 'c'],
+    ['z1', 'a'],
+  ])
+    await send('POST', `/tenants/${tenant}/${path}`, { name, ...definition })
+  const page = async (url: string) => {
+    const body = (await (await send('GET', url)).json()) as Record<string, { name: string }[]>
+    return [body[field]!.map(({ name }) => name).join(''), body.next]
+  }
+  expect(await page(`/${path}?after=z`)).toEqual(['abc', null])
+  expect(await page(`/${path}?after=z&limit=2`)).toEqual(['ab', 'z1/b'])
+  expect(await page(`/${path}?after=z1/b&limit=1`)).toEqual(['c', null])
+  expect(await page(`/tenants/z1/${path}?limit=1`)).toEqual(['a', 'z1/a'])
+  expect(await page(`/tenants/z1/${path}?after=z1/a&limit=5`)).toEqual(['b', null])
+  expect(await page(`/tenants/z2/${path}?after=z1/a`)).toEqual(['c', null])
+  expect((await send('GET', `/${path}?limit=0`)).status).toBe(400)
+})

@@ -3,6 +3,7 @@ import { GROUP_OPTIONS } from '../../groups/definition.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerBetween, type TenantFlags, tenantVerbsOf, WATCH, YES } from '../common-options.ts'
 import {
+  allPages,
   CHANGE_MS_MAX,
   type ListFlags,
   listDefinitions,
@@ -131,7 +132,12 @@ function settingsOf({
 function list(flags: ListFlags): Promise<number> {
   return listDefinitions(
     flags,
-    (scope) => apiRequest(flags, 'GET /declared-groups', { to: 'list groups', scope }),
+    async (scope) => {
+      const pages = await allPages((query) =>
+        apiRequest(flags, 'GET /declared-groups', { to: 'list groups', scope, query }),
+      )
+      return { groups: pages.flatMap((page) => page.groups) }
+    },
     formatGroups,
   )
 }

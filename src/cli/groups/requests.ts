@@ -3,7 +3,7 @@ import { apiRequest } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'
 
 export type Group = Result<'GET /tenants/{tenant}/declared-groups/{name}'>
-export type GroupList = Result<'GET /declared-groups'>
+export type GroupList = Pick<Result<'GET /declared-groups'>, 'groups'>
 export type DeadLetterPage = Result<'GET /tenants/{tenant}/declared-groups/{name}/dead-letters'>
 
 export const HELP = { tenant: 'tenant of the group', name: 'group name: the NAME in $share/NAME/FILTER' }

@@ -5,6 +5,7 @@ import { parseEvery, parseFields } from '../../stream/index.ts'
 import { apiRequest } from '../api-client.ts'
 import { collect, examples, integerFrom, type TenantFlags, tenantVerbsOf, WATCH, YES } from '../common-options.ts'
 import {
+  allPages,
   CHANGE_MS_MAX,
   type ListFlags,
   listDefinitions,
@@ -213,7 +214,10 @@ function fetchStream(name: string, flags: TenantFlags): Promise<StreamDetail> {
 function list(flags: ListFlags): Promise<number> {
   return listDefinitions(
     flags,
-    (scope) => apiRequest(flags, 'GET /streams', { to: 'list streams', scope }),
+    async (scope) => {
+      const pages = await allPages((query) => apiRequest(flags, 'GET /streams', { to: 'list streams', scope, query }))
+      return { streams: pages.flatMap((page) => page.streams) }
+    },
     formatStreams,
   )
 }

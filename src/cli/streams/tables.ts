@@ -3,7 +3,7 @@ import { formatAge, formatBytes, formatTable } from '../table.ts'
 import { formatWarnings } from '../typed-names.ts'
 
 export type StreamDetail = Result<'GET /tenants/{tenant}/streams/{name}'>
-export type StreamList = Result<'GET /streams'>
+export type StreamList = Pick<Result<'GET /streams'>, 'streams'>
 export type ReaderPage = Result<'GET /tenants/{tenant}/streams/{name}/readers'>
 type Stream = StreamList['streams'][number]
 

@@ -9,6 +9,7 @@ import type { TenantId } from '../../base/ids.ts'
 import { type GroupAdmin, groupKeyOf } from '../../groups/contract.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
+import { DEFINITION_PAGE, type DefinitionPage, pageOfDefinitions } from '../definition-pages.ts'
 import { checkCeilings } from './ceilings.ts'
 import { CHANGES, DEAD_LETTERS, FILTER, GROUP, GROUPS, NAME } from './schemas.ts'
 import type { GroupViews } from './views.ts'
@@ -33,20 +34,26 @@ export interface GroupServices {
 
 export function groupRoutes(services: GroupServices) {
   const { groups, views, settings } = services
+  const listPage = async (tenant: TenantId | null, page: DefinitionPage, checkpoint: () => Promise<void>) => {
+    const { entries, next } = pageOfDefinitions(page, (countMax, after) => groups.list(tenant, countMax, after))
+    return { ...(await views.list(entries, checkpoint)), next }
+  }
   return [
     route('GET /declared-groups', {
       role: 'read',
       tag,
       summary: 'List the declared groups of all tenants, with their queues.',
+      query: DEFINITION_PAGE,
       result: GROUPS,
-      handle: ({ checkpoint }) => views.list(groups.list(null), checkpoint),
+      handle: ({ query, checkpoint }) => listPage(null, query, checkpoint),
     }),
     route('GET /tenants/{tenant}/declared-groups', {
       role: 'read',
       tag,
       summary: "List a tenant's declared groups, with their queues.",
+      query: DEFINITION_PAGE,
       result: GROUPS,
-      handle: ({ params, checkpoint }) => views.list(groups.list(params.tenant), checkpoint),
+      handle: ({ params, query, checkpoint }) => listPage(params.tenant, query, checkpoint),
     }),
     route('POST /tenants/{tenant}/declared-groups', {
       role: 'admin',

@@ -49,7 +49,7 @@ const DEFINITION = {
 }
 
 export const GROUP = warned({ ...DEFINITION, queue: nullable(QUEUE_DETAILS) })
-export const GROUPS = object({ groups: list(warned({ ...DEFINITION, queue: nullable(QUEUE) })) })
+export const GROUPS = object({ groups: list(warned({ ...DEFINITION, queue: nullable(QUEUE) })), next: NEXT })
 
 export const DEAD_LETTERS = object({
   deadLetters: list(

@@ -13,6 +13,7 @@ import {
   type StreamDefinition,
   type StreamService,
 } from '../../stream/index.ts'
+import { type DefinitionPage, pageOfDefinitions } from '../definition-pages.ts'
 
 /** The number of streams whose partitions a listing reads concurrently. */
 const LIST_BATCH = 16
@@ -71,18 +72,23 @@ export class StreamAdmin {
   }
 
   /** Lists one tenant's streams, or all if `tenant` is null. */
-  async list(tenant: TenantId | null, checkpoint: () => Promise<void>): Promise<{ streams: StreamView[] }> {
+  async list(
+    tenant: TenantId | null,
+    page: DefinitionPage,
+    checkpoint: () => Promise<void>,
+  ): Promise<{ streams: StreamView[]; next: string | null }> {
     const { clock } = this.#parts
-    const all = this.#parts.streams.catalog.list(tenant)
+    const { catalog } = this.#parts.streams
+    const { entries, next } = pageOfDefinitions(page, (countMax, after) => catalog.list(tenant, countMax, after))
     const deadlineMs = clock.monotonic() + STATUS_MS_MAX
     const describe = async (stream: Stream) =>
       this.#view(stream, await this.#status(stream, deadlineMs - clock.monotonic()))
     const streams: StreamView[] = []
-    for (let i = 0; i < all.length; i += LIST_BATCH) {
-      streams.push(...(await Promise.all(all.slice(i, i + LIST_BATCH).map(describe))))
+    for (let i = 0; i < entries.length; i += LIST_BATCH) {
+      streams.push(...(await Promise.all(entries.slice(i, i + LIST_BATCH).map(describe))))
       await checkpoint()
     }
-    return { streams }
+    return { streams, next }
   }
 
   async show(target: StreamName): Promise<StreamView & { partitionStatus: PartitionView[] }> {

@@ -8,6 +8,7 @@ import type { TrafficMeter } from '../../mqtt/index.ts'
 import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
 import { FieldsCsv } from '../../stream/fields/csv.ts'
 import { FIELDS_MAX } from '../../stream/fields/names.ts'
+import { DEFINITION_PAGE } from '../definition-pages.ts'
 import type { StreamAdmin } from './admin.ts'
 import { type FieldQueries, TOPICS_MAX } from './field-queries.ts'
 import { csvChunks, sendEvents } from './field-responses.ts'
@@ -78,15 +79,17 @@ export function streamRoutes(services: StreamServices) {
       role: 'read',
       tag,
       summary: 'List the streams of all tenants, with their sizes.',
+      query: DEFINITION_PAGE,
       result: STREAMS,
-      handle: ({ checkpoint }) => admin.list(null, checkpoint),
+      handle: ({ query, checkpoint }) => admin.list(null, query, checkpoint),
     }),
     route('GET /tenants/{tenant}/streams', {
       role: 'read',
       tag,
       summary: "List a tenant's streams, with their sizes.",
+      query: DEFINITION_PAGE,
       result: STREAMS,
-      handle: ({ params, checkpoint }) => admin.list(params.tenant, checkpoint),
+      handle: ({ params, query, checkpoint }) => admin.list(params.tenant, query, checkpoint),
     }),
     route('POST /tenants/{tenant}/streams', {
       role: 'admin',

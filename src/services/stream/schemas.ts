@@ -1,7 +1,7 @@
 import { Type } from '@sinclair/typebox'
 import { choice, field, list, object, optional, orNull, TEXT } from '../../api/schema.ts'
 import { MESSAGE_OUTPUT } from '../../api/v1/message-schemas.ts'
-import { SILENT } from '../../api/v1/session-schemas.ts'
+import { NEXT as NEXT_PAGE, SILENT } from '../../api/v1/session-schemas.ts'
 import { warned } from '../../api/v1/user-schemas.ts'
 
 export const NAME = field('string', 'Up to 64 letters, digits and _ - .')
@@ -37,7 +37,7 @@ export const STREAM = warned({
   ...optional({ error: field('string', 'Why the partitions could not be read.') }),
 })
 
-export const STREAMS = object({ streams: list(STREAM) })
+export const STREAMS = object({ streams: list(STREAM), next: NEXT_PAGE })
 
 export const STREAM_DETAIL = object({
   ...STREAM.properties,

@@ -140,8 +140,8 @@ export class StreamCatalog implements MetricSource {
   }
 
   /** Lists one tenant's streams by name, or all if `tenant` is null. */
-  list(tenant: TenantId | null): Stream[] {
-    return this.#copy.list(tenant).map((record) => this.#copy.streamOf(record))
+  list(tenant: TenantId | null, countMax?: number, after?: string): Stream[] {
+    return this.#copy.list(tenant, countMax, after).map((record) => this.#copy.streamOf(record))
   }
 
   /** Returns the first stream of {@link list} whose `<tenant>/<name>` is above `key`. */

@@ -3,11 +3,12 @@ import { useState } from 'preact/hooks'
 import { can, usePoll, useTenant } from '../../api/index.ts'
 import { formatCount, UNKNOWN } from '../../format.ts'
 import { href, useRoute } from '../../router.ts'
-import { Button, Card, type Column, Empty, Loaded, Page, Table, Text } from '../../ui/index.ts'
+import { Button, Card, type Column, Empty, Loaded, Page, Pager, Table, Text } from '../../ui/index.ts'
 import { formatOldest } from '../queues/common.tsx'
 import { CreateDialog, type Group } from './editor.tsx'
 import { GroupPage, State } from './group.tsx'
 
+const PAGE_LIMIT = 100
 const COLUMNS: Column<Group>[] = [
   {
     header: 'Group',
@@ -35,7 +36,8 @@ export function GroupsScreen(): VNode {
 }
 
 function GroupList(): VNode {
-  const list = usePoll('GET /tenants/{tenant}/declared-groups', { params: { tenant: useTenant() } })
+  const query = { after: useRoute().query.after, limit: PAGE_LIMIT }
+  const list = usePoll('GET /tenants/{tenant}/declared-groups', { params: { tenant: useTenant() }, query })
   const [isCreating, setCreating] = useState(false)
   const create = can('POST /tenants/{tenant}/declared-groups') && (
     <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
@@ -52,8 +54,17 @@ function GroupList(): VNode {
     <Page title="Groups" description="Declared groups keep their messages while no worker runs." actions={create}>
       <Card flush>
         <Loaded resource={list}>
-          {({ groups }) => (
-            <Table label="Declared groups" rows={groups} rowKey={({ name }) => name} columns={COLUMNS} empty={empty} />
+          {({ groups, next }) => (
+            <>
+              <Table
+                label="Declared groups"
+                rows={groups}
+                rowKey={({ name }) => name}
+                columns={COLUMNS}
+                empty={empty}
+              />
+              <Pager next={next} />
+            </>
           )}
         </Loaded>
       </Card>

@@ -2,8 +2,8 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, can, useLoad, useTenant } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration } from '../../format.ts'
-import { href, navigate, useQueryParam, useRoute } from '../../router.ts'
-import { Button, Card, type Column, Empty, Loaded, Page, Segmented, Table, Text, Time } from '../../ui/index.ts'
+import { href, navigate, setQuery, useQueryParam, useRoute } from '../../router.ts'
+import { Button, Card, type Column, Empty, Loaded, Page, Pager, Segmented, Table, Text, Time } from '../../ui/index.ts'
 import { Filters, State, type Stream } from './common.tsx'
 import { CreateDialog } from './editor.tsx'
 import { StreamPage } from './stream.tsx'
@@ -14,6 +14,7 @@ const SCOPES = [
 ] as const
 /** Listing streams queries each of their partitions. */
 const LIST_EVERY_MS = 10_000
+const PAGE_LIMIT = 100
 
 export function StreamsScreen(): VNode {
   const [, name] = useRoute().path
@@ -22,12 +23,16 @@ export function StreamsScreen(): VNode {
 
 function StreamList(): VNode {
   const tenant = useTenant()
-  const [scope, setScope] = useQueryParam('scope')
+  const [scope] = useQueryParam('scope')
+  const setScope = (chosen: string) => setQuery({ scope: chosen, after: null })
+  const query = { after: useRoute().query.after, limit: PAGE_LIMIT }
   const [isCreating, setCreating] = useState(false)
   const isAll = scope === 'all' && can('GET /streams')
   const load = (signal: AbortSignal) =>
-    isAll ? call('GET /streams', {}, signal) : call('GET /tenants/{tenant}/streams', { params: { tenant } }, signal)
-  const list = useLoad(JSON.stringify([isAll, tenant]), load, { everyMs: LIST_EVERY_MS })
+    isAll
+      ? call('GET /streams', { query }, signal)
+      : call('GET /tenants/{tenant}/streams', { params: { tenant }, query }, signal)
+  const list = useLoad(JSON.stringify([isAll, tenant, query]), load, { everyMs: LIST_EVERY_MS })
   const columns: (Column<Stream> | false)[] = [
     {
       header: 'Stream',
@@ -67,19 +72,22 @@ function StreamList(): VNode {
     <Page title="Streams" description="Stored histories of messages, to query and to replay." actions={actions}>
       <Card flush>
         <Loaded resource={list}>
-          {({ streams }) => (
-            <Table
-              label="Streams"
-              rows={streams}
-              rowKey={(row) => `${row.tenant}/${row.name}`}
-              columns={columns}
-              empty={
-                <Empty icon="streams" title="No streams">
-                  A stream records the messages that match its filters. Clients replay them by subscribing to{' '}
-                  <span class="mono">$stream/NAME@-1h</span>.
-                </Empty>
-              }
-            />
+          {({ streams, next }) => (
+            <>
+              <Table
+                label="Streams"
+                rows={streams}
+                rowKey={(row) => `${row.tenant}/${row.name}`}
+                columns={columns}
+                empty={
+                  <Empty icon="streams" title="No streams">
+                    A stream records the messages that match its filters. Clients replay them by subscribing to{' '}
+                    <span class="mono">$stream/NAME@-1h</span>.
+                  </Empty>
+                }
+              />
+              <Pager next={next} />
+            </>
           )}
         </Loaded>
       </Card>
