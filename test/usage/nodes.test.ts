@@ -10,6 +10,7 @@ import { decodeRecords } from '../../src/admin/backup/format/index.ts'
 import { decodePage } from '../../src/admin/backup/pages.ts'
 import { backupFormat } from '../../src/services/backup.ts'
 import type { UsageRow } from '../../src/services/usage/reader.ts'
+import { startBroker } from '../support/broker.ts'
 import { using } from '../support/fleet.ts'
 import type { NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
@@ -20,7 +21,7 @@ const QUICK = set('usage.flushSeconds=1')
 const MESSAGE = { topic: 't', payload: 'hello', qos: 0 }
 
 /** Adds up the days, because a test may run across midnight. */
-async function usageOf(node: NodeProcess, path: string) {
+async function usageOf(node: Pick<NodeProcess, 'call'>, path: string) {
   const { days } = await node.call<{ days: UsageRow[] }>('GET', path)
   const sum = (name: keyof UsageRow) => days.reduce((total, row) => total + Number(row[name]), 0)
   return {
@@ -31,7 +32,10 @@ async function usageOf(node: NodeProcess, path: string) {
   }
 }
 
-async function connect(node: NodeProcess, options: mqtt.IClientOptions = {}): Promise<mqtt.MqttClient> {
+async function connect(
+  node: Pick<NodeProcess, 'mqttPort'>,
+  options: mqtt.IClientOptions = {},
+): Promise<mqtt.MqttClient> {
   const client = await mqtt.connectAsync(`mqtt://127.0.0.1:${node.mqttPort}`, {
     protocolVersion: 5,
     reconnectPeriod: 0,
@@ -105,6 +109,51 @@ test('a node counts traffic of each kind for tenants without a metric label, and
     expect(await usageOf(node, '/tenants/retained/usage')).toMatchObject({ in: [1, 11], out: [0, 0], stored: 0 })
     expect((await node.run('usage', '--csv')).stdout).toMatch(/^tenant,day,messagesIn,.*\nretained,[\d,-]+T[\d:.]+Z\n/s)
   }))
+
+test('SSE, HTTP devices and requests count each message once, and a response without a body counts nothing', async () => {
+  const node = await startBroker({
+    set: ['usage.flushSeconds=1', 'mqtt.listeners.devices.type=http', 'mqtt.listeners.devices.port=0'],
+  })
+  onTestFinished(() => node.stop())
+  const call = async <Result>(method: string, path: string, body?: unknown) => {
+    const headers = { 'content-type': 'application/json' }
+    return (await fetch(`${node.api}/api/v1${path}`, { method, headers, body: JSON.stringify(body) })).json() as Result
+  }
+  await until(async () => (await fetch(`${node.api}/readyz`)).ok)
+
+  const port = node.listeners
+    .find(({ name }) => name === 'devices')!
+    .address.split(':')
+    .at(-1)
+  await fetch(`http://127.0.0.1:${port}/t?retain`, { method: 'POST', body: Buffer.from('hello') })
+  const reads: [RequestInit, number][] = [
+    [{}, 200],
+    [{ method: 'HEAD' }, 200],
+    [{ headers: { 'if-none-match': '*' } }, 304],
+    [{ headers: { range: 'bytes=0-1' } }, 206],
+  ]
+  for (const [read, status] of reads) expect((await fetch(`http://127.0.0.1:${port}/t`, read)).status).toBe(status)
+
+  await call('POST', '/tenants/sse/publish', { ...MESSAGE, qos: 1, retain: true })
+  let events = ''
+  for await (const chunk of (await fetch(`${node.api}/api/v1/tenants/sse/messages?filter=t&retained=true`)).body!) {
+    events += Buffer.from(chunk)
+    if (events.includes('hello')) break
+  }
+
+  const device = await connect({ mqttPort: node.port }, { username: 'request/device' })
+  await device.on('message', () => device.publish('r', 'hello')).subscribeAsync('t')
+  await call('POST', '/tenants/request/request', { ...MESSAGE, replyTopic: 'r' })
+
+  const expected = {
+    default: { in: [1, 13], out: [2, 13 + 10] },
+    sse: { in: [1, 13], out: [1, 13] },
+    // The command's expiry takes 5 bytes.
+    request: { in: [2, 16 + 11], out: [2, 16 + 11] },
+  }
+  for (const [tenant, usage] of Object.entries(expected))
+    await until(async () => expect(await usageOf({ call }, `/tenants/${tenant}/usage`), tenant).toMatchObject(usage))
+})
 
 test('usage survives a stop of all nodes and their workers, and is restored once', { tags: 'long' }, () =>
   using(async (fleet) => {

@@ -123,7 +123,7 @@ export class DeviceHandler {
     const tag = entityTagOf(message.payload)
     const { status, headers, start, end } = selectPart(exchange.request, tag, message.payload.length)
     const body = this.#downloads.hold(device.tenant, tag, message.payload, exchange).subarray(start, end)
-    if (body.length > 0 && exchange.request.method === 'GET')
+    if (status !== 304 && exchange.request.method === 'GET')
       this.#services.traffic.meter.sentMessage(device.tenant, { ...message, payload: body })
     return { status, headers: Object.assign(headers, retainedHeaders(message, this.#services.clock.now())), body }
   }
