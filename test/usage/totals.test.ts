@@ -28,11 +28,13 @@ const nothing = async () => {}
 class FaultyRecords extends MemoryRecords {
   fault: 'no-quorum' | 'lost-response' | null = null
   written: string[] = []
+  conflicts = 0
 
   override async write(writes: readonly RecordWrite[]) {
     await nothing()
     if (this.fault === 'no-quorum') throw new BrokerError('UNAVAILABLE', 'No quorum')
     const result = await super.write(writes)
+    if (result.conflicts.length > 0) this.conflicts++
     this.written.push(...writes.map(({ name }) => name.split('/')[0]!))
     if (this.fault === 'lost-response') throw new BrokerError('UNAVAILABLE', 'The outcome is unknown')
     return result
@@ -293,4 +295,18 @@ test('pages and CSV have each row once, and names stay text in a spreadsheet', a
   expect(() => it.report({ from: '2027-02-30' })).toThrow('"from" must be a date')
   expect(() => it.report({ from: '2027-02-02', to: '2027-02-01' })).toThrow('is after')
   await expect(it.report().page('x', 1)).rejects.toThrow('"after"')
+})
+
+test('processes that meet the same known tenants in different orders rarely conflict', async () => {
+  const it = new Cluster()
+  const count = (node: string, stride: number) => {
+    const { meter } = it.start(node)
+    for (let i = 0; i < 1_000; i++) meter.received(`t${(i * stride) % 1_000}` as TenantId, 1, 10)
+  }
+  count('first', 1)
+  await it.run(30)
+  for (const stride of [7, 37, 101]) count(`n${stride}`, stride)
+  await it.run(30)
+  for (let i = 0; i < 1_000; i++) expect(it.rows(`t${i}`)).toMatchObject([{ messagesIn: 4 }])
+  expect(it.records.conflicts).toBeLessThan(9)
 })

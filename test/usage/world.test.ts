@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import type { TenantId } from '../../src/base/ids.ts'
+import { tenantAfter } from '../../src/services/usage/records.ts'
 import { connected, TENANT } from '../world/scripted-client.ts'
 import { settle } from '../world/settled-cluster.ts'
 import { BrokerWorld } from '../world/world.ts'
@@ -29,4 +31,15 @@ test('usage outlasts a time without quorum and the death of a leader, and then n
   await it.world.run(45_000)
   expect(rows()).toMatchObject([expected, expected])
   expect(it.up[0]!.node!.ranges.meta.records.revision).toBe(revision)
+})
+
+test('three nodes store the usage of the same 10,000 tenants early in one interval', { tags: 'long' }, async () => {
+  const it = await settle(new BrokerWorld({ seed: 1, nodes: 3 }))
+  const tenants = Array.from({ length: 10_000 }, (_, i) => `t${i}` as TenantId)
+  for (const { node } of it.up) for (const tenant of tenants) node!.services.parts.router.meter.received(tenant, 1, 10)
+  const { usage } = it.up[0]!.node!.services.parts
+  const countOf = (tenant: TenantId) => usage.rows(tenant, usage.kept)[0]?.messagesIn ?? 0
+  for (let seconds = 0; seconds <= 30 && tenantAfter(usage.records, '') === null; seconds++) await it.world.run(1_000)
+  await it.world.run(5_000)
+  expect(new Set(tenants.map(countOf))).toEqual(new Set([3]))
 })

@@ -33,6 +33,19 @@ export interface Round {
   written: number
 }
 
+/**
+ * Sorts entries by tenant, and rotates them to a start that depends on the writer. Processes that serve the same tenants
+ * then work on different ones at a time. In the order of arrival, nearly any two batches would share a tenant and conflict.
+ */
+export function inWriteOrder(entries: readonly Entry[], writer: string): Entry[] {
+  const sorted = entries.toSorted(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0))
+  const fraction = createHash('sha256').update(writer).digest().readUInt32BE() / 2 ** 32
+  const first = sorted[Math.floor(fraction * sorted.length)]?.[0]
+  // The entry of a deleted tenant stays ahead of that of the next tenant with its name.
+  const start = sorted.findIndex(([tenant]) => tenant === first)
+  return [...sorted.slice(start), ...sorted.slice(0, start)]
+}
+
 export interface BatchContext {
   transaction: Transaction
   measure: Measure

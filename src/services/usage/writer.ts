@@ -9,7 +9,7 @@ import type { UsageOptions } from '../descriptor.ts'
 import { DAY_MS } from './days.ts'
 import { PendingCounts } from './pending.ts'
 import { KEYS, Transaction } from './records.ts'
-import { planBatch, type Round } from './rounds.ts'
+import { inWriteOrder, planBatch, type Round } from './rounds.ts'
 import type { StoredBytes } from './stored-bytes.ts'
 
 /** A stop waits this long for each batch, and otherwise saves its counts for the next start. */
@@ -156,7 +156,7 @@ export class UsageWriter {
   }
 
   #beginRound(measured: Iterable<TenantId>): void {
-    const entries = this.#pending.take(measured)
+    const entries = inWriteOrder(this.#pending.take(measured), this.#id)
     const needsHeartbeat = this.#parts.meter.hasConnections
     if (entries.length === 0 && !needsHeartbeat) return
     const number = ++this.#number
