@@ -102,7 +102,10 @@ export async function openApiStream<Name extends Operation>(
     failed(target, request, new Error(`an API token is required; ${which}`))
   }
   if (detail === undefined) failed(target, request, new Error(`HTTP ${statusCode}`))
-  throw new CommandError(EXIT.failed, detail, { cause: problem })
+  const advice = '. The node may run an earlier release: upgrade it, or select an upgraded node with --api'
+  throw new CommandError(EXIT.failed, detail.replace(/^(Unknown path .*): see \/api\/docs$/, `$1${advice}`), {
+    cause: problem,
+  })
 }
 
 /**
