@@ -34,8 +34,8 @@ afterAll(async () => {
   for (const node of nodes.toReversed()) await node.stop()
 })
 
-const addressOf = (listener: string) =>
-  `127.0.0.1:${nodes[0]!.listeners
+const addressOf = (listener: string, node = nodes[0]!) =>
+  `127.0.0.1:${node.listeners
     .find(({ name }) => name === listener)!
     .address.split(':')
     .at(-1)}`
@@ -116,6 +116,49 @@ test('a suspended tenant is refused at every entrance, with the cause, and is ad
   expect((await call('GET', '/whoami', { token })).status).toBe(200)
   await (await connectAsync(`mqtt://127.0.0.1:${nodes[1]!.port}`, login)).endAsync()
   await until(async () => expect(JSON.stringify(await json('GET', '/audit'))).toMatch(/tenant\}?\/resume/))
+})
+
+test('a WebSocket client is disconnected, and a CONNECT that was waiting for its provider is refused', async () => {
+  const webhook = createServer().listen(0, '127.0.0.1')
+  await once(webhook, 'listening')
+  onTestFinished(() => void webhook.close().closeAllConnections())
+  const url = `http://127.0.0.1:${(webhook.address() as AddressInfo).port}/`
+  const web = ['mqtt.listeners.web.type=ws', 'mqtt.listeners.web.port=0']
+  const node = await startBroker({ set: ['plugins.auth=http', `plugins.authHttp.url=${url}`, ...web] })
+  onTestFinished(() => node.stop())
+  const post = (path: string) => until(async () => (await fetch(`${node.api}/api/v1${path}`, { method: 'POST' })).ok)
+  // This waits for the feature gate.
+  await post('/tenants/other/suspend')
+  const beginLogin = async () => {
+    const client = connectAsync(`ws://${addressOf('web', node)}/mqtt`, { protocolVersion: 5, reconnectPeriod: 0 })
+    const [, response] = await once(webhook, 'request')
+    return () => {
+      response.end(JSON.stringify({ result: 'accepted', tenant: 'acme', user: 'eve', permissions: { publish: '#' } }))
+      return client
+    }
+  }
+  const [acceptFirst, acceptSecond] = [await beginLogin(), await beginLogin()]
+  const first = await acceptFirst()
+  const disconnected = new Promise((resolve) => first.once('disconnect', resolve))
+  await post('/tenants/acme/suspend')
+  expect(await disconnected).toMatchObject({ reasonCode: 0x87 })
+  await expect(acceptSecond()).rejects.toMatchObject({ code: 0x8a })
+})
+
+test('an inbound connector fetches what the remote broker kept during the suspension', { tags: ['long'] }, async () => {
+  const url = `mqtt://127.0.0.1:${nodes[0]!.port}`
+  const definition = { type: 'mqtt', url, username: 'remote/bridge', in: [{ filter: '#' }] }
+  await call('POST', '/tenants/bridged/connectors', { body: { name: 'in', definition } })
+  const publish = (topic: string) =>
+    call('POST', '/tenants/remote/publish', { body: { topic, payload: 'x', qos: 1, retain: true } })
+  const hasArrived = async (topic: string) => (await call('GET', `/tenants/bridged/retained/message?topic=${topic}`)).ok
+  await until(async () => (await publish('before')).ok && hasArrived('before'))
+  await change('bridged', 'suspend')
+  await publish('during')
+  await until(async () => (await json('GET', '/tenants/bridged/connectors/in')).state === 'paused')
+  expect(await hasArrived('during')).toBe(false)
+  await change('bridged', 'resume')
+  await until(() => hasArrived('during'))
 })
 
 test("a tenant's token can neither delete nor replace the operator's ban", async () => {
