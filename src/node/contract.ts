@@ -97,6 +97,8 @@ export interface WorkerControl {
   adopt(listener: string, handle: AcceptedConnection['handle'], received: Buffer | null): void
   setLogLevel(level: LogLevel): void
   setBarriers(update: DefinitionBarriers): void
+  /** Waits briefly until the worker has this revision of the cluster metadata. */
+  catchUp(revision: number): Promise<void>
   /** Counts the unreclaimable memory of the node's other processes towards `mqtt.limits.processBytesMax`. */
   limitMemory(config: Config, othersBytes: number): void
   report(): WorkerReport

@@ -165,6 +165,19 @@ test('workers serve every kind of listener, and the node appears once', async ()
   expect(await listed('clients?node=a&search=t')).toMatchObject(['tcp', 'tls'].map((client) => ({ client, node: 'a' })))
 })
 
+test('a changed connectionsMax is in force on the workers when the request returns', async () => {
+  const limit = (connectionsMax: number | null) =>
+    a.api('/tenants/default/settings', 'PUT', { settings: { connectionsMax } })
+  await whileResponsive(a, async () => {
+    for (const raised of [100, null]) {
+      await limit(0)
+      await expect(a.client('refused')).rejects.toMatchObject({ code: 0x97 })
+      await limit(raised)
+      await (await a.client('limited')).endAsync()
+    }
+  })
+})
+
 test('a client id is unique across workers', async () => {
   const first = received(await a.client('twin'))
   await a.client('twin')

@@ -44,6 +44,13 @@ test('a setting changed on one node takes effect on all others within a second',
   await world.resolve(deskOf(first!).change(acme, { settings: { maximumQos: null }, version: null, by }))
   await world.run(1_000)
   expect(inForce()).toEqual(Array(3).fill([0, 0]))
+
+  // The responding node does not lag, even if it is a follower.
+  for (const [i, node] of nodes().entries()) {
+    const { connections } = node.quotas.of(acme).totals
+    const raised = deskOf(node).change(acme, { settings: { connectionsMax: i + 1 }, version: null, by })
+    expect(await world.resolve(raised.then(() => connections.limit))).toBe(i + 1)
+  }
 })
 
 test('an inbox range is split once, near the key that a rule names', async () => {

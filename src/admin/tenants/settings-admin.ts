@@ -28,12 +28,14 @@ export interface SettingsAdminOptions {
   meta: MetaRanges
   /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
   state(): MetaState
-  gates: Pick<MetaSettings, 'requireGate'>
+  gates: Pick<MetaSettings, 'requireGate' | 'until'>
   settings: Pick<SettingsSource, 'layers' | 'resolve'>
   /** This node's own limits, which cap the tenant settings. Other nodes may be configured differently. */
   limits: NodeLimits
   /** Describes what the cluster has stored for an entry of `tenants` in the nodes' files, by setting. */
   stored?(entry: string): ReadonlyMap<string, StoredValue>
+  /** This node's workers, each of which has its own copy of the cluster metadata. */
+  workers?: { catchUp(revision: number): Promise<void> } | null
   log: Logger
 }
 
@@ -146,7 +148,12 @@ export class SettingsAdmin {
     const change = { ...recordOf(tenant), value, expected: versionOf(record) }
     const state = this.#options.state()
     const response = await setWithinLimits(this.#options.meta, state, [change], limitsOf(tenant, state))
-    if (response.type === 'done') return { version: value === null ? 0 : response.revision }
+    if (response.type === 'done') {
+      // The caller's next request to this node must find the new values in force.
+      await this.#options.gates.until(() => this.#options.state().revision >= response.revision)
+      await this.#options.workers?.catchUp(response.revision)
+      return { version: value === null ? 0 : response.revision }
+    }
     if (response.reason === 'conflict') return { conflict: response.current ?? null }
     const code = response.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
     throw new BrokerError(code, `Cannot change settings of ${called(tenant)}: ${response.detail}`)

@@ -23,7 +23,7 @@ export interface MetaAccess {
 /** One range stores all of the cluster metadata, so any key addresses it. */
 export const ANY_KEY = new Uint8Array(1)
 /** Maximum time in ms to wait for a stored change to reach this node's copy of the cluster metadata. */
-const CATCH_UP_MS_MAX = 2_000
+export const CATCH_UP_MS_MAX = 2_000
 
 export interface CountLimit extends SettingLimit {
   /** The message of the error for a change that exceeds the limit. */

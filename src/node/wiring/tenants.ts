@@ -14,7 +14,16 @@ import type { NodeParts } from './parts.ts'
 import { inForceParts } from './settings.ts'
 
 /** Wires the admin services for tenant settings, states and quotas, and returns their API routes. */
-export function tenantRoutes({ config, cluster, ranges, services, plugins, clock, log }: NodeParts): ApiRoute[] {
+export function tenantRoutes({
+  config,
+  cluster,
+  ranges,
+  services,
+  plugins,
+  workers,
+  clock,
+  log,
+}: NodeParts): ApiRoute[] {
   const { settings, quotas } = plugins
   const { metaRanges: meta, meta: observer } = ranges
   const gates = new MetaSettings({ meta, local: observer }, clock)
@@ -28,6 +37,7 @@ export function tenantRoutes({ config, cluster, ranges, services, plugins, clock
         settings,
         limits: config.mqtt.limits,
         stored,
+        workers,
         log,
       }),
     ),

@@ -7,6 +7,7 @@ import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import type { Health } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Config } from '../../config/index.ts'
+import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { ServingContext, WorkerControl } from '../contract.ts'
@@ -105,11 +106,13 @@ export function workerControl(parts: WorkerParts): WorkerControl {
   const { mqtt, listening, logLevels, services } = parts
   let started = false
   let limits: { config: Config; options: MqttOptions } | null = null
+  const metadata = new MetaSettings({ meta: parts.ranges.metaRanges, local: parts.ranges.meta }, parts.clock)
   return {
     redirector: mqtt.redirector,
     adopt: (listener, handle, received) => listening.find(({ name }) => name === listener)!.adopt(handle, received),
     setLogLevel: (level) => void logLevels.updateLocal(level),
     setBarriers: followDefinitions(parts.ranges.meta, services.parts.barriers),
+    catchUp: (revision) => metadata.until(() => metadata.state.revision >= revision),
     limitMemory: (config, othersBytes) => {
       if (limits?.config !== config) limits = { config, options: mqttOptions(config) }
       mqtt.setLimits({ ...limits.options, processBytesMax: limits.options.processBytesMax - othersBytes })

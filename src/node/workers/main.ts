@@ -89,6 +89,9 @@ class WorkerNode {
         // The node logs a failed reload itself.
         await node.reload().catch(() => {})
         return send({ type: 'response', id: command.id, samples: [] })
+      case 'catch-up':
+        await control.catchUp(command.revision)
+        return send({ type: 'response', id: command.id, samples: [] })
       case 'stop':
         await node.stop()
         process.exit(0)

@@ -44,7 +44,10 @@ export type WorkerCommand =
   | { type: 'poll'; othersBytes: number }
   | ({ id: number } & WorkerRequest)
 
-export type WorkerRequest = { type: 'metrics' } | { type: 'reload'; config: Config }
+export type WorkerRequest =
+  | { type: 'metrics' }
+  | { type: 'reload'; config: Config }
+  | { type: 'catch-up'; revision: number }
 
 export type WorkerMessage =
   | { type: 'damaged'; detail: string }

@@ -5,6 +5,7 @@ import type { NodeId } from '../../base/ids.ts'
 import { unreclaimableBytes } from '../../base/io/process-memory.ts'
 import type { LogLevel } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
+import { CATCH_UP_MS_MAX } from '../../kv/controller/meta-settings.ts'
 import type { AcceptedConnection, SharedListener } from '../../mqtt/index.ts'
 import type { CertificatesInUse } from '../../mqtt/listener/certificate-reloader.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
@@ -204,6 +205,12 @@ export class WorkerPool {
       process?.request({ type: 'reload', config: this.#configOf(index, seed) }, RELOAD_MS_MAX),
     )
     await Promise.all(reloads)
+  }
+
+  /** Waits briefly until the workers that take connections have this revision of the cluster metadata. */
+  async catchUp(revision: number): Promise<void> {
+    const serving = this.processes.filter(({ report, isResponsive }) => report?.started && isResponsive)
+    await Promise.all(serving.map((process) => process.request({ type: 'catch-up', revision }, CATCH_UP_MS_MAX)))
   }
 
   /** Stops the workers gracefully, and kills those that are still running after `msMax`. */
