@@ -1,5 +1,5 @@
 /** The writer, the reader and the backup stage on one shared record store, with a clock that can skip months. */
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import type { BackupRecord } from '../../src/admin/backup/format/index.ts'
 import { RestoreReport } from '../../src/admin/backup/restore/report.ts'
 import { BrokerError } from '../../src/base/errors.ts'
@@ -47,7 +47,7 @@ class Cluster {
   readonly reader = new UsageReader(this.records, this.clock, () => 1_000)
   readonly spools = new Map<string, string>()
 
-  start(node: string) {
+  start(node: string, pause = nothing) {
     const { clock, records, spools } = this
     const meter = new TrafficMeter(() => clock.now())
     const led = new Map<RangeDescriptor, number>()
@@ -70,7 +70,7 @@ class Cluster {
       meter,
       stored,
       spool,
-      pause: nothing,
+      pause,
       expire: nothing,
       ...fixed,
     })
@@ -255,6 +255,39 @@ test.each([0, 30])(
     expect(other.rows()).toEqual(it.rows())
   },
 )
+
+const manyTenants = Array.from({ length: 1_500 }, (_, i) => `t${i}` as TenantId)
+
+test('a flush reads in batches and in bounded steps, and reads nothing for idle tenants', async () => {
+  const it = new Cluster()
+  const [single, batched] = [vi.spyOn(it.records, 'get'), vi.spyOn(it.records, 'getMany')]
+  const reads = () => single.mock.calls.length + batched.mock.calls.flat(2).length
+  const readsAtPauses = [0]
+  const { meter } = it.start('a', async () => void readsAtPauses.push(reads()))
+  for (const tenant of manyTenants) meter.addConnections(tenant, 1)
+  await it.run(30)
+  const flushed = reads()
+  expect(Math.max(...readsAtPauses.map((count, i) => (readsAtPauses[i + 1] ?? flushed) - count))).toBeLessThan(600)
+  expect(single.mock.calls.length + batched.mock.calls.length).toBeLessThan(manyTenants.length / 10)
+  await it.run(30)
+  expect(reads() - flushed).toBe(1)
+  for (const tenant of manyTenants) expect(it.rows(tenant)).toMatchObject([{ connectedSeconds: 60 }])
+})
+
+test('a deletion and a stop include the counts that wait for a later step', async () => {
+  const it = new Cluster()
+  const { meter, writer } = it.start('a', () => new Promise(() => {}))
+  for (const tenant of [...manyTenants, acme]) meter.received(tenant, 10, 1)
+  await it.run(30)
+  await it.delete()
+  writer.forget(acme)
+  meter.received(acme, 1, 1)
+  writer.stop()
+  it.start('a')
+  await it.run(30)
+  expect(it.rows()).toMatchObject([{ messagesIn: 10 }, { messagesIn: 1, deletedAtMs: null }])
+  expect(it.rows(manyTenants.at(-1))).toMatchObject([{ messagesIn: 10 }])
+})
 
 test("a restore adds to another cluster's own usage, counts nothing twice, and undoes no deletion", async () => {
   const [source, target] = [new Cluster(), new Cluster()]

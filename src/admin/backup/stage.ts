@@ -83,7 +83,7 @@ export interface ExportParts {
   services: object
   meta: MetaAccess['local']
   metaRanges: MetaAccess['meta']
-  records: Pick<RecordStore, 'sync' | 'get' | 'scan' | 'write'>
+  records: Pick<RecordStore, 'sync' | 'get' | 'getMany' | 'scan' | 'write'>
   /** Compares this node's replica of the meta range with the others, unless that was done within `ageMsMax`. */
   verifyMeta?(ageMsMax: number): Promise<void>
   exporters: { inbox: Pick<InboxExporter, 'page'>; retain: Pick<RetainExporter, 'page'> }

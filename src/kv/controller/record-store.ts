@@ -61,6 +61,10 @@ export class MetaRecordStore implements RecordStore {
     return this.#options.local.records.get(key)
   }
 
+  getMany(keys: readonly RecordKey[]): (StoredRecord | null)[] {
+    return this.#options.local.records.getMany(keys)
+  }
+
   scan(scan: RecordScan): RecordPage {
     return this.#options.local.records.scan(scan)
   }

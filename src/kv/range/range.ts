@@ -4,7 +4,7 @@ import { compareBytes, within } from '../engine/bytes.ts'
 import { DamageError } from '../engine/damage.ts'
 import type { Write } from '../engine/engine.ts'
 import type { ApplyResult } from './apply-result.ts'
-import { BoundedReader, writeWithin } from './boundary.ts'
+import { BoundedReader, getMany, writeWithin } from './boundary.ts'
 import { hashWrites, joinHashes } from './checksum.ts'
 import { ClientSessions, type ResponseCodec, STREAM_LIMITS, type StreamLimits } from './client-sessions.ts'
 import type { Coprocessor, RangeDescriptor, Reader, ReplicaDescriptor } from './coprocessor.ts'
@@ -134,6 +134,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   #aheadIndex: number
   readonly #visible: Reader = {
     get: (key) => this.#visibleReader().get(key),
+    getMany: (keys) => getMany(this.#visibleReader(), keys),
     cursor: (bounds) => this.#visibleReader().cursor(bounds),
   }
 

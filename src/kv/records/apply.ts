@@ -3,7 +3,7 @@ import type { Reader } from '../range/coprocessor.ts'
 import type { RecordAppend, RecordCommand, RecordKey, RecordPage, RecordTable, RecordWriteResult } from './contract.ts'
 import { RECORD_LIMITS } from './limits.ts'
 import { scanRecords } from './scan.ts'
-import { countKey, numberValue, readNumber, recordKey, recordValue, revisionKey } from './schema.ts'
+import { countKey, numberValue, readNumber, readNumbers, recordKey, recordValue, revisionKey } from './schema.ts'
 
 const SEQUENCE_DIGITS = 16
 
@@ -22,8 +22,9 @@ export function applyRecordCommand(
   if (command.type === 'append-records') {
     append(command, reader, batch, seeksOldest)
   } else {
+    const versions = readNumbers(reader, command.writes.map(recordKey))
     for (const [index, write] of command.writes.entries()) {
-      const version = readNumber(reader, recordKey(write))
+      const version = versions[index]!
       if (write.expected !== undefined && write.expected !== version) conflicts.push(index)
       else batch.set(write, write.value, version > 0)
     }
@@ -131,21 +132,24 @@ class RecordBatch {
 
   finish(): Write[] {
     if (this.#writes.length === 0) return this.#writes
+    const changes: { key: Uint8Array; added: number }[] = []
     for (const [table, tenants] of this.#added) {
       let total = 0
       for (const [tenant, added] of tenants) {
-        this.#count(countKey(table, tenant), added)
+        if (added !== 0) changes.push({ key: countKey(table, tenant), added })
         total += added
       }
-      this.#count(countKey(table), total)
+      if (total !== 0) changes.push({ key: countKey(table), added: total })
+    }
+    const counts = readNumbers(
+      this.#reader,
+      changes.map(({ key }) => key),
+    )
+    for (const [index, { key, added }] of changes.entries()) {
+      const count = counts[index]! + added
+      this.#writes.push(count <= 0 ? { type: 'delete', key } : { type: 'put', key, value: numberValue(count) })
     }
     this.#writes.push({ type: 'put', key: revisionKey, value: numberValue(this.revision + 1) })
     return this.#writes
-  }
-
-  #count(key: Uint8Array, added: number): void {
-    if (added === 0) return
-    const count = readNumber(this.#reader, key) + added
-    this.#writes.push(count <= 0 ? { type: 'delete', key } : { type: 'put', key, value: numberValue(count) })
   }
 }

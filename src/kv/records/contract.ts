@@ -118,6 +118,8 @@ export interface RecordReader {
    */
   readonly loaded: boolean
   get(key: RecordKey): StoredRecord | null
+  /** Reads several records at once, which is cheaper than one `get` for each. */
+  getMany(keys: readonly RecordKey[]): (StoredRecord | null)[]
   scan(scan: RecordScan): RecordPage
   /** Returns the number of records in a table, for one tenant or for all. It does not scan. */
   count(table: RecordTable, tenant?: string): number

@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Write } from '../engine/engine.ts'
+import { getMany } from '../range/boundary.ts'
 import type { Reader } from '../range/coprocessor.ts'
 import { applyRecordCommand } from './apply.ts'
 import type {
@@ -39,6 +40,11 @@ export class LocalRecords implements RecordReader {
   get(key: RecordKey): StoredRecord | null {
     const value = this.#open().get(recordKey(key))
     return value === undefined ? null : decodeRecord(key, value)
+  }
+
+  getMany(keys: readonly RecordKey[]): (StoredRecord | null)[] {
+    const values = getMany(this.#open(), keys.map(recordKey))
+    return values.map((value, i) => (value === undefined ? null : decodeRecord(keys[i]!, value)))
   }
 
   scan(scan: RecordScan): RecordPage {

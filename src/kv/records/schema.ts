@@ -1,5 +1,6 @@
 import { asBuffer } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { getMany } from '../range/boundary.ts'
 import type { Reader } from '../range/coprocessor.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import { RECORD_TABLES, type RecordKey, type RecordTable, type StoredRecord } from './contract.ts'
@@ -75,7 +76,15 @@ export function recordValue(version: number, value: Uint8Array): Uint8Array {
  * if the key does not exist.
  */
 export function readNumber(reader: Pick<Reader, 'get'>, key: Uint8Array): number {
-  const value = reader.get(key)
+  return numberIn(reader.get(key))
+}
+
+/** Like {@link readNumber}, with one batched read. */
+export function readNumbers(reader: Reader, keys: readonly Uint8Array[]): number[] {
+  return getMany(reader, keys).map(numberIn)
+}
+
+function numberIn(value: Uint8Array | undefined): number {
   return value === undefined ? 0 : open(value).varint()
 }
 

@@ -33,7 +33,7 @@ export class Tally {
 export interface MeteredInterval {
   fromMs: number
   toMs: number
-  tallies: ReadonlyMap<TenantId, Tally>
+  tallies: Map<TenantId, Tally>
 }
 
 export class TrafficMeter {

@@ -17,7 +17,7 @@ import { formatDay } from './days.ts'
 export const USAGE_GATE = 'tenant-lifecycle'
 const PAGE = 64
 
-export type UsageTable = Pick<RecordStore, 'get' | 'scan' | 'write' | 'sync'>
+export type UsageTable = Pick<RecordStore, 'get' | 'getMany' | 'scan' | 'write' | 'sync'>
 
 /** One tenant in one cluster, from its first usage to its deletion. */
 export interface Account {
@@ -102,6 +102,13 @@ export class Transaction {
   get<Value>(key: Key<Value>): Value | null {
     const value = (this.#writes.get(idOf(key)) ?? this.#stored(key))?.value ?? null
     return value === null ? null : decode<Value>(value)
+  }
+
+  /** Reads records with one call to the storage engine, ahead of their use. */
+  prefetch(keys: readonly RecordPosition[]): void {
+    const missing = keys.filter((key) => !this.#read.has(idOf(key)))
+    const records = this.records.getMany(missing.map(({ tenant, name }) => ({ table: 'usage', tenant, name })))
+    for (const [i, key] of missing.entries()) this.#read.set(idOf(key), records[i] ?? null)
   }
 
   /** Null deletes the record. */

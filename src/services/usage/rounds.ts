@@ -1,10 +1,13 @@
 /** Adds a process's counts to the stored totals, exactly once. */
 import { createHash } from 'node:crypto'
 import type { TenantId } from '../../base/ids.ts'
-import type { Totals } from './days.ts'
+import { dayOf, type Totals } from './days.ts'
 import { Ledger } from './ledger.ts'
-import { KEYS, scan, type Transaction } from './records.ts'
+import { KEYS, type Key, scan, type Transaction } from './records.ts'
 import type { Measure } from './stored-bytes.ts'
+
+/** The number of entries whose records are read together. */
+const PREFETCHED = 25
 
 /** What one process has counted for a tenant between two times. */
 export interface Counts {
@@ -64,14 +67,31 @@ export function planBatch(round: Round, context: BatchContext): number {
   if (progress.round > round.number) return entries.length
   let written = Math.max(round.written, progress.round === round.number ? progress.written : 0)
   const newAccount = createHash('sha256').update(`${round.writer}/${round.number}`).digest('hex').slice(0, 12)
+  const accountAt = (index: number): string => newAccount + index.toString(16)
+  const first = written
   while (written < entries.length && !transaction.isFull) {
-    if (!addEntry(entries[written]!, round, newAccount + written.toString(16), context)) break
+    if ((written - first) % PREFETCHED === 0) prefetch(transaction, round, written, accountAt)
+    if (!addEntry(entries[written]!, round, accountAt(written), context)) break
     written++
   }
   const isLast = written === entries.length
   if (!transaction.isEmpty || (isLast && round.needsHeartbeat))
     transaction.set(key, { round: round.number, written, seenMs: isLast ? round.toMs : progress.seenMs })
   return written
+}
+
+/** Reads the records that the entries from `first` on usually need. */
+function prefetch(transaction: Transaction, round: Round, first: number, accountAt: (index: number) => string): void {
+  const entries = round.entries.slice(first, first + PREFETCHED)
+  const day = dayOf(round.toMs)
+  const keys = entries.flatMap(([tenant, counts], i): Key<unknown>[] => {
+    const levels = KEYS.levels(tenant)
+    if (counts === null) return [levels]
+    if (counts.account !== null) return [levels, KEYS.day(tenant, day, counts.account)]
+    const account = accountAt(first + i)
+    return [levels, KEYS.day(tenant, day, account), KEYS.account(tenant, account), KEYS.month(day, tenant)]
+  })
+  transaction.prefetch(keys)
 }
 
 /** Returns false if the entry must be repeated in the next transaction. */

@@ -16,6 +16,8 @@ import type { StoredBytes } from './stored-bytes.ts'
 const STOP_MS_MAX = 1_000
 /** Each conflict means that another process has stored a batch. After this many in a row, the next interval retries. */
 const CONFLICTS_MAX = 200
+/** The number of tenants that one step moves from an interval to the pending counts. Each takes a read. */
+const COLLECT_STEP = 256
 
 export interface WriterParts extends Pick<UsageOptions, 'flushSeconds' | 'spool'> {
   node: string
@@ -37,6 +39,8 @@ export interface WriterParts extends Pick<UsageOptions, 'flushSeconds' | 'spool'
 export class UsageWriter {
   readonly #parts: WriterParts
   readonly #id: string
+  /** The ended intervals, oldest first, with the tallies that are not in `#pending` yet. */
+  readonly #intervals: MeteredInterval[] = []
   readonly #pending = new PendingCounts()
   /** Oldest first. There are several only after a stop without a quorum. */
   readonly #rounds: Round[] = []
@@ -67,7 +71,8 @@ export class UsageWriter {
 
   /** Marks everything that this process has counted for the tenant as that of a deleted tenant. */
   forget(tenant: TenantId): void {
-    this.#collect(this.#parts.meter.takeTenant(tenant))
+    for (const interval of [...this.#intervals, this.#parts.meter.takeTenant(tenant)])
+      if (interval.tallies.has(tenant)) this.#collect(interval, [tenant])
     this.#pending.markDeleted(tenant)
     for (const { entries } of this.#rounds)
       for (const [name, counts] of entries) if (name === tenant && counts !== null) counts.isDeleted = true
@@ -88,6 +93,7 @@ export class UsageWriter {
     this.#cancel()
     this.#isStopped = true
     this.#endInterval()
+    while (this.#intervals.length > 0) this.#collectStep()
     if (!this.#hasCounts() || !this.#parts.isOpen()) return
     this.#beginRound([])
     try {
@@ -98,6 +104,7 @@ export class UsageWriter {
   }
 
   #hasCounts(): boolean {
+    if (this.#intervals.length > 0) return true
     return this.#pending.size > 0 || this.#rounds.some(({ entries }) => entries.some(([, counts]) => counts !== null))
   }
 
@@ -112,28 +119,55 @@ export class UsageWriter {
     this.#cancel = clock.after(Math.ceil(dueMs - nowMs), () => {
       this.#schedule(dueMs)
       this.#endInterval()
+      // A flush may be waiting for a quorum, and only the pending counts have a limit.
+      void this.#collectAll()
       this.#flushing ??= this.#flush().finally(() => (this.#flushing = null))
     })
   }
 
   #endInterval(): void {
-    const interval = this.#parts.meter.take()
-    this.#takenMs = interval.toMs
-    this.#collect(interval)
+    this.#intervals.push(this.#parts.meter.take())
+    this.#collectStep()
   }
 
-  #collect(interval: MeteredInterval): void {
-    if (this.#pending.add(interval, (tenant) => this.#accountOf(tenant)) || this.#isDropping) return
+  async #collectAll(): Promise<void> {
+    while (this.#intervals.length > 0) {
+      await this.#parts.pause()
+      this.#collectStep()
+    }
+  }
+
+  #collectStep(): void {
+    const interval = this.#intervals[0]
+    if (interval === undefined) return
+    const tenants: TenantId[] = []
+    for (const tenant of interval.tallies.keys()) if (tenants.push(tenant) === COLLECT_STEP) break
+    this.#collect(interval, tenants)
+    if (interval.tallies.size > 0) return
+    this.#intervals.shift()
+    this.#takenMs = interval.toMs
+  }
+
+  /** Moves the tallies of these tenants from an interval to the pending counts. */
+  #collect(interval: MeteredInterval, tenants: readonly TenantId[]): void {
+    if (tenants.length === 0) return
+    const tallies = new Map(tenants.map((tenant) => [tenant, interval.tallies.get(tenant)!]))
+    for (const tenant of tenants) interval.tallies.delete(tenant)
+    const accounts = this.#accountsOf(tenants)
+    if (this.#pending.add({ ...interval, tallies }, (tenant) => accounts.get(tenant) ?? null) || this.#isDropping)
+      return
     this.#isDropping = true
     this.#parts.log.warn({ tenants: this.#pending.size }, 'Usage has not been stored for too long: dropping new counts')
   }
 
-  #accountOf(tenant: TenantId): string | null {
+  #accountsOf(tenants: readonly TenantId[]): Map<TenantId, string | null> {
     try {
-      return new Transaction(this.#parts.records).get(KEYS.levels(tenant))?.account ?? null
+      const transaction = new Transaction(this.#parts.records)
+      transaction.prefetch(tenants.map(KEYS.levels))
+      return new Map(tenants.map((tenant) => [tenant, transaction.get(KEYS.levels(tenant))?.account ?? null]))
     } catch {
       // The local copy is missing or damaged. The flush reports that.
-      return null
+      return new Map()
     }
   }
 
@@ -145,7 +179,9 @@ export class UsageWriter {
       await this.#writeRounds()
       if (this.#hasSpool) spool?.remove()
       this.#hasSpool = false
-      this.#beginRound(await stored.changes(records, pause))
+      const measured = await stored.changes(records, pause)
+      await this.#collectAll()
+      this.#beginRound(measured)
       await this.#writeRounds()
       this.#isDropping = false
       await expire()
