@@ -19,6 +19,8 @@ export class DropCounters implements MetricSource {
   readonly overflows = new RecentOverflows()
   /** Returns the tenants in use. Their series start at 0, because `rate()` misses the first value of a series. */
   expected: () => Iterable<string> = () => []
+  /** The drops of all tenants, including deleted ones, in the order of `DROP_REASONS`. */
+  readonly totals = new Float64Array(DROP_REASONS.length)
   readonly #tenantsMax: number
   readonly #byTenant = new Map<string, Float64Array>()
   /** The tenant of the last dropped message, cached to save a lookup because drops come in bursts. */
@@ -34,7 +36,18 @@ export class DropCounters implements MetricSource {
       this.#lastCounts = this.#countsOf(tenant)
       this.#lastTenant = tenant
     }
-    this.#lastCounts[DROP_REASONS.indexOf(reason)]! += count
+    const index = DROP_REASONS.indexOf(reason)
+    this.#lastCounts[index]! += count
+    this.totals[index]! += count
+  }
+
+  get total(): number {
+    return this.totals.reduce((sum, count) => sum + count, 0)
+  }
+
+  /** The drops by label, in the order of `DROP_REASONS`. */
+  tenants(): ReadonlyMap<string, Float64Array> {
+    return this.#byTenant
   }
 
   /** Calls `callback` for every tenant and drop reason that has at least one dropped message. */

@@ -69,6 +69,8 @@ export class EventLog implements EventPlugin {
   #level: EventLevel
   readonly #dropsWritten = new Map<string, number>()
   #cancel: (() => void) | null = null
+  /** The number of all dropped messages at the end of the last period. */
+  #droppedBefore = 0
 
   constructor(options: EventLogOptions, drops: DropCounters) {
     this.#options = options
@@ -166,6 +168,9 @@ export class EventLog implements EventPlugin {
    * log line, because there may be thousands of tenants.
    */
   #writeDrops(): void {
+    const dropped = this.#drops.total
+    if (dropped === this.#droppedBefore) return
+    this.#droppedBefore = dropped
     const { logger, linesMax } = this.#options
     const risen: { tenant: string; reason: string; count: number }[] = []
     this.#drops.forEach((tenant, reason, total) => {

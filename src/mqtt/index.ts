@@ -29,6 +29,7 @@ export {
 } from './metrics/top-clients.ts'
 export { ACK_LATENCY_BOUNDS, type TrafficCounters } from './metrics/traffic-counters.ts'
 export { type MeteredInterval, TrafficMeter } from './metrics/traffic-meter.ts'
+export type { TrafficTotals } from './metrics/traffic-totals.ts'
 export { type Barrier, Barriers } from './routing/barriers.ts'
 export { InternalSubscriber } from './routing/internal-subscriber.ts'
 export { firstRouteOf, LocalTable } from './routing/local-table.ts'

@@ -5,9 +5,10 @@
 
 import type { Clock } from '../base/clock.ts'
 import type { UsageView } from '../base/usage-view.ts'
-import { DROP_REASONS, type DropReason, OTHER_TENANTS } from '../events/index.ts'
+import type { DropCounters } from '../events/drop-counters.ts'
+import { DROP_REASONS, OTHER_TENANTS } from '../events/index.ts'
 import type { InboxUsage } from '../inbox/index.ts'
-import { ACK_LATENCY_BOUNDS, type TenantTraffic, type TrafficCounters } from '../mqtt/index.ts'
+import { ACK_LATENCY_BOUNDS, type TenantTraffic, type TrafficTotals } from '../mqtt/index.ts'
 import type { RetainStats } from '../retain/index.ts'
 import type { Sample } from '../rpc/generated/monitor.ts'
 
@@ -35,8 +36,8 @@ const LED_COLUMNS = STORED_FIELDS.map((name) => AT[name])
 const REPLICA_COLUMNS = STORED_FIELDS.map((_, i) => REPLICAS_AT + i)
 
 export interface HistorySources {
-  traffic: Pick<TenantTraffic, 'tenants' | 'all'>
-  drops: { forEach(callback: (tenant: string, reason: DropReason, count: number) => void): void }
+  traffic: Pick<TenantTraffic, 'tenants' | 'totals'>
+  drops: Pick<DropCounters, 'tenants' | 'totals'>
   /**
    * Returns each tenant's usage of session and retained message storage, counted over the ranges that this node leads
    * or over all its replicas.
@@ -49,6 +50,9 @@ export interface HistorySources {
   cpuMs(): number
   clock: Clock
 }
+
+/** The stored data in the ranges that this node leads, and in all its replicas. */
+type StoredViews = readonly ReturnType<HistorySources['storedByTenant']>[]
 
 export class History {
   /** CPU time per elapsed time in the latest sampling interval. */
@@ -100,10 +104,16 @@ export class History {
   }
 
   #replaceOldest(tenant: string): Series | null {
-    const row = this.#collect([tenant], (name) => name === tenant).rows.get(tenant)
-    if (row === undefined) return null
+    const stored = this.#stored()
+    const { traffic, drops } = this.#sources
+    const sources = [
+      traffic.tenants(),
+      drops.tenants(),
+      ...stored.flatMap(({ sessions, retained }) => [sessions, retained]),
+    ]
+    if (!sources.some((source) => source.has(tenant))) return null
     this.#tenants.delete(this.#tenants.keys().next().value!)
-    return new Series(row)
+    return new Series(this.#rowOf(tenant, stored))
   }
 
   #schedule(): void {
@@ -126,74 +136,49 @@ export class History {
     this.cpu = usedMs / elapsedMs
 
     const slot = Math.floor(clock.now() / SLOT_MS + 0.1)
-    const { total, rows } = this.#collect([...this.#tenants.keys()], (tenant) => this.#track(tenant))
-    this.#total.append(slot, total, elapsedMs)
-    for (const [tenant, series] of this.#tenants) {
-      series.append(slot, rows.get(tenant) ?? new Float64Array(WIDTH), elapsedMs)
+    const stored = this.#stored()
+    if (this.#tenants.size < HISTORY_TENANTS_MAX) this.#trackMore(stored)
+    this.#total.append(slot, this.#rowOf(null, stored), elapsedMs)
+    for (const [tenant, series] of this.#tenants) series.append(slot, this.#rowOf(tenant, stored), elapsedMs)
+  }
+
+  #stored(): StoredViews {
+    return [this.#sources.storedByTenant('led'), this.#sources.storedByTenant('replicas')]
+  }
+
+  /** Starts a history for the tenants with traffic, stored data or drops, until HISTORY_TENANTS_MAX have one. */
+  #trackMore(stored: StoredViews): void {
+    const { traffic, drops } = this.#sources
+    const views = stored.flatMap(({ sessions, retained }) => [sessions, retained])
+    const storing = views.flatMap((view) => view.tenantsAfter('', HISTORY_TENANTS_MAX))
+    for (const tenants of [traffic.tenants().keys(), storing, drops.tenants().keys()]) {
+      for (const tenant of tenants) {
+        if (this.#tenants.size >= HISTORY_TENANTS_MAX) return
+        if (tenant !== OTHER_TENANTS && !this.#tenants.has(tenant))
+          this.#tenants.set(tenant, new Series(new Float64Array(WIDTH)))
+      }
     }
   }
 
-  /**
-   * Starts recording a tenant's traffic history, unless HISTORY_TENANTS_MAX tenants already have one. Returns whether
-   * the tenant now has a history.
-   */
-  #track(tenant: string): boolean {
-    if (this.#tenants.has(tenant)) return true
-    if (tenant === OTHER_TENANTS || this.#tenants.size >= HISTORY_TENANTS_MAX) return false
-    this.#tenants.set(tenant, new Series(new Float64Array(WIDTH)))
-    return true
-  }
-
-  /**
-   * Reads the current values of the traffic gauges and counters. Returns the total, and one row for each tenant that
-   * `isWanted` accepts. Stored data is looked up only for those with traffic, for `known`, and for the first
-   * tenants by name.
-   */
-  #collect(
-    known: readonly string[],
-    isWanted: (tenant: string) => boolean,
-  ): { total: Float64Array; rows: Map<string, Float64Array> } {
-    const { traffic, drops, storedByTenant } = this.#sources
-    const total = new Float64Array(WIDTH)
-    const rows = new Map<string, Float64Array>()
-    const rowOf = (tenant: string) => {
-      if (!rows.has(tenant) && isWanted(tenant)) rows.set(tenant, new Float64Array(WIDTH))
-      return rows.get(tenant)
+  /** Reads the current gauges and counters of a tenant, or of all tenants together if `tenant` is null. */
+  #rowOf(tenant: string | null, stored: StoredViews): Float64Array {
+    const { traffic, drops } = this.#sources
+    const row = new Float64Array(WIDTH)
+    const counters = tenant === null ? traffic.totals() : traffic.tenants().get(tenant)
+    if (counters !== undefined) addTraffic(row, counters)
+    row.set(tenant === null ? drops.totals : (drops.tenants().get(tenant) ?? []), DROPS_AT)
+    for (const [scope, { sessions, retained }] of stored.entries()) {
+      const [sessionsAt, retainedAt, messagesAt, bytesAt] = scope === 0 ? LED_COLUMNS : REPLICA_COLUMNS
+      row[sessionsAt!] = sessions.count(tenant, 'sessions')
+      row[messagesAt!] = sessions.count(tenant, 'messages')
+      row[bytesAt!] = sessions.count(tenant, 'bytes')
+      row[retainedAt!] = retained.count(tenant, 'topics')
     }
-    const add = (tenant: string, index: number, value: number) => {
-      total[index]! += value
-      const row = rowOf(tenant)
-      if (row !== undefined) row[index]! += value
-    }
-    for (const counters of traffic.all()) addTraffic(total, counters)
-    for (const [tenant, counters] of traffic.tenants()) {
-      const row = rowOf(tenant)
-      if (row !== undefined) addTraffic(row, counters)
-    }
-    for (const scope of ['led', 'replicas'] as const) {
-      const { sessions, retained } = storedByTenant(scope)
-      const [sessionsAt, retainedAt, messagesAt, bytesAt] = scope === 'led' ? LED_COLUMNS : REPLICA_COLUMNS
-      const fill = (tenant: string | null, row: Float64Array | undefined) => {
-        if (row === undefined) return
-        row[sessionsAt!] = sessions.count(tenant, 'sessions')
-        row[messagesAt!] = sessions.count(tenant, 'messages')
-        row[bytesAt!] = sessions.count(tenant, 'bytes')
-        row[retainedAt!] = retained.count(tenant, 'topics')
-      }
-      fill(null, total)
-      const first = [sessions, retained].flatMap((view) => view.tenantsAfter('', HISTORY_TENANTS_MAX))
-      for (const tenant of new Set([...known, ...rows.keys(), ...first])) {
-        if (sessions.has(tenant) || retained.has(tenant)) fill(tenant, rowOf(tenant))
-      }
-    }
-    drops.forEach((tenant, reason, count) => {
-      add(tenant, DROPS_AT + DROP_REASONS.indexOf(reason), count)
-    })
-    return { total, rows }
+    return row
   }
 }
 
-function addTraffic(row: Float64Array, counters: TrafficCounters): void {
+function addTraffic(row: Float64Array, counters: TrafficTotals): void {
   row[AT.connections]! += counters.connections
   row[AT.connects]! += counters.connects
   row[AT.bytesReceived]! += counters.bytesRead

@@ -23,28 +23,25 @@ export interface NodeStatsSources {
 
 export function collectNodeStats({ traffic, stored, events }: NodeStatsSources, uptimeSeconds: number): NodeStats {
   const { inbox, retain } = stored()
-  let dropped = 0
-  events.drops.forEach((_tenant, _reason, count) => {
-    dropped += count
-  })
+  const totals = traffic.totals()
   return {
     uptimeSeconds: Math.floor(uptimeSeconds),
-    connections: traffic.sum((each) => each.connections),
-    connects: traffic.sum((each) => each.connects),
+    connections: totals.connections,
+    connects: totals.connects,
     sessions: inbox.sessions,
     attached: inbox.attached,
     queuedMessages: inbox.queuedMessages,
     queuedBytes: inbox.queuedBytes,
     retained: retain.topics,
-    transientSubscriptions: traffic.sum((each) => each.subscriptions),
-    inFlight: traffic.sum((each) => each.inFlight),
-    bytesReceived: traffic.sum((each) => each.bytesRead),
-    bytesSent: traffic.sum((each) => each.bytesWritten),
-    messagesReceived: traffic.sum((each) => total(each.received)),
-    messagesSent: traffic.sum((each) => total(each.sent)),
-    messageBytesReceived: traffic.sum((each) => total(each.receivedBytes)),
-    messageBytesSent: traffic.sum((each) => total(each.sentBytes)),
-    dropped,
+    transientSubscriptions: totals.subscriptions,
+    inFlight: totals.inFlight,
+    bytesReceived: totals.bytesRead,
+    bytesSent: totals.bytesWritten,
+    messagesReceived: total(totals.received),
+    messagesSent: total(totals.sent),
+    messageBytesReceived: total(totals.receivedBytes),
+    messageBytesSent: total(totals.sentBytes),
+    dropped: events.drops.total,
   }
 }
 

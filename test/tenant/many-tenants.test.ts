@@ -8,6 +8,7 @@ import { TENANTS_KIND } from '../../src/admin/tenants/file-fields.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { SortedMap } from '../../src/base/sorted-map.ts'
+import { UsageView } from '../../src/base/usage-view.ts'
 import { DelayedScheduler } from '../../src/delayed/delayed-scheduler.ts'
 import { DueTenants } from '../../src/delayed/due-tenants.ts'
 import { DropCounters } from '../../src/events/drop-counters.ts'
@@ -22,6 +23,7 @@ import { StoredTenantIndex } from '../../src/node/settings/stored-index.ts'
 import { PresenceRepair } from '../../src/presence/repair.ts'
 import { topicKey } from '../../src/retain/index.ts'
 import { History } from '../../src/telemetry/history.ts'
+import { collectNodeStats } from '../../src/telemetry/node-stats.ts'
 import { SettingsSource, TenantStates } from '../../src/tenant/index.ts'
 import { LocalMeta } from '../kv/meta/harness.ts'
 import { LocalRanges, message, NO_LIMITS } from '../retain/harness.ts'
@@ -120,6 +122,38 @@ test("a sample of the traffic history, and the node's totals", () =>
       expect([node.inbox.sum().sessions, node.retain.client.stats().topics]).toEqual([tenants.length, tenants.length])
     })
   }))
+
+test.each([0, 1])('the timers of the traffic metrics skip idle tenants with %i connections', (connections) =>
+  expectSameWork((tenants) => {
+    const [traffic, drops] = [new TenantTraffic(tenants.length), new DropCounters()]
+    const { clock, tick } = stoppedClock()
+    const storedByTenant = () => ({ sessions: new UsageView([]), retained: new UsageView([]) }) as never
+    const history = new History({ traffic, drops, clock, storedByTenant, cpuMs: () => 0 })
+    history.start()
+    let visits = 0
+    const get = () => {
+      visits++
+      return connections
+    }
+    for (const tenant of tenants) {
+      Object.defineProperty(traffic.of(tenant), 'connections', { get }).read(1)
+      drops.add(tenant, 'queue-full', 1)
+    }
+    const pinging = traffic.of(tenants[200]!)
+    traffic.endTick()
+    const scans = vi.spyOn(drops, 'forEach')
+    visits = 0
+    pinging.read(2)
+    const sources = { traffic, events: { drops }, stored: () => ({ inbox: {}, retain: {} }) }
+    const stats = collectNodeStats(sources as never, 0)
+    expect(stats).toMatchObject({ bytesReceived: tenants.length + 2, dropped: tenants.length })
+    traffic.endTick()
+    tick()
+    expect(history.latest()).toMatchObject({ connections: connections * tenants.length })
+    expect(scans).not.toHaveBeenCalled()
+    return visits
+  }),
+)
 
 test('after its first check, the repair of presence visits only new tenants', () =>
   expectSameWork(async (tenants) => {

@@ -405,7 +405,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   #onData(chunk: Buffer): void {
     this.#readBytes += chunk.length
-    this.#client.traffic.bytesRead += chunk.length
+    this.#client.traffic.read(chunk.length)
     const nowMs = this.#services.clock.monotonic()
     this.#client.onActivity(nowMs)
     const { lease } = this.#services.inbox

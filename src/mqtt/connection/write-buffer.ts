@@ -63,7 +63,7 @@ export class WriteBuffer {
   /** Bytes appended to this write buffer since the last flush. */
   pendingBytes = 0
   /** The tenant's traffic counters, to which the bytes written to the client are added. */
-  traffic: Pick<TrafficCounters, 'bytesWritten'>
+  traffic: Pick<TrafficCounters, 'wrote'>
   /**
    * Called after this write buffer was flushed or the socket drained. Set only while a sender waits for buffer space.
    */
@@ -88,7 +88,7 @@ export class WriteBuffer {
   /** True if the last write did not complete synchronously, which is always the case with TLS. */
   #waited = false
 
-  constructor(sink: Sink, queue: FlushQueue, traffic: Pick<TrafficCounters, 'bytesWritten'> = { bytesWritten: 0 }) {
+  constructor(sink: Sink, queue: FlushQueue, traffic: Pick<TrafficCounters, 'wrote'> = { wrote: () => {} }) {
     this.traffic = traffic
     this.sink = sink
     this.#queue = queue
@@ -171,7 +171,7 @@ export class WriteBuffer {
     this.pendingBytes = 0
     if (this.#closed) return this.#drop()
     this.writtenBytes += bytes
-    this.traffic.bytesWritten += bytes
+    this.traffic.wrote(bytes)
     this.#write()
     if (this.onRoom !== null) this.onRoom()
   }
@@ -209,7 +209,7 @@ export class WriteBuffer {
    */
   writeAhead(packets: Buffer): void {
     this.writtenBytes += packets.length
-    this.traffic.bytesWritten += packets.length
+    this.traffic.wrote(packets.length)
     this.sink.write(packets)
     this.#readUnsent()
   }

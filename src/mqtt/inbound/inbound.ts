@@ -198,7 +198,7 @@ export class Inbound implements PublishHandler {
     if ((isPlain || moved !== null) && fanout.localOnly && !view.retain) {
       router.shortcut(client.tenant, publication, fanout)
       if (qos > 0) {
-        client.traffic.publishLatency.observe(0)
+        client.traffic.acknowledged(0)
         this.#acks.ready(qos, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
       }
       return reportOnly(this.#services, client, topic, bytes, qos)(null, fanout.targets.length)

@@ -254,7 +254,7 @@ export class PublishAcks {
       this.#pendingBytes -= bytes
       this.#services.counters.pendingPublishBytes -= bytes
       this.#settledMs = this.#services.clock.monotonic()
-      traffic.publishLatency.observe((this.#settledMs - readAtMs) / 1_000)
+      traffic.acknowledged((this.#settledMs - readAtMs) / 1_000)
       let reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
       const isRefused = error instanceof MessageRefused
       // An MQTT 3.x client gets a normal acknowledgement. If it were disconnected, it would retransmit without end.

@@ -71,9 +71,8 @@ export class ConnectionSweep {
     connection.checkOutput()
     const { heldBytes, traffic, inFlight, quota } = connection
     this.#heldBytes += heldBytes
-    traffic.countedBytes += heldBytes
+    traffic.countHeld(heldBytes, inFlight)
     this.#memory.add(quota, heldBytes)
-    traffic.countedInFlight += inFlight
     if (connection.deadlineMs <= this.#beganMs) connection.onDeadline()
     else if (heldBytes + inFlight === 0) connection.markIdle()
   }

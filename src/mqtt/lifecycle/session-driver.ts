@@ -607,8 +607,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#persistent = attachment.persistent
     this.#openedAtMs = services.clock.monotonic()
     this.#clientPacketBytesMax = this.#session.agreement!.clientPacketBytesMax
-    this.#traffic.connects++
-    this.#traffic.connections++
+    this.#traffic.connected()
     services.traffic.meter.addConnections(this.#tenant, 1)
     const isResumed = attachment.sessionPresent || attachment.isInherited === true
     this.#sender = new ClientSender(this, connection.output, connection, services, isResumed)
@@ -673,9 +672,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (this.#sender === null) return this.#reportRefusal(effect)
     clientEvents.ended(this, effect, this.#openedAtMs)
     counters.disconnected(effect.reasonCode)
-    this.#traffic.connections--
+    this.#traffic.disconnected()
     this.#services.traffic.meter.addConnections(this.#tenant, -1)
-    this.#traffic.disconnects++
   }
 
   async #releaseSession(effect: Close, unreadDisconnect: Promise<boolean> | null): Promise<void> {

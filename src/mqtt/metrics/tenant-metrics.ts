@@ -3,6 +3,7 @@ import { Histogram, type MetricLabels, type MetricSink, type MetricSource } from
 import { OTHER_TENANTS } from '../../events/index.ts'
 import { ACK_LATENCY_BOUNDS, TrafficCounters } from './traffic-counters.ts'
 import { TrafficMeter } from './traffic-meter.ts'
+import { addChange, TrafficTotals } from './traffic-totals.ts'
 
 /** Number of tenants whose metrics are collected in one step of a metrics scrape, which takes about 0.1 ms. */
 const PORTION = 8
@@ -12,6 +13,13 @@ const PORTION = 8
  */
 const IDLE_TICKS = 2_400
 
+interface Tracked {
+  label: string
+  traffic: TrafficCounters
+  /** How much of `traffic` is in the totals. */
+  added: TrafficTotals
+}
+
 /**
  * Per-tenant traffic metrics of this node. The first `tenantsMax` tenants get their own label and the rest share one,
  * which bounds cardinality. Idle tenants are evicted to make room for new ones.
@@ -19,11 +27,17 @@ const IDLE_TICKS = 2_400
 export class TenantTraffic implements MetricSource {
   readonly meter: TrafficMeter
   /** Counters for connections whose tenant is not known yet. */
-  readonly unknownTenant = new TrafficCounters()
+  readonly unknownTenant = this.#create('', null)
   /** Accumulated counters of evicted tenants, so that node totals never decrease. */
   readonly #evicted = new TrafficCounters()
   readonly #tenantsMax: number
   readonly #byTenant = new Map<string, TrafficCounters>()
+  readonly #totals = new TrafficTotals()
+  /** The counters that have changed since the last tick, or whose gauges were above zero then. */
+  #changed: Tracked[] = []
+  /** The tick of the last use of each label without clients, oldest first. */
+  readonly #idleSince = new Map<string, number>()
+  #ticks = 0
   /** Caches the last lookup of a tenant's counters, because consecutive messages usually belong to one tenant. */
   #lastTenant: string | null = null
   #last = this.unknownTenant
@@ -58,16 +72,14 @@ export class TenantTraffic implements MetricSource {
   }
 
   /** The counters by tenant name, including {@link OTHER_TENANTS}. */
-  tenants(): Iterable<[string, TrafficCounters]> {
+  tenants(): ReadonlyMap<string, TrafficCounters> {
     return this.#byTenant
   }
 
-  /**
-   * Returns all counters that add up to the node's totals: those of current tenants, of evicted tenants, and of
-   * connections whose tenant is not known yet.
-   */
-  all(): TrafficCounters[] {
-    return [this.unknownTenant, this.#evicted, ...this.#byTenant.values()]
+  /** Returns the current totals of this process. Unlike {@link sum}, it visits no idle tenant. */
+  totals(): Readonly<TrafficTotals> {
+    for (const { traffic, added } of this.#changed) addChange(this.#totals, added, traffic)
+    return this.#totals
   }
 
   /** Sums one counter over all tenants. */
@@ -90,26 +102,36 @@ export class TenantTraffic implements MetricSource {
    * the metrics of idle tenants.
    */
   endTick(): void {
-    const isFull = this.#byTenant.size >= this.#tenantsMax
+    this.#ticks++
     // Forget which tenant was looked up last. Only an uncached lookup marks a tenant as active, so a busy tenant that
     // stayed cached would seem idle.
     this.#lastTenant = null
-    for (const [name, traffic] of this.#byTenant) {
+    const changed = this.#changed
+    this.#changed = []
+    for (const { label, traffic, added } of changed) {
       traffic.heldBytes = traffic.countedBytes
       traffic.inFlight = traffic.countedInFlight
       traffic.countedBytes = traffic.countedInFlight = 0
-      traffic.quietTicks = traffic.connections > 0 ? 0 : traffic.quietTicks + 1
-      if (!isFull || traffic.quietTicks < IDLE_TICKS) continue
-      this.#evicted.add(traffic)
-      this.#byTenant.delete(name)
+      addChange(this.#totals, added, traffic)
+      traffic.markUnchanged()
+      if (traffic.heldBytes + traffic.inFlight > 0) traffic.markChanged()
+      if (this.#byTenant.get(label) !== traffic) continue
+      this.#idleSince.delete(label)
+      if (traffic.connections === 0) this.#idleSince.set(label, this.#ticks)
+    }
+    if (this.#byTenant.size < this.#tenantsMax) return
+    for (const [label, since] of this.#idleSince) {
+      if (this.#ticks - since < IDLE_TICKS) break
+      this.forget(label)
     }
   }
 
-  /** Drops the counters of a deleted tenant. The node's totals keep them. */
+  /** Drops the counters of a deleted or idle tenant. The node's totals keep them. */
   forget(tenant: string): void {
     const traffic = this.#byTenant.get(tenant)
     if (traffic !== undefined) this.#evicted.add(traffic)
     this.#byTenant.delete(tenant)
+    this.#idleSince.delete(tenant)
     this.#lastTenant = null
   }
 
@@ -131,8 +153,14 @@ export class TenantTraffic implements MetricSource {
   #find(tenant: string): TrafficCounters {
     const name = this.#byTenant.has(tenant) || this.#byTenant.size < this.#tenantsMax ? tenant : OTHER_TENANTS
     let traffic = this.#byTenant.get(name)
-    if (traffic === undefined) this.#byTenant.set(name, (traffic = new TrafficCounters(this.meter)))
-    traffic.quietTicks = 0
+    if (traffic === undefined) this.#byTenant.set(name, (traffic = this.#create(name, this.meter)))
+    traffic.markChanged()
+    return traffic
+  }
+
+  #create(label: string, meter: TrafficMeter | null): TrafficCounters {
+    const traffic = new TrafficCounters(meter, () => this.#changed.push(tracked))
+    const tracked: Tracked = { label, traffic, added: new TrafficTotals() }
     return traffic
   }
 }

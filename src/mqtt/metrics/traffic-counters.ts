@@ -68,8 +68,6 @@ export class TrafficCounters {
    */
   countedBytes = 0
   countedInFlight = 0
-  /** Number of consecutive timer ticks in which the tenant had no client and no other activity. */
-  quietTicks = 0
   /** Seconds from receiving a QoS 1 or 2 PUBLISH until its acknowledgement is ready. */
   readonly publishLatency = new Histogram(ACK_LATENCY_BOUNDS)
   /**
@@ -78,10 +76,68 @@ export class TrafficCounters {
    */
   readonly acknowledgements = new Histogram(ACK_LATENCY_BOUNDS)
   readonly #meter: TrafficMeter | null
+  readonly #onChange: () => void
+  #isChanged = false
 
-  /** @param meter also gets each message, with its tenant, because several tenants may share these counters */
-  constructor(meter: TrafficMeter | null = null) {
+  /**
+   * @param meter also gets each message, with its tenant, because several tenants may share these counters
+   * @param onChange called by the first {@link markChanged} after each {@link markUnchanged}
+   */
+  constructor(meter: TrafficMeter | null = null, onChange: () => void = () => {}) {
     this.#meter = meter
+    this.#onChange = onChange
+  }
+
+  /** Call this with each change to a field of `TrafficTotals`. Timers visit only the counters that are marked. */
+  markChanged(): void {
+    if (this.#isChanged) return
+    this.#isChanged = true
+    this.#onChange()
+  }
+
+  markUnchanged(): void {
+    this.#isChanged = false
+  }
+
+  read(bytes: number): void {
+    this.markChanged()
+    this.bytesRead += bytes
+  }
+
+  wrote(bytes: number): void {
+    this.markChanged()
+    this.bytesWritten += bytes
+  }
+
+  connected(): void {
+    this.markChanged()
+    this.connects++
+    this.connections++
+  }
+
+  disconnected(): void {
+    this.markChanged()
+    this.disconnects++
+    this.connections--
+  }
+
+  addSubscriptions(change: number): void {
+    this.markChanged()
+    this.subscriptions += change
+  }
+
+  /** Adds one connection to the current scan of all connections. */
+  countHeld(bytes: number, inFlight: number): void {
+    if (bytes + inFlight === 0) return
+    this.markChanged()
+    this.countedBytes += bytes
+    this.countedInFlight += inFlight
+  }
+
+  /** Records how long a publisher has waited for its acknowledgement. */
+  acknowledged(seconds: number): void {
+    this.markChanged()
+    this.publishLatency.observe(seconds)
   }
 
   /**
@@ -99,12 +155,14 @@ export class TrafficCounters {
   }
 
   receive(tenant: TenantId, qos: number, count: number, bytes: number): void {
+    this.markChanged()
     this.#meter?.received(tenant, count, bytes)
     this.received[qos]! += count
     this.receivedBytes[qos]! += bytes
   }
 
   send(tenant: TenantId, qos: number, count: number, bytes: number): void {
+    this.markChanged()
     this.#meter?.sent(tenant, count, bytes)
     this.sent[qos]! += count
     this.sentBytes[qos]! += bytes

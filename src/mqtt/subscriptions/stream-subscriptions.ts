@@ -227,7 +227,7 @@ export class StreamSubscriptions implements Subscriptions {
   }
 
   #countTransient(change: 1 | -1): void {
-    this.#client.traffic.subscriptions += change
+    this.#client.traffic.addSubscriptions(change)
     this.#services.table.countStream(this.#client.tenant, change)
   }
 

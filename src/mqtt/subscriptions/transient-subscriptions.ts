@@ -106,7 +106,7 @@ export class TransientSubscriptions implements Subscriptions {
     const { traffic } = this.#client
     const refusal = request.refusal !== 0 ? request.refusal : fresh ? this.#overQuota(request.filter) : 0
     if (refusal !== 0) return { request, refusal, fresh }
-    if (fresh) traffic.subscriptions++
+    if (fresh) traffic.addSubscriptions(1)
     this.#filters.set(request.filter, true)
     const beganMs = this.#services.clock.monotonic()
     try {
@@ -183,7 +183,7 @@ export class TransientSubscriptions implements Subscriptions {
 
   #remove(filter: string): void {
     const { tenant, traffic } = this.#client
-    traffic.subscriptions--
+    traffic.addSubscriptions(-1)
     const membership = this.#memberships?.get(filter)
     this.#memberships?.delete(filter)
     membership?.close()

@@ -47,6 +47,32 @@ test('messages are counted by tenant, QoS and direction, as they are on the wire
   expect(harness.metric('flockmq_mqtt_publish_sent_total', { qos: '0' })).toBe(7)
 })
 
+test('the totals follow a tenant that was idle, and a PINGREQ wakes neither its quotas nor its usage', async () => {
+  const harness = await new Harness({ auth: byUser }).start()
+  const { traffic, quotas } = harness
+  quotas.start()
+  const ann = 'ann' as TenantId
+  const expectTotals = async (expected: object) => {
+    await harness.pass(3_000)
+    const sums = {
+      bytesRead: traffic.sum((each) => each.bytesRead),
+      bytesWritten: traffic.sum((each) => each.bytesWritten),
+    }
+    expect(traffic.totals()).toMatchObject({ ...sums, ...expected })
+  }
+  const client = await harness.subscriber('t', 1, { username: ann })
+  await expectTotals({ connections: 1, subscriptions: 1 })
+  traffic.meter.take()
+  client.send({ type: 'pingreq' })
+  await client.expect('pingresp')
+  expect([quotas.of(ann).isActive, traffic.meter.take().tallies.size]).toEqual([false, 0])
+  await expectTotals({ inFlight: 0 })
+  client.publish('t', 'hello', { qos: 1 })
+  await expectTotals({ inFlight: 1, received: [0, 1, 0], sent: [0, 1, 0] })
+  client.send({ type: 'disconnect', reasonCode: 0, properties: {} })
+  await expectTotals({ connections: 0, subscriptions: 0, inFlight: 0 })
+})
+
 test('connections, retained messages and queues', async () => {
   const harness = await new Harness().start()
   const figure = (name: string, labels = {}) => harness.metric(`flockmq_tenant_${name}`, labels)
