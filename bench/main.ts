@@ -40,6 +40,7 @@ import { slowNodeCommand } from './slow-node/command.ts'
 import { streamsCommands } from './streams/commands.ts'
 import { tenantsCommand } from './tenants/command.ts'
 import { definitionsCommand } from './tenants/definitions.ts'
+import { idleTenantsCommand } from './tenants/idle.ts'
 import { workersCommand } from './workers.ts'
 
 interface Given extends Partial<Omit<Spec, 'scenario'>> {
@@ -169,6 +170,7 @@ scrapeCommand(program)
 sessionsCommand(program)
 usersCommand(program)
 tenantsCommand(program)
+idleTenantsCommand(program)
 definitionsCommand(program)
 isolationCommand(program)
 bystanderCommand(program)
