@@ -12,6 +12,7 @@ import { shortLived } from '../base/slab.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
+import type { TenantFences } from '../kv/remote/tenant-fence.ts'
 import type { Peers } from '../rpc/index.ts'
 import { QUEUE_LIMITS_GATE } from '../tenant/index.ts'
 import { ConnectorInboxClient } from './connector-inboxes.ts'
@@ -135,6 +136,7 @@ export interface InboxStoreClientOptions {
  */
 export interface OtherInboxes {
   peers: Peers
+  fences?: TenantFences | undefined
   /** Returns the ranges of the session store (`inbox`) that this node leads. */
   led: () => readonly RangeDescriptor[]
 }

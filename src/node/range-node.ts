@@ -42,7 +42,7 @@ import { READ_WITNESS } from '../kv/remote/call-codec.ts'
 import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { StoreLinks } from '../kv/remote/store-links.ts'
-import { fenceRefusal, tenantsOfRequest } from '../kv/remote/tenant-fence.ts'
+import { TenantFences, tenantsOfRequest } from '../kv/remote/tenant-fence.ts'
 import type { RepairPort } from '../kv/store/lifecycle/repair-port.ts'
 import type { StoreLimits } from '../kv/store/limits.ts'
 import { SCRUB_INTERVAL_MS } from '../kv/store/scrub/contract.ts'
@@ -114,6 +114,7 @@ export class RangeNode implements MetricSource {
   readonly clusterSettings: ClusterSettings
   readonly splitPoints: SplitPoints
   readonly meta = new MetaObserver()
+  readonly fences = new TenantFences(this.meta)
   readonly storedTenants = new StoredTenantIndex(this.meta)
   readonly metaRanges: MetaRanges
   /** The users, roles, API tokens, bans and audit entries of the cluster. */
@@ -152,10 +153,13 @@ export class RangeNode implements MetricSource {
     const { id } = underlay.self
     const { defer = (callback) => void setImmediate(callback) } = options
     this.#options = options
-    this.#links = new StoreLinks(peers, { clock, log, isOpen: (gate) => this.meta.state.isOpen(gate) })
-    this.#calls = new RangeCalls(peers, defer, (from, service, request) =>
-      fenceRefusal(this.meta.state, from, service, request),
-    )
+    this.#links = new StoreLinks(peers, {
+      clock,
+      log,
+      fences: this.fences,
+      isOpen: (gate) => this.meta.state.isOpen(gate),
+    })
+    this.#calls = new RangeCalls(peers, defer, (from, service, request) => this.fences.refusal(from, service, request))
     this.leaseLinks = new LeaseLinks(peers)
     this.matchLeases = new MatchLeases({
       name: id,

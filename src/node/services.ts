@@ -34,6 +34,7 @@ import {
 import type { Readiness } from '../kv/controller/readiness.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import type { ServiceName } from '../kv/range/coprocessor.ts'
+import type { TenantFences } from '../kv/remote/tenant-fence.ts'
 import {
   Barriers,
   ClientRegistryDriver,
@@ -201,6 +202,7 @@ export interface RangeLayer extends MetricSource, ServiceRanges {
   isCaughtUp?(): boolean
   /** See `TenantCheck.catchUp`. By default, there is nothing to wait for. */
   catchUp?(): Promise<void> | null
+  fences?: TenantFences
   metadata: MqttParts['metadata']
   close(): Promise<void>
   /** Stops serving the ranges that are already open, without further disk writes. Used when node startup fails. */
@@ -247,7 +249,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     readScheduler,
     readBudget,
     leases: options.leases,
-    others: { peers, led: () => ranges.led('inbox') },
+    others: { peers, fences: ranges.fences, led: () => ranges.led('inbox') },
     isOpen: (gate) => ranges.isOpen(gate),
     division: {
       copysets: () => (ranges.isOpen(GROUP_PARTITIONS) ? (ranges.copysets?.('inbox') ?? 1) : 1),
@@ -457,6 +459,7 @@ function connectMqttServers(
     table,
     settings: plugins.settings,
     isOpen: (gate) => ranges.isOpen(gate),
+    fences: ranges.fences,
     matchOf,
     clock,
     random,

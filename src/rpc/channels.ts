@@ -59,4 +59,6 @@ export const CHANNEL = {
   userConnections: 19,
   /** Carries API requests that publish a command and wait for its reply. */
   commandRequests: 20,
+  /** Carries the fences of deleted tenants to a Raft candidate, ahead of a vote (feature gate `tenant-lifecycle`). */
+  tenantFences: 21,
 } as const

@@ -135,6 +135,22 @@ describe('when the webhook does not respond', () => {
   })
 })
 
+test("a deleted tenant's logins and decisions are forgotten, and its neighbour's stay", async () => {
+  const { url, close } = await webhook(({ path, body }) => ({
+    body: path === '/connect' ? { result: 'accepted', tenant: body.username } : { allowed: true },
+  }))
+  const { plugin } = auth({ url, checkUrl: url.replace('connect', 'check'), whenDown: 'remember' }, new ManualClock())
+  const logIn = () => Promise.all(['acme', 'acme2'].map((username) => plugin.authenticate(authRequest({ username }))))
+  const logins = await logIn()
+  const publish = () =>
+    Promise.all(logins.map((login) => login.result === 'accepted' && login.identity.permissions.publish('a', 0, false)))
+  expect(await publish()).toEqual([true, true])
+  close()
+  plugin.forgetTenant('acme')
+  expect(await publish()).toEqual([null, true])
+  expect(await logIn()).toMatchObject([{ reasonCode: 0x88 }, { result: 'accepted' }])
+})
+
 test('a cached response never overrides a new one, even an invalid one', async () => {
   const known = { connect: true, check: true }
   const gone = { status: 404, text: 'who?' }

@@ -271,8 +271,11 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
     try {
       for (let i = 0; i < 20; i++) expect(codeOf(await logIn(`user${i}`))).toBe(0x88)
       expect(isOpen()).toBe(1)
+      auth.forgetTenant('another')
       expect(await logIn()).toBe(before)
       expect(codeOf(await logIn('alice', 'wrong'))).toBe(0x88)
+      auth.forgetTenant(identityOf(before).tenant)
+      expect(codeOf(await logIn())).toBe(0x88)
     } finally {
       await server.restart()
     }

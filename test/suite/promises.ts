@@ -39,6 +39,7 @@ export const GUARANTEES: Tests = {
   'A deleted tenant leaves nothing to the next': [
     'admin/tenants/deletion/deletion: leaves nothing in any key space',
     'admin/tenants/deletion/protocol',
+    'world/tenant-deletion',
   ],
   'One tenant cannot block another through the API': ['api/fairness: block neither another tenant'],
   'Overload slows, and never stops': ['world/overload: the cluster slows down, and recovers'],

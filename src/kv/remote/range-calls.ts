@@ -39,7 +39,7 @@ const QUERY: RequestChannel<Uint8Array, Uint8Array> = {
   answer: BYTES,
 }
 
-/** Returns why another node's batch or query is refused, or null. */
+/** Returns why a batch or query for a local replica is refused, or null. `from` may be this node. */
 type Refusal = (
   from: NodeId,
   service: ServiceName,
@@ -95,12 +95,17 @@ export class RangeCalls {
     return {
       here: this.#peers.node,
       propose: (store, batch, answer) => {
-        if (isHere(store)) local.propose(store, batch, answer)
-        else this.#sendBatch(service, store, batch, codec, answer)
+        if (!isHere(store)) return this.#sendBatch(service, store, batch, codec, answer)
+        const refusal = this.#refusal(this.#peers.node, service, batch)
+        if (refusal === null) local.propose(store, batch, answer)
+        else this.#defer(() => answer(refusal, []))
       },
       query: (store, request, answer) => {
-        if (isHere(store)) local.query(store, request, answer)
-        else this.#sendQuery(service, store, request, codec.values, answer)
+        if (!isHere(store)) return this.#sendQuery(service, store, request, codec.values, answer)
+        // The other reads only locate sessions, and one of them may serve several tenants.
+        const refusal = request.linearizable ? this.#refusal(this.#peers.node, service, { keys: [request.key] }) : null
+        if (refusal === null) local.query(store, request, answer)
+        else this.#defer(() => answer(refusal, null))
       },
       abandon: ({ replicas }) => {
         for (const { store } of replicas) this.#peers.resetIfStalled(store as NodeId, PROPOSE.kind)

@@ -3,11 +3,12 @@ import { errorMessage } from '../../base/errors.ts'
 import type { Gate } from '../../base/feature-gates.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
+import { CHANNEL, jsonCodec, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { Store } from '../store/store.ts'
 import type { Packet } from '../store/transport/packet.ts'
 import { BYTES } from './bytes-codec.ts'
 import { decodePackets, encodePackets } from './packet-codec.ts'
+import type { TenantFences } from './tenant-fence.ts'
 
 const RAFT: MessageChannel<Uint8Array> = {
   type: 'message',
@@ -15,6 +16,15 @@ const RAFT: MessageChannel<Uint8Array> = {
   name: 'raft',
   kind: 'raft',
   message: BYTES,
+}
+
+/** It shares the connection of {@link RAFT}, so a report arrives before the vote that is sent after it. */
+const FENCES: MessageChannel<unknown> = {
+  type: 'message',
+  number: CHANNEL.tenantFences,
+  name: 'tenantFences',
+  kind: 'raft',
+  message: jsonCodec(),
 }
 
 /**
@@ -49,6 +59,7 @@ export interface StoreLinksOptions {
   log: Logger
   /** Whether all nodes of the cluster support the named feature. */
   isOpen(gate: Gate): boolean
+  fences?: TenantFences
 }
 
 /** Transports packets between this store and others. A store's id is its node's id. */
@@ -57,6 +68,7 @@ export class StoreLinks {
   readonly #clock: Pick<Clock, 'monotonic'>
   readonly #log: Logger
   readonly #isOpen: (gate: Gate) => boolean
+  readonly #fences: TenantFences | undefined
   /** When each node's undecodable frames were last logged. */
   readonly #warnedMs = new Map<NodeId, number>()
   /** The number of Raft messages that the link to another node refused to send. Raft resends what is needed. */
@@ -64,11 +76,12 @@ export class StoreLinks {
   /** The number of Raft transport frames from other nodes that could not be decoded. */
   malformed = 0
 
-  constructor(peers: Peers, { clock, log, isOpen }: StoreLinksOptions) {
+  constructor(peers: Peers, { clock, log, isOpen, fences }: StoreLinksOptions) {
     this.#peers = peers
     this.#clock = clock
     this.#log = log
     this.#isOpen = isOpen
+    this.#fences = fences
   }
 
   /**
@@ -86,6 +99,7 @@ export class StoreLinks {
       }
       store.receive(from, packets)
     }
+    this.#peers.handleMessages(FENCES, { received: (_from, report) => this.#fences?.learn(report) })
     this.#peers.handleMessages(RAFT, { received })
     this.#peers.handleMessages(SNAPSHOT, { received })
     this.#peers.watchLinks((node, kind, state) => {
@@ -116,8 +130,21 @@ export class StoreLinks {
   }
 
   #send(to: string, channel: MessageChannel<Uint8Array>, packets: readonly Packet[]): void {
-    if (this.#peers.send(to as NodeId, channel, encodePackets(packets)) !== 'accepted') this.refused++
+    const maySend = !packets.some(isVote) || this.#sendFences(to)
+    if (!maySend || this.#peers.send(to as NodeId, channel, encodePackets(packets)) !== 'accepted') this.refused++
   }
+
+  /** Tells a candidate of the deletions that it has missed. Returns false if the link refuses that. */
+  #sendFences(candidate: string): boolean {
+    const report = this.#fences?.reportFor(candidate)
+    return !report || this.#peers.send(candidate as NodeId, FENCES, report) === 'accepted'
+  }
+}
+
+function isVote(packet: Packet): boolean {
+  return (
+    packet.type === 'raft' && packet.message.type === 'vote-answer' && packet.message.granted && !packet.message.pre
+  )
 }
 
 function* inMessages(packets: readonly Packet[]): Iterable<readonly Packet[]> {

@@ -50,6 +50,7 @@ export interface ForwarderOptions {
   table: LocalTable
   settings?: ReceiverParts['settings']
   isOpen?: ReceiverParts['isOpen']
+  fences?: ReceiverParts['fences']
   /**
    * Returns a handle to the cached list of a topic's subscribers. Its `alive` field turns false when a matching
    * subscription changes.
@@ -100,6 +101,7 @@ export class Forwarder implements OtherNodes, MetricSource {
       table,
       settings,
       isOpen: options.isOpen,
+      fences: options.fences,
       matchOf,
       nowMs: () => clock.now(),
       dropped,

@@ -50,6 +50,8 @@ export interface ReceiverParts {
   /** Without it, only `$oshare` groups are ordered. */
   settings?: Pick<SettingsSource, 'of'> | undefined
   isOpen?: ((gate: Gate) => boolean) | undefined
+  /** Tells whether a node has missed a tenant's deletion. Its messages are then the former customer's, and are discarded. */
+  fences?: { has(node: string, tenant: TenantId): boolean } | undefined
   /**
    * Returns the cached result of matching a topic against the subscriptions. Its `alive` field turns false when the
    * result becomes stale, because a subscription that matches the topic has changed.
@@ -124,8 +126,8 @@ export class Receiver {
    * sent before that node restarted, and is ignored.
    */
   readonly #incarnations = new Map<string, number>()
-  /** The topics of the batch being decoded, indexed by the number with which its messages refer to them. */
-  readonly #numbered: ReceivedTopic[] = []
+  /** The topics of the batch being decoded, indexed by the number with which its messages refer to them. Null if fenced. */
+  readonly #numbered: (ReceivedTopic | null)[] = []
 
   constructor(parts: ReceiverParts) {
     this.#parts = parts
@@ -169,12 +171,13 @@ export class Receiver {
       if (found === 'topic') {
         const topic = this.#find()
         if (topic === null) return this.#bad()
-        this.#numbered.push(topic)
+        this.#numbered.push(this.#parts.fences?.has(from, topic.tenant) ? null : topic)
         continue
       }
       if (reader.newPublisher) publisher = this.#publisher()
-      const topic = this.#numbered[reader.topic]!
-      if (found === 'packets') {
+      const topic = this.#numbered[reader.topic]
+      if (!topic) outcomes?.push(OUTCOME.taken)
+      else if (found === 'packets') {
         if (topic.names.group !== null || !this.#packets(topic, publisher)) return this.#bad()
       } else this.#message(topic, publisher, outcomes)
     }

@@ -3,48 +3,18 @@ import { BackupExport } from '../../../src/admin/backup/export.ts'
 import { RestoreBatcher } from '../../../src/admin/backup/restore/batches.ts'
 import type { RestoreOptions } from '../../../src/admin/backup/restore/report.ts'
 import { restoreBatch } from '../../../src/admin/backup/restore/restore.ts'
-import type { RestoreParts } from '../../../src/admin/backup/stage.ts'
 import { CORE_FORMAT } from '../../../src/admin/backup/stages/index.ts'
 import { TENANTS_KIND, toFields } from '../../../src/admin/tenants/file-fields.ts'
-import { encodeSettings, followRecords, recordOf } from '../../../src/admin/tenants/records.ts'
-import { ALL_GATES } from '../../../src/base/feature-gates.ts'
+import { encodeSettings, recordOf } from '../../../src/admin/tenants/records.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
-import { silentLogger } from '../../../src/base/logging.ts'
 import { encodeFileRecord, sectionOf } from '../../../src/kv/files/records.ts'
-import type { MetaCommand, MetaQuery } from '../../../src/kv/meta/index.ts'
-import { SettingsSource } from '../../../src/tenant/index.ts'
-import { TestClock } from '../../inbox/harness.ts'
-import { host, LocalMeta } from '../../kv/meta/harness.ts'
-import { MemoryRecords } from '../../support/memory-records.ts'
+import { metadataCluster } from './metadata-cluster.ts'
 
 const ACME = 'acme' as TenantId
 const RAISED = { queueMessagesMax: 20_000, sessionExpirySecondsMax: 9_000_000, presenceRetentionSeconds: 9_000_000 }
 
-function cluster() {
-  const meta = new LocalMeta().found('n1')
-  meta.one({ type: 'register', host: host('n1'), incarnation: 2, features: [...ALL_GATES] })
-  const settings = new SettingsSource({ configured: {}, plugin: null, logger: silentLogger })
-  followRecords(meta.observer, settings, silentLogger)
-  const empty = { page: async () => ({ inboxes: [], messages: [], next: null }) }
-  const parts = {
-    format: CORE_FORMAT,
-    meta: meta.observer,
-    metaRanges: {
-      mutate: async (_key: Uint8Array, command: MetaCommand) => meta.one(command),
-      query: async (_key: Uint8Array, query: MetaQuery) => meta.query(query),
-    },
-    settings,
-    records: new MemoryRecords(),
-    exporters: { inbox: empty, retain: empty },
-    inbox: { preview: async () => [] },
-    retain: { preview: async () => [], restore: async () => [] },
-    clock: new TestClock(),
-  } as unknown as RestoreParts
-  return { meta, parts, settings }
-}
-
 test.each([null, ACME])('a restore keeps the values that only one file had, for the tenant %s', async (tenant) => {
-  const [source, target] = [cluster(), cluster()]
+  const [source, target] = [metadataCluster(), metadataCluster()]
   const value = encodeFileRecord({ value: RAISED, origins: {}, files: { n1: toFields(RAISED), n2: {} }, waiting: {} })
   source.meta.one({ type: 'set', changes: [{ section: sectionOf(TENANTS_KIND), name: 'default', value, expected: 0 }] })
   const set = { ...recordOf(tenant), value: encodeSettings({ maximumQos: 1 }), expected: 0 }

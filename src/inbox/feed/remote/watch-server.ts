@@ -3,7 +3,9 @@ import { coalesce } from '../../../base/coalesce.ts'
 import type { NodeId } from '../../../base/ids.ts'
 import { within } from '../../../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../../../kv/range/coprocessor.ts'
+import type { TenantFences } from '../../../kv/remote/tenant-fence.ts'
 import type { Peers, StreamSink } from '../../../rpc/index.ts'
+import { tenantOf } from '../../backlog/backlog-index.ts'
 import type { Effect } from '../../store/command.ts'
 import { FEED, type FeedRequest, WATCH } from './channels.ts'
 import { FeedUpdateWriter, type ForwardedQos0, readWatchRequests, type WatchRequest } from './codec.ts'
@@ -11,6 +13,7 @@ import { FeedUpdateWriter, type ForwardedQos0, readWatchRequests, type WatchRequ
 export interface FeedWatchServerOptions {
   peers: Peers
   clock: Clock
+  fences?: TenantFences | undefined
   /** The ranges that this node's store leads. */
   led: () => readonly RangeDescriptor[]
   /**
@@ -153,7 +156,7 @@ export class FeedWatchServer {
     const current = stream?.number === read.stream ? stream : null
     let led: readonly RangeDescriptor[] | null = null
     for (const request of read.requests) {
-      if (request.type === 'pass') this.#pass(request)
+      if (request.type === 'pass') this.#pass(from, request)
       else if (current === null) continue
       else if (request.type === 'watch') this.#watch(current, request, (led ??= this.#options.led()))
       else if (request.type === 'unwatch') this.#unwatch(current, request)
@@ -161,7 +164,8 @@ export class FeedWatchServer {
     }
   }
 
-  #pass(request: ForwardedQos0): void {
+  #pass(from: NodeId, request: ForwardedQos0): void {
+    if (this.#options.fences?.has(from, tenantOf(request.name))) return
     try {
       this.#options.onQos0(request)
     } catch {

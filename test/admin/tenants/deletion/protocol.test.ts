@@ -18,7 +18,7 @@ import type { MetaChange, MetaCommand } from '../../../../src/kv/meta/index.ts'
 import type { MetaListener } from '../../../../src/kv/meta/observer.ts'
 import { MetaState } from '../../../../src/kv/meta/state.ts'
 import { DELETIONS_SECTION, NOTICES_SECTION } from '../../../../src/kv/meta/tenant-deletions.ts'
-import { fenceRefusal } from '../../../../src/kv/remote/tenant-fence.ts'
+import { TenantFences } from '../../../../src/kv/remote/tenant-fence.ts'
 import { until } from '../../../support/wait.ts'
 
 function rig(remove = async (_tenant: string) => true) {
@@ -87,20 +87,21 @@ test('a busy process is awaited, and one that is down is fenced for that tenant 
   await start('acme')
   await until(() => expect(awaitedMembers(state, 'acme')).toEqual(['b']))
   expect(progressOf('acme').step).toBe('disconnecting')
+  const fences = new TenantFences({ state })
   const keys = ['acme2\0t', 'acme\0t', 'acm\0t'].map((key) => Buffer.from(key))
-  expect(fenceRefusal(state, 'b', 'retain', { keys })).toBeNull()
+  expect(fences.refusal('b', 'retain', { keys })).toBeNull()
 
   second.isDown = true
   await emptied(DELETIONS_SECTION)
   expect([second.states.of('acme'), forgotten]).toEqual(['deleting', ['a']])
-  expect(fenceRefusal(state, 'a', 'retain', { keys })).toBeNull()
-  expect(fenceRefusal(state, 'b', 'retain', { keys })?.hint).toEqual({ refused: [1] })
+  expect(fences.refusal('a', 'retain', { keys })).toBeNull()
+  expect(fences.refusal('b', 'retain', { keys })?.hint).toEqual({ refused: [1] })
   const commands = [
     { type: 'write-records', writes: [{ table: 'tokens', tenant: 'acme' }] },
     { type: 'set', changes: [{ section: NOTICES_SECTION, name: 'b/acme' }] },
     { type: 'set', changes: [{ section: 'streams', name: 'acme/s' }] },
   ]
-  expect(fenceRefusal(state, 'b', 'cluster', { keys, commands })?.hint).toEqual({ refused: [0, 2] })
+  expect(fences.refusal('b', 'cluster', { keys, commands })?.hint).toEqual({ refused: [0, 2] })
 
   second.isBusy = false
   await emptied(NOTICES_SECTION)
@@ -127,4 +128,24 @@ test('failing deletions report their problem, and further ones wait in the queue
   expect(progressOf('later')).toEqual(QUEUED)
   hasQuorum = true
   await emptied(DELETIONS_SECTION)
+})
+
+test("a voter's report fences a process until the candidate's own metadata is as new", async () => {
+  const { state, second, start, emptied } = rig()
+  second.isBusy = second.isDown = true
+  await start('acme')
+  await emptied(DELETIONS_SECTION)
+  const behind = new MetaState()
+  const [voter, candidate] = [new TenantFences({ state }), new TenantFences({ state: behind })]
+  expect(voter.reportFor('a')).toBeNull()
+  expect(voter.reportFor('b')).toEqual({ revision: state.revision, notices: ['b/acme'] })
+  for (const report of [voter.reportFor('b'), { revision: 1, notices: [] }, { revision: 999 }, null])
+    candidate.learn(report)
+  expect([candidate.has('b', 'acme'), candidate.has('b', 'acme2'), candidate.has('a', 'acme')]).toEqual([
+    true,
+    false,
+    false,
+  ])
+  behind.revision = state.revision
+  expect(candidate.has('b', 'acme')).toBe(false)
 })

@@ -1,0 +1,140 @@
+/** Deletes a tenant while a node that has its clients is cut off. */
+import { expect, test } from 'vitest'
+import { NoticeAcknowledger } from '../../src/admin/tenants/deletion/acknowledger.ts'
+import { DeletionAdmin } from '../../src/admin/tenants/deletion/admin.ts'
+import { DeletionDriver } from '../../src/admin/tenants/deletion/driver.ts'
+import { TenantWork } from '../../src/admin/tenants/deletion/tenant-work.ts'
+import { StateAdmin } from '../../src/admin/tenants/state-admin.ts'
+import { LIFECYCLE_GATE } from '../../src/admin/tenants/state-records.ts'
+import { ALL_GATES } from '../../src/base/feature-gates.ts'
+import type { NodeId, TenantId } from '../../src/base/ids.ts'
+import { silentLogger as log } from '../../src/base/logging.ts'
+import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
+import { DELETIONS_SECTION, NOTICES_SECTION } from '../../src/kv/meta/tenant-deletions.ts'
+import { fewerInCi } from '../suite/long.ts'
+import type { Machine } from './node.ts'
+import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'
+import { settledCluster } from './settled-cluster.ts'
+import { until } from './spread-cluster.ts'
+import { BrokerWorld } from './world.ts'
+
+const TENANT = 'acme' as TenantId
+
+/** A simulated node has no admin layer, so this starts its part in deletions. */
+function startDeletions({ node, hostId: self }: Machine): DeletionAdmin {
+  const { ranges, services, gossip, mqtt, clock } = node!
+  const meta = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
+  const parts = { meta, clock, log, data: services.running.map(({ tenantData }) => tenantData) }
+  const isDown = (id: NodeId) => id !== self && (gossip.member(id)?.state ?? 'dead') === 'dead'
+  const isLeader = () => ranges.led('cluster').length > 0
+  new DeletionDriver({ ...parts, work: new TenantWork(), isLeader, isDown }, ranges.meta)
+  const isBusy = (tenant: TenantId) =>
+    ranges.writingTenants().has(tenant) ||
+    services.parts.dist.isAwaitingLease(tenant) ||
+    mqtt.sessions.hasClients(tenant)
+  const forget = (tenant: TenantId) => {
+    for (const each of parts.data) each.forget?.(tenant)
+  }
+  new NoticeAcknowledger({ ...parts, self, busyTenants: () => isBusy, forget }, ranges.meta)
+  const states = new StateAdmin(meta, clock, log)
+  const names = { of: String, replaceIds: String }
+  return new DeletionAdmin({ ...parts, records: ranges.records, states, comesBack: () => [], names })
+}
+
+/** Keeps a node's copy of the metadata from catching up. Returns a function that ends this. */
+function withholdMetadata({ node }: Machine): () => void {
+  const { store, storeReports } = node!.ranges
+  const { id } = storeReports.rangesOf('cluster')[0]!
+  const receive = store.receive.bind(store)
+  store.receive = (from, packets) =>
+    receive(
+      from,
+      packets.filter((each) => each.type !== 'raft' || each.range !== id || each.message.type !== 'append'),
+    )
+  return () => {
+    store.receive = receive
+  }
+}
+
+async function lead(it: BrokerWorld, { node, hostId }: Machine): Promise<void> {
+  for (const service of ['dist', 'inbox', 'retain'] as const) {
+    const { id } = node!.ranges.storeReports.rangesOf(service)[0]!
+    for (const other of it.up) other.node!.ranges.store.transfer(id, hostId).catch(() => {})
+    await until(it, () => node!.ranges.led(service).length > 0)
+  }
+}
+
+function publish(client: ScriptedClient, name: string): void {
+  for (const retain of [false, true])
+    client.send({ cmd: 'publish', topic: `t/${name}`, payload: name, qos: 0, retain, dup: false })
+  void client.publish(`t/${name}`, name, { retain: true })
+}
+
+test.each(fewerInCi(['leads', 'follows']))(
+  'a node that returns with old metadata and %s keeps the two customers apart',
+  async (role) => {
+    const it = await settledCluster(1, 3)
+    const { world } = it
+    const [first, , cutOff] = it.machines as [Machine, Machine, Machine]
+    const [admin] = it.machines.map(startDeletions)
+    const has = (section: string) => it.up.some(({ node }) => node!.ranges.meta.state.settings.has(section))
+    const filters = ['t/#', '$share/g/t/#']
+    await connected(it, first, { id: 'remote', filters })
+    const former = [
+      await connected(it, cutOff, { id: 'clean', filters }),
+      await connected(it, cutOff, { id: 'stored', filters, ...PERSISTENT_SESSION }),
+    ]
+    const early = await connected(it, cutOff, { id: 'early' })
+    const late = await connected(it, cutOff, { id: 'late' })
+    const reader = await connected(it, cutOff, { id: 'reader', filters })
+    const neighbour = await connected(it, cutOff, { id: 'n', username: 'acme2/u', filters: ['t/#'] })
+
+    it.isolate(cutOff)
+    publish(early, 'former')
+    await until(it, () => first.node!.gossip.member(cutOff.hostId)?.state === 'dead')
+    await world.resolve(admin!.start(TENANT, 'ops'))
+    await until(it, () => !has(DELETIONS_SECTION))
+    const next = [
+      await connected(it, first, { id: 'clean', filters }),
+      await connected(it, first, { id: 'stored', filters, ...PERSISTENT_SESSION }),
+    ]
+    publish(next[0]!, 'next')
+
+    const release = withholdMetadata(cutOff)
+    it.heal()
+    await world.run(5_000)
+    if (role === 'leads') await lead(it, cutOff)
+    expect([cutOff.node!.services.parts.states.of(TENANT), late.closed, reader.closed]).toEqual([
+      'active',
+      false,
+      false,
+    ])
+    publish(late, 'former')
+    for (const filter of ['t/#', '#']) void reader.subscribe(filter)
+    expect(await world.resolve(neighbour.publish('t/n', 'kept', { retain: true }))).toMatchObject({ code: 0 })
+    await world.run(2_000)
+    publish(next[0]!, 'next')
+    await world.run(2_000)
+
+    release()
+    await until(it, () => !has(NOTICES_SECTION))
+    next.push(await connected(it, cutOff, { id: 'newest', filters }))
+    await world.resolve(next[2]!.publish('t/last', 'last'))
+    await world.run(2_000)
+    expect(next.map(({ got }) => new Set(got))).toEqual(next.map(() => new Set(['next', 'last'])))
+    for (const { got, closed } of [...former, reader])
+      expect([got.filter((text) => text !== 'former'), closed]).toEqual([[], true])
+    expect([neighbour.got, neighbour.closed]).toEqual([['kept'], false])
+  },
+)
+
+test('a deletion is refused while the gate is closed', async () => {
+  const it = new BrokerWorld({ seed: 1, nodes: 1, gates: ALL_GATES.filter((gate) => gate !== LIFECYCLE_GATE) })
+  const machine = it.machines[0]!
+  it.start(machine)
+  await it.untilReady()
+  const client = await connected(it, machine, { id: 'c', filters: ['t'] })
+  const refusal = await it.world.resolve(startDeletions(machine).start(TENANT, 'ops').catch(String))
+  expect(refusal).toContain('Cannot delete tenant "acme" yet: the feature gate "tenant-lifecycle"')
+  expect(await it.world.resolve(client.publish('t', 'x'))).toMatchObject({ code: 0 })
+})
