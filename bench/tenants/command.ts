@@ -46,11 +46,15 @@ async function measure(options: Options): Promise<string> {
   const heapBytes = async () => (await liveBytes(service.cluster, steady)) / steady.length
   try {
     await control?.growTo(1)
-    let before = { size: 0, bytes: await heapBytes() }
+    // The first use of each route and of TLS loads code and starts processes.
+    for (const _ of service.cluster.nodes) await service.signUp({ tls: true })
+    await MEASUREMENTS.requests({ ...context, report: () => {} })
+    let before = { size: service.tenants, bytes: await heapBytes() }
     for (const size of sizes) {
       await timed(context, 'growing to this size', 1, async () => {
         await service.growTo(Math.min(options.signUps, size - TIMED_SIGN_UPS))
         await service.copyTo(size - TIMED_SIGN_UPS)
+        await service.settle()
       })
       await timed(context, 'sign-up', size - service.tenants, () => service.signUp({ tls: true }))
       await untilListed(service, size)

@@ -9,6 +9,7 @@ import type { LinkOptions } from '../../src/loadgen/link.ts'
 import { temporaryDirectory } from '../brokers/index.ts'
 import { LocalCluster, type LocalClusterNode } from '../cluster/local-cluster.ts'
 import { TimedClient } from '../cluster/timed-client.ts'
+import { until } from '../cluster/until.ts'
 import { COLLECT_ON_SIGNAL } from '../fleet/heap.ts'
 import { initSecure, runProgram } from '../fleet/security.ts'
 import { multiplyBackup } from './copies.ts'
@@ -23,6 +24,8 @@ interface Secret {
 }
 
 export const NODES = 3
+/** Shorter than the default, so that the usage of new tenants is stored soon, and idling includes several flushes. */
+const FLUSH_SECONDS = 3
 export const WAIT_MS_MAX = 300_000
 const SIGN_UPS_IN_FLIGHT = 240
 const PROGRESS_EVERY = 2_500
@@ -69,7 +72,7 @@ export class Service {
     const plain = ['mqtt.listeners.tcp.enabled=true', 'mqtt.listeners.tcp.host=127.0.0.1']
     const cluster = await LocalCluster.start({
       nodes: NODES,
-      set: ['plugins.tenantFromUser=true', ...plain, ...set],
+      set: ['plugins.tenantFromUser=true', `usage.flushSeconds=${FLUSH_SECONDS}`, ...plain, ...set],
       nodeOptions: COLLECT_ON_SIGNAL,
       checkout,
       tlsConfig: (await initSecure(checkout)).config,
@@ -151,6 +154,20 @@ export class Service {
     })
     if (status >= 300) throw new Error(`${method} ${path}: ${status} ${text}`)
     return JSON.parse(text)
+  }
+
+  /** Waits until the usage and audit entries of earlier requests are stored. */
+  async settle(): Promise<void> {
+    const committed = () =>
+      this.cluster.metric('flockmq_range_commit_index', 'cluster-1', this.cluster.nodes.slice(0, 1))
+    let last = await committed()
+    const isQuiet = async () => {
+      const before = last
+      await delay((FLUSH_SECONDS + 1) * 1_000)
+      last = await committed()
+      return last === before
+    }
+    await until('the metadata no longer changes', isQuiet, WAIT_MS_MAX)
   }
 
   async cli(...words: string[]): Promise<void> {
