@@ -15,6 +15,7 @@ import { DropCounters } from '../../src/events/drop-counters.ts'
 import { emptyInboxUsage, InboxUsageTracker } from '../../src/inbox/tenant-usage.ts'
 import type { FileRecord } from '../../src/kv/files/decide.ts'
 import { encodeFileRecord, sectionOf } from '../../src/kv/files/records.ts'
+import { ReplicaScrub } from '../../src/kv/store/scrub/replica-scrub.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'
 import { LocalClients } from '../../src/mqtt/lifecycle/local-clients.ts'
 import { OpenSessions } from '../../src/mqtt/lifecycle/open-sessions.ts'
@@ -241,4 +242,24 @@ test('the scheduler of delayed messages visits only the tenants that are due and
     const visits = await countVisits(tick)
     expect(whenReady.mock.calls.flat()).toEqual(['t0200', 't0100', 't0260'])
     return visits
+  }))
+
+test('a backup of more tenants does not compare the metadata more often', () =>
+  expectSameWork(async ({ length }) => {
+    const { clock, tick } = stoppedClock()
+    let nowMs = 0
+    clock.monotonic = () => nowMs
+    const range = { applied: { index: 1 }, latest: { id: 'cluster-1' }, halted: null, dispute: null }
+    const send = vi.fn(() => {
+      scrub.voter.passed = { beganMs: nowMs, endedMs: (nowMs += 20 * length) }
+    })
+    const context = { clock, isOpen: () => true, outbox: { send, flush: () => {} } }
+    const scrub = new ReplicaScrub({ range, group: { leaderStore: 'n2' } } as never, context as never)
+    for (let page = 0; page < length; page++, nowMs += 500) {
+      const passes = send.mock.calls.length
+      const verified = scrub.verify(page === 0 ? 0 : 30_000)
+      if (send.mock.calls.length > passes) tick()
+      await verified
+    }
+    return send.mock.calls.length
   }))

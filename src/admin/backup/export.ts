@@ -18,7 +18,7 @@ import { TimeConverter } from './times.ts'
 const READS_MAX = 32
 const CATCH_UP_MS_MAX = 2_000
 const CATCH_UP_POLL_MS = 10
-/** After the first page, a node relies on its last comparison of the meta range for this long. A large one takes seconds. */
+/** After the first page, a node relies on its last comparison of the meta range for this long, or longer if the range is large. */
 const META_VERIFIED_MS = 30_000
 
 /**

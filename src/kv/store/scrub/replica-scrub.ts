@@ -14,6 +14,11 @@ const URGENTLY_WANTED_MS = 200
 const RETRY_MS = 1_000
 /** {@link ReplicaScrub.verify} rejects after this long, which is below the timeout of an API client. */
 const VERIFY_MS_MAX = 10_000
+/**
+ * A caller that accepts an earlier pass accepts it for at least this multiple of an urgent pass's duration. Otherwise a
+ * backup would need both longer passes and more of them as the range grows.
+ */
+const VALID_DURATIONS = 10
 
 /** The scrub of one replica: it decides when a pass is due, and routes the scrub's packets. README.md has the protocol. */
 export class ReplicaScrub {
@@ -33,6 +38,8 @@ export class ReplicaScrub {
   #askedMs = Number.NEGATIVE_INFINITY
   /** The time of a call of {@link verify} that timed out. Its retry continues the wait. */
   #resumedSinceMs: number | null = null
+  /** The duration of the last pass that a caller of {@link verify} waited for. */
+  #urgentPassMs = 0
   #closed = false
 
   constructor(replica: ScrubbedReplica, context: ScrubContext) {
@@ -86,7 +93,9 @@ export class ReplicaScrub {
         const { beganMs, endedMs } = this.voter.passed
         const failure = this.#closed ? 'it was closed' : (replica.range.halted ?? replica.range.dispute)
         const isFresh = beganMs >= sinceMs && endedMs > calledMs - VERIFY_MS_MAX
-        if (failure !== null || isFresh || (ageMsMax > 0 && endedMs > calledMs - ageMsMax)) {
+        if (isFresh) this.#urgentPassMs = endedMs - beganMs
+        const validMs = Math.max(ageMsMax, VALID_DURATIONS * this.#urgentPassMs)
+        if (failure !== null || isFresh || (ageMsMax > 0 && endedMs > calledMs - validMs)) {
           this.#resumedSinceMs = null
           return end(failure)
         }
