@@ -43,10 +43,13 @@ async function measure(options: Options): Promise<string> {
   const clusters: LocalCluster[] = []
   const devices: Devices[] = []
   const rows: string[][] = []
+  const report = (row: string[]) => {
+    rows.push(row)
+    process.stderr.write(`${row.join(' | ')}\n`)
+  }
   const compare = async (row: string, run: (cluster: LocalCluster) => Promise<number>) => {
     const [one, many] = await Promise.all(clusters.map(run))
-    rows.push([row, formatNumber(one!), formatNumber(many!), (many! / one!).toFixed(2)])
-    process.stderr.write(`${rows.at(-1)!.join(' | ')}\n`)
+    report([row, formatNumber(one!), formatNumber(many!), (many! / one!).toFixed(2)])
   }
   const compareCpu = (row: string, seconds: number) =>
     compare(`${row}, CPU ms/s`, async (cluster) => {
@@ -65,6 +68,8 @@ async function measure(options: Options): Promise<string> {
     await Promise.all(devices.map(({ ended }) => ended))
     await compareCpu(`the ${SETTLE_SECONDS} s after disconnecting`, SETTLE_SECONDS)
     await compareCpu('no devices', options.seconds)
+    const stalls = clusters.map(({ nodes }) => nodes[0]!.child.output().split('Process stalled').length - 1)
+    report(['stalls in the log so far', ...stalls.map(String), ''])
     await compare('a second node becomes ready, ms', async (cluster) => {
       const beganMs = performance.now()
       await cluster.grow(2)

@@ -15,7 +15,9 @@ export interface DaySpan {
 }
 
 export function totalsOf(values: readonly number[] = []): Totals {
-  return Object.fromEntries(TOTALS.map((name, at) => [name, values[at] ?? 0])) as Totals
+  const totals = {} as Totals
+  for (let at = 0; at < TOTALS.length; at++) totals[TOTALS[at]!] = values[at] ?? 0
+  return totals
 }
 
 export function addSums(totals: Totals, added: Partial<Totals>): void {
@@ -26,8 +28,12 @@ export function dayOf(timeMs: number): number {
   return Math.floor(timeMs / DAY_MS)
 }
 
+/** A flush formats the same day several times for each tenant. */
+let formatted = { day: Number.NaN, text: '' }
+
 export function formatDay(day: number): string {
-  return new Date(day * DAY_MS).toISOString().slice(0, 10)
+  if (day !== formatted.day) formatted = { day, text: new Date(day * DAY_MS).toISOString().slice(0, 10) }
+  return formatted.text
 }
 
 /** Returns null unless the text is a date that exists, written as 2027-01-31. */
