@@ -35,7 +35,11 @@ export const GUARANTEES: Tests = {
   'A backup is not a snapshot': ['admin/backup/cluster: every kind of stored data', 'admin/backup/restore: a rerun'],
   'No silent drop': ['world/drops: a healthy cluster drops only', 'telemetry/drops: counts each once'],
   'Tenants are isolated': ['world/isolation: at its limit', 'embedded/broker: keeps tenants apart'],
-  'An idle tenant costs no CPU time': ['tenant/quota/many-tenants: no timer visits or reports an idle tenant'],
+  'An idle tenant costs no CPU time': [
+    'tenant/quota/many-tenants: no timer visits or reports an idle tenant',
+    'tenant/many-tenants: the timers of the traffic metrics skip idle tenants',
+    'usage/totals: reads nothing for idle tenants',
+  ],
   'A deleted tenant leaves nothing to the next': [
     'admin/tenants/deletion/deletion: leaves nothing in any key space',
     'admin/tenants/deletion/protocol',
