@@ -26,10 +26,10 @@ export class ModelStore {
   readonly #world: World
   readonly #streams = new Map<string, Stream>()
   readonly #partitions = new Map<string, Partition[]>()
-  readonly #listeners = new Set<() => void>()
+  readonly #listeners = new Set<(changed: Stream[]) => void>()
   readonly catalog = {
     get: (_: TenantId, name: string) => this.#streams.get(name) ?? null,
-    watch: (listener: () => void) => {
+    watch: (listener: (changed: Stream[]) => void) => {
       this.#listeners.add(listener)
       return () => void this.#listeners.delete(listener)
     },
@@ -50,9 +50,10 @@ export class ModelStore {
 
   /** Sets or deletes a catalog entry. */
   publish(name: string, stream: Stream | null): Stream | null {
+    const changed = stream ?? this.#streams.get(name)!
     if (stream === null) this.#streams.delete(name)
     else this.#streams.set(name, stream)
-    for (const listener of this.#listeners) listener()
+    for (const listener of this.#listeners) listener([changed])
     return stream
   }
 
