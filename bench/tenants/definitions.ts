@@ -22,7 +22,7 @@ const IN_FLIGHT = 256
 const TIMED = 50
 /** The daily usage of the tenants that were active is stored up to 30 s later. */
 const SETTLE_SECONDS = 45
-/** With this text, 50,000 lists nearly fill the largest `ruleBytesMax`. */
+/** With this text, 20,000 lists nearly fill the largest `ruleBytesMax`. */
 const RULE = { name: 'stamp', filter: 'site/#', set: { userProperties: { note: 'x'.repeat(540) } } }
 const STEPS = {
   'creating a stream': ['POST', 'streams', { name: 'history', filters: ['site/#'] }],
@@ -35,7 +35,7 @@ export function definitionsCommand(program: Command): void {
   program
     .command('definitions')
     .description('give many tenants a stream, a group and rules, and measure changes and idling at each size')
-    .option('--tenants <n...>', 'numbers of tenants', ['1000', '10000', '50000'])
+    .option('--tenants <n...>', 'numbers of tenants', ['500', '10000', '20000'])
     .option('--nodes <n>', 'number of nodes', positive, 1)
     .option('--seconds <n>', 'duration of idling', positive, 15)
     .option('--settle <n>', 'seconds between the load and idling', positive, SETTLE_SECONDS)

@@ -17,7 +17,7 @@ const LIMITS = object({
 const CHANGE = object({
   limits: record(field(['string', 'number', 'null']), {
     minProperties: 1,
-    description: 'Values by name. Text such as "50k" or "32Mi" is accepted, and null restores the default.',
+    description: 'Values by name. Text such as "20k" or "12Mi" is accepted, and null restores the default.',
   }),
 })
 

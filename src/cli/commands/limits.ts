@@ -15,12 +15,12 @@ export function addLimits(program: Command, finish: (exitCode: number) => void):
   const command = withNode(program.command('limits'))
     .description('Show or change how many streams, groups, connectors and rules all tenants may have together.')
     .option('--json', 'print JSON')
-    .addHelpText('after', examples('flockmq limits', 'flockmq limits set streamsMax=50000'))
+    .addHelpText('after', examples('flockmq limits', 'flockmq limits set streamsMax=20000'))
     .action(async (flags) => finish(await list(flags)))
   withNode(command.command('set'))
     .description('Change limits of the cluster.')
     .argument('<name=value...>')
-    .addHelpText('after', examples('flockmq limits set streamsMax=50000 ruleBytesMax=32Mi'))
+    .addHelpText('after', examples('flockmq limits set streamsMax=20000 ruleBytesMax=12Mi'))
     .action(async (words: string[], _flags, own: Command) =>
       finish(await change(words.map(parseChange), own.optsWithGlobals())),
     )
@@ -36,7 +36,7 @@ export function addLimits(program: Command, finish: (exitCode: number) => void):
 
 function parseChange(word: string): Change {
   const cut = word.indexOf('=')
-  if (cut < 1) throw new CommandError(EXIT.usage, `Expected NAME=VALUE, such as streamsMax=50000, not "${word}"`)
+  if (cut < 1) throw new CommandError(EXIT.usage, `Expected NAME=VALUE, such as streamsMax=20000, not "${word}"`)
   return [word.slice(0, cut), word.slice(cut + 1)]
 }
 

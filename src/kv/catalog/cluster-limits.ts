@@ -8,11 +8,11 @@ const MIB = 2 ** 20
 
 /** Run the benchmark `definitions` before raising a `max`. */
 export const CLUSTER_LIMITS = {
-  streamsMax: limit('count', 1_000, 50_000, 'Maximum streams of all tenants.'),
-  declaredGroupsMax: limit('count', 1_000, 50_000, 'Maximum declared groups of all tenants.'),
+  streamsMax: limit('count', 1_000, 20_000, 'Maximum streams of all tenants.'),
+  declaredGroupsMax: limit('count', 1_000, 20_000, 'Maximum declared groups of all tenants.'),
   connectorsMax: limit('count', 256, 256, 'Maximum connectors of all tenants.'),
-  ruleTenantsMax: limit('count', 10_000, 50_000, 'Maximum tenants with rules.'),
-  ruleBytesMax: limit('bytes', 4 * MIB, 32 * MIB, 'Maximum stored size of the rules of all tenants.'),
+  ruleTenantsMax: limit('count', 10_000, 20_000, 'Maximum tenants with rules.'),
+  ruleBytesMax: limit('bytes', 4 * MIB, 13 * MIB, 'Maximum stored size of the rules of all tenants.'),
 } as const
 
 export type ClusterLimitName = keyof typeof CLUSTER_LIMITS
