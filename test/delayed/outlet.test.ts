@@ -12,7 +12,7 @@ const tenant = 'acme' as TenantId
 const sender = { user: 'alice', listener: '', address: '192.0.2.1', fingerprint: 'ab'.repeat(32) }
 const due = { tenant, sender, message: { publisher: 'c', topic: 't' } } as DelayedMessage
 
-function setUp() {
+function setUp(overrides: object = {}) {
   const records = new MemoryRecords()
   const clock = new ManualClock()
   const bans = new BanList(records, clock, { set: () => {}, delete: () => {}, entries: () => [] })
@@ -22,6 +22,7 @@ function setUp() {
     bans,
     dist,
     router: { authorize: () => true },
+    ...overrides,
   } as unknown as Parameters<typeof delayedOutlet>[0])
   return { records, outlet, admin: new BanAdmin(records, bans, clock) }
 }
@@ -48,4 +49,15 @@ test('due messages wait until the bans are loaded, even if gossip has announced 
   records.setLoaded(true)
   expect(await refusal).toBe('banned')
   expect(outlet.whenReady(tenant)).toBeNull()
+})
+
+test('after the wait for the metadata, due messages still need a match lease', async () => {
+  const { outlet } = setUp({
+    states: { catchUp: () => Promise.resolve() },
+    dist: {
+      hasMatchLease: () => false,
+      awaitMatchLease: (_tenant: string, _bytes: number, done: (error: Error) => void) => done(new Error('No lease')),
+    },
+  })
+  await expect(outlet.whenReady(tenant)).rejects.toThrow('No lease')
 })

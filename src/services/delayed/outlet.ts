@@ -20,6 +20,12 @@ interface OutletParts {
 
 /** Authorizes and routes delayed messages that are due. The sender may be offline, so it is authorized as for a will. */
 export function delayedOutlet({ router, dist, events, bans, states, scheduler }: OutletParts): DelayedOutlet {
+  const whenLeased: DelayedOutlet['whenReady'] = (tenant) => {
+    if (dist.hasMatchLease(tenant)) return null
+    return new Promise((resolve, reject) => {
+      dist.awaitMatchLease(tenant, 0, (error) => (error === null ? resolve() : reject(error)))
+    })
+  }
   const whenReady: DelayedOutlet['whenReady'] = (tenant) => {
     // Without the stored bans and users, every sender would pass. Overdue messages are ready just after a restart.
     if (bans?.loaded === false) {
@@ -29,13 +35,10 @@ export function delayedOutlet({ router, dist, events, bans, states, scheduler }:
       })
     }
     const catchingUp = states?.catchUp()
-    if (catchingUp) return catchingUp
+    if (catchingUp) return catchingUp.then(() => whenLeased(tenant) ?? undefined)
     scheduler.begin()
     if (scheduler.exhausted()) return scheduler.turn('live', `\0delayed ${tenant}`)
-    if (dist.hasMatchLease(tenant)) return null
-    return new Promise((resolve, reject) => {
-      dist.awaitMatchLease(tenant, 0, (error) => (error === null ? resolve() : reject(error)))
-    })
+    return whenLeased(tenant)
   }
   return {
     whenReady,
