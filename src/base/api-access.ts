@@ -41,6 +41,13 @@ export interface TenantCheck {
 
 /** The prefix of every API token that is stored in the cluster. */
 export const STORED_TOKEN_PREFIX = 'fmq_'
+export const STORED_TOKEN_RANDOM_BYTES = 32
+
+/** Returns the `tenant/name` that follows the random bytes of a stored token, without validating it. */
+export function keyOfStoredToken(secret: string): string {
+  const bytes = Buffer.from(secret.slice(STORED_TOKEN_PREFIX.length), 'base64url')
+  return bytes.subarray(STORED_TOKEN_RANDOM_BYTES).toString()
+}
 
 /**
  * The API tokens that are stored in the cluster, accepted in addition to those in a node's configuration. Stored tokens

@@ -5,7 +5,9 @@ import {
   type ApiCaller,
   type ApiRole,
   checkRole,
+  keyOfStoredToken,
   STORED_TOKEN_PREFIX,
+  STORED_TOKEN_RANDOM_BYTES,
   type StoredTokens,
 } from '../../base/api-access.ts'
 import type { Clock } from '../../base/clock.ts'
@@ -34,7 +36,6 @@ export interface CreatedToken extends TokenInfo {
   token: string
 }
 
-const RANDOM_BYTES = 32
 /**
  * The valid names of stored API tokens. A `.` is not allowed, so that logs cannot confuse a stored token with the
  * configured credentials `api.token` and `cluster.secret`.
@@ -60,8 +61,7 @@ export class Tokens implements StoredTokens {
   }
 
   find(secret: string): ApiCaller | null {
-    const key = Buffer.from(secret.slice(STORED_TOKEN_PREFIX.length), 'base64url').subarray(RANDOM_BYTES).toString()
-    const position = parsePosition(key)
+    const position = parsePosition(keyOfStoredToken(secret))
     const record = position && this.#records.get({ table: 'tokens', ...position })
     if (record === null) return null
     const { name, role, tenant, secretHash, expiresMs } = decodeToken(record)
@@ -103,7 +103,8 @@ export class Tokens implements StoredTokens {
     }
     await this.#records.sync()
     const key = Buffer.from(formatPosition({ tenant: tenant ?? '', name }))
-    const secret = STORED_TOKEN_PREFIX + Buffer.concat([randomBytes(RANDOM_BYTES), key]).toString('base64url')
+    const secret =
+      STORED_TOKEN_PREFIX + Buffer.concat([randomBytes(STORED_TOKEN_RANDOM_BYTES), key]).toString('base64url')
     const createdMs = Math.floor(this.#clock.now())
     const expiresMs = expiresSeconds === undefined ? null : createdMs + expiresSeconds * 1000
     const token = { tenant, name, role, createdMs, expiresMs, secretHash: digestOf(secret).toString('hex') }

@@ -1,5 +1,5 @@
 import { isIPv6 } from 'node:net'
-import { STORED_TOKEN_PREFIX } from '../api-access.ts'
+import { keyOfStoredToken, STORED_TOKEN_PREFIX } from '../api-access.ts'
 import { setBounded } from '../bounded-map.ts'
 import type { Clock } from '../clock.ts'
 import { TokenBucket } from '../token-bucket.ts'
@@ -16,6 +16,8 @@ const ADDRESSES_MAX = 10_000
 
 /** A stored token has at least 34 bytes in base64url. */
 const STORED_FORM = new RegExp(`^${STORED_TOKEN_PREFIX}[\\w-]{46,}$`)
+/** The `tenant/name` in a stored token. A chosen token can have the same prefix and length, but does not decode to this. */
+const STORED_KEY = /^[\p{L}\p{N}_.:@-]*\/[\p{L}\p{N}_@-]+$/u
 /** The output of `flockmq init`, of the Helm chart, and of `openssl rand` with `-hex 24` or more, or with `-base64 32`. */
 const RANDOM_FORM = /^(?:[\da-f]{48,128}|(?=.*[a-z])(?=.*[A-Z])[\dA-Za-z+/]{43}[\dA-Za-z=])$/
 /** Filler such as `deadbeefdeadbeef…` repeats itself. Fewer than one in a billion random tokens do. */
@@ -45,7 +47,7 @@ export class AuthThrottle {
     onThrottled: () => void,
   ): Caller | null | 'throttled' {
     // A deleted or expired token is no guess.
-    if (STORED_FORM.test(token)) return find()
+    if (STORED_FORM.test(token) && STORED_KEY.test(keyOfStoredToken(token))) return find()
     if (this.#tooMany(address)) return (RANDOM_FORM.test(token) && !REPETITION.test(token) && find()) || 'throttled'
     const caller = find()
     if (caller === null && this.#count(address)) onThrottled()
