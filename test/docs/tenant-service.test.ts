@@ -1,14 +1,21 @@
 /** Follows docs/tenant-service.md on three nodes. They run in a network namespace, where the page's ports are free. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { expect, onTestFinished, test } from 'vitest'
 import { findHolder } from '../../src/node/data-dir/lock.ts'
+import { DAY_MS } from '../../src/services/usage/days.ts'
 import { Network } from '../support/network.ts'
 import { Terminal } from './run-page.ts'
+
+const RUN_MS_MAX = 600_000
 
 test.skipIf(Network.unavailableReason() !== null).each(['bash', 'zsh'])(
   'a customer goes from sign-up to deletion, and leaves nothing to the next (%s)',
   async (shell) => {
+    // The page shows the usage of one UTC day, so a run must not span midnight.
+    const leftMs = DAY_MS - (Date.now() % DAY_MS)
+    if (leftMs < RUN_MS_MAX) await delay(leftMs)
     const network = Network.open(1)
     onTestFinished(() => network.end())
     network.nameHosts(['alpha'])
@@ -22,5 +29,5 @@ test.skipIf(Network.unavailableReason() !== null).each(['bash', 'zsh'])(
     const output = await terminal.runPage(readFileSync('docs/tenant-service.md', 'utf8'))
     expect(output).not.toMatch(/^(flockmq: warning|curl:|jq:)/m)
   },
-  600_000,
+  2 * RUN_MS_MAX,
 )

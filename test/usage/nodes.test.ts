@@ -1,6 +1,7 @@
 /** Usage on real nodes, through the API and the CLI. */
 
 import { once } from 'node:events'
+import { readdirSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -176,6 +177,8 @@ test('usage survives a stop of all nodes and their workers, and is restored once
     for (const node of nodes.toReversed()) await node.stop()
     await fleet.startAll()
     const usage = await until(async () => {
+      // If a flush preceded the stop, the messages are complete, but the last connected time is still in these files.
+      for (const { data } of nodes) expect(readdirSync(data, { recursive: true }).join()).not.toContain('usage.json')
       const queued = await Promise.all(
         nodes.map((node) => node.metric('flockmq_tenant_queued_bytes', 'tenant="default"')),
       )
