@@ -68,7 +68,7 @@ export interface Usage {
 
 /** A tenant's settings, the settings for all tenants, a traffic rule or a balancer rule. */
 export interface Setting {
-  /** One of "tenants", "tenants-common", "tenants-in-force", "traffic" and "balancer". */
+  /** One of "tenants", "tenants-common", "tenants-in-force", "tenant-states", "traffic" and "balancer". */
   section: string
   /** In the section "tenants", the tenant. In "tenants-in-force", the tenant or "*" for all. */
   name: string
