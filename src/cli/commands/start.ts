@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { BrokerError } from '../../base/errors.ts'
 import { NETWORK_PART, STANDBY_PART } from '../../base/health.ts'
 import { collectBuffersEarly } from '../../base/io/buffer-collector.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -157,7 +158,9 @@ function watchCrashes(log: Logger): (handler: (error: unknown) => boolean) => vo
   let survives = (_error: unknown) => false
   const crash = (error: unknown) => {
     if (survives(error)) return
-    log.error({ err: error }, 'Uncaught error: exiting')
+    // The text format omits the stack of a BrokerError, which is an expected failure anywhere but here.
+    const stack = error instanceof BrokerError ? { stack: error.stack } : {}
+    log.error({ err: error, ...stack }, 'Uncaught error: exiting')
     process.exit(EXIT.failed)
   }
   process.on('uncaughtException', crash)

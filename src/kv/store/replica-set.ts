@@ -392,8 +392,12 @@ export class ReplicaSet implements ReplicaOwner {
     }
   }
 
+  /** Tells everything that reads the replicas to stop, because the engine closes next. */
   close(): void {
-    for (const localReplica of this.#initialized.values()) this.observer.closed(localReplica.descriptor)
+    for (const { group, descriptor } of this.#initialized.values()) {
+      group.watcher?.closed()
+      this.observer.closed(descriptor)
+    }
   }
 
   #openRange({ descriptor, applied, log }: StoredRange, streams?: RangeChild['streams']): Replica {

@@ -539,3 +539,22 @@ test('a range whose writes follow each other without a gap does not starve anoth
   expect(finished).toBeLessThan(24)
   await world.resolve(busy)
 })
+
+test('a closing store ends the watchers of its replicas, so that no timer of theirs reads a closed engine', async () => {
+  const world = new World({ seed: 1 })
+  const { clock, random, defer } = world
+  const engine = new MemoryEngine()
+  const store = new Store({ isOpen: () => true, engine, clock, random, defer, storeId: 's1', log: silentLogger })
+  const watched = new Set<string>()
+  store.serve(new Toy(), new ToyObserver(), {
+    initialSplits: [bytes('kh')],
+    watch: ({ id }) => {
+      watched.add(id)
+      return { leaderChanged() {}, applied() {}, closed: () => watched.delete(id) }
+    },
+  })
+  await world.run(1_000)
+  expect(watched.size).toBe(2)
+  await world.resolve(store.close())
+  expect(watched.size).toBe(0)
+})
