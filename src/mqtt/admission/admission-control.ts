@@ -109,8 +109,9 @@ export class AdmissionControl implements MetricSource {
     const limit = this.#limit.value
     const ticket = new Ticket(key, bytes, this.#options.clock.monotonic())
     // A tenant without arrivals may exceed the limit by one, so that it need not wait for another tenant's slow ones.
+    // It must be next in turn, or a series of such tenants would keep the limit exceeded and starve those that wait.
     const fits = queue.waiting === 0 && queue.inProgress < limit
-    if (fits || (queue.isIdle(key) && queue.inProgress < 2 * limit)) this.#begin(ticket)
+    if (fits || (queue.inProgress < 2 * limit && queue.goesFirst(key))) this.#begin(ticket)
     else {
       ticket.applicant = applicant
       queue.push(ticket)

@@ -29,6 +29,9 @@ export interface Lane<Item> extends LaneKey {
   wasPreferred: boolean
 }
 
+/** What decides a lane's place in the order of admission. */
+type LaneLoad = Pick<Lane<unknown>, 'isVerified' | 'inProgress'>
+
 /** A connection in a lane. The waiting ones form a doubly linked list, so that any of them can leave in constant time. */
 export interface Queued<Item> {
   readonly key: LaneKey
@@ -60,6 +63,12 @@ export class WaitQueue<Item extends Queued<Item>> {
   /** Whether `key` has no connection in progress or waiting, and is not one of many unverified names. */
   isIdle(key: LaneKey): boolean {
     return !this.#lanes.has(key.name) && (key.isVerified || this.#unverifiedLanes < UNVERIFIED_LANES_MAX)
+  }
+
+  /** Whether `key` is idle, and would be served before the lanes that wait. Among equals, those go first. */
+  goesFirst(key: LaneKey): boolean {
+    if (!this.isIdle(key)) return false
+    return this.waiting === 0 || this.#compare({ isVerified: key.isVerified, inProgress: 0 }, this.#next()) < 0
   }
 
   /** Counts a connection against the limit. It must be neither waiting nor counted. */
@@ -122,7 +131,7 @@ export class WaitQueue<Item extends Queued<Item>> {
 
   /** Removes and returns the connection to admit next. At least one must be waiting. */
   take(nowMs: number): Item {
-    const lane = this.#first((a, b) => this.#shareOf(a) - this.#shareOf(b) || a.inProgress - b.inProgress)
+    const lane = this.#next()
     const preferred = lane.wasPreferred ? undefined : lane.preferred?.values().next().value
     lane.wasPreferred = preferred !== undefined
     const item = preferred ?? (nowMs - lane.oldest!.sinceMs > FIFO_MS_MAX ? lane.newest! : lane.oldest!)
@@ -148,6 +157,14 @@ export class WaitQueue<Item extends Queued<Item>> {
     return found
   }
 
+  #next(): Lane<Item> {
+    return this.#first((a, b) => this.#compare(a, b))
+  }
+
+  #compare(a: LaneLoad, b: LaneLoad): number {
+    return this.#shareOf(a) - this.#shareOf(b) || a.inProgress - b.inProgress
+  }
+
   #first(compare: (a: Lane<Item>, b: Lane<Item>) => number): Lane<Item> {
     let best: Lane<Item> | null = null
     let left = COMPARED_MAX
@@ -158,7 +175,7 @@ export class WaitQueue<Item extends Queued<Item>> {
     return best!
   }
 
-  #shareOf(lane: Lane<Item>): number {
+  #shareOf(lane: LaneLoad): number {
     return lane.isVerified ? lane.inProgress : this.#unverifiedInProgress
   }
 
