@@ -50,7 +50,7 @@ export interface ReceiverParts {
   /** Without it, only `$oshare` groups are ordered. */
   settings?: Pick<SettingsSource, 'of'> | undefined
   isOpen?: ((gate: Gate) => boolean) | undefined
-  /** Tells whether a node has missed a tenant's deletion. Its messages are then the former customer's, and are discarded. */
+  /** Whether a node has missed a tenant's deletion. Its messages are then the former customer's, and are discarded. */
   fences?: { has(node: string, tenant: TenantId): boolean } | undefined
   /**
    * Returns the cached result of matching a topic against the subscriptions. Its `alive` field turns false when the
