@@ -4,6 +4,8 @@ import { createServer, type Server } from 'node:net'
 /** The ports lie below the ephemeral range, in which an outgoing connection could take one before its server has started. */
 const FIRST_PORT = 10_000
 const PORT_COUNT = 22_000
+/** The Fetch standard blocks this port, so neither `fetch` nor a browser would reach a server on it. */
+const BLOCKED_PORT = 10_080
 const RESERVATIONS_MAX = 256
 
 let portsTried = process.pid * 1_009
@@ -24,8 +26,9 @@ export async function freePorts(count: number): Promise<number[]> {
   return ports
 }
 
-/** Returns false if the port is in use or reserved. On Linux, an abstract socket reserves it across processes. */
+/** Returns false if the port is blocked, in use or reserved. On Linux, an abstract socket reserves it across processes. */
 export async function reserve(port: number): Promise<boolean> {
+  if (port === BLOCKED_PORT) return false
   if (process.platform === 'linux') {
     const lock = createServer().unref()
     const isLocked = await new Promise<boolean>((resolve) => {

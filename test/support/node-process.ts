@@ -14,6 +14,8 @@ import { until, WAIT_MS_MAX } from './wait.ts'
 /** Only ends a hang. It is shorter than a wait, so that a wait can repeat the request. */
 const REQUEST_MS_MAX = 60_000
 const LOG_CHARS_SHOWN = 8_000
+/** The part of a log that fits into the summary at the end of a CI run. */
+const LOG_CHARS_QUOTED = 400
 
 export interface NodeOptions extends Omit<RunOptions, 'input'> {
   /** `node.name`. Without it the node chooses its name, and messages name its data directory. */
@@ -170,7 +172,7 @@ export class NodeProcess {
   async ready(): Promise<void> {
     let last: unknown
     await until(
-      () => `${this.name} is ready: ${last}`,
+      () => `${this.name} at ${this.api} is ready: ${last}\nIts log ends: ${this.output.slice(-LOG_CHARS_QUOTED)}`,
       async () => {
         try {
           const response = await this.fetch('GET', '/readyz')
@@ -178,7 +180,7 @@ export class NodeProcess {
           return response.ok
         } catch (error) {
           if (error instanceof NodeExited) throw error
-          last = error
+          last = (error as Error).cause ?? error
           return false
         }
       },
