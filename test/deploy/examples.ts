@@ -17,11 +17,12 @@ export type Document = any
 
 export const textOf = (path: string): string => readFileSync(join('deploy', path), 'utf8')
 
-/** The section of docs/deployment.md under the given second-level heading. */
+/** The section of the deployment pages under the given second-level heading. */
 export function guideSection(heading: string): string {
-  const sections = readFileSync('docs/deployment.md', 'utf8').split(/^## /m)
+  const pages = ['docs/deployment.md', 'docs/docker.md', 'docs/kubernetes.md']
+  const sections = pages.flatMap((page) => readFileSync(page, 'utf8').split(/^## /m))
   const section = sections.find((text) => text.startsWith(`${heading}\n`))
-  if (section === undefined) throw new Error(`docs/deployment.md has no section "${heading}"`)
+  if (section === undefined) throw new Error(`No deployment page has the section "${heading}"`)
   return section
 }
 
