@@ -21,13 +21,15 @@ COPY --from=build /src/build build
 COPY proto proto
 COPY conf conf
 COPY LICENSE ./
+# A new named volume takes the owner of the directory on which it is mounted.
 RUN ln -s /opt/flockmq/build/main.js /usr/local/bin/flockmq \
-    && install -d -o node -g node -m 0750 /var/lib/flockmq
+    && install -d -o node -g node -m 0750 /var/lib/flockmq \
+    && install -d -o node -g node -m 0755 /etc/flockmq /var/backups/flockmq
 # The user is numeric so that Kubernetes can verify that it is not root.
 USER 1000:1000
 VOLUME /var/lib/flockmq
-# MQTT, MQTT over WebSocket, HTTP, gossip, RPC.
-EXPOSE 1883 8083 8091 7946/tcp 7946/udp 7947
+# MQTT, MQTT over TLS, MQTT over WebSocket, HTTP, gossip, RPC.
+EXPOSE 1883 8883 8083 8091 7946/tcp 7946/udp 7947
 # Checks only that the process responds. It does not use /readyz, because restarting a node cannot restore a lost quorum.
 # The pid file has the API's URL. Without it, the check tries HTTP and HTTPS. It sends no secret, so it verifies no certificate.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \

@@ -1,4 +1,5 @@
-# Three nodes behind HAProxy on one machine. See docs/deployment.md for the steps.
+# The recipe of release 0.5.0 and earlier, with a users file and without TLS. It stays here for the installations that run it.
+# For a new one, use deploy/compose. docs/docker.md describes both.
 name: flockmq
 
 x-node: &node
@@ -21,8 +22,8 @@ x-node: &node
 
 x-environment: &environment
   # Compose reads the cluster secret and the API token from the file .env in this directory.
-  FLOCKMQ_CLUSTER_SECRET: ${FLOCKMQ_CLUSTER_SECRET:?set it in .env, see docs/deployment.md}
-  FLOCKMQ_API_TOKEN: ${FLOCKMQ_API_TOKEN:?set it in .env, see docs/deployment.md}
+  FLOCKMQ_CLUSTER_SECRET: ${FLOCKMQ_CLUSTER_SECRET:?set it in .env, see docs/docker.md}
+  FLOCKMQ_API_TOKEN: ${FLOCKMQ_API_TOKEN:?set it in .env, see docs/docker.md}
 
 # The nodes mount this directory, not single files. `flockmq passwd` replaces users.yml, and a container with a
 # single-file mount would keep the old file, including deleted users.

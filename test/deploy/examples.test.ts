@@ -93,7 +93,7 @@ describe('docker', () => {
   })
 
   test('every mounted volume exists, and the manual shows how to set each secret', () => {
-    const guide = guideSection('Docker Compose')
+    const guide = guideSection('The Compose file of earlier releases')
     for (const name of nodes) {
       const { environment, volumes, stop_grace_period: grace, read_only: readOnly } = compose.services[name]
       expect(environment.FLOCKMQ_NODE_NAME).toBe(name)
@@ -113,7 +113,7 @@ describe('docker', () => {
 
   test('the nodes see a replaced users file: it is in a mounted directory', () => {
     const { path } = config.plugins.authFile
-    expect(guideSection('Docker Compose')).toContain(`passwd ${basename(path!)}`)
+    expect(guideSection('The Compose file of earlier releases')).toContain(`passwd ${basename(path!)}`)
     for (const name of nodes) {
       const targets = (compose.services[name].volumes as string[]).map((volume) => volume.split(':')[1])
       expect(targets).toContain(dirname(path!))
@@ -133,7 +133,7 @@ describe('docker', () => {
       .exec(dockerfile)![1]!
       .split(' ')
       .map((port) => Number.parseInt(port, 10))
-    expect([...new Set(exposed)].sort()).toEqual(portsOf('deploy/docker/flockmq.yml', SECRETS))
+    expect([...new Set(exposed)].sort()).toEqual([...portsOf('deploy/docker/flockmq.yml', SECRETS), 8883])
     expect(dockerfile.lastIndexOf('\nUSER 1000:1000\n')).toBeGreaterThan(dockerfile.lastIndexOf('\nFROM '))
     expect(dockerfile).toContain('FLOCKMQ_NODE_DATA=/var/lib/flockmq')
     expect(dockerfile).not.toMatch(/^RUN npm (ci|install)(?! .*--ignore-scripts)/m)
