@@ -1,4 +1,8 @@
-# Install this file as /etc/flockmq/flockmq.yml on each of the three hosts. See docs/deployment.md for the steps.
+# Do not use this file for a new cluster. `flockmq init --tls` and `flockmq invite` write each host's configuration, with
+# TLS, stored users and roles: see docs/deployment.md#three-hosts and add-host.sh.
+#
+# This is /etc/flockmq/flockmq.yml of the clusters that were installed with a users file, as releases up to 0.5.0 described.
+# Their logins come from `flockmq passwd`, and not from `flockmq users`.
 # Secrets come from the environment (/etc/flockmq/secrets.env). Omitted keys have their defaults.
 node:
   data: /var/lib/flockmq

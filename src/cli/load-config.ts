@@ -68,9 +68,12 @@ export function configSourceOf(flags: ConfigFlags): ConfigSource {
 /** Returns the path of the configuration file, or null if there is none. */
 export function configFileOf(flags: ConfigFlags): string | null {
   const named = process.env[CONFIG_FILE_VARIABLE]
-  return (
-    flags.config ?? (named === undefined ? null : resolving(CONFIG_FILE_VARIABLE, () => expandHome(named, process.env)))
-  )
+  return flags.config ?? (named === undefined ? null : expandedHome(CONFIG_FILE_VARIABLE, named))
+}
+
+/** Expands a leading `~` in the path that a flag or a variable gives. */
+export function expandedHome(source: string, path: string): string {
+  return resolving(source, () => expandHome(path, process.env))
 }
 
 function requestOf(flags: ConfigFlags): ConfigRequest {

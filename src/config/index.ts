@@ -1,4 +1,4 @@
-import { existsSync, realpathSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
 import { join, resolve, sep } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
@@ -7,6 +7,7 @@ import { parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
 import { checksPasswords } from './auth-providers.ts'
 import { configObject, readConfigFile } from './config-file.ts'
 import { checkRules } from './cross-validation.ts'
+import { overriddenDataWarnings, realPathOf, withDefaultData } from './data-path.ts'
 import { INPUT_ROOT } from './input-schema.ts'
 import { Layers, type Source } from './layers.ts'
 import type { LoadedConfig } from './loaded-config.ts'
@@ -92,7 +93,8 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
   if (Array.isArray(file)) layers.reject(file)
   else if (file !== null) layers.addFile(file)
   for (const object of request.objects ?? []) layers.addFile(configObject(object))
-  addEnvironment(layers, environment)
+  const namedData = layers.rawValue('node.data')
+  addEnvironment(layers, withDefaultData(environment, namedData))
   for (const text of typesFirst(settings, (setting) => /^connectors\.[^.=]+\.type=/.test(setting)))
     layers.addSetting(text)
   const { values, origins, changed, hidden, ambiguous, unresolved } = layers.build()
@@ -112,6 +114,7 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
   const warnings = [
     ...layers.warnings,
     ...moved,
+    ...(origins.get('node.data') === 'env' ? overriddenDataWarnings(environment, namedData, config.node.data) : []),
     ...keepVerifiersFromSecret(config, layers, request.file),
     ...ofRules.warnings,
     ...findWarnings(config, withoutPlanned(changed, config, request.machine)).filter(isIndependent),
@@ -154,14 +157,6 @@ function keepVerifiersFromSecret(config: Config, layers: Layers, configFile: str
   return [
     `cluster.secret: password verifiers are not stored, so logins are slow after a restart: move "${file}" out of the data directory`,
   ]
-}
-
-function realPathOf(path: string): string {
-  try {
-    return realpathSync(path)
-  } catch {
-    return resolve(path)
-  }
 }
 
 /**

@@ -157,3 +157,13 @@ test.each<[Partial<InitFlags>, RegExp]>([
   await expect(run(join(root, 'unused'), flags)).rejects.toThrow(message)
   expect(readdirSync(root)).not.toContain('unused')
 })
+
+test('--data names a data directory, which must not contain the files or be shared by two nodes', async () => {
+  const [directory, data] = [join(root, 'etc'), join(root, `var \${lib}`)]
+  for (const parent of [directory, root])
+    await expect(run(directory, { data: parent })).rejects.toThrow('would contain')
+  await expect(run(directory, { data: '' })).rejects.toThrow('must not be empty')
+  await expect(run(directory, { data, cluster: ['127.0.0.1:7001,127.0.0.1:7002'] })).rejects.toThrow('one file')
+  await run(directory, { data })
+  expect(loadFlags({ config: join(directory, 'flockmq.yml') }).config.node.data).toBe(data)
+})

@@ -24,7 +24,7 @@ const ADVICE = 'Set TMPDIR to a writable directory with space for the backup, or
  * the environment names its data directory.
  */
 export async function openSpool(
-  directories = [tmpdir(), process.env.FLOCKMQ_NODE_DATA ?? []].flat(),
+  directories = [tmpdir(), process.env.FLOCKMQ_NODE_DATA ?? process.env.FLOCKMQ_DEFAULT_DATA ?? []].flat(),
   memoryBytesMax = MEMORY_BYTES_MAX,
 ): Promise<Spool> {
   const problems: string[] = []

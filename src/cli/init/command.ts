@@ -1,4 +1,4 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { collect, examples } from '../common-options.ts'
 
 export function addInit(program: Command, finish: (exitCode: number) => void): void {
@@ -12,6 +12,17 @@ export function addInit(program: Command, finish: (exitCode: number) => void): v
     .option('--tls', 'create a CA and a server certificate, and accept only TLS from other machines')
     .option('--tls-name <host>', 'with --tls: a further DNS name or IP address of the broker; may be repeated', collect)
     .option('--rsa', 'with --tls: use RSA instead of ECDSA, for devices that need it')
+    .option('--data <directory>', 'data directory to name in the configuration (default: data beside the files)')
+    .addOption(
+      new Option('--join <file>', 'write the files of a node that `flockmq invite` has invited').conflicts([
+        'cluster',
+        'user',
+        'stdin',
+        'tls',
+        'tlsName',
+        'rsa',
+      ]),
+    )
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -20,7 +31,11 @@ export function addInit(program: Command, finish: (exitCode: number) => void): v
         'flockmq init broker --tls --tls-name mqtt.example.net',
         'flockmq init demo --cluster 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003',
         'flockmq init /srv/flockmq --cluster 10.0.0.1,10.0.0.2,10.0.0.3 --tls',
+        'flockmq init /etc/flockmq --join beta.invite --data /var/lib/flockmq',
       ),
     )
-    .action(async (directory, flags) => finish(await (await import('./init.ts')).init(directory, flags)))
+    .action(async (directory, flags) => {
+      if (flags.join === undefined) finish(await (await import('./init.ts')).init(directory, flags))
+      else finish(await (await import('./init-invited.ts')).initInvited(directory, flags.join, flags))
+    })
 }

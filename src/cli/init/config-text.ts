@@ -1,4 +1,4 @@
-import { join } from 'node:path'
+import { resolve } from 'node:path'
 import { Document, isMap, isScalar } from 'yaml'
 import { CERTIFICATE_FILES, keyFileOf } from '../certs/file-names.ts'
 import { type ConfigPlan, DEFAULT_PORTS, type Ports } from './plan.ts'
@@ -34,7 +34,7 @@ export function configText(
 ): string {
   const port = (name: keyof Ports) => (node === null && ports[name] === DEFAULT_PORTS[name] ? undefined : ports[name])
   const onlyPort = (name: keyof Ports) => (port(name) === undefined ? undefined : { port: port(name) })
-  const pathOf = (name: string) => literal(join(directory, name))
+  const pathOf = (name: string) => literal(resolve(directory, name))
   const pem = () => ({ cert: pathOf(FILE_NAMES.cert), key: pathOf(FILE_NAMES.key) })
   const isCluster = seeds.length > 0
   const document = new Document({

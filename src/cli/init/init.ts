@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { hostname, networkInterfaces } from 'node:os'
-import { join, resolve } from 'node:path'
+import { join, resolve, sep } from 'node:path'
 import { canonicalHost } from '../../admin/pki/hosts.ts'
 import { checkFirstUser } from '../../auth/builtin/first-user.ts'
 import { hashPassword } from '../../auth/password.ts'
@@ -10,6 +10,7 @@ import { resolveName } from '../../cluster/underlay/shell/dns.ts'
 import { CLUSTER_OPTIONS } from '../../config/schema-cluster.ts'
 import { printWarnings } from '../commands/config-check.ts'
 import { usageError } from '../exit.ts'
+import { expandedHome } from '../load-config.ts'
 import { show } from '../output.ts'
 import { readLineFromStdin } from '../prompt.ts'
 import { createFiles, type NewFile } from '../write-files.ts'
@@ -23,6 +24,7 @@ export interface InitFlags {
   tls?: boolean
   tlsName?: string[]
   rsa?: boolean
+  data?: string
   json?: boolean
 }
 
@@ -55,6 +57,7 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
   if (tlsName.length > 0 && !tls) throw usageError('--tls-name needs --tls')
   if (rsa && !tls) throw usageError('--rsa needs --tls')
   const directory = resolve(given)
+  const data = checkedDataPath(directory, flags.data)
   const nodes = parseNodes(flags.cluster)
   const seeds = nodes.map(({ host, port }) => addressOf(host, port))
   const hosts = [...tlsName.map((name) => checkedHost('--tls-name', name)), ...nodes.map(({ host }) => host)]
@@ -66,6 +69,11 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
 
   const resolved = tls ? await resolveHosts(nodes) : []
   const plans = planConfigs(nodes, ownAddresses())
+  if (data !== undefined) {
+    if (plans.length > 1)
+      throw usageError('--data needs one file for all nodes: give each its own host, and the same port')
+    plans[0]!.data = data
+  }
   const files: NewFile[] = [
     ...plans.map((plan) => ({
       name: plan.file,
@@ -104,6 +112,15 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
     ),
   )
   return show({ json: flags.json === true }, result, () => formatResult(result, isAllLoopback(nodes), tls))
+}
+
+/** Returns the absolute path of `--data`. A node would refuse a data directory that holds the configuration's files. */
+export function checkedDataPath(directory: string, given: string | undefined): string | undefined {
+  if (given === undefined) return undefined
+  if (given === '') throw usageError('--data must not be empty')
+  const data = resolve(expandedHome('--data', given))
+  if (!join(resolve(directory), sep).startsWith(join(data, sep))) return data
+  throw usageError(`--data: "${data}" would contain the configuration and its secrets; choose a directory of its own`)
 }
 
 /** Looks up the nodes' addresses for the certificate that they share. A host that does not resolve in time has none. */

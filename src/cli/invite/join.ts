@@ -15,19 +15,22 @@ import { decodeInvitation, INVITATION_BYTES_MAX, type Invitation, OWN_NAMES, wit
 import { byName } from './seed-names.ts'
 
 const HEADER =
-  '# Written by `flockmq start --join`, which keeps your changes. After one, run `flockmq config reload -c FILE`.\n\n'
+  '# Unpacked from an invitation. Repeating `--join` keeps your changes. After one, run `flockmq config reload -c FILE`.\n\n'
 
-/** Unpacks an invitation, with its seeds by name where the names resolve here. Returns the path of the configuration file. */
-export async function acceptInvitation(file: string, flags: ConfigFlags): Promise<string> {
+/**
+ * Unpacks an invitation, with its seeds by name where the names resolve here. Returns the path of the configuration file.
+ * @param data the absolute path of the data directory, if it is not to be beside the files
+ */
+export async function acceptInvitation(file: string, flags: ConfigFlags, data?: string): Promise<string> {
   const { invitation } = readInvitation(file)
-  return unpackInvitation(file, flags, await byName(otherSeeds(invitation), invitation.seedNames ?? []))
+  return unpackInvitation(file, flags, await byName(otherSeeds(invitation), invitation.seedNames ?? []), data)
 }
 
 /**
  * Unpacks an invitation, unless that was done before, and returns the path of the configuration file. Without `-c`, the
  * directory is beside the invitation, so that the command finds the same node from any working directory.
  */
-export function unpackInvitation(file: string, flags: ConfigFlags, namedSeeds?: string[]): string {
+export function unpackInvitation(file: string, flags: ConfigFlags, namedSeeds?: string[], data?: string): string {
   const { id, invitation } = readInvitation(file)
   const { host, seeds, settings } = invitation
   const config = resolve(flags.config ?? join(dirname(file), `flockmq-${host.replaceAll(':', '-')}`, OWN_NAMES.config))
@@ -44,6 +47,7 @@ export function unpackInvitation(file: string, flags: ConfigFlags, namedSeeds?: 
   }
   const content = withPaths(settings, (name) => literal(join(directory, name)))
   content.cluster = Object.assign({ seeds: others }, content.cluster)
+  if (data !== undefined) content.node = Object.assign({}, content.node, { data: literal(data) })
   adaptWildcards(content, ownAddresses())
   const files: NewFile[] = [
     ...invitation.files.map(({ name, base64, isPublic }) => ({ name, text: Buffer.from(base64, 'base64'), isPublic })),
@@ -51,7 +55,11 @@ export function unpackInvitation(file: string, flags: ConfigFlags, namedSeeds?: 
     // Written last, so that it marks a complete directory.
     { name: OWN_NAMES.id, text: `${id}\n` },
   ]
-  createFiles(directory, files, 'start that node with -c instead of --join, or add -c OTHER-DIRECTORY/flockmq.yml')
+  createFiles(
+    directory,
+    files,
+    'start that node with -c instead of --join, or unpack with `flockmq init OTHER-DIRECTORY --join FILE`',
+  )
   printFailure(`unpacked the invitation. Other commands find this node with -c ${shellWord(config)}`)
   return config
 }

@@ -115,6 +115,8 @@ export function differingKeys(loaded: LoadedConfig, running: { config: object; s
   })
   return [...new Set([...ours!.keys(), ...theirs!.keys()])].filter((key) => {
     const [origin, source] = [loaded.origins.get(key) ?? 'default', running.sources[key] ?? 'default']
+    // After a restore, this key remains in a service's environment, where it has no effect.
+    if (key === 'node.awaitRestore') return false
     if (origin === '--set' || source === 'log-level' || OF_NODE.test(key) || OF_MACHINE.test(key)) return false
     return (origin !== 'default' || source !== 'default') && !isDeepStrictEqual(ours!.get(key), theirs!.get(key))
   })
