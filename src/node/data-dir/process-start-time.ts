@@ -20,8 +20,10 @@ export function pidNamespace(): string {
 
 function linuxMark(pid: number): string | null {
   try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'latin1')
-    // Parse /proc/PID/stat from after the parenthesized command name, which may contain any character. The process
+    // The main thread has the start time of its process. QEMU's user-mode emulation, which runs containers of another
+    // architecture, gives a process a made-up /proc/PID/stat of itself, but leaves the thread's file as it is.
+    const stat = readFileSync(`/proc/${pid}/task/${pid}/stat`, 'latin1')
+    // Parse the line from after the parenthesized command name, which may contain any character. The process
     // state is field 3 and the start time is field 22 (proc(5)).
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
     if (fields[0] === 'Z' || fields[0] === 'X') return null
