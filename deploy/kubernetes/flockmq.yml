@@ -1,4 +1,5 @@
-# A StatefulSet of three nodes. Create the Secret `flockmq` first: see docs/deployment.md.
+# Three nodes with a users file and without TLS, which need the Secret `flockmq`: see docs/kubernetes.md.
+# For a new installation, use tls/flockmq.yml.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -203,7 +203,7 @@ describe('kubernetes', () => {
     const secret = mounts.find(({ name }) => name === 'secret').mountPath
     const users = volumes.get('secret').secret.items[0]
     expect(config.plugins.authFile.path).toBe(`${secret}/${users.path}`)
-    const guide = guideSection('Kubernetes')
+    const guide = guideSection('Installations without init')
     expect(guide).toContain(`create secret generic ${volumes.get('secret').secret.secretName}`)
     for (const key of [users.key, ...secretKeys()]) expect(guide).toContain(`${key}=`)
     expect(mounts.find(({ name }) => name === 'config').mountPath).toBe(container.args[2])

@@ -1,8 +1,5 @@
 /** Renders the Helm chart with `helm`, and loads the result with the broker's configuration loader. */
-import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { dirname } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { afterAll, describe, expect, test } from 'vitest'
@@ -21,6 +18,7 @@ import {
   yamlOf,
 } from './examples.ts'
 import { CHART, hasHelm, helm, render } from './helm.ts'
+import { upgradeOver } from './helm-upgrade.ts'
 
 type Manifests = Map<string, Document>
 
@@ -436,48 +434,3 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     await expect(render(values)).rejects.toMatchObject({ stderr: expect.stringContaining(message) })
   })
 })
-
-/** Renders an upgrade in a Kubernetes cluster that holds only `stored`. */
-async function upgradeOver(stored: Document, values: object): Promise<Manifests> {
-  const known = manifests(`${textOf('kubernetes/flockmq.yml')}---\n${textOf('kubernetes/zones.yml')}`)
-  const server = await mockApiServer([...known.values(), { apiVersion: 'v1', kind: 'Secret' }], stored)
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-  const args = ['template', 'flockmq', CHART, '--is-upgrade', '--dry-run=server', '--disable-openapi-validation']
-  try {
-    return manifests(await helm(args, values, url))
-  } finally {
-    server.close()
-  }
-}
-
-/** Starts a Kubernetes API server that knows the kinds of `documents`, and holds only `stored`. */
-async function mockApiServer(documents: readonly Document[], stored: Document) {
-  const api = stored.apiVersion === 'v1' ? '/api/v1' : `/apis/${stored.apiVersion}`
-  const pages = new Map<string, Document>([
-    ['/version', { major: '1', minor: '30', gitVersion: 'v1.30.0' }],
-    ['/api', { kind: 'APIVersions', versions: ['v1'] }],
-    ['/apis', { kind: 'APIGroupList', groups: [] }],
-    [`${api}/namespaces/default/${stored.kind.toLowerCase()}s/${stored.metadata.name}`, stored],
-  ])
-  const kinds = new Map(documents.map(({ kind, apiVersion }) => [kind, apiVersion]))
-  for (const [kind, groupVersion] of kinds) {
-    const [name, version] = groupVersion.split('/')
-    const path = version === undefined ? '/api/v1' : `/apis/${groupVersion}`
-    if (version !== undefined && !pages.has(path))
-      pages.get('/apis').groups.push({ name, versions: [{ groupVersion, version }] })
-    const resources = [
-      ...(pages.get(path)?.resources ?? []),
-      { kind, name: `${kind.toLowerCase()}s`, namespaced: !kind.startsWith('Cluster') },
-    ]
-    pages.set(path, { kind: 'APIResourceList', groupVersion, resources })
-  }
-  const server = createServer((request, response) => {
-    const page = pages.get(request.url!.split('?')[0]!)
-    response.writeHead(page ? 200 : 404, { 'content-type': 'application/json' })
-    response.end(
-      JSON.stringify(page ?? { apiVersion: 'v1', kind: 'Status', status: 'Failure', reason: 'NotFound', code: 404 }),
-    )
-  })
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  return server
-}

@@ -3,7 +3,7 @@
  * directory in place of its mounts. A file stands in for the DNS records of the headless services.
  */
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { CliProcess } from '../cli/run-cli.ts'
 import { spawnShell } from '../cli/shell.ts'
@@ -13,6 +13,8 @@ import type { Document } from './examples.ts'
 export interface Placement {
   /** The pod's addresses in a network namespace, and the command prefix that enters it. Its wildcard hosts stay as they are. */
   network?: { ips: readonly string[]; prefix: readonly string[] }
+  /** A command prefix for a pod without `network`. */
+  prefix?: readonly string[]
   /** The Kubernetes node. */
   machine?: string
   /** Labels that Kubernetes has added to the pod. */
@@ -46,6 +48,22 @@ dns.promises.lookup = async (name, options) => {
 }
 require('node:module').syncBuiltinESMExports()
 `
+
+/** Returns the files that a pod gets from Secrets and ConfigMaps, by their paths in its container. */
+export function mountedFiles({ containers, volumes }: Document, documents: Map<string, Document>): Map<string, string> {
+  const files = new Map<string, string>()
+  for (const { name, mountPath, subPath } of containers[0].volumeMounts) {
+    const { secret, configMap } = volumes.find((volume: Document) => volume.name === name) ?? {}
+    if (!secret && !configMap) continue
+    const { data } = documents.get(secret ? `Secret/${secret.secretName}` : `ConfigMap/${configMap.name}`)
+    for (const { key, path } of (secret ?? configMap).items ?? Object.keys(data).map((key) => ({ key, path: key }))) {
+      const text = secret ? Buffer.from(data[key], 'base64').toString() : data[key]
+      if (subPath === undefined) files.set(join(mountPath, path), text)
+      else if (subPath === path) files.set(mountPath, text)
+    }
+  }
+  return files
+}
 
 export class Pods {
   readonly all: Pod[] = []
@@ -88,17 +106,23 @@ export class Pods {
 
   #create(name: string, { metadata, spec }: Document, path: string): Pod {
     const [container] = spec.containers
-    const { network, machine = `machine-${this.all.length}`, labels, apiServer } = this.#place(name, this.all.length)
+    const {
+      network,
+      prefix,
+      machine = `machine-${this.all.length}`,
+      labels,
+      apiServer,
+    } = this.#place(name, this.all.length)
     const ips = network?.ips ?? [`127.0.43.${this.all.length + 1}`]
     const ip = ips[0]!
     const root = join(this.#directory, name)
     const local = (text: string) =>
       text.replaceAll(/\/(etc|var\/lib)\/flockmq/g, root).replaceAll('0.0.0.0', network ? '0.0.0.0' : ip)
     const secret = ({ name, key }: Document) => atob(this.#documents.get(`Secret/${name}`).data[key])
-    const users = spec.volumes.find(({ name }: Document) => name === 'secret')?.secret.secretName
-    mkdirSync(join(root, 'secret'), { recursive: true })
-    if (users) writeFileSync(join(root, 'secret/users.yml'), secret({ name: users, key: 'users.yml' }))
-    writeFileSync(join(root, 'flockmq.yml'), local(this.#documents.get('ConfigMap/flockmq').data['flockmq.yml']))
+    for (const [file, text] of mountedFiles(spec, this.#documents)) {
+      mkdirSync(dirname(local(file)), { recursive: true })
+      writeFileSync(local(file), file.endsWith('/flockmq.yml') ? local(text) : text, { mode: 0o640 })
+    }
     // The root file system is read-only, so the temporary directory exists only if the pod mounts one.
     if (container.volumeMounts.some(({ mountPath }: Document) => mountPath === '/tmp')) {
       mkdirSync(join(root, 'tmp'), { recursive: true })
@@ -120,11 +144,15 @@ export class Pods {
     }
     const fields: Record<string, string> = { 'metadata.name': name, 'status.podIP': ip, 'spec.nodeName': machine }
     for (const [label, value] of Object.entries(labels ?? {})) fields[`metadata.labels['${label}']`] = value
+    for (const { configMapRef } of container.envFrom ?? []) {
+      const { data } = this.#documents.get(`ConfigMap/${configMapRef.name}`)
+      for (const [variable, value] of Object.entries<string>(data)) env[variable] = local(value)
+    }
     for (const { name: variable, value, valueFrom } of container.env) {
       const field = valueFrom?.fieldRef && (fields[valueFrom.fieldRef.fieldPath] ?? '')
       env[variable] = local(value ?? field ?? secret(valueFrom.secretKeyRef))
     }
-    const exec = (line: string) => spawnShell(local(line), env, network?.prefix)
+    const exec = (line: string) => spawnShell(local(line), env, network?.prefix ?? prefix)
     return {
       name,
       ip,

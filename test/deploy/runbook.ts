@@ -13,7 +13,7 @@ const DEVICE = { clientId: 'device', clean: false, properties: { sessionExpiryIn
 
 /** Returns the code blocks under a third-level heading. */
 export function stepsOf(heading: string): string[] {
-  const pages = ['docs/backup.md', 'docs/disaster-recovery.md']
+  const pages = ['docs/backup.md', 'docs/disaster-recovery.md', 'docs/kubernetes.md']
   const sections = pages.flatMap((page) => readFileSync(page, 'utf8').split(/^#+ /m))
   return blocksOf(sections.find((text) => text.startsWith(`${heading}\n`))!).map(({ content }) => content)
 }

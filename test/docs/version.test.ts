@@ -12,7 +12,9 @@ test('the lock file and the chart have the version of the package', () => {
 
 test('every image tag and package file has that version', () => {
   const pages = readdirSync('docs').filter((name) => name.endsWith('.md'))
-  const manifests = readdirSync('deploy/kubernetes').map((name) => `deploy/kubernetes/${name}`)
+  const manifests = readdirSync('deploy/kubernetes', { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.yml'))
+    .map((name) => `deploy/kubernetes/${name}`)
   const text = ['README.md', ...manifests, ...pages.map((name) => `docs/${name}`)].map(read).join()
   expect(new Set(text.match(/(?<=flockmq[:-])\d+\.\d+\.\d+/g))).toEqual(new Set([version]))
 })

@@ -11,7 +11,10 @@ const folders = files.flatMap((path) => /^test\/([^/]+)\//.exec(path)?.[1] ?? []
 const SUBJECTS = new Map([
   ...folders.map((folder) => [folder, [`test/${folder}/`]]),
   ['arm64', ['test/deploy/arm64']],
-  ['helm', ['test/deploy/helm', 'test/deploy/backup-chart', 'test/deploy/runbook-kubernetes']],
+  [
+    'helm',
+    ['test/deploy/helm', 'test/deploy/kubernetes', 'test/deploy/backup-chart', 'test/deploy/runbook-kubernetes'],
+  ],
   ['kafka', ['test/connectors/kafka/']],
   ['packaging', ['test/deploy/install', 'test/node/platforms']],
   ['postgres', ['postgres']],

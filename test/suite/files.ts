@@ -261,6 +261,8 @@ export const LONG: readonly string[] = [
   'deploy/helm-pods',
   'deploy/helm-scaling',
   'deploy/install',
+  'deploy/kubernetes-acceptance',
+  'deploy/kubernetes-released',
   'deploy/runbook-kubernetes',
   'deploy/runbook-systemd',
   'deploy/schemas',

@@ -1,4 +1,4 @@
-# Number of nodes. Decommission a node before you lower it: see docs/deployment.md.
+# Number of nodes. Decommission a node before you lower it: see docs/kubernetes.md.
 replicaCount: 3
 
 # Separate nodes that accept the clients. With one or more, the nodes of replicaCount only store data.
@@ -24,6 +24,14 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
+# The files of `flockmq init --tls`, which give the cluster TLS, stored users and roles. Set both for a new installation.
+init:
+  # A Secret with the files api-token, cluster-secret, tls-cert.pem, tls-key.pem and, for renewals, tls-ca-key.pem.
+  secretName: ""
+  # Content of the configuration: --set-file init.config=flockmq.yml. The chart replaces its paths, addresses and ports.
+  config: ""
+
+# Without `init`, the users come from a file.
 auth:
   # Content of the users file: --set-file auth.users=users.yml. When empty, the release keeps the users that it has.
   users: ""
@@ -34,6 +42,7 @@ auth:
 # MQTT over TLS on port 8883, and over secure WebSocket on 8084.
 tls:
   # A Secret with the keys tls.crt and tls.key. Setting it enables both listeners.
+  # With `init`, port 8883 is open already, and this replaces its certificate.
   secretName: ""
   # Require client certificates signed by the Secret's ca.crt.
   requireClientCert: false
@@ -51,7 +60,7 @@ rpcTls:
   secretName: ""
 
 # Broker configuration, merged over the chart's own. See docs/configuration-reference.md.
-# It is stored in a ConfigMap, so pass secrets through extraEnv instead.
+# Without `init`, it is stored in a ConfigMap, so pass secrets through extraEnv instead.
 config: {}
 
 # The service that clients connect to. It has a port for every enabled MQTT listener.
@@ -66,7 +75,7 @@ service:
 # Kubernetes does not allow an upgrade to change these.
 persistence:
   # When empty, a release keeps the size that it has, and a new one gets 40Gi: enough for one stream of the default 10 GiB.
-  # With `helm template` or Argo CD, set it at installation: see docs/deployment.md.
+  # With `helm template` or Argo CD, set it at installation: see docs/kubernetes.md.
   size: ""
   # Defaults to the cluster's default storage class.
   storageClass: ""
@@ -128,6 +137,7 @@ backup:
   # Further options of `flockmq backup`, such as --no-history.
   extraArgs: []
   # With config.api.tls: the Secret whose tls.crt is the API's certificate. Defaults to tls.secretName.
+  # The certificate of `init` needs no value here.
   apiSecretName: ""
   # Also those of the maintenance pod.
   resources:

@@ -27,7 +27,13 @@ The spec of a pod that runs commands against the cluster's API, and has the back
 {{- $backup := include "flockmq.backup" $root | fromJson -}}
 {{- $scheme := include "flockmq.apiScheme" $root -}}
 {{- $apiSecret := "" -}}
-{{- if eq $scheme "https" -}}
+{{- $apiKey := "tls.crt" -}}
+{{- $init := include "flockmq.initSecret" $root -}}
+{{- $apiCert := ((include "flockmq.config" $root | fromYaml).api.tls).cert | default "" -}}
+{{- if and $init (eq (dir $apiCert) "/etc/flockmq/init") (not $backup.apiSecretName) -}}
+{{- $apiSecret = $init -}}
+{{- $apiKey = base $apiCert -}}
+{{- else if eq $scheme "https" -}}
 {{- $apiSecret = $backup.apiSecretName | default $root.Values.tls.secretName | required "The API has TLS, so set backup.apiSecretName to the Secret with its tls.crt" -}}
 {{- end -}}
 {{- $placement := pick $root.Values.AsMap "imagePullSecrets" "nodeSelector" "tolerations" -}}
@@ -61,8 +67,12 @@ containers:
     env:
       - name: FLOCKMQ_API_URL
         value: {{ $scheme }}://{{ include "flockmq.name" $root }}-api:{{ (include "flockmq.config" $root | fromYaml).api.port }}
+      {{- if $init }}
+      - { name: FLOCKMQ_API_TOKEN_FILE, value: /etc/flockmq/init/api-token }
+      {{- else }}
       - name: FLOCKMQ_API_TOKEN
         valueFrom: { secretKeyRef: { name: {{ include "flockmq.secretName" $root | quote }}, key: api-token } }
+      {{- end }}
     resources: {{ toJson $backup.resources }}
     securityContext:
       allowPrivilegeEscalation: false
@@ -77,6 +87,9 @@ containers:
       {{- if $apiSecret }}
       - { name: api, mountPath: /etc/flockmq/api, readOnly: true }
       {{- end }}
+      {{- if $init }}
+      - { name: token, mountPath: /etc/flockmq/init, readOnly: true }
+      {{- end }}
 volumes:
   - name: backups
     persistentVolumeClaim: { claimName: {{ $backup.existingClaim | default (printf "%s-backups" (include "flockmq.toolPrefix" $root)) | quote }} }
@@ -88,6 +101,10 @@ volumes:
   {{- end }}
   {{- with $apiSecret }}
   - name: api
-    secret: { secretName: {{ quote . }}, items: [ { key: tls.crt, path: tls.crt } ] }
+    secret: { secretName: {{ quote . }}, items: [ { key: {{ $apiKey }}, path: tls.crt } ] }
+  {{- end }}
+  {{- with $init }}
+  - name: token
+    secret: { secretName: {{ quote . }}, items: [ { key: api-token, path: api-token } ] }
   {{- end }}
 {{- end -}}

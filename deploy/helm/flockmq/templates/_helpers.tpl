@@ -5,7 +5,7 @@
 {{- end -}}
 
 {{- define "flockmq.secretName" -}}
-{{- .Values.auth.existingSecret | default (include "flockmq.name" .) -}}
+{{- coalesce (include "flockmq.initSecret" .) .Values.auth.existingSecret (include "flockmq.name" .) -}}
 {{- end -}}
 
 {{- define "flockmq.selector" -}}
@@ -153,17 +153,25 @@ matchLabels: { app.kubernetes.io/name: {{ first (last .) }}, app.kubernetes.io/i
 {{- end -}}
 
 {{/*
-The chart's broker configuration. The node's name, address and secrets come from the container's environment. In a pod
-with an IPv6 address, the node reads 0.0.0.0 as `::`.
+The chart's broker configuration. The node's name and address come from the container's environment, and so do its
+secrets without `init`. In a pod with an IPv6 address, the node reads 0.0.0.0 as `::`.
 */}}
 {{- define "flockmq.baseConfig" -}}
 {{- $tls := .Values.tls -}}
 {{- if and $tls.requireClientCert (not $tls.secretName) }}{{ fail "tls.requireClientCert needs tls.secretName" }}{{ end -}}
-{{- $plaintext := or (not $tls.secretName) $tls.keepPlaintext -}}
+{{- $init := include "flockmq.initSecret" . -}}
+{{- $initPem := dict "cert" "/etc/flockmq/init/tls-cert.pem" "key" "/etc/flockmq/init/tls-key.pem" -}}
+{{- $pem := empty $init | ternary dict $initPem -}}
+{{- if $tls.secretName }}{{ $pem = dict "cert" "/etc/flockmq/tls/tls.crt" "key" "/etc/flockmq/tls/tls.key" }}{{ end -}}
+{{- if $tls.requireClientCert }}{{ $pem = merge $pem (dict "ca" "/etc/flockmq/tls/ca.crt" "requireClientCert" true) }}{{ end -}}
+{{- $plaintext := or (not $pem) $tls.keepPlaintext -}}
 {{- $mqttHost := hasSuffix "DualStack" (.Values.service.ipFamilyPolicy | default "") | ternary "::" "0.0.0.0" | quote -}}
 cluster:
   host: 0.0.0.0
   port: 7946
+  {{- if $init }}
+  secretFile: /etc/flockmq/init/cluster-secret
+  {{- end }}
   {{- $port := dig "cluster" "port" 7946 .Values.config }}
   seeds:
     {{- range include "flockmq.sets" . | fromJsonArray }}
@@ -182,43 +190,36 @@ mqtt:
   listeners:
     tcp: { enabled: {{ $plaintext }}, host: {{ $mqttHost }}, port: 1883 }
     ws: { enabled: {{ $plaintext }}, host: {{ $mqttHost }}, port: 8083 }
-    {{- if $tls.secretName }}
-    {{- range $type, $port := dict "tls" 8883 "wss" 8084 }}
+    {{- if $pem }}
+    {{- $ports := dict "tls" 8883 }}
+    {{- if $tls.secretName }}{{ $_ := set $ports "wss" 8084 }}{{ end }}
+    {{- range $type, $port := $ports }}
     {{ $type }}:
       type: {{ $type }}
       host: {{ $mqttHost }}
       port: {{ $port }}
-      tls:
-        cert: /etc/flockmq/tls/tls.crt
-        key: /etc/flockmq/tls/tls.key
-        {{- if $tls.requireClientCert }}
-        ca: /etc/flockmq/tls/ca.crt
-        requireClientCert: true
-        {{- end }}
+      tls: {{ toJson $pem }}
     {{- end }}
     {{- end }}
     {{- if dig "enabled" false (.Values.httpDevices | default dict) }}
     {{- if $plaintext }}
     http: { type: http, host: {{ $mqttHost }}, port: 8080 }
     {{- end }}
-    {{- if $tls.secretName }}
+    {{- if $pem }}
     https:
       type: https
       host: {{ $mqttHost }}
       port: 8443
-      tls:
-        cert: /etc/flockmq/tls/tls.crt
-        key: /etc/flockmq/tls/tls.key
-        {{- if $tls.requireClientCert }}
-        ca: /etc/flockmq/tls/ca.crt
-        requireClientCert: true
-        {{- end }}
+      tls: {{ toJson $pem }}
     {{- end }}
     {{- end }}
 api:
   host: 0.0.0.0
   port: 8091
-{{- if eq (dig "plugins" "auth" "file" .Values.config) "file" }}
+{{- if $init }}
+  tokenFile: /etc/flockmq/init/api-token
+  tls: {{ toJson $initPem }}
+{{- else if eq (dig "plugins" "auth" "file" .Values.config) "file" }}
 plugins:
   auth: file
   authFile: { path: /etc/flockmq/secret/users.yml }
@@ -231,7 +232,7 @@ log:
 {{- end -}}
 
 {{- define "flockmq.config" -}}
-{{- mergeOverwrite (include "flockmq.baseConfig" . | fromYaml) (deepCopy .Values.config) | toYaml -}}
+{{- mergeOverwrite (include "flockmq.initConfig" . | fromYaml) (include "flockmq.baseConfig" . | fromYaml) (deepCopy .Values.config) | toYaml -}}
 {{- end -}}
 
 {{/* https if the configuration or the environment gives the HTTP API a certificate, and otherwise http. */}}

@@ -1,6 +1,6 @@
 {{- if .Values.auth.existingSecret }}
 {{- if .Values.auth.users }}{{ fail "Set only one of auth.users and auth.existingSecret" }}{{ end }}
-{{- else }}
+{{- else if not (include "flockmq.initSecret" .) }}
 {{- $name := include "flockmq.name" . }}
 {{- $stored := lookup "v1" "Secret" .Release.Namespace $name }}
 {{- $data := $stored.data | default dict }}

@@ -1,7 +1,8 @@
 {{- $name := include "flockmq.name" . }}
 {{- $secret := include "flockmq.secretName" . }}
 {{- $config := include "flockmq.config" . | fromYaml }}
-{{- $usersFile := eq $config.plugins.auth "file" }}
+{{- $init := include "flockmq.initSecret" . }}
+{{- $usersFile := and (not $init) (eq $config.plugins.auth "file") }}
 {{- $probeScheme := eq (include "flockmq.apiScheme" .) "https" | ternary ", scheme: HTTPS" "" }}
 {{- $tlsSecrets := dict "tls" .Values.tls.secretName "rpc-tls" .Values.rpcTls.secretName }}
 {{- /* A mount of the user's at /tmp replaces the chart's, because Kubernetes refuses two at one path. */}}
@@ -30,7 +31,11 @@ kind: StatefulSet
 metadata:
   name: {{ $set.name }}
   labels: {{ include "flockmq.labels" $ }}
-  annotations: { flockmq/zone-rbac: {{ and $zone.enabled $zone.rbac | quote }} }
+  annotations:
+    flockmq/zone-rbac: {{ and $zone.enabled $zone.rbac | quote }}
+    {{- with $init }}
+    flockmq/init-secret: {{ quote . }}
+    {{- end }}
 spec:
   serviceName: {{ $set.service }}
   replicas: {{ $values.replicaCount }}
@@ -109,10 +114,14 @@ spec:
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             - name: FLOCKMQ_NODE_DATA
               value: /var/lib/flockmq/node
+            {{- if $init }}
+            - { name: FLOCKMQ_CONFIG, value: /etc/flockmq/flockmq.yml }
+            {{- else }}
             - name: FLOCKMQ_CLUSTER_SECRET
               valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: cluster-secret } }
             - name: FLOCKMQ_API_TOKEN
               valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: api-token } }
+            {{- end }}
             {{- if $zone.enabled }}
             # Without node.zone, the zone is this label of the pod, or else of its machine, from the API server.
             - { name: K8S_ZONE_LABEL, value: {{ quote $zone.label }} }
@@ -187,6 +196,9 @@ spec:
             {{- end }}
             # A subPath mount is never updated. That suits flockmq.yml, which is read at start-up, but not users or certificates.
             - { name: config, mountPath: /etc/flockmq/flockmq.yml, subPath: flockmq.yml, readOnly: true }
+            {{- if $init }}
+            - { name: flockmq-init, mountPath: /etc/flockmq/init, readOnly: true }
+            {{- end }}
             {{- if $usersFile }}
             - { name: secret, mountPath: /etc/flockmq/secret, readOnly: true }
             {{- end }}
@@ -205,8 +217,16 @@ spec:
         {{- if $needsTmp }}
         - { name: flockmq-tmp, emptyDir: {} }
         {{- end }}
+        {{- if $init }}
+        # The mode is 0440 in decimal.
+        - name: config
+          secret: { secretName: {{ $name }}-config, defaultMode: 288 }
+        - name: flockmq-init
+          secret: { secretName: {{ quote $init }}, defaultMode: 288 }
+        {{- else }}
         - name: config
           configMap: { name: {{ $name }} }
+        {{- end }}
         {{- if $usersFile }}
         - name: secret
           secret:
