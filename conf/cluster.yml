@@ -331,6 +331,9 @@ api:
     #   role: read
     #   # Restricts the token to this tenant. If unset: all tenants and the cluster-wide routes.
     #   tenant:
+  # Allows an API without tokens, on loopback only, for a data directory that was served with one. Configured
+  # tokens still apply.
+  #insecure: false
   # Maximum number of stored users per tenant. Every node keeps all users on its disk. (an integer from 1 to
   # 1000000000)
   #usersPerTenantMax: 5000000

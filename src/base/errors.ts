@@ -8,6 +8,7 @@
  * `temporary`: the cause lies with the broker or a backend, so the same request can succeed later or on another node. A
  * client must never get a response that looks final for such an error.
  */
+import { ordinaryPaths } from './pinned-paths.ts'
 export const ERRORS = {
   NOT_LEADER: { retry: 'always', temporary: true, reason: 0x83, grpc: 9 },
   EPOCH_MISMATCH: { retry: 'always', temporary: true, reason: 0x83, grpc: 9 },
@@ -51,7 +52,9 @@ export class BrokerError extends Error {
   readonly hint: unknown
 
   constructor(code: ErrorCode, message: string, options: { cause?: unknown; hint?: unknown } = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause })
+    // Other errors may quote a client's text, which must not reveal where the data directory is.
+    const shown = code === 'STORAGE_FAILED' ? ordinaryPaths(message) : message
+    super(shown, options.cause === undefined ? undefined : { cause: options.cause })
     this.code = code
     this.hint = options.hint ?? null
   }
@@ -124,7 +127,8 @@ export function isTemporary(error: unknown): boolean {
 
 /** Returns the message of a caught value, which may not be an Error. */
 export function errorMessage(error: unknown): string {
-  return error instanceof Error ? error.message : String(error)
+  if (error instanceof BrokerError) return error.message
+  return ordinaryPaths(String(error instanceof Error ? error.message : error))
 }
 
 /** A rejection handler that turns NOT_FOUND into null and rethrows every other error. */

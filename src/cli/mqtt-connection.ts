@@ -4,6 +4,7 @@ import type { Result } from '../api-client/client.ts'
 import { errorMessage } from '../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
 import { isLoopback } from '../base/io/loopback.ts'
+import { explainedMessage } from '../base/io/permissions.ts'
 import { systemCas } from '../base/io/system-cas.ts'
 import type { QoS } from '../base/message.ts'
 import { isValidTopicName } from '../base/topic.ts'
@@ -117,7 +118,7 @@ export function readFile(file: string, bytesMax = PEM_BYTES_MAX): Buffer {
   try {
     return readBoundedFileSync(file, bytesMax)
   } catch (error) {
-    throw new CommandError(EXIT.usage, `Cannot read "${file}": ${errorMessage(error)}`, { cause: error })
+    throw new CommandError(EXIT.usage, `Cannot read "${file}": ${explainedMessage(error)}`, { cause: error })
   }
 }
 

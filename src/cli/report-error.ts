@@ -1,5 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
 import { escapeText } from '../base/escape.ts'
+import { describeDenial, isDeniedFile } from '../base/io/permissions.ts'
+import { withOrdinaryPaths } from '../base/pinned-paths.ts'
 import { CommandError, EXIT } from './exit.ts'
 
 export interface Failure {
@@ -10,6 +12,7 @@ export interface Failure {
 
 /** Converts an error into an exit code and a message: one line for an expected error, the stack trace for a bug. */
 export function describeFailure(error: unknown): Failure {
+  withOrdinaryPaths(error)
   if (error instanceof CommandError) return { exitCode: error.exitCode, message: error.message }
   if (error instanceof BrokerError) return { exitCode: EXIT.failed, message: error.message }
   const { code, syscall, address, port } = error as NodeJS.ErrnoException & { address?: string; port?: number }
@@ -17,6 +20,7 @@ export function describeFailure(error: unknown): Failure {
     const place = port === undefined ? address : `${address}:${port}`
     return { exitCode: EXIT.failed, message: `Cannot listen on ${place}: ${listenReason(code)}` }
   }
+  if (isDeniedFile(error)) return { exitCode: EXIT.failed, message: `Cannot use a file: ${describeDenial(error)}` }
   return { exitCode: EXIT.failed, message: error instanceof Error ? (error.stack ?? error.message) : String(error) }
 }
 

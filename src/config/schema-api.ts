@@ -39,6 +39,13 @@ export const API_OPTIONS = {
       },
     },
   },
+  insecure: {
+    type: 'boolean',
+    reload: 'always',
+    default: false,
+    sentence:
+      'Allows an API without tokens, on loopback only, for a data directory that was served with one. Configured tokens still apply.',
+  },
   usersPerTenantMax: {
     type: 'integer',
     default: 5_000_000,

@@ -1,5 +1,5 @@
-import { accessSync, constants, existsSync, readdirSync, statSync } from 'node:fs'
-import { dirname, join, resolve } from 'node:path'
+import { accessSync, constants, existsSync, statSync } from 'node:fs'
+import { dirname, resolve } from 'node:path'
 import { chooseAuth } from '../auth/factory.ts'
 import { fileWarnings } from '../auth/file-warnings.ts'
 import { userNameReader } from '../auth/identity.ts'
@@ -13,7 +13,7 @@ import { describeFileError, readListFile } from '../base/io/text-file.ts'
 import { silentLogger } from '../base/logging.ts'
 import { authProviders } from '../config/auth-providers.ts'
 import { outgoingUrls } from '../config/cross-validation.ts'
-import type { Config } from '../config/index.ts'
+import type { Config, LoadedConfig } from '../config/index.ts'
 import { EventBus } from '../events/event-bus.ts'
 import { makeSinks } from '../events/sinks/index.ts'
 import { findFault } from '../mqtt/listener/certificate-check.ts'
@@ -22,6 +22,8 @@ import { renewalsDirectory } from '../mqtt/listener/stored-renewals.ts'
 import { usesTls } from '../mqtt/listener/types.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
 import { loadPlugin, type PluginKind } from '../plugin/loader.ts'
+import type { Launch } from './contract.ts'
+import { AuthenticationFile } from './data-dir/authentication-file.ts'
 import { prepareDataDirectory } from './data-dir/data-dir.ts'
 import { dataDirectoryError } from './data-dir/errors.ts'
 import { httpEnvironment } from './http-environment.ts'
@@ -105,6 +107,11 @@ async function checkConnectors({ node, connectors }: Config): Promise<string[]> 
   return problems
 }
 
+/** Checks that a valid configuration leaves out no authentication with which its data directory was served. */
+export function checkAuthenticationKept(loaded: LoadedConfig, launch: Launch): string[] {
+  return new AuthenticationFile({ dataPath: loaded.config.node.data, launch }).problems(loaded)
+}
+
 /** Checks that the data directory can be used or created, without creating it. */
 export function checkDataDirectory(directory: string): Promise<string[]> {
   return attempt('node.data', () => assertUsable(directory))
@@ -153,18 +160,8 @@ function assertUsable(directory: string): void {
   }
   if (existing !== path) return
   // Use `prepareDataDirectory` only as a check: it changes nothing in a directory that already exists. It throws if the
-  // directory holds files that are not FlockMQ's, or data in a newer format.
+  // directory holds files that are not FlockMQ's, files that this user may not use, or data in a newer format.
   prepareDataDirectory(path)
-  // Check each file's permissions too. If the node was once run as root, it left files that its usual user cannot open.
-  for (const name of readdirSync(path).filter((each) => each !== 'lost+found')) {
-    try {
-      accessSync(join(path, name), constants.R_OK | constants.W_OK)
-    } catch (error) {
-      // Ignore a file that disappeared during the check of the data directory: a running node may have just renamed a
-      // temporary file.
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw dataDirectoryError(join(path, name), error)
-    }
-  }
 }
 
 function checkSocketDirectory(key: string, path: string): string[] {

@@ -45,6 +45,8 @@ export interface ServingContext extends NodeContext {
    * files.
    */
   configSource?: ConfigSource
+  /** Absent in an embedded broker and in a worker. */
+  launch?: Launch
   /** Called when the node has restarted its modules for a repair. */
   restarted?: (node: RunningNode) => void
   /** Receives a handler for uncaught errors, which returns true if the error is damage that the node will repair. */
@@ -56,6 +58,14 @@ export interface ConfigSource {
   initial: LoadedConfig
   /** Reads the configuration again. Throws CONFIG_INVALID with one line per problem. */
   load(): LoadedConfig
+}
+
+/** How the command line has started a node. */
+export interface Launch {
+  /** The command without its flags, as the user would type it. */
+  command: string
+  /** The absolute path of the configuration file. */
+  file: string | null
 }
 
 /** One running node. */

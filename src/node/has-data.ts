@@ -48,6 +48,16 @@ export function hasStoredData(engine: Engine): boolean {
   }
 }
 
+/** Whether the cluster has created its first user, which it does only with `auth: builtin`. An unreadable marker does not count. */
+export function hasFirstUser(engine: Engine): boolean {
+  try {
+    return Boolean(readNumber(engineReader(engine, 'cluster'), recordKey(FIRST_USER_MARKER)))
+  } catch (error) {
+    if (error instanceof DamageError || error instanceof BrokerError) return false
+    throw error
+  }
+}
+
 function hasRecords(engine: Engine): boolean {
   const meta = engineReader(engine, 'cluster')
   // The first user and its role have the version of the marker until they are changed.

@@ -4,6 +4,7 @@ import type { Config } from '../config/index.ts'
 import { renewalsDirectory } from '../mqtt/listener/stored-renewals.ts'
 import { eventLevel } from '../telemetry/logging.ts'
 import type { NodeRun, RunningNode, ServingContext } from './contract.ts'
+import { AuthenticationFile } from './data-dir/authentication-file.ts'
 import { httpEnvironment } from './http-environment.ts'
 import { maskConfiguredSecrets } from './options.ts'
 import { startPlugins } from './plugins.ts'
@@ -56,7 +57,11 @@ async function startModules(
     if (errors.length > 0) throw errors[0]
   }
   let failure: unknown
+  // A worker serves what its main process has checked.
+  const loaded = context.worker === undefined ? context.configSource?.initial : undefined
+  const authentication = new AuthenticationFile(context)
   try {
+    if (loaded !== undefined) authentication.require(loaded)
     const plugins = await loadPlugins(config, outer, sources)
     stops.push(() => plugins.stop(budget.msFor('plugins'), supervisor.continuesAfter(failure)))
     const { processBytesMax } = config.mqtt.limits
@@ -65,8 +70,15 @@ async function startModules(
     // Import the rest of the node while the storage thread starts, because both are slow.
     const [served, { assemble }] = await Promise.all([opening, import('./node.ts')])
     stops.push(() => served.close())
+    // Releases before 0.6.0 kept no record of authentication, except for the first user in the store.
+    if (loaded !== undefined && !authentication.exists && (await import('./has-data.ts')).hasFirstUser(served.engine)) {
+      authentication.assumeProvider()
+      authentication.require(loaded)
+    }
     const assembly = { config, context, plugins, served, stops, stop, budget, repair, restarts: supervisor }
-    return { ...(await assemble(assembly)), stopped }
+    const run = await assemble(assembly)
+    if (loaded !== undefined) authentication.record(loaded, context.log)
+    return { ...run, stopped }
   } catch (error) {
     failure = error
     await stop().catch((cause: unknown) => context.log.debug({ err: cause }, 'Cannot stop after a failed start'))

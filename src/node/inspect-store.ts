@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { BrokerError, errorMessage } from '../base/errors.ts'
+import { ordinaryPaths } from '../base/pinned-paths.ts'
 import { DamagedStoreError } from '../kv/engine/damage.ts'
 import { copyDurableMarker } from '../kv/engine/disk/durable-marker.ts'
 import type { Engine } from '../kv/engine/engine.ts'
@@ -23,7 +24,7 @@ export async function inspectStore(
   try {
     const engine = await openCopy(store, scratch, open).catch((error: unknown) => {
       const remedy = `. If no other node has its data, run \`flockmq salvage ${dataPath} FILE\` first, to save what is readable`
-      const cause = errorMessage(error).replaceAll(scratch, dataPath)
+      const cause = errorMessage(error).replaceAll(ordinaryPaths(scratch), dataPath)
       throw new BrokerError('STORAGE_FAILED', error instanceof DamagedStoreError ? cause + remedy : cause)
     })
     await read(engine).finally(() => engine.close())

@@ -10,11 +10,17 @@ import type { ConfigSource } from './contract.ts'
 export interface ReloadTarget {
   /** Returns why a configuration cannot be used, one line per problem. It changes nothing. */
   check(config: Config): Promise<string[]>
+  /** Returns why a configuration may not serve this data directory: it leaves out authentication. */
+  omissions(next: LoadedConfig): string[]
   /**
    * Applies the settings that can change without a restart, from an already validated configuration. Resolves with the
    * names of the configuration sections whose referenced files were loaded.
    */
-  apply(config: Config, previous: Config, keys: Pick<LoadedConfig, 'ambiguous' | 'hidden'>): Promise<string[]>
+  apply(
+    config: Config,
+    previous: Config,
+    keys: Pick<LoadedConfig, 'ambiguous' | 'hidden' | 'origins'>,
+  ): Promise<string[]>
   /** Returns the services' warnings about a change that was applied. */
   warnings(before: Config, after: Config): string[]
 }
@@ -76,6 +82,7 @@ export class ConfigReloader implements NodeConfiguration {
     // Some changed keys take effect only after a restart. Validate those too, and reject the reload if the node could
     // not restart with the new file.
     if (restartRequired.length > 0) problems.push(...(await this.#target.check(next.config)))
+    if (problems.length === 0) problems.push(...this.#target.omissions(next))
     if (problems.length > 0) throw new BrokerError('CONFIG_INVALID', [...new Set(problems)].join('\n'))
 
     const files = await this.#target.apply(config, previous.config, effective)

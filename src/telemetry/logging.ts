@@ -1,6 +1,8 @@
-import { destination, pino } from 'pino'
+import { destination, pino, stdSerializers } from 'pino'
 import { escapeJson, escapeLines, escapeText } from '../base/escape.ts'
+import { describeDenial, isDeniedFile } from '../base/io/permissions.ts'
 import type { Logger, LogLevel } from '../base/logging.ts'
+import { ordinaryPathsInJson } from '../base/pinned-paths.ts'
 import { maskTokens } from '../base/token-masking.ts'
 import { isWarningOrError, logEntryOf, RecentLog } from './recent-log.ts'
 
@@ -28,12 +30,26 @@ export function createLogger(options: LogOptions, fields: object | null = null):
   lines.on('error', () => {})
   const format = options.format === 'json' ? escapeJson : (line: string) => formatPretty(JSON.parse(line))
   const recent = new RecentLog()
-  const write = (line: string) => {
+  const write = (json: string) => {
+    const line = ordinaryPathsInJson(json)
     lines.write(maskTokens(format(line)))
     if (isWarningOrError(line)) recent.add(logEntryOf(JSON.parse(line)))
   }
-  const log = pino({ level: options.level, base: fields, formatters: { level: (level) => ({ level }) } }, { write })
+  const log = pino(
+    {
+      level: options.level,
+      base: fields,
+      serializers: { err: serializeError },
+      formatters: { level: (level) => ({ level }) },
+    },
+    { write },
+  )
   return Object.assign(log, { recent })
+}
+
+function serializeError(error: Error): unknown {
+  const serialized = stdSerializers.err(error)
+  return isDeniedFile(error) ? { ...serialized, message: describeDenial(error) } : serialized
 }
 
 /** Returns the minimum severity that a broker event needs in order to be logged, given the node's log level. */

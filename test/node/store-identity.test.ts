@@ -3,9 +3,10 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync }
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { ordinaryPaths } from '../../src/base/pinned-paths.ts'
 import { readFormat } from '../../src/node/data-dir/data-dir.ts'
 import { emptyRecord, writeRecord } from '../../src/node/data-dir/node-record.ts'
-import { isExchanged, ordinaryPaths, PinnedDirectory } from '../../src/node/data-dir/pinned-directory.ts'
+import { isExchanged, PinnedDirectory } from '../../src/node/data-dir/pinned-directory.ts'
 import { type Claims, disagreement } from '../../src/node/repair/store-identity.ts'
 
 let root: string

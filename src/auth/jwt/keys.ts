@@ -3,6 +3,7 @@ import { type CryptoKey, createLocalJWKSet, errors, type JSONWebKeySet, type JWT
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { readBoundedFile } from '../../base/io/bounded-read.ts'
+import { explainedMessage } from '../../base/io/permissions.ts'
 import { decodeText } from '../../base/io/text-file.ts'
 import type { Logger } from '../../base/logging.ts'
 import { warnAboutFileMounts } from '../file-mount.ts'
@@ -122,7 +123,7 @@ export class FileKeys implements KeySource {
     try {
       this.#keys = parseKeys(decodeText(await readBoundedFile(this.#path, KEY_SET_BYTES_MAX)))
     } catch (cause) {
-      const why = errorMessage(cause)
+      const why = explainedMessage(cause)
       throw new BrokerError('CONFIG_INVALID', `Cannot read keys from "${this.#path}": ${why}`, { cause })
     }
   }

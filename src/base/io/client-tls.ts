@@ -4,6 +4,7 @@ import { BrokerError, errorMessage } from '../errors.ts'
 import type { OptionTable, OptionValues } from '../option.ts'
 import { PEM_BYTES_MAX, readRegularFile } from './bounded-read.ts'
 import type { HttpEnvironment } from './http-environment.ts'
+import { explainedMessage } from './permissions.ts'
 import { systemCas } from './system-cas.ts'
 
 /** The TLS options of an outgoing connection. The files must exist on every node that connects. */
@@ -74,7 +75,7 @@ async function readPem(name: keyof Pems, path: string): Promise<string> {
   try {
     pem = String(await readRegularFile(path, PEM_BYTES_MAX))
   } catch (error) {
-    throw new BrokerError('UNAVAILABLE', `Cannot read tls.${name}: ${errorMessage(error)}`)
+    throw new BrokerError('UNAVAILABLE', `Cannot read tls.${name}: ${explainedMessage(error)}`)
   }
   if (!pem.includes('-----BEGIN ')) throw new BrokerError('UNAVAILABLE', `tls.${name} is not a PEM file: ${path}`)
   return pem

@@ -1,5 +1,6 @@
 import { readBoundedFile, readStartupFileSync } from './bounded-read.ts'
 import { type ParseLimits, parseLimits, RAISE_HEAP } from './heap-limits.ts'
+import { describeDenial, isPermissionError } from './permissions.ts'
 
 /**
  * Decodes a text file as editors save it: UTF-8 with or without a byte order mark, or UTF-16, which Windows PowerShell writes.
@@ -51,8 +52,6 @@ function hasMoreLines(bytes: Buffer, linesMax: number): boolean {
 
 const FILE_ERRORS: Readonly<Record<string, string>> = {
   ENOENT: 'there is no such file',
-  EACCES: 'permission denied',
-  EPERM: 'permission denied',
   EISDIR: 'it is a directory',
   ENOTDIR: 'a part of the path is not a directory',
   ELOOP: 'too many levels of symbolic links',
@@ -63,10 +62,11 @@ const FILE_ERRORS: Readonly<Record<string, string>> = {
 }
 
 /**
- * Describes why a file could not be read. The text omits the path, in case the user put a secret where a path was
- * expected.
+ * Describes why a file could not be read. The text names only paths that exist, in case the user put a secret where a
+ * path was expected.
  */
 export function describeFileError(error: unknown): string {
+  if (isPermissionError(error)) return describeDenial(error)
   const { code, message } = error as NodeJS.ErrnoException
   return code === undefined ? message : (FILE_ERRORS[code] ?? code)
 }

@@ -5,6 +5,7 @@ import type { Result } from '../../api-client/client.ts'
 import { BAN_KINDS, BAN_LIMITS, type BanKind } from '../../auth/bans/records.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../../base/io/bounded-read.ts'
+import { describeDenial, isPermissionError } from '../../base/io/permissions.ts'
 import { markStray } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerBetween, type TenantFlags, withTenant } from '../common-options.ts'
@@ -153,7 +154,8 @@ function readCertificate(file: string): X509Certificate {
     return new X509Certificate(readBoundedFileSync(file, PEM_BYTES_MAX))
   } catch (cause) {
     const { code, syscall } = cause as NodeJS.ErrnoException
-    const problem = syscall === undefined ? 'it holds no certificate' : code
+    const problem =
+      syscall === undefined ? 'it holds no certificate' : isPermissionError(cause) ? describeDenial(cause) : code
     throw new CommandError(EXIT.usage, `Cannot read "${file}": ${problem}; give a PEM file or a SHA-256 fingerprint`, {
       cause,
     })

@@ -1,12 +1,15 @@
 import { EXIT } from '../exit.ts'
+import { launchOf } from '../launch.ts'
 import { type ConfigFlags, inspectFlags } from '../load-config.ts'
 import { printFailure } from '../report-error.ts'
 
 /** Reports every problem of the configuration and of the files that it names. Warnings do not change the exit code. */
 export async function configCheck(flags: ConfigFlags & { files: boolean }): Promise<number> {
-  const { config, problems, warnings, knowsDataDirectory } = inspectFlags(flags)
+  const loaded = inspectFlags(flags)
+  const { config, problems, warnings, knowsDataDirectory } = loaded
   if (flags.files) {
-    const { checkDataDirectory, checkFiles } = await import('../../node/check-files.ts')
+    const { checkAuthenticationKept, checkDataDirectory, checkFiles } = await import('../../node/check-files.ts')
+    if (problems.length === 0) problems.push(...checkAuthenticationKept(loaded, launchOf(flags)))
     if (knowsDataDirectory) problems.push(...(await checkDataDirectory(config.node.data)))
     problems.push(...(await checkFiles(config, warnings)))
   }

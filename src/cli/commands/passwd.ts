@@ -1,5 +1,6 @@
 import { generateSecret } from '../../auth/generated-secret.ts'
 import { isTenantName } from '../../base/ids.ts'
+import { explainedMessage } from '../../base/io/permissions.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
 import { readNewPassword } from '../prompt.ts'
@@ -60,6 +61,6 @@ async function withFileErrors<Result>(file: string, work: Promise<Result>): Prom
     return await work
   } catch (error) {
     if ((error as NodeJS.ErrnoException).syscall === undefined) throw error
-    throw new CommandError(EXIT.failed, `Cannot change "${file}": ${(error as Error).message}`, { cause: error })
+    throw new CommandError(EXIT.failed, `Cannot change "${file}": ${explainedMessage(error)}`, { cause: error })
   }
 }

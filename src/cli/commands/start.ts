@@ -6,7 +6,8 @@ import { collectBuffersEarly } from '../../base/io/buffer-collector.ts'
 import type { Logger } from '../../base/logging.ts'
 import { MEMORY_BYTES_MIN } from '../../base/memory-plan.ts'
 import type { Config } from '../../config/index.ts'
-import type { ConfigSource, RunningNode } from '../../node/contract.ts'
+import type { ConfigSource, Launch, RunningNode } from '../../node/contract.ts'
+import { AuthenticationOmitted } from '../../node/data-dir/authentication-file.ts'
 import { LOG_FILE, openDataDirectory } from '../../node/data-dir/data-dir.ts'
 import type { DirectoryLock } from '../../node/data-dir/lock.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
@@ -16,6 +17,7 @@ import { version } from '../../node/version.ts'
 import { notifyParent } from '../daemon.ts'
 import { nodeListeningAt } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
+import { launchOf } from '../launch.ts'
 import { type ConfigFlags, configSourceOf } from '../load-config.ts'
 import { startLogRotation } from '../log-file.ts'
 import { describeFailure, printFailure } from '../report-error.ts'
@@ -33,11 +35,12 @@ export async function start(flags: ConfigFlags): Promise<number> {
   // still be writing.
   process.once('exit', dataDir.lock.removePidFile)
   try {
-    const exitCode = await runNode(configSource, dataDir, startedMs)
+    const exitCode = await runNode(configSource, launchOf(flags), dataDir, startedMs)
     if (exitCode === EXIT.ok) dataDir.lock.release()
     return exitCode
   } catch (error) {
     dataDir.lock.release()
+    if (error instanceof AuthenticationOmitted) throw new CommandError(EXIT.usage, error.message)
     throw (await runningNodeError(error, configSource.initial.config)) ?? error
   }
 }
@@ -57,6 +60,7 @@ function isAddressInUse(error: unknown): boolean {
 
 async function runNode(
   configured: ConfigSource,
+  launch: Launch,
   dataDir: ReturnType<typeof openDataDirectory>,
   startedMs: number,
 ): Promise<number> {
@@ -82,7 +86,7 @@ async function runNode(
   const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version(), refuse, configSource }
   const publish = ({ listeners }: RunningNode) =>
     dataDir.lock.publish(listeners.find(({ name }) => name === 'api')?.address ?? '')
-  const starting = startNode(config, { ...context, catchDamage, restarted: publish })
+  const starting = startNode(config, { ...context, launch, catchDamage, restarted: publish })
   const node = await Promise.race([starting, stopRequested])
   if (node !== 'stop') {
     started(node)

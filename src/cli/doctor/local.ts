@@ -12,7 +12,7 @@ import { probeGossip } from '../../cluster/underlay/shell/probe.ts'
 import { type Config, maskConfig } from '../../config/index.ts'
 import { loadCredentials } from '../../mqtt/listener/certificates.ts'
 import { renewalsDirectory } from '../../mqtt/listener/stored-renewals.ts'
-import { checkDataDirectory, checkFiles, tlsEndpoints } from '../../node/check-files.ts'
+import { checkAuthenticationKept, checkDataDirectory, checkFiles, tlsEndpoints } from '../../node/check-files.ts'
 import { readAddresses } from '../../node/data-dir/address-book.ts'
 import { findHolder } from '../../node/data-dir/lock.ts'
 import { readRecord } from '../../node/data-dir/node-record.ts'
@@ -24,6 +24,7 @@ import { maskConfiguredSecrets } from '../../node/options.ts'
 import { version } from '../../node/version.ts'
 import type { Notice, PortCheck } from '../../rpc/generated/doctor.ts'
 import { probeRpc } from '../../rpc/grpc/probe.ts'
+import { launchOf } from '../launch.ts'
 import { type ConfigFlags, inspectFlags } from '../load-config.ts'
 
 const LISTEN_FAILURES: Record<string, (key: string) => string> = {
@@ -52,6 +53,7 @@ export async function examineLocally(
   const problems = [
     ...loaded.problems,
     ...(knowsDataDirectory ? await checkDataDirectory(data) : []),
+    ...(isStopped && isValid ? checkAuthenticationKept(loaded, launchOf(flags)) : []),
     ...(await checkFiles(config, warnings)),
     ...(isStopped && isValid ? await checkListening(config) : []),
   ]

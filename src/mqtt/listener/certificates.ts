@@ -3,6 +3,7 @@ import { createSecureContext } from 'node:tls'
 import { fingerprint } from '../../auth/file-watch.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFile } from '../../base/io/bounded-read.ts'
+import { describeDenial, isPermissionError } from '../../base/io/permissions.ts'
 import { tlsPolicy } from '../../base/tls-policy.ts'
 import { chainToSend, completeChain, joinPem, pathToRoot } from './certificate-chain.ts'
 import { type Expiry, expiriesOfCas, firstToEnd, periodOf } from './certificate-expiry.ts'
@@ -191,7 +192,8 @@ async function readPem(endpoint: string, option: string, path: string | null): P
     return await readBoundedFile(path, PEM_BYTES_MAX)
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
-    throw invalid(endpoint, `tls.${option}: cannot read "${path}": ${code ?? message}`, error)
+    const reason = isPermissionError(error) ? describeDenial(error) : (code ?? message)
+    throw invalid(endpoint, `tls.${option}: cannot read "${path}": ${reason}`, error)
   }
 }
 

@@ -1,7 +1,5 @@
 import { closeSync, fstatSync, openSync, type Stats, statSync } from 'node:fs'
-
-/** The ordinary path of each pinned directory, by its pinned path. */
-const ORDINARY_PATHS = new Map<string, string>()
+import { ordinaryPaths, registerPinnedPath } from '../../base/pinned-paths.ts'
 
 /**
  * A directory that stays the same when another one is mounted or moved onto its path. A node that wrote by the ordinary
@@ -20,11 +18,10 @@ export class PinnedDirectory {
     const pinned = `/proc/self/fd/${this.#fd}`
     if (identityAt(pinned) !== identityOf(fstatSync(this.#fd))) return
     this.path = pinned
-    ORDINARY_PATHS.set(pinned, ordinaryPaths(path))
+    registerPinnedPath(pinned, path)
   }
 
   close(): void {
-    ORDINARY_PATHS.delete(this.path)
     if (this.#fd !== null) closeSync(this.#fd)
     this.#fd = null
   }
@@ -34,17 +31,6 @@ export class PinnedDirectory {
 export function isExchanged(pinned: string): boolean {
   const [own, current] = [identityAt(pinned), identityAt(ordinaryPaths(pinned))]
   return own !== null && current !== null && own !== current
-}
-
-/** Replaces the pinned paths in a text by those that an operator or another process can use. */
-export function ordinaryPaths(text: string): string {
-  return text.replace(/\/proc\/self\/fd\/\d+/g, (pinned) => ORDINARY_PATHS.get(pinned) ?? pinned)
-}
-
-/** Replaces the pinned paths in an error's message, and returns the error. */
-export function withOrdinaryPaths<Thrown>(error: Thrown): Thrown {
-  if (error instanceof Error && error.message.includes('/proc/self/fd/')) error.message = ordinaryPaths(error.message)
-  return error
 }
 
 export const MISSING = 'missing'

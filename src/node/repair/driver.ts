@@ -1,10 +1,10 @@
 import type { Clock } from '../../base/clock.ts'
+import { ordinaryPaths } from '../../base/pinned-paths.ts'
 import { overlaps } from '../../kv/engine/bytes.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
 import { compareEpochs } from '../../kv/range/boundary.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { NodeContext } from '../contract.ts'
-import { ordinaryPaths } from '../data-dir/pinned-directory.ts'
 import type { RangeNode } from '../range-node.ts'
 import {
   type Confirmation,

@@ -4,6 +4,7 @@ import type { DamageStatus } from '../../admin/node-service/status.ts'
 import type { Clock } from '../../base/clock.ts'
 import { type HealthReason, STANDBY_PART } from '../../base/health.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { ordinaryPaths } from '../../base/pinned-paths.ts'
 import type { Damage } from '../../kv/engine/damage.ts'
 import type { RepairPort } from '../../kv/store/lifecycle/repair-port.ts'
 import type { NodeContext } from '../contract.ts'
@@ -17,7 +18,6 @@ import {
   readSmallFile,
   writeRecord,
 } from '../data-dir/node-record.ts'
-import { ordinaryPaths } from '../data-dir/pinned-directory.ts'
 import { type Confirmation, decided } from './plan.ts'
 import { replacedStores, witnessStores } from './set-aside.ts'
 import { membershipFile, restoreSmallFiles } from './small-files.ts'

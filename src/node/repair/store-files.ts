@@ -1,11 +1,12 @@
 import { existsSync, linkSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { ordinaryPaths } from '../../base/pinned-paths.ts'
 import { DurableMarker } from '../../kv/engine/disk/durable-marker.ts'
 import type { NodeContext } from '../contract.ts'
 import { FORMAT_FILE, idIn, isOtherId } from '../data-dir/data-dir.ts'
 import { dataDirectoryError } from '../data-dir/errors.ts'
 import { readSmallFile } from '../data-dir/node-record.ts'
-import { identityAt, isExchanged, MISSING, ordinaryPaths, PinnedDirectory } from '../data-dir/pinned-directory.ts'
+import { identityAt, isExchanged, MISSING, PinnedDirectory } from '../data-dir/pinned-directory.ts'
 import { storePath } from '../engine.ts'
 import { readStoreIdentity, type StoreIdentity, writeStoreIdentity } from './store-identity.ts'
 

@@ -1,11 +1,13 @@
 import { systemClock } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { ordinaryPaths, withOrdinaryPaths } from '../../base/pinned-paths.ts'
 import type { Config } from '../../config/index.ts'
 import { SupersededError } from '../../kv/controller/bootstrap.ts'
 import { DamagedStoreError, DamageError } from '../../kv/engine/damage.ts'
 import { isBadSector } from '../../kv/engine/disk/errors.ts'
 import { CLUSTER_FILE, type ListenerInfo, type NodeRun, type RunningNode, type ServingContext } from '../contract.ts'
-import { isExchanged, ordinaryPaths, PinnedDirectory, withOrdinaryPaths } from '../data-dir/pinned-directory.ts'
+import { explainFailure, requireAccess } from '../data-dir/access.ts'
+import { isExchanged, PinnedDirectory } from '../data-dir/pinned-directory.ts'
 import { exitOnDiskFailure } from '../engine.ts'
 import { retireWorkers } from '../workers/directories.ts'
 import type { Restarts } from './driver.ts'
@@ -57,8 +59,9 @@ export class NodeSupervisor implements RunningNode, Restarts {
     this.#acceptsOldCopy = this.#config.store.acceptLoss && this.repair.record.forgottenStart !== undefined
     this.#context.catchDamage?.((error) => this.#survives(error))
     const starting = this.#start().catch(async (error: unknown) => {
+      const explained = explainFailure(error, this.#context.dataPath)
       await this.#release()
-      throw error
+      throw explained
     })
     this.#transition = starting.catch(() => {
       this.#isStopped = true
@@ -213,7 +216,10 @@ export class NodeSupervisor implements RunningNode, Restarts {
         if (isExchanged(this.#context.dataPath)) return this.exchanged(ordinaryPaths(this.#context.dataPath))
         if (this.#survives(error)) return
         const isLost = isDamage(error) && this.repair.isSoleVoter
-        exitOnDiskFailure(isLost ? this.#lastCopyError(error) : error, this.#context)
+        exitOnDiskFailure(
+          isLost ? this.#lastCopyError(error) : explainFailure(error, this.#context.dataPath),
+          this.#context,
+        )
       },
       refuse: (error) => {
         const isRollback = error instanceof SupersededError && this.#config.store.engine !== 'memory'
@@ -267,6 +273,7 @@ export class NodeSupervisor implements RunningNode, Restarts {
         .catch((error: unknown) => log.debug({ err: error }, 'The damaged store did not close cleanly'))
       await Promise.race([stopping, overdue])
       if (isExchanged(dataPath)) throw exchangedError(ordinaryPaths(dataPath))
+      requireAccess(ordinaryPaths(dataPath))
       await claimStore(this.#config.store, this.#context)
       await whileStopped?.()
       const initial = run.configuration()
@@ -280,9 +287,9 @@ export class NodeSupervisor implements RunningNode, Restarts {
     }
   }
 
-  #refuse(error: Error): void {
-    const { refuse, log } = this.#context
-    withOrdinaryPaths(error)
+  #refuse(cause: Error): void {
+    const { refuse, log, dataPath } = this.#context
+    const error = explainFailure(cause, dataPath)
     if (refuse !== undefined) return refuse(error)
     log.error({ err: error }, 'The node cannot continue: exiting')
     process.exit(1)

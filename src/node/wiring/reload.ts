@@ -8,6 +8,7 @@ import type { ServiceConfiguration } from '../../services/descriptor.ts'
 import { checkReloadedFiles } from '../check-files.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { ConfigSource, ServingContext } from '../contract.ts'
+import { AuthenticationFile } from '../data-dir/authentication-file.ts'
 import { apiTokens, maskConfiguredSecrets, mqttOptions } from '../options.ts'
 import { PendingDefinitions } from '../pending-definitions.ts'
 import type { Plugins } from '../plugins.ts'
@@ -65,10 +66,11 @@ export function createReloader(parts: ReloadParts): ConfigReloader {
     ...(configured?.pending.notices ?? []),
     ...parts.listening.flatMap(({ trust }) => trust?.warning ?? []),
   ]
+  const omissions = (next: LoadedConfig) => new AuthenticationFile(context).problems(next)
   const source = context.configSource ?? fixedSource(config)
   return new ConfigReloader(
     source,
-    { check, warnings, apply: (next, previous, keys) => apply(parts, next, previous, keys) },
+    { check, omissions, warnings, apply: (next, previous, keys) => apply(parts, next, previous, keys) },
     context.log,
   )
 }
@@ -98,9 +100,9 @@ async function apply(
   parts: ReloadParts,
   config: Config,
   previous: Config,
-  { ambiguous, hidden }: Pick<LoadedConfig, 'ambiguous' | 'hidden'>,
+  { ambiguous, hidden, origins }: Pick<LoadedConfig, 'ambiguous' | 'hidden' | 'origins'>,
 ): Promise<string[]> {
-  const { cluster, plugins, configured, logLevels, mqtt, listening } = parts
+  const { context, cluster, plugins, configured, logLevels, mqtt, listening } = parts
   const api = await parts.api()
   if (config.log.level !== previous.log.level) logLevels.configure(config.log.level)
   cluster.setSeeds(config.cluster.seeds)
@@ -110,6 +112,7 @@ async function apply(
     api?.setTokens(tokens)
     cluster.rpcAccess.setTokens(tokens)
   }
+  if (context.worker === undefined) new AuthenticationFile(context).record({ config, origins }, context.log)
   plugins.settings.configure(config.tenants)
   parts.ranges.clusterSettings.publish(reportOf({ config, hidden }))
   mqtt?.setLimits(mqttOptions(config))
