@@ -13,6 +13,7 @@ import {
 import type { Health } from '../base/health.ts'
 import { readBounded } from '../base/io/bounded-read.ts'
 import { jsonSizeProblem } from '../base/io/heap-limits.ts'
+import { explainedMessage } from '../base/io/permissions.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { openHttp } from './http.ts'
 import { type NodeFlags, type Target, targetOf } from './target.ts'
@@ -165,9 +166,13 @@ export async function* eventsOf<Name extends Operation>(
 function failed({ pid, api }: Target, { to }: CallOptions, cause: Error): never {
   const recipient = pid === null ? 'the node' : `process ${pid}`
   const where = api === '' ? '' : ` at ${api}`
-  throw new CommandError(EXIT.failed, `Cannot ${to}: request to ${recipient}${where} failed: ${cause.message}`, {
-    cause,
-  })
+  throw new CommandError(
+    EXIT.failed,
+    `Cannot ${to}: request to ${recipient}${where} failed: ${explainedMessage(cause)}`,
+    {
+      cause,
+    },
+  )
 }
 
 function send({ api, token, cert }: Target, { path, method, headers, body }: HttpCall, signal: AbortSignal) {

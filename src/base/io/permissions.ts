@@ -1,12 +1,14 @@
 /** Explains a denied file access: which file is in the way, who owns it, and what to do. */
-import { accessSync, constants, existsSync, readFileSync, readlinkSync, realpathSync, statSync } from 'node:fs'
+import { accessSync, constants, existsSync, readlinkSync, realpathSync, statSync } from 'node:fs'
 import { dirname, resolve, sep } from 'node:path'
 import { errorMessage } from '../errors.ts'
 import { ordinaryPaths } from '../pinned-paths.ts'
 import { shellQuote } from '../shell-quote.ts'
+import { readBoundedFileSync } from './bounded-read.ts'
 
 const { R_OK, W_OK, X_OK } = constants
 const DENIED = 'permission denied'
+const USERS_BYTES_MAX = 16 * 1024 * 1024
 const LINKS_MAX = 40
 /** These calls change a directory, whatever the permissions of the file that they name. */
 const DIRECTORY_CALLS = ['rename', 'unlink', 'rmdir', 'mkdir']
@@ -61,7 +63,8 @@ function remedyFor(file: string, self: number, tree: string | undefined): string
   const stats = statSync(file)
   const [user, owner] = [userName(self), userName(stats.uid)]
   const needed = R_OK | W_OK | (stats.isDirectory() ? X_OK : 0)
-  if (stats.uid === self && ((stats.mode >> 6) & needed) !== needed) return `run \`chmod u+rwX ${shellQuote(file)}\``
+  if (stats.uid === self && self !== 0 && ((stats.mode >> 6) & needed) !== needed)
+    return `run \`chmod u+rwX ${shellQuote(file)}\``
   if (stats.uid === self || allows(file, needed))
     return "check the file's attributes (lsattr), its file system, and restrictions such as SELinux or AppArmor"
   if (tree !== undefined && isWithin(file, tree)) {
@@ -90,6 +93,6 @@ function allows(path: string, mode: number): boolean {
 
 /** Returns the number of a user without a local name, which `chown` accepts too. */
 function userName(uid: number): string {
-  const users = allows('/etc/passwd', R_OK) ? readFileSync('/etc/passwd', 'utf8') : ''
+  const users = allows('/etc/passwd', R_OK) ? String(readBoundedFileSync('/etc/passwd', USERS_BYTES_MAX)) : ''
   return new RegExp(`^([\\w.-]+):[^:\\n]*:${uid}:`, 'm').exec(users)?.[1] ?? String(uid)
 }
