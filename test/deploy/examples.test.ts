@@ -135,7 +135,7 @@ describe('docker', () => {
       .map((port) => Number.parseInt(port, 10))
     expect([...new Set(exposed)].sort()).toEqual([...portsOf('deploy/docker/flockmq.yml', SECRETS), 8883])
     expect(dockerfile.lastIndexOf('\nUSER 1000:1000\n')).toBeGreaterThan(dockerfile.lastIndexOf('\nFROM '))
-    expect(dockerfile).toContain('FLOCKMQ_NODE_DATA=/var/lib/flockmq')
+    expect(dockerfile).toContain('FLOCKMQ_DEFAULT_DATA=/var/lib/flockmq')
     expect(dockerfile).not.toMatch(/^RUN npm (ci|install)(?! .*--ignore-scripts)/m)
   })
 })

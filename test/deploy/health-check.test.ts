@@ -31,6 +31,7 @@ test.each(['http', 'https'])(
     expect(await exitCode({ ...unused, FLOCKMQ_API_PORT: new URL(address).port })).toBe(0)
     const lock = acquireLock(data)
     lock.publish(address)
+    expect(await exitCode({ FLOCKMQ_DEFAULT_DATA: data, FLOCKMQ_API_PORT: unused.FLOCKMQ_API_PORT })).toBe(0)
     expect(await exitCode(unused).finally(() => lock.release())).toBe(0)
   },
 )
