@@ -1,6 +1,7 @@
 /** The `delayed` benchmark: many delayed messages fall due in the same second, while other clients exchange messages. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Command } from 'commander'
+import { Fifo } from '../src/base/fifo.ts'
 import { PUBACK, PublishRing } from '../src/loadgen/codec.ts'
 import { untilDone } from '../src/loadgen/context.ts'
 import { clockMicros, LatencyRecorder } from '../src/loadgen/latency.ts'
@@ -68,9 +69,10 @@ async function measure(cluster: LocalCluster, load: Load): Promise<void> {
     await work().finally(() => clearInterval(sampler))
     sample()
     const seconds = (performance.now() - beganMs) / 1000
+    const rate = count((pairs.received - received) / seconds)
+    await pairs.catchUp()
     const latency = pairs.latency.summary()
     const ms = (['p50', 'p99', 'max'] as const).map((key) => (latency ? formatNumber(latency[key] / 1000) : '-'))
-    const rate = count((pairs.received - received) / seconds)
     rows.push([name, formatNumber(seconds), rate, ...ms, String(disconnects - before), count(rssMib)])
     return seconds
   }
@@ -140,6 +142,15 @@ class Pairs {
     }, TICK_MS)
   }
 
+  /** Waits for the messages that are due by now, because they may be the slowest of a phase. */
+  async catchUp(): Promise<void> {
+    const due = this.#publishers.map(({ total }) => total)
+    const hasArrived = () => this.#subscribers.every(({ received }, i) => received >= due[i]!)
+    for (const endMs = performance.now() + STALL_MS; !hasArrived(); await delay(TICK_MS)) {
+      if (performance.now() > endMs) throw new Error("Some of the other clients' messages never arrived")
+    }
+  }
+
   stop(): void {
     clearInterval(this.#timer)
   }
@@ -185,7 +196,8 @@ class Publisher extends Link {
   acknowledged = 0
   readonly #ring: PublishRing
   #sent = 0
-  #total = 0
+  /** When each unsent message was due. */
+  readonly #due = new Fifo<number>()
   #packetId = 1
 
   constructor(options: LinkOptions, topic: string) {
@@ -194,8 +206,13 @@ class Publisher extends Link {
     this.#ring = new PublishRing({ ...message, publisher: 0, topics: [topic], slotsMin: 1 })
   }
 
+  get total(): number {
+    return this.#sent + this.#due.length
+  }
+
   publish(messages: number): void {
-    this.#total += messages
+    const now = clockMicros()
+    for (let i = 0; i < messages; i++) this.#due.push(now)
     this.onChunkEnd()
   }
 
@@ -205,9 +222,9 @@ class Publisher extends Link {
 
   protected override onChunkEnd(): void {
     const { bytes } = this.#ring
-    while (this.#sent < Math.min(this.#total, this.acknowledged + IN_FLIGHT_MAX)) {
+    while (this.#sent < Math.min(this.total, this.acknowledged + IN_FLIGHT_MAX)) {
       this.#packetId = this.#ring.stamp(0, 1, this.#sent++, 0, this.#packetId)
-      bytes.writeUInt32LE(clockMicros(), bytes.length - 4)
+      bytes.writeUInt32LE(this.#due.shift()!, bytes.length - 4)
       this.append(bytes, 0, bytes.length)
     }
     this.flush()

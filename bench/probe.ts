@@ -14,7 +14,7 @@ const statPath = '/proc/stat'
 const stealColumn = 8
 
 export interface Second {
-  /** The latency of each message that arrived in this second. */
+  /** The latency of each message that was sent in this second. */
   micros: number[]
   /** True if the hypervisor took CPU time from the broker's or the probe's core in this second. */
   stolen: boolean

@@ -80,7 +80,7 @@ async function publishFor({ apiPort, pid }: Target, load: Load): Promise<string>
   const messages = (answered() - before.answered) * load.batch
   const cpu = cpuMicros(pid)! - before.cpu
   const own = process.cpuUsage(before.own)
-  for (const caller of callers) caller.close()
+  await Promise.all(callers.map((caller) => caller.close()))
   const { p50, p99 } = latency.summary()!
   return [
     `${count(messages / seconds)} messages/s, ${formatNumber(cpu / messages)} us CPU a message`,
@@ -107,6 +107,7 @@ class HttpConnection {
   readonly #latency: LatencyRecorder
   #text = ''
   #sentAt = 0
+  #onLastResponse: (() => void) | null = null
 
   constructor(port: number, request: Buffer, latency: LatencyRecorder) {
     this.#request = request
@@ -118,7 +119,9 @@ class HttpConnection {
     })
   }
 
-  close(): void {
+  /** Waits for the response in flight, because it may be the slowest. */
+  async close(): Promise<void> {
+    await new Promise<void>((resolve) => (this.#onLastResponse = resolve))
     this.#socket.destroy()
   }
 
@@ -137,6 +140,7 @@ class HttpConnection {
     this.#text = ''
     this.answered++
     this.#latency.record(this.#sentAt, clockMicros())
-    this.#send()
+    if (this.#onLastResponse === null) this.#send()
+    else this.#onLastResponse()
   }
 }

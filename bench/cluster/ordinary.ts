@@ -95,15 +95,16 @@ async function run(cluster: LocalCluster, phases: readonly number[], given: Give
   const serial = new TimedClient(at(follower, 'serial'))
   await Promise.all([...devices, serial].map((device) => device.open()))
 
-  const latencies: number[] = []
+  /** By the number of the message. */
+  const latencies = new Map<number, number>()
   const periodMs = (1_000 * devices.length) / given.rate
   const beganMs = performance.now()
   let sent = 0
   const dueMs = () => beganMs + periodMs * (Math.floor(sent / devices.length) + phases[sent % devices.length]!)
   const publishDue = () => {
     for (; dueMs() <= performance.now(); sent++) {
-      const i = sent % devices.length
-      void devices[i]!.publish(`data/${i}`).then((ms) => latencies.push(ms))
+      const [number, i] = [sent, sent % devices.length]
+      void devices[i]!.publish(`data/${i}`).then((ms) => latencies.set(number, ms))
     }
     timer = setTimeout(publishDue, Math.max(1, dueMs() - performance.now())).unref()
   }
@@ -112,10 +113,10 @@ async function run(cluster: LocalCluster, phases: readonly number[], given: Give
 
   // A scrape costs as much as dozens of messages, so the CPU time is read between the two scrapes.
   const before = await readCounters(cluster)
-  const [cpuBefore, first] = [cluster.cpuMicros(), latencies.length]
+  const [cpuBefore, first] = [cluster.cpuMicros(), sent]
   await delay(given.seconds * 1_000)
   const cpuMicros = cluster.cpuMicros() - cpuBefore
-  const measured = latencies.slice(first).sort((a, b) => a - b)
+  const end = sent
   const after = await readCounters(cluster)
   const perMessage = (name: keyof typeof after) =>
     (after[name] - before[name]) / (((after.atMs - before.atMs) / 1_000) * given.rate)
@@ -125,8 +126,9 @@ async function run(cluster: LocalCluster, phases: readonly number[], given: Give
     await serial.publish('data/serial')
   }
   clearTimeout(timer)
-  const isComplete = async () => latencies.length === sent && backEnd.received === sent + serialCount
+  const isComplete = async () => latencies.size === sent && backEnd.received === sent + serialCount
   await until('every message is acknowledged, and has arrived once', isComplete)
+  const measured = Array.from({ length: end - first }, (_, i) => latencies.get(first + i)!).sort((a, b) => a - b)
   return {
     cores: cpuMicros / given.seconds / 1e6,
     'frames per message': perMessage('frames'),

@@ -12,9 +12,9 @@ import { Meter } from '../../src/loadgen/meter.ts'
 import { rssMib } from '../../src/loadgen/proc.ts'
 import type { Measured, Progress } from '../../src/loadgen/spec.ts'
 import { anomalyCounts } from '../../src/loadgen/steady.ts'
-import { Flow, runSchedule, Subscriber } from '../../src/loadgen/traffic.ts'
+import { Flow, Subscriber, startLoad } from '../../src/loadgen/traffic.ts'
 import { DiskCostMeter } from './disk-cost.ts'
-import { createAckedPublishers, createSessions, sessionLink, topicsOfPublisher } from './offline-acks.ts'
+import { ackLatency, createAckedPublishers, createSessions, sessionLink, topicsOfPublisher } from './offline-acks.ts'
 import { StridedTracker } from './strided-tracker.ts'
 
 const stallMs = 30_000
@@ -41,23 +41,22 @@ export async function runLong(context: Context): Promise<Measured> {
   const queues = new Queues(context, flow)
   await openAll(flow.publishers)
   const emptyMib = directoryMib(context.target.directory)
-  flow.running = true
   const schedule = { rate: spec.rate, burst: spec.burst, rampSeconds: spec.warmup / 2, pause: 'sleep' } as const
-  if (spec.rate > 0) runSchedule(flow, schedule)
-  else for (const publisher of flow.publishers) publisher.pump()
+  const stopLoad = startLoad(flow, schedule)
   await sleep(spec.warmup * 1000)
   const diskCost = new DiskCostMeter(context.target)
   await diskCost.open()
   meter.open()
   const seconds = await watch(context, queues)
   const window = meter.close()
+  stopLoad()
   const cost = await diskCost.metrics(window.received)
-  flow.running = false
   await untilDone(
     () => flow.publishers.every((publisher) => publisher.done),
     () => meter.received,
     stallMs,
   )
+  const latency = ackLatency(flow)
   await queues.online()
   const drained = await untilDone(
     () => queues.queued <= 0,
@@ -76,7 +75,7 @@ export async function runLong(context: Context): Promise<Measured> {
     ...cost,
     ...anomalyCounts(flow),
   }
-  return { ...window, sent, ...queues.account(), extra, series: minutes(seconds) }
+  return { ...window, latency, sent, ...queues.account(), extra, series: minutes(seconds) }
 }
 
 /**
@@ -111,6 +110,7 @@ export async function runQueueFill(context: Context): Promise<Measured> {
   flow.running = false
   stopProgress()
   await until(() => flow.publishers.every((publisher) => publisher.done))
+  const latency = ackLatency(flow)
   extra.writesPerByte = await writesPerByte()
   extra.diskFullMib = directoryMib(target.directory)
   const drainBegan = performance.now()
@@ -122,7 +122,7 @@ export async function runQueueFill(context: Context): Promise<Measured> {
   extra.writesPerByteWithDrain = await writesPerByte()
   extra.diskAfterDrainMib = directoryMib(target.directory)
   const sent = flow.publishers.reduce((sum, publisher) => sum + publisher.sent, 0)
-  return { ...window, sent, ...queues.account(), extra: { ...extra, ...anomalyCounts(flow) } }
+  return { ...window, latency, sent, ...queues.account(), extra: { ...extra, ...anomalyCounts(flow) } }
 }
 
 /** The subscribers' sessions, which are switched between online and offline. */

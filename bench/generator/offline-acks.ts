@@ -18,7 +18,7 @@ import { Link, type LinkOptions } from '../../src/loadgen/link.ts'
 import type { Measured } from '../../src/loadgen/spec.ts'
 import { anomalyCounts, nodeMetrics } from '../../src/loadgen/steady.ts'
 import type { Tracker } from '../../src/loadgen/tracker.ts'
-import { Flow, Publisher, runSchedule, Subscriber } from '../../src/loadgen/traffic.ts'
+import { Flow, Publisher, Subscriber, startLoad } from '../../src/loadgen/traffic.ts'
 import { DiskCostMeter } from './disk-cost.ts'
 import { probeDisk } from './disk-probe.ts'
 import { StridedTracker } from './strided-tracker.ts'
@@ -38,30 +38,34 @@ export async function runOfflineAcks(context: Context): Promise<Measured> {
   const diskCost = new DiskCostMeter(context.target)
   // Read once during the warm-up, because the first scrape loads code on both sides.
   await diskCost.open()
-  flow.running = true
   const schedule = { rate: spec.rate, burst: spec.burst, rampSeconds: spec.warmup / 2, pause: 'sleep' } as const
-  if (spec.rate > 0) runSchedule(flow, schedule)
-  else for (const publisher of flow.publishers) publisher.pump()
+  const stopLoad = startLoad(flow, schedule)
   const stopProgress = meter.progress(context.report)
   await sleep(spec.warmup * 1000)
   await diskCost.open()
   meter.open()
   await sleep(spec.seconds * 1000)
   const window = meter.close()
+  stopLoad()
   const byNode = nodeMetrics(context)
   const cost = await diskCost.metrics(window.received)
   const late = meter.lateness.summary()
-  flow.running = false
   stopProgress()
   await untilDone(
     () => flow.publishers.every((publisher) => publisher.done),
     () => meter.received,
     stallMs,
   )
+  const latency = ackLatency(flow)
   const sent = flow.publishers.reduce((sum, publisher) => sum + publisher.sent, 0)
   const lateness = late ? { sentLateP99Us: late.p99 } : {}
   const extra = { ...byNode, ...cost, ...disk, ...lateness, ...anomalyCounts(flow) }
-  return { ...window, sent, ...(await accountFor(context, flow, sent)), extra }
+  return { ...window, latency, sent, ...(await accountFor(context, flow, sent)), extra }
+}
+
+/** Returns the latency of the acknowledgements, including those that the run has stopped waiting for. */
+export function ackLatency({ meter, publishers }: Flow): Measured['latency'] {
+  return meter.finalLatency(publishers.reduce((sum, { unacknowledged, unsent }) => sum + unacknowledged + unsent, 0))
 }
 
 /**

@@ -38,7 +38,7 @@ export async function runOfflineFanOut(context: Context): Promise<Measured> {
   flow.running = true
   for (const publisher of flow.publishers) publisher.pump()
   const done = await untilDone(() => acked() >= total, acked, stallMs)
-  const window = meter.close()
+  const window = { ...meter.close(), latency: meter.finalLatency(0) }
   stopProgress()
   if (!done) throw new Error(`The broker acknowledged ${acked()} of ${total} messages, then nothing for 15 s`)
   const inserts = total * spec.sessions

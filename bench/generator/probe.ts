@@ -5,18 +5,23 @@
  */
 
 import { encodePublish } from '../../src/loadgen/codec.ts'
+import { SILENCE_MS_MAX, untilDone } from '../../src/loadgen/context.ts'
 import { clockMicros } from '../../src/loadgen/latency.ts'
 import { Link } from '../../src/loadgen/link.ts'
 import type { Target } from '../../src/loadgen/spec.ts'
 
 const topic = 'probe'
-/** Latencies since the parent's last request, grouped by second of arrival. */
+/** Latencies since the parent's last request, grouped by the second in which the message was sent. */
 let seconds: number[][] = []
-let requestedMs = performance.now()
+let requestedAt = clockMicros()
+let sent = 0
+let received = 0
 const packet = encodePublish({ version: 4, qos: 0, retain: false, topic, payload: Buffer.alloc(64) })
 
 class Publisher extends Link {
   send(): void {
+    sent++
+    packet.writeUInt32LE(sent, packet.length - 8)
     packet.writeUInt32LE(clockMicros(), packet.length - 4)
     this.append(packet, 0, packet.length)
     this.flush()
@@ -25,8 +30,11 @@ class Publisher extends Link {
 
 class Subscriber extends Link {
   override onPublish(_head: number, _packetId: number, _payload: number, end: number): void {
-    const micros = (seconds[Math.floor((performance.now() - requestedMs) / 1000)] ??= [])
-    micros.push((this.now - this.view.getUint32(end - 4, true)) | 0)
+    const number = this.view.getUint32(end - 8, true)
+    if (number !== ++received) throw new Error(`The probe expected message ${received}, but received ${number}`)
+    const sentAt = this.view.getUint32(end - 4, true)
+    const micros = (seconds[Math.floor(Math.max(0, (sentAt - requestedAt) | 0) / 1e6)] ??= [])
+    micros.push((this.now - sentAt) | 0)
   }
 }
 
@@ -38,11 +46,14 @@ process.once('message', async ({ host, port, tls = false }: Target) => {
   await Promise.all([publisher.open(), subscriber.open()])
   await subscriber.subscribe([topic], 0)
   setInterval(() => publisher.send(), 1)
-  // Reply to each request with the latencies since the previous one.
-  process.on('message', () => {
+  // Reply to each request with the latencies since the previous one, including those of the messages in flight.
+  process.on('message', async () => {
+    const due = sent
+    const hasArrived = await untilDone(() => received >= due, () => received)
+    if (!hasArrived) throw new Error(`The probe received nothing for ${SILENCE_MS_MAX / 1000} s`)
     process.send!(Array.from(seconds, (micros) => micros ?? []))
     seconds = []
-    requestedMs = performance.now()
+    requestedAt = clockMicros()
   })
   process.send!([])
 })

@@ -57,7 +57,8 @@ export class Load {
   /** The outcome of each mutation with `once`, by key number. */
   #outcomes = new Uint8Array(1 << 16)
   #numbers = 0
-  #measuring: { latencies: number[]; failed: number; beganMs: number } | null = null
+  /** It covers the mutations before number `end`. Once that is set, `pending` of them have not completed. */
+  #measuring: { latencies: number[]; failed: number; beganMs: number; end: number; pending: number } | null = null
   /** The time of the injected failure. `#gaps` holds each range's recovery time. */
   #markMs = Number.POSITIVE_INFINITY
   #gaps: (number | null)[] = []
@@ -80,16 +81,24 @@ export class Load {
 
   /** Starts a measurement. At a fixed rate, latency counts from the scheduled send time. */
   measuring(): void {
-    this.#measuring = { latencies: [], failed: 0, beganMs: performance.now() }
+    this.#measuring = { latencies: [], failed: 0, beganMs: performance.now(), end: Number.POSITIVE_INFINITY, pending: 0 }
   }
 
-  measured(): Measured {
-    const { latencies, failed, beganMs } = this.#measuring!
+  /** Ends a measurement. Its latency includes the mutations that are due by now, so this waits for them. */
+  async measured(): Promise<Measured> {
+    const measuring = this.#measuring!
+    const seconds = (performance.now() - measuring.beganMs) / 1_000
+    const count = measuring.latencies.length
+    const due = ((performance.now() - this.#startMs) * this.#options!.rate) / 1_000
+    measuring.end = Math.max(this.#sent, Math.floor(due))
+    measuring.pending = this.#inFlight + measuring.end - this.#sent
+    while (measuring.pending > 0 && !(this.#ended && this.#inFlight === 0)) {
+      await new Promise((resolve) => setTimeout(resolve, TICK_MS))
+    }
     this.#measuring = null
-    const seconds = (performance.now() - beganMs) / 1_000
+    const { latencies, failed } = measuring
     latencies.sort((a, b) => a - b)
     const at = (share: number) => Number((latencies[Math.floor((latencies.length - 1) * share)] ?? 0).toFixed(2))
-    const count = latencies.length
     return { count, failed, perSecond: count / seconds, p50: at(0.5), p99: at(0.99), max: at(1) }
   }
 
@@ -161,7 +170,7 @@ export class Load {
     const { once, parts, rate, valueBytes, keys, fill } = this.#options!
     const nowMs = performance.now()
     const intendedMs = rate === 0 ? nowMs : this.#startMs + (this.#sent * 1_000) / rate
-    this.#sent++
+    const ordinal = this.#sent++
     const number = once || fill ? this.#numbers++ : Math.floor(Math.random() * keys)
     if (fill && number >= keys) {
       this.#ended = true
@@ -178,7 +187,8 @@ export class Load {
         if (once) this.#outcomes[number] = ACKNOWLEDGED
         if (nowMs >= this.#markMs) this.#onRangeRecovered(Math.floor((key[0]! * parts) / 256), doneMs)
       }
-      if (this.#measuring !== null) {
+      if (this.#measuring !== null && ordinal < this.#measuring.end) {
+        this.#measuring.pending--
         this.#measuring.latencies.push(doneMs - intendedMs)
         if (error !== null) this.#measuring.failed++
       }

@@ -36,7 +36,8 @@ export class Clients {
   readonly #open = new Set<MqttClient>()
   readonly #acknowledged = new Set<number>()
   readonly #received = new Set<number>()
-  #timings: { request: Request; ms: number }[] = []
+  /** Each resolves when its request has ended, even by a failure or timeout. */
+  #timings: Promise<{ request: Request; ms: number }>[] = []
   #failed = 0
   #sent = 0
   #isLoading = true
@@ -67,12 +68,14 @@ export class Clients {
     const [receivedBefore, failedBefore] = [this.#received.size, this.#failed]
     this.#timings = []
     await delay(ms)
+    const rate = ((this.#received.size - receivedBefore) * 1_000) / ms
+    const timings = await Promise.all(this.#timings)
     const median = (request: Request): number =>
-      medianOf(this.#timings.flatMap((timing) => (timing.request === request ? timing.ms : [])))
+      medianOf(timings.flatMap((timing) => (timing.request === request ? timing.ms : [])))
     return {
-      rate: ((this.#received.size - receivedBefore) * 1_000) / ms,
+      rate,
       mediansMs: Object.fromEntries(REQUESTS.map((request) => [request, median(request)])) as Record<Request, number>,
-      longestMs: Math.max(0, ...this.#timings.map((timing) => timing.ms)),
+      longestMs: Math.max(0, ...timings.map((timing) => timing.ms)),
       failed: this.#failed - failedBefore,
     }
   }
@@ -155,11 +158,12 @@ export class Clients {
     }
   }
 
-  async #time<Result>(request: Request, pending: Promise<Result>): Promise<Result> {
+  #time<Result>(request: Request, pending: Promise<Result>): Promise<Result> {
     const beganMs = performance.now()
     const timeout = delay(REQUEST_MS_MAX, null, { ref: false }).then(() => Promise.reject(new Error('Timed out')))
-    const result = await Promise.race([pending, timeout])
-    this.#timings.push({ request, ms: performance.now() - beganMs })
+    const result = Promise.race([pending, timeout])
+    const timing = () => ({ request, ms: performance.now() - beganMs })
+    this.#timings.push(result.then(timing, timing))
     return result
   }
 }

@@ -1,5 +1,6 @@
 /** `streams copy`: how long new nodes take to copy a recorded stream, and what a live publisher notices meanwhile. */
 import { setTimeout as delay } from 'node:timers/promises'
+import { Fifo } from '../../src/base/fifo.ts'
 import { PublishRing } from '../../src/loadgen/codec.ts'
 import { Link } from '../../src/loadgen/link.ts'
 import type { Target } from '../../src/loadgen/spec.ts'
@@ -94,17 +95,20 @@ export async function copyToNewNodes(
   }
   const seconds = (performance.now() - before.ms) / 1_000
   const cpuSeconds = (cluster.cpuMicros() - before.cpu) / 1e6
-  await reach(publisher.sent, 'acknowledged', () => publisher.latenciesMs.length)
+  await reach(publisher.due, 'acknowledged', () => publisher.latenciesMs.length)
   await publisher.close()
   return { seconds, cpuSeconds, peakRssMib, live: publisher.result() }
 }
 
 class LivePublisher extends Link {
-  sent = 0
+  due = 0
+  #sent = 0
+  /** When each unsent message was due. */
+  readonly #unsent = new Fifo<number>()
   readonly latenciesMs: number[] = []
   #failed = 0
   readonly #ring: PublishRing
-  /** The send time of each unacknowledged message, by packet id. */
+  /** The due time of each unacknowledged message, by packet id. */
   readonly #sentMs = new Map<number, number>()
   #packetId = 1
 
@@ -115,10 +119,15 @@ class LivePublisher extends Link {
   }
 
   sendUpTo(total: number): void {
+    for (; this.due < total; this.due++) this.#unsent.push(performance.now())
+    this.onChunkEnd()
+  }
+
+  protected override onChunkEnd(): void {
     const { bytes, starts } = this.#ring
-    while (this.sent < total && this.#sentMs.size < Math.min(IN_FLIGHT_MAX, this.receiveMaximum)) {
-      this.#sentMs.set(this.#packetId, performance.now())
-      this.#packetId = this.#ring.stamp(0, 1, this.sent++, 0, this.#packetId)
+    while (this.#unsent.length > 0 && this.#sentMs.size < Math.min(IN_FLIGHT_MAX, this.receiveMaximum)) {
+      this.#sentMs.set(this.#packetId, this.#unsent.shift()!)
+      this.#packetId = this.#ring.stamp(0, 1, this.#sent++, 0, this.#packetId)
       this.append(bytes, starts[0]!, starts[1]!)
     }
     this.flush()

@@ -37,7 +37,7 @@ export async function runConnect(context: Context): Promise<Measured> {
   running = false
   stopProgress()
   await clients
-  return { ...window, ...noMessages, extra: {} }
+  return { ...window, latency: meter.finalLatency(0), ...noMessages, extra: {} }
 }
 
 /**
@@ -73,7 +73,7 @@ export async function runIdle(context: Context): Promise<Measured> {
     before === null || after === null
       ? {}
       : { emptyMib: before, heldMib: after, kibPerConnection: ((after - before) * 1024) / links.length }
-  return { ...window, ...noMessages, extra: memory }
+  return { ...window, latency: meter.finalLatency(0), ...noMessages, extra: memory }
 }
 
 function openBounded(context: Context, links: readonly Link[]): Promise<void> {

@@ -35,6 +35,14 @@ export class LatencyRecorder {
     this.#count = 1
   }
 
+  /** Records `count` messages with the same latency. */
+  recordMany(micros: number, count: number): void {
+    this.#take()
+    this.#sent = 0
+    this.#now = Math.min(micros, microsMax)
+    this.#count = count
+  }
+
   reset(): void {
     this.#take()
     this.#histogram.reset()

@@ -5,17 +5,11 @@
 
 import { LatencyRecorder } from './latency.ts'
 import { cpuMicros } from './proc.ts'
-import type { Measured, Progress } from './spec.ts'
+import type { Latency, Measured, Progress } from './spec.ts'
 
 type WindowMetrics = Pick<
   Measured,
-  | 'received'
-  | 'seconds'
-  | 'receivedPerSecond'
-  | 'latency'
-  | 'cpuMicrosPerMessage'
-  | 'brokerCpuPercent'
-  | 'generatorCpuPercent'
+  'received' | 'seconds' | 'receivedPerSecond' | 'cpuMicrosPerMessage' | 'brokerCpuPercent' | 'generatorCpuPercent'
 >
 
 /** The phase of a benchmark run. The run's main result covers the `measuring` phase. */
@@ -42,6 +36,7 @@ export class Meter {
   readonly lateness = new LatencyRecorder()
   readonly #pids: readonly number[]
   #opened = { at: 0, received: 0, brokers: [] as (number | null)[], own: 0 }
+  #closedAtMs = 0
 
   /** @param pids the process id of the broker under test, or one per node of a cluster; 0 if unknown */
   constructor(...pids: number[]) {
@@ -79,9 +74,11 @@ export class Meter {
     this.#opened = { at: performance.now(), received: this.received, brokers: this.#brokerCpu(), own: ownCpu() }
   }
 
+  /** Ends the measurement period, and returns its rates. Its slowest messages are still in flight: see `finalLatency`. */
   close(): WindowMetrics {
+    this.#closedAtMs = performance.now()
     const opened = this.#opened
-    const seconds = (performance.now() - opened.at) / 1000
+    const seconds = (this.#closedAtMs - opened.at) / 1000
     const received = this.received - opened.received
     const each = this.#usedByNode()
     const used = each.includes(null) ? null : each.reduce<number>((sum, one) => sum + one!, 0)
@@ -91,11 +88,20 @@ export class Meter {
       received,
       seconds,
       receivedPerSecond: received / seconds,
-      latency: this.latency.summary(),
       cpuMicrosPerMessage: used === null || received === 0 ? null : used / received,
       brokerCpuPercent: used === null ? null : used / seconds / 10_000,
       generatorCpuPercent: ownUsed / seconds / 10_000,
     }
+  }
+
+  /**
+   * Returns the latency of every message that was pending during the measurement period. Call it once, after the wait
+   * for the last messages.
+   * @param missing the number of messages that never arrived. They count with `waitedMs`, which is a lower bound.
+   */
+  finalLatency(missing: number, waitedMs = performance.now() - this.#closedAtMs): Latency | null {
+    this.latency.recordMany(waitedMs * 1000, missing)
+    return this.latency.summary()
   }
 
   /** Reports the benchmark's progress once a second, until the returned function is called. */

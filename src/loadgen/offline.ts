@@ -52,9 +52,11 @@ export async function runPersistentOffline(context: Context): Promise<Measured> 
     () => meter.activity,
   )
   const window = meter.close()
+  const counts = account(flow.publishers, [trackers])
+  const latency = meter.finalLatency(counts.lost, window.seconds * 1000)
   stopProgress()
   const resumed = subscribers.filter((subscriber) => subscriber.sessionPresent).length
   await closeAll(subscribers, disconnectPacket)
   const extra = { ...stored, sessionsResumed: resumed, ...anomalyCounts(flow) }
-  return { ...window, ...account(flow.publishers, [trackers]), extra }
+  return { ...window, latency, ...counts, extra }
 }

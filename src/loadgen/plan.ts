@@ -47,6 +47,17 @@ export function planTraffic(spec: Spec, run: string): Plan {
   }
 }
 
+/** Plans devices that are divided evenly among `group` subscribers. It needs no shared subscriptions. */
+export function planDevices(spec: Spec, run: string): Plan {
+  const root = topicRoot(spec, run)
+  const subscribers = Math.min(spec.group, spec.connections)
+  return {
+    publishers: range(spec.connections).map((i) => [`${root}/${i % subscribers}/${pad(i)}`]),
+    subscribers: range(subscribers).map((i) => [`${root}/${i}/+`]),
+    reach: 'one',
+  }
+}
+
 /**
  * Plans the wildcard benchmark. Its topic filters have four shapes. One starts with `+`, so that the broker must search
  * two branches for every topic.

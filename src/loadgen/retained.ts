@@ -40,17 +40,14 @@ export async function runRetained(context: Context): Promise<Measured> {
     () => meter.activity,
   )
   const window = meter.close()
+  const counts = account(
+    flow.publishers,
+    readers.map(({ trackers }) => trackers),
+  )
+  const latency = meter.finalLatency(counts.lost, window.seconds * 1000)
   stopProgress()
   await closeAll(readers, disconnectPacket)
-  return {
-    ...window,
-    ...account(
-      flow.publishers,
-      readers.map(({ trackers }) => trackers),
-    ),
-    outOfOrder: 0,
-    extra: { ...set, ...anomalyCounts(flow) },
-  }
+  return { ...window, latency, ...counts, outOfOrder: 0, extra: { ...set, ...anomalyCounts(flow) } }
 }
 
 /**
@@ -80,9 +77,13 @@ class Reader extends Consumer {
   }
 
   protected consume(publisher: number, sequence: number): void {
+    const tracker = this.trackers[publisher]
+    if (tracker === undefined) return
+    const before = tracker.received
+    tracker.accept(sequence, 0)
+    if (tracker.received === before) return
     this.#meter.received++
     this.#meter.latency.record(this.#subscribedAt, this.now)
-    this.trackers[publisher]?.accept(sequence, 0)
   }
 }
 

@@ -14,57 +14,89 @@ import {
 import { type Plan, planTraffic } from './plan.ts'
 import { type Measured, onlineSessionScenarios } from './spec.ts'
 import { CopyCounter, OrderedTracker, type PublisherTracker, SharedTracker, type Tracker } from './tracker.ts'
-import { account, Flow, Publisher, runSchedule, Subscriber } from './traffic.ts'
+import { account, Flow, Publisher, Subscriber, startLoad } from './traffic.ts'
 
 /** A closed loop continues without the messages that have not arrived after this long. */
 const stallMs = 2000
 const sessionExpirySeconds = 600
 
-export const runSteady = async (context: Context): Promise<Measured> => {
-  const { spec, meter } = context
-  const plan = planTraffic(spec, context.run)
+/** The connected clients of a run. */
+export interface Traffic {
+  flow: Flow
+  /** One list for each copy of a message that is expected, with a tracker per publisher. */
+  trackers: PublisherTracker[][]
+}
+
+export async function runSteady(context: Context): Promise<Measured> {
+  const traffic = await openTraffic(context, planTraffic(context.spec, context.run))
+  return await measureTraffic(context, traffic, context.spec.rate)
+}
+
+export async function openTraffic(context: Context, plan: Plan): Promise<Traffic> {
   const trackers = createTrackers(context, plan)
-  const flow = new Flow(meter, context.signal)
+  const flow = new Flow(context.meter, context.signal)
   createPublishers(context, plan, flow)
   await openSubscribers(context, plan, flow, trackers)
   await openAll(flow.publishers)
+  return { flow, trackers }
+}
 
+/**
+ * Warms up, measures, and waits for the remaining messages. It can be called again if all of them have arrived. `sent`,
+ * `duplicated` and `outOfOrder` then include the earlier calls.
+ */
+export async function measureTraffic(context: Context, traffic: Traffic, rate: number): Promise<Measured> {
+  const { spec, meter } = context
+  const { flow, trackers } = traffic
   meter.enter('warm-up')
-  flow.running = true
   // When benchmarking a cluster, sleep between sends instead of busy-waiting, because the load generator shares its CPU
   // core with the broker's nodes.
   const pause = spec.placing === 'one' ? 'spin' : 'sleep'
-  if (spec.rate > 0) runSchedule(flow, { rate: spec.rate, pause })
-  else for (const publisher of flow.publishers) publisher.pump()
+  const stopLoad = startLoad(flow, { rate, pause })
   const stopProgress = meter.progress(context.report)
-  const stopWatch = spec.rate > 0 ? null : watchStalls(flow, trackers)
+  const stopWatch = rate > 0 ? null : watchStalls(flow, trackers)
   await sleep(spec.warmup * 1000)
   meter.open()
   await sleep(spec.seconds * 1000)
   const window = meter.close()
   const byNode = nodeMetrics(context)
+  stopLoad()
   const late = meter.lateness.summary()
-  flow.running = false
   stopProgress()
   stopWatch?.()
-  // Messages that a closed loop has stopped waiting for may still arrive, so this asks the trackers.
-  const isDelivered = (publisher: Publisher, p: number) =>
-    publisher.unacknowledged === 0 && trackers.every((streams) => streams[p]!.lost(publisher.sent) === 0)
-  await untilDone(
-    () => flow.publishers.every(isDelivered),
-    () => meter.activity,
-  )
-  const unacknowledged = flow.publishers.reduce((sum, publisher) => sum + publisher.unacknowledged, 0)
+  await drain(traffic)
+  const sum = (count: (publisher: Publisher, p: number) => number) =>
+    flow.publishers.reduce((total, publisher, p) => total + count(publisher, p), 0)
+  const shortfalls = {
+    unsent: sum((publisher) => publisher.unsent),
+    unacknowledged: sum((publisher) => publisher.unacknowledged),
+    missing: sum((publisher, p) => trackers.reduce((total, streams) => total + publisher.missing(streams[p]!), 0)),
+  }
   return {
     ...window,
+    latency: meter.finalLatency(shortfalls.missing),
     ...account(flow.publishers, trackers),
     extra: {
       ...byNode,
       ...(late ? { sentLateP99Us: late.p99 } : {}),
-      ...(unacknowledged > 0 ? { unacknowledged } : {}),
+      ...Object.fromEntries(Object.entries(shortfalls).filter(([, count]) => count > 0)),
       ...anomalyCounts(flow),
     },
   }
+}
+
+/** Waits until every message that was due has arrived or been refused, or until the broker is silent. */
+async function drain({ flow, trackers }: Traffic): Promise<void> {
+  // Messages that a closed loop has stopped waiting for may still arrive, so this checks the trackers. The comparison of
+  // the counts comes first, because `missing` visits every refused message.
+  const hasAll = (publisher: Publisher, tracker: PublisherTracker) =>
+    tracker.lost(publisher.sent) <= publisher.refused && publisher.missing(tracker) === 0
+  const isDelivered = (publisher: Publisher, p: number) =>
+    publisher.unacknowledged === 0 && trackers.every((streams) => hasAll(publisher, streams[p]!))
+  await untilDone(
+    () => flow.publishers.every(isDelivered),
+    () => flow.meter.activity + flow.acked,
+  )
 }
 
 /** Returns the CPU cost of each node if the benchmark runs against a cluster, and otherwise an empty object. */

@@ -11,7 +11,7 @@
  * Hot path: `consume` and `pump`.
  */
 
-import { PUBACK, PUBCOMP, PUBREC, PUBREL, type PublishRing } from './codec.ts'
+import { PUBREC, PUBREL, type PublishRing } from './codec.ts'
 import { Consumer, type ConsumerOptions } from './consumer.ts'
 import { clockMicros } from './latency.ts'
 import { Link, type LinkOptions } from './link.ts'
@@ -31,6 +31,8 @@ export class Flow {
   strange = 0
   /** QoS > 0 publishes that the broker refused. */
   refused = 0
+  /** QoS > 0 publishes that the broker acknowledged or refused. */
+  acked = 0
 
   /** @param signal aborting it stops the benchmark's publishers */
   constructor(meter: Meter, signal?: AbortSignal) {
@@ -83,6 +85,7 @@ export class Publisher extends Link {
   sent = 0
   settled = 0
   acked = 0
+  refused = 0
   ready = false
   readonly copies: CopyCounter | null
   readonly #flow: Flow
@@ -98,6 +101,10 @@ export class Publisher extends Link {
   readonly #due: number[] = []
   /** The runs of sequence numbers that the broker refused. `end` is exclusive. */
   readonly #refused: { start: number; end: number }[] = []
+  /** The sequence number after the highest acknowledged one. */
+  #nextAck = 0
+  /** The unacknowledged sequence numbers below `#nextAck`. Null while acknowledgements arrive in order. */
+  #skippedAcks: Set<number> | null = null
 
   constructor(link: LinkOptions, flow: Flow, how: PublisherOptions) {
     super(link)
@@ -115,6 +122,11 @@ export class Publisher extends Link {
     return this.#how.qos === 0 ? 0 : this.sent - this.acked
   }
 
+  /** The number of messages that are due, and that the in-flight limit holds back. */
+  get unsent(): number {
+    return this.#due.length
+  }
+
   get done(): boolean {
     const { qos, untilReceived, limit } = this.#how
     if (limit !== Number.POSITIVE_INFINITY && this.sent < limit) return false
@@ -126,24 +138,51 @@ export class Publisher extends Link {
    * acknowledged, although those may arrive.
    */
   lost(tracker: PublisherTracker): number {
-    let lost = tracker.lost(this.sent)
-    for (const { start, end } of [...this.#refused, { start: this.sent - this.unacknowledged, end: this.sent }])
-      for (let sequence = start; sequence < end && lost > 0; sequence++) if (!tracker.has(sequence)) lost--
-    return lost
+    let lost = this.missing(tracker) - this.unsent
+    if (this.unacknowledged === 0) return lost
+    for (const sequence of this.#skippedAcks ?? []) if (!tracker.has(sequence)) lost--
+    for (let sequence = this.#nextAck; sequence < this.sent; sequence++) if (!tracker.has(sequence)) lost--
+    return Math.max(0, lost)
+  }
+
+  /** Returns how many messages were due, and have neither arrived nor been refused. */
+  missing(tracker: PublisherTracker): number {
+    let missing = tracker.lost(this.sent)
+    for (const { start, end } of this.#refused)
+      for (let sequence = start; sequence < end && missing > 0; sequence++) if (!tracker.has(sequence)) missing--
+    return missing + this.unsent
   }
 
   override onAck(type: number, packetId: number, failed: boolean): void {
-    if (failed) this.#noteRefused(packetId)
-    if (type === PUBACK || type === PUBCOMP || (type === PUBREC && failed)) {
-      this.acked++
-      if (this.#sentAt !== null) this.#timeAck(this.#sentAt[packetId]!)
-    } else if (type === PUBREC) this.appendAck(PUBREL, packetId)
+    if (type === PUBREC && !failed) this.appendAck(PUBREL, packetId)
+    else if (type !== PUBREL) this.#onLastAck(packetId, failed)
   }
 
-  #noteRefused(packetId: number): void {
-    this.#flow.refused++
+  #onLastAck(packetId: number, failed: boolean): void {
     // Packet ids count from 1 to 65,535 along with the sequence numbers.
     const sequence = this.sent - 1 - ((this.sent - packetId) % 65535)
+    if (!this.#takeAck(sequence)) return
+    this.acked++
+    this.#flow.acked++
+    if (failed) this.#noteRefused(sequence)
+    if (this.#sentAt !== null) this.#timeAck(this.#sentAt[packetId]!)
+  }
+
+  /** Marks a message as acknowledged. Returns false if it already was, or was never sent. */
+  #takeAck(sequence: number): boolean {
+    if (sequence >= this.sent) return false
+    if (sequence < this.#nextAck) return this.#skippedAcks?.delete(sequence) ?? false
+    for (; this.#nextAck < sequence; this.#nextAck++) {
+      this.#skippedAcks ??= new Set()
+      this.#skippedAcks.add(this.#nextAck)
+    }
+    this.#nextAck++
+    return true
+  }
+
+  #noteRefused(sequence: number): void {
+    this.refused++
+    this.#flow.refused++
     const last = this.#refused.at(-1)
     if (last?.end === sequence) last.end++
     else this.#refused.push({ start: sequence, end: sequence + 1 })
@@ -172,9 +211,13 @@ export class Publisher extends Link {
    * limit allows.
    */
   sendAt(intended: number, count = 1): void {
+    this.queueAt(intended, count)
+    this.pump()
+  }
+
+  /** Like `sendAt`, but leaves the sending to the next `pump`. */
+  queueAt(intended: number, count: number): void {
     for (let i = 0; i < count; i++) this.#due.push(intended)
-    this.#sendDue()
-    this.flush()
   }
 
   #sendDue(): void {
@@ -242,10 +285,14 @@ export class Subscriber extends Consumer {
       flow.strange++
       return
     }
-    flow.meter.received++
-    const settled = this.trackers[publisher]!.accept(sequence, this.#index)
+    const tracker = this.trackers[publisher]!
+    const before = tracker.received
+    const settled = tracker.accept(sequence, this.#index)
     const sender = flow.publishers[publisher]
     if (settled > 0 && sender !== undefined) flow.settle(sender, this.#index, settled)
+    // A duplicate adds neither to the throughput nor to the latency.
+    if (tracker.received === before) return
+    flow.meter.received++
     flow.meter.latency.record(sentAt, this.now)
   }
 
@@ -278,10 +325,25 @@ export interface Schedule {
 }
 
 /**
- * Sends the benchmark's messages at the scheduled rate, using the publishers in turn, until `flow.running` becomes
- * false.
+ * Starts the publishers, in a closed loop if the rate is 0. Returns a function that stops them. Messages that are due by
+ * then are still sent, even if this process has stalled.
  */
-export function runSchedule(flow: Flow, { rate, burst = 1, rampSeconds = 0, pause = 'spin' }: Schedule): void {
+export function startLoad(flow: Flow, schedule: Schedule): () => void {
+  flow.running = true
+  const stopSchedule = schedule.rate > 0 ? runSchedule(flow, schedule) : null
+  if (stopSchedule === null) for (const publisher of flow.publishers) publisher.pump()
+  return () => {
+    stopSchedule?.()
+    flow.running = false
+  }
+}
+
+/**
+ * Sends the benchmark's messages at the scheduled rate, using the publishers in turn, until `flow.running` becomes
+ * false or the returned function is called.
+ */
+function runSchedule(flow: Flow, { rate, burst = 1, rampSeconds = 0, pause = 'spin' }: Schedule): () => void {
+  const { publishers } = flow
   const began = performance.now()
   const zero = clockMicros()
   /**
@@ -294,19 +356,30 @@ export function runSchedule(flow: Flow, { rate, burst = 1, rampSeconds = 0, paus
   const secondsOf = (count: number) =>
     count < rampCount ? rampSeconds * Math.sqrt(count / rampCount) : rampSeconds + (count - rampCount) / rate
   let next = 0
-  const turn = () => {
-    if (!flow.running) return
+  let nextTurn: NodeJS.Immediate | undefined
+  const sendDue = () => {
     const now = clockMicros()
     const due = dueBy((performance.now() - began) / 1000)
     for (; next * burst <= due; next++) {
       const intended = (zero + secondsOf(next * burst) * 1_000_000) >>> 0
       flow.meter.lateness.record(intended, now)
-      flow.publishers[next % flow.publishers.length]!.sendAt(intended, burst)
+      const publisher = publishers[next % publishers.length]!
+      // A publisher writes once per turn. With a write per message, a generator that is behind could never catch up.
+      if ((next + publishers.length) * burst <= due) publisher.queueAt(intended, burst)
+      else publisher.sendAt(intended, burst)
     }
+  }
+  const turn = () => {
+    if (!flow.running) return
+    sendDue()
     if (pause === 'sleep') Atomics.wait(tick, 0, 0, TICK_MS)
-    setImmediate(turn)
+    nextTurn = setImmediate(turn)
   }
   turn()
+  return () => {
+    clearImmediate(nextTurn)
+    if (flow.running) sendDue()
+  }
 }
 
 /** Returns the total numbers of sent, lost, duplicated and out-of-order messages in a benchmark run. */

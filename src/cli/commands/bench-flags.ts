@@ -21,6 +21,8 @@ const LOAD_FLAGS = [
   'qos',
   'payload',
   'rate',
+  'maxRate',
+  'targetMs',
   'inFlight',
   'seconds',
   'warmup',
@@ -35,6 +37,8 @@ const LOAD_FLAGS = [
 
 /** The flags that describe subscribers. They have no defaults, and apply to every scenario that has a `--qos`. */
 const SUBSCRIBER_FLAGS = ['receiveMaximum', 'workMs', 'pause', 'omitAcks', 'impaired'] as const
+
+const FLEET_FLAGS = ['backEnd', 'sourceAddress', 'credentials', 'resumeTls'] as const
 
 export type Load = Partial<Record<(typeof LOAD_FLAGS | typeof SUBSCRIBER_FLAGS)[number], number>>
 
@@ -63,6 +67,13 @@ export function loadOf(scenario: string, defaults: Load, flags: Load): Load {
     load[name] = value
   }
   return load
+}
+
+export function rejectFleetFlags(scenario: string, flags: BenchFlags): void {
+  const misplaced = FLEET_FLAGS.find((name) => flags[name] !== undefined)
+  if (misplaced !== undefined) throw usageError(`${flagOf(misplaced)} applies only to the fleet scenario`)
+  if (flags.clean && scenario !== 'capacity')
+    throw usageError('--clean applies only to the fleet scenario and to capacity')
 }
 
 export function checkPrefixes({ topicPrefix, idPrefix }: BenchFlags): void {

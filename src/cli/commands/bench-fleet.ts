@@ -93,6 +93,7 @@ export async function benchFleet(defaults: Load, flags: BenchFlags): Promise<num
   }
   const result: FleetResult = { scenario: 'fleet', urls, startedAt, settings, ...names, ...measured }
   show(flags, result, formatResult)
+  if (flags.json) for (const warning of result.warnings) printFailure(warning)
   if (report !== undefined) writeReport(report, fleetHtml(result))
   if (signal.aborted) throw new CommandError(EXIT.failed, 'Interrupted')
   if (result.arrivals === 0) {

@@ -12,6 +12,20 @@ const STORED = { ...MESSAGES, qos: 1, connections: 50, inFlight: 64 }
  * a default for that flag here.
  */
 const BENCH_SCENARIOS = {
+  capacity: {
+    about: 'raise the rate until a latency target is missed, and show the rate that held',
+    defaults: {
+      connections: 100,
+      payload: 100,
+      targetMs: 100,
+      qos: 1,
+      group: 10,
+      rate: 250,
+      maxRate: 1_000_000,
+      warmup: 1,
+      seconds: 5,
+    },
+  },
   pairs: { about: 'each publisher sends to its own subscriber', defaults: STEADY },
   'fan-out': { about: 'one publisher sends to all subscribers', defaults: { ...STEADY, connections: 100 } },
   'fan-in': { about: 'all publishers send to one subscriber', defaults: STEADY },
@@ -51,15 +65,27 @@ const NUMBERS = [
     '-n, --connections <n>',
     1,
     100_000,
-    'pairs; subscribers in fan-out; publishers in fan-in and shared; clients in idle; devices in fleet',
+    'pairs; subscribers in fan-out; publishers in fan-in and shared; clients in idle; devices in capacity and fleet',
   ],
   ['-q, --qos <level>', 0, 2, 'quality of service'],
   ['--payload <bytes>', 16, 16_000_000, 'payload size in bytes'],
-  ['--rate <n>', 0, 1_000_000, 'total messages per second; 0 sends as fast as they are delivered'],
+  [
+    '--rate <n>',
+    0,
+    1_000_000,
+    'total messages per second; 0 sends as fast as they are delivered; in capacity, the first rate',
+  ],
+  ['--max-rate <n>', 1, 1_000_000, 'in capacity, the highest rate to try'],
+  ['--target-ms <n>', 1, 60_000, 'in capacity, the milliseconds within which 99 % of the messages must arrive'],
   ['--in-flight <n>', 1, 10_000, 'undelivered messages per publisher; concurrent connects in connect and idle'],
-  ['--seconds <n>', 1, 3600, 'duration of the measurement; in idle, how long connections are held'],
+  [
+    '--seconds <n>',
+    1,
+    3600,
+    'duration of the measurement; in capacity, of each step; in idle, how long connections are held',
+  ],
   ['--warmup <seconds>', 0, 600, 'duration of the load before the measurement'],
-  ['--group <n>', 1, 1000, 'subscribers in shared'],
+  ['--group <n>', 1, 1000, 'subscribers in shared and capacity'],
   ['--messages <n>', 1, 1_000_000, 'messages per session in persistent-offline; in total in retained'],
   ['--receive-maximum <n>', 1, 65_535, 'unacknowledged messages that a subscriber accepts; needs MQTT 5'],
   ['--work-ms <n>', 0, 60_000, 'milliseconds that a subscriber needs for each message'],
@@ -93,7 +119,7 @@ export function addBench(program: Command, finish: (exitCode: number) => void): 
   }
   const scenarios = Object.entries(BENCH_SCENARIOS).map(([name, { about }]) => `  ${name.padEnd(20)}${about}`)
   command
-    .option('--clean', 'in fleet, use clean sessions')
+    .option('--clean', 'in capacity and fleet, use clean sessions')
     .option(
       '--back-end',
       'in fleet, add a persistent subscriber of all data and status topics, and count lost messages',
@@ -113,6 +139,7 @@ export function addBench(program: Command, finish: (exitCode: number) => void): 
     .addHelpText(
       'after',
       examples(
+        'flockmq bench capacity --url mqtt://127.0.0.1:1883 -n 500 --payload 200 --target-ms 50 --report capacity.html',
         'flockmq bench pairs --url mqtt://127.0.0.1:1883',
         'flockmq bench latency --url mqtt://n1.example --url mqtt://n2.example --rate 5000 -q 1 --report run.html',
         'flockmq bench idle --url mqtts://broker.example --ca ca.pem -u alice --password -n 10k --connect-rate 500',
@@ -122,6 +149,8 @@ export function addBench(program: Command, finish: (exitCode: number) => void): 
     .action(async (scenario, flags) => {
       const { defaults } = BENCH_SCENARIOS[scenario as keyof typeof BENCH_SCENARIOS]
       if (scenario === 'fleet') finish(await (await import('./bench-fleet.ts')).benchFleet(defaults, flags))
+      else if (scenario === 'capacity')
+        finish(await (await import('./bench-capacity.ts')).benchCapacity(defaults, flags))
       else finish(await (await import('./bench.ts')).bench(scenario, defaults, flags))
     })
 }

@@ -1,5 +1,5 @@
 import { htmlReport } from '../../loadgen/remote/html-report.ts'
-import { type BenchResult, flagOf, formatSample, formatSettings, summaryRows } from '../../loadgen/remote/result.ts'
+import { type BenchResult, formatSample, formatSettings, summaryRows, warningsOf } from '../../loadgen/remote/result.ts'
 import { type Outcome, runLoadTest } from '../../loadgen/remote/run.ts'
 import { completeSpec, type ScenarioName, type Spec } from '../../loadgen/spec.ts'
 import { formatAddress } from '../../mqtt-client/transport.ts'
@@ -15,14 +15,14 @@ import {
   endpointsOf,
   type Load,
   loadOf,
+  rejectFleetFlags,
   VERSIONS,
   writeReport,
 } from './bench-flags.ts'
 
-const FLEET_FLAGS = ['clean', 'backEnd', 'sourceAddress', 'credentials', 'resumeTls'] as const
 const RAMP_SECONDS_MAX = 3600
 /** Maximum payload bytes that a benchmark has in flight. It also limits the bytes per second of a fixed-rate run. */
-const LOAD_BYTES_MAX = 1e9
+export const LOAD_BYTES_MAX = 1e9
 /** Maximum messages that a benchmark scenario stores or reads back. The load generator tracks each of them. */
 const STORED_MESSAGES_MAX = 100_000_000
 /** Maximum publishers in the benchmark scenario `shared`. Tracking one publisher's messages takes up to 72 KB. */
@@ -37,8 +37,7 @@ const RETAINED_CLIENTS_MAX = 500
 export async function bench(scenario: ScenarioName, defaults: Load, flags: BenchFlags): Promise<number> {
   const { mqttVersion, connectRate = 0, report, quiet } = flags
   const load = loadOf(scenario, defaults, flags)
-  const misplaced = FLEET_FLAGS.find((name) => flags[name] !== undefined)
-  if (misplaced !== undefined) throw usageError(`${flagOf(misplaced)} applies only to the fleet scenario`)
+  rejectFleetFlags(scenario, flags)
   const spec = completeSpec(scenario, {
     ...(load as Partial<Spec>),
     ...(scenario === 'idle' ? { warmup: 0 } : {}),
@@ -63,8 +62,10 @@ export async function bench(scenario: ScenarioName, defaults: Load, flags: Bench
     onWarning: printFailure,
   })
   const urls = endpoints.map(({ url }) => formatAddress(url))
-  const result: BenchResult = { scenario, urls, startedAt, settings, ...resultOf(outcome, spec) }
+  const measured = { scenario, urls, startedAt, settings, ...resultOf(outcome, spec) }
+  const result: BenchResult = { ...measured, warnings: warningsOf(measured) }
   show(flags, result, formatResult)
+  if (flags.json) for (const warning of result.warnings) printFailure(warning)
   if (report !== undefined) writeReport(report, htmlReport(result))
   if (result.received === 0) {
     const check = `check that the user may publish and subscribe under ${result.topicPrefix}`
@@ -75,7 +76,7 @@ export async function bench(scenario: ScenarioName, defaults: Load, flags: Bench
 }
 
 /** Validates the limits that depend on several flags together. */
-function checkSpec(spec: Spec, connectRate: number): void {
+export function checkSpec(spec: Spec, connectRate: number): void {
   const { scenario, connections, payload, messages } = spec
   if (connectRate > 0 && connections / connectRate > RAMP_SECONDS_MAX) {
     throw usageError(`--connections divided by --connect-rate must be at most ${RAMP_SECONDS_MAX} s`)
@@ -103,7 +104,7 @@ function checkSpec(spec: Spec, connectRate: number): void {
 }
 
 /** Rejects subscriber flags that would have no effect, or with which no broker could deliver. */
-function checkSubscribers(spec: Spec, { seconds = Number.POSITIVE_INFINITY }: Load): void {
+export function checkSubscribers(spec: Spec, { seconds = Number.POSITIVE_INFINITY }: Load): void {
   const { version, qos, receiveMaximum, workMs, pause, omitAcks, impaired } = spec
   if (receiveMaximum > 0 && (version !== 5 || qos === 0)) {
     throw usageError('--receive-maximum needs --mqtt-version 5, and --qos 1 or 2')
@@ -122,7 +123,7 @@ function checkSubscribers(spec: Spec, { seconds = Number.POSITIVE_INFINITY }: Lo
 function resultOf(
   { run, measured, timeline, cleanedUp }: Outcome,
   spec: Spec,
-): Omit<BenchResult, 'scenario' | 'urls' | 'startedAt' | 'settings'> {
+): Omit<BenchResult, 'scenario' | 'urls' | 'startedAt' | 'settings' | 'warnings'> {
   const { seconds, received, receivedPerSecond, latency, sent, lost, duplicated, outOfOrder, extra } = measured
   return {
     topicPrefix: `${spec.topicPrefix}/${run}/`,
@@ -130,6 +131,7 @@ function resultOf(
     seconds,
     received,
     receivedPerSecond,
+    requestedPerSecond: spec.rate === 0 ? null : spec.rate * (spec.scenario === 'fan-out' ? spec.connections : 1),
     latencyMicros: latency,
     sent,
     lost,
@@ -137,8 +139,11 @@ function resultOf(
     outOfOrder,
     rejected: extra.refused ?? 0,
     unacknowledged: extra.unacknowledged ?? 0,
+    unsent: extra.unsent ?? 0,
+    missing: extra.missing ?? lost,
     storedPerSecond: extra.storedPerSecond ?? extra.setPerSecond ?? null,
     generatorCpuPercent: measured.generatorCpuPercent,
+    generatorLagMicros: extra.sentLateP99Us ?? null,
     cleanedUp,
     timeline,
   }

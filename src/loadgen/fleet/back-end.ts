@@ -42,10 +42,9 @@ export class BackEnd extends ReconnectingClient {
     return `${this.spec.clientIdPrefix}backend`
   }
 
-  /** The number of messages of any kind that have arrived. */
-  get messages(): number {
-    const { received, duplicated, statuses } = this.#counts
-    return received + duplicated + statuses
+  /** The number of messages that have arrived, without duplicates. Statuses have no number, so at most `statusesMax` count. */
+  distinct(statusesMax: number): number {
+    return this.#counts.received + Math.min(this.#counts.statuses, statusesMax)
   }
 
   /** Returns how many messages of the end of each sequence have not arrived, given the devices' acknowledged counts. */

@@ -83,11 +83,12 @@ export class Fleet {
 
   /**
    * Closes all connections and ends the shards. The counts keep their last values.
-   * @param isGraceful whether devices send DISCONNECT. Without it, the broker publishes their wills.
+   * @param isGraceful whether devices wait for their PUBACKs and send DISCONNECT. Otherwise the broker publishes their wills.
    */
   async stop(isGraceful: boolean): Promise<void> {
     clearInterval(this.#sampler)
     await Promise.all(this.#shards.map((_, shard) => this.#stopShard(shard, isGraceful)))
+    if (this.seconds > (this.recorder.timeline.at(-1)?.at ?? 0)) this.recorder.sample(this.seconds)
   }
 
   async #stopShard(shard: number, isGraceful: boolean): Promise<void> {

@@ -1,5 +1,6 @@
 /** The program of a shard: it starts its devices on schedule, and reports what they do to its parent. */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { untilDone } from '../context.ts'
 import { Device, Tally } from './device.ts'
 import { Dialer } from './dialer.ts'
 import type { FromShard, ToShard } from './shard-protocol.ts'
@@ -47,8 +48,19 @@ function start(spec: FleetSpec, shard: number, shards: number): void {
   setInterval(report, REPORT_MS)
 }
 
+/** Waits for the PUBACKs of the messages that are due, because they may be the slowest of the run. */
+async function drain(): Promise<void> {
+  const draining = devices.filter((device) => device.isDraining)
+  await untilDone(
+    () => !draining.some((device) => device.isDraining),
+    () => draining.reduce((sum, device) => sum + device.acknowledged, 0),
+  )
+}
+
 async function stop(isGraceful: boolean): Promise<void> {
   clearInterval(arrivals)
+  for (const device of devices) device.finish()
+  if (isGraceful) await drain()
   await Promise.race([Promise.all(devices.map((device) => device.stop(isGraceful))), sleep(CLOSE_MS_MAX)])
   report()
   send({ type: 'stopped', acknowledged: Uint32Array.from(devices, (device) => device.acknowledged) })

@@ -1,6 +1,6 @@
 /** The result of `flockmq bench fleet`, which `--json` prints unchanged, and its text and HTML forms. */
 import { htmlPage, latencyPlot, type Plot } from '../remote/html-report.ts'
-import { type BenchRun, formatCount, formatLatency, formatMicros } from '../remote/result.ts'
+import { type BenchRun, formatCount, formatLatency, formatMicros, isRateReached } from '../remote/result.ts'
 import type { Latency } from '../spec.ts'
 import type { BackEndCounts } from './back-end.ts'
 import type { FleetSample, Outage } from './recorder.ts'
@@ -20,22 +20,43 @@ export interface FleetMeasurement extends Counts {
   outages: Outage[]
   /** The number of refusals, disconnects and local errors by reason, the most frequent first. */
   reasons: Record<string, number>
-  /** From PUBLISH to PUBACK of the acknowledged data messages. */
+  /** From when a data message was due until its PUBACK, or until its device stopped waiting for that. */
   latencyMicros: Latency | null
   backEnd: BackEndCounts | null
   processes: number
   /** The CPU use of the busiest process, in percent of one core. */
   generatorCpuPercent: number
+  warnings: string[]
   cleanedUp: boolean
   timeline: FleetSample[]
 }
 
 export type FleetResult = BenchRun<'fleet'> & FleetMeasurement
 
+/** @param lost the number of acknowledged messages that did not reach the back end */
+export function fleetWarnings(counts: Counts, lost: number): string[] {
+  const { acknowledged, rejected, unacknowledged, unsent, overdue, localErrors } = counts
+  const due = acknowledged + rejected + unacknowledged + unsent
+  const warnings: string[] = []
+  if (!isRateReached(due, acknowledged - overdue)) {
+    const share = `${formatCount(acknowledged - overdue)} of ${formatCount(due)} messages`
+    warnings.push(`The requested rate was not reached: ${share} were acknowledged during the run`)
+  }
+  if (lost > 0) warnings.push(`${formatCount(lost)} acknowledged messages never arrived at the back end`)
+  if (localErrors > 0) {
+    warnings.push(
+      `${formatCount(localErrors)} attempts found no free port or file on this machine: add a --source-address`,
+    )
+  }
+  return warnings
+}
+
 /** Returns a result as pairs of label and text. */
 export function fleetRows(result: Omit<FleetMeasurement, 'cleanedUp'>): [string, string][] {
-  const { devices, online, allOnlineSeconds, outages, timeline, latencyMicros, backEnd, localErrors } = result
+  const { devices, online, allOnlineSeconds, outages, latencyMicros, backEnd, unacknowledged, unsent } = result
   const { arrivals, refusals, timeouts, disconnects, ackTimeouts, acknowledged, rejected } = result
+  // The last sample covers the wait for the remaining PUBACKs.
+  const timeline = result.timeline.filter(({ at }) => at <= result.seconds)
   const step = Math.ceil(timeline.length / POINTS_SHOWN)
   const points = timeline.filter((_, i) => (i + 1) % step === 0)
   const reasons = Object.entries(result.reasons).slice(0, REASONS_SHOWN)
@@ -53,7 +74,7 @@ export function fleetRows(result: Omit<FleetMeasurement, 'cleanedUp'>): [string,
     ['TLS sessions', result.tlsResumed === 0 ? null : `${formatCount(result.tlsResumed)} resumed`],
     ['went offline', list({ disconnected: disconnects, 'timed out': ackTimeouts })],
     ['reasons', list(Object.fromEntries(reasons))],
-    ['messages', list({ acknowledged, rejected })],
+    ['messages', list({ acknowledged, rejected, unacknowledged, 'never sent': unsent })],
     ['latency', latencyMicros && formatLatency(latencyMicros)],
     ['back end', backEnd && list({ ...backEnd })],
     [
@@ -62,12 +83,7 @@ export function fleetRows(result: Omit<FleetMeasurement, 'cleanedUp'>): [string,
         (result.processes > 1 ? ` in the busiest of ${result.processes} processes` : '') +
         (isBusy ? '; it may be the bottleneck, so raise --processes' : ''),
     ],
-    [
-      'warning',
-      localErrors === 0
-        ? null
-        : `${formatCount(localErrors)} attempts found no free port or file on this machine: add a --source-address`,
-    ],
+    ...result.warnings.map((warning): [string, string] => ['warning', warning]),
   ]
   return rows.filter((row): row is [string, string] => Boolean(row[1]))
 }

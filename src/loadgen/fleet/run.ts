@@ -3,13 +3,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { formatAddress } from '../../mqtt-client/transport.ts'
 import { cleanUp } from '../cleanup.ts'
-import { SILENCE_MS_MAX, untilDone } from '../context.ts'
+import { untilDone } from '../context.ts'
 import { type LinkOptions, setOnLost } from '../link.ts'
 import { type Endpoint, probeEndpoint } from '../remote/endpoint.ts'
 import { completeSpec } from '../spec.ts'
 import { BackEnd } from './back-end.ts'
 import { Fleet, type FleetOptions } from './fleet.ts'
-import type { FleetMeasurement } from './result.ts'
+import { type FleetMeasurement, fleetWarnings } from './result.ts'
 import { type Broker, type FleetSpec, identityOf, KEEP_ALIVE_SECONDS, statusTopic } from './spec.ts'
 
 export interface FleetTest extends FleetOptions {
@@ -99,9 +99,12 @@ export async function measurementOf(
   backEnd: BackEnd | null,
   seconds: number,
 ): Promise<Omit<FleetMeasurement, 'cleanedUp'>> {
-  for (let seen = -1; backEnd !== null && backEnd.outstanding(acknowledged) > 0 && backEnd.messages > seen; ) {
-    seen = backEnd.messages
-    for (let ms = 0; ms < SILENCE_MS_MAX && backEnd.outstanding(acknowledged) > 0; ms += 100) await sleep(100)
+  if (backEnd !== null) {
+    // An attempt causes at most two statuses: "online" and the will.
+    await untilDone(
+      () => backEnd.outstanding(acknowledged) === 0,
+      () => backEnd.distinct(2 * recorder.counts.attempts),
+    )
   }
   return {
     devices: acknowledged.length,
@@ -114,6 +117,7 @@ export async function measurementOf(
     backEnd: backEnd?.counts(acknowledged) ?? null,
     processes: cpuMicros.length,
     generatorCpuPercent: Math.max(...cpuMicros) / seconds / 10_000,
+    warnings: fleetWarnings(recorder.counts, backEnd?.counts(acknowledged).lost ?? 0),
     timeline: recorder.timeline,
   }
 }

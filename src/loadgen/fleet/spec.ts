@@ -70,6 +70,12 @@ export interface Counts {
   acknowledged: number
   /** Data messages that an MQTT 5 broker acknowledged with an error. */
   rejected: number
+  /** Data messages whose PUBACK had not arrived when their connection or the run ended. */
+  unacknowledged: number
+  /** Data messages that were due and never sent, because their device was offline or waited for a reply. */
+  unsent: number
+  /** The acknowledged data messages whose PUBACK arrived after the end of the run, and more than an interval late. */
+  overdue: number
 }
 
 export function zeroCounts(): Counts {
@@ -86,6 +92,9 @@ export function zeroCounts(): Counts {
     ackTimeouts: 0,
     acknowledged: 0,
     rejected: 0,
+    unacknowledged: 0,
+    unsent: 0,
+    overdue: 0,
   }
 }
 

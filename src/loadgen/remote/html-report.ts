@@ -13,9 +13,9 @@ import {
 } from './result.ts'
 import type { Sample } from './timeline.ts'
 
-const WIDTH = 880
+export const WIDTH = 880
 const HEIGHT = 250
-const MARGIN = { left: 76, right: 24, top: 12, bottom: 28 }
+export const MARGIN = { left: 76, right: 24, top: 12, bottom: 28 }
 
 const STYLE = `
 :root { color-scheme: light dark; --grid: #8884; --s0: #2a78d6; --s1: #e07b1a; --s2: #9467bd }
@@ -25,7 +25,10 @@ th { text-align: left; vertical-align: top; padding-right: 1.5rem; white-space: 
 svg { width: 100%; height: auto } text { fill: currentColor; font-size: 12px } line { stroke: var(--grid) }
 path { fill: none; stroke: currentColor; stroke-width: 2; stroke-linejoin: round; stroke-linecap: round }
 rect { fill: #8882 } .legend { margin: 0 } .legend span { margin-right: 1rem; font-weight: 600 }
-.s0 { color: var(--s0) } .s1 { color: var(--s1) } path.s1 { stroke-dasharray: 5 5 } .s2 { color: var(--s2) }`
+.s0 { color: var(--s0) } .s1 { color: var(--s1) } path.s1 { stroke-dasharray: 5 5 } .s2 { color: var(--s2) }
+circle { fill: currentColor; stroke: currentColor; stroke-width: 2 } circle.missed { fill: Canvas }
+line.mark { stroke: currentColor; stroke-dasharray: 2 4 } .steps { overflow-x: auto }
+.steps td { padding-right: 1.5rem; white-space: nowrap }`
 
 /** One interval of a plot's time axis. */
 type Interval = Pick<Sample, 'at' | 'seconds'> & Partial<Pick<Sample, 'phase'>>
@@ -56,6 +59,12 @@ export function htmlPage<Step extends Interval>(
   samples: readonly Step[],
 ): string {
   const isShaded = samples.some(({ phase }) => phase === 'measuring')
+  const note = isShaded ? '<p>The shaded part of each plot is the measured window.</p>' : ''
+  return htmlDocument(result, summary, [note, ...plots.map((plot) => renderPlot(plot, samples))].join('\n'))
+}
+
+/** @param body the HTML that follows the summary, with its text already escaped */
+export function htmlDocument(result: BenchRun, summary: readonly [string, string][], body: string): string {
   const title = escapeHtml(`flockmq bench ${result.scenario}`)
   const rows: [string, string][] = [
     ...summary,
@@ -75,8 +84,7 @@ export function htmlPage<Step extends Interval>(
 <table>
 ${rows.map(([name, value]) => `<tr><th>${escapeHtml(name)}</th><td>${escapeHtml(value)}</td></tr>`).join('\n')}
 </table>
-${isShaded ? '<p>The shaded part of each plot is the measured window.</p>' : ''}
-${plots.map((plot) => renderPlot(plot, samples)).join('\n')}
+${body}
 </html>
 `
 }
@@ -145,10 +153,10 @@ function ticks(highest: number): number[] {
   return Array.from({ length: Math.ceil(highest / step) + 1 }, (_, i) => Number((i * step).toPrecision(6)))
 }
 
-function round(pixels: number): number {
+export function round(pixels: number): number {
   return Math.round(pixels * 10) / 10
 }
 
-function escapeHtml(text: string): string {
+export function escapeHtml(text: string): string {
   return escapeText(text).replace(/[&<>"']/g, (character) => `&#${character.charCodeAt(0)};`)
 }

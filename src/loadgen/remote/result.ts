@@ -14,7 +14,7 @@ export interface BenchRun<Scenario extends string = string> {
 }
 
 export interface BenchResult extends BenchRun<ScenarioName> {
-  /** The duration of the measurement. `received`, `receivedPerSecond` and the latency cover only this period. */
+  /** The duration of the measurement. `received` and `receivedPerSecond` cover only this period. */
   seconds: number
   /**
    * The number of messages that subscribers received. In the benchmark scenarios `connect` and `idle`, it is the number
@@ -22,6 +22,9 @@ export interface BenchResult extends BenchRun<ScenarioName> {
    */
   received: number
   receivedPerSecond: number
+  /** What `receivedPerSecond` should be at the requested rate. Null without a fixed rate. */
+  requestedPerSecond: number | null
+  /** Covers every message that was pending during the measurement, including the late and the `missing` ones. */
   latencyMicros: Latency | null
   /**
    * `sent`, `lost`, `duplicated`, `outOfOrder` and `rejected` count messages over the whole benchmark run, including
@@ -35,20 +38,48 @@ export interface BenchResult extends BenchRun<ScenarioName> {
   rejected: number
   /** QoS 1 and 2 publishes that got no response. Like rejected ones, they do not count as lost. */
   unacknowledged: number
+  /** Messages that were due, and that the broker's flow control held back until the end. */
+  unsent: number
+  /** Deliveries that were due and never happened, because the message was lost, unacknowledged or unsent. */
+  missing: number
   /**
    * Messages stored per second in the benchmark scenarios `persistent-offline` and `retained`. Null in other scenarios.
    */
   storedPerSecond: number | null
   generatorCpuPercent: number
+  /** The p99 of how far the generator was behind its schedule. Null without a fixed rate. */
+  generatorLagMicros: number | null
+  warnings: string[]
   cleanedUp: boolean
   timeline: Sample[]
 }
 
-/**
- * If the load generator uses more than this percentage of a core, it may be the benchmark's bottleneck. Fixed-rate
- * (open-loop) runs are exempt, because they use CPU to poll the clock.
- */
-const generatorBusyPercent = 90
+/** If the load generator uses this percentage of a core or more, it may be the benchmark's bottleneck. */
+export const GENERATOR_BUSY_PERCENT = 90
+/** A rate counts as reached if this share of its messages arrives during the measurement. */
+const REACHED_SHARE = 0.95
+
+/** One message is excused, because at a low rate it matters on which side of the window's edge it arrives. */
+export function isRateReached(due: number, received: number): boolean {
+  return received + 1 >= REACHED_SHARE * due
+}
+
+export function warningsOf(result: Omit<BenchResult, 'warnings'>): string[] {
+  const { requestedPerSecond: requested, received, receivedPerSecond, seconds, missing } = result
+  const rate = Number(result.settings.rate)
+  const warnings: string[] = []
+  // In fan-out, a message is received once per subscriber.
+  if (requested !== null && !isRateReached(rate * seconds, received / (requested / rate))) {
+    const rates = `${formatCount(receivedPerSecond)} of ${formatCount(requested)} messages/s`
+    warnings.push(`The requested rate was not reached: ${rates} arrived during the measurement`)
+  }
+  if (missing > 0) {
+    warnings.push(
+      `${formatCount(missing)} messages never arrived: the latency counts them with the time that the run waited`,
+    )
+  }
+  return warnings
+}
 
 export function countsConnections(scenario: ScenarioName): boolean {
   return scenario === 'connect' || scenario === 'idle'
@@ -56,7 +87,7 @@ export function countsConnections(scenario: ScenarioName): boolean {
 
 /** Returns a benchmark's result as pairs of label and text, for the terminal and the HTML report. */
 export function summaryRows(result: BenchResult): [string, string][] {
-  const { latencyMicros: latency, storedPerSecond, generatorCpuPercent } = result
+  const { latencyMicros: latency, storedPerSecond, generatorCpuPercent, generatorLagMicros } = result
   const connects = countsConnections(result.scenario)
   const total = `${formatCount(result.received)} in ${result.seconds.toFixed(2)} s`
   const rows: [string, string][] = [
@@ -68,13 +99,16 @@ export function summaryRows(result: BenchResult): [string, string][] {
     const { sent, lost, duplicated, outOfOrder, rejected } = result
     const counts = Object.entries({ sent, lost, duplicated, 'out of order': outOfOrder, rejected })
     if (result.unacknowledged > 0) counts.push(['unacknowledged', result.unacknowledged])
+    if (result.unsent > 0) counts.push(['never sent', result.unsent])
     rows.push(['messages', counts.map(([name, count]) => `${formatCount(count)} ${name}`).join(', ')])
   }
-  const isBusy = generatorCpuPercent >= generatorBusyPercent && !result.settings.rate
+  const isBusy = generatorCpuPercent >= GENERATOR_BUSY_PERCENT
   const advice = isBusy
     ? '; the load generator may be the bottleneck, so run several `flockmq bench` processes in parallel'
     : ''
-  rows.push(['generator', `${generatorCpuPercent.toFixed(0)} % of a core${advice}`])
+  const lag = generatorLagMicros === null ? '' : `, ${formatMicros(generatorLagMicros)} behind its schedule at p99`
+  rows.push(['generator', `${generatorCpuPercent.toFixed(0)} % of a core${lag}${advice}`])
+  for (const warning of result.warnings) rows.push(['warning', warning])
   return rows
 }
 

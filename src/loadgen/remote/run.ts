@@ -36,6 +36,7 @@ export interface LoadTest {
   /** Ends the run early. The cleanup still runs. */
   signal: AbortSignal
   onSample(sample: Sample): void
+  /** Called if the cleanup fails. */
   onWarning(message: string): void
 }
 
@@ -49,7 +50,10 @@ export interface Outcome {
 }
 
 /** Throws a BrokerError with a one-line message if the run cannot start or finish. One run per process at a time. */
-export async function runLoadTest(test: LoadTest): Promise<Outcome> {
+export async function runLoadTest(
+  test: LoadTest,
+  scenario: Scenario = scenarios[test.spec.scenario] ?? runSteady,
+): Promise<Outcome> {
   const { spec, endpoints } = test
   const run = randomBytes(4).toString('hex')
   const nodes = await Promise.all(
@@ -85,7 +89,8 @@ export async function runLoadTest(test: LoadTest): Promise<Outcome> {
       }
     },
   )
-  const [result] = await Promise.allSettled([Promise.race([(scenarios[spec.scenario] ?? runSteady)(context), failure])])
+  const [result] = await Promise.allSettled([Promise.race([scenario(context), failure])])
+  test.signal.removeEventListener('abort', interrupt)
   timeline.stop()
   ended.abort()
   if (context.leftovers.retained.length > 0) await group.settle()

@@ -4,7 +4,7 @@ import type { Latency } from '../spec.ts'
 const intervalMs = 1000
 /**
  * Benchmark intervals shorter than this are not recorded, because their rates would be mostly noise. The benchmark's
- * main measurement is recorded however short it is.
+ * main measurement is recorded however short it is. The latencies of a skipped interval go into the next sample.
  */
 const intervalMsMin = 100
 const samplesMax = 20_000
@@ -36,6 +36,8 @@ export class Timeline {
   readonly #beganMs = performance.now()
   readonly #timer: NodeJS.Timeout
   #last = { atMs: this.#beganMs, sent: 0, received: 0 }
+  /** The number of received messages whose latency is in a sample. */
+  #sampledReceived = 0
 
   constructor(meter: Meter, connections: () => number, onSample: (sample: Sample) => void) {
     this.#meter = meter
@@ -49,20 +51,22 @@ export class Timeline {
     }
   }
 
+  /** Takes a last sample if messages have arrived since the previous one, because they may be the slowest of the run. */
   stop(): void {
+    if (this.#meter.received > this.#sampledReceived) this.#sample(true)
     clearInterval(this.#timer)
     this.#meter.onPhaseEnd = null
   }
 
-  #sample(): void {
+  #sample(isLast = false): void {
     const { sent, received, phase, latency } = this.#meter
     const last = this.#last
     const atMs = performance.now()
-    const latencyMicros = latency.takeInterval()
     this.#last = { atMs, sent, received }
     const isWholeWindow = phase === 'measuring' && this.samples.at(-1)?.phase !== phase
-    if (atMs - last.atMs < intervalMsMin && !isWholeWindow) return
-    const seconds = (atMs - last.atMs) / 1000
+    if (atMs - last.atMs < intervalMsMin && !isWholeWindow && !isLast) return
+    this.#sampledReceived = received
+    const seconds = Math.max(atMs - last.atMs, isLast ? Math.min(intervalMsMin, atMs - this.#beganMs) : 0) / 1000
     const sample = {
       at: (atMs - this.#beganMs) / 1000,
       seconds,
@@ -70,7 +74,7 @@ export class Timeline {
       connections: this.#connections(),
       sentPerSecond: (sent - last.sent) / seconds,
       receivedPerSecond: (received - last.received) / seconds,
-      latencyMicros,
+      latencyMicros: latency.takeInterval(),
     }
     if (this.samples.length < samplesMax) this.samples.push(sample)
     this.#onSample(sample)

@@ -1,0 +1,54 @@
+/** Tests the search of `flockmq bench capacity` on models of a broker. */
+import { expect, test } from 'vitest'
+import { capacityHtml } from '../../src/loadgen/capacity/html-report.ts'
+import { boundsOf, failedStep, limitOf, measuredStep, nextRate, type Step } from '../../src/loadgen/capacity/search.ts'
+import { noMessages } from '../../src/loadgen/context.ts'
+import type { Measured } from '../../src/loadgen/spec.ts'
+
+const GOAL = { rate: 250, maxRate: 3000, targetMs: 100 }
+const latencyOf = (p99: number) => ({ p50: 0, p99, p999: p99, max: p99 })
+const SLOW = { latency: latencyOf(100_001) }
+
+/** @param model returns how a step differs from one that just holds */
+function search(model: (rate: number, step: number) => Partial<Measured>) {
+  const steps: Step[] = []
+  for (let rate = nextRate(steps, GOAL); rate !== null; rate = nextRate(steps, GOAL)) {
+    expect(limitOf(steps, GOAL)).toBeNull()
+    const cpu = { cpuMicrosPerMessage: null, brokerCpuPercent: null, generatorCpuPercent: 20 }
+    const window = { seconds: 1, received: rate, receivedPerSecond: rate, latency: latencyOf(100_000) }
+    steps.push(measuredStep(rate, { ...noMessages, ...cpu, ...window, extra: {}, ...model(rate, steps.length) }, GOAL))
+  }
+  return { steps, rates: steps.map(({ rate }) => rate), held: boundsOf(steps).held?.rate, limit: limitOf(steps, GOAL) }
+}
+
+test('the rate doubles and is then bisected, and only a slow step is repeated', () => {
+  expect(search((rate) => (rate > 1300 ? SLOW : {})).rates).toEqual([250, 500, 1000, 2000, 2000, 1500, 1500, 1250, 1375, 1375])
+  expect(search((rate) => (rate > 1300 ? { extra: { missing: 1 } } : {})).rates).toEqual([250, 500, 1000, 2000, 1500, 1250, 1375])
+})
+
+test.each<[Partial<Measured>, string]>([
+  [SLOW, 'broker'],
+  [{ received: 1300 }, 'broker'],
+  [{ extra: { refused: 1 } }, 'broker'],
+  [{ extra: { unacknowledged: 1 } }, 'broker'],
+  [{ ...SLOW, extra: { sentLateP99Us: 50_000 } }, 'broker'],
+  [{ ...SLOW, extra: { sentLateP99Us: 50_001 } }, 'generator'],
+  [{ ...SLOW, generatorCpuPercent: 90 }, 'generator'],
+])('with %j above some rate, the limit is the %s', (overload, limit) => {
+  expect(search((rate) => (rate > 1300 ? overload : {}))).toMatchObject({ held: 1250, limit })
+})
+
+test('one slow step does not end the search, but two at the first rate do', () => {
+  expect(search((_, step) => (step === 0 ? SLOW : {}))).toMatchObject({ held: 3000, limit: 'max-rate' })
+  expect(search(() => SLOW)).toMatchObject({ rates: [250, 250], held: undefined, limit: 'broker' })
+})
+
+test('the report has a point for each measured percentile, and escapes errors', () => {
+  const run = { scenario: 'capacity', startedAt: '', settings: {}, topicPrefix: '', clientIdPrefix: '' } as const
+  const report = (steps: Step[], heldPerSecond: number | null) =>
+    capacityHtml({ ...run, urls: [], devices: 10, targetMs: 100, heldPerSecond, limit: 'broker', cleanedUp: true, steps })
+  const html = report(search((rate) => (rate > 1300 ? SLOW : {})).steps, 1250)
+  expect([html.match(/s0 held/g)?.length, html.match(/s0 missed/g)?.length]).toEqual([4, 6])
+  expect(html).toContain('1,250 messages/s, or 125 per device')
+  expect(html + report([failedStep(1, '<script>')], null)).not.toMatch(/NaN|Infinity|undefined|<script/)
+})
