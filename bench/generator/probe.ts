@@ -49,7 +49,10 @@ process.once('message', async ({ host, port, tls = false }: Target) => {
   // Reply to each request with the latencies since the previous one, including those of the messages in flight.
   process.on('message', async () => {
     const due = sent
-    const hasArrived = await untilDone(() => received >= due, () => received)
+    const hasArrived = await untilDone(
+      () => received >= due,
+      () => received,
+    )
     if (!hasArrived) throw new Error(`The probe received nothing for ${SILENCE_MS_MAX / 1000} s`)
     process.send!(Array.from(seconds, (micros) => micros ?? []))
     seconds = []

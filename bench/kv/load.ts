@@ -81,7 +81,13 @@ export class Load {
 
   /** Starts a measurement. At a fixed rate, latency counts from the scheduled send time. */
   measuring(): void {
-    this.#measuring = { latencies: [], failed: 0, beganMs: performance.now(), end: Number.POSITIVE_INFINITY, pending: 0 }
+    this.#measuring = {
+      latencies: [],
+      failed: 0,
+      beganMs: performance.now(),
+      end: Number.POSITIVE_INFINITY,
+      pending: 0,
+    }
   }
 
   /** Ends a measurement. Its latency includes the mutations that are due by now, so this waits for them. */

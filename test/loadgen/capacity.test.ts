@@ -22,8 +22,12 @@ function search(model: (rate: number, step: number) => Partial<Measured>) {
 }
 
 test('the rate doubles and is then bisected, and only a slow step is repeated', () => {
-  expect(search((rate) => (rate > 1300 ? SLOW : {})).rates).toEqual([250, 500, 1000, 2000, 2000, 1500, 1500, 1250, 1375, 1375])
-  expect(search((rate) => (rate > 1300 ? { extra: { missing: 1 } } : {})).rates).toEqual([250, 500, 1000, 2000, 1500, 1250, 1375])
+  expect(search((rate) => (rate > 1300 ? SLOW : {})).rates).toEqual([
+    250, 500, 1000, 2000, 2000, 1500, 1500, 1250, 1375, 1375,
+  ])
+  expect(search((rate) => (rate > 1300 ? { extra: { missing: 1 } } : {})).rates).toEqual([
+    250, 500, 1000, 2000, 1500, 1250, 1375,
+  ])
 })
 
 test.each<[Partial<Measured>, string]>([
@@ -38,15 +42,29 @@ test.each<[Partial<Measured>, string]>([
   expect(search((rate) => (rate > 1300 ? overload : {}))).toMatchObject({ held: 1250, limit })
 })
 
-test('one slow step does not end the search, but two at the first rate do', () => {
+test('one slow step does not end the search', () => {
   expect(search((_, step) => (step === 0 ? SLOW : {}))).toMatchObject({ held: 3000, limit: 'max-rate' })
-  expect(search(() => SLOW)).toMatchObject({ rates: [250, 250], held: undefined, limit: 'broker' })
+})
+
+test('a missed first rate is halved three times, unless nothing arrives', () => {
+  expect(search((rate) => (rate > 90 ? SLOW : {})).held).toBe(87)
+  expect(search(() => ({ extra: { missing: 1 } }))).toMatchObject({ rates: [250, 125, 63, 32], held: undefined })
+  expect(search(() => ({ receivedPerSecond: 0, extra: { missing: 250 } })).rates).toEqual([250])
 })
 
 test('the report has a point for each measured percentile, and escapes errors', () => {
   const run = { scenario: 'capacity', startedAt: '', settings: {}, topicPrefix: '', clientIdPrefix: '' } as const
   const report = (steps: Step[], heldPerSecond: number | null) =>
-    capacityHtml({ ...run, urls: [], devices: 10, targetMs: 100, heldPerSecond, limit: 'broker', cleanedUp: true, steps })
+    capacityHtml({
+      ...run,
+      urls: [],
+      devices: 10,
+      targetMs: 100,
+      heldPerSecond,
+      limit: 'broker',
+      cleanedUp: true,
+      steps,
+    })
   const html = report(search((rate) => (rate > 1300 ? SLOW : {})).steps, 1250)
   expect([html.match(/s0 held/g)?.length, html.match(/s0 missed/g)?.length]).toEqual([4, 6])
   expect(html).toContain('1,250 messages/s, or 125 per device')

@@ -70,27 +70,43 @@ describe.concurrent('a faulty broker', () => {
     })
 
     test(`${line}: a dropped message is lost, and is in the latency`, LONG, async (context) => {
-      const result = await bench(context, line, fates((n) => (n === 3 ? 'drop' : 'deliver')))
+      const result = await bench(
+        context,
+        line,
+        fates((n) => (n === 3 ? 'drop' : 'deliver')),
+      )
       context.expect(result).toMatchObject({ lost: copies, missing: copies, unacknowledged: 0 })
       context.expect(result.latencyMicros?.max).toBeGreaterThan(SILENCE_MS_MAX * 990)
       context.expect(result.warnings.join()).toContain('never arrived')
     })
 
     test(`${line}: repeated messages and acknowledgements count once`, options, async (context) => {
-      const result = await bench(context, line, fates(() => 'repeat'))
+      const result = await bench(
+        context,
+        line,
+        fates(() => 'repeat'),
+      )
       context.expect(result).toMatchObject({ lost: 0, missing: 0, unacknowledged: 0 })
       context.expect(result.duplicated).toBeGreaterThan(0)
       context.expect(result.received).toBeLessThanOrEqual(result.sent * copies)
     })
   }
 
-  test.for([`connect --in-flight 1 ${WINDOW}`, 'idle -n 4 --seconds 1'])('%s: a stall is in the latency', LONG, async (line, context) => {
-    const result = await bench(context, line, stallAt('connack', 2))
-    context.expect(result.latencyMicros?.max).toBeGreaterThan(STALL_MICROS_MIN)
-  })
+  test.for([`connect --in-flight 1 ${WINDOW}`, 'idle -n 4 --seconds 1'])(
+    '%s: a stall is in the latency',
+    LONG,
+    async (line, context) => {
+      const result = await bench(context, line, stallAt('connack', 2))
+      context.expect(result.latencyMicros?.max).toBeGreaterThan(STALL_MICROS_MIN)
+    },
+  )
 
   test('messages that flow control holds back are counted as unsent', LONG, async (context) => {
-    const result = await bench(context, `pairs ${STEADY} -q 1 --mqtt-version 5`, fates((n) => (n > 5 ? 'ignore' : 'deliver')))
+    const result = await bench(
+      context,
+      `pairs ${STEADY} -q 1 --mqtt-version 5`,
+      fates((n) => (n > 5 ? 'ignore' : 'deliver')),
+    )
     const unacknowledged = 2 * RECEIVE_MAXIMUM
     context.expect(result).toMatchObject({ lost: 0, unacknowledged, missing: unacknowledged + result.unsent })
     context.expect(result.sent + result.unsent).toBeGreaterThanOrEqual(100)
@@ -98,7 +114,11 @@ describe.concurrent('a faulty broker', () => {
   })
 
   test('an ignored message between acknowledged ones is not also lost', LONG, async (context) => {
-    const result = await bench(context, `pairs ${STEADY} -q 1`, fates((n) => (n === 3 ? 'ignore' : 'deliver')))
+    const result = await bench(
+      context,
+      `pairs ${STEADY} -q 1`,
+      fates((n) => (n === 3 ? 'ignore' : 'deliver')),
+    )
     context.expect(result).toMatchObject({ lost: 0, unacknowledged: 1, missing: 1 })
   })
 
@@ -110,15 +130,27 @@ describe.concurrent('a faulty broker', () => {
     context.expect(result.stderr).toContain(NOT_REACHED)
   })
 
-  test('fleet: a timeout is in the latency, and an offline device counts its messages as unsent', LONG, async (context) => {
-    const result = await bench<FleetResult>(context, `${FLEET} --seconds 9 --timeout 4 --retry-pause 600`, fates(() => 'ignore'))
-    context.expect(result).toMatchObject({ acknowledged: 0, unacknowledged: 1 })
-    context.expect(result.unsent).toBeGreaterThan(3)
-    context.expect(result.latencyMicros?.max).toBeGreaterThan(3.9e6)
-  })
+  test(
+    'fleet: a timeout is in the latency, and an offline device counts its messages as unsent',
+    LONG,
+    async (context) => {
+      const result = await bench<FleetResult>(
+        context,
+        `${FLEET} --seconds 9 --timeout 4 --retry-pause 600`,
+        fates(() => 'ignore'),
+      )
+      context.expect(result).toMatchObject({ acknowledged: 0, unacknowledged: 1 })
+      context.expect(result.unsent).toBeGreaterThan(3)
+      context.expect(result.latencyMicros?.max).toBeGreaterThan(3.9e6)
+    },
+  )
 
   test('fleet: the back end counts dropped and repeated messages', LONG, async (context) => {
-    const result = await bench<FleetResult>(context, `${FLEET} --seconds 8`, fates((n) => (n === 1 ? 'repeat' : n === 2 ? 'drop' : 'deliver')))
+    const result = await bench<FleetResult>(
+      context,
+      `${FLEET} --seconds 8`,
+      fates((n) => (n === 1 ? 'repeat' : n === 2 ? 'drop' : 'deliver')),
+    )
     context.expect(result.backEnd).toMatchObject({ received: result.acknowledged - 1, lost: 1, duplicated: 1 })
   })
 
@@ -127,15 +159,25 @@ describe.concurrent('a faulty broker', () => {
     ['drop', 'never arrived', LONG],
     ['close', 'Client "bench', LONG],
   ] as const) {
-    test(`capacity: no rate holds if the broker is told to ${fate} one message`, options, async (context) => {
-      const result = await bench<CapacityResult>(context, `capacity ${STEADY} --mqtt-version 5`, fates((n) => (n === 3 ? fate : 'deliver')))
-      const steps = [{ rate: 100, miss: context.expect.stringContaining(miss) }]
+    test(`capacity: no rate holds if the broker is told to ${fate} at every message`, options, async (context) => {
+      const result = await bench<CapacityResult>(
+        context,
+        `capacity ${STEADY} --mqtt-version 5`,
+        fates(() => fate),
+      )
+      const steps = (fate === 'close' ? [100, 50, 25, 13] : [100]).map((rate) => ({
+        rate,
+        miss: context.expect.stringContaining(miss),
+      }))
       context.expect(result).toMatchObject({ code: 1, heldPerSecond: null, cleanedUp: true, steps })
     })
   }
 
   test('capacity: a step with a stall misses, and is tried again', LONG, async (context) => {
     const { steps } = await bench<CapacityResult>(context, `capacity ${STEADY} --max-rate 100`, stallAt('publish', 3))
-    context.expect(steps).toMatchObject([{ rate: 100, miss: context.expect.stringContaining('p99') }, { rate: 100, complete: true }])
+    context.expect(steps).toMatchObject([
+      { rate: 100, miss: context.expect.stringContaining('p99') },
+      { rate: 100, complete: true },
+    ])
   })
 })

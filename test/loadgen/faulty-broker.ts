@@ -65,7 +65,13 @@ export class FaultyBroker {
         if (!packet.clean) session = this.#sessions.get(packet.clientId) ?? session
         this.#sessions.set(packet.clientId, session)
         session.send = send
-        send({ cmd: 'connack', returnCode: 0, reasonCode: 0, sessionPresent: false, properties: { receiveMaximum: RECEIVE_MAXIMUM } })
+        send({
+          cmd: 'connack',
+          returnCode: 0,
+          reasonCode: 0,
+          sessionPresent: false,
+          properties: { receiveMaximum: RECEIVE_MAXIMUM },
+        })
         session.queue.splice(0).forEach(send)
       } else if (packet.cmd === 'subscribe') {
         session.filters = packet.subscriptions.map(({ topic }) => topic)
@@ -83,7 +89,8 @@ export class FaultyBroker {
     if (fate === 'close' || fate === 'ignore') return
     for (let copies = fate === 'repeat' ? 2 : 1; copies > 0; copies--) {
       if (fate === 'deliver' || fate === 'repeat') this.#route(packet)
-      if (packet.qos > 0) reply({ cmd: 'puback', messageId: packet.messageId!, reasonCode: fate === 'reject' ? 0x97 : 0 })
+      if (packet.qos > 0)
+        reply({ cmd: 'puback', messageId: packet.messageId!, reasonCode: fate === 'reject' ? 0x97 : 0 })
     }
   }
 

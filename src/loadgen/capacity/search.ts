@@ -6,6 +6,8 @@ import type { Latency, Measured } from '../spec.ts'
 const RESOLUTION = 1.125
 /** A rate is missed after this many missed steps, so that a cold start or one pause does not end the search. */
 const TRIES = 2
+/** If the first rate is missed, the search goes down to this share of it. */
+const LOWEST_SHARE = 1 / 8
 
 export interface Goal {
   /** The rate of the first step. */
@@ -78,14 +80,18 @@ export function boundsOf(steps: readonly Step[]): { held: Step | undefined; miss
   return { held, missed: steps.findLast(({ rate }) => rate > (held?.rate ?? 0)) }
 }
 
-/** Doubles the rate until it is missed, and then bisects. Returns null when the search has ended. */
+/** Doubles the rate until it is missed, or halves it until it holds, and then bisects. Returns null when the search has ended. */
 export function nextRate(steps: readonly Step[], goal: Goal): number | null {
   const last = steps.at(-1)
   if (last === undefined) return goal.rate
   const wasOnlySlow = last.miss !== null && last.complete
   if (wasOnlySlow && steps.filter(({ rate }) => rate === last.rate).length < TRIES) return last.rate
   const { held, missed } = boundsOf(steps)
-  if (held === undefined) return null
+  if (held === undefined) {
+    // If nothing arrives at all, the rate is not the cause.
+    const isHopeless = !last.complete && last.receivedPerSecond === 0
+    return isHopeless || last.rate <= Math.ceil(goal.rate * LOWEST_SHARE) ? null : Math.ceil(last.rate / 2)
+  }
   if (missed === undefined) return held.rate < goal.maxRate ? Math.min(2 * held.rate, goal.maxRate) : null
   return missed.rate > Math.ceil(held.rate * RESOLUTION) ? Math.round((held.rate + missed.rate) / 2) : null
 }

@@ -28,7 +28,7 @@ rect { fill: #8882 } .legend { margin: 0 } .legend span { margin-right: 1rem; fo
 .s0 { color: var(--s0) } .s1 { color: var(--s1) } path.s1 { stroke-dasharray: 5 5 } .s2 { color: var(--s2) }
 circle { fill: currentColor; stroke: currentColor; stroke-width: 2 } circle.missed { fill: Canvas }
 line.mark { stroke: currentColor; stroke-dasharray: 2 4 } .steps { overflow-x: auto }
-.steps td { padding-right: 1.5rem; white-space: nowrap }`
+.steps td { padding-right: 1.5rem; white-space: nowrap } .steps td:last-child { padding: 0; white-space: normal; min-width: 12rem }`
 
 /** One interval of a plot's time axis. */
 type Interval = Pick<Sample, 'at' | 'seconds'> & Partial<Pick<Sample, 'phase'>>
