@@ -4,6 +4,7 @@ import { EXIT } from './exit.ts'
 import { resolveHelpFlags } from './help-flags.ts'
 import { createProgram } from './program.ts'
 import { describeFailure, printFailure } from './report-error.ts'
+import { refuseUnknownCommand } from './unknown-command.ts'
 
 /** Runs one command line; resolves with the exit code. */
 export async function run(args: readonly string[]): Promise<number> {
@@ -12,7 +13,9 @@ export async function run(args: readonly string[]): Promise<number> {
     const program = createProgram((code) => {
       exitCode = code
     })
-    await program.parseAsync(resolveHelpFlags(program, args), { from: 'user' })
+    const resolved = resolveHelpFlags(program, args)
+    refuseUnknownCommand(program, resolved)
+    await program.parseAsync(resolved, { from: 'user' })
     return exitCode
   } catch (error) {
     // The argument parser (Commander) has already printed its own message. It throws for usage errors, but also after a

@@ -79,7 +79,7 @@ const COMMAND_GROUPS = {
   'Cluster:': ['cluster', 'members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
   'Backup:': ['backup', 'restore', 'salvage'],
   'Offline repair:': ['check', 'recover'],
-  'Configuration and help:': ['config', 'certs', 'import', 'completion', 'help'],
+  'Configuration and help:': ['config', 'certs', 'import', 'completion', 'version', 'help'],
 }
 
 /** Defines the command line. `finish` receives the exit code of the command that ran. */
@@ -129,6 +129,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addCerts(program, finish)
   addImport(program, finish)
   addCompletion(program)
+  addVersion(program)
   normalizeFlagValues(program)
   checkTypedNames(program)
   groupCommands(program)
@@ -308,6 +309,14 @@ function addConfig(program: Command, finish: (exitCode: number) => void): void {
     config.outputHelp({ error: true })
     finish(2)
   })
+}
+
+function addVersion(program: Command): void {
+  program
+    .command('version')
+    .description('Print the version.')
+    .addHelpText('after', examples('flockmq version'))
+    .action(() => void process.stdout.write(`${version()}\n`))
 }
 
 function addCompletion(program: Command): void {
