@@ -41,9 +41,8 @@ export function clusterHealth(
   tolerance: FailureTolerance,
   isCutOff: boolean,
 ): ClusterHealth {
-  // A slow node may respond late and lose its links. That is neither a failure nor a partition.
-  const slow = nodes.filter((node) => node.slow && node.slow.cause !== 'link' && !node.stopped)
-  const up = nodes.filter((node) => node.health !== null || slow.includes(node))
+  const slow = nodes.filter(isSlow)
+  const up = nodes.filter(isUp)
   const down = nodes.filter((node) => !up.includes(node))
   const failed = down.filter(({ stopped }) => !stopped)
   const cut = brokenLinkOf(nodes.filter((node) => !slow.includes(node)))
@@ -83,6 +82,15 @@ export function clusterHealth(
   if (leaving.length > 0) return summary('degraded', `${all}, but ${subjectOf(leaving)} being decommissioned`)
   if (draining.length > 0) return summary('degraded', `${all}, but ${subjectOf(draining)} drained`)
   return summary('healthy', lost > 0 ? all : `${all} and all data is available`)
+}
+
+export function isUp(node: NodeCondition): boolean {
+  return node.health !== null || isSlow(node)
+}
+
+/** A slow node may respond late and lose its links. That is neither a failure nor a partition. */
+function isSlow({ slow = null, stopped }: NodeCondition): boolean {
+  return slow !== null && slow.cause !== 'link' && !stopped
 }
 
 /**

@@ -13,7 +13,7 @@ import { SLOT_MS } from '../../telemetry/history.ts'
 import type { NodeNames } from '../node-names.ts'
 import type { DamageStatus, NodeStatus } from '../node-service/status.ts'
 import type { StoreInfo } from '../ranges/stores.ts'
-import { type ClusterHealth, clusterHealth, type NodeCondition } from './cluster-health.ts'
+import { type ClusterHealth, clusterHealth, isUp, type NodeCondition } from './cluster-health.ts'
 import { type MergedHistory, mergeHistories } from './history.ts'
 import type { ClusterTolerance } from './tolerance.ts'
 
@@ -27,7 +27,8 @@ export interface MonitorOptions {
   diskBytes(node: NodeId): number | null
   settings(): SettingsComparison
   slowNodes(): SlowNode[]
-  tolerance(): ClusterTolerance
+  /** Returns the failures that the cluster tolerates in addition to those of the nodes in `down`. */
+  tolerance(down: readonly string[]): ClusterTolerance
   isCutOff(): boolean
   balancing(): BalancingProgress
   clock: Clock
@@ -85,7 +86,7 @@ export class Monitor {
     const nodes = await Promise.all(
       members.filter(({ state }) => state !== 'left').map((member) => this.#describe(member, stores.get(member.id))),
     )
-    const tolerance = this.#options.tolerance()
+    const tolerance = this.#options.tolerance(nodes.filter((node) => !isUp(node)).map(({ id }) => id))
     const balancing = this.#options.balancing()
     const health = clusterHealth(nodes, tolerance, this.#options.isCutOff())
     return { name: cluster.name, ...health, tolerance, balancing, settings: this.#options.settings(), nodes }

@@ -23,7 +23,7 @@ export interface ClusterTolerance extends FailureTolerance {
 }
 
 export interface ToleranceSources {
-  readiness: { tolerance(): FailureTolerance }
+  readiness: { tolerance(down: readonly string[]): FailureTolerance }
   balanceController: { clusterState(self: null): ClusterState }
   meta: Pick<MetaObserver, 'state'>
   rules(): Rules
@@ -42,9 +42,14 @@ const CAUSES: Record<NonNullable<SplitTolerance['cause']>, string> = {
   moving: 'replicas are still moving',
 }
 
-export function clusterTolerance(sources: ToleranceSources, names: Pick<NodeNames, 'of'>): ClusterTolerance {
+/** @param down the nodes that the same report does not show as up, so that its two statements agree */
+export function clusterTolerance(
+  sources: ToleranceSources,
+  names: Pick<NodeNames, 'of'>,
+  down: readonly string[] = [],
+): ClusterTolerance {
   const [state, rules] = [sources.balanceController.clusterState(null), sources.rules()]
-  const tolerance: ClusterTolerance = sources.readiness.tolerance()
+  const tolerance: ClusterTolerance = sources.readiness.tolerance(down)
   // A worker has the name of its node.
   const isAlone = new Set(state.stores.map(({ id }) => names.of(id))).size < 2
   if (isAlone || state.ranges.length === 0 || (state.gaps ?? []).length > 0) return tolerance

@@ -198,6 +198,14 @@ export class Availability {
     return this.#ranges.every(({ descriptor, leaders }) => descriptor.service !== service || leaders.length > 0)
   }
 
+  /** Returns the availability that remains if these nodes are down too. */
+  without(down: readonly string[]): Availability {
+    if (!down.some((id) => this.#view.nodes.get(id)?.up)) return this
+    const nodes = new Map(this.#view.nodes)
+    for (const [id, node] of nodes) if (down.includes(id)) nodes.set(id, { ...node, up: false })
+    return new Availability({ ...this.#view, nodes })
+  }
+
   tolerance(): FailureTolerance {
     const margins = this.#ranges.map((range) => this.#margin(range, new Set()))
     const { failures: nodeFailures, limitedBy } = this.#weakest(margins)

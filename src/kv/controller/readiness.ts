@@ -149,8 +149,9 @@ export class Readiness implements MetricSource {
     return [...this.#linkDownSinceMs].flatMap(([id, sinceMs]) => (nowMs - sinceMs >= forMs ? id : []))
   }
 
-  tolerance(): FailureTolerance {
-    return this.#availability().tolerance()
+  /** @param down nodes to count as failed, even if gossip has not declared them dead yet */
+  tolerance(down: readonly string[] = []): FailureTolerance {
+    return this.#availability().without(down).tolerance()
   }
 
   isCutOff(): boolean {

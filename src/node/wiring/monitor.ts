@@ -47,7 +47,7 @@ export function startMonitor(
     diskBytes: (node) => storeReports.store(node)?.diskBytes || null,
     settings: () => settingsStatus(parts),
     slowNodes: () => ranges.slowNodes.list(),
-    tolerance: () => clusterTolerance(ranges, cluster.names),
+    tolerance: (down) => clusterTolerance(ranges, cluster.names, down),
     isCutOff: () => readiness.isCutOff(),
     balancing: () => balanceController.progress(),
     clock,

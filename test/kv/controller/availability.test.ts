@@ -119,6 +119,13 @@ test.each<[string, Faults, number]>([
   expect(viewFrom('a', faults, ranges).tolerance().nodeFailures).toBe(expected)
 })
 
+test.each(['', 'c', 'bc'])('nodes "%s" that a report shows as down count as failed before gossip agrees', (down) => {
+  const ranges = [range('inbox', 'abc')]
+  const view = viewFrom('a', {}, ranges)
+  expect(view.without([...down]).tolerance()).toEqual(viewFrom('a', each(down, DOWN), ranges).tolerance())
+  expect(view.tolerance().nodeFailures).toBe(1)
+})
+
 /** One letter for the zone of each node, or `-` for none. */
 const zoned = (zones: string, faults: Faults = {}): Faults =>
   Object.fromEntries([...'abcde'].map((id, at) => [id, { zone: zones[at] === '-' ? null : zones[at]!, ...faults[id] }]))

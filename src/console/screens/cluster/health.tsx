@@ -118,9 +118,11 @@ export function HealthBanner(props: { overview: Overview; isStale: boolean; with
 }
 
 function toleranceHintOf({ tolerance, nodes, balancing }: Overview): string {
-  if (tolerance.rangesWithoutQuorum > 0) return 'Restore the missing nodes to regain quorum'
+  const isNodeMissing = nodes.some(({ health }) => health === null)
+  if (tolerance.rangesWithoutQuorum > 0)
+    return isNodeMissing ? 'Restore the missing nodes to regain quorum' : 'until every range has a quorum'
   if (tolerance.nodeFailures > 0) return 'before a range loses its quorum'
-  if (nodes.some(({ health }) => health === null)) return 'Restore the missing node before you stop another'
+  if (isNodeMissing) return 'Restore the missing node before you stop another'
   if (nodes.length < 3) return 'Three nodes tolerate one failure'
   return balancing.finished ? `Limited by ${tolerance.limitedBy[0]}` : 'Replicas are still being added'
 }
