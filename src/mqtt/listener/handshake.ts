@@ -31,6 +31,8 @@ export interface Outcome {
 export interface Handshake extends Origin {
   /** The raw accepted socket, below TLS. */
   readonly socket: Socket
+  /** The TLS socket, once its handshake is complete. */
+  secureSocket: Socket | null
   /** The MQTT transport over the raw socket. Null if MQTT will run over TLS or WebSocket instead. */
   readonly transport: SocketTransport | null
   readonly outcome: Outcome

@@ -21,6 +21,8 @@ export function proxyStage({ name, proxyProtocol, trustedProxies = [], tls }: Li
     return false
   }
   return (handshake) => {
+    // The kernel reports no address for a connection that is already reset, which is how HAProxy ends a health check.
+    if (handshake.remoteAddress === '') return fail(handshake, 'handshakeAborted', null)
     // This is still the socket's own peer, and not the address in the header.
     if (proxies.has(handshake.remoteAddress)) readProxyHeader(handshake, accepts, next)
     else fail(handshake, 'proxyMalformed', 'the address is not in trustedProxies, which tls.fromProxy requires')

@@ -56,6 +56,7 @@ export class Stages {
     const handshake: Handshake = {
       outcome,
       ...accepted,
+      secureSocket: null,
       failure: null,
       reason: null,
       stage: 'PROXY',
@@ -117,6 +118,7 @@ export class Stages {
   }
 
   #afterTls(handshake: Handshake, socket: Socket): void {
+    handshake.secureSocket = socket
     handshake.tlsMs = Math.round(this.#context.clock.monotonic() - handshake.acceptedAtMs)
     if (this.#ws !== null) return this.#ws.start(handshake, socket)
     paceClose(socket, this.#context.scheduler)
@@ -141,9 +143,9 @@ export class Stages {
 
 /**
  * Returns a log text for a client that closed its connection during a handshake. Null for a load balancer's health
- * check, which sends nothing or only a PROXY header.
+ * check, which sends nothing beyond a PROXY header and a complete TLS handshake.
  */
-function describeClose({ socket, proxyBytes, stage }: Handshake): string | null {
-  if (socket.bytesRead <= proxyBytes) return null
+function describeClose({ socket, secureSocket, proxyBytes, stage }: Handshake): string | null {
+  if (socket.bytesRead <= proxyBytes || secureSocket?.bytesRead === 0) return null
   return stage === 'TLS' ? CLOSED_DURING_TLS : `the client closed the connection during the ${stage} handshake`
 }
