@@ -102,8 +102,27 @@ export function checkSource(path: string, text: string): string[] {
     ...checkPurity(path, text),
     ...checkEnvironment(path, text),
     ...checkWholeReads(path, text),
+    ...checkInternals(path, text),
     ...checkText(path, text),
   ]
+}
+
+const INTERNALS_HOME = 'src/base/io/node-internals/'
+const INTERNALS: readonly RegExp[] = [
+  // A member with a leading underscore that is accessed, quoted or destructured. The exception is an API of grpc-js.
+  /(?<!\.)\._(?!createSecureConnector\b)[a-z]\w+|['"`]_[a-z][A-Za-z]+['"`]|\{[\w\s,:]*(?<!\w)_[a-z]\w+[\w\s,:]*\} =/,
+  /\bprocess\s*\.\s*binding\b|\.binding\(|\bprocess as\b|\binternalBinding\b|['"](node:)?(internal\/|_(http|tls|stream)_)/,
+  /\b(SendHandle|internalMessage|pauseOnCreate|getOwnPropertySymbols)\b/,
+  /\.(onconnection|onread|useUserBuffer|readStart|readStop|getpeername|getsockname|enableTicketKeyCallback)\b/,
+  /\.(utf8|latin1|ascii|hex|base64|ucs2)(Slice|Write)\b/,
+]
+
+/** Undocumented parts of Node.js are used in one folder, which also checks that they exist. */
+function checkInternals(path: string, text: string): string[] {
+  if (path.startsWith(INTERNALS_HOME)) return []
+  const code = stripComments(text, false)
+  const uses = INTERNALS.flatMap((pattern) => pattern.exec(code)?.[0] ?? [])
+  return uses.map((use) => `${path}: uses a Node.js internal (${use}) outside of ${INTERNALS_HOME}`)
 }
 
 /** The code that reads only the system's files, or those that FlockMQ wrote or installed itself. */

@@ -109,6 +109,23 @@ test.each([
   expect(checkSource('src/auth/x.ts', text)).toEqual([expect.stringContaining(problem)])
 })
 
+test.each([
+  "process.binding('tcp_wrap')",
+  'const { binding } = process as Internals',
+  'process._getActiveHandles()',
+  'socket?._handle.fd',
+  "socket['_handle']",
+  "Reflect.get(socket, '_parent')",
+  'const { bytesRead, _handle: handle } = socket',
+  "import { HTTPParser } from 'node:_http_common'",
+  'child.send(message, handle as SendHandle)',
+  'handle.readStart()',
+  'buffer.utf8Slice(0, 1)',
+])('a Node.js internal outside of its folder is caught: %s', (text) => {
+  expect(checkSource('src/mqtt/x.ts', text)).toEqual([expect.stringContaining('uses a Node.js internal')])
+  expect(checkSource('src/base/io/node-internals/x.ts', text)).toEqual([])
+})
+
 describe('planted violations of the layer table are caught', () => {
   const cases: [string, string, string][] = [
     ['src/base/x.ts', "import { a } from '../kv/engine/engine.ts'", 'above base'],

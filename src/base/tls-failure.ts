@@ -1,4 +1,5 @@
 /** Explains failed server-side TLS handshakes, for the MQTT listeners, the HTTP API and RPC. */
+import { tcpSocketOf } from './io/node-internals/sockets.ts'
 import type { Logger } from './logging.ts'
 
 /** An error from Node's TLS layer. `reason` is OpenSSL's text without its source location. */
@@ -11,11 +12,6 @@ interface TcpSocket {
 
 interface FailedSocket extends TcpSocket {
   readonly authorizationError?: unknown
-  /**
-   * The TCP socket under the TLS socket. This private Node.js field is needed because a closed TLS socket no longer
-   * knows its remote address.
-   */
-  readonly _parent?: TcpSocket | null
 }
 
 interface TlsServer {
@@ -59,7 +55,7 @@ export function logTlsFailures(
   // Read the remote address now: Node.js caches it, so it can still be logged after the socket has closed.
   server.on('connection', (socket) => void socket.remoteAddress)
   server.on('tlsClientError', (error, socket) => {
-    const { remoteAddress: address, bytesRead } = socket._parent ?? socket
+    const { remoteAddress: address, bytesRead } = tcpSocketOf<TcpSocket>(socket)
     if (bytesRead === 0 && error.code === 'ECONNRESET') return
     const { authorizationError } = socket
     const reason = authorizationError ? describeRejectedCertificate(authorizationError) : describe(error)

@@ -13,6 +13,8 @@ import { civilClock } from '../base/civil-time.ts'
 import { systemClock, systemRandom, within } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import { type Health, type HealthReason, healthFrom, STANDBY_PART } from '../base/health.ts'
+import { logMissing } from '../base/io/node-internals/missing.ts'
+import { checkSocketInternals } from '../base/io/node-internals/sockets.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { hasMatchingRole } from '../cluster/roles.ts'
@@ -135,6 +137,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   const { assembly, lastCopy } = await withMending(given)
   const { config, context, plugins, served, stops, budget, repair } = assembly
   const { log, hostId } = context
+  if (context.worker === undefined) for (const missing of checkSocketInternals()) logMissing(log, missing)
   const { engine, lossy, settled } = served
   const clock = openClusterClock(assembly)
   plugins.events.useClock(civilClock(clock))
@@ -344,6 +347,7 @@ function statusOf(
   own: Required<Pick<NodeStatus, 'listeners' | 'health' | 'damage' | 'backup'>>,
 ) {
   const { config, cluster, ranges } = parts
+  const notAlive = cluster.memberList.list().members.flatMap(({ id, state }) => (state === 'alive' ? [] : id))
   return {
     name: config.node.name,
     hostId: context.hostId,
@@ -353,7 +357,7 @@ function statusOf(
     cluster: cluster.summary(),
     listeners: own.listeners,
     health: own.health,
-    tolerance: clusterTolerance(ranges, cluster.names),
+    tolerance: clusterTolerance(ranges, cluster.names, notAlive),
     balancing: ranges.balanceController.progress(),
     damage: own.damage,
     backup: own.backup,

@@ -3,7 +3,7 @@
  * returns are valid only until the next one.
  */
 import { readSync, writeSync } from 'node:fs'
-import type { Handle } from './node-internals.ts'
+import type { Handle } from '../../base/io/node-internals/handles.ts'
 
 const READ_BYTES = 4_096
 const buffer = Buffer.allocUnsafeSlow(READ_BYTES)

@@ -2,11 +2,11 @@ import type { X509Certificate } from 'node:crypto'
 import type { CertificateField } from '../../auth/identity.ts'
 import type { RevokedKeys } from '../../auth/index.ts'
 import type { Clock } from '../../base/clock.ts'
+import type { HandleOrSocket } from '../../base/io/node-internals/handles.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
 import type { TlsSettings } from '../../base/tls-policy.ts'
 import type { Ticket } from '../admission/index.ts'
-import type { Handle } from './node-internals.ts'
 import type { ListenerType } from './types.ts'
 
 /**
@@ -232,7 +232,7 @@ export interface Listener {
    * Takes over a connection that was accepted elsewhere, possibly in another process, and serves it. The connection
    * limits have already been checked. `received` holds the bytes that were already read from it.
    */
-  adopt(handle: Handle, received?: Buffer | null): void
+  adopt(handle: HandleOrSocket, received?: Buffer | null): void
   /**
    * Stops accepting and drops unfinished handshakes. Established transports stay open, because the caller owns them.
    */

@@ -1,3 +1,4 @@
+import { type Handle, peerOf } from '../../base/io/node-internals/handles.ts'
 import {
   type AdmissionControl,
   type Applicant,
@@ -10,7 +11,6 @@ import {
 } from '../admission/index.ts'
 import { readAll, readOnce, writeLast } from './bare-io.ts'
 import { plainAddress } from './handshake.ts'
-import { type Handle, peerOf } from './node-internals.ts'
 
 /** An accepted connection that has no transport yet. */
 export interface BareConnection {

@@ -11,8 +11,15 @@
 import { readSync, writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { getSystemErrorName } from 'node:util'
+import {
+  type Handle,
+  lastRead,
+  readInto,
+  setReading,
+  shutDown,
+  socketOf,
+} from '../../base/io/node-internals/handles.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
-import { type Handle, lastRead, shutDown, socketOf } from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
 
 const READ_BYTES = 64 * 1024
@@ -55,8 +62,7 @@ export class HandleTransport extends SocketTransport {
     this.#fd = handle.fd
     this.#released = released
     this.#scheduler = scheduler
-    handle.useUserBuffer(readBuffer)
-    handle.onread = onRead
+    readInto(handle, readBuffer, onRead)
   }
 
   /**
@@ -138,7 +144,7 @@ export class HandleTransport extends SocketTransport {
   #read(on: boolean): void {
     if (this.#handle === null || on === this.#reading) return
     this.#reading = on
-    const status = on ? this.#handle.readStart() : this.#handle.readStop()
+    const status = setReading(this.#handle, on)
     if (status < 0) this.#close(errorOf(status))
   }
 

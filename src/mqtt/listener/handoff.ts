@@ -1,13 +1,14 @@
 /** Lets one process accept connections and other processes serve them, as the workers of a node do. */
+
+import type { HandleOrSocket } from '../../base/io/node-internals/handles.ts'
 import type { CreditedAccept } from './credited-accept.ts'
 import type { ListeningSocket } from './listening-socket.ts'
-import type { Handle } from './node-internals.ts'
 
 /** A newly accepted connection that is within the connection limits. */
 export interface AcceptedConnection {
   /** The name of the listener that accepted it. */
   listener: string
-  handle: Handle
+  handle: HandleOrSocket
   /** The bytes that were already read from the handle, if any. */
   received: Buffer | null
   /** Reports that the connection has left this process, so that the next one can be admitted. */

@@ -29,6 +29,7 @@
 import type { ConnectionHandler, Listener, ListenerOptions } from './contract.ts'
 import { type ListenerContext, OpenListener } from './listener.ts'
 
+export type { ServerHandle } from '../../base/io/node-internals/handles.ts'
 export { Admission } from './admission.ts'
 export type * from './contract.ts'
 export type { AcceptUpdate, CreditedAccept } from './credited-accept.ts'
@@ -36,7 +37,6 @@ export type { AcceptedConnection, Handoff, SharedListener } from './handoff.ts'
 export { postponementMs } from './handshake.ts'
 export type { ListenerContext } from './listener.ts'
 export { ListenerMetrics } from './metrics.ts'
-export type { ServerHandle } from './node-internals.ts'
 export { Offload } from './tls-offload/offload.ts'
 export { type ListenerType, servesHttp, usesTls } from './types.ts'
 

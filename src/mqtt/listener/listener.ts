@@ -1,6 +1,22 @@
 import { type AddressInfo, createServer, type Server, Socket } from 'node:net'
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
+import {
+  type AcceptHooks,
+  checkHandle,
+  checkServer,
+  closeUnserved,
+  type Handle,
+  type HandleOrSocket,
+  handleOf,
+  hookAccept,
+  listenOn,
+  peerOf,
+  type ServerHandle,
+  setKeepAlive,
+  socketOf,
+} from '../../base/io/node-internals/handles.ts'
+import { logMissing, type MissingInternals } from '../../base/io/node-internals/missing.ts'
 import { type Logger, silentLogger } from '../../base/logging.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
 import type { AdmissionControl, Ticket } from '../admission/index.ts'
@@ -20,20 +36,9 @@ import type {
 import { CreditedAccept } from './credited-accept.ts'
 import { type BareConnection, type HandleAcceptor, HandleApplicant } from './handle-applicant.ts'
 import { HandleTransport } from './handle-transport.ts'
-import type { Handoff, SharedListener } from './handoff.ts'
+import type { AcceptedConnection, Handoff, SharedListener } from './handoff.ts'
 import { type HandshakeFailure, type Origin, type Outcome, plainAddress } from './handshake.ts'
 import { ListeningSocket } from './listening-socket.ts'
-import {
-  type AcceptHooks,
-  type Handle,
-  handleOf,
-  hookAccept,
-  listenOn,
-  peerOf,
-  type ServerHandle,
-  setKeepAlive,
-  socketOf,
-} from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { Stages } from './stages.ts'
 import type { Port } from './tls-offload/messages.ts'
@@ -90,7 +95,7 @@ export interface ListenerContext extends StageContext {
    * default, sockets are set up immediately.
    */
   pace?: (accept: () => void) => void
-  /** Whether the listener may use undocumented Node.js internals (`node-internals.ts`). Default true. */
+  /** Whether the listener may use undocumented Node.js internals (`base/io/node-internals/`). Default true. */
   bareHandles?: boolean
 }
 
@@ -118,6 +123,8 @@ export class OpenListener implements Listener {
   #errorLoggedAtMs = Number.NEGATIVE_INFINITY
   #closed = false
   #port = 0
+  /** Whether Node.js has the internals to serve bare handles, or null until that is checked. */
+  #hasInternals: boolean | null = null
   /** Null in a worker, and if the socket cannot be duplicated. */
   #socket: ListeningSocket | null = null
   /** Set only in a worker. */
@@ -208,9 +215,16 @@ export class OpenListener implements Listener {
     this.#bucket = new TokenBucket(connectionRatePerSecond, this.#context.clock.monotonic())
   }
 
-  adopt(handle: Handle, received: Buffer | null = null): void {
-    if (this.#closed) this.#discard(handle)
-    else this.#onHandle({ handle, received })
+  adopt(handle: HandleOrSocket, received: Buffer | null = null): void {
+    if (this.#closed) return this.#discard(handle)
+    if (!(handle instanceof Socket)) {
+      // A worker checks for itself, because Node.js may have been upgraded since the main process started.
+      if (this.#hasInternals === null) this.#noteInternals(checkHandle(handle, this.type !== 'unix'))
+      if (this.#hasInternals) return this.#onHandle({ handle, received })
+    }
+    const socket = socketOf(handle).setNoDelay(true)
+    if (received !== null) socket.unshift(received)
+    this.#onSocket(socket)
   }
 
   async close(): Promise<void> {
@@ -259,7 +273,14 @@ export class OpenListener implements Listener {
     })
   }
 
+  #noteInternals(missing: MissingInternals | null): void {
+    this.#hasInternals = missing === null
+    if (missing !== null) logMissing(this.#context.logger, { listener: this.name, ...missing })
+  }
+
   #acceptHandles(): void {
+    this.#noteInternals(checkServer(this.#server, this.type !== 'unix'))
+    if (!this.#hasInternals) return
     const { clock, logger, handoff, pace = immediately } = this.#context
     const server = this.#server
     const hooks: AcceptHooks = {
@@ -345,7 +366,9 @@ export class OpenListener implements Listener {
       return
     }
     if (this.type !== 'unix') socket.setKeepAlive(true, TCP_KEEPALIVE_SECONDS * 1000)
-    this.#onSocket(socket)
+    if (this.#context.handoff?.role !== 'accepts') return this.#onSocket(socket)
+    socket.on('error', nothing)
+    this.#handOff({ handle: socket, received: null }, null)
   }
 
   #dispatch(handle: Handle): void {
@@ -359,7 +382,7 @@ export class OpenListener implements Listener {
   }
 
   /** Passes a connection to a worker. Those take one at a time, so the ticket lasts until the connection has left. */
-  #handOff({ handle, received }: BareConnection, ticket: Ticket | null): void {
+  #handOff({ handle, received }: Pick<AcceptedConnection, 'handle' | 'received'>, ticket: Ticket | null): void {
     const { handoff, admissionControl, clock } = this.#context
     assert(handoff?.role === 'accepts', 'Only the main process of a node with workers passes connections on')
     const sinceMs = clock.monotonic()
@@ -446,7 +469,7 @@ export class OpenListener implements Listener {
   }
 
   /** Applies the connection limits. Returns true if the socket is accepted and now counts as open. */
-  #admit(client: Handle | Socket): boolean {
+  #admit(client: HandleOrSocket): boolean {
     const { admission, clock, handoff } = this.#context
     const isNodeFull = this.#nodeCapacity <= 0 || (handoff?.role === 'accepts' && handoff.isFull(admission.open))
     if (isNodeFull || this.#ownCapacity <= 0) {
@@ -473,7 +496,7 @@ export class OpenListener implements Listener {
     this.#context.admission.open += accepted
   }
 
-  #logRefusal(client: Handle | Socket, reason: string, message: string): void {
+  #logRefusal(client: HandleOrSocket, reason: string, message: string): void {
     if (this.#closed) return
     const address = plainAddress(client instanceof Socket ? client.remoteAddress : peerOf(client).address)
     this.#context.logger.warn({ listener: this.name, address, reason }, message)
@@ -539,8 +562,8 @@ export class OpenListener implements Listener {
     this.#handler(transport, claims === null ? info : Object.assign(info, claims), ticket)
   }
 
-  #discard(handle: Handle): void {
-    handle.close()
+  #discard(handle: HandleOrSocket): void {
+    closeUnserved(handle)
     this.#release()
   }
 

@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts'
-import type { ServerHandle } from './node-internals.ts'
+import type { ServerHandle } from '../../base/io/node-internals/handles.ts'
 import { ParallelAccept, type ParallelAcceptOptions } from './parallel-accept.ts'
 
 /** One duplicate is sent to the workers and is never closed, so a pending send cannot fail. The other one resumes. */

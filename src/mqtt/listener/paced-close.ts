@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net'
+import { wrapCloseSteps } from '../../base/io/node-internals/sockets.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
 
 /**
@@ -6,14 +7,15 @@ import type { Scheduler } from '../../base/scheduler.ts'
  * to 49,000 sockets in one turn, and Node would close them all in that turn, in which the process renews no lease.
  */
 export function paceClose(socket: Socket, scheduler: Scheduler): void {
-  const { _final: shutDown, _destroy: destroy } = socket
-  socket._final = (done) => {
-    if (!socket.readableEnded) return shutDown.call(socket, done)
-    scheduler.depart(() => (socket.destroyed ? done() : shutDown.call(socket, done)))
-  }
-  socket._destroy = (error: NodeJS.ErrnoException | null, done) => {
-    // A socket that is still being read must be closed immediately, because Node cannot handle its input any more.
-    if (!socket.readableEnded && error?.syscall !== 'read') return destroy.call(socket, error, done)
-    scheduler.depart(() => destroy.call(socket, error, done))
-  }
+  wrapCloseSteps(socket, ({ shutDown, destroy }) => ({
+    shutDown: (done) => {
+      if (!socket.readableEnded) return shutDown.call(socket, done)
+      scheduler.depart(() => (socket.destroyed ? done() : shutDown.call(socket, done)))
+    },
+    destroy: (error: NodeJS.ErrnoException | null, done) => {
+      // A socket that is still being read must be closed immediately, because Node cannot handle its input any more.
+      if (!socket.readableEnded && error?.syscall !== 'read') return destroy.call(socket, error, done)
+      scheduler.depart(() => destroy.call(socket, error, done))
+    },
+  }))
 }

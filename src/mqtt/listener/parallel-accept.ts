@@ -10,10 +10,12 @@
  * Node.js cannot duplicate a descriptor, except by receiving it from another process. So a short-lived child process
  * sends the socket back several times.
  */
-import { type SendHandle, spawn } from 'node:child_process'
+
+import { spawn } from 'node:child_process'
 import type { Clock } from '../../base/clock.ts'
+import type { ServerHandle } from '../../base/io/node-internals/handles.ts'
+import { sendListening } from '../../base/io/node-internals/ipc.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { ServerHandle } from './node-internals.ts'
 
 /** Each duplicate costs one system call in every turn with a new connection, so they are kept only while needed. */
 export const DUPLICATES = 31
@@ -106,7 +108,9 @@ export class ParallelAccept {
       }
       child.on('error', (error) => this.#isClosed || failed(error))
       child.on('message', (_count, duplicate) => this.#listen(duplicate as unknown as ServerHandle, duplicates))
-      child.send(DUPLICATES, handle as unknown as SendHandle)
+      if (sendListening(child, DUPLICATES, handle)) return
+      void this.#endChild()
+      failed(new Error('this version of Node.js cannot send a bare handle to another process'))
     } catch (error) {
       failed(error as Error)
     }

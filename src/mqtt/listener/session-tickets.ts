@@ -7,9 +7,11 @@
  * that verdict could differ, and a resumed session gets no new ticket, which would extend it. An unreadable ticket only
  * costs a full handshake.
  */
+
 import { createHash, hkdfSync, randomBytes } from 'node:crypto'
 import type { Server } from 'node:tls'
 import type { Clock } from '../../base/clock.ts'
+import { type KeySelection, selectTicketKeys } from '../../base/io/node-internals/sockets.ts'
 import { RESUMPTION_SECONDS_MAX } from '../../base/tls-policy.ts'
 import type { ListenerOptions } from './contract.ts'
 import { parseCertificates } from './pem.ts'
@@ -25,14 +27,6 @@ interface TicketKey {
   name: Buffer
   hmac: Buffer
   aes: Buffer
-}
-
-type KeySelection = [status: number, hmac: Buffer, aes: Buffer, name?: Buffer, iv?: Buffer]
-
-/** Node's undocumented access to OpenSSL's ticket key callback. */
-interface NativeContext {
-  enableTicketKeyCallback?(): void
-  onticketkeycallback?(name: Buffer, iv: Buffer, encrypts: boolean): KeySelection
 }
 
 export class TicketKeys {
@@ -62,10 +56,7 @@ export class TicketKeys {
    * each rotation would end all tickets. Without the callback or a secret, the context keeps its own random key.
    */
   install(server: Server): void {
-    const context = (server as { _sharedCreds?: { context?: NativeContext } })._sharedCreds?.context
-    if (context?.enableTicketKeyCallback === undefined || this.#secrets.length === 0) return
-    context.onticketkeycallback = (name, _iv, encrypts) => this.#select(name, encrypts)
-    context.enableTicketKeyCallback()
+    if (this.#secrets.length > 0) selectTicketKeys(server, (name, encrypts) => this.#select(name, encrypts))
   }
 
   #select(name: Buffer, encrypts: boolean): KeySelection {

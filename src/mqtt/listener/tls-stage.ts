@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls'
 import type { Clock } from '../../base/clock.ts'
 import { Fifo } from '../../base/fifo.ts'
+import { setRequestCert, tcpSocketOf } from '../../base/io/node-internals/sockets.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
 import { describeTlsError } from '../../base/tls-failure.ts'
 import { RESUMPTION_SECONDS_MAX, tlsPolicy } from '../../base/tls-policy.ts'
@@ -94,8 +95,8 @@ export class TlsStage {
     this.#server.setSecureContext(secureOptions(credentials, this.#options.tls))
     this.#installTicketKeys(credentials)
     this.#issuers = issuersOf(credentials)
-    // A reload can add the first CA, and `setSecureContext` leaves this option alone.
-    Object.assign(this.#server, { requestCert: credentials.ca !== null })
+    // A reload can add the first CA.
+    setRequestCert(this.#server, credentials.ca !== null)
   }
 
   #installTicketKeys({ ca }: Credentials): void {
@@ -154,7 +155,8 @@ export class TlsStage {
   }
 
   #onSecure(socket: TLSSocket): void {
-    const key = keyOf(socket)
+    // Only the TCP socket remembers the addresses if the peer has already reset the connection, as a health check does.
+    const key = keyOf(tcpSocketOf(socket))
     const handshake = this.#running.get(key)
     if (handshake === undefined || handshake.socket.destroyed) {
       socket.destroy()

@@ -2,8 +2,9 @@
  * The entry point of a worker, a child process that serves MQTT clients for a node. The worker runs its own node with
  * only the mqtt role, and takes commands from the main process that started it.
  */
-import type { SendHandle } from 'node:child_process'
+
 import { BrokerError } from '../../base/errors.ts'
+import { sendListening } from '../../base/io/node-internals/ipc.ts'
 import type { Config } from '../../config/index.ts'
 import type { AcceptedConnection, CreditedAccept, ServerHandle } from '../../mqtt/index.ts'
 import { createLogger, type LeveledLogger } from '../../telemetry/logging.ts'
@@ -63,7 +64,7 @@ class WorkerNode {
       case 'duplicate':
         // The handle is missing if the main process or this one has run out of file descriptors.
         if (handle !== undefined)
-          process.send!(command, handle as SendHandle, {}, () => (handle as ServerHandle).close())
+          sendListening(process, command, handle as ServerHandle, () => (handle as ServerHandle).close())
         return
       case 'poll':
         this.#sendUpdates()

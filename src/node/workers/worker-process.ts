@@ -1,5 +1,7 @@
-import { type ChildProcess, fork, type SendHandle } from 'node:child_process'
+import { type ChildProcess, fork } from 'node:child_process'
 import type { Clock } from '../../base/clock.ts'
+import { closeUnserved } from '../../base/io/node-internals/handles.ts'
+import { sendConnection, sendListening } from '../../base/io/node-internals/ipc.ts'
 import type { AcceptedConnection, AcceptUpdate, ServerHandle, SharedListener } from '../../mqtt/index.ts'
 import type { RecentLog } from '../../telemetry/recent-log.ts'
 import type { CreditHolder } from './accept-credit.ts'
@@ -112,7 +114,7 @@ export class WorkerProcess implements CreditHolder {
 
   /** Sends a command to the worker process. Errors are ignored, because they mean that the worker is exiting. */
   send(command: WorkerCommand | WorkerStart, handle?: ServerHandle): void {
-    if (this.#child.connected) this.#child.send(command, handle as unknown as SendHandle, () => {})
+    if (this.#child.connected) sendListening(this.#child, command, handle, () => {})
   }
 
   poll(othersBytes: number): void {
@@ -181,10 +183,10 @@ export class WorkerProcess implements CreditHolder {
     // The worker may report the close before the callback below runs.
     this.#useOf(listener, release).open++
     this.#inFlight = connection
-    this.#child.send(command, handle as unknown as SendHandle, (error) => {
+    sendConnection(this.#child, command, handle, (error) => {
       if (error !== null) return this.kill()
       if (this.#hasEnded) return
-      handle.close()
+      closeUnserved(handle)
       this.#queue.shift()
       this.#sendConnection()
       connection.sent()
@@ -238,7 +240,7 @@ export class WorkerProcess implements CreditHolder {
       for (let i = 0; i < open; i++) release()
       shared?.settle(0, credit)
     }
-    if (this.#queue[0] === this.#inFlight) this.#queue.shift()!.handle.close()
+    if (this.#queue[0] === this.#inFlight) closeUnserved(this.#queue.shift()!.handle)
     return this.#queue.splice(0)
   }
 }

@@ -2,7 +2,8 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
-import { type Handle, handleOf, pipelinedSender } from '../../../src/mqtt/listener/node-internals.ts'
+import { type Handle, handleOf } from '../../../src/base/io/node-internals/handles.ts'
+import { pipelinedSender } from '../../../src/base/io/node-internals/ipc.ts'
 import { until } from '../../support/wait.ts'
 
 const ECHO_PORTS = `process.on('message', ({ port }, handle) => {

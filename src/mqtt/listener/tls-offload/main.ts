@@ -5,10 +5,10 @@
 
 import { Socket } from 'node:net'
 import { systemClock as clock } from '../../../base/clock.ts'
+import { type HandleOrSocket, socketOf } from '../../../base/io/node-internals/handles.ts'
 import { unreclaimableBytes } from '../../../base/io/process-memory.ts'
 import { Scheduler } from '../../../base/scheduler.ts'
 import { plainAddress } from '../handshake.ts'
-import { type Handle, socketOf } from '../node-internals.ts'
 import { SocketTransport } from '../socket-transport.ts'
 import { Stages } from '../stages.ts'
 import { Channel } from './channel.ts'
@@ -31,7 +31,7 @@ pipe.onClose = () => process.exit(0)
 pipe.start()
 process.on('message', (order: TlsProcessCommand, handle: unknown) => {
   if (order.type === 'port') usePort(order.port)
-  else if (handle) serve(order, socketOf(handle as Handle))
+  else if (handle) serve(order, socketOf(handle as HandleOrSocket))
 })
 
 function usePort(text: string): void {

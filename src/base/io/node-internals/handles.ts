@@ -1,13 +1,12 @@
 /**
- * The only use of Node's internals: taking the libuv handle of an accepted connection before Node wraps it in a
- * `net.Socket`.
+ * Takes the libuv handle of an accepted connection before Node wraps it in a `net.Socket`.
  *
  * These internals are the same in Node 20 to 26. The handle's write methods differ and are not used. If an internal is
- * missing or forbidden (`--permission`), the listener falls back to the 'connection' event, with the same behaviour.
+ * missing or forbidden (`--permission`), {@link checkServer} names it, and the listener uses the 'connection' event.
  */
-import type { ChildProcess } from 'node:child_process'
 import { type OnReadOpts, type Server, Socket } from 'node:net'
 import { getSystemErrorName } from 'node:util'
+import type { MissingInternals } from './missing.ts'
 
 /**
  * Maximum number of newly accepted sockets whose handling is deferred to a later event loop turn. Further sockets are
@@ -34,6 +33,9 @@ export interface Handle {
   setNoDelay?(on: boolean): number
   setKeepAlive?(on: boolean, idleSeconds: number): number
 }
+
+/** An accepted connection. It is a `net.Socket` if an internal is missing. */
+export type HandleOrSocket = Handle | Socket
 
 /** The libuv handle of a listening socket. */
 export interface ServerHandle extends Pick<Handle, 'setKeepAlive'> {
@@ -64,21 +66,44 @@ export interface AcceptHooks {
   accepted(handle: Handle): void
 }
 
-/** Sends a message to a child process. The handle must stay open until `sent` is called, or the child has closed. */
-export type SendToChild = (message: object, handle: Handle | undefined, sent: () => void) => void
+const STREAM_PARTS = ['streamBaseState', 'kReadBytesOrError', 'ShutdownWrap']
+const HANDLE_PARTS = ['fd', 'useUserBuffer', 'readStart', 'readStop', 'shutdown', 'close']
+const TCP_PARTS = ['getpeername', 'setNoDelay', 'setKeepAlive', 'listen']
+const EFFECT = 'connections cost more memory and CPU time, and a burst of them may delay other clients'
 
 const streams = findStreams()
 const nothing = () => {}
 
+/** Checks the internals of this file on a listening server, whose handle has the same class as those of its clients. */
+export function checkServer(server: Server, isTcp: boolean): MissingInternals | null {
+  const handle = handleOf(server)
+  if (!handle) return { missing: 'net.Server._handle', effect: EFFECT }
+  if (typeof handle.onconnection !== 'function') return { missing: 'handle.onconnection', effect: EFFECT }
+  return checkHandle(handle, isTcp)
+}
+
+/** Checks the internals that are needed to serve a connection on its bare handle. */
+export function checkHandle(handle: Handle | ServerHandle, isTcp: boolean): MissingInternals | null {
+  const absent = (name: string, owner: object, parts: string[]) =>
+    parts.filter((part) => Reflect.get(owner, part) === undefined).map((part) => `${name}.${part}`)
+  const missing = [
+    ...(streams === null ? ["process.binding('stream_wrap')"] : absent('stream_wrap', streams, STREAM_PARTS)),
+    ...absent('handle', handle, isTcp ? [...HANDLE_PARTS, ...TCP_PARTS] : HANDLE_PARTS),
+    ...('onread' in handle ? [] : ['handle.onread']),
+    ...(wrapsHandles() ? [] : ['net.Socket({ handle, pauseOnCreate })']),
+  ]
+  return missing.length === 0 ? null : { missing: missing.join(', '), effect: EFFECT }
+}
+
 /**
- * Takes over a listening server's accepted connections before Node.js wraps them in sockets. Returns false if this
- * Node.js version lacks the required internals. The server does not count these connections, so closing it does not
+ * Takes over a listening server's accepted connections before Node.js wraps them in sockets. Returns false if it
+ * has no such hook. Call {@link checkServer} first. The server does not count these connections, so closing it does not
  * wait for them.
  */
 export function hookAccept(server: Server, hooks: AcceptHooks): boolean {
   const handle = handleOf(server)
   const original = handle?.onconnection
-  if (!handle || typeof original !== 'function' || streams === null) return false
+  if (!handle || typeof original !== 'function') return false
   hook(handle, hooks, original)
   return true
 }
@@ -125,9 +150,27 @@ export function handleOf(server: Server): ServerHandle | null | undefined {
 }
 
 /** Wraps a handle in a paused socket. `onread` is the option of the same name in `net.connect`. */
-export function socketOf(handle: Handle, onread?: OnReadOpts): Socket {
+export function socketOf(handle: HandleOrSocket, onread?: OnReadOpts): Socket {
+  if (handle instanceof Socket) return handle.pause()
   const options = { handle, pauseOnCreate: true, ...(onread && { onread }) }
   return new Socket(options as ConstructorParameters<typeof Socket>[0])
+}
+
+/** Closes this process's descriptor of a connection that it does not serve. */
+export function closeUnserved(connection: HandleOrSocket): void {
+  if (connection instanceof Socket) connection.destroy()
+  else connection.close()
+}
+
+/** Makes all reads of a handle fill `buffer` and call `onRead`. */
+export function readInto(handle: Handle, buffer: Buffer, onRead: Handle['onread']): void {
+  handle.useUserBuffer(buffer)
+  handle.onread = onRead
+}
+
+/** Starts or stops reading. Returns 0 or a libuv error. */
+export function setReading(handle: Handle, on: boolean): number {
+  return on ? handle.readStart() : handle.readStop()
 }
 
 /** The remote address of the connection; empty for a unix socket and for a connection that is already reset. */
@@ -153,32 +196,25 @@ export function shutDown(handle: Handle): void {
   handle.shutdown(request)
 }
 
-/**
- * Returns a `send` for a child that does not wait until the child has acknowledged the previous handle. That wait allows
- * one handle per event loop turn, which on a busy node is a few dozen per second. On Linux it is needless, because
- * each read returns at most one handle. Elsewhere, or without these internals, the wait remains.
- */
-export function pipelinedSender(child: ChildProcess): SendToChild {
-  const send = child.send.bind(child) as unknown as SendToChild
-  if (process.platform !== 'linux') return send
-  // Node.js waits while it has this queue, and asserts that it has one when an acknowledgement arrives.
-  const internals = child as unknown as { _handleQueue?: unknown[] | null }
-  child.prependListener('internalMessage', () => {
-    internals._handleQueue ??= []
-  })
-  return (message, handle, sent) => {
-    if (internals._handleQueue?.length === 0) internals._handleQueue = null
-    send(message, handle, sent)
+function findStreams(): Streams | null {
+  try {
+    return (process as unknown as { binding(name: string): Streams | undefined }).binding('stream_wrap') ?? null
+  } catch {
+    return null
   }
 }
 
-function findStreams(): Streams | null {
+/** Whether {@link socketOf} works, which shows in the socket pausing the handle that it gets. */
+function wrapsHandles(): boolean {
+  let isPaused = false
+  const readStop = () => {
+    isPaused = true
+    return 0
+  }
   try {
-    const found = (process as unknown as { binding(name: string): Partial<Streams> }).binding('stream_wrap')
-    const { streamBaseState, kReadBytesOrError, ShutdownWrap } = found
-    if (streamBaseState === undefined || kReadBytesOrError === undefined || ShutdownWrap === undefined) return null
-    return { streamBaseState, kReadBytesOrError, ShutdownWrap }
+    socketOf({ readStop } as Handle)
+    return isPaused
   } catch {
-    return null
+    return false
   }
 }
