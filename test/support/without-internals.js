@@ -26,6 +26,14 @@ function hide(prototype, name) {
   Object.defineProperty(prototype, name, { get, set })
 }
 
+function hideOnListeningHandles(name) {
+  const { listen } = net.Server.prototype
+  net.Server.prototype.listen = function (...args) {
+    this.prependOnceListener('listening', () => hide(this._handle, name))
+    return listen.apply(this, args)
+  }
+}
+
 function changeStreams(change) {
   process.binding = (name) => (name === 'stream_wrap' ? change(binding(name)) : binding(name))
 }
@@ -69,6 +77,8 @@ function remove(name) {
       return changeStreams((streams) => ({ ...streams, [name]: undefined }))
     case 'fd':
       return Object.defineProperty(tcp, name, { value: undefined })
+    case 'onconnection':
+      return hideOnListeningHandles(name)
     case '_handle':
       return hide(net.Server.prototype, name)
     case '_sharedCreds':
