@@ -3,7 +3,7 @@ import { API_ROLES } from '../api/routes.ts'
 import { describeFileError, readTextFileSync } from '../base/io/text-file.ts'
 import type { Config } from '../config/index.ts'
 import { splitSecrets } from '../config/secret-list.ts'
-import { requireVisible } from '../node/data-dir/access.ts'
+import { whyHidden } from '../node/data-dir/access.ts'
 import { findHolder, LOCK_FILE, type LockHolder } from '../node/data-dir/lock.ts'
 import { apiTokens } from '../node/options.ts'
 import { CommandError, EXIT } from './exit.ts'
@@ -77,9 +77,8 @@ export function apiUrlOf({ api, data, config }: NodeFlags): string | null {
 export function requireHolder(data: string): LockHolder {
   const holder = findHolder(resolve(data))
   if (holder) return holder
-  requireVisible(resolve(data), LOCK_FILE)
   const text = `No node is running on the data directory "${resolve(data)}": select the node with --data or -c`
-  throw new CommandError(EXIT.notRunning, text)
+  throw new CommandError(EXIT.notRunning, whyHidden(resolve(data), LOCK_FILE) ?? text)
 }
 
 /** Returns the most privileged configured token that is not limited to a tenant, or null if there is none. */

@@ -378,7 +378,7 @@ describe('start-up errors print one line and change nothing', () => {
       const { code, stderr } = await runCli(['start', '--data', data, ...ANY_PORTS])
       expect(code).toBe(1)
       expect(stderr).toMatch(
-        /^flockmq: Cannot use the data directory "[^"]+": (permission denied: "[^"]+" belongs to user .+|the file system is read-only|it cannot be created there)\n$/,
+        /^flockmq: Cannot use the data directory "[^"]+": (permission denied: "[^"]+" belongs to user .+|the file system is read-only; .+|it cannot be created there)\n$/,
       )
     }
   })

@@ -8,6 +8,7 @@ import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { DEFAULT_TENANT, isTenantName } from '../../base/ids.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { recordKey } from '../../connectors/manager/records.ts'
+import { apiRequestTo } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { Progress } from '../progress.ts'
@@ -35,6 +36,8 @@ export interface RestoreFlags extends ShowFlags {
 }
 
 interface Run {
+  /** A tenant that has users in the backup, if any has. */
+  usersTenant: string | null
   format: BackupFormat
   backup: VerifiedBackup
   target: Target
@@ -83,10 +86,12 @@ export async function restore(file: string | undefined, flags: RestoreFlags): Pr
   const format = (await import('../../services/backup.ts')).backupFormat()
   const collector = new ContentsCollector(format)
   const unmatched = new Set(redirectBacklog)
+  let usersTenant: string | null = null
   const backup = await openVerified(format, file, (done, records) => {
     // The node checks the scope too, but one batch at a time. This check refuses the file before the first batch.
     if (tenant !== undefined) checkScope(format, records, tenant)
     collector.add(records)
+    for (const each of records) if (each.type === 'row' && each.table === 'users') usersTenant = each.tenant
     for (const each of records) if (each.type === 'connector') unmatched.delete(recordKey(each.tenant, each.name))
     progress.update(() => `Verified ${formatProgress(format, done)}`)
   })
@@ -122,6 +127,7 @@ export async function restore(file: string | undefined, flags: RestoreFlags): Pr
       contents,
       phases,
       redirectBacklog,
+      usersTenant,
       replaceFirstUser: false,
     }
     const probe = await send(run, 'probe')
@@ -160,6 +166,7 @@ async function checkAndWrite(run: Run, absent: AbsentFirstUser): Promise<number>
     absent.addTo(report)
     report.warnings.push(...phases.refusals)
   }
+  report.warnings.push(...(await ignoredUsersWarning(run)))
   const result = { header: backup.summary.header, dryRun: flags.dryRun === true, contents, ...report }
   if (flags.json || !flags.quiet) show(flags, result, () => formatReport(report, run))
   if (!mustNotConflict || report.conflicts === 0) return EXIT.ok
@@ -167,6 +174,17 @@ async function checkAndWrite(run: Run, absent: AbsentFirstUser): Promise<number>
     ? 'The restore would fail with conflicts'
     : 'Some records began to conflict during the restore and were skipped'
   throw new CommandError(EXIT.failed, `${what}. ${CONFLICT_ADVICE}`)
+}
+
+/** A backup holds no configuration, so a node that was started without one would serve the data to every client. */
+async function ignoredUsersWarning({ target, usersTenant: tenant }: Run): Promise<string[]> {
+  if (tenant === null) return []
+  const request = { to: 'list users', params: { tenant } }
+  const users = await apiRequestTo(target, 'GET /tenants/{tenant}/users', request).catch(() => null)
+  if (users?.active !== false) return []
+  return [
+    'The backup has users, but this node does not use them for logins: restart it with your configuration file (-c), or with plugins.auth: builtin',
+  ]
 }
 
 async function send(run: Run, pass: Pass, absent?: AbsentFirstUser): Promise<RestoreReport> {

@@ -50,10 +50,11 @@ export async function examineLocally(
   const data = resolve(config.node.data)
   const isStopped = !knowsDataDirectory || findHolder(data) === null
   const warnings = [...loaded.warnings]
+  const omitted = isStopped && isValid ? checkAuthenticationKept(loaded, launchOf(flags)) : []
   const problems = [
     ...loaded.problems,
     ...(knowsDataDirectory ? await checkDataDirectory(data) : []),
-    ...(isStopped && isValid ? checkAuthenticationKept(loaded, launchOf(flags)) : []),
+    ...(omitted.length > 0 ? [omitted.join('. ')] : []),
     ...(await checkFiles(config, warnings)),
     ...(isStopped && isValid ? await checkListening(config) : []),
   ]

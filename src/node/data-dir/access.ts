@@ -2,7 +2,7 @@
 import { accessSync, constants, readdirSync, statSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
-import { isPermissionError } from '../../base/io/permissions.ts'
+import { describeDenial, isPermissionError } from '../../base/io/permissions.ts'
 import { ordinaryPaths, withOrdinaryPaths } from '../../base/pinned-paths.ts'
 import { dataDirectoryError } from './errors.ts'
 
@@ -15,7 +15,7 @@ const NEEDED = [
   /^(certificates|workers\/retired|store\/rocksdb|store\/lmdb)(\/\w[\w.-]*)?$/,
 ]
 /** The files that are changed in place. The others are only read, replaced or deleted. */
-const WRITTEN = /^(durable|lossy|lengths|size|LOCK|flockmq\.lock|.*\.(mdb|new))$/
+const WRITTEN = /^(durable|lossy|lengths?|LOCK|flockmq\.lock|.*\.(mdb|new))$/
 
 /** Throws if this process lacks a permission that a node needs in an existing data directory. It changes nothing. */
 export function requireAccess(dataPath: string): void {
@@ -23,12 +23,13 @@ export function requireAccess(dataPath: string): void {
   if (denial !== null) throw dataDirectoryError(dataPath, denial)
 }
 
-/** Throws if a file only seems to be missing, because this process may not read it. */
-export function requireVisible(dataPath: string, name: string): void {
+/** Explains why a file only seems to be missing, if this process may not read it. Returns null otherwise. */
+export function whyHidden(dataPath: string, name: string): string | null {
   try {
     accessSync(join(dataPath, name), R_OK)
+    return null
   } catch (error) {
-    if (isPermissionError(error)) throw dataDirectoryError(dataPath, error)
+    return isPermissionError(error) ? `Cannot read the data directory "${dataPath}": ${describeDenial(error)}` : null
   }
 }
 

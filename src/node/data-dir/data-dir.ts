@@ -15,7 +15,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { makePrivate } from '../../base/io/private-files.ts'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
-import { requireAccess, requireVisible } from './access.ts'
+import { requireAccess, whyHidden } from './access.ts'
 import { dataDirectoryError } from './errors.ts'
 import { acquireLock, type DirectoryLock, KERNEL_LOCK_FILE, LOCK_FILE } from './lock.ts'
 import { readRecord, readSmallFile } from './node-record.ts'
@@ -61,8 +61,10 @@ export function openDataDirectory(directory: string): DataDirectory {
 export function openExistingDataDirectory(directory: string): DataDirectory {
   const path = resolve(directory)
   if (!existsSync(join(path, FORMAT_FILE)) && readRecord(path) === null) {
-    requireVisible(path, FORMAT_FILE)
-    throw new BrokerError('NOT_FOUND', `"${path}" is not a data directory: it has no file ${FORMAT_FILE}`)
+    throw new BrokerError(
+      'NOT_FOUND',
+      whyHidden(path, FORMAT_FILE) ?? `"${path}" is not a data directory: it has no file ${FORMAT_FILE}`,
+    )
   }
   const opened = openDataDirectory(path)
   const { lock } = opened

@@ -6,7 +6,7 @@ export function dataDirectoryError(path: string, error: unknown): BrokerError {
   const code = (error as NodeJS.ErrnoException).code ?? ''
   const reasons: Record<string, string> = {
     ENOENT: 'it cannot be created there',
-    EROFS: 'the file system is read-only',
+    EROFS: 'the file system is read-only; under systemd, create the directory and add it to ReadWritePaths of the unit',
     ENOSPC: 'the disk is full',
     ENOTDIR: 'a component of the path is not a directory',
   }

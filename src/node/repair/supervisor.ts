@@ -106,7 +106,9 @@ export class NodeSupervisor implements RunningNode, Restarts {
   async stop(): Promise<void> {
     this.#isStopped = true
     await this.#transition
-    await this.#run.stop()
+    await this.#run.stop().catch((error: unknown) => {
+      throw explainFailure(error, this.#context.dataPath)
+    })
     await this.#release()
   }
 

@@ -304,6 +304,15 @@ describe('the first user of a new cluster', () => {
       expect(await configured()).toEqual(['backend', 'admin'])
     }))
 
+  test('is missing on a node without authentication, where a restore of users warns', async () => {
+    broker = await startBroker(quiet)
+    try {
+      expect(await run(await fileOf([user('other')]))).toContain('this node does not use them for logins')
+    } finally {
+      await broker.stop()
+    }
+  })
+
   test('is awaited by a restore, and after a day its deletion is a conflict', async () => {
     const options = { name: 'admin', passwordHash: generateSecret().passwordHash }
     const parts = { records: new MemoryRecords(), firstUserKeys: firstUserKeys(options) }
