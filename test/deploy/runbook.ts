@@ -11,9 +11,9 @@ import { unlessClosed } from './unless-closed.ts'
 const LOGIN = { username: 'alice', password: 'secret', protocolVersion: 5, reconnectPeriod: 0 } as const
 const DEVICE = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 86_400 } }
 
-/** Returns the code blocks under a third-level heading. */
+/** Returns the code blocks under a heading. */
 export function stepsOf(heading: string): string[] {
-  const pages = ['docs/backup.md', 'docs/disaster-recovery.md', 'docs/kubernetes.md']
+  const pages = ['docs/backup.md', 'docs/disaster-recovery.md', 'docs/kubernetes.md', 'docs/deployment.md']
   const sections = pages.flatMap((page) => readFileSync(page, 'utf8').split(/^#+ /m))
   return blocksOf(sections.find((text) => text.startsWith(`${heading}\n`))!).map(({ content }) => content)
 }

@@ -266,6 +266,7 @@ export const LONG: readonly string[] = [
   'deploy/runbook-kubernetes',
   'deploy/runbook-systemd',
   'deploy/schemas',
+  'deploy/systemd',
   'dist/cache',
   'dist/trie',
   'docs/certificates',

@@ -17,6 +17,7 @@ import { type Target, targetOf } from '../target.ts'
 import { formatWarnings } from '../typed-names.ts'
 import { warnOfFullAccess } from './default-role.ts'
 import { openTwice, readFailure } from './list-file.ts'
+import { warnOfLoginObstacles } from './login-obstacles.ts'
 import { readsTenantFromUser } from './logins.ts'
 import { SecretIssuer } from './secret-issuer.ts'
 import { SecretsFile } from './secrets-file.ts'
@@ -45,6 +46,7 @@ export async function importUsers(
   const review = new ImportReview(flags.tenant, flags)
   const progress = new Progress()
   const counts: ImportCounts = { created: 0, updated: 0, skipped: 0 }
+  const tenants = new Set<string>()
   const warnedTenants = new Set<string>()
   const advice = (): string | null => (flags.dryRun ? null : adviceOnStop(sumOf(counts), secrets))
   const onInterrupt = (): void => {
@@ -65,6 +67,7 @@ export async function importUsers(
     if (secrets?.count) warnings.push(`${secrets.count} of the secrets are from an interrupted import`)
     const issuer = secrets && new SecretIssuer(target, secrets, flags)
     for await (const { tenant, users } of batchesOf(open(), flags)) {
+      tenants.add(tenant)
       const hashed = await Promise.all(users.map((user) => withHash(user, flags)))
       const createdBefore = counts.created
       for (const done of issuer ? await issuer.import(tenant, hashed) : [await send(target, tenant, hashed, flags)]) {
@@ -80,6 +83,7 @@ export async function importUsers(
     progress.end()
     const result = withWarnings({ ...counts, ...issuer?.result() }, warnings)
     show(flags, result, () => formatCounts(counts, flags) + (issuer?.summary() ?? '') + formatWarnings(warnings))
+    if (result.generated) await warnOfLoginObstacles(target, [...tenants])
     return result.unconfirmed === undefined ? EXIT.ok : EXIT.failed
   } catch (cause) {
     if (advice() === null) throw readFailure('import', file, cause)

@@ -12,12 +12,12 @@ import { collect, examples, type TenantFlags, withTenant, withTenantTitle } from
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { readNewPassword } from '../prompt.ts'
-import { printFailure } from '../report-error.ts'
 import { formatJson, formatTable } from '../table.ts'
 import { targetOf } from '../target.ts'
 import { EXACT, formatWarnings } from '../typed-names.ts'
 import { warnOfFullAccess } from './default-role.ts'
 import { changedLimits, LIMIT, type LimitFlags } from './limits.ts'
+import { warnOfLoginObstacles } from './login-obstacles.ts'
 import { readsTenantFromUser } from './logins.ts'
 import { formatNext, type PageFlags, withPaging } from './pages.ts'
 import { generateOption, showSecret } from './show-secret.ts'
@@ -181,8 +181,7 @@ async function addUser(flags: UserFlags, login: string): Promise<number> {
   if (user.roles.length === 0) await warnOfFullAccess(target, tenant)
   if (!flags.json && user.warnings) process.stderr.write(formatWarnings(user.warnings))
   if (secret === null) return show(flags, user, () => `created ${tenant}/${name}\n${user.active ? '' : INACTIVE}`)
-  if (!user.active) printFailure(`warning: ${INACTIVE.trimEnd()}`)
-  return showSecret(formatSecret(flags, user, secret), `created ${tenant}/${name}`)
+  return await showLogin(flags, user, secret, 'created')
 }
 
 async function changePassword(flags: UserFlags, login: string): Promise<number> {
@@ -190,11 +189,20 @@ async function changePassword(flags: UserFlags, login: string): Promise<number> 
   const body = await passwordOf(flags, secret)
   if (secret === null) return await changeUser(flags, login, body)
   const user = await putUser(flags, login, body).catch((error: Error) => failWithAdvice(error, secret))
-  return showSecret(formatSecret(flags, user, secret), `changed ${user.tenant}/${user.name}`)
+  return await showLogin(flags, user, secret, 'changed')
 }
 
-function formatSecret({ json }: UserFlags, user: UserInfo, { password }: GeneratedSecret): string {
-  return json ? formatJson({ ...user, password }, 2) : `${password}\n`
+/** Prints the secret before the checks, so that it is not lost if they hang and the command is interrupted. */
+async function showLogin(
+  flags: UserFlags,
+  user: UserInfo,
+  { password }: GeneratedSecret,
+  verb: string,
+): Promise<number> {
+  const output = flags.json ? formatJson({ ...user, password }, 2) : `${password}\n`
+  const exitCode = showSecret(output, `${verb} ${user.tenant}/${user.name}`)
+  await warnOfLoginObstacles(targetOf(flags), [user.tenant], user)
+  return exitCode
 }
 
 /** Rethrows an error. Unless the request was refused, the node may have stored a secret that is never printed. */
