@@ -19,6 +19,10 @@ async function createBroker(host: SystemdHost): Promise<void> {
   await host.follow(START)
 }
 
+function inviteFlagsOf({ ports }: SystemdHost): string {
+  return ['--local 1', ...Object.entries(ports).map(([section, port]) => `--set ${section}.port=${port}`)].join(' ')
+}
+
 /** The first host is killed and makes the backups. Devices connect to the last. */
 function deploymentOf(...hosts: SystemdHost[]): Deployment {
   const first = hosts[0]!
@@ -58,8 +62,7 @@ describe.skipIf(process.platform !== 'linux')('the systemd recipe', { timeout: 6
     let grow = stepsOf('Three hosts')[1]!
     for (const [name, host] of Object.entries({ beta, gamma })) {
       await host.follow(INSTALL)
-      const ports = Object.entries(host.ports).map(([section, port]) => `--set ${section}.port=${port}`)
-      grow = grow.replace(`.sh ${name}`, `$& --local 1 ${ports.join(' ')}`)
+      grow = grow.replace(`.sh ${name}`, `$& ${inviteFlagsOf(host)}`)
     }
     expect(await alpha.follow(EXPORT + grow)).toContain('Checked 3 nodes')
     expect((await alpha.run('add-host.sh beta')).stderr).toContain('already has a node')
@@ -81,6 +84,18 @@ describe.skipIf(process.platform !== 'linux')('the systemd recipe', { timeout: 6
     const publish = `flockmq pub --url ${url} --ca tls-ca.pem -u app --password-file password -q 1 -t a -m b`
     await repeatCommand('pub', () => host.run(publish))
     expect(host.read('journal')).not.toContain('node.data')
+  })
+
+  test('keeps a node that the tutorial has invited', async () => {
+    const [alpha, beta] = await SystemdHost.open('alpha', 'beta')
+    await createBroker(alpha)
+    await alpha.follow(`${EXPORT}flockmq invite beta ${inviteFlagsOf(beta)} --out ${beta.root}/beta.invite`)
+    onTestFinished(async () => void (await beta.run('flockmq stop --data flockmq-beta/data')))
+    await beta.follow('flockmq start --join beta.invite --daemon')
+    const { hostId } = JSON.parse(beta.read('flockmq-beta/data/flockmq.json'))
+    await beta.follow(`${INSTALL}cd flockmq-beta\n${stepsOf("Keep the tutorial's broker")[0]}${START}`)
+    expect(beta.read('/etc/flockmq/flockmq.yml')).not.toContain('flockmq-beta')
+    expect(await beta.follow(`${EXPORT}flockmq status --json`)).toContain(hostId)
   })
 
   test.for([
