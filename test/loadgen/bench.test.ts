@@ -231,7 +231,7 @@ test.for([
   ['idle --qos 1', '--qos does not apply to the idle scenario'],
   ['capacity --rate 0', 'needs a --rate from 1'],
   ['capacity --rate 20 --max-rate 10', 'to --max-rate (10)'],
-  ['capacity --max-rate 1m --payload 2000', 'at most 1 GB per second'],
+  ['capacity --max-rate 1M --payload 2000', 'at most 1 GB per second'],
   ['capacity --back-end', 'applies only to the fleet scenario'],
   ['pairs --target-ms 5', 'does not apply to the pairs scenario'],
   ['pairs --arrival 1', '--arrival does not apply to the pairs scenario'],
