@@ -1,14 +1,13 @@
 /** Explains a denied file access: which file is in the way, who owns it, and what to do. */
 import { accessSync, constants, existsSync, readlinkSync, realpathSync, statSync } from 'node:fs'
+import { userInfo } from 'node:os'
 import { dirname, resolve, sep } from 'node:path'
 import { errorMessage } from '../errors.ts'
 import { ordinaryPaths } from '../pinned-paths.ts'
 import { shellQuote } from '../shell-quote.ts'
-import { readBoundedFileSync } from './bounded-read.ts'
 
 const { R_OK, W_OK, X_OK } = constants
 const DENIED = 'permission denied'
-const USERS_BYTES_MAX = 16 * 1024 * 1024
 const LINKS_MAX = 40
 /** These calls change a directory, whatever the permissions of the file that they name. */
 const DIRECTORY_CALLS = ['rename', 'unlink', 'rmdir', 'mkdir']
@@ -91,8 +90,14 @@ function allows(path: string, mode: number): boolean {
   }
 }
 
-/** Returns the number of a user without a local name, which `chown` accepts too. */
+/** Node.js can look up only this process's own user. Any other is shown by its number, which `chown` accepts too. */
 function userName(uid: number): string {
-  const users = allows('/etc/passwd', R_OK) ? String(readBoundedFileSync('/etc/passwd', USERS_BYTES_MAX)) : ''
-  return new RegExp(`^([\\w.-]+):[^:\\n]*:${uid}:`, 'm').exec(users)?.[1] ?? String(uid)
+  if (uid === 0) return 'root'
+  try {
+    const own = userInfo()
+    if (own.uid === uid) return own.username
+  } catch {
+    // A container may run as a user without a name.
+  }
+  return String(uid)
 }
