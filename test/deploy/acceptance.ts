@@ -43,7 +43,13 @@ export async function expectAcceptance(deployment: Deployment): Promise<void> {
   const connected = (login: IClientOptions, work: (client: MqttClient) => Promise<unknown>) =>
     repeatIfAllowed(async () => {
       const { url, servername } = await deployment.endpoint()
-      const options = { ca, servername, rejectUnauthorized: true, protocolVersion: 5, reconnectPeriod: 0 } as const
+      const options = {
+        ca,
+        ...(servername && { servername }),
+        rejectUnauthorized: true,
+        protocolVersion: 5,
+        reconnectPeriod: 0,
+      } as const
       const client = (await connectAsync(url, { ...options, ...login }, false)).on('error', () => {})
       await unlessClosed(client, work(client)).finally(() => client.endAsync(true))
     }, ['DISCONNECTED'])
