@@ -11,6 +11,7 @@ const folders = files.flatMap((path) => /^test\/([^/]+)\//.exec(path)?.[1] ?? []
 const SUBJECTS = new Map([
   ...folders.map((folder) => [folder, [`test/${folder}/`]]),
   ['arm64', ['test/deploy/arm64']],
+  ['guest', ['test/deploy/guest/']],
   [
     'helm',
     ['test/deploy/helm', 'test/deploy/kubernetes', 'test/deploy/backup-chart', 'test/deploy/runbook-kubernetes'],

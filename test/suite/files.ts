@@ -254,6 +254,8 @@ export const LONG: readonly string[] = [
   'delayed/end-to-end',
   'deploy/alerts',
   'deploy/arm64',
+  'deploy/guest/docker',
+  'deploy/guest/systemd',
   'deploy/haproxy',
   'deploy/helm',
   'deploy/helm-layouts',

@@ -1,0 +1,35 @@
+import { execFile, spawnSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { promisify } from 'node:util'
+
+/** The timeout of a test or a hook. It only ends a hang. */
+export const GUEST_MS_MAX = 3_600_000
+
+/** Returns the path of a file that the script `install` made. */
+export function installed(name: 'disk' | 'kernel' | 'initrd' | 'node.tar' | 'haproxy.tar'): string {
+  return resolve(process.env.GUEST_DIR ?? '', name)
+}
+
+/** Returns whether the tests are skipped, and prints why. They are never skipped in CI on x64. */
+export function skipsGuest(): boolean {
+  const isX64 = process.platform === 'linux' && process.arch === 'x64'
+  if (isX64 && process.env.CI) return false
+  const missing = [
+    ...(isX64 ? [] : ['Linux on x64']),
+    ...['qemu-system-x86_64', 'buildah', 'mkfs.ext4', 'ssh'].filter((name) => spawnSync(name, ['--help']).error),
+    ...(existsSync(installed('disk')) ? [] : ['GUEST_DIR']),
+  ]
+  if (missing.length > 0) {
+    console.warn(`The tests in a guest are skipped. Missing: ${missing.join(', ')} (see docs/contributing.md)`)
+  }
+  return missing.length > 0
+}
+
+/** Runs a program on the host, and returns its output. It must succeed. */
+export async function onHost(program: string, ...args: string[]): Promise<string> {
+  const { stdout } = await promisify(execFile)(program, args, { timeout: GUEST_MS_MAX }).catch((error) => {
+    throw new Error(`${error.message}\n${error.stdout}`)
+  })
+  return stdout.trim()
+}
