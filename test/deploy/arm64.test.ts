@@ -1,18 +1,19 @@
 /**
- * Runs the packed release on linux-arm64, emulated by QEMU, alone and in a cluster with x64 nodes on RocksDB. The tests
- * are the steps of one scenario, because each start of an emulated node is expensive.
+ * Runs the packed release on linux-arm64, emulated by QEMU, alone and in a cluster with x64 nodes on RocksDB. The first
+ * test follows the tutorial. The others are the steps of one scenario, because each emulated start is expensive.
  *
  * An emulated node may miss any timeout on a busy machine. Clients therefore reconnect and retry, and the tests compare
  * what arrived without counting duplicates.
  */
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { cpSync, existsSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { connect, type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import type { RangeList } from '../../src/admin/ranges/views.ts'
 import { runCli } from '../cli/run-cli.ts'
+import { blocksOf, Terminal } from '../docs/run-page.ts'
 import { Fleet } from '../support/fleet.ts'
 import type { NodeProcess } from '../support/node-process.ts'
 import { isPermanentRefusal, repeatCommand, repeatIfAllowed } from '../support/repeat.ts'
@@ -31,6 +32,12 @@ const V8_FLAGS = '--no-opt --no-sparkplug'
 const TEST_MS_MAX = 900_000
 const MESSAGES = 50
 const PERSISTENT: IClientOptions = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
+/** `flockmq init --tls` listens on every address. */
+const LOOPBACK = {
+  FLOCKMQ_CLUSTER_HOST: '127.0.0.1',
+  FLOCKMQ_API_HOST: '127.0.0.1',
+  FLOCKMQ_MQTT_LISTENERS_TLS_HOST: '127.0.0.1',
+}
 
 /** Returns whether the tests are skipped, and prints why. They are never skipped in CI on x64. */
 function skipsArm64(): boolean {
@@ -48,11 +55,22 @@ function skipsArm64(): boolean {
   return missing.length > 0
 }
 
+function tutorialStep(title: string): string {
+  const steps = readFileSync('docs/tutorial.md', 'utf8').split(/^(?=## )/m)
+  const step = steps.find((each) => each.split('\n')[0]!.includes(title))
+  expect(step, `the tutorial's step "${title}"`).toBeDefined()
+  return step!
+}
+
 const clients: MqttClient[] = []
 
 function clientOf(node: NodeProcess, options: IClientOptions = {}): MqttClient {
+  return clientAt(`mqtt://${node.listener('tcp')}`, options)
+}
+
+function clientAt(url: string, options: IClientOptions): MqttClient {
   const reconnects = { reconnectPeriod: 250, reconnectOnConnackError: true }
-  const client = connect(`mqtt://${node.listener('tcp')}`, { protocolVersion: 5, ...reconnects, ...options })
+  const client = connect(url, { protocolVersion: 5, ...reconnects, ...options })
   clients.push(client)
   // mqtt.js would also reconnect after a permanent refusal.
   return client.on('error', (error) => {
@@ -138,6 +156,8 @@ describe.skipIf(skipsArm64())('the tarball, installed for linux-arm64', { timeou
   /** The installed command, and the wrapper that makes it run on the emulated Node.js. */
   let flockmq: string
   let emulated: string[]
+  /** A directory whose `flockmq` runs emulated. Other programs keep the x64 Node.js. */
+  let commands: string
   let firstArm: NodeProcess
   let x64: [NodeProcess, NodeProcess]
 
@@ -152,9 +172,14 @@ describe.skipIf(skipsArm64())('the tarball, installed for linux-arm64', { timeou
 
     // The command's launcher looks for `node` on the PATH. The shell drops the x64 Node.js that a fleet puts first.
     const bin = release.directory('bin')
-    const node = `${QEMU} -cpu ${CPU} -L ${SYSROOT} '${ARM64_NODE}' ${V8_FLAGS}`
+    // The kernel cannot run the arm64 binary itself, so child processes, such as the daemon, need the wrapper too.
+    const preload = join(bin, 'exec-path.cjs')
+    writeFileSync(preload, `process.execPath = ${JSON.stringify(join(bin, 'node'))}\n`)
+    const node = `${QEMU} -cpu ${CPU} -L ${SYSROOT} '${ARM64_NODE}' ${V8_FLAGS} --require '${preload}'`
     writeFileSync(join(bin, 'node'), `#!/bin/sh\nexec ${node} "$@"\n`, { mode: 0o755 })
     emulated = ['env', `PATH=${bin}:${process.env.PATH}`, 'sh', '-c', 'shift; exec "$@"', 'sh']
+    commands = release.directory('commands')
+    writeFileSync(join(commands, 'flockmq'), `#!/bin/sh\nPATH='${bin}':$PATH exec '${flockmq}' "$@"\n`, { mode: 0o755 })
   }, INSTALL_MS_MAX)
 
   afterEach(({ task }) => {
@@ -176,10 +201,43 @@ describe.skipIf(skipsArm64())('the tarball, installed for linux-arm64', { timeou
     return node
   }
 
+  test("runs the tutorial's commands, with TLS, passwords and roles", { timeout: 2 * TEST_MS_MAX }, async () => {
+    const ports = { FLOCKMQ_MQTT_LISTENERS_TLS_PORT: 8883 }
+    const terminal = await Terminal.open({ shell: 'bash', env: LOOPBACK, ports })
+    const read = (file: string) => readFileSync(join(terminal.home, 'flockmq-tutorial', file), 'utf8')
+    await terminal.run(`export PATH='${commands}':$PATH`)
+
+    const [, password] = /^password +(\w+)/m.exec(await terminal.runPage(tutorialStep('Start a secure broker')))!
+    expect(read('data/flockmq.log')).toContain('no prebuilt binary for linux-arm64')
+    // An x64 client verifies the certificates that arm64 has issued. This user's password has an scrypt hash.
+    const login = { username: 'admin', password: password!, ca: read('tls-ca.pem') }
+    const admin = clientAt(terminal.withPorts('mqtts://127.0.0.1:8883'), login)
+    const latest = new Map<string, unknown>()
+    admin.on('message', (topic, payload) => latest.set(topic, JSON.parse(String(payload))))
+    await subscribe(admin, '#')
+
+    await terminal.runPage(tutorialStep('its own password'))
+    expect(latest.size).toBe(0)
+    await terminal.runPage(tutorialStep('Record the devices'))
+    await until(() => expect([...latest.keys()].sort()).toEqual([1, 2, 3].map((n) => `devices/sensor-${n}/climate`)))
+    await terminal.runPage(tutorialStep('export a CSV'))
+
+    // The page allows ten seconds for the alarm and two for the presence record. The test waits for them instead.
+    await terminal.run(`${blocksOf(tutorialStep('Raise an alert'))[0]!.content}touch sensor-1.hot`)
+    await until(() => expect(latest.get('alerts/sensor-1')).toMatchObject({ alarm: true }))
+    await terminal.run('kill $(cat sensor-3.pid)')
+    await until(async () => {
+      const { stdout } = await terminal.run('flockmq presence --sort longest-offline')
+      expect(stdout).toMatch(/^sensor-3 +offline .* connection-lost$/m)
+    })
+
+    admin.end(true)
+    await terminal.runPage(tutorialStep('Clean up').split('If you used Docker')[0]!)
+  })
+
   test('starts on LMDB, and keeps what it acknowledged through kill -9', async () => {
     firstArm = await startArm()
-    // QEMU reports a made-up start time to its process, so a command cannot find that node by its data directory.
-    const create = ['streams', 'create', 'history', '--filter', 'data/#', '--api', firstArm.api]
+    const create = ['streams', 'create', 'history', '--filter', 'data/#', '--data', firstArm.data]
     await repeatCommand('streams create', async () => {
       const result = await runCli(create)
       // An attempt that has timed out may have created the stream.
