@@ -121,7 +121,7 @@ describe.skipIf(!canRun).each(RECIPES)('$start (skipped without root or haproxy)
     expect(await run(`${copyOut}echo 'log: { level: warn }' >> flockmq.yml\n${copyIn}`)).toContain('log.level')
     if (nodes.length > 1) await follow('Upgrade')
     const api = '--api https://127.0.0.1:8091 --ca /etc/flockmq/tls-ca.pem --token-file /etc/flockmq/api-token'
-    const users = `docker run --network host -v flockmq-config:/etc/flockmq flockmq users list ${api}`
+    const users = `docker run --network host -v flockmq-config:/etc/flockmq flockmq users ${api}`
     await until(async () => expect(await run(users)).toContain('sensor-4'))
   })
 
