@@ -45,7 +45,7 @@ describe.skipIf(skipsGuest())('the image', { timeout: GUEST_MS_MAX }, () => {
 
   afterEach(async ({ task }) => {
     if (task.result?.state === 'fail') {
-      console.error(await guest.shell('docker ps -a; docker ps -aq | xargs -rn1 docker logs --tail 50 2>&1'))
+      console.error(await guest.shell('docker ps -a; docker ps -aq | xargs -rn1 docker logs --tail 50 2>&1 || true'))
     }
     await guest.shell(
       'docker ps -aq | xargs -r docker rm -f; docker volume ls -q | xargs -r docker volume rm; rm -rf ~/broker',
