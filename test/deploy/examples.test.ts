@@ -256,6 +256,10 @@ describe('systemd', () => {
     expect(Number(lines('TimeoutStopSec')[0])).toBeGreaterThan(waits)
   })
 
+  test.each(['flockmq.service', 'flockmq-backup.service'])("the commands of %s can see the node's process", (name) => {
+    expect(textOf(`systemd/${name}`)).not.toMatch(/^(ProtectProc|ProcSubset|PrivatePIDs)=/m)
+  })
+
   test('the start command is valid, and a configuration error prevents a restart', async () => {
     const args = lines('ExecStart')[0]!.split('/opt/flockmq/build/main.js ')[1]!.split(' ')
     expect(args).toEqual(['start', '-c', '/etc/flockmq/flockmq.yml'])

@@ -84,13 +84,16 @@ describe.skipIf(skipsGuest())('the systemd units', { timeout: GUEST_MS_MAX }, ()
 
   test('a reload keeps the process, and a stop ends it cleanly', async () => {
     const pid = await property('MainPID')
+    // The reload applies the lowered memory limit.
     await shell('systemctl reload flockmq')
     await until(async () =>
-      expect(await shell(`journalctl -o cat _PID=${pid}`)).toContain('the configuration has not changed'),
+      expect(await shell(`journalctl -o cat _PID=${pid}`)).toContain('Reloaded the configuration'),
     )
     expect(await property('MainPID')).toBe(pid)
     await shell('systemctl stop flockmq')
     expect(await property('Result')).toBe('success')
+    // The unit ignores a failure of `flockmq stop`, so the result does not show one.
+    expect(await property('ExecStop')).toContain('code=exited ; status=0')
     expect(await shell("journalctl -u 'flockmq*'")).not.toMatch(/EPERM|EACCES|EROFS/)
   })
 
