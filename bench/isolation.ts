@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Argument, type Command } from 'commander'
 import { completeSpec, type Latency } from '../src/loadgen/spec.ts'
-import { generatorCore, keepAwake, mayGoFirst, startPinned } from './brokers/child.ts'
+import { generatorCore, keepAwake, mayGoFirst, startPinned, useBothCores } from './brokers/child.ts'
 import { type Broker, startBroker } from './brokers/index.ts'
 import { tlsListener, yieldTlsProcesses } from './brokers/tls.ts'
 import type { StormOrder, StormResult } from './generator/storm.ts'
@@ -22,6 +22,8 @@ interface Load {
   connections: number
   /** TLS processes compete with the broker for its core. */
   oneCore?: boolean
+  /** The broker, its workers and its TLS processes may also use the core of the clients. */
+  bothCores?: boolean
   /** Extra `--set` arguments for the broker. */
   set: string[]
 }
@@ -72,6 +74,10 @@ export function isolationCommand(program: Command): void {
     .option('--connects <n>', "the noisy tenant's quota of connects per second", Number, 100)
     .option('--connections <n>', "the noisy tenant's quota of connections", Number, 15_000)
     .option('--one-core', "run the TLS processes at normal priority on the broker's core, instead of at idle priority")
+    .option(
+      '--both-cores',
+      "let the broker's processes use the clients' core too, to compare workers with TLS processes",
+    )
     .option('--set <key=value>', 'FlockMQ setting (repeatable)', (one, all: string[]) => [...all, one], [])
     .action(async (chosen: Name[], load: Load) => {
       if (!mayGoFirst)
@@ -105,6 +111,7 @@ async function measure(name: Name, load: Load): Promise<Windows> {
     set,
     first: true,
   })
+  if (load.bothCores) useBothCores(broker.target.pid)
   // Both tenants use this listener.
   const target = secure === null ? broker.target : { ...broker.target, port: secure.port, tls: true }
   const letSleep = keepAwake()
@@ -115,7 +122,7 @@ async function measure(name: Name, load: Load): Promise<Windows> {
     for (let round = -load.warmup; round < load.rounds; round++) {
       const alone = await probe.measure(load.seconds)
       const end = await noises[name]({ ...broker, target }, round < 0 && round % 2 === 0 ? 'warm' : 'noisy', load)
-      if (secure !== null && !load.oneCore) yieldTlsProcesses(target.pid)
+      if (secure !== null && !load.oneCore && !load.bothCores) yieldTlsProcesses(target.pid)
       const beside = await probe.measure(load.seconds)
       windows.got = await end()
       const p99s = `p99 ${formatNumber(latencyOf(beside)!.p99 / 1000)} ms, alone ${formatNumber(latencyOf(alone)!.p99 / 1000)}`

@@ -2,6 +2,7 @@
 import { type ChildProcess, type StdioOptions, spawn, spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
+import { childrenOf } from '../../src/loadgen/proc.ts'
 
 export const brokerCore = 0
 export const generatorCore = 1
@@ -105,4 +106,11 @@ export function keepAwake(): () => Promise<unknown> {
   const loop = ['-c', `while kill -0 ${process.pid}; do :; done`]
   const loops = pinned ? [brokerCore, generatorCore].map((core) => startPinned(core, 'sh', loop, { yields: true })) : []
   return () => Promise.all(loops.map((child) => child.stop()))
+}
+
+/** Lets a pinned process and its children, present and future, run on the broker's core and on the generator's. */
+export function useBothCores(pid: number): void {
+  for (const each of [pid, ...childrenOf(pid)]) {
+    spawnSync('taskset', ['--all-tasks', '--cpu-list', '--pid', `${brokerCore},${generatorCore}`, String(each)])
+  }
 }
