@@ -1,7 +1,7 @@
 /** The `delayed` benchmark: many delayed messages fall due in the same second, while other clients exchange messages. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Command } from 'commander'
-import { Fifo } from '../src/base/fifo.ts'
+import { Fifo } from '../src/base/collections/fifo.ts'
 import { PUBACK, PublishRing } from '../src/loadgen/codec.ts'
 import { untilDone } from '../src/loadgen/context.ts'
 import { clockMicros, LatencyRecorder } from '../src/loadgen/latency.ts'

@@ -6,12 +6,14 @@
 /** The broker's top-level folders, lowest first. A folder may import only from earlier ones. */
 export const LAYERS: readonly string[] = [
   'base',
+  'model',
   'cluster',
   'rpc',
   'kv',
   'events',
   'tenant',
   'plugin',
+  'postgres-client',
   'auth',
   'dist',
   'inbox',
@@ -37,13 +39,13 @@ export const LAYERS: readonly string[] = [
 /** The broker's modules that the console may import. At run time they import only each other. */
 const SHARED_WITH_CONSOLE = [
   'src/api-client/client.ts',
-  'src/base/api-roles.ts',
-  'src/base/field-path.ts',
-  'src/base/held-value.ts',
-  'src/base/mean.ts',
-  ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/base/payload/${name}.ts`),
-  'src/base/secrets-csv.ts',
-  'src/base/stray-characters.ts',
+  'src/rpc/access/api-roles.ts',
+  'src/model/field-path.ts',
+  'src/stream/fields/held-value.ts',
+  'src/stream/fields/mean.ts',
+  ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/model/payload/${name}.ts`),
+  'src/admin/users/secrets-csv.ts',
+  'src/base/text/stray-characters.ts',
 ]
 /** Folders that are imported through their index.ts. Only `services/NAME/` also sees the other files of NAME. */
 const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
@@ -51,11 +53,14 @@ const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
 /** Code that a simulator replays from a seed: no clock, no randomness, no timers, no I/O of its own. */
 export const PURE: readonly string[] = [
   'src/base/',
+  'src/model/',
+  'src/cluster/time/',
   'src/cluster/underlay/core/',
   'src/cluster/overlay/core/',
   'src/rpc/link/core/',
   'src/kv/balance/',
   'src/kv/engine/memory/',
+  'src/kv/flow/',
   'src/kv/lease/',
   'src/kv/meta/',
   'src/kv/raft/',
@@ -74,10 +79,12 @@ export const PURE: readonly string[] = [
   'src/stream/store/',
   'src/rules/',
 ]
-const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/io/', 'src/rules/libraries.ts']
+const PURE_EXCEPT = ['src/base/time/clock.ts', 'src/base/io/', 'src/base/net/', 'src/rules/libraries.ts']
 
 /** Pure code that must also be synchronous. Folders with an asynchronous interface are excluded. */
-export const MACHINES: readonly string[] = PURE.filter((folder) => !/^src\/(base|kv\/(engine|range))\//.test(folder))
+export const MACHINES: readonly string[] = PURE.filter(
+  (folder) => !/^src\/(base|cluster\/time|kv\/(engine|flow|range))\//.test(folder),
+)
 
 const IMPURE: readonly [RegExp, string][] = [
   [/\bDate\s*\.\s*now\b/, 'Date.now'],
@@ -95,7 +102,7 @@ const WAITING: readonly [RegExp, string][] = [
   [/\bPromise\b/, 'Promise'],
 ]
 
-/** Returns all violations in one file under src/. `path` is relative to the repository: `src/base/ids.ts`. */
+/** Returns all violations in one file under src/. `path` is relative to the repository: `src/model/ids.ts`. */
 export function checkSource(path: string, text: string): string[] {
   return [
     ...checkImports(path, text),
@@ -155,7 +162,13 @@ const READS_SYNCHRONOUSLY: readonly [RegExp, readonly string[]][] = [
   [/\breadBoundedFileSync\b/, ['src/base/io/bounded-read.ts', 'src/cli/']],
   [
     /\b(readStartupFileSync|readTextFileSync)\b/,
-    ['src/base/io/bounded-read.ts', 'src/base/io/text-file.ts', 'src/base/io/system-cas.ts', 'src/config/', 'src/cli/'],
+    [
+      'src/base/io/bounded-read.ts',
+      'src/base/io/text-file.ts',
+      'src/base/net/system-cas.ts',
+      'src/config/',
+      'src/cli/',
+    ],
   ],
 ]
 

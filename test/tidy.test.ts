@@ -45,7 +45,7 @@ describe('the source tree', () => {
 
   test("the feeds' machines reach no clock, scheduler or range client", () => {
     const allowed =
-      /^\.\/|\/store\/|\/base\/(?!clock|(read-)?scheduler|logging|io\/)|^\.\.\/\.\.\/(contract|errors|features)\.ts$/
+      /^\.\/|\/store\/|\/model\/|\/read-budget|\/feature-gates|\/base\/(?!time\/clock|scheduling\/scheduler|logging|io\/|net\/)|^\.\.\/\.\.\/(contract|errors|features)\.ts$/
     const imports = filesOf('src/inbox/feed/core').flatMap((path) => importsOf(readFileSync(path, 'utf8')))
     expect(imports.filter((specifier) => !allowed.test(specifier))).toEqual([])
   })
@@ -255,7 +255,7 @@ describe('planted violations of purity are caught', () => {
       "import { assert } from '../../base/assert.ts'",
     ].join('\n')
     expect(checkPurity('src/mqtt/codec/x.ts', text)).toEqual([])
-    expect(checkPurity('src/base/clock.ts', 'Date.now()')).toEqual([])
+    expect(checkPurity('src/base/time/clock.ts', 'Date.now()')).toEqual([])
   })
 
   test('a quote in a pattern or a comment does not hide what follows', () => {

@@ -4,7 +4,6 @@
  * a fraction of the time of `flockmq restore`.
  */
 import { cpSync, renameSync, rmSync } from 'node:fs'
-import { DEFAULT_TENANT, type InboxId, type NodeId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { loadFlags } from '../../src/cli/load-config.ts'
 import { routeCommand } from '../../src/dist/store/codec.ts'
@@ -15,6 +14,7 @@ import type { Batch, Bounds, Engine } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { rowsOf } from '../../src/kv/engine/scan.ts'
 import { commandFilter, deviceName } from '../../src/loadgen/fleet/spec.ts'
+import { DEFAULT_TENANT, type InboxId, type NodeId } from '../../src/model/ids.ts'
 import { queueLimitsOf } from '../../src/mqtt/subscriptions/session-routes.ts'
 import { openEngine } from '../../src/node/engine.ts'
 import { version } from '../../src/node/version.ts'

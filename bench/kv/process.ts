@@ -4,10 +4,10 @@
  *
  *     process.js name incarnation [directory]
  */
-import { systemClock, systemRandom } from '../../src/base/clock.ts'
+
 import { BrokerError } from '../../src/base/errors.ts'
-import type { NodeId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import { systemClock, systemRandom } from '../../src/base/time/clock.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
 import type { RangeTransport } from '../../src/kv/client/transport.ts'
 import { RocksEngine } from '../../src/kv/engine/rocksdb/engine.ts'
@@ -17,6 +17,7 @@ import { StoreLinks } from '../../src/kv/remote/store-links.ts'
 import type { ReplicaChange } from '../../src/kv/store/lifecycle/replica-change.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import { RESPONSE_CODEC } from '../../src/kv/store/transport/response-codec.ts'
+import type { NodeId } from '../../src/model/ids.ts'
 import { startRpc } from '../../src/rpc/node.ts'
 import { serveCalls } from './calls.ts'
 import { Load, type LoadOptions } from './load.ts'

@@ -3,7 +3,7 @@
  *
  *     npx tsc -p bench/tsconfig.json && node --expose-gc build/dev/bench/micro/engine.js
  */
-import { seededRandom } from '../../src/base/clock.ts'
+import { seededRandom } from '../../src/base/time/clock.ts'
 import { Tree } from '../../src/kv/engine/memory/tree.ts'
 
 declare const gc: () => void

@@ -5,13 +5,13 @@
  *   npx tsc -p bench/tsconfig.json; node build/dev/bench/micro/inbox.js
  */
 
-import { systemClock, systemRandom } from '../../src/base/clock.ts'
-import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
+import { systemClock, systemRandom } from '../../src/base/time/clock.ts'
 import { createInbox, type Feed, type InsertTarget, type SessionHandle } from '../../src/inbox/index.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../src/kv/store/store.ts'
+import type { InboxId, TenantId } from '../../src/model/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
 import { ClusterOfOne, LEASE_PORTS } from '../../test/support/cluster-of-one.ts'
 import { readParts, realScheduler } from '../../test/support/scheduler.ts'
 

@@ -4,7 +4,7 @@
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/raft.js
  */
-import { seededRandom } from '../../src/base/clock.ts'
+import { seededRandom } from '../../src/base/time/clock.ts'
 import {
   type ConfState,
   type Entry,

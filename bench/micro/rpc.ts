@@ -8,9 +8,9 @@
  * With the argument `serve`, it runs as the receiving process.
  */
 import { type ChildProcess, fork } from 'node:child_process'
-import { systemClock, systemRandom } from '../../src/base/clock.ts'
-import type { NodeId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import { systemClock, systemRandom } from '../../src/base/time/clock.ts'
+import type { NodeId } from '../../src/model/ids.ts'
 import {
   bytesCodec,
   type LinkKind,

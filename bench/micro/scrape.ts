@@ -5,9 +5,9 @@
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/scrape.js [tenants]
  */
 
-import type { TenantId } from '../../src/base/ids.ts'
-import { DEFAULT_TENANT } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import type { TenantId } from '../../src/model/ids.ts'
+import { DEFAULT_TENANT } from '../../src/model/ids.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'
 import { MetricReader } from '../../src/telemetry/metric-reader.ts'
 import { Exposition } from '../../src/telemetry/prometheus.ts'

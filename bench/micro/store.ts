@@ -3,8 +3,9 @@
  *
  *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/store.js
  */
-import { seededRandom, systemClock } from '../../src/base/clock.ts'
+
 import { silentLogger } from '../../src/base/logging.ts'
+import { seededRandom, systemClock } from '../../src/base/time/clock.ts'
 import type { Write } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import type { Coprocessor } from '../../src/kv/range/coprocessor.ts'

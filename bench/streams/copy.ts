@@ -1,6 +1,6 @@
 /** `streams copy`: how long new nodes take to copy a recorded stream, and what a live publisher notices meanwhile. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { Fifo } from '../../src/base/fifo.ts'
+import { Fifo } from '../../src/base/collections/fifo.ts'
 import { PublishRing } from '../../src/loadgen/codec.ts'
 import { Link } from '../../src/loadgen/link.ts'
 import type { Target } from '../../src/loadgen/spec.ts'

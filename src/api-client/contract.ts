@@ -29,7 +29,7 @@ import type { quotaRoute, settingsRoutes } from '../api/v1/tenants.ts'
 import type { topicRoutes } from '../api/v1/topics.ts'
 import type { trafficRoutes } from '../api/v1/traffic-rules.ts'
 import type { userRoutes } from '../api/v1/users.ts'
-import type { CoreOperation, ParamsIn } from '../base/api-roles.ts'
+import type { CoreOperation, ParamsIn } from '../rpc/access/api-roles.ts'
 import type { ServiceRoute } from '../services/index.ts'
 
 type ItemOf<Routes> = Routes extends readonly (infer Route)[] ? Route : Routes

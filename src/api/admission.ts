@@ -1,9 +1,9 @@
 import type { ServerResponse } from 'node:http'
-import type { Grant } from '../base/api-access.ts'
-import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import { FairPool, type Holder, type Share } from '../base/fair-pool.ts'
-import type { Scheduler, WorkClass } from '../base/scheduler.ts'
+import type { Scheduler, WorkClass } from '../base/scheduling/scheduler.ts'
+import type { Clock } from '../base/time/clock.ts'
+import type { Grant } from '../rpc/access/api-access.ts'
+import { FairPool, type Holder, type Share } from '../rpc/access/fair-pool.ts'
 import { HttpError } from './problems.ts'
 
 const REQUESTS_MAX = 4_096

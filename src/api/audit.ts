@@ -1,5 +1,5 @@
 import type { FastifyRequest, RouteShorthandOptions } from 'fastify'
-import type { AuditSink } from '../base/audit.ts'
+import type { AuditSink } from '../rpc/access/audit.ts'
 import { type ProblemCode, problemOfError } from './problems.ts'
 import type { ApiCaller, ApiRoute } from './routes.ts'
 

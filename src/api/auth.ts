@@ -1,4 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
+import { BrokerError } from '../base/errors.ts'
+import type { Logger } from '../base/logging.ts'
+import { isLoopback } from '../base/net/loopback.ts'
+import type { Clock } from '../base/time/clock.ts'
 import {
   ANONYMOUS,
   type ApiToken,
@@ -7,13 +11,9 @@ import {
   type Grant,
   type StoredTokens,
   storedTokenOf,
-} from '../base/api-access.ts'
-import type { Clock } from '../base/clock.ts'
-import { BrokerError } from '../base/errors.ts'
-import { AuthThrottle } from '../base/io/auth-throttle.ts'
-import { isLoopback } from '../base/io/loopback.ts'
-import { TokenTable } from '../base/io/token-table.ts'
-import type { Logger } from '../base/logging.ts'
+} from '../rpc/access/api-access.ts'
+import { AuthThrottle } from '../rpc/access/auth-throttle.ts'
+import { TokenTable } from '../rpc/access/token-table.ts'
 import { HttpError } from './problems.ts'
 import type { ApiCaller, ApiRequest, ApiRoute } from './routes.ts'
 

@@ -1,8 +1,8 @@
 import type { Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { Server as TlsServer } from 'node:tls'
-import { FairPool, type Holder, type Share } from '../base/fair-pool.ts'
-import { pipelineOf, RequestPipeline } from '../base/io/http-pipelining.ts'
+import { pipelineOf, RequestPipeline } from '../base/net/http-pipelining.ts'
+import { FairPool, type Holder, type Share } from '../rpc/access/fair-pool.ts'
 import { UnauthenticatedConnections } from '../rpc/grpc/unauthenticated-connections.ts'
 
 /** Maximum authenticated connections. Half as many again may be unauthenticated. */

@@ -1,7 +1,7 @@
 /** Declares routes. The types of a handler, and of a client's call, are derived from the route's name and schemas. */
 import type { Static, TObject, TProperties, TSchema } from '@sinclair/typebox'
-import { type Access, accessOf, type CoreOperation, type ParamsIn } from '../base/api-roles.ts'
-import type { TenantId } from '../base/ids.ts'
+import type { TenantId } from '../model/ids.ts'
+import { type Access, accessOf, type CoreOperation, type ParamsIn } from '../rpc/access/api-roles.ts'
 import type { ApiRequest, ApiRoute, Download, RouteOptions } from './routes.ts'
 import type { Output } from './schema.ts'
 import type { EventSink } from './sse.ts'

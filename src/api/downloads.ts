@@ -1,8 +1,8 @@
 import { Readable } from 'node:stream'
 import type { FastifyReply } from 'fastify'
 import { BrokerError } from '../base/errors.ts'
-import { FairPool, type Holder } from '../base/fair-pool.ts'
 import type { Logger } from '../base/logging.ts'
+import { FairPool, type Holder } from '../rpc/access/fair-pool.ts'
 import type { Download } from './routes.ts'
 
 /** Maximum binary responses in progress on one node. Each holds a few chunks in memory. */

@@ -1,6 +1,6 @@
 import { InterruptedImport } from '../admin/users/secrets.ts'
+import type { DeviceSecret } from '../admin/users/secrets-csv.ts'
 import { BrokerError, type ErrorCode, TenantInactive } from '../base/errors.ts'
-import type { DeviceSecret } from '../base/secrets-csv.ts'
 import { InvalidRule, type RuleProblem } from '../rules/contract.ts'
 
 /** Error codes that only the HTTP layer produces. */

@@ -1,9 +1,9 @@
-import type { ApiCaller, Grant } from '../base/api-access.ts'
-import type { Access } from '../base/api-roles.ts'
-import type { Holder } from '../base/fair-pool.ts'
+import type { ApiCaller, Grant } from '../rpc/access/api-access.ts'
+import type { Access } from '../rpc/access/api-roles.ts'
+import type { Holder } from '../rpc/access/fair-pool.ts'
 import type { EventSink } from './sse.ts'
 
-export { API_ROLES, type ApiCaller, type ApiRole } from '../base/api-access.ts'
+export { API_ROLES, type ApiCaller, type ApiRole } from '../rpc/access/api-access.ts'
 
 export interface ApiRequest<Params = Readonly<Record<string, string>>, Query = unknown, Body = unknown> {
   params: Params

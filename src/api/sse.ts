@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http'
-import type { Clock } from '../base/clock.ts'
-import { FairPool, type Holder } from '../base/fair-pool.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import type { Clock } from '../base/time/clock.ts'
+import { FairPool, type Holder } from '../rpc/access/fair-pool.ts'
 
 /** Sends server-sent events to one HTTP client. */
 export interface EventSink<Events = Record<string, object>> {

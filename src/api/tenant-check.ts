@@ -1,5 +1,5 @@
-import type { ApiCaller, Grant, TenantCheck } from '../base/api-access.ts'
-import { LIFE_CYCLE, PAYLOAD_ROLE } from '../base/api-roles.ts'
+import type { ApiCaller, Grant, TenantCheck } from '../rpc/access/api-access.ts'
+import { LIFE_CYCLE, PAYLOAD_ROLE } from '../rpc/access/api-roles.ts'
 import type { ApiRoute } from './routes.ts'
 
 /**

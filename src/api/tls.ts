@@ -1,12 +1,12 @@
 import type { Server as HttpServer } from 'node:http'
 import { Server } from 'node:tls'
-import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
-import { logTlsFailures } from '../base/tls-failure.ts'
-import { tlsPolicy } from '../base/tls-policy.ts'
+import type { Clock } from '../base/time/clock.ts'
 import { CertificateReloader, type CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
 import type { Credentials, PemFiles } from '../mqtt/listener/certificates.ts'
 import type { CertificateState } from '../mqtt/listener/contract.ts'
+import { logTlsFailures } from '../rpc/tls/tls-failure.ts'
+import { tlsPolicy } from '../rpc/tls/tls-policy.ts'
 
 interface Tls {
   credentials: Pick<Credentials, 'cert' | 'key'> & ReturnType<typeof tlsPolicy>

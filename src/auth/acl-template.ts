@@ -1,5 +1,5 @@
-import { findStray, withoutStrays } from '../base/stray-characters.ts'
-import { isShared, isValidTopicFilter } from '../base/topic.ts'
+import { findStray, withoutStrays } from '../base/text/stray-characters.ts'
+import { isShared, isValidTopicFilter } from '../model/topic.ts'
 
 /** The client for which the ACL is evaluated. */
 export interface AclSubject {

@@ -1,4 +1,4 @@
-import type { OptionTable, OptionValues } from '../base/option.ts'
+import type { OptionTable, OptionValues } from '../base/options/option.ts'
 
 /** The options of `auth: file`, for the whole node or for one listener. */
 export const AUTH_FILE_OPTIONS = {

@@ -1,4 +1,4 @@
-import type { OptionTable, OptionValues } from '../base/option.ts'
+import type { OptionTable, OptionValues } from '../base/options/option.ts'
 
 /**
  * Flapping detection is off by default, because a device with poor radio coverage looks the same as a misbehaving one.

@@ -1,9 +1,9 @@
 import { types } from 'node:util'
 import { errorMessage } from '../base/errors.ts'
-import { DEFAULT_TENANT, isTenantName } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
-import type { Message, QoS } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { DEFAULT_TENANT, isTenantName } from '../model/ids.ts'
+import type { Message, QoS } from '../model/message.ts'
 import type {
   AuthPlugin,
   AuthRequest,

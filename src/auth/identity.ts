@@ -1,5 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
-import { DEFAULT_TENANT, isTenantName, type TenantId } from '../base/ids.ts'
+import { DEFAULT_TENANT, isTenantName, type TenantId } from '../model/ids.ts'
 import type { AuthRequest, AuthResult, ClientCertificate } from '../plugin/contract.ts'
 
 /** A field of a certificate's subject (X.509 attribute CN, O or OU). */

@@ -1,5 +1,5 @@
-import type { Message } from '../base/message.ts'
 import type { MetricLabels, MetricSink } from '../base/metrics.ts'
+import type { Message } from '../model/message.ts'
 import type {
   AuthRequest,
   AuthResult,

@@ -1,5 +1,5 @@
-import { setBounded } from '../base/bounded-map.ts'
-import { DEFAULT_TENANT, isTenantName } from '../base/ids.ts'
+import { setBounded } from '../base/collections/bounded-map.ts'
+import { DEFAULT_TENANT, isTenantName } from '../model/ids.ts'
 import type { AuthRequest, AuthResult, ExtendedAuthResult } from '../plugin/contract.ts'
 import { splitUserName } from './identity.ts'
 

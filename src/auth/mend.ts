@@ -2,7 +2,7 @@
  * Replaces lost records whose absence would grant access by records that deny it. They are ordinary bans and roles, so
  * an operator can list, change and delete them. A lost user or token needs none: it cannot log in.
  */
-import { DEFAULT_TENANT } from '../base/ids.ts'
+
 import type { Mend } from '../kv/mend/mend.ts'
 import { under } from '../kv/range/reconcile.ts'
 import type { RecordKey, RecordTable } from '../kv/records/contract.ts'
@@ -15,6 +15,7 @@ import {
   recordKey,
   recordValue,
 } from '../kv/records/schema.ts'
+import { DEFAULT_TENANT } from '../model/ids.ts'
 import { encodeBan } from './bans/records.ts'
 import { FIRST_USER_MARKER } from './builtin/first-user.ts'
 import { DEFAULT_ROLE, decodeUser, encodeRole } from './builtin/records.ts'

@@ -2,8 +2,8 @@
  * Keeps a Sparkplug certificate from the clients that may not read its birth. Every way to read a message consults the
  * client's {@link Permissions}, so wrapping them covers all of those ways, for every provider.
  */
-import type { QoS } from '../base/message.ts'
-import { originalFilter } from '../base/sparkplug.ts'
+import type { QoS } from '../model/message.ts'
+import { originalFilter } from '../model/sparkplug.ts'
 import type { Identity, Permissions, SubscribeDecision } from '../plugin/contract.ts'
 
 type Decision = SubscribeDecision | Promise<SubscribeDecision>

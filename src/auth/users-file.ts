@@ -1,12 +1,13 @@
 import type { Document, Tags } from 'yaml'
 import { BrokerError, errorMessage } from '../base/errors.ts'
-import { isTenantName } from '../base/ids.ts'
 import { yaml } from '../base/io/libraries.ts'
 import { parseYaml, withoutValue } from '../base/io/yaml-document.ts'
-import { findChoice, readBoolean } from '../base/option-value.ts'
+import { findChoice, readBoolean } from '../base/options/option-value.ts'
+import { isTenantName } from '../model/ids.ts'
 import { parseUserLimits, USER_LIMIT_NAMES, type UserLimits } from '../tenant/user-limits.ts'
 import type { Acl, AclRule } from './acl.ts'
 import { TopicTemplate } from './acl-template.ts'
+import { EMQX_ACL, isEmqxAcl } from './emqx-acl.ts'
 import { splitUserName, type UserNameReader } from './identity.ts'
 import { isMosquittoAcl, MosquittoAcl } from './mosquitto-acl.ts'
 import { parseStoredPassword, type StoredPassword } from './password.ts'
@@ -208,6 +209,7 @@ class Reader {
 
   constructor(text: string, file: string) {
     this.#file = file
+    if (isEmqxAcl(text)) throw invalid(file, 1, EMQX_ACL)
     const { document, problems, lineAt } = parseYaml(text, NO_NUMBERS)
     this.#document = document
     this.#lineAt = lineAt

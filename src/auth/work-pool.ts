@@ -1,5 +1,5 @@
-import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
+import type { Clock } from '../base/time/clock.ts'
 
 export interface WorkPoolOptions {
   clock: Clock

@@ -8,7 +8,7 @@
  * `temporary`: the cause lies with the broker or a backend, so the same request can succeed later or on another node. A
  * client must never get a response that looks final for such an error.
  */
-import { ordinaryPaths } from './pinned-paths.ts'
+import { ordinaryPaths } from './text/pinned-paths.ts'
 export const ERRORS = {
   NOT_LEADER: { retry: 'always', temporary: true, reason: 0x83, grpc: 9 },
   EPOCH_MISMATCH: { retry: 'always', temporary: true, reason: 0x83, grpc: 9 },

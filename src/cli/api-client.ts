@@ -10,10 +10,10 @@ import {
   type Result,
   type StreamEvent,
 } from '../api-client/client.ts'
-import type { Health } from '../base/health.ts'
 import { readBounded } from '../base/io/bounded-read.ts'
 import { jsonSizeProblem } from '../base/io/heap-limits.ts'
 import { explainedMessage } from '../base/io/permissions.ts'
+import type { Health } from '../cluster/health.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { openHttp } from './http.ts'
 import { type NodeFlags, type Target, targetOf } from './target.ts'

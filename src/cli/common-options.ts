@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { DEFAULT_TENANT } from '../base/ids.ts'
+import { DEFAULT_TENANT } from '../model/ids.ts'
 import type { ShowFlags } from './output.ts'
 
 /** Adds the command-line options that choose the configuration file and override its keys. */

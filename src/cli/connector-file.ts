@@ -2,8 +2,8 @@
 
 import { readBounded } from '../base/io/bounded-read.ts'
 import { decodeText, describeFileError, readTextFileSync } from '../base/io/text-file.ts'
-import { isMapping } from '../base/mapping.ts'
-import { strayWarnings } from '../base/stray-characters.ts'
+import { isMapping } from '../base/options/mapping.ts'
+import { strayWarnings } from '../base/text/stray-characters.ts'
 import { type ConfigFile, parseConfigText } from '../config/config-file.ts'
 import { type Environment, expandReferences, UnresolvedReference } from '../config/references.ts'
 import { CONNECTOR_TYPES } from '../connectors/kinds.ts'

@@ -1,7 +1,7 @@
 import { type Argument, type Command, InvalidArgumentError, type Option } from 'commander'
-import type { OptionUnit } from '../base/option.ts'
-import { findChoice } from '../base/option-value.ts'
-import { findAmbiguity, parseQuantity, quantityExamples } from '../base/quantity.ts'
+import type { OptionUnit } from '../base/options/option.ts'
+import { findChoice } from '../base/options/option-value.ts'
+import { findAmbiguity, parseQuantity, quantityExamples } from '../base/options/quantity.ts'
 import { expandHome, UnresolvedReference } from '../config/references.ts'
 
 const PATH_PLACEHOLDERS = new Set(['file', 'folder', 'directory', 'path'])

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { escapeLines } from '../base/escape.ts'
+import { escapeLines } from '../base/text/escape.ts'
 import { EXIT } from './exit.ts'
 import { formatJson } from './table.ts'
 import type { NodeFlags } from './target.ts'

@@ -1,4 +1,4 @@
-import { escapeText } from '../base/escape.ts'
+import { escapeText } from '../base/text/escape.ts'
 import { CommandError, EXIT } from './exit.ts'
 
 const CHARACTERS_MAX = 1024

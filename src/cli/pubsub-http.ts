@@ -1,7 +1,7 @@
 /** `pub` and `sub` over the HTTP API, for users who have an API token instead of MQTT credentials. */
 
 import type { Body, Result } from '../api-client/client.ts'
-import { DEFAULT_TENANT } from '../base/ids.ts'
+import { DEFAULT_TENANT } from '../model/ids.ts'
 import { apiRequestTo, eventsOf, openApiStream } from './api-client.ts'
 import { findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'

@@ -1,7 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
-import { escapeText } from '../base/escape.ts'
 import { describeDenial, isDeniedFile } from '../base/io/permissions.ts'
-import { withOrdinaryPaths } from '../base/pinned-paths.ts'
+import { escapeText } from '../base/text/escape.ts'
+import { withOrdinaryPaths } from '../base/text/pinned-paths.ts'
 import { CommandError, EXIT } from './exit.ts'
 
 export interface Failure {

@@ -1,8 +1,8 @@
 /** What `pub` can tell about a topic without the broker. The tenant's settings decide, so nothing is refused here. */
-import { asCivil } from '../base/civil-time.ts'
-import { isPresenceTopic } from '../base/presence.ts'
-import { SPARKPLUG_PREFIX } from '../base/sparkplug.ts'
+import { asCivil } from '../base/time/civil-time.ts'
 import { innerTopic, isDelayedTopic, parseDelayedTopic } from '../delayed/index.ts'
+import { isPresenceTopic } from '../model/presence.ts'
+import { SPARKPLUG_PREFIX } from '../model/sparkplug.ts'
 
 /** Returns the reason why the broker would refuse a publish from any client, or null if none is known. */
 export function likelyRefusal(topic: string): string | null {

@@ -1,4 +1,4 @@
-import { escapeJson, escapeLines, escapeText } from '../base/escape.ts'
+import { escapeJson, escapeLines, escapeText } from '../base/text/escape.ts'
 
 /**
  * Formats rows as aligned columns. The first row is the header, and `right` holds the titles of right-aligned columns.

@@ -1,7 +1,7 @@
-import type { Clock } from '../base/clock.ts'
-import type { NodeId } from '../base/ids.ts'
+import { compareUtf16 } from '../base/collections/top-k.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { compareUtf16 } from '../base/top-k.ts'
+import type { Clock } from '../base/time/clock.ts'
+import type { NodeId } from '../model/ids.ts'
 import { identityOf, parentOf, rpcAddressOf } from './member-metadata.ts'
 import {
   type MemberRecord,

@@ -1,4 +1,4 @@
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { Member } from './member-list.ts'
 import { isStateful } from './roles.ts'
 import { type Address, isAddress, type StorageNode } from './underlay/core/index.ts'

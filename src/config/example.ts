@@ -1,5 +1,5 @@
-import type { MapOption, OptionSpec, OptionTable, ScalarOption } from '../base/option.ts'
-import { describeAllowed, formatInteger } from '../base/option-value.ts'
+import type { MapOption, OptionSpec, OptionTable, ScalarOption } from '../base/options/option.ts'
+import { describeAllowed, formatInteger } from '../base/options/option-value.ts'
 import { INPUT_ROOT } from './input-schema.ts'
 import { isScalar, join, type Path } from './keys.ts'
 import { scalar } from './print.ts'

@@ -1,4 +1,4 @@
-import type { GroupOption } from '../base/option.ts'
+import type { GroupOption } from '../base/options/option.ts'
 import { ROOT } from './schema.ts'
 import { withSecretFiles } from './secrets.ts'
 

@@ -6,7 +6,7 @@ import {
   type OptionSpec,
   type OptionTable,
   type OptionUnit,
-} from '../base/option.ts'
+} from '../base/options/option.ts'
 import { INPUT_ROOT } from './input-schema.ts'
 
 /**

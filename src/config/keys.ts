@@ -1,5 +1,12 @@
-import { nearest } from '../base/nearest.ts'
-import type { GroupOption, MapOption, OptionSpec, OptionTable, RecordsOption, ScalarOption } from '../base/option.ts'
+import type {
+  GroupOption,
+  MapOption,
+  OptionSpec,
+  OptionTable,
+  RecordsOption,
+  ScalarOption,
+} from '../base/options/option.ts'
+import { nearest } from '../base/text/nearest.ts'
 import { isSecretFile } from './secrets.ts'
 
 /** The path of an option from the root, such as `['mqtt', 'listeners', 'tcp', 'port']`. */

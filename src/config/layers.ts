@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { withoutValue } from '../base/io/yaml-document.ts'
-import { isMapping } from '../base/mapping.ts'
+import { isMapping } from '../base/options/mapping.ts'
 import {
   entryOptions,
   type GroupOption,
@@ -10,8 +10,8 @@ import {
   type OptionTable,
   type RecordsOption,
   type ScalarOption,
-} from '../base/option.ts'
-import type { OptionScalar } from '../base/option-value.ts'
+} from '../base/options/option.ts'
+import type { OptionScalar } from '../base/options/option-value.ts'
 import type { ConfigFile } from './config-file.ts'
 import {
   DOTTED,

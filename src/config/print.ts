@@ -1,6 +1,6 @@
 import { yaml } from '../base/io/libraries.ts'
-import { entryOptions, isSecret, type OptionSpec, type OptionTable } from '../base/option.ts'
-import { MASK, maskUrls } from '../base/redaction.ts'
+import { entryOptions, isSecret, type OptionSpec, type OptionTable } from '../base/options/option.ts'
+import { MASK, maskUrls } from '../base/text/redaction.ts'
 import { join, type Path } from './keys.ts'
 import type { LoadedConfig } from './loaded-config.ts'
 import { SCHEMA } from './schema.ts'

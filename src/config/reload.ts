@@ -1,6 +1,6 @@
 /** Computes what a reload changes. The `reload` field of each option decides whether its new value is applied. */
 import { isDeepStrictEqual } from 'node:util'
-import { entryOptions, type MapOption, type OptionSpec, type OptionTable, type Reload } from '../base/option.ts'
+import { entryOptions, type MapOption, type OptionSpec, type OptionTable, type Reload } from '../base/options/option.ts'
 import { checkRules } from './cross-validation.ts'
 import { join, type Path } from './keys.ts'
 import { EMPTY_LIMIT } from './layers.ts'

@@ -1,5 +1,5 @@
 import { API_ROLES } from '../api/routes.ts'
-import type { OptionTable } from '../base/option.ts'
+import type { OptionTable } from '../base/options/option.ts'
 
 /** Options of the HTTP API. */
 export const API_OPTIONS = {

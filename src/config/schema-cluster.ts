@@ -1,4 +1,4 @@
-import type { OptionTable } from '../base/option.ts'
+import type { OptionTable } from '../base/options/option.ts'
 
 /** Options of cluster membership and gossip. */
 export const CLUSTER_OPTIONS = {

@@ -1,4 +1,4 @@
-import type { OptionTable } from '../base/option.ts'
+import type { OptionTable } from '../base/options/option.ts'
 
 const KIB = 1024
 const MIB = 1024 * KIB

@@ -1,7 +1,7 @@
 import { AUTH_FILE_OPTIONS } from '../auth/file-options.ts'
-import type { OptionTable } from '../base/option.ts'
-import { RESUMPTION_SECONDS_MAX, TLS_VERSIONS } from '../base/tls-policy.ts'
+import type { OptionTable } from '../base/options/option.ts'
 import { LISTENER_TYPES } from '../mqtt/listener/types.ts'
+import { RESUMPTION_SECONDS_MAX, TLS_VERSIONS } from '../rpc/tls/tls-policy.ts'
 
 /** The options of one listener. */
 export const LISTENER_OPTIONS = {

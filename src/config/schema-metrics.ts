@@ -1,5 +1,5 @@
-import type { OptionTable } from '../base/option.ts'
-import { USAGE_DAYS_DEFAULT } from '../base/usage-retention.ts'
+import type { OptionTable } from '../base/options/option.ts'
+import { USAGE_DAYS_DEFAULT } from '../tenant/usage/usage-retention.ts'
 
 export const METRICS_OPTIONS = {
   tenantsMax: {

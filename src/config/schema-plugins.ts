@@ -2,7 +2,7 @@ import { AUTH_FILE_OPTIONS } from '../auth/file-options.ts'
 import { AUTH_HTTP_OPTIONS } from '../auth/http/options.ts'
 import { JWT_OPTIONS } from '../auth/jwt/options.ts'
 import { AUTH_POSTGRES_OPTIONS } from '../auth/postgres/options.ts'
-import type { OptionTable } from '../base/option.ts'
+import type { OptionTable } from '../base/options/option.ts'
 import { ROLES } from '../cluster/roles.ts'
 import { SINK_OPTIONS } from '../events/sinks/options.ts'
 

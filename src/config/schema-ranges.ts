@@ -1,4 +1,4 @@
-import type { OptionTable } from '../base/option.ts'
+import type { OptionTable } from '../base/options/option.ts'
 
 /** Replication options of a stateful service. */
 export const RANGE_OPTIONS = {

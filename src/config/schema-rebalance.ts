@@ -1,4 +1,4 @@
-import type { OptionTable } from '../base/option.ts'
+import type { OptionTable } from '../base/options/option.ts'
 
 /** Options for evening out client connections across nodes. */
 export const REBALANCE_OPTIONS = {

@@ -1,8 +1,9 @@
 /** The `rules` list of the configuration file. It has the same validator as the rules of the API. */
-import { isTenantName, type TenantId } from '../base/ids.ts'
-import { isMapping } from '../base/mapping.ts'
-import type { GroupOption, OptionTable, RecordsOption, StringOption } from '../base/option.ts'
+
+import { isMapping } from '../base/options/mapping.ts'
+import type { GroupOption, OptionTable, RecordsOption, StringOption } from '../base/options/option.ts'
 import { ReservedTopics } from '../events/index.ts'
+import { isTenantName, type TenantId } from '../model/ids.ts'
 import { compileRules } from '../rules/compile.ts'
 import { describeWarning, InvalidRule, RULE_NAME_PATTERN, type RuleHost } from '../rules/contract.ts'
 import { readDefinitions } from '../rules/definition.ts'

@@ -1,4 +1,4 @@
-import type { OptionTable } from '../base/option.ts'
+import type { OptionTable } from '../base/options/option.ts'
 
 const MIB = 1024 * 1024
 

@@ -1,6 +1,6 @@
 import { FLAPPING_OPTIONS } from '../auth/flapping.ts'
 import { LOG_LEVELS } from '../base/logging.ts'
-import type { GroupOption, OptionTable, OptionValues } from '../base/option.ts'
+import type { GroupOption, OptionTable, OptionValues } from '../base/options/option.ts'
 import { ROLES } from '../cluster/roles.ts'
 import type { ConnectorDefinition } from '../connectors/contract.ts'
 import { CONNECTORS_OPTION } from '../connectors/definition.ts'

@@ -1,4 +1,4 @@
-import { parseOption } from '../base/option-value.ts'
+import { parseOption } from '../base/options/option-value.ts'
 
 /** Secrets shorter than this cause a warning. A random hex string of this length has 64 bits. */
 export const SECRET_LENGTH_MIN = 16

@@ -1,4 +1,4 @@
-import { isSecret, type OptionSpec, type OptionTable, type StringOption } from '../base/option.ts'
+import { isSecret, type OptionSpec, type OptionTable, type StringOption } from '../base/options/option.ts'
 
 /**
  * A key such as `tokenFile`, which reads a secret from a file. The loaded configuration holds only the secret, not this

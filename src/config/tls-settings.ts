@@ -1,6 +1,6 @@
 /** Checks a listener's TLS versions and ciphers against the OpenSSL of this process. */
 import { createSecureContext } from 'node:tls'
-import { isTls13Suite, TLS_VERSIONS, type TlsSettings, tlsPolicy } from '../base/tls-policy.ts'
+import { isTls13Suite, TLS_VERSIONS, type TlsSettings, tlsPolicy } from '../rpc/tls/tls-policy.ts'
 
 const CIPHERS_CHARS_MAX = 4096
 

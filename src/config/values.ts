@@ -1,8 +1,8 @@
-import { isMapping } from '../base/mapping.ts'
-import { isSecret, type ScalarOption } from '../base/option.ts'
-import { ambiguityOf, guessOf, type OptionScalar, parseOption } from '../base/option-value.ts'
-import { withoutPoint } from '../base/quantity.ts'
-import { maskUrl } from '../base/redaction.ts'
+import { isMapping } from '../base/options/mapping.ts'
+import { isSecret, type ScalarOption } from '../base/options/option.ts'
+import { ambiguityOf, guessOf, type OptionScalar, parseOption } from '../base/options/option-value.ts'
+import { withoutPoint } from '../base/options/quantity.ts'
+import { maskUrl } from '../base/text/redaction.ts'
 import { type Environment, expandHome, expandReferences, readSecretFile, UnresolvedReference } from './references.ts'
 import { isSecretFile } from './secrets.ts'
 

@@ -1,5 +1,5 @@
-import { isMapping } from '../base/mapping.ts'
-import type { RecordsOption } from '../base/option.ts'
+import { isMapping } from '../base/options/mapping.ts'
+import type { RecordsOption } from '../base/options/option.ts'
 import type { Path } from './keys.ts'
 import { type Environment, expandReferences, UnresolvedReference } from './references.ts'
 

@@ -7,16 +7,16 @@
  * - The manager starts the runners on the right nodes.
  */
 
-import type { CivilMs } from '../base/civil-time.ts'
-import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { Gate } from '../base/feature-gates.ts'
-import type { NodeId, TenantId } from '../base/ids.ts'
-import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import type { Logger } from '../base/logging.ts'
-import type { Message } from '../base/message.ts'
-import type { OptionTable, OptionValues } from '../base/option.ts'
+import type { HttpEnvironment } from '../base/net/http-environment.ts'
+import type { OptionTable, OptionValues } from '../base/options/option.ts'
+import type { CivilMs } from '../base/time/civil-time.ts'
+import type { Clock } from '../base/time/clock.ts'
+import type { Gate } from '../cluster/feature-gates.ts'
 import type { DropReason } from '../events/index.ts'
+import type { NodeId, TenantId } from '../model/ids.ts'
+import type { Message } from '../model/message.ts'
 import type { CommonOptions, DefinitionProblem, OUT_RULE_OPTIONS, TLS_OPTIONS } from './options.ts'
 
 /**

@@ -2,9 +2,8 @@
 
 import { unescape as unescapeUrl } from 'node:querystring'
 import { BrokerError } from '../base/errors.ts'
-import { isTenantName } from '../base/ids.ts'
 import { withoutValue } from '../base/io/yaml-document.ts'
-import { isMapping } from '../base/mapping.ts'
+import { isMapping } from '../base/options/mapping.ts'
 import {
   entryOptions,
   isSecret,
@@ -12,10 +11,11 @@ import {
   type OptionSpec,
   type OptionTable,
   type ScalarOption,
-} from '../base/option.ts'
-import { ambiguityOf, describeAllowed, findChoice, parseOption } from '../base/option-value.ts'
-import { MASK, maskUrls } from '../base/redaction.ts'
-import { isShared, isValidTopicFilter } from '../base/topic.ts'
+} from '../base/options/option.ts'
+import { ambiguityOf, describeAllowed, findChoice, parseOption } from '../base/options/option-value.ts'
+import { MASK, maskUrls } from '../base/text/redaction.ts'
+import { isTenantName } from '../model/ids.ts'
+import { isShared, isValidTopicFilter } from '../model/topic.ts'
 import type { ConnectorDefinition } from './contract.ts'
 import { CLIENT_EVENT_TYPES, clientEventTypes } from './event-types.ts'
 import { CONNECTOR_TYPES, KIND_LABELS, KINDS, kindOf } from './kinds.ts'

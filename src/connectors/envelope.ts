@@ -1,9 +1,9 @@
 /** The JSON form in which the Kafka and HTTP connectors send messages and client events. docs/connector-http.md describes it. */
 
 import { isUtf8 } from 'node:buffer'
-import { asBuffer } from '../base/binary.ts'
-import type { CivilMs } from '../base/civil-time.ts'
-import type { Message, QoS } from '../base/message.ts'
+import { asBuffer } from '../base/bytes/binary.ts'
+import type { CivilMs } from '../base/time/civil-time.ts'
+import type { Message, QoS } from '../model/message.ts'
 import { decodeForwarded } from '../mqtt/codec/index.ts'
 import type { BrokerEvent } from '../plugin/contract.ts'
 import type { OutboundMessage } from './contract.ts'

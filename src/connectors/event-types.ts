@@ -1,4 +1,4 @@
-import { globMatches } from '../base/glob.ts'
+import { globMatches } from '../base/text/glob.ts'
 import type { EventType } from '../events/index.ts'
 
 /** The types of client events that a connector can forward. The pattern `client.*` selects all of them. */

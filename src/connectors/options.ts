@@ -1,4 +1,4 @@
-import type { OptionTable, OptionValues } from '../base/option.ts'
+import type { OptionTable, OptionValues } from '../base/options/option.ts'
 
 /** Maximum rules in each direction of one connector. */
 export const RULES_MAX = 64
@@ -131,7 +131,7 @@ export function localFilter(rule: { filter: string; localPrefix?: string | null 
   return (rule.localPrefix ?? '') + rule.filter
 }
 
-export { TLS_OPTIONS } from '../base/io/client-tls.ts'
+export { TLS_OPTIONS } from '../base/net/client-tls.ts'
 
 /** A validation error in a connector definition, such as an option that is set without another one that it requires. */
 export interface DefinitionProblem {

@@ -1,5 +1,5 @@
-import { within } from '../base/clock.ts'
 import { BrokerError, errorMessage } from '../base/errors.ts'
+import { within } from '../base/time/clock.ts'
 import type { ConnectorDriver, DriverContext } from './contract.ts'
 import { maskSecrets } from './definition.ts'
 

@@ -1,6 +1,6 @@
 /**
  * Converts between instants and the wall clock of a named time zone. A wall time is a number of milliseconds whose UTC
- * reading is what the zone's clock shows. The node's base/time-zone.ts needs Node.js modules, so a test keeps the two equal.
+ * reading is what the zone's clock shows. The node's base/time/time-zone.ts needs Node.js modules, so a test keeps the two equal.
  */
 const DAY_MS = 86_400_000
 const ISO_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?)(Z|[+-]\d\d:\d\d)?)?$/

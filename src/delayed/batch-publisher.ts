@@ -1,6 +1,6 @@
 import { BrokerError, isTemporary, MessageBarred, MessageRefused } from '../base/errors.ts'
-import type { InboxId, TenantId } from '../base/ids.ts'
-import type { Message } from '../base/message.ts'
+import type { InboxId, TenantId } from '../model/ids.ts'
+import type { Message } from '../model/message.ts'
 import type { DelayedMessage } from './contract.ts'
 
 /** The one publisher that inboxes record for all delayed messages. No client id can begin with U+0001. */

@@ -1,6 +1,6 @@
-import type { TenantId } from '../base/ids.ts'
-import { SortedMap } from '../base/sorted-map.ts'
-import { compareUtf16 } from '../base/top-k.ts'
+import { SortedMap } from '../base/collections/sorted-map.ts'
+import { compareUtf16 } from '../base/collections/top-k.ts'
+import type { TenantId } from '../model/ids.ts'
 import type { TenantUpdate } from './store/coprocessor.ts'
 
 const TIME_DIGITS = 20

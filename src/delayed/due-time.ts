@@ -1,7 +1,7 @@
 /** Converts the due times of delayed messages. A stored one is cluster time, or civil time plus `CIVIL_DUE`. */
-import { asCivil, type CivilMs, civilNow, toCivil, toCluster, whenCivilSettled } from '../base/civil-time.ts'
-import { type Clock, wallClock } from '../base/clock.ts'
-import { TOLERANCE_MS } from '../base/cluster-clock.ts'
+import { asCivil, type CivilMs, civilNow, toCivil, toCluster, whenCivilSettled } from '../base/time/civil-time.ts'
+import { type Clock, wallClock } from '../base/time/clock.ts'
+import { TOLERANCE_MS } from '../cluster/time/cluster-clock.ts'
 import type { DelayedMessage } from './contract.ts'
 import type { ClaimCommand } from './store/codec.ts'
 import type { TenantUpdate } from './store/coprocessor.ts'

@@ -1,4 +1,4 @@
-import { KEY_SPACES } from '../base/key-spaces.ts'
+import { KEY_SPACES } from '../kv/key-spaces.ts'
 
 export const DELAYED_GATE = KEY_SPACES.delayed.gate
 

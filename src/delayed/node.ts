@@ -1,6 +1,6 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { RangeBytes } from '../base/range-bytes.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
+import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
 import type { DelayedOutlet, DropReason } from './batch-publisher.ts'
 import { DelayedScheduler, type SchedulerParts } from './delayed-scheduler.ts'
 import { claimTime, nextDueMs } from './due-time.ts'

@@ -1,6 +1,6 @@
-import type { RangeBytes } from '../base/range-bytes.ts'
 import { within } from '../kv/engine/bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
+import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
 import { DueTenants } from './due-tenants.ts'
 import { type TenantUpdate, updateOf } from './store/coprocessor.ts'
 import { decodeHead, PART, parseKey, partKey, tenantEnd, tenantStart } from './store/schema.ts'

@@ -1,12 +1,12 @@
-import { CIVIL_TIME_GATE, toCivil } from '../base/civil-time.ts'
-import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { Gate } from '../base/feature-gates.ts'
-import type { TenantId } from '../base/ids.ts'
-import { isShared, isValidTopicFilter, isValidTopicName } from '../base/topic.ts'
+import { CIVIL_TIME_GATE, toCivil } from '../base/time/civil-time.ts'
+import type { Clock } from '../base/time/clock.ts'
+import type { Gate } from '../cluster/feature-gates.ts'
 import type { ReservedTopics } from '../events/index.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import { laterStart } from '../kv/engine/bytes.ts'
+import type { TenantId } from '../model/ids.ts'
+import { isShared, isValidTopicFilter, isValidTopicName } from '../model/topic.ts'
 import type {
   CancelOutcome,
   DelayedMessage,

@@ -1,5 +1,5 @@
-import { asCivil, type CivilMs } from '../base/civil-time.ts'
 import { BrokerError } from '../base/errors.ts'
+import { asCivil, type CivilMs } from '../base/time/civil-time.ts'
 
 const PREFIX = '$delayed/'
 /** A number below this is a delay of up to 497 days. Any other is a Unix time, which must be within that span of now. */

@@ -1,4 +1,4 @@
-import { ROLE_OF } from '../base/api-roles.ts'
+import { ROLE_OF } from '../rpc/access/api-roles.ts'
 import { DIST_PROTO, type DistRpc } from '../rpc/generated/dist.ts'
 import type { LegacyAdapter, ServiceClient, ServiceDefinition, ServiceHost } from '../rpc/index.ts'
 

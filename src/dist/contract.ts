@@ -1,6 +1,6 @@
-import type { InboxId, TenantId } from '../base/ids.ts'
-import type { QoS } from '../base/message.ts'
-import type { SharedFilter } from '../base/topic.ts'
+import type { InboxId, TenantId } from '../model/ids.ts'
+import type { QoS } from '../model/message.ts'
+import type { SharedFilter } from '../model/topic.ts'
 
 /**
  * The `dist` service stores subscription routes and matches topics against them.

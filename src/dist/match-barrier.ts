@@ -1,11 +1,11 @@
-import type { Clock } from '../base/clock.ts'
-import { coalesce } from '../base/coalesce.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { TenantId } from '../base/ids.ts'
-import type { Scheduler } from '../base/scheduler.ts'
+import { coalesce } from '../base/scheduling/coalesce.ts'
+import type { Scheduler } from '../base/scheduling/scheduler.ts'
+import type { Clock } from '../base/time/clock.ts'
 import { HOLD_MS } from '../kv/client/client.ts'
 import { FIRST_KEY, overlaps, subtract } from '../kv/engine/bytes.ts'
 import type { LeasedSpan, MatchLeases } from '../kv/lease-driver/match-leases.ts'
+import type { TenantId } from '../model/ids.ts'
 import { LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
 
 /**

@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
-import { FairPool, remoteHolder } from '../base/fair-pool.ts'
-import type { TenantId } from '../base/ids.ts'
+import type { TenantId } from '../model/ids.ts'
+import { FairPool, remoteHolder } from '../rpc/access/fair-pool.ts'
 import type { Receiver, RouteChange, RouteWatch } from './contract.ts'
 
 /** Maximum number of open streams on one node that report subscription changes. */

@@ -1,5 +1,5 @@
-import type { Random } from '../base/clock.ts'
-import { FNV_OFFSET, fnvStep, hashText, murmurFinish, pickByRendezvous, weightedScore } from '../base/hash.ts'
+import { FNV_OFFSET, fnvStep, hashText, murmurFinish, pickByRendezvous, weightedScore } from '../base/bytes/hash.ts'
+import type { Random } from '../base/time/clock.ts'
 import type { GroupMember } from './contract.ts'
 
 export interface PickOptions {

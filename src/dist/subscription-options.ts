@@ -1,4 +1,4 @@
-import type { QoS } from '../base/message.ts'
+import type { QoS } from '../model/message.ts'
 import type { SubscriptionOptions } from './contract.ts'
 
 /**

@@ -1,5 +1,5 @@
-import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
+import type { Clock } from '../base/time/clock.ts'
 import { EVENTS, type EventLevel, type EventType } from './catalogue.ts'
 import type { BrokerEvent, EventPlugin } from './contract.ts'
 import type { DropCounters } from './drop-counters.ts'

@@ -1,10 +1,11 @@
 /** Parses and validates the definitions of declared groups, for the configuration file, the API and backups. */
 
 import { BrokerError } from '../base/errors.ts'
-import type { GroupSettings } from '../base/group-settings.ts'
-import { isTenantName, type TenantId } from '../base/ids.ts'
-import type { MapOption, OptionTable, OptionValues } from '../base/option.ts'
-import { filterProblem, invalidOptions, type OptionProblem, quoted, readOptions } from '../base/option-mapping.ts'
+import type { MapOption, OptionTable, OptionValues } from '../base/options/option.ts'
+import { invalidOptions, type OptionProblem, quoted, readOptions } from '../base/options/option-mapping.ts'
+import type { GroupSettings } from '../model/group-settings.ts'
+import { isTenantName, type TenantId } from '../model/ids.ts'
+import { filterProblem } from '../model/topic.ts'
 import type { GroupDefinition } from './contract.ts'
 
 /** The limits on the groups of one configuration file. */

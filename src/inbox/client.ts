@@ -1,8 +1,8 @@
-import { PAYLOAD_ROLE, ROLE_OF } from '../base/api-roles.ts'
 import { nullIfNotFound } from '../base/errors.ts'
-import type { InboxId, TenantId } from '../base/ids.ts'
-import type { QoS } from '../base/message.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
+import type { InboxId, TenantId } from '../model/ids.ts'
+import type { QoS } from '../model/message.ts'
+import { PAYLOAD_ROLE, ROLE_OF } from '../rpc/access/api-roles.ts'
 import {
   type ExpireSessionsResponse,
   type GroupQueue,

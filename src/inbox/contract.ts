@@ -1,13 +1,13 @@
 import type { QueueFull } from '../base/errors.ts'
-import type { OrderBy } from '../base/group-order.ts'
-import type { GroupSettings } from '../base/group-settings.ts'
-import type { InboxId, TenantId } from '../base/ids.ts'
-import type { Message, QoS } from '../base/message.ts'
-import type { OfflineReason, PresenceState } from '../base/presence.ts'
-import type { RangeBytes } from '../base/range-bytes.ts'
-import type { SharedFilter } from '../base/topic.ts'
-import type { UsageView } from '../base/usage-view.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
+import type { OrderBy } from '../model/group-order.ts'
+import type { GroupSettings } from '../model/group-settings.ts'
+import type { InboxId, TenantId } from '../model/ids.ts'
+import type { Message, QoS } from '../model/message.ts'
+import type { OfflineReason, PresenceState } from '../model/presence.ts'
+import type { SharedFilter } from '../model/topic.ts'
+import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
+import type { UsageView } from '../tenant/usage/usage-view.ts'
 import type { Isolation } from './feed/core/isolation.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { Failure } from './store/failure-record.ts'
@@ -216,7 +216,7 @@ export interface InboxKey {
 
 /**
  * Manages the stored message queues of connectors. A connector's topics are divided into partitions, and each partition
- * has its own queue. `base/connector-inbox.ts` defines the queues' names. Like a session's queue, each is read with
+ * has its own queue. `model/connector-inbox.ts` defines the queues' names. Like a session's queue, each is read with
  * {@link Inbox.open} and released with {@link Inbox.detach}. All other session operations ignore them.
  */
 export interface ConnectorInboxes {

@@ -1,6 +1,6 @@
-import { isConnectorInbox } from '../base/connector-inbox.ts'
-import type { InboxId, TenantId } from '../base/ids.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
+import { isConnectorInbox } from '../model/connector-inbox.ts'
+import type { InboxId, TenantId } from '../model/ids.ts'
 import type { FeedEntry, InboxKey } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
 import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './store/export-types.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../base/clock.ts'
-import type { Scheduler } from '../base/scheduler.ts'
+import type { Scheduler } from '../base/scheduling/scheduler.ts'
+import type { Clock } from '../base/time/clock.ts'
 import { within } from '../kv/engine/bytes.ts'
 import type { Bounds } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'

@@ -2,9 +2,10 @@
  * Appends a message to the queues of many persistent sessions. Hot path: allocates only one command and one callback
  * per queue (bench: `insert`).
  */
-import type { InboxId, TenantId } from '../base/ids.ts'
-import type { Message } from '../base/message.ts'
+
 import type { Done, MutateOptions } from '../kv/client/client.ts'
+import type { InboxId, TenantId } from '../model/ids.ts'
+import type { Message } from '../model/message.ts'
 import type { Insert, InsertResult, InsertTarget } from './contract.ts'
 import type { InsertCommand, InsertedResponse, Response } from './store/command.ts'
 import { inboxStart } from './store/schema.ts'

@@ -1,4 +1,4 @@
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { WatchedReplica, WatchReplicas } from '../kv/store/replica-observer.ts'
 import type { LeasePorts } from './leases/contract.ts'
 import { willRetries } from './store/timers.ts'

@@ -14,13 +14,13 @@
  * reader (bench: `persistent`).
  */
 
+import { Fifo } from '../base/collections/fifo.ts'
 import { QueueFull } from '../base/errors.ts'
-import type { Gate } from '../base/feature-gates.ts'
-import { Fifo } from '../base/fifo.ts'
-import { BY_PUBLISHER, orderingKey } from '../base/group-order.ts'
-import type { InboxId, NodeId, TenantId } from '../base/ids.ts'
-import type { Message } from '../base/message.ts'
+import type { Gate } from '../cluster/feature-gates.ts'
 import type { Done, MutateOptions } from '../kv/client/client.ts'
+import { BY_PUBLISHER, orderingKey } from '../model/group-order.ts'
+import type { InboxId, NodeId, TenantId } from '../model/ids.ts'
+import type { Message } from '../model/message.ts'
 import type { InboxKey, Insert, InsertResult, InsertTarget } from './contract.ts'
 import { QOS0_ORDER, QUEUE_ADMIN } from './features.ts'
 import type { FeedScheduler } from './feed/feed-scheduler.ts'

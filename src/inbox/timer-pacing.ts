@@ -1,4 +1,4 @@
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { InboxCoprocessor } from './store/coprocessor.ts'
 
 /** No timed commands are proposed while this node is publishing this many wills. */

@@ -1,5 +1,5 @@
 /** The receiving side of a benchmark client. Hot path: without an impairment, `onPublish` allocates nothing. */
-import { Fifo } from '../base/fifo.ts'
+import { Fifo } from '../base/collections/fifo.ts'
 import { PUBACK, PUBCOMP, PUBREC, PUBREL, STAMP_BYTES } from './codec.ts'
 import { clockMicros } from './latency.ts'
 import { Link, type LinkOptions } from './link.ts'

@@ -6,8 +6,8 @@
  */
 import mqttPacket, { type IPublishPacket, type Packet as LibraryPacket } from 'mqtt-packet'
 import { BrokerError, errorMessage } from '../base/errors.ts'
-import type { QoS } from '../base/message.ts'
-import { isValidTopicName } from '../base/topic.ts'
+import type { QoS } from '../model/message.ts'
+import { isValidTopicName } from '../model/topic.ts'
 import { decodePacket } from '../mqtt/codec/decode.ts'
 import { encodePacket } from '../mqtt/codec/encode.ts'
 import type {

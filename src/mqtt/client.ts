@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
-import type { NodeId, TenantId } from '../base/ids.ts'
 import type { Member } from '../cluster/member-list.ts'
+import type { NodeId, TenantId } from '../model/ids.ts'
 import type {
   ListLocalTenantsResponse,
   ListSubscriptionsResponse,

@@ -1,5 +1,5 @@
 import type { BanList, FlappingOptions } from '../auth/index.ts'
-import type { QueueingDelay } from '../base/queueing-delay.ts'
+import type { QueueingDelay } from '../base/scheduling/queueing-delay.ts'
 import type { ListConsumers } from './admission/index.ts'
 import type { AddressObserver, Metadata } from './lifecycle/exclusions.ts'
 import type { UserConnections } from './lifecycle/user-connections.ts'

@@ -1,5 +1,5 @@
 /** Merges the pages of several sources into one. The HTTP API and the gRPC service both list clients with it. */
-import { compareUtf8 } from '../base/top-k.ts'
+import { compareUtf8 } from '../base/collections/top-k.ts'
 import type { InboxHead } from '../inbox/index.ts'
 import type { OpenPage, OpenSession } from './lifecycle/open-sessions.ts'
 

@@ -3,9 +3,9 @@
  * API and by nodes of older releases.
  */
 import { isUtf8 } from 'node:buffer'
-import { asBuffer } from '../base/binary.ts'
+import { asBuffer } from '../base/bytes/binary.ts'
 import { BrokerError } from '../base/errors.ts'
-import { NO_BYTES, type QoS } from '../base/message.ts'
+import { NO_BYTES, type QoS } from '../model/message.ts'
 import type { Message } from '../rpc/generated/message.ts'
 import type { PublishBatchResponse, PublishOutcome, PublishResponse } from '../rpc/generated/mqtt.ts'
 import { type ForwardedProperties, reasonName } from './codec/index.ts'

@@ -1,4 +1,4 @@
-import { compareUtf8 } from '../base/top-k.ts'
+import { compareUtf8 } from '../base/collections/top-k.ts'
 import type { ListSubscriptionsResponse } from '../rpc/generated/mqtt.ts'
 import type { Subscribed } from './subscriptions/subscriptions.ts'
 

@@ -1,4 +1,4 @@
-import { ROLE_OF } from '../base/api-roles.ts'
+import { ROLE_OF } from '../rpc/access/api-roles.ts'
 import { MQTT_PROTO, type MqttRpc } from '../rpc/generated/mqtt.ts'
 import type { ServiceDefinition } from '../rpc/index.ts'
 

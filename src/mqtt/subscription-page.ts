@@ -2,7 +2,7 @@
  * Pages of the subscriptions of many clients, ordered by client id and then by filter. A position in that order is the
  * client id followed by U+0000 and a filter, or by U+0001 for the end of that client's subscriptions.
  */
-import { compareUtf8 } from '../base/top-k.ts'
+import { compareUtf8 } from '../base/collections/top-k.ts'
 import type { ClientSubscription } from '../rpc/generated/diagnostics.ts'
 import { firstPage } from './paging.ts'
 import type { Subscribed } from './subscriptions/subscriptions.ts'

@@ -1,7 +1,7 @@
-import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import { NO_BYTES, NO_EXPIRY } from '../base/message.ts'
-import { isValidTopicName } from '../base/topic.ts'
+import type { Clock } from '../base/time/clock.ts'
+import { NO_BYTES, NO_EXPIRY } from '../model/message.ts'
+import { isValidTopicName } from '../model/topic.ts'
 import type { MqttParts } from '../mqtt/index.ts'
 import type { BrokerAccess } from '../plugin/index.ts'
 

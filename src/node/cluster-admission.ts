@@ -1,4 +1,4 @@
-import { type Clock, within } from '../base/clock.ts'
+import { type Clock, within } from '../base/time/clock.ts'
 import { liveMembers } from '../cluster/member-metadata.ts'
 import { LISTEN_MS } from '../cluster/underlay/core/bootstrap.ts'
 import type { UnderlayPort } from '../cluster/underlay/index.ts'

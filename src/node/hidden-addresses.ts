@@ -3,8 +3,8 @@
  * statement, or a proxy's header. Many clients with one address are no evidence, because a site may use NAT.
  */
 import type { BanGossip } from '../auth/bans/ban-list.ts'
-import { parseAddress, parseRange } from '../base/io/ip-ranges.ts'
 import type { Logger } from '../base/logging.ts'
+import { parseAddress, parseRange } from '../base/net/ip-ranges.ts'
 import type { Config } from '../config/index.ts'
 import type { ConnectionInfo } from '../mqtt/listener/index.ts'
 import { servesHttp, usesWebSocket } from '../mqtt/listener/types.ts'

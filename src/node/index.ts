@@ -1,4 +1,4 @@
-import { type Clock, systemClock } from '../base/clock.ts'
+import { type Clock, systemClock } from '../base/time/clock.ts'
 import { authProviders } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
 import { renewalsDirectory } from '../mqtt/listener/stored-renewals.ts'

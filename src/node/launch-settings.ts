@@ -1,5 +1,5 @@
 /** The parts of the memory plan that V8 and the C library accept only when a process starts. */
-import type { MemoryPlan } from '../base/memory-plan.ts'
+import type { MemoryPlan } from '../config/memory-plan.ts'
 
 const MIB = 1024 * 1024
 

@@ -1,7 +1,6 @@
 /** Applies the announcements in gossip to the protection of RPC connections, and reports the result. */
 import type { Socket } from 'node:net'
-import type { NodeId } from '../base/ids.ts'
-import { isLoopback } from '../base/io/loopback.ts'
+import { isLoopback } from '../base/net/loopback.ts'
 import {
   announcedProtections,
   identityOf,
@@ -12,6 +11,7 @@ import {
 } from '../cluster/member-metadata.ts'
 import type { MemberRecord, UnderlayPort } from '../cluster/underlay/index.ts'
 import { normalIp, parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
+import type { NodeId } from '../model/ids.ts'
 import type { EncryptionStatus } from '../rpc/generated/node.ts'
 import { commonProtection, type Protection } from '../rpc/protection.ts'
 

@@ -1,7 +1,7 @@
 import { validateTenant } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
-import { CERTIFICATE_PART, type HealthReason } from '../base/health.ts'
 import type { MetricSource } from '../base/metrics.ts'
+import { CERTIFICATE_PART, type HealthReason } from '../cluster/health.ts'
 import { rpcAddressOf } from '../cluster/member-metadata.ts'
 import type { UnderlayNotice, UnderlayPort } from '../cluster/underlay/index.ts'
 import type { Config } from '../config/index.ts'

@@ -1,6 +1,6 @@
 import { totalmem } from 'node:os'
 import { getHeapStatistics } from 'node:v8'
-import { type MemoryPlan, planMemory } from '../base/memory-plan.ts'
+import { type MemoryPlan, planMemory } from '../config/memory-plan.ts'
 import { cores, lowestLimit, type ReadText, readOrEmpty } from './cgroup.ts'
 
 const MIB = 1024 * 1024

@@ -1,10 +1,10 @@
 import { fileURLToPath } from 'node:url'
 import type { ApiToken } from '../api/index.ts'
-import type { TenantId } from '../base/ids.ts'
-import { maskSecrets } from '../base/token-masking.ts'
 import type { Config } from '../config/index.ts'
 import { splitSecrets } from '../config/secret-list.ts'
+import type { TenantId } from '../model/ids.ts'
 import type { MqttOptions } from '../mqtt/index.ts'
+import { maskSecrets } from '../rpc/access/token-masking.ts'
 import { connectionsWithin, openFilesMax } from './fd-limit.ts'
 import { heapBytesMax } from './memory-limits.ts'
 

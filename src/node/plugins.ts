@@ -1,6 +1,6 @@
-import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { EventLevel } from '../events/catalogue.ts'
 import { EventBus } from '../events/event-bus.ts'
 import { EventLog } from '../events/event-log.ts'

@@ -1,4 +1,4 @@
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../base/time/clock.ts'
 
 /**
  * The waits of a shutdown, in order. Each takes at most `msMax`, and ends early enough to leave `restMs` of the timeout

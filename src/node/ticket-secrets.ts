@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
-import { deriveSecretKey } from '../base/io/secret-keys.ts'
-import { TICKET_SECRET_LENGTH_MIN } from '../base/tls-policy.ts'
+import { deriveSecretKey } from '../cluster/secret-keys.ts'
+import { TICKET_SECRET_LENGTH_MIN } from '../rpc/tls/tls-policy.ts'
 
 /** The ticket secret of a node without a usable cluster secret, in hexadecimal. Workers get that of their node. */
 export const LOCAL_TICKET_SECRET: string = randomBytes(32).toString('hex')

@@ -5,17 +5,24 @@
  * cluster metadata, from which the others take it. A node decides for itself while it is the only member, or while the
  * feature gate is closed.
  */
-import { atNextPeriod } from '../base/aligned-timer.ts'
-import { asBuffer } from '../base/binary.ts'
-import { CIVIL_TIME_GATE, civilNow } from '../base/civil-time.ts'
-import type { ClusterClock } from '../base/cluster-clock.ts'
-import type { NodeId } from '../base/ids.ts'
+
+import { asBuffer } from '../base/bytes/binary.ts'
 import type { Logger } from '../base/logging.ts'
-import { constantTimeline, offsetOf, type Timeline, timelineFromJson, timelineToJson } from '../base/timeline.ts'
-import { agreedOffset, CIVIL_TOLERANCE_MS, DRIFT_MS_MAX, steer, type WallReading } from '../base/timeline-steering.ts'
+import { atNextPeriod } from '../base/time/aligned-timer.ts'
+import { CIVIL_TIME_GATE, civilNow } from '../base/time/civil-time.ts'
+import { constantTimeline, offsetOf, type Timeline, timelineFromJson, timelineToJson } from '../base/time/timeline.ts'
+import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
+import {
+  agreedOffset,
+  CIVIL_TOLERANCE_MS,
+  DRIFT_MS_MAX,
+  steer,
+  type WallReading,
+} from '../cluster/time/timeline-steering.ts'
 import type { MetaRanges } from '../kv/controller/bootstrap.ts'
 import { ANY_KEY, MetaSettings } from '../kv/controller/meta-settings.ts'
 import { type MetaObserver, type Setting, TIMELINE_SETTING } from '../kv/meta/index.ts'
+import type { NodeId } from '../model/ids.ts'
 
 const CHECK_MS = 1_000
 const UNSETTLED_CHECK_MS = 100

@@ -3,8 +3,7 @@
  * the one place that checks them against each other, as TigerBeetle's `constants.zig` does.
  */
 import { assert } from '../base/assert.ts'
-import { BROADCAST_MS_MAX, ROUND_MS_MAX } from '../base/batch-pacer.ts'
-import { STRETCH_MAX } from '../base/queueing-delay.ts'
+import { STRETCH_MAX } from '../base/scheduling/queueing-delay.ts'
 import { LAN } from '../cluster/underlay/core/options.ts'
 import { suspicionRange } from '../cluster/underlay/core/timeouts.ts'
 import { ATTEMPT_MS, MATCH_WAIT_MS } from '../dist/index.ts'
@@ -24,6 +23,7 @@ import { TARGET_MS_MAX } from '../mqtt/admission/limit.ts'
 import { BROKER_MS_MAX } from '../mqtt/admission/ticket.ts'
 import { REGISTRY } from '../mqtt/client-registry/registry.ts'
 import { LINK_OPTIONS } from '../rpc/link/core/options.ts'
+import { BROADCAST_MS_MAX, ROUND_MS_MAX } from '../rpc/peers/batch-pacer.ts'
 
 /** docs/guarantees.md: within this time, writes resume after a node's failure, and a node that is cut off refuses them. */
 const FAILOVER_MS = 5_000

@@ -1,8 +1,8 @@
-import { backoffMs } from '../base/backoff.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { backoffMs } from '../base/scheduling/backoff.ts'
 import { eventFailureReason } from '../events/catalogue.ts'
+import type { TenantId } from '../model/ids.ts'
 import type { BrokerAccess, Delivery, DeliveryResult, ReceiverRoute, SubBrokerPlugin } from './contract.ts'
 import { type GuardOptions, PluginGuard } from './guard.ts'
 

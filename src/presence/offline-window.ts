@@ -1,5 +1,5 @@
-import type { PresenceState } from '../base/presence.ts'
-import { compareUtf16 } from '../base/top-k.ts'
+import { compareUtf16 } from '../base/collections/top-k.ts'
+import type { PresenceState } from '../model/presence.ts'
 
 export const OFFLINE_ORDERS = ['longest-offline', 'recently-offline'] as const
 export type OfflineOrder = (typeof OFFLINE_ORDERS)[number]

@@ -6,14 +6,14 @@
  * topic, and such a state stays there for as long as its client is connected.
  */
 
-import type { Clock } from '../base/clock.ts'
-import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
-import { type Message, NO_BYTES } from '../base/message.ts'
-import { PRESENCE_PREFIX, presenceStateOf, presenceTopic, withCurrentTopic } from '../base/presence.ts'
-import { type Pace, restMs } from '../base/rest.ts'
-import { isValidTopicName } from '../base/topic.ts'
+import { type Pace, restMs } from '../base/scheduling/rest.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
+import type { TenantId } from '../model/ids.ts'
+import { type Message, NO_BYTES } from '../model/message.ts'
+import { PRESENCE_PREFIX, presenceStateOf, presenceTopic, withCurrentTopic } from '../model/presence.ts'
+import { isValidTopicName } from '../model/topic.ts'
 import type { TenantSettings } from '../plugin/index.ts'
 import { PAGE_MESSAGES_MAX, type Retain, topicKey } from '../retain/index.ts'
 import {

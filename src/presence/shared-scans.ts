@@ -2,12 +2,13 @@
  * Runs the scans behind the counts and the sorted lists, and shares their results between requests. A scan runs in the
  * background, so a request waits only briefly. It then gets the previous result, if there is one, and the progress.
  */
-import { type Clock, within } from '../base/clock.ts'
-import { FairPool, type Share, tenantHolder } from '../base/fair-pool.ts'
-import type { TenantId } from '../base/ids.ts'
-import type { PresenceState } from '../base/presence.ts'
-import { AWAITED, extendRest } from '../base/rest.ts'
+
+import { AWAITED, extendRest } from '../base/scheduling/rest.ts'
+import { type Clock, within } from '../base/time/clock.ts'
+import type { TenantId } from '../model/ids.ts'
+import type { PresenceState } from '../model/presence.ts'
 import type { Retain, RetainStats } from '../retain/index.ts'
+import { FairPool, type Share, tenantHolder } from '../rpc/access/fair-pool.ts'
 import type { OfflineOrder, Position } from './offline-window.ts'
 import { PresenceScan, type ScanScope } from './scan.ts'
 

@@ -1,5 +1,5 @@
-import type { TenantId } from '../base/ids.ts'
-import { presenceTopic } from '../base/presence.ts'
+import type { TenantId } from '../model/ids.ts'
+import { presenceTopic } from '../model/presence.ts'
 import { topicKey } from '../retain/index.ts'
 
 /** Maximum size of one read of retained states. */

@@ -1,4 +1,4 @@
-import { PAYLOAD_ROLE, ROLE_OF } from '../base/api-roles.ts'
+import { PAYLOAD_ROLE, ROLE_OF } from '../rpc/access/api-roles.ts'
 import { RETAIN_PROTO, type RetainRpc } from '../rpc/generated/retain.ts'
 import type { ServiceDefinition, ServiceHost, Stub } from '../rpc/index.ts'
 

@@ -1,6 +1,6 @@
-import type { TenantId } from '../base/ids.ts'
-import type { Message } from '../base/message.ts'
-import type { UsageView } from '../base/usage-view.ts'
+import type { TenantId } from '../model/ids.ts'
+import type { Message } from '../model/message.ts'
+import type { UsageView } from '../tenant/usage/usage-view.ts'
 
 /** The `retain` service stores the last retained message of each topic and finds messages by topic filter. */
 export interface Retain {

@@ -1,5 +1,5 @@
 import { MessageOverQuota } from '../base/errors.ts'
-import type { TenantId } from '../base/ids.ts'
+import type { TenantId } from '../model/ids.ts'
 
 /** The tenant has reached its quota of retained messages. */
 export class RetainFull extends MessageOverQuota {

@@ -1,5 +1,5 @@
 import { assert } from '../base/assert.ts'
-import type { TenantId } from '../base/ids.ts'
+import type { TenantId } from '../model/ids.ts'
 import type { RetainObserver } from './observer.ts'
 import { RetainQuota } from './quota.ts'
 import type { RetainRanges } from './ranges.ts'

@@ -1,6 +1,6 @@
-import type { Clock } from '../base/clock.ts'
-import { Fifo } from '../base/fifo.ts'
-import type { TenantId } from '../base/ids.ts'
+import { Fifo } from '../base/collections/fifo.ts'
+import type { Clock } from '../base/time/clock.ts'
+import type { TenantId } from '../model/ids.ts'
 
 /**
  * Maximum time that a read of retained messages waits for earlier writes to finish. Writes normally take less. The

@@ -1,4 +1,4 @@
-import type { NodeId, TenantId } from '../base/ids.ts'
+import type { NodeId, TenantId } from '../model/ids.ts'
 import { bytesCodec, CHANNEL, type Peers, type RequestChannel } from '../rpc/index.ts'
 import { type PendingWrites, WAIT_MS } from './pending-writes.ts'
 

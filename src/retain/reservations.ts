@@ -1,5 +1,5 @@
-import type { TenantId } from '../base/ids.ts'
-import type { Message } from '../base/message.ts'
+import type { TenantId } from '../model/ids.ts'
+import type { Message } from '../model/message.ts'
 import type { Retain, RetainLimits, RetainReservation, RetainStats } from './contract.ts'
 import { RetainReservationRefused } from './errors.ts'
 import { messageSlot, slotBytes, topicKey } from './store/schema.ts'

@@ -1,11 +1,11 @@
-import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
-import type { TenantId } from '../base/ids.ts'
-import type { Message } from '../base/message.ts'
-import { hasWildcard, isShared, isValidTopicFilter } from '../base/topic.ts'
-import type { UsageView } from '../base/usage-view.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { CallOptions } from '../kv/client/client.ts'
+import type { TenantId } from '../model/ids.ts'
+import type { Message } from '../model/message.ts'
+import { hasWildcard, isShared, isValidTopicFilter } from '../model/topic.ts'
 import type { PeerClocks } from '../rpc/index.ts'
+import type { UsageView } from '../tenant/usage/usage-view.ts'
 import type {
   Retain,
   RetainLimits,

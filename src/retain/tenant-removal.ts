@@ -1,6 +1,6 @@
-import type { TenantId } from '../base/ids.ts'
 import { TenantWalk } from '../kv/client/tenant-walk.ts'
 import type { StepResponse } from '../kv/range/tenant-removal.ts'
+import type { TenantId } from '../model/ids.ts'
 import type { RetainRanges } from './ranges.ts'
 import { lastValueTenant, tenantStart } from './store/schema.ts'
 

@@ -4,10 +4,11 @@
  * Everything sent to one node in one event loop turn is batched into one frame per link. A call to the local node is
  * not encoded, but has the same deadline, cancellation and error behaviour.
  */
-import type { BatchPacer } from '../base/batch-pacer.ts'
+
 import type { BrokerError } from '../base/errors.ts'
-import type { NodeId } from '../base/ids.ts'
 import type { MetricSource } from '../base/metrics.ts'
+import type { NodeId } from '../model/ids.ts'
+import type { BatchPacer } from './peers/batch-pacer.ts'
 
 /**
  * The traffic classes between nodes. Each has its own connection to each peer, so that a snapshot cannot delay a Raft

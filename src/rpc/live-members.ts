@@ -1,6 +1,6 @@
-import type { NodeId } from '../base/ids.ts'
 import { identityOf, liveMembers } from '../cluster/member-metadata.ts'
 import type { UnderlayPort } from '../cluster/underlay/index.ts'
+import type { NodeId } from '../model/ids.ts'
 import type { PeerClocks } from './index.ts'
 
 /**

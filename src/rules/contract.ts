@@ -1,7 +1,8 @@
 /** The types and limits of rules. This file loads nothing else, so any layer above may import it at no cost. */
-import type { CivilMs } from '../base/civil-time.ts'
+
 import { BrokerError } from '../base/errors.ts'
-import type { Message } from '../base/message.ts'
+import type { CivilMs } from '../base/time/civil-time.ts'
+import type { Message } from '../model/message.ts'
 
 /** The version of the rule language. It is stored with the definitions, and rises when their meaning changes. */
 export const RULE_LANGUAGE_VERSION = 1

@@ -1,9 +1,10 @@
 /** Checks the shape of definitions from the configuration file, the API and the CLI. compile.ts checks their texts. */
-import { DEAD_LETTER_CONNECTOR } from '../base/connector-inbox.ts'
-import { isMapping } from '../base/mapping.ts'
-import type { BooleanOption, IntegerOption } from '../base/option.ts'
-import { ambiguityOf, parseOption } from '../base/option-value.ts'
-import { isShared, isValidTopicFilter } from '../base/topic.ts'
+
+import { isMapping } from '../base/options/mapping.ts'
+import type { BooleanOption, IntegerOption } from '../base/options/option.ts'
+import { ambiguityOf, parseOption } from '../base/options/option-value.ts'
+import { DEAD_LETTER_CONNECTOR } from '../model/connector-inbox.ts'
+import { isShared, isValidTopicFilter } from '../model/topic.ts'
 import { isLong } from './arithmetic.ts'
 import { InvalidRule, RULE_LIMITS, RULE_NAME_PATTERN, type RuleDefinition } from './contract.ts'
 import { suggest } from './errors.ts'

@@ -1,4 +1,4 @@
-import { nearest } from '../base/nearest.ts'
+import { nearest } from '../base/text/nearest.ts'
 
 /** A mistake in the text of one field, found when a rule is compiled. The compiler adds the rule and the field. */
 export class Mistake extends Error {

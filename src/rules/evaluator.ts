@@ -5,8 +5,8 @@
  * payload nor the properties. Benchmark: `rules`.
  */
 import { errorMessage } from '../base/errors.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../base/message.ts'
-import { topicMatches } from '../base/topic.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../model/message.ts'
+import { topicMatches } from '../model/topic.ts'
 import { attempt, type CompiledMemory, comparisonOf } from './changed.ts'
 import {
   type Comparison,

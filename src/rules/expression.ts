@@ -2,7 +2,7 @@
  * Checks an expression and compiles it to closures. Only the syntax below and the tables of functions.ts can run. There
  * is no loop, so each node runs at most once in an evaluation.
  */
-import { nearest } from '../base/nearest.ts'
+import { nearest } from '../base/text/nearest.ts'
 import { calculate, isOperand, type LongDecimal, type Operator, unwrapped } from './arithmetic.ts'
 import { RULE_LIMITS } from './contract.ts'
 import { Fault, Mistake, suggest } from './errors.ts'

@@ -3,8 +3,8 @@
  * function runs only with the kinds of arguments that it lists. Each pays for any work that grows with its arguments.
  */
 import { isUtf8 } from 'node:buffer'
-import { asBuffer } from '../base/binary.ts'
-import { isLongInteger } from '../base/payload/numbers.ts'
+import { asBuffer } from '../base/bytes/binary.ts'
+import { isLongInteger } from '../model/payload/numbers.ts'
 import { calculate, isLong, type Operator, ROUNDED, unwrapped } from './arithmetic.ts'
 import { Fault } from './errors.ts'
 import { mergeDigits, toJson } from './json.ts'

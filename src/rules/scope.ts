@@ -1,8 +1,8 @@
 /** What expressions and templates can read. Each view of the payload or the properties is built on first use, and kept. */
 import { isUtf8 } from 'node:buffer'
-import { asBuffer } from '../base/binary.ts'
-import { formatCivil } from '../base/civil-time.ts'
-import type { Message } from '../base/message.ts'
+import { asBuffer } from '../base/bytes/binary.ts'
+import { formatCivil } from '../base/time/civil-time.ts'
+import type { Message } from '../model/message.ts'
 import { decodeForwarded } from '../mqtt/codec/index.ts'
 import { RULE_LIMITS, type RuleContext, type RuleHost } from './contract.ts'
 import { Fault, NO_PAYLOAD } from './errors.ts'

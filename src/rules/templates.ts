@@ -1,11 +1,12 @@
 /** The templates of topics and user properties. The syntax is the connectors', and a placeholder may be any expression. */
-import { TEMPLATE_LENGTH_MAX, templateTokens } from '../base/template.ts'
-import { encodeDisallowed, isValidTopicName, TOPIC_BYTES_MAX } from '../base/topic.ts'
+
+import { encodeDisallowed, isValidTopicName, TOPIC_BYTES_MAX } from '../model/topic.ts'
 import { hasControlCharacters } from '../mqtt/codec/index.ts'
 import type { RuleHost } from './contract.ts'
 import { Fault, Mistake } from './errors.ts'
 import { compileLevel, compileOutput, type Expression, type Place } from './expression.ts'
 import { toJson } from './json.ts'
+import { TEMPLATE_LENGTH_MAX, templateTokens } from './text-template.ts'
 import { COST, type Work } from './work.ts'
 
 type Part = string | Expression<string>

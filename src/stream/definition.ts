@@ -1,9 +1,10 @@
 /** Parses and validates stream definitions, for the configuration file, the API and backups. */
 
 import { BrokerError } from '../base/errors.ts'
-import { isTenantName, type TenantId } from '../base/ids.ts'
-import type { MapOption, OptionTable, OptionValues } from '../base/option.ts'
-import { filterProblem, invalidOptions, type OptionProblem, quoted, readOptions } from '../base/option-mapping.ts'
+import type { MapOption, OptionTable, OptionValues } from '../base/options/option.ts'
+import { invalidOptions, type OptionProblem, quoted, readOptions } from '../base/options/option-mapping.ts'
+import { isTenantName, type TenantId } from '../model/ids.ts'
+import { filterProblem } from '../model/topic.ts'
 import type { StreamDefinition } from './contract.ts'
 
 /** The limits on the streams of one configuration file. */

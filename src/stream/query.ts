@@ -1,6 +1,6 @@
+import { hashText } from '../base/bytes/hash.ts'
 import { BrokerError } from '../base/errors.ts'
-import { hashText } from '../base/hash.ts'
-import { isShared, isValidTopicFilter } from '../base/topic.ts'
+import { isShared, isValidTopicFilter } from '../model/topic.ts'
 import type { StreamRecord, StreamRef, StreamStore } from './contract.ts'
 import { BOUNDS_ONLY, nextSpan, partitionsFor, recordBytes, Span } from './span.ts'
 

@@ -1,6 +1,6 @@
-import type { Clock } from '../base/clock.ts'
-import { DeadlineTimer } from '../base/deadline-timer.ts'
 import type { Logger } from '../base/logging.ts'
+import type { Clock } from '../base/time/clock.ts'
+import { DeadlineTimer } from '../base/time/deadline-timer.ts'
 import type { StreamRepairer } from './catalog/repairer.ts'
 import type { StreamRef } from './contract.ts'
 import type { StreamObserver } from './observer.ts'

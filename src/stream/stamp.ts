@@ -4,7 +4,7 @@
  *
  *     stamp = floor(slot / perMs) * 1000 + (slot % perMs) * partitions + partition        (slots: store/slots.ts)
  */
-import { MICROS_PER_MS_MIN } from '../base/civil-time.ts'
+import { MICROS_PER_MS_MIN } from '../base/time/civil-time.ts'
 import type { StreamRecord } from './contract.ts'
 
 /** A burst moves stamps ahead of their records' times by about this much at most. Beyond it, they can repeat. */

@@ -1,8 +1,16 @@
 /** Parses the start of a replay, and the topic filter `$stream/NAME[@START][;OPTION][/FILTER]` that contains it. */
-import { asCivil, type CivilMs, civilNow, fromCivilMicros, type TimeSource, toCluster } from '../base/civil-time.ts'
+
 import { BrokerError } from '../base/errors.ts'
-import { findAmbiguity, parseQuantity } from '../base/quantity.ts'
-import { type TimeZone, UTC } from '../base/time-zone.ts'
+import { findAmbiguity, parseQuantity } from '../base/options/quantity.ts'
+import {
+  asCivil,
+  type CivilMs,
+  civilNow,
+  fromCivilMicros,
+  type TimeSource,
+  toCluster,
+} from '../base/time/civil-time.ts'
+import { type TimeZone, UTC } from '../base/time/time-zone.ts'
 import type { StreamStart } from './contract.ts'
 
 export const STREAM_PREFIX = '$stream/'

@@ -1,7 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
-import { isShared, isValidTopicFilter, isValidTopicName } from '../base/topic.ts'
 import type { Done } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
+import { isShared, isValidTopicFilter, isValidTopicName } from '../model/topic.ts'
 import type {
   PartitionPage,
   PartitionRead,

@@ -3,14 +3,14 @@
  * counters that exist anyway, so it adds no cost to a message.
  */
 
-import type { Clock } from '../base/clock.ts'
-import type { UsageView } from '../base/usage-view.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { DropCounters } from '../events/drop-counters.ts'
 import { DROP_REASONS, OTHER_TENANTS } from '../events/index.ts'
 import type { InboxUsage } from '../inbox/index.ts'
 import { ACK_LATENCY_BOUNDS, type TenantTraffic, type TrafficTotals } from '../mqtt/index.ts'
 import type { RetainStats } from '../retain/index.ts'
 import type { Sample } from '../rpc/generated/monitor.ts'
+import type { UsageView } from '../tenant/usage/usage-view.ts'
 
 /** The sampling interval. Nodes sample at multiples of it on the cluster clock, so their samples can be added up. */
 export const SLOT_MS = 5_000

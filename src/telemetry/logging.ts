@@ -1,9 +1,9 @@
 import { destination, pino, stdSerializers } from 'pino'
-import { escapeJson, escapeLines, escapeText } from '../base/escape.ts'
 import { describeDenial, isDeniedFile } from '../base/io/permissions.ts'
 import type { Logger, LogLevel } from '../base/logging.ts'
-import { ordinaryPathsInJson } from '../base/pinned-paths.ts'
-import { maskTokens } from '../base/token-masking.ts'
+import { escapeJson, escapeLines, escapeText } from '../base/text/escape.ts'
+import { ordinaryPathsInJson } from '../base/text/pinned-paths.ts'
+import { maskTokens } from '../rpc/access/token-masking.ts'
 import { isWarningOrError, logEntryOf, RecentLog } from './recent-log.ts'
 
 /** A logger whose level can be changed at run time. */

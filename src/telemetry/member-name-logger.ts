@@ -1,5 +1,5 @@
-import { replaceNodeIds } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
+import { replaceNodeIds } from '../model/ids.ts'
 
 type Write = (fields: object, message: string) => void
 

@@ -1,6 +1,6 @@
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { Scheduler } from '../base/scheduler.ts'
+import type { Scheduler } from '../base/scheduling/scheduler.ts'
 
 /** Reads a node's metric sources as background work, so that a scrape does not block message processing. */
 export class MetricReader {

@@ -1,5 +1,5 @@
-import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
+import type { Clock } from '../base/time/clock.ts'
 
 const WINDOW_MS = 10_000
 /** Maximum warnings with the same text, tenant, listener and reason that are logged per rate limit window. */

@@ -1,5 +1,5 @@
 import { ERRORS } from '../base/errors.ts'
-import { maskTokens } from '../base/token-masking.ts'
+import { maskTokens } from '../rpc/access/token-masking.ts'
 
 /** A warning or an error, without the text that could hold a payload or a password. */
 export interface LogEntry {

@@ -1,5 +1,5 @@
-import type { Gate } from '../base/feature-gates.ts'
-import type { BooleanOption, ChoiceOption, IntegerOption, ListOption } from '../base/option.ts'
+import type { BooleanOption, ChoiceOption, IntegerOption, ListOption } from '../base/options/option.ts'
+import type { Gate } from '../cluster/feature-gates.ts'
 
 /** A table of tenant settings by name. Every setting has a default and can change without a restart. */
 export interface SettingTable {

@@ -1,6 +1,6 @@
-import { ORDER_KEY_PATTERN } from '../base/group-order.ts'
-import { KEY_SPACES } from '../base/key-spaces.ts'
-import { PRESENCE_CLIENT_IDS_GATE, PRESENCE_GATE } from '../base/presence.ts'
+import { KEY_SPACES } from '../kv/key-spaces.ts'
+import { ORDER_KEY_PATTERN } from '../model/group-order.ts'
+import { PRESENCE_CLIENT_IDS_GATE, PRESENCE_GATE } from '../model/presence.ts'
 import { CLIENT_SETTINGS, QUEUE_LIMITS_GATE } from './settings-client.ts'
 import type { SettingTable } from './settings-table.ts'
 

@@ -1,4 +1,4 @@
-import { formatInteger } from '../base/option-value.ts'
+import { formatInteger } from '../base/options/option-value.ts'
 import { SETTINGS, sameSetting, type TenantSettings } from './settings.ts'
 
 type SettingName = keyof TenantSettings

@@ -1,7 +1,7 @@
-import type { ApiCaller, TenantCheck } from '../base/api-access.ts'
+import { SortedMap } from '../base/collections/sorted-map.ts'
 import { TenantInactive } from '../base/errors.ts'
-import type { TenantId } from '../base/ids.ts'
-import { SortedMap } from '../base/sorted-map.ts'
+import type { TenantId } from '../model/ids.ts'
+import type { ApiCaller, TenantCheck } from '../rpc/access/api-access.ts'
 
 export const TENANT_STATES = ['active', 'suspended', 'deleting'] as const
 export type TenantState = (typeof TENANT_STATES)[number]

@@ -1,6 +1,6 @@
 /** The limits that a user or role can have in place of its tenant's. Every auth provider supplies them in this schema. */
-import { isMapping } from '../base/mapping.ts'
-import { ambiguityOf, formatInteger, parseOption } from '../base/option-value.ts'
+import { isMapping } from '../base/options/mapping.ts'
+import { ambiguityOf, formatInteger, parseOption } from '../base/options/option-value.ts'
 import { SETTINGS, type TenantSettings } from './settings.ts'
 import { parseNetworks } from './user-networks.ts'
 

@@ -2,7 +2,7 @@ import { NodeClient } from '../../src/admin/node-service/client.ts'
 import { legacyNodeAdapter, serveLegacyNodes } from '../../src/admin/node-service/legacy.ts'
 import { NodeServer, type NodeServerParts } from '../../src/admin/node-service/server.ts'
 import { NODE_SERVICE } from '../../src/admin/node-service/service.ts'
-import type { NodeId } from '../../src/base/ids.ts'
+import type { NodeId } from '../../src/model/ids.ts'
 import type { ServiceHost } from '../../src/rpc/index.ts'
 import type { ControlHandler, ControlRequest } from '../../src/rpc/legacy-control.ts'
 

@@ -1,7 +1,7 @@
 /** Checks the roles and the schemas of the routes of a running node. */
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { beforeAll, expect, test } from 'vitest'
-import { type Access, accessOf, ROLE_OF } from '../../src/base/api-roles.ts'
+import { type Access, accessOf, ROLE_OF } from '../../src/rpc/access/api-roles.ts'
 import { startBroker } from '../support/broker.ts'
 import { type Described, eventsOf, fetchOperations, type JsonSchema } from './response-schemas.ts'
 

@@ -4,7 +4,7 @@
 import fc from 'fast-check'
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { REQUEST_SECONDS } from '../../src/base/request-timeout.ts'
+import { REQUEST_SECONDS } from '../../src/api/request-timeout.ts'
 import { recordingLogger } from '../plugin/helpers.ts'
 import { startBroker, TEST_AUTH, type TestBroker } from '../support/broker.ts'
 import { type Operation, operationsOf, requestsOf, type Sent } from './requests.ts'

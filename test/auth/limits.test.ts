@@ -8,9 +8,9 @@ import { readIdentity } from '../../src/auth/jwt/claims.ts'
 import { ALL_PERMISSIONS } from '../../src/auth/none.ts'
 import { readLimits } from '../../src/auth/postgres/user-row.ts'
 import { parseUsersFile } from '../../src/auth/users-file.ts'
-import { systemClock } from '../../src/base/clock.ts'
-import type { HttpClientResponse } from '../../src/base/io/http-client.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import type { HttpClientResponse } from '../../src/base/net/http-client.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import type { AuthRequest, AuthResult } from '../../src/plugin/contract.ts'
 
 const request = { clientId: 'c', username: 'u' } as AuthRequest

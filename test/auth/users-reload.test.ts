@@ -5,7 +5,7 @@ import { FileAuth } from '../../src/auth/file.ts'
 import { mountPoints } from '../../src/auth/file-mount.ts'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { deleteUser, setPassword } from '../../src/auth/users-edit.ts'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { authRequest, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
 
 test.each(['passwd', 'users.yml'])(

@@ -1,4 +1,4 @@
-import { type Random, seededRandom } from '../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../src/base/time/clock.ts'
 
 /** The network faults that this machine supports. Loopback links cannot be cut. */
 export interface NetworkCapabilities {

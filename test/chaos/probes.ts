@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { type Random, seededRandom } from '../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../src/base/time/clock.ts'
 import { untilReal } from '../durability/process-node.ts'
 import { TestClient } from '../durability/test-client.ts'
 import type { ChaosChecker } from './checker.ts'

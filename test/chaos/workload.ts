@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { type Random, seededRandom } from '../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../src/base/time/clock.ts'
 import { newHistory, owed, type Session } from '../durability/checker.ts'
 import type { ClientEnvironment, Peer, PeerOptions } from '../durability/peer.ts'
 import { untilReal } from '../durability/process-node.ts'

@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, expect, test, vi } from 'vitest'
-import { parseTimeZone } from '../../src/base/time-zone.ts'
+import { parseTimeZone } from '../../src/base/time/time-zone.ts'
 import { zoneOf } from '../../src/cli/streams/selection.ts'
 import { zoneAdvice } from '../../src/cli/streams/times.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'

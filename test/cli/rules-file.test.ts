@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { escapeLines } from '../../src/base/escape.ts'
 import { parseYaml } from '../../src/base/io/yaml-document.ts'
+import { escapeLines } from '../../src/base/text/escape.ts'
 import { formatCaret } from '../../src/cli/rules/caret.ts'
 import { formatYaml } from '../../src/cli/rules/export.ts'
 import { RuleFile } from '../../src/cli/rules/file.ts'

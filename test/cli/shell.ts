@@ -1,7 +1,7 @@
 /** Runs command lines as a user or a container would, with `flockmq` on the PATH. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
-import { shellQuote } from '../../src/base/shell-quote.ts'
+import { shellQuote } from '../../src/base/text/shell-quote.ts'
 import { builtMain } from '../build.ts'
 import { type CliProcess, spawnCommand } from './run-cli.ts'
 

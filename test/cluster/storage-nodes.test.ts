@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import type { NodeId } from '../../src/base/ids.ts'
 import { StorageNodes } from '../../src/cluster/storage-nodes.ts'
 import type { Address, MemberState, StorageNode } from '../../src/cluster/underlay/core/index.ts'
+import type { NodeId } from '../../src/model/ids.ts'
 import { World } from '../sim/world.ts'
 
 function member(name: string, state: MemberState, address: string) {

@@ -1,6 +1,6 @@
 /** Markdown formatting for the generated reference pages. */
-import { isSecret, type ScalarOption } from '../../src/base/option.ts'
-import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
+import { isSecret, type ScalarOption } from '../../src/base/options/option.ts'
+import { describeAllowed, formatInteger } from '../../src/base/options/option-value.ts'
 
 export function markdownTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
   const line = (cells: readonly string[]) => `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`

@@ -7,8 +7,8 @@ import {
   type RecordsOption,
   type Reload,
   type ScalarOption,
-} from '../../src/base/option.ts'
-import { formatInteger } from '../../src/base/option-value.ts'
+} from '../../src/base/options/option.ts'
+import { formatInteger } from '../../src/base/options/option-value.ts'
 import { exampleFile } from '../../src/config/index.ts'
 import { INPUT_ROOT } from '../../src/config/input-schema.ts'
 import { isScalar } from '../../src/config/keys.ts'

@@ -2,8 +2,8 @@
  * Generates publishes with everything that MQTT and the HTTP API let a client put into one, for the property tests of
  * the connector types. The topic of publish N is `any/N/...`, so a test can tell where each one ended.
  */
-import { type Random, seededRandom } from '../../src/base/clock.ts'
-import type { QoS } from '../../src/base/message.ts'
+import { type Random, seededRandom } from '../../src/base/time/clock.ts'
+import type { QoS } from '../../src/model/message.ts'
 import { rawConnect } from '../support/raw-connect.ts'
 
 export interface AnyPublish {

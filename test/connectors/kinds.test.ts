@@ -94,7 +94,7 @@ async function buildWithKind(): Promise<string> {
   writeFileSync(join(folder, 'table/driver.ts'), DRIVER)
   const registered = readFileSync(join(folder, 'kinds.ts'), 'utf8').replace('KINDS = {', '$& table: TABLE_KIND,')
   writeFileSync(join(folder, 'kinds.ts'), `import { TABLE_KIND } from './table/kind.ts'\n${registered}`)
-  const gates = join(root, 'src/base/feature-gates.ts')
+  const gates = join(root, 'src/cluster/feature-gates.ts')
   writeFileSync(gates, readFileSync(gates, 'utf8').replace('FEATURE_GATES = {', "$& 'table-connector': '0.5.0',"))
   await promisify(execFile)(process.execPath, ['.build.js'], { cwd: root })
   return root

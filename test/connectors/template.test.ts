@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { asCivil } from '../../src/base/civil-time.ts'
-import { hlcToMs } from '../../src/base/hlc.ts'
-import { compileTemplate, messagePlaceholders, templateProblem } from '../../src/base/template.ts'
+import { asCivil } from '../../src/base/time/civil-time.ts'
+import { hlcToMs } from '../../src/base/time/hlc.ts'
 import { encodeEvent, eventEnvelope, messageEnvelope } from '../../src/connectors/envelope.ts'
 import { encodeForwarded } from '../../src/mqtt/codec/index.ts'
+import { compileTemplate, messagePlaceholders, templateProblem } from '../../src/rules/text-template.ts'
 import { connectorOf, messageOf } from './runner/rig.ts'
 
 const placeholders = messagePlaceholders('acme')

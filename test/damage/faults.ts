@@ -12,7 +12,7 @@ import {
   writeSync,
 } from 'node:fs'
 import { join, relative } from 'node:path'
-import { type Random, seededRandom } from '../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../src/base/time/clock.ts'
 import type { Engine, Write } from '../../src/kv/engine/engine.ts'
 import { rowsOf } from '../../src/kv/engine/scan.ts'
 import { oneOf } from '../kv/sim/plan.ts'

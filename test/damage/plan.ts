@@ -1,4 +1,4 @@
-import { seededRandom } from '../../src/base/clock.ts'
+import { seededRandom } from '../../src/base/time/clock.ts'
 import { oneOf } from '../kv/sim/plan.ts'
 
 export const ENGINES = ['rocksdb', 'lmdb'] as const

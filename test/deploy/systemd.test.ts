@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { shellQuote } from '../../src/base/shell-quote.ts'
+import { shellQuote } from '../../src/base/text/shell-quote.ts'
 import { repeatCommand } from '../support/repeat.ts'
 import { type Deployment, expectAcceptance } from './acceptance.ts'
 import { textOf } from './examples.ts'

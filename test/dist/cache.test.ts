@@ -1,11 +1,11 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import type { TenantId } from '../../src/base/ids.ts'
-import { topicMatches } from '../../src/base/topic.ts'
 import { MatchCache } from '../../src/dist/match/cache.ts'
 import { CachedTopic } from '../../src/dist/match/entry.ts'
 import { Interner, LevelBuffer } from '../../src/dist/match/interner.ts'
 import { TopicTrie } from '../../src/dist/match/topic-trie.ts'
+import type { TenantId } from '../../src/model/ids.ts'
+import { topicMatches } from '../../src/model/topic.ts'
 import { filters, TENANTS, topics } from './model.ts'
 
 const TENANT = 't1' as TenantId

@@ -1,7 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
-import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import type { Route } from '../../src/dist/index.ts'
 import { decodeCommands, encodeCommands, type RouteCommand, routeCommand } from '../../src/dist/store/codec.ts'
 import { type RouteQuery, routeCoprocessor } from '../../src/dist/store/coprocessor.ts'
@@ -10,6 +9,7 @@ import { compareBytes, keyAfter } from '../../src/kv/engine/bytes.ts'
 import type { Bounds } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import type { Reader } from '../../src/kv/range/coprocessor.ts'
+import type { InboxId, TenantId } from '../../src/model/ids.ts'
 import { ModelDist, routes } from './model.ts'
 
 const TENANT = 't1' as TenantId

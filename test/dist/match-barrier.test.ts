@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../src/base/ids.ts'
-import { Scheduler } from '../../src/base/scheduler.ts'
+import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
 import { MatchBarrier } from '../../src/dist/match-barrier.ts'
 import type { LeasedSpan } from '../../src/kv/lease-driver/match-leases.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { World } from '../sim/world.ts'
 
 const [A, M, Z] = ['a', 'm', 'z'] as TenantId[] as [TenantId, TenantId, TenantId]

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
-import type { InboxId, TenantId } from '../../src/base/ids.ts'
-import { topicMatches } from '../../src/base/topic.ts'
 import type { GroupMember, Receiver, Route, RouteChange, TopicEntry } from '../../src/dist/index.ts'
+import type { InboxId, TenantId } from '../../src/model/ids.ts'
+import { topicMatches } from '../../src/model/topic.ts'
 
 /** Returns a receiver's identity: two routes are the same if their filter and this name are equal. */
 export function receiverName(receiver: Receiver): string {

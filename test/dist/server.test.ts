@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../src/base/ids.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
 import { createDistClient, DIST_SERVICE, DistServer, type RouteChange, type TopicEntry } from '../../src/dist/index.ts'
 import { RouteWatches, WATCH_BYTES_MAX, WATCHES_MAX } from '../../src/dist/route-watch.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { InProcessServices } from '../rpc/service-rig.ts'
 
 const tenant = 'acme' as TenantId

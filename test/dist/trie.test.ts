@@ -1,11 +1,11 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../src/base/clock.ts'
-import type { TenantId } from '../../src/base/ids.ts'
-import { topicMatches } from '../../src/base/topic.ts'
+import { seededRandom } from '../../src/base/time/clock.ts'
 import type { Receiver } from '../../src/dist/index.ts'
 import { Interner, LevelBuffer } from '../../src/dist/match/interner.ts'
 import { RouteTrie } from '../../src/dist/match/trie.ts'
+import type { TenantId } from '../../src/model/ids.ts'
+import { topicMatches } from '../../src/model/topic.ts'
 import { filters, topics } from './model.ts'
 
 const TENANT = 't' as TenantId

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { TEMPLATE_LENGTH_MAX } from '../../src/base/template.ts'
 import { parseRules } from '../../src/rules/compile.ts'
 import { RULE_LIMITS } from '../../src/rules/contract.ts'
 import { FUNCTIONS, METHODS } from '../../src/rules/functions.ts'
 import { VARIABLES } from '../../src/rules/scope.ts'
+import { TEMPLATE_LENGTH_MAX } from '../../src/rules/text-template.ts'
 import { SETTINGS } from '../../src/tenant/index.ts'
 import { runPage } from './run-page.ts'
 

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { shellQuote } from '../../src/base/shell-quote.ts'
+import { shellQuote } from '../../src/base/text/shell-quote.ts'
 import { findHolder } from '../../src/node/data-dir/lock.ts'
 import { Network } from '../support/network.ts'
 import { Terminal } from './run-page.ts'

@@ -1,4 +1,4 @@
-import type { Random } from '../../src/base/clock.ts'
+import type { Random } from '../../src/base/time/clock.ts'
 import { owed } from './checker.ts'
 import type { ClientEnvironment, Peer } from './peer.ts'
 import { Publisher } from './publisher.ts'

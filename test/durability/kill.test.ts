@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import { seededRandom } from '../../src/base/clock.ts'
+import { seededRandom } from '../../src/base/time/clock.ts'
 import { builtMain } from '../build.ts'
 import { endAll, runCli } from '../cli/run-cli.ts'
 import { RUNS_LONG_TESTS } from '../suite/long.ts'

@@ -8,7 +8,7 @@ import {
   type Parser,
   parser,
 } from 'mqtt-packet'
-import type { Random } from '../../src/base/clock.ts'
+import type { Random } from '../../src/base/time/clock.ts'
 import type { Anomaly, ConnectionRecord, History } from './checker.ts'
 
 /** A client's end of a connection. */

@@ -1,6 +1,6 @@
 import { connect } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
-import { seededRandom } from '../../src/base/clock.ts'
+import { seededRandom } from '../../src/base/time/clock.ts'
 import { NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 import { newHistory } from './checker.ts'

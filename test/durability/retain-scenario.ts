@@ -1,4 +1,4 @@
-import type { Random } from '../../src/base/clock.ts'
+import type { Random } from '../../src/base/time/clock.ts'
 import { mustConnect, type Stage } from './stage.ts'
 import type { TestClient } from './test-client.ts'
 

@@ -1,4 +1,4 @@
-import type { Random } from '../../src/base/clock.ts'
+import type { Random } from '../../src/base/time/clock.ts'
 import { check, type Publish, type Violation } from './checker.ts'
 import { payloadOf } from './peer.ts'
 import { mustConnect, type Stage, tryConnect } from './stage.ts'

@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { DEFAULT_TENANT } from '../../src/base/ids.ts'
 import { type AuthPlugin, type Broker, type BrokerConfig, type ReceivedMessage, startBroker } from '../../src/index.ts'
+import { DEFAULT_TENANT } from '../../src/model/ids.ts'
 import { until } from '../support/wait.ts'
 
 async function started(config?: BrokerConfig): Promise<Broker> {

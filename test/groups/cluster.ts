@@ -1,7 +1,7 @@
-import type { TenantId } from '../../src/base/ids.ts'
 import type { GroupCatalog } from '../../src/groups/catalog.ts'
 import type { DeclaredGroup } from '../../src/groups/contract.ts'
 import { type GroupKey, groupInbox } from '../../src/inbox/index.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { ConsumerTrial } from '../world/consumer-trial.ts'
 import type { Machine, Node } from '../world/node.ts'

@@ -1,6 +1,5 @@
 /** Attempts and dead letters in the coprocessor. */
 import { describe, expect, test } from 'vitest'
-import type { GroupSettings } from '../../src/base/group-settings.ts'
 import { declareCommand, rootOf } from '../../src/inbox/declared-queues.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import type { Command, DeadLettersCommand, InboxQueryResult, MemberFailCommand } from '../../src/inbox/store/command.ts'
@@ -10,6 +9,7 @@ import { readQueueState } from '../../src/inbox/store/query.ts'
 import { failureOf } from '../../src/inbox/store/queue-entry-codec.ts'
 import { inboxEnd, transientConnection, transientMember } from '../../src/inbox/store/schema.ts'
 import { dueCommands } from '../../src/inbox/store/timers.ts'
+import type { GroupSettings } from '../../src/model/group-settings.ts'
 import { message, TENANT, text } from './harness.ts'
 import { Lone } from './lone.ts'
 

@@ -1,6 +1,5 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import type { Message } from '../../src/base/message.ts'
 import { toRanges } from '../../src/inbox/feed/core/trims.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
@@ -15,6 +14,7 @@ import {
   timerHeadKey,
 } from '../../src/inbox/store/schema.ts'
 import { compareBytes } from '../../src/kv/engine/bytes.ts'
+import type { Message } from '../../src/model/message.ts'
 import { LIMITS, message } from './harness.ts'
 
 const text = fc.string({ unit: 'grapheme', maxLength: 20 })

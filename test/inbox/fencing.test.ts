@@ -1,5 +1,4 @@
 import { describe, expect, test, vi } from 'vitest'
-import type { InboxId } from '../../src/base/ids.ts'
 import type { Command, Effect, NodeCommand, NodeEffect, Response } from '../../src/inbox/store/command.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
 import { readNodes } from '../../src/inbox/store/fencing.ts'
@@ -7,6 +6,7 @@ import { groupInbox, inboxStart } from '../../src/inbox/store/schema.ts'
 import type { Bounds, Write } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { BoundedReader, engineReader } from '../../src/kv/range/boundary.ts'
+import type { InboxId } from '../../src/model/ids.ts'
 import { LIMITS, START_MS, TENANT, text, will } from './harness.ts'
 
 const key = (name: string) => inboxStart(TENANT, name as InboxId)

@@ -1,6 +1,5 @@
 import { silentLogger } from '../../src/base/logging.ts'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../src/base/message.ts'
-import { Scheduler } from '../../src/base/scheduler.ts'
+import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
 import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import type {
   Dedup,
@@ -13,6 +12,7 @@ import type {
 } from '../../src/inbox/index.ts'
 import type { InboxObserver } from '../../src/inbox/observer.ts'
 import { InboxStoreClient, type OtherInboxes } from '../../src/inbox/store-client.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../src/model/message.ts'
 import type { World } from '../sim/world.ts'
 import { ClusterOfOne } from '../support/cluster-of-one.ts'
 import { readParts } from '../support/scheduler.ts'

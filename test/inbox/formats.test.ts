@@ -1,7 +1,4 @@
 import { expect, test } from 'vitest'
-import { connectorInbox, partitionOf } from '../../src/base/connector-inbox.ts'
-import type { InboxId, TenantId } from '../../src/base/ids.ts'
-import type { Message } from '../../src/base/message.ts'
 import type { FeedEntry, InboxHead } from '../../src/inbox/contract.ts'
 import { FEED } from '../../src/inbox/feed/remote/channels.ts'
 import {
@@ -33,6 +30,9 @@ import * as records from '../../src/inbox/store/records.ts'
 import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
 import * as schema from '../../src/inbox/store/schema.ts'
 import { decodeHead, encodeHead } from '../../src/inbox/store/timer-head.ts'
+import { connectorInbox, partitionOf } from '../../src/model/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../src/model/ids.ts'
+import type { Message } from '../../src/model/message.ts'
 import { type EachType, type Format, frozen, onChannel, STRUCTURED } from '../formats.ts'
 
 const MS = 1_700_000_000_000

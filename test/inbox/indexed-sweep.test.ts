@@ -1,6 +1,5 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import type { InboxId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { withIndexedSweep } from '../../src/inbox/indexed-sweep.ts'
 import { InboxObserver } from '../../src/inbox/observer.ts'
@@ -15,6 +14,7 @@ import type { Bounds, Write } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { BoundedReader, engineReader } from '../../src/kv/range/boundary.ts'
 import type { RangeDescriptor, Reader } from '../../src/kv/range/coprocessor.ts'
+import type { InboxId } from '../../src/model/ids.ts'
 import { LIMITS, START_MS, TENANT, text, will } from './harness.ts'
 
 const key = (name: string) => inboxStart(TENANT, name as InboxId)

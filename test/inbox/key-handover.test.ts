@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { assert } from '../../src/base/assert.ts'
-import { type Random, seededRandom } from '../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../src/base/time/clock.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
 import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
 import { after, timersStart } from '../../src/inbox/store/schema.ts'

@@ -1,6 +1,4 @@
 import { describe, expect, test, vi } from 'vitest'
-import type { InboxId, TenantId } from '../../src/base/ids.ts'
-import type { QoS } from '../../src/base/message.ts'
 import type { MetricLabels } from '../../src/base/metrics.ts'
 import { KEPT_MAX } from '../../src/inbox/backlog/backlog-index.ts'
 import { EndedGroups } from '../../src/inbox/backlog/ended-groups.ts'
@@ -21,6 +19,8 @@ import { STEP_ENTRIES_MAX } from '../../src/inbox/store/discard.ts'
 import { nameOf } from '../../src/inbox/store/schema.ts'
 import { BoundedReader, engineReader } from '../../src/kv/range/boundary.ts'
 import { dryRun } from '../../src/kv/range/reconcile.ts'
+import type { InboxId, TenantId } from '../../src/model/ids.ts'
+import type { QoS } from '../../src/model/message.ts'
 import { Client, code, LIMITS, lastingEngine, message, TENANT, World } from './harness.ts'
 
 type Queue = InboxKey & { incarnation: number }

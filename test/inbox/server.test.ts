@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
 import {
   INBOX_SERVICE,

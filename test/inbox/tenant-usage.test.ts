@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest'
-import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { InboxObserver } from '../../src/inbox/observer.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
@@ -9,6 +8,7 @@ import { emptyInboxUsage, InboxUsageTracker } from '../../src/inbox/tenant-usage
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { BoundedReader, engineReader } from '../../src/kv/range/boundary.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
+import type { InboxId, TenantId } from '../../src/model/ids.ts'
 import { LIMITS, START_MS, TENANT } from './harness.ts'
 
 test('only a few tenants are named, and the sum of the others is complete', () => {

@@ -1,7 +1,7 @@
 /** The credit on which workers accept connections, with a model of the kernel's backlog instead of sockets. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import type { ServerHandle, SharedListener } from '../../src/mqtt/index.ts'
 import { CreditedAccept } from '../../src/mqtt/listener/credited-accept.ts'
 import {

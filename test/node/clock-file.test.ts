@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { systemClock } from '../../src/base/clock.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { ClockFile } from '../../src/node/data-dir/clock-file.ts'
 
 const DAY_MS = 86_400_000

@@ -2,12 +2,12 @@ import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
-import type { NodeId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { Config } from '../../src/config/index.ts'
 import { LmdbEngine } from '../../src/kv/engine/lmdb/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { RocksEngine } from '../../src/kv/engine/rocksdb/engine.ts'
+import type { NodeId } from '../../src/model/ids.ts'
 import { openEngine, storePath } from '../../src/node/engine.ts'
 
 afterEach(() => vi.unstubAllGlobals())

@@ -1,7 +1,5 @@
 import { expect, test } from 'vitest'
 import { FIRST_USER_MARKER } from '../../src/auth/builtin/first-user.ts'
-import { connectorInbox } from '../../src/base/connector-inbox.ts'
-import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import { inboxStart } from '../../src/inbox/index.ts'
 import {
   groupInbox,
@@ -16,6 +14,8 @@ import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../src/kv/range/boundary.ts'
 import { applyRecordCommand } from '../../src/kv/records/apply.ts'
 import type { RecordKey, RecordTable } from '../../src/kv/records/index.ts'
+import { connectorInbox } from '../../src/model/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../src/model/ids.ts'
 import { hasStoredData } from '../../src/node/has-data.ts'
 import { headKey, SEGMENT_PART, segmentPartKey } from '../../src/stream/store/schema.ts'
 

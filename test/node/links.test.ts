@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { NodeId } from '../../src/base/ids.ts'
 import type { Address, UnderlayMember, UnderlayNotice, UnderlayPort } from '../../src/cluster/underlay/index.ts'
+import type { NodeId } from '../../src/model/ids.ts'
 import { syncPeersWithMembership } from '../../src/node/links.ts'
 import type { LinkKind, LinkState, Peers } from '../../src/rpc/index.ts'
 

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync }
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { ordinaryPaths } from '../../src/base/pinned-paths.ts'
+import { ordinaryPaths } from '../../src/base/text/pinned-paths.ts'
 import { readFormat } from '../../src/node/data-dir/data-dir.ts'
 import { emptyRecord, writeRecord } from '../../src/node/data-dir/node-record.ts'
 import { isExchanged, PinnedDirectory } from '../../src/node/data-dir/pinned-directory.ts'

@@ -2,10 +2,10 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import type { Clock } from '../../src/base/clock.ts'
-import type { TenantId } from '../../src/base/ids.ts'
 import type { Logger } from '../../src/base/logging.ts'
 import type { MetricSink, MetricSource } from '../../src/base/metrics.ts'
+import type { Clock } from '../../src/base/time/clock.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import type { AuthRequest } from '../../src/plugin/index.ts'
 
 export const tenant = (name: string): TenantId => name as TenantId

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../src/base/ids.ts'
-import { encodePresence, presenceTopic } from '../../src/base/presence.ts'
+import type { TenantId } from '../../src/model/ids.ts'
+import { encodePresence, presenceTopic } from '../../src/model/presence.ts'
 import { type RetainPageRequest, topicKey } from '../../src/retain/index.ts'
 import { PresenceAdmin, type PresenceParts } from '../../src/services/presence/admin.ts'
 import { MESSAGE } from '../admin/backup/sample.ts'

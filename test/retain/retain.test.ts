@@ -1,10 +1,10 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { systemClock } from '../../src/base/clock.ts'
-import type { TenantId } from '../../src/base/ids.ts'
-import { type Message, NO_EXPIRY } from '../../src/base/message.ts'
-import { topicMatches } from '../../src/base/topic.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { compareBytes } from '../../src/kv/engine/bytes.ts'
+import type { TenantId } from '../../src/model/ids.ts'
+import { type Message, NO_EXPIRY } from '../../src/model/message.ts'
+import { topicMatches } from '../../src/model/topic.ts'
 import { RetainObserver } from '../../src/retain/observer.ts'
 import {
   afterUsageIndex,

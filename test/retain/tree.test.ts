@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
-import { compareUtf8 } from '../../src/base/top-k.ts'
+import { compareUtf8 } from '../../src/base/collections/top-k.ts'
 import type { RetainQuery } from '../../src/retain/store/coprocessor.ts'
 import { LevelMatcher } from '../../src/retain/store/levels.ts'
 import { topicKey } from '../../src/retain/store/schema.ts'

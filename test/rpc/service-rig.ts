@@ -1,4 +1,4 @@
-import { type Clock, systemClock, systemRandom } from '../../src/base/clock.ts'
+import { type Clock, systemClock, systemRandom } from '../../src/base/time/clock.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
 import type { ServiceInstance } from '../../src/rpc/index.ts'
 import { EVERY_NODE } from '../../src/rpc/services/client.ts'

@@ -14,7 +14,7 @@ vi.resetModules()
 const { SERVICES } = await import('../../src/services/index.ts')
 const services = SERVICES as ServiceDescriptor[]
 services.push((await import('./notes/index.ts')).notesService)
-const gates = (await import('../../src/base/feature-gates.ts')).ALL_GATES as string[]
+const gates = (await import('../../src/cluster/feature-gates.ts')).ALL_GATES as string[]
 gates.push('notes')
 
 const { openOfflineEngine } = await import('../../src/cli/commands/check.ts')

@@ -1,5 +1,5 @@
-import type { Random } from '../../src/base/clock.ts'
 import { BrokerError, type ErrorCode } from '../../src/base/errors.ts'
+import type { Random } from '../../src/base/time/clock.ts'
 import type {
   BatchCallback,
   CommandBatch,

@@ -1,5 +1,5 @@
-import type { Clock } from '../../src/base/clock.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import type { Clock } from '../../src/base/time/clock.ts'
 import type { RangeClient } from '../../src/kv/client/client.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
 import type {

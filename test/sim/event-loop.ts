@@ -1,4 +1,4 @@
-import { Fifo } from '../../src/base/fifo.ts'
+import { Fifo } from '../../src/base/collections/fifo.ts'
 import type { World } from './world.ts'
 
 /** The phases of one turn of the Node.js event loop, in order. `accept` is the listening socket's part of the poll. */

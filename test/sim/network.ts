@@ -1,4 +1,4 @@
-import type { Clock, Random } from '../../src/base/clock.ts'
+import type { Clock, Random } from '../../src/base/time/clock.ts'
 
 export interface NetworkOptions {
   /**

@@ -1,6 +1,6 @@
 import { assert } from '../../src/base/assert.ts'
-import type { Clock, Random } from '../../src/base/clock.ts'
 import { BrokerError } from '../../src/base/errors.ts'
+import type { Clock, Random } from '../../src/base/time/clock.ts'
 import type { Batch, Bounds, Cursor, Engine, EngineStats, Family, Write } from '../../src/kv/engine/engine.ts'
 import { type Image, MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../src/base/clock.ts'
+import { seededRandom } from '../../src/base/time/clock.ts'
 import { TimerHeap } from './timer-heap.ts'
 import { World } from './world.ts'
 

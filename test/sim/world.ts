@@ -1,4 +1,4 @@
-import { type Clock, type Random, seededRandom } from '../../src/base/clock.ts'
+import { type Clock, type Random, seededRandom } from '../../src/base/time/clock.ts'
 import { EventLoop, type Phase } from './event-loop.ts'
 import { Network, type NetworkOptions, type Receive } from './network.ts'
 import { type CrashOptions, SimulatedEngine } from './simulated-engine.ts'

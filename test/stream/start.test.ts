@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { toCluster } from '../../src/base/civil-time.ts'
+import { toCluster } from '../../src/base/time/civil-time.ts'
 import {
   fixedTimeOf,
   parseCivilTime,

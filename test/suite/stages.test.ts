@@ -22,7 +22,7 @@ test('every listed file exists, and has one stage', () => {
 })
 
 test.each([
-  ['base/topic', 'quick'],
+  ['model/topic', 'quick'],
   ['world/delivery', 'simulations'],
   ['cluster/node/leases', 'processes'],
   ['cluster/underlay/shell/forming', 'processes'],

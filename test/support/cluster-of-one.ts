@@ -2,16 +2,17 @@
  * A cluster whose only member is the node under test. RPC, leases, forwarding and the client registry are the real code,
  * in memory. Gossip and the metadata range are left out: `test/world` simulates those too.
  */
-import { type Clock, seededRandom } from '../../src/base/clock.ts'
-import { type HealthReason, healthFrom } from '../../src/base/health.ts'
-import type { NodeId } from '../../src/base/ids.ts'
+
 import { silentLogger as log } from '../../src/base/logging.ts'
+import { type Clock, seededRandom } from '../../src/base/time/clock.ts'
+import { type HealthReason, healthFrom } from '../../src/cluster/health.ts'
 import type { LeasePorts } from '../../src/inbox/index.ts'
 import { NodeLeases } from '../../src/inbox/leases/node-leases.ts'
 import type { KeySpace } from '../../src/kv/client/key-space.ts'
 import { MatchLeases } from '../../src/kv/lease-driver/match-leases.ts'
 import { MetaObserver } from '../../src/kv/meta/index.ts'
 import type { Store } from '../../src/kv/store/store.ts'
+import type { NodeId } from '../../src/model/ids.ts'
 import { Forwarder } from '../../src/mqtt/forward/forwarder.ts'
 import { ClientRegistryDriver } from '../../src/mqtt/index.ts'
 import type { RangeLayer, RemoteMqttServers } from '../../src/node/services.ts'

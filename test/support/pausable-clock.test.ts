@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { PausableClock } from './pausable-clock.ts'
 
 test('a stuck pause lets a short timer fire, but no deadline that is 100 ms away', async () => {

@@ -1,5 +1,5 @@
-import { ROUND_MS_MAX } from '../../src/base/batch-pacer.ts'
-import { type Clock, systemClock } from '../../src/base/clock.ts'
+import { type Clock, systemClock } from '../../src/base/time/clock.ts'
+import { ROUND_MS_MAX } from '../../src/rpc/peers/batch-pacer.ts'
 import { until } from './wait.ts'
 
 /** Timers up to this long batch work instead of ending it, so they fire even while the clock is paused. */

@@ -1,7 +1,7 @@
-import { type Clock, systemClock } from '../../src/base/clock.ts'
-import { ReadBudget } from '../../src/base/read-budget.ts'
-import { ReadScheduler } from '../../src/base/read-scheduler.ts'
-import { Scheduler } from '../../src/base/scheduler.ts'
+import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
+import { type Clock, systemClock } from '../../src/base/time/clock.ts'
+import { ReadBudget } from '../../src/kv/flow/read-budget.ts'
+import { ReadScheduler } from '../../src/kv/flow/read-scheduler.ts'
 
 /** Returns a scheduler that runs on the real event loop. */
 export function realScheduler(clock: Pick<Clock, 'monotonic'> = systemClock): Scheduler {

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
 import { mergeHistories } from '../../src/admin/monitor/history.ts'
-import type { TenantId } from '../../src/base/ids.ts'
-import { SortedMap } from '../../src/base/sorted-map.ts'
-import { UsageView } from '../../src/base/usage-view.ts'
+import { SortedMap } from '../../src/base/collections/sorted-map.ts'
 import { DropCounters } from '../../src/events/drop-counters.ts'
 import { emptyInboxUsage } from '../../src/inbox/tenant-usage.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'
 import { HISTORY_TENANTS_MAX, History, SLOT_MS, SLOTS_KEPT } from '../../src/telemetry/history.ts'
+import { UsageView } from '../../src/tenant/usage/usage-view.ts'
 
 const ACME = 'acme' as TenantId
 const FIRST = 1_001

@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
-import { GATE_RELEASES, gatesOfRelease } from '../../src/base/feature-gates.ts'
+import { GATE_RELEASES, gatesOfRelease } from '../../src/cluster/feature-gates.ts'
 import { SETTINGS } from '../../src/tenant/index.ts'
 import type { SettingTable } from '../../src/tenant/settings-table.ts'
 import { fixtureOf, RELEASES, type Release } from '../compat/release.ts'

@@ -1,7 +1,7 @@
 /** Generates the tables of docs/tenant-settings.md. Run this file with `-u` to update the page. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { describeAllowed, formatInteger } from '../../src/base/option-value.ts'
+import { describeAllowed, formatInteger } from '../../src/base/options/option-value.ts'
 import { COUNT_QUOTA_SETTINGS } from '../../src/tenant/count-quotas.ts'
 import { SETTINGS, STORED_NAMES } from '../../src/tenant/index.ts'
 import { QUOTA_SETTINGS } from '../../src/tenant/quota/resources.ts'

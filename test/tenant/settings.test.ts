@@ -1,5 +1,5 @@
 import { describe, expect, expectTypeOf, test, vi } from 'vitest'
-import type { OptionValues } from '../../src/base/option.ts'
+import type { OptionValues } from '../../src/base/options/option.ts'
 import type { SettingsPlugin, TenantSettings } from '../../src/plugin/index.ts'
 import { defaultSettings, parseSettings, SETTINGS, SettingsSource } from '../../src/tenant/index.ts'
 import { QUOTA_SETTINGS } from '../../src/tenant/quota/resources.ts'

@@ -3,7 +3,7 @@ import { RoleAdmin } from '../../src/admin/users/role-admin.ts'
 import { UserAdmin } from '../../src/admin/users/user-admin.ts'
 import { hasNetworks, type LimitsGate } from '../../src/admin/users/user-input.ts'
 import { parseUsersFile } from '../../src/auth/users-file.ts'
-import { systemClock } from '../../src/base/clock.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import type { RecordStore } from '../../src/kv/client/record-store.ts'
 import { isInNetworks, parseNetworks } from '../../src/tenant/user-networks.ts'
 

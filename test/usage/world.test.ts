@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../src/base/ids.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { tenantAfter } from '../../src/services/usage/records.ts'
 import { connected, TENANT } from '../world/scripted-client.ts'
 import { settle } from '../world/settled-cluster.ts'

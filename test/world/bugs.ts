@@ -1,5 +1,5 @@
-import { ClusterClock } from '../../src/base/cluster-clock.ts'
-import { HybridClock } from '../../src/base/hlc.ts'
+import { HybridClock } from '../../src/base/time/hlc.ts'
+import { ClusterClock } from '../../src/cluster/time/cluster-clock.ts'
 import { DistStoreClient } from '../../src/dist/store-client.ts'
 import type { PresenceChange } from '../../src/inbox/index.ts'
 import type { Command } from '../../src/inbox/store/command.ts'

@@ -1,5 +1,5 @@
 /** Draws the queues, the consumers and the load of one seed. */
-import { type Random, seededRandom } from '../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../src/base/time/clock.ts'
 import type { QueueLimits } from '../chaos/consumers/checker.ts'
 import {
   type Action,

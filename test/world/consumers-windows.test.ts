@@ -1,7 +1,7 @@
 /** A stated window is used as it is, and an estimated one neither overflows a queue nor takes a group's backlog. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { ClientWindow } from '../../src/base/client-window.ts'
-import type { TenantId } from '../../src/base/ids.ts'
+import { ClientWindow } from '../../src/inbox/feed/core/client-window.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { fewerInCi } from '../suite/long.ts'
 import { ConsumerTrial, type Habits } from './consumer-trial.ts'

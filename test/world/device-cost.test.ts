@@ -1,10 +1,10 @@
 /** The Raft commands and queries that one device costs, and the guarantees that the shortcut for a resume must keep. */
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
-import type { InboxId } from '../../src/base/ids.ts'
 import { DistStoreClient } from '../../src/dist/store-client.ts'
 import type { QueryOptions } from '../../src/kv/client/client.ts'
 import { RoutedClient } from '../../src/kv/client/routed-client.ts'
+import type { InboxId } from '../../src/model/ids.ts'
 import { Wills } from '../../src/node/wills.ts'
 import { RetainStoreClient } from '../../src/retain/store-client.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'

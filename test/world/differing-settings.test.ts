@@ -1,7 +1,7 @@
 /** One node's configuration file never weakens the cluster. */
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../src/base/ids.ts'
 import { loadConfig } from '../../src/config/index.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { reportOf } from '../../src/node/settings/report.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION } from './scripted-client.ts'

@@ -1,4 +1,4 @@
-import type { TenantId } from '../../src/base/ids.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { isStored, type QueuePlan } from '../chaos/consumers/plan.ts'
 import { ConsumerWorkload, filterOf, TENANT as TENANT_NAME } from '../chaos/consumers/workload.ts'
 import { idOf } from '../durability/peer.ts'

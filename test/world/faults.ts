@@ -1,5 +1,5 @@
-import type { Random } from '../../src/base/clock.ts'
 import { BrokerError } from '../../src/base/errors.ts'
+import type { Random } from '../../src/base/time/clock.ts'
 import { areAdjacent } from '../../src/kv/range/merge.ts'
 import type { RangeStats } from '../../src/kv/store/health/metrics.ts'
 import { LINK_MS } from './history.ts'

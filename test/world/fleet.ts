@@ -1,5 +1,5 @@
 import { Buffer } from 'node:buffer'
-import { type Random, seededRandom } from '../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../src/base/time/clock.ts'
 import type { FakeSocket } from './fake-socket.ts'
 import type { Node } from './node.ts'
 import { packetOf, type RawPacket, splitPackets, stringOf } from './packets.ts'

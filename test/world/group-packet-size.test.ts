@@ -2,7 +2,7 @@
 import type { QoS } from 'mqtt-packet'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { DeadLetterAdmin } from '../../src/admin/queues/dead-letter-admin.ts'
-import type { TenantId } from '../../src/base/ids.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { ConsumerTrial } from './consumer-trial.ts'
 import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
 

@@ -2,9 +2,9 @@
 
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { GuardedAuth } from '../../src/auth/guard.ts'
-import type { TenantId } from '../../src/base/ids.ts'
 import { groupInbox } from '../../src/inbox/index.ts'
 import { CatalogCopy } from '../../src/kv/catalog/copy.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { checkDisk } from './disks.ts'
 import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'

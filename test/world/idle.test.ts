@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest'
-import { civilNow } from '../../src/base/civil-time.ts'
+import { civilNow } from '../../src/base/time/civil-time.ts'
 import { NodeLeader } from '../../src/kv/lease/index.ts'
 import { RaftNode } from '../../src/kv/raft/index.ts'
 import { StreamRepairer } from '../../src/stream/catalog/repairer.ts'

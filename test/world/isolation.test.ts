@@ -4,7 +4,7 @@
  * core.
  */
 import { describe, expect, test } from 'vitest'
-import type { TenantId } from '../../src/base/ids.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { encodePacket, PACKET, type Packet } from '../../src/mqtt/codec/index.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { connectOf, subscriptionOf } from '../mqtt/session/values.ts'

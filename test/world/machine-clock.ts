@@ -1,6 +1,11 @@
-import type { Random } from '../../src/base/clock.ts'
-import { CHECKPOINT_MS, type ClockCheckpoint, type MachineTime, resumeClock } from '../../src/base/clock-checkpoint.ts'
-import { ClusterClock } from '../../src/base/cluster-clock.ts'
+import type { Random } from '../../src/base/time/clock.ts'
+import {
+  CHECKPOINT_MS,
+  type ClockCheckpoint,
+  type MachineTime,
+  resumeClock,
+} from '../../src/cluster/time/clock-checkpoint.ts'
+import { ClusterClock } from '../../src/cluster/time/cluster-clock.ts'
 import type { SimulatedProcess } from '../sim/world.ts'
 import { oneOf } from './plan.ts'
 

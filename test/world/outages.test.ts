@@ -1,8 +1,8 @@
 /** A declared group whose workers cannot finish any job for a while, as when their database is down. */
 import { describe, expect, test } from 'vitest'
 import { DeadLetterAdmin } from '../../src/admin/queues/dead-letter-admin.ts'
-import type { GroupSettings } from '../../src/base/group-settings.ts'
-import type { TenantId } from '../../src/base/ids.ts'
+import type { GroupSettings } from '../../src/model/group-settings.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { ConsumerTrial, type Habits, TrialConsumer } from './consumer-trial.ts'
 import { checkDisk } from './disks.ts'
 import { divide } from './partitions.ts'

@@ -1,5 +1,5 @@
 import type { QoS } from 'mqtt-packet'
-import type { Random } from '../../src/base/clock.ts'
+import type { Random } from '../../src/base/time/clock.ts'
 import type { ClientConnection } from './client-connection.ts'
 import { Device, type WillPlan } from './device.ts'
 import type { PublishHistory } from './history.ts'

@@ -1,4 +1,4 @@
-import { type Random, seededRandom } from '../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../src/base/time/clock.ts'
 
 /** The faults that can be injected while clients are active. */
 export const FAULTS = [

@@ -1,4 +1,4 @@
-import { decodePresence, type PresenceState } from '../../src/base/presence.ts'
+import { decodePresence, type PresenceState } from '../../src/model/presence.ts'
 import type { Faults } from './faults.ts'
 import { Violation } from './history.ts'
 import { oneOf } from './plan.ts'

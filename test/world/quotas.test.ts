@@ -1,10 +1,10 @@
 /** Quotas and limits on a simulated cluster, for every origin of a message. Each test has its own tenant. */
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import type { TenantId } from '../../src/base/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
 import { FIRING_MS } from '../../src/inbox/store/will.ts'
 import { WILLS_IN_FLIGHT_MAX } from '../../src/inbox/timer-pacing.ts'
 import { MetaState } from '../../src/kv/meta/state.ts'
+import type { TenantId } from '../../src/model/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { parseStreamDefinition, STREAMS_PER_TENANT_MAX } from '../../src/stream/definition.ts'
 import { connected, PERSISTENT_SESSION } from './scripted-client.ts'

@@ -1,6 +1,6 @@
 /** An upgraded cluster runs with the feature gates of its old release for as long as the gates are held. */
 import { expect, test } from 'vitest'
-import { GATE_RELEASES, gatesOfRelease } from '../../src/base/feature-gates.ts'
+import { GATE_RELEASES, gatesOfRelease } from '../../src/cluster/feature-gates.ts'
 import { run } from './run.ts'
 
 const RELEASED = GATE_RELEASES.slice(0, -1).map((release, index) => [release, index + 1] as const)

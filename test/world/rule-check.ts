@@ -1,6 +1,6 @@
-import type { TenantId } from '../../src/base/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
+import type { TenantId } from '../../src/model/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
 import { parseRules } from '../../src/rules/compile.ts'
 import { writeList } from '../../src/services/rules/lists.ts'
 import { keyOf, listOf, RULES_GATE, RULES_SECTION } from '../../src/services/rules/records.ts'

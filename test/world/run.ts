@@ -1,4 +1,4 @@
-import { ALL_GATES, type GateRelease, gatesOfRelease } from '../../src/base/feature-gates.ts'
+import { ALL_GATES, type GateRelease, gatesOfRelease } from '../../src/cluster/feature-gates.ts'
 import { Checks } from './checks.ts'
 import { Device } from './device.ts'
 import { checkDisk } from './disks.ts'

@@ -2,8 +2,8 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { GuardedAuth } from '../../src/auth/guard.ts'
 import { NoAuth } from '../../src/auth/none.ts'
-import { ALL_GATES, gatesOfRelease } from '../../src/base/feature-gates.ts'
-import type { TenantId } from '../../src/base/ids.ts'
+import { ALL_GATES, gatesOfRelease } from '../../src/cluster/feature-gates.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 

@@ -1,6 +1,6 @@
 /** The order of an edge node's messages across topics, and its certificates while nodes fail. */
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../src/base/ids.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient, TENANT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'

@@ -1,9 +1,9 @@
 /** The cluster stores the settings that decide about stored data, and the nodes' files change them. */
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { ALL_GATES } from '../../src/base/feature-gates.ts'
-import type { TenantId } from '../../src/base/ids.ts'
+import { ALL_GATES } from '../../src/cluster/feature-gates.ts'
 import { loadConfig } from '../../src/config/index.ts'
 import { RAISED_META_LIMITS } from '../../src/kv/meta/limits.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { storedValues } from '../../src/node/settings/in-force.ts'
 import { reportOf } from '../../src/node/settings/report.ts'
 import { fewerInCi } from '../suite/long.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Scheduler } from '../../src/base/scheduler.ts'
+import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
 import { FieldQueries } from '../../src/services/stream/field-queries.ts'
 import { messageOf, STREAM } from '../stream/store/harness.ts'
 import { settledCluster } from './settled-cluster.ts'

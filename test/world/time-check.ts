@@ -1,4 +1,4 @@
-import { CHECKPOINT_MS } from '../../src/base/clock-checkpoint.ts'
+import { CHECKPOINT_MS } from '../../src/cluster/time/clock-checkpoint.ts'
 import type { BrokerWorld } from './world.ts'
 
 /** Nodes on a healthy network agree on cluster time within this. */

@@ -1,5 +1,5 @@
 import type { ClientAuth, GuardedAuthOptions } from '../../src/auth/guard.ts'
-import { ALL_GATES, type Gate } from '../../src/base/feature-gates.ts'
+import { ALL_GATES, type Gate } from '../../src/cluster/feature-gates.ts'
 import type { Address } from '../../src/cluster/underlay/core/index.ts'
 import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
 import type { BrokerEvent } from '../../src/plugin/index.ts'

@@ -1,5 +1,5 @@
 /** Derives an operator's steps from a seed. It does no I/O. */
-import { type Random, seededRandom } from '../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../src/base/time/clock.ts'
 
 /** The first three form the cluster. The others, and retired ones, are spares. */
 export const HOST_NAMES = ['alpha', 'beta', 'gamma', 'delta', 'epsilon'] as const

@@ -8,9 +8,10 @@
  *
  * Each entry is an {@link AuditEntry}, kept as JSON in the record store.
  */
-import type { AuditedCall } from '../../base/audit.ts'
-import { isTenantName } from '../../base/ids.ts'
-import { maskTokens } from '../../base/token-masking.ts'
+
+import { isTenantName } from '../../model/ids.ts'
+import type { AuditedCall } from '../../rpc/access/audit.ts'
+import { maskTokens } from '../../rpc/access/token-masking.ts'
 
 export const OPERATORS_LOG = ''
 export const OTHERS_LOG = '*'

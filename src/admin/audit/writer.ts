@@ -1,12 +1,12 @@
-import { ANONYMOUS } from '../../base/api-access.ts'
-import type { AuditedCall } from '../../base/audit.ts'
-import { civilNow } from '../../base/civil-time.ts'
-import { type Clock, within } from '../../base/clock.ts'
-import { FairPool, holderOf, type Share } from '../../base/fair-pool.ts'
 import type { Logger } from '../../base/logging.ts'
-import { TokenBucket } from '../../base/token-bucket.ts'
+import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
+import { civilNow } from '../../base/time/civil-time.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordAppend, recordBytes } from '../../kv/records/index.ts'
+import { ANONYMOUS } from '../../rpc/access/api-access.ts'
+import type { AuditedCall } from '../../rpc/access/audit.ts'
+import { FairPool, holderOf, type Share } from '../../rpc/access/fair-pool.ts'
 import { entryOf, logsOf, OPERATORS_LOG, OTHERS_LOG } from './entries.ts'
 
 export const AUDIT_LIMITS = {

@@ -1,5 +1,5 @@
 /** The position of a backup in progress. It names only keys, so any node of the cluster can continue from it. */
-import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
+import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { ExportPosition } from '../../inbox/index.ts'
 import type { BackupFormat } from './stage.ts'

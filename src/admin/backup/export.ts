@@ -1,6 +1,6 @@
-import { CIVIL_TIME_GATE, requireCivilSettled } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { CIVIL_TIME_GATE, requireCivilSettled } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { BACKUP_GATE, type ExportPosition } from '../../inbox/index.ts'
 import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
 import type { ClusterRecord } from '../../kv/meta/index.ts'

@@ -2,10 +2,11 @@
  * Stores when the cluster was last backed up. Only the client knows whether a backup reached its disk, so the client
  * reports it. The times are settings in the cluster metadata, which a backup does not include.
  */
-import { asCivil, civilNow, formatCivil } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
+
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { asCivil, civilNow, formatCivil } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Setting } from '../../kv/meta/index.ts'
 import type { BackupStatus } from '../../rpc/generated/node.ts'

@@ -1,7 +1,7 @@
 /** Determines what a backup would affect from its records, because its header and its file name can claim anything. */
 import { decodeToken } from '../../auth/builtin/records.ts'
-import { API_ROLES } from '../../base/api-access.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { API_ROLES } from '../../rpc/access/api-access.ts'
 import type { BackupRecord, RecordFormat, RowRecord } from './format/index.ts'
 
 export interface TokenInBackup {

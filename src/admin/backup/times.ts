@@ -2,9 +2,9 @@
  * Converts the times in backup records. A backup holds civil times, because the cluster that restores it has another
  * cluster time. While the feature gate is closed it holds cluster times, which an earlier release expects.
  */
-import { asCivil, toCivil, toCluster } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
-import { hlcToMs, shiftTimestamp } from '../../base/hlc.ts'
+import { asCivil, toCivil, toCluster } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { hlcToMs, shiftTimestamp } from '../../base/time/hlc.ts'
 import type { BackupRecord } from './format/index.ts'
 import type { BackupFormat, BackupStage } from './stage.ts'
 

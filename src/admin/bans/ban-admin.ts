@@ -12,8 +12,8 @@ import {
   isExpired,
 } from '../../auth/bans/records.ts'
 import { isRevocation } from '../../auth/bans/revocation-records.ts'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite } from '../../kv/records/index.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'

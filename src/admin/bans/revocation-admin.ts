@@ -8,8 +8,8 @@ import {
   type Revocation,
   revocationKey,
 } from '../../auth/bans/revocation-records.ts'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { subjectOf } from '../../mqtt/listener/peer-certificate.ts'
 import { type Warned, withWarnings } from '../typing-warnings.ts'

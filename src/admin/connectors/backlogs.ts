@@ -1,5 +1,5 @@
-import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
 import type { Backlog, ConnectorControl, ConnectorView } from '../../connectors/contract.ts'
 
 /** The time allowed for reading the backlogs of all requested connectors. */

@@ -1,6 +1,6 @@
-import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Backlog, ConnectorControl, ConnectorView, PartitionStatus } from '../../connectors/contract.ts'
 import { readBacklogs } from './backlogs.ts'
 import type { ConnectorsClient } from './service.ts'

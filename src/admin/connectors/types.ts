@@ -1,5 +1,5 @@
 /** Lists the options of each connector type, so that an API client can generate a form for configuring a connector. */
-import { entryOptions, type OptionTable, type ScalarOption } from '../../base/option.ts'
+import { entryOptions, type OptionTable, type ScalarOption } from '../../base/options/option.ts'
 import { CONNECTORS_OPTION } from '../../connectors/definition.ts'
 import { CONNECTOR_TYPES, kindOf } from '../../connectors/kinds.ts'
 

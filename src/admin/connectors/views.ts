@@ -2,10 +2,10 @@
  * Pure functions that build the API's view of a connector from its stored definition, its queue sizes and the status
  * that each node reports.
  */
-import { formatUnixMs } from '../../base/clock.ts'
-import type { NodeId } from '../../base/ids.ts'
+import { formatUnixMs } from '../../base/time/clock.ts'
 import type { Backlog, ConnectorView } from '../../connectors/contract.ts'
 import { kindOf } from '../../connectors/kinds.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { ConnectorPartition } from '../../rpc/generated/connectors.ts'
 import type { UnreachableNode } from '../../rpc/services/contract.ts'
 

@@ -1,5 +1,5 @@
 /** Assembles the support bundle, and bounds its size. */
-import { reduceUrls } from '../../base/redaction.ts'
+import { reduceUrls } from '../../base/text/redaction.ts'
 import type { DoctorReport } from './report.ts'
 
 const MIB = 1024 * 1024

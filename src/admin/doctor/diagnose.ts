@@ -1,5 +1,5 @@
 /** Derives the findings of `flockmq doctor` from the facts of all nodes. It does no I/O. */
-import type { Health } from '../../base/health.ts'
+import type { Health } from '../../cluster/health.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { Notice } from '../../rpc/generated/doctor.ts'
 import { certificateNotices, resourceNotices } from './limits.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import * as rpc from '../../rpc/generated/doctor.ts'
 import type { ServiceClient, ServiceDefinition } from '../../rpc/index.ts'

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { isLoopback } from '../../base/io/loopback.ts'
 import { parseYaml, withoutValue } from '../../base/io/yaml-document.ts'
+import { isLoopback } from '../../base/net/loopback.ts'
 import { type ConfigTree, type Conversion, invalidSource, PACKET_BYTES, type Subject } from './conversion.ts'
 
 const KEYS_MAX = 10_000

@@ -1,7 +1,8 @@
 /** Finds the sessions in which mosquitto queues the outgoing messages of its bridges. */
-import { topicMatches } from '../../base/topic.ts'
+
 import type { ConnectorDefinition } from '../../connectors/contract.ts'
 import { localFilter } from '../../connectors/options.ts'
+import { topicMatches } from '../../model/topic.ts'
 import type { DbEntry } from './mosquitto-db-file.ts'
 
 /** Each message in flight has its own packet id. */

@@ -21,7 +21,7 @@
  * The format has no checksum and no end marker, so a file that is cut between two chunks looks complete.
  */
 import { BrokerError } from '../../base/errors.ts'
-import { NO_BYTES, type QoS } from '../../base/message.ts'
+import { NO_BYTES, type QoS } from '../../model/message.ts'
 import { ByteReader } from '../../mqtt/codec/byte-reader.ts'
 import { PACKET } from '../../mqtt/codec/packet-type.ts'
 import { readProperties } from '../../mqtt/codec/properties.ts'

@@ -3,7 +3,7 @@
  * take about 30 bytes per chunk. Keys stay on disk: the index holds only their hashes.
  */
 import { randomInt } from 'node:crypto'
-import { hashText, murmurFinish } from '../../base/hash.ts'
+import { hashText, murmurFinish } from '../../base/bytes/hash.ts'
 
 /** Chunks are numbered from 1, so that 0 means none. */
 export const NONE = 0

@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { BalanceController } from '../../kv/controller/balance-controller.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type { NodeNames } from '../node-names.ts'
 

@@ -1,5 +1,5 @@
-import type { NodeId } from '../../base/ids.ts'
 import type { LogLevel } from '../../base/logging.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
 import type { NodeNames } from '../node-names.ts'

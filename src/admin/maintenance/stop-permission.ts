@@ -1,7 +1,6 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Readiness } from '../../kv/controller/readiness.ts'
 import {
@@ -11,6 +10,7 @@ import {
   type StopReservation,
 } from '../../kv/controller/stop-reservations.ts'
 import { type Setting, STOP_RESERVATIONS } from '../../kv/meta/index.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { NodeNames } from '../node-names.ts'
 import { PAGE_MAX, type RangeCollector } from '../ranges/range-collector.ts'
 import type { RangeInfo, RangeList } from '../ranges/views.ts'

@@ -1,9 +1,9 @@
-import type { Clock } from '../../base/clock.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { MemberProfile } from '../../cluster/member-list.ts'
 import { ANY_KEY, type MetaAccess } from '../../kv/controller/meta-settings.ts'
 import { META_LIMITS, type MetaObserver, type MetaState, type SettingChange } from '../../kv/meta/index.ts'
+import type { NodeId } from '../../model/ids.ts'
 
 export const MEMBER_PROFILES_GATE = 'member-profiles'
 /** The section of the cluster metadata with each member's {@link MemberProfile} as JSON, by node id. */

@@ -1,7 +1,7 @@
 /** Converts stored messages from the broker's form to protobuf, and from protobuf to the JSON form of the HTTP API. */
-import { civilOfTimestamp } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
+import { civilOfTimestamp } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../model/message.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
 import { showBytes, showMessageProperties } from '../../mqtt/message-json.ts'
 import type { Message as ProtoMessage, StoredMessage } from '../../rpc/generated/message.ts'

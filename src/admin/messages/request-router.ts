@@ -1,6 +1,6 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { NodeId } from '../../model/ids.ts'
 import {
   CHANNEL,
   type IncomingCall,

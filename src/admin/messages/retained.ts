@@ -1,6 +1,6 @@
 import { BrokerError, nullIfNotFound } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { hasWildcard } from '../../base/topic.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { hasWildcard } from '../../model/topic.ts'
 import { fromMessageJson } from '../../mqtt/message-json.ts'
 import type { RetainClient, RetainResult } from '../../retain/index.ts'
 import { type MessageInput, type MessageOutput, quote } from './dto.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
 import { unreclaimableBytes } from '../../base/io/process-memory.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { checkTenant } from '../../mqtt/validation.ts'
 import * as rpc from '../../rpc/generated/monitor.ts'

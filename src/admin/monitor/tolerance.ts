@@ -1,5 +1,5 @@
 /** Describes for an operator which failures and network splits a cluster survives. */
-import { roleOf } from '../../base/key-spaces.ts'
+
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import {
   type ClusterState,
@@ -11,6 +11,7 @@ import {
 } from '../../kv/balance/index.ts'
 import type { FailureTolerance } from '../../kv/controller/availability.ts'
 import { textsOf } from '../../kv/controller/rules.ts'
+import { roleOf } from '../../kv/key-spaces.ts'
 import type { MetaObserver } from '../../kv/meta/index.ts'
 import type { NetworkSplits } from '../../rpc/generated/node.ts'
 import type { NodeNames } from '../node-names.ts'

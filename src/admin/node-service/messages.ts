@@ -1,7 +1,7 @@
 /** Converts between the admin layer's types and the messages of node.proto, where they differ. */
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
 import { LOG_LEVELS, type LogLevel } from '../../base/logging.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type * as proto from '../../rpc/generated/node.ts'
 import type { DrainAction, DrainStatus } from '../maintenance/drain.ts'
 import type { NodeLogLevel } from '../maintenance/log-levels.ts'

@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
-import { KEY_SPACE_NAMES } from '../../base/key-spaces.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
+import { KEY_SPACE_NAMES } from '../../kv/key-spaces.ts'
 import type * as proto from '../../rpc/generated/node.ts'
 import type { StatisticsReport } from '../../telemetry/node-stats.ts'
 import type { Drain, DrainInfo } from '../maintenance/drain.ts'

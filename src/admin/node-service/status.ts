@@ -1,4 +1,4 @@
-import type { Health } from '../../base/health.ts'
+import type { Health } from '../../cluster/health.ts'
 import type { BalancingProgress } from '../../kv/balance/index.ts'
 import type * as proto from '../../rpc/generated/node.ts'
 import type { ClusterTolerance } from '../monitor/tolerance.ts'

@@ -26,9 +26,9 @@ import {
 import { validateName } from '../../auth/builtin/records.ts'
 import { validateTenant } from '../../auth/identity.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { SERVER_CA_NAME } from '../../base/tls-policy.ts'
 import { isIssuedBy, isOwnServerCa, isSelfSigned, joinPem, pathToRoot } from '../../mqtt/listener/certificate-chain.ts'
 import { type PemCertificate, parseCertificates } from '../../mqtt/listener/pem.ts'
+import { SERVER_CA_NAME } from '../../rpc/tls/tls-policy.ts'
 import { canonicalHost } from './hosts.ts'
 import { VALID_DAYS } from './validity.ts'
 

@@ -1,6 +1,6 @@
-import { formatEventTime } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { formatEventTime } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { DeadLetterClient, FailureReason, GroupKey } from '../../inbox/index.ts'
 import { type MessageOutput, quote, showMessage } from '../messages/dto.ts'
 

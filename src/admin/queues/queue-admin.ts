@@ -1,8 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { InboxId, TenantId } from '../../base/ids.ts'
-import { NoResponse, untilKnown } from '../../base/no-response.ts'
-import { isValidTopicFilter, parseSharedFilter } from '../../base/topic.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import {
   furthestBehind,
   groupInbox,
@@ -17,8 +14,11 @@ import {
   sequenceBase,
   type WholeQueue,
 } from '../../inbox/index.ts'
+import type { InboxId, TenantId } from '../../model/ids.ts'
+import { isValidTopicFilter, parseSharedFilter } from '../../model/topic.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
 import type { BroadcastOptions, UnreachableNode } from '../../rpc/index.ts'
+import { NoResponse, untilKnown } from '../../rpc/no-response.ts'
 import { type MessageOutput, quote, showMessage } from '../messages/dto.ts'
 import type { NodeNames } from '../node-names.ts'
 import { GROUP_PAGE_MAX, type TopicsClient } from '../topics/service.ts'

@@ -1,5 +1,4 @@
 import { BrokerError } from '../../base/errors.ts'
-import { KEY_SPACE_NAMES, KEY_SPACES } from '../../base/key-spaces.ts'
 import {
   type Action,
   BALANCERS,
@@ -25,6 +24,7 @@ import {
   rulesFromTexts,
   textsOf,
 } from '../../kv/controller/rules.ts'
+import { KEY_SPACE_NAMES, KEY_SPACES } from '../../kv/key-spaces.ts'
 import type { MetaResponse, MetaState } from '../../kv/meta/index.ts'
 import type { NodeNames } from '../node-names.ts'
 

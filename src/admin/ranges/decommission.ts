@@ -1,8 +1,7 @@
-import { atNextPeriod } from '../../base/aligned-timer.ts'
-import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
 import {
   type ClusterState,
   type DecommissionPlan,
@@ -15,6 +14,7 @@ import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
 import { UnknownStores } from '../../kv/controller/unknown-stores.ts'
 import { META_LIMITS, type MetaCommand, type MetaState, MetaWatch } from '../../kv/meta/index.ts'
 import { MEMBERS } from '../../kv/meta/schema.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { NodeNames } from '../node-names.ts'
 
 export interface DecommissionerOptions {

@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { ANY_KEY, type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { GATE_HOLD } from '../../kv/meta/index.ts'
 import type { NodeNames } from '../node-names.ts'

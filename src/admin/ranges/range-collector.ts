@@ -1,12 +1,12 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
-import { NoResponse, untilKnown } from '../../base/no-response.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
 import { type ClusterState, explain, type Rules } from '../../kv/balance/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
+import type { NodeId } from '../../model/ids.ts'
+import { NoResponse, untilKnown } from '../../rpc/no-response.ts'
 import type { NodeNames } from '../node-names.ts'
 import {
   mergePages,

@@ -1,4 +1,4 @@
-import { compareUtf16 } from '../../base/top-k.ts'
+import { compareUtf16 } from '../../base/collections/top-k.ts'
 import type { ClusterState, StoreView } from '../../kv/balance/index.ts'
 
 /** A summary of one node's store, built from gossiped reports. */

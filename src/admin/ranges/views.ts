@@ -1,9 +1,9 @@
-import type { NodeId } from '../../base/ids.ts'
-import { compareUtf16 } from '../../base/top-k.ts'
+import { compareUtf16 } from '../../base/collections/top-k.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { LAG_SMALL, type ReportedRange } from '../../kv/controller/store-reports.ts'
 import type { Epoch } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type * as proto from '../../rpc/generated/node.ts'
 
 /** Selects a page of ranges: those whose id sorts after `after`, in id order. */

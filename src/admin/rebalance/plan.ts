@@ -2,7 +2,7 @@
  * Plans a rebalance: how many clients each node redirects, and to which nodes. The functions are pure, so all nodes
  * derive the same plan from the same connection counts.
  */
-import type { NodeId } from '../../base/ids.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'
 
 /** A node that serves MQTT clients, with its connection count, as input for a rebalancing plan. */

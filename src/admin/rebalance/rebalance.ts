@@ -1,12 +1,12 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Health } from '../../base/health.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { NoResponse, untilKnown } from '../../base/no-response.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { Health } from '../../cluster/health.ts'
 import type { Member } from '../../cluster/member-list.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type * as proto from '../../rpc/generated/node.ts'
+import { NoResponse, untilKnown } from '../../rpc/no-response.ts'
 import { type Move, type NodeLoad, nextCheckMs, planDrainTargets, planMoves, REBALANCE_CHECK_MS } from './plan.ts'
 
 export interface RebalanceOptions {

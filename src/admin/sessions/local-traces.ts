@@ -1,9 +1,9 @@
-import type { Clock } from '../../base/clock.ts'
-import { FairPool, remoteHolder } from '../../base/fair-pool.ts'
-import type { TenantId } from '../../base/ids.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { EventBus } from '../../events/index.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { OpenSessions } from '../../mqtt/index.ts'
 import type { BrokerEvent } from '../../plugin/index.ts'
+import { FairPool, remoteHolder } from '../../rpc/access/fair-pool.ts'
 import type { TraceDefinition } from '../../rpc/generated/diagnostics.ts'
 import { CLIENTS_MAX, Trace, type TracedEvent } from './trace.ts'
 

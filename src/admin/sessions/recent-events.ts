@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { EVENTS, type EventBus, type EventType } from '../../events/index.ts'
 import type { BrokerEvent } from '../../plugin/index.ts'
 import type { ListRecentEventsRequest } from '../../rpc/generated/diagnostics.ts'

@@ -1,6 +1,6 @@
-import type { InboxId, TenantId } from '../../base/ids.ts'
-import { compareUtf8 } from '../../base/top-k.ts'
+import { compareUtf8 } from '../../base/collections/top-k.ts'
 import { type Inbox, type InboxHead, type InboxSubscription, isSessionName } from '../../inbox/index.ts'
+import type { InboxId, TenantId } from '../../model/ids.ts'
 import {
   clientAt,
   pageOfSubscriptions,

@@ -1,11 +1,11 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError, type ErrorCode } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { NoResponse, untilKnown } from '../../base/no-response.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { InboxClient, InboxHead } from '../../inbox/index.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { reasonName } from '../../mqtt/codec/index.ts'
 import type { AdminSubscription, ClientResult, ClusterSubscriptions, MqttServiceClient } from '../../mqtt/index.ts'
 import type { ListSubscriptionsResponse, Subscription } from '../../rpc/generated/mqtt.ts'
+import { NoResponse, untilKnown } from '../../rpc/no-response.ts'
 import { keyOf, sessionNotFound } from './sessions.ts'
 
 export type SubscriptionInfo = Subscription

@@ -3,7 +3,7 @@
  * API.
  */
 
-import { formatUnixMs } from '../../base/clock.ts'
+import { formatUnixMs } from '../../base/time/clock.ts'
 import type { InboxHead } from '../../inbox/index.ts'
 import { type CollectedSession, cutMergedPage } from '../../mqtt/merge-pages.ts'
 import type { StoredTenant } from '../../rpc/generated/diagnostics.ts'

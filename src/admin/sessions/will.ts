@@ -1,7 +1,7 @@
-import { formatEventTime } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
-import { NO_EXPIRY } from '../../base/message.ts'
+import { formatEventTime } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { type Inbox, type InboxKey, isSessionName } from '../../inbox/index.ts'
+import { NO_EXPIRY } from '../../model/message.ts'
 import type { MessageOutput } from '../messages/dto.ts'
 import { showStoredMessage, toStoredMessage } from '../messages/proto.ts'
 

@@ -4,10 +4,11 @@
  * A session's queue limit also applies to groups that have none of their own, and their default is higher. One edit can
  * therefore raise the first and lower the second, so such a limit is stored as two fields that change independently.
  */
-import { DEFAULT_TENANT } from '../../base/ids.ts'
+
 import type { Field, Fields, FileRecord } from '../../kv/files/decide.ts'
 import { fileRecord } from '../../kv/files/records.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
+import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { GROUP_FALLBACKS, isStoredSetting, parseSettings, SETTINGS } from '../../tenant/index.ts'
 import type { StoredSetting } from '../../tenant/setting-scopes.ts'

@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
-import { quoted } from '../../base/option-mapping.ts'
-import { ambiguityOf, parseOption } from '../../base/option-value.ts'
+import { quoted } from '../../base/options/option-mapping.ts'
+import { ambiguityOf, parseOption } from '../../base/options/option-value.ts'
 import {
   CLUSTER_LIMIT_NAMES,
   CLUSTER_LIMITS,

@@ -9,7 +9,7 @@
  *
  * The gate `session-owners` needs no check. Its record only shows that the cluster is older than that gate.
  */
-import type { Gate } from '../../base/feature-gates.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { GATE_CHECKS_SECTION, GATE_HOLD, type MetaState, type SettingChange } from '../../kv/meta/index.ts'
 import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS, type PrefixSetting } from '../../tenant/index.ts'

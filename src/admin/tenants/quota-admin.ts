@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import { isTenantName, type TenantId } from '../../base/ids.ts'
+import { isTenantName, type TenantId } from '../../model/ids.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
 import { limitOf, type Quotas, RESOURCES, type Resource, type SettingsSource } from '../../tenant/index.ts'

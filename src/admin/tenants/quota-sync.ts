@@ -1,6 +1,6 @@
-import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { InboxUsageByTenant } from '../../inbox/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
+import type { NodeId, TenantId } from '../../model/ids.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { Quotas } from '../../tenant/index.ts'
 import type { QuotaExchange } from '../../tenant/quota/report-sender.ts'

@@ -1,10 +1,10 @@
 import { BrokerError } from '../../base/errors.ts'
-import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { ambiguityOf } from '../../base/option-value.ts'
+import { ambiguityOf } from '../../base/options/option-value.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { ANY_KEY, type CountLimit, type MetaSettings, setWithinLimits } from '../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
+import { DEFAULT_TENANT, type TenantId } from '../../model/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { StoredValue } from '../../rpc/generated/node.ts'
 import {

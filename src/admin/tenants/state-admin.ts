@@ -1,9 +1,9 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { SettingChange } from '../../kv/meta/index.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { TenantState } from '../../tenant/index.ts'
 import { decodeState, encodeState, LIFECYCLE_GATE, STATE_SECTION, type StateRecord } from './state-records.ts'
 

@@ -4,11 +4,11 @@
  *     tenant-states   <tenant>   {"state":"suspended","reason":"unpaid","by":"ops","sinceMs":0}
  */
 
-import { asBuffer } from '../../base/binary.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { isMapping } from '../../base/mapping.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import type { MetaObserver } from '../../kv/meta/index.ts'
 import { NOTICES_SECTION, noticeOf, parseNoticeName } from '../../kv/meta/tenant-deletions.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { type TenantState, TenantStates } from '../../tenant/index.ts'
 
 export const LIFECYCLE_GATE = 'tenant-lifecycle'

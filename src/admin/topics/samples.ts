@@ -1,5 +1,5 @@
-import { type Clock, type Random, randomName } from '../../base/clock.ts'
-import type { TenantId } from '../../base/ids.ts'
+import { type Clock, type Random, randomName } from '../../base/time/clock.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { SAMPLE_MESSAGES_MAX } from '../../mqtt/sampling/reservoir.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 import type { MessageOutput } from '../messages/dto.ts'

@@ -1,4 +1,4 @@
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { BalancerPlugin } from '../../plugin/index.ts'
 import type { ServiceDirectory } from '../../rpc/index.ts'
 

@@ -1,9 +1,9 @@
 /** Decides which users get a generated secret, for the node and the CLI alike. */
 import { generateSecret } from '../../auth/generated-secret.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { DEFAULT_TENANT } from '../../base/ids.ts'
-import type { DeviceSecret } from '../../base/secrets-csv.ts'
+import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { ConflictPolicy } from './files/formats.ts'
+import type { DeviceSecret } from './secrets-csv.ts'
 import type { UserInput } from './user-input.ts'
 
 /** Maximum number of secrets that one API request generates. They make a response of about 2 MB. */

@@ -1,5 +1,10 @@
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { decodeToken, encodeToken, type Token, validateName } from '../../auth/builtin/records.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { RecordStore } from '../../kv/client/record-store.ts'
+import type { RecordPosition } from '../../kv/records/index.ts'
+import type { TenantId } from '../../model/ids.ts'
 import {
   ANONYMOUS,
   type ApiCaller,
@@ -9,12 +14,7 @@ import {
   STORED_TOKEN_PREFIX,
   STORED_TOKEN_RANDOM_BYTES,
   type StoredTokens,
-} from '../../base/api-access.ts'
-import type { Clock } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
-import type { RecordStore } from '../../kv/client/record-store.ts'
-import type { RecordPosition } from '../../kv/records/index.ts'
+} from '../../rpc/access/api-access.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 
 export type TokenInfo = Omit<Token, 'secretHash'>

@@ -1,6 +1,6 @@
 import { encodeUser } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { DEFAULT_TENANT } from '../../base/ids.ts'
+import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { UserLimitsInput } from '../../tenant/user-limits.ts'
 
 /**

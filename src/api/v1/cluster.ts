@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
 import { ROLES, servicesOf } from '../../cluster/roles.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { ServiceRegistry } from '../../rpc/index.ts'
 import { route } from '../define-route.ts'
 import type { Output } from '../schema.ts'

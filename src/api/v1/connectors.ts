@@ -1,7 +1,7 @@
 import { Type } from '@sinclair/typebox'
 import type { ConnectorAdmin, ConnectorRequest } from '../../admin/connectors/connector-admin.ts'
 import { listConnectorTypes } from '../../admin/connectors/types.ts'
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { route } from '../define-route.ts'
 import type { ApiRequest } from '../routes.ts'
 import { object } from '../schema.ts'

@@ -7,8 +7,8 @@ import type { RangeAdmin, RangeOperation } from '../../admin/ranges/range-admin.
 import { PAGE_MAX, type RangeCollector } from '../../admin/ranges/range-collector.ts'
 import type { StoreInfo } from '../../admin/ranges/stores.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { KEY_SPACE_NAMES } from '../../base/key-spaces.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
+import { KEY_SPACE_NAMES } from '../../kv/key-spaces.ts'
 import { route } from '../define-route.ts'
 import { choice, field, object, optional } from '../schema.ts'
 import {

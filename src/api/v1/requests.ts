@@ -1,9 +1,9 @@
 import { Type } from '@sinclair/typebox'
 import { quote } from '../../admin/messages/dto.ts'
 import type { RequestRouter } from '../../admin/messages/request-router.ts'
-import { REQUEST_SECONDS } from '../../base/request-timeout.ts'
 import { route } from '../define-route.ts'
 import { HttpError } from '../problems.ts'
+import { REQUEST_SECONDS } from '../request-timeout.ts'
 import { object, optional, refine } from '../schema.ts'
 import { MESSAGE, MESSAGE_OUTPUT } from './message-schemas.ts'
 

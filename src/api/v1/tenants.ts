@@ -1,7 +1,7 @@
 import { type Static, Type } from '@sinclair/typebox'
 import type { QuotaAdmin, QuotaInfo } from '../../admin/tenants/quota-admin.ts'
 import type { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { COUNTED, type CountedName } from '../../tenant/count-quotas.ts'
 import { RESOURCES, type Resource, SETTING_GROUPS, SETTING_SOURCES } from '../../tenant/index.ts'
 import { route } from '../define-route.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
-import { formatRange, parseAddress, parseRange } from '../../base/io/ip-ranges.ts'
+import { formatRange, parseAddress, parseRange } from '../../base/net/ip-ranges.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import {
   RECORD_LIMITS,
   type RecordKey,

@@ -3,7 +3,7 @@
  * `KIND:VALUE` with the value in canonical form, and its value is a JSON object with the other fields.
  */
 import { BrokerError } from '../../base/errors.ts'
-import { formatRange, parseRange } from '../../base/io/ip-ranges.ts'
+import { formatRange, parseRange } from '../../base/net/ip-ranges.ts'
 import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
 import { validateTenant } from '../identity.ts'
 

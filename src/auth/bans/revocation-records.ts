@@ -4,7 +4,7 @@
  */
 import { createHash, createPublicKey, type KeyObject } from 'node:crypto'
 import { BrokerError } from '../../base/errors.ts'
-import type { Gate } from '../../base/feature-gates.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import type { RecordKey, StoredRecord } from '../../kv/records/index.ts'
 import { BAN_LIMITS } from './records.ts'
 

@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
-import { hashText } from '../../base/hash.ts'
+import { hashText } from '../../base/bytes/hash.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { RecordKey, RecordPosition, RecordReader, StoredRecord } from '../../kv/records/index.ts'
 import { userKey } from '../users-file.ts'
 import { decodeUser, USER_LIMITS } from './records.ts'

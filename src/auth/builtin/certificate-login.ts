@@ -1,5 +1,5 @@
 /** Admits a client by its certificate alone, without a stored user. */
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { AuthResult, ClientCertificate } from '../../plugin/contract.ts'
 import { FilePermissions, type FileSubject } from '../file-permissions.ts'
 import { type CertificateMapping, readField, refused } from '../identity.ts'

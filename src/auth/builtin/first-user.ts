@@ -3,9 +3,10 @@
  * with the user and is never deleted, so the user does not come back after its deletion. Only an edit of the
  * configuration changes it again: see {@link editFirstUser}.
  */
-import { type Clock, within } from '../../base/clock.ts'
+
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
 import { userNameReader } from '../identity.ts'

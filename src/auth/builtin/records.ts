@@ -1,6 +1,6 @@
-import { API_ROLES, type ApiRole } from '../../base/api-access.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { RECORD_LIMITS, type RecordWrite, type StoredRecord } from '../../kv/records/index.ts'
+import { API_ROLES, type ApiRole } from '../../rpc/access/api-access.ts'
 import {
   CAPPED_LIMITS,
   type CappedLimit,

@@ -1,12 +1,12 @@
 import { isUtf8 } from 'node:buffer'
 import { createHmac, randomBytes } from 'node:crypto'
-import type { Clock } from '../../base/clock.ts'
-import { DEFAULT_TENANT } from '../../base/ids.ts'
-import { HttpClient, type HttpClientResponse, isRedirect } from '../../base/io/http-client.ts'
-import type { HttpEnvironment } from '../../base/io/http-environment.ts'
-import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
-import type { QoS } from '../../base/message.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { HttpClient, type HttpClientResponse, isRedirect } from '../../base/net/http-client.ts'
+import type { HttpEnvironment } from '../../base/net/http-environment.ts'
+import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { DEFAULT_TENANT } from '../../model/ids.ts'
+import type { QoS } from '../../model/message.ts'
 import type {
   AuthPlugin,
   AuthRequest,

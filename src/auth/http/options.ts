@@ -1,4 +1,4 @@
-import type { OptionTable, OptionValues } from '../../base/option.ts'
+import type { OptionTable, OptionValues } from '../../base/options/option.ts'
 
 const URL_PATTERN = { pattern: '^https?://.+$', allowed: 'an http or https URL' } as const
 

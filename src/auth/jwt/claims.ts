@@ -1,6 +1,6 @@
 import type { JWTPayload } from 'jose'
 import { errorMessage } from '../../base/errors.ts'
-import { DEFAULT_TENANT, isTenantName, type TenantId } from '../../base/ids.ts'
+import { DEFAULT_TENANT, isTenantName, type TenantId } from '../../model/ids.ts'
 import type { AuthResult } from '../../plugin/contract.ts'
 import { parseUserLimits } from '../../tenant/user-limits.ts'
 import { type ClaimedLogin, refused } from '../identity.ts'

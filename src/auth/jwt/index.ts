@@ -1,12 +1,12 @@
 import { resolve } from 'node:path'
 import { decodeJwt, decodeProtectedHeader, errors, type JWTHeaderParameters, type JWTPayload, jwtVerify } from 'jose'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { describeStatus, HttpClient } from '../../base/io/http-client.ts'
-import type { HttpEnvironment } from '../../base/io/http-environment.ts'
-import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { describeStatus, HttpClient } from '../../base/net/http-client.ts'
+import type { HttpEnvironment } from '../../base/net/http-environment.ts'
+import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type {
   AuthPlugin,
   AuthRequest,

@@ -1,8 +1,8 @@
 import type { JSONWebKeySet, JWTHeaderParameters } from 'jose'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import type { Logger } from '../../base/logging.ts'
+import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { KEY_REVOCATION_MS, type SigningKeys } from './key-revocation.ts'
 import { type Key, KeySet, type KeySource } from './keys.ts'
 

@@ -1,7 +1,7 @@
 import { createPublicKey, type JsonWebKey, KeyObject } from 'node:crypto'
 import type { CryptoKey } from 'jose'
-import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Permissions } from '../../plugin/contract.ts'
 
 /** A key that signed the token of a client on this node. */

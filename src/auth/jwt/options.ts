@@ -1,4 +1,4 @@
-import type { OptionTable, OptionValues } from '../../base/option.ts'
+import type { OptionTable, OptionValues } from '../../base/options/option.ts'
 
 /** The supported JWT signature algorithms: the asymmetric ones, followed by those that use a shared secret. */
 const ALGORITHMS = [

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
-import { setBounded } from '../../base/bounded-map.ts'
-import type { Clock } from '../../base/clock.ts'
+import { setBounded } from '../../base/collections/bounded-map.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { WorkPool } from '../work-pool.ts'
 
 /** The target and the origin of a password. */

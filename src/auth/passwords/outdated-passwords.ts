@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { setBounded } from '../../base/bounded-map.ts'
+import { setBounded } from '../../base/collections/bounded-map.ts'
 
 export interface TriedPassword {
   readonly account: string

@@ -1,7 +1,7 @@
 import { type KeyObject, timingSafeEqual } from 'node:crypto'
-import { type Clock, within } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import {
   RECORD_LIMITS,

@@ -1,6 +1,6 @@
 import { createSecretKey, type KeyObject, randomBytes } from 'node:crypto'
-import { deriveSecretKey } from '../../base/io/secret-keys.ts'
 import type { Logger } from '../../base/logging.ts'
+import { deriveSecretKey } from '../../cluster/secret-keys.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { decryptKey, encryptKey, KEY_BYTES, KEY_RECORD } from './verifier-records.ts'
 

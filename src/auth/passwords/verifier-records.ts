@@ -9,7 +9,7 @@
  * the current key, so that a mismatch of the second proves a password wrong. An unreadable value counts as absent.
  */
 import { createCipheriv, createDecipheriv, createHmac, type KeyObject, randomBytes } from 'node:crypto'
-import { asBuffer } from '../../base/binary.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
 import type { RecordKey } from '../../kv/records/index.ts'
 import type { PasswordUser } from './credential.ts'
 

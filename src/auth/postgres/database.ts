@@ -1,11 +1,16 @@
 import type { Client, QueryResult } from 'pg'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { HttpEnvironment } from '../../base/io/http-environment.ts'
-import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import { pg } from '../../base/io/libraries.ts'
-import { cancelPostgres, connectPostgres, destroyPostgres, type PostgresOptions } from '../../base/io/postgres.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import type { HttpEnvironment } from '../../base/net/http-environment.ts'
+import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import {
+  cancelPostgres,
+  connectPostgres,
+  destroyPostgres,
+  type PostgresOptions,
+} from '../../postgres-client/postgres.ts'
 import { WorkPool } from '../work-pool.ts'
 import type { Bindings, Statement } from './statement.ts'
 

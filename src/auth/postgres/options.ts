@@ -1,5 +1,5 @@
-import { POSTGRES_OPTIONS, postgresProblems } from '../../base/io/postgres.ts'
-import type { OptionTable, OptionValues } from '../../base/option.ts'
+import type { OptionTable, OptionValues } from '../../base/options/option.ts'
+import { POSTGRES_OPTIONS, postgresProblems } from '../../postgres-client/postgres.ts'
 import { AUTH_HTTP_OPTIONS } from '../http/options.ts'
 import { PBKDF2_PATTERN } from '../password-formats.ts'
 import { compileStatement } from './statement.ts'

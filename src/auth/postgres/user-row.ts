@@ -1,5 +1,5 @@
-import { isTenantName, type TenantId } from '../../base/ids.ts'
-import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
+import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
+import { isTenantName, type TenantId } from '../../model/ids.ts'
 import { parseUserLimits, type UserLimits } from '../../tenant/user-limits.ts'
 import {
   hexPbkdf2Hash,

@@ -3,7 +3,7 @@
  * heap flag limits them: V8 lets 32 to 64 MiB accumulate in each thread before it collects.
  */
 import { getHeapStatistics } from 'node:v8'
-import { type Pace, restMs } from '../rest.ts'
+import { type Pace, restMs } from '../scheduling/rest.ts'
 
 /** The growth of a thread's buffers that starts a collection. */
 export const GARBAGE_BYTES = 8 * 1024 * 1024

@@ -1,5 +1,7 @@
 import { getHeapStatistics } from 'node:v8'
-import { AMPLE_PLAN } from '../memory-plan.ts'
+
+/** The full size of each of the three semi-spaces in V8's young generation. */
+export const SEMI_SPACE_MIB_MAX = 32
 
 /**
  * Limits on a file that is parsed as a whole, such as a users file. They follow the size of the heap, so that a large
@@ -19,9 +21,7 @@ export const RAISE_HEAP = 'the limit follows the heap size, which --max-old-spac
  */
 export function nominalHeapBytes(limit = getHeapStatistics().heap_size_limit, flags = process.execArgv): number {
   const semiSpace = /.*--max-semi-space-size=(\d+)/.exec(flags.join(' '))
-  return semiSpace === null
-    ? limit
-    : limit + 3 * Math.max(0, AMPLE_PLAN.semiSpaceBytes - Number(semiSpace[1]) * 2 ** 20)
+  return semiSpace === null ? limit : limit + 3 * Math.max(0, SEMI_SPACE_MIB_MAX - Number(semiSpace[1])) * 2 ** 20
 }
 
 export function parseLimits(heapBytes = nominalHeapBytes()): ParseLimits {

@@ -3,8 +3,8 @@ import { accessSync, constants, existsSync, readlinkSync, realpathSync, statSync
 import { userInfo } from 'node:os'
 import { dirname, resolve, sep } from 'node:path'
 import { errorMessage } from '../errors.ts'
-import { ordinaryPaths } from '../pinned-paths.ts'
-import { shellQuote } from '../shell-quote.ts'
+import { ordinaryPaths } from '../text/pinned-paths.ts'
+import { shellQuote } from '../text/shell-quote.ts'
 
 const { R_OK, W_OK, X_OK } = constants
 const DENIED = 'permission denied'

@@ -1,5 +1,4 @@
 import type { Document, ErrorCode, LineCounter, Scalar, SchemaOptions, YAMLError, YAMLMap } from 'yaml'
-import { EMQX_ACL, isEmqxAcl } from './emqx-acl.ts'
 import { parseLimits } from './heap-limits.ts'
 import { yaml } from './libraries.ts'
 import { parseWithinLimits, YamlLimitError } from './yaml-limits.ts'
@@ -42,7 +41,6 @@ const MESSAGES: Partial<Record<ErrorCode, string>> = {
 export function parseYaml(text: string, options: SchemaOptions = {}, tokensMax = parseLimits().itemsMax): YamlDocument {
   const lines = new (yaml().LineCounter)()
   const lineAt = (offset: number) => lines.linePos(offset).line
-  if (isEmqxAcl(text)) return { document: new (yaml().Document)(), problems: [{ line: 1, message: EMQX_ACL }], lineAt }
   let document: Document
   try {
     document = compose(text, options, tokensMax, lines)

@@ -2,8 +2,8 @@
 import { mkdir, readdir, rm, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import type { BackupHeader } from '../../admin/backup/format/index.ts'
-import { formatUnixMs } from '../../base/clock.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
+import { formatUnixMs } from '../../base/time/clock.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { damageOf, describeReadError, headerOf } from './stored.ts'
 

@@ -1,5 +1,5 @@
-import { formatUnixMs } from '../../base/clock.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
+import { formatUnixMs } from '../../base/time/clock.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatBytes, formatTable } from '../table.ts'

@@ -3,7 +3,7 @@ import { type BackupPage, decodePage, ORIGIN_HEADERS } from '../../admin/backup/
 import type { Problem } from '../../api/problems.ts'
 import { errorMessage } from '../../base/errors.ts'
 import { readBounded } from '../../base/io/bounded-read.ts'
-import { isLoopback } from '../../base/io/loopback.ts'
+import { isLoopback } from '../../base/net/loopback.ts'
 import { apiRequestTo, openApiStream } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import type { Target } from '../target.ts'

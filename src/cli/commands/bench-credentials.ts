@@ -3,10 +3,10 @@ import { createReadStream } from 'node:fs'
 import { refuse } from '../../admin/users/files/fields.ts'
 import { readUsers, type UserRow } from '../../admin/users/files/read.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
-import { quoteVisibly } from '../../base/stray-characters.ts'
+import { quoteVisibly } from '../../base/text/stray-characters.ts'
 import type { DeviceLogin } from '../../loadgen/fleet/spec.ts'
+import { DEFAULT_TENANT } from '../../model/ids.ts'
 import { usageError } from '../exit.ts'
 
 /**

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
-import { escapeJson, escapeLines } from '../../base/escape.ts'
 import { silentLogger } from '../../base/logging.ts'
+import { escapeJson, escapeLines } from '../../base/text/escape.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
 import type { VerifiedRange } from '../../kv/store/offline/replay.ts'
 import type { StoreReport } from '../../kv/store/offline/verify.ts'

@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
-import { KEY_SPACE_NAMES } from '../../base/key-spaces.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
+import { KEY_SPACE_NAMES } from '../../kv/key-spaces.ts'
 import { collect, examples, integerFrom, WATCH, withNode } from '../common-options.ts'
 import { balancers, rules, setRule, unsetRule } from './balancers.ts'
 import { decommission } from './decommission.ts'

@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { REQUEST_SECONDS } from '../../base/request-timeout.ts'
+import { REQUEST_SECONDS } from '../../api/request-timeout.ts'
 import {
   collect,
   examples,

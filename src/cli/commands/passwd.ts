@@ -1,6 +1,6 @@
 import { generateSecret } from '../../auth/generated-secret.ts'
-import { isTenantName } from '../../base/ids.ts'
 import { explainedMessage } from '../../base/io/permissions.ts'
+import { isTenantName } from '../../model/ids.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
 import { readNewPassword } from '../prompt.ts'

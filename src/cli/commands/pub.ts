@@ -1,5 +1,5 @@
 import { showProperties } from '../../admin/messages/dto.ts'
-import type { QoS } from '../../base/message.ts'
+import type { QoS } from '../../model/message.ts'
 import { type PublishProperties, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
 import { CommandError, EXIT } from '../exit.ts'

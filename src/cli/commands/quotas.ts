@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { Result } from '../../api-client/client.ts'
-import { formatInteger } from '../../base/option-value.ts'
+import { formatInteger } from '../../base/options/option-value.ts'
 import { SETTINGS } from '../../tenant/index.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, withNode } from '../common-options.ts'

@@ -1,5 +1,5 @@
 import type { Body, Query, Result } from '../../api-client/client.ts'
-import { compareUtf16 } from '../../base/top-k.ts'
+import { compareUtf16 } from '../../base/collections/top-k.ts'
 import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import type { ConfigFlags } from '../load-config.ts'

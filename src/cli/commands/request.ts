@@ -1,6 +1,6 @@
 import { showProperties } from '../../admin/messages/dto.ts'
 import type { Problem } from '../../api/problems.ts'
-import type { QoS } from '../../base/message.ts'
+import type { QoS } from '../../model/message.ts'
 import { apiRequest } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'

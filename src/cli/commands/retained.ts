@@ -1,5 +1,5 @@
 import type { Result } from '../../api-client/client.ts'
-import type { QoS } from '../../base/message.ts'
+import type { QoS } from '../../model/message.ts'
 import { apiRequest } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'

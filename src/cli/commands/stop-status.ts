@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../api-client/client.ts'
 import { errorMessage } from '../../base/errors.ts'
-import type { Health } from '../../base/health.ts'
+import type { Health } from '../../cluster/health.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
 import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
 import { type FoundTarget, findTarget } from '../default-ports.ts'

@@ -1,4 +1,4 @@
-import type { QoS } from '../../base/message.ts'
+import type { QoS } from '../../model/message.ts'
 import { apiRequest } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { EXIT } from '../exit.ts'

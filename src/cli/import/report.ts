@@ -1,6 +1,6 @@
 import type { RecordCounts } from '../../admin/backup/format/index.ts'
 import type { Note, NoteKind } from '../../admin/import/conversion.ts'
-import { escapeText } from '../../base/escape.ts'
+import { escapeText } from '../../base/text/escape.ts'
 
 /** What `flockmq import` prints. */
 export interface ImportReport {

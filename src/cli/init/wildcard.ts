@@ -1,7 +1,7 @@
 /** Chooses the host that means "all addresses" on this machine. */
 import { isIPv4, isIPv6 } from 'node:net'
-import { isLoopback } from '../../base/io/loopback.ts'
-import { isMapping } from '../../base/mapping.ts'
+import { isLoopback } from '../../base/net/loopback.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 
 export type Wildcard = '0.0.0.0' | '::'
 

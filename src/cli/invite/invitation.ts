@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto'
 import { canonicalHost } from '../../admin/pki/hosts.ts'
-import { isMapping } from '../../base/mapping.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import type { SeedName } from './seed-names.ts'
 
 export interface Invitation {

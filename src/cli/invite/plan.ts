@@ -1,6 +1,6 @@
 /** Builds an invitation from the configuration and the state of a running node. */
 import { isIP, isIPv4 } from 'node:net'
-import { isLoopback } from '../../base/io/loopback.ts'
+import { isLoopback } from '../../base/net/loopback.ts'
 import { addressOf, isWildcard, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import type { Config, LoadedConfig } from '../../config/index.ts'
 import { usageError } from '../exit.ts'

@@ -1,5 +1,5 @@
 /** Prefers names to addresses as seeds, because a name survives the renumbering of its host. */
-import { systemClock, within } from '../../base/clock.ts'
+import { systemClock, within } from '../../base/time/clock.ts'
 import { addressOf, isHostName, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import { type Resolve, resolveName } from '../../cluster/underlay/shell/dns.ts'
 

@@ -1,9 +1,9 @@
 /** Derives the configuration of an invited node from this node's, with all variables and secret files resolved. */
 import { basename, resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { isLoopback } from '../../base/io/loopback.ts'
-import { isMapping } from '../../base/mapping.ts'
-import { entryOptions, isSecret, type OptionSpec, type OptionTable } from '../../base/option.ts'
+import { isLoopback } from '../../base/net/loopback.ts'
+import { isMapping } from '../../base/options/mapping.ts'
+import { entryOptions, isSecret, type OptionSpec, type OptionTable } from '../../base/options/option.ts'
 import { isWildcard } from '../../cluster/underlay/shell/addresses.ts'
 import { type LoadedConfig, maskConfig } from '../../config/index.ts'
 import { SCHEMA } from '../../config/schema.ts'

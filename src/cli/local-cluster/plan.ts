@@ -1,6 +1,6 @@
 /** Computes the names, ports, data directories and command lines of the nodes of a local cluster. */
 import { join } from 'node:path'
-import { shellQuote } from '../../base/shell-quote.ts'
+import { shellQuote } from '../../base/text/shell-quote.ts'
 
 export interface ClusterOptions {
   nodes: number

@@ -1,4 +1,4 @@
-import { escapeText } from '../../base/escape.ts'
+import { escapeText } from '../../base/text/escape.ts'
 
 /** The characters that are shown on each side of the caret, so that a terminal does not wrap the line. */
 const CONTEXT = 50

@@ -1,5 +1,5 @@
-import { escapeJson } from '../../base/escape.ts'
 import { yaml } from '../../base/io/libraries.ts'
+import { escapeJson } from '../../base/text/escape.ts'
 import type { RuleDefinition } from '../../rules/contract.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { show } from '../output.ts'

@@ -1,5 +1,5 @@
 /** Works out what `flockmq rules apply` stores, and how that differs from the stored rules. */
-import { isMapping } from '../../base/mapping.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import type { RuleDefinition } from '../../rules/contract.ts'
 
 export interface RuleChange {

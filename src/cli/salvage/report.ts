@@ -1,5 +1,5 @@
 import { closeSync, fsyncSync, openSync, writeFileSync } from 'node:fs'
-import { escapeText } from '../../base/escape.ts'
+import { escapeText } from '../../base/text/escape.ts'
 import { FINDING_KINDS, type Finding } from '../../node/salvage/findings.ts'
 
 /** Maximum number of findings of each kind in the JSON summary and on the terminal. The file has all of them. */

@@ -9,8 +9,8 @@ import {
   writeBackup,
   writeBackupFile,
 } from '../../admin/backup/format/index.ts'
-import { escapeLines } from '../../base/escape.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
+import { escapeLines } from '../../base/text/escape.ts'
 import { Scratch } from '../../kv/engine/salvage/scratch.ts'
 import { storesAside } from '../../node/repair/set-aside.ts'
 import { Findings } from '../../node/salvage/findings.ts'

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { BrokerError } from '../../base/errors.ts'
-import { findAmbiguity, parseQuantity } from '../../base/quantity.ts'
+import { findAmbiguity, parseQuantity } from '../../base/options/quantity.ts'
 import { parseEvery, parseFields } from '../../stream/index.ts'
 import { apiRequest } from '../api-client.ts'
 import { collect, examples, integerFrom, type TenantFlags, tenantVerbsOf, WATCH, YES } from '../common-options.ts'

@@ -1,10 +1,10 @@
 /** The warnings that close a query of fields: which values were missing or no numbers, and what was probably meant. */
 
-import { nearest } from '../../base/nearest.ts'
-import { PayloadFields, valueAt } from '../../base/payload/fields.ts'
-import { tryReadJson } from '../../base/payload/json.ts'
-import { isId } from '../../base/payload/numbers.ts'
-import { shellQuote } from '../../base/shell-quote.ts'
+import { nearest } from '../../base/text/nearest.ts'
+import { shellQuote } from '../../base/text/shell-quote.ts'
+import { PayloadFields, valueAt } from '../../model/payload/fields.ts'
+import { tryReadJson } from '../../model/payload/json.ts'
+import { isId } from '../../model/payload/numbers.ts'
 import { type Field, type FieldRow, type FieldTotals, type Gap, isReservedName } from '../../stream/index.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError } from '../exit.ts'

@@ -4,7 +4,7 @@
  */
 import { realpathSync, statSync } from 'node:fs'
 import { readBoundedFileSync } from '../../base/io/bounded-read.ts'
-import { DAY_MS, TimeZone, UTC } from '../../base/time-zone.ts'
+import { DAY_MS, TimeZone, UTC } from '../../base/time/time-zone.ts'
 
 /** A POSIX zone such as `JST-9`: a name, the standard offset westwards, and any rules for daylight saving time. */
 const POSIX = /^(?:[a-z]{3,}|<[\w+-]{3,}>)([+-]?)(2[0-3]|[01]?\d)(?::([0-5]\d)(?::00)?)?(.*)$/i

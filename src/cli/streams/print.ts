@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { escapeLines } from '../../base/escape.ts'
+import { escapeLines } from '../../base/text/escape.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { formatBytes } from '../table.ts'
 

@@ -1,5 +1,5 @@
 import type { Result } from '../../api-client/client.ts'
-import type { TimeZone } from '../../base/time-zone.ts'
+import type { TimeZone } from '../../base/time/time-zone.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError } from '../exit.ts'
 import { show } from '../output.ts'

@@ -1,6 +1,6 @@
 /** The options with which `read` and `purge` select messages. */
 import { BrokerError } from '../../base/errors.ts'
-import { parseTimeZone, type TimeZone } from '../../base/time-zone.ts'
+import { parseTimeZone, type TimeZone } from '../../base/time/time-zone.ts'
 import type { CsvOptions } from '../../stream/index.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'

@@ -1,7 +1,7 @@
 /** Shows the times of a command line in UTC and in local time. One without a zone means UTC, which people do not expect. */
 
-import { parseQuantity } from '../../base/quantity.ts'
-import type { TimeZone } from '../../base/time-zone.ts'
+import { parseQuantity } from '../../base/options/quantity.ts'
+import type { TimeZone } from '../../base/time/time-zone.ts'
 import { fixedTimeOf } from '../../stream/index.ts'
 import { printFailure } from '../report-error.ts'
 import { localZone } from './local-zone.ts'

@@ -1,6 +1,7 @@
 /** Explains why a stored user cannot log in, so that no command hands out a useless secret without a warning. */
-import { DEFAULT_TENANT } from '../../base/ids.ts'
+
 import type { Config } from '../../config/index.ts'
+import { DEFAULT_TENANT } from '../../model/ids.ts'
 import { apiRequestTo } from '../api-client.ts'
 import { printFailure } from '../report-error.ts'
 import type { Target } from '../target.ts'

@@ -15,9 +15,6 @@ import {
 } from 'node:fs'
 import { dirname } from 'node:path'
 import { parseRows } from '../../admin/users/files/csv.ts'
-import { isIntactSecret } from '../../auth/generated-secret.ts'
-import { syncDirectory } from '../../base/io/sync-directory.ts'
-import { describeFileError } from '../../base/io/text-file.ts'
 import {
   type DeviceSecret,
   formatSecrets,
@@ -25,7 +22,10 @@ import {
   isGuarded,
   SECRETS_HEADER,
   unguardFormulas,
-} from '../../base/secrets-csv.ts'
+} from '../../admin/users/secrets-csv.ts'
+import { isIntactSecret } from '../../auth/generated-secret.ts'
+import { syncDirectory } from '../../base/io/sync-directory.ts'
+import { describeFileError } from '../../base/io/text-file.ts'
 import { tryLock } from '../../node/data-dir/file-lock.ts'
 import { CommandError, EXIT } from '../exit.ts'
 

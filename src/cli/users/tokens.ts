@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import { API_ROLES, type ApiRole } from '../../base/api-access.ts'
+import { API_ROLES, type ApiRole } from '../../rpc/access/api-access.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerFrom, withNode } from '../common-options.ts'
 import { type ShowFlags, show } from '../output.ts'

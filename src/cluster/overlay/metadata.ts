@@ -1,4 +1,4 @@
-import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
+import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../base/bytes/binary.ts'
 import type { Metadata } from '../underlay/index.ts'
 import { readText } from './core/bytes.ts'
 import { VALUE_BYTES_MAX } from './core/options.ts'

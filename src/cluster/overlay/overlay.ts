@@ -1,6 +1,6 @@
-import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, type ErrorCode } from '../../base/errors.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { Clock, Random } from '../../base/time/clock.ts'
 import type { Metadata, UnderlayPort } from '../underlay/index.ts'
 import { AgentGroup } from './agent-group.ts'
 import type { Agent, HintEvent, Hints, KeyEvent, Keys } from './contract.ts'

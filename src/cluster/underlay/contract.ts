@@ -1,8 +1,8 @@
 /** The public interface of the underlay (the SWIM membership layer), and the options of its driver. */
 
-import type { Clock, Random } from '../../base/clock.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock, Random } from '../../base/time/clock.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type {
   ClusterFacts,
   ClusterIdentity,

@@ -1,4 +1,4 @@
-import type { OptionTable, OptionValues } from '../../base/option.ts'
+import type { OptionTable, OptionValues } from '../../base/options/option.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
 import { checkHeaders, checkUrl } from './target.ts'
 

@@ -1,10 +1,10 @@
 import { createHash, createHmac } from 'node:crypto'
-import { wallClock } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { loadTls } from '../../base/io/client-tls.ts'
-import { describeStatus, HttpClient, isRedirect } from '../../base/io/http-client.ts'
-import type { Message } from '../../base/message.ts'
-import { hasPlaceholders } from '../../base/template.ts'
+import { loadTls } from '../../base/net/client-tls.ts'
+import { describeStatus, HttpClient, isRedirect } from '../../base/net/http-client.ts'
+import { wallClock } from '../../base/time/clock.ts'
+import type { Message } from '../../model/message.ts'
+import { hasPlaceholders } from '../../rules/text-template.ts'
 import {
   type ConnectorDriver,
   type DriverContext,

@@ -19,8 +19,8 @@ import {
   protocolErrorsCodesById,
   ResponseError,
 } from '@platformatic/kafka'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { type BrokerAddress, type KafkaDefinition, parseBrokerAddress } from './definition.ts'
 import { ResponseGuard } from './responses.ts'
 

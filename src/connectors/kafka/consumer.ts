@@ -14,9 +14,9 @@ import {
   NetworkError,
   type offsetCommitV9,
 } from '@platformatic/kafka'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { type LogEntry, readLog } from './batches.ts'
 import {
   describeError,

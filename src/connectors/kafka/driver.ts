@@ -1,9 +1,9 @@
 /** The driver of the Kafka connector. Other code reaches the Kafka library only through this module. */
 
 import { BrokerError } from '../../base/errors.ts'
-import { loadTls } from '../../base/io/client-tls.ts'
-import { hasPlaceholders } from '../../base/template.ts'
+import { loadTls } from '../../base/net/client-tls.ts'
 import { hasControlCharacters } from '../../mqtt/codec/index.ts'
+import { hasPlaceholders } from '../../rules/text-template.ts'
 import type { ConnectorDriver, DriverContext, OpenContext, RemoteConnection, SendLimits } from '../contract.ts'
 import { KafkaClient, type TopicMetadata } from './client.ts'
 import { KafkaConsumer } from './consumer.ts'

@@ -1,8 +1,8 @@
 /**
  * Defines the placeholders for templates that apply to records read from Kafka. The placeholders for outbound messages,
- * which all connector types share, are in base/template.ts.
+ * which all connector types share, are in rules/text-template.ts.
  */
-import type { Placeholders } from '../../base/template.ts'
+import type { Placeholders } from '../../rules/text-template.ts'
 
 /** A key or header is cut to this many bytes, which is still too long for a valid MQTT topic. */
 const TEXT_BYTES_MAX = 65_536

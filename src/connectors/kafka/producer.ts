@@ -3,9 +3,9 @@
  * most, which keeps its records in order. Each record gets its own outcome, so a failing partition affects no other.
  */
 import type { MessageRecord, produceV9 } from '@platformatic/kafka'
-import { backoffMs } from '../../base/backoff.ts'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { backoffMs } from '../../base/scheduling/backoff.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { errorName, type KafkaClient, STALE_METADATA_ERRORS } from './client.ts'
 import { type BrokerAddress, isKafkaTopicName, type KafkaDefinition, TOPIC_NAME_RULE } from './definition.ts'
 import type { OutboundRecord } from './mapping.ts'

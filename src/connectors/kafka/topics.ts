@@ -1,5 +1,5 @@
 /** The producer's cache of topic metadata. It also decides when a topic counts as missing. */
-import { type Clock, within } from '../../base/clock.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
 import type { KafkaClient, TopicMetadata } from './client.ts'
 import type { KafkaDefinition } from './definition.ts'
 

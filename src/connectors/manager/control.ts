@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { validateTenant } from '../../auth/identity.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { isMapping } from '../../base/mapping.ts'
+import { isMapping } from '../../base/options/mapping.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type {
   Backlog,
   Connector,

@@ -2,7 +2,7 @@
  * Keeps the rules that an update removes. A queued message does not record which rule selected it, and some drivers
  * need a rule to find its destination.
  */
-import { isMapping } from '../../base/mapping.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import type { ConnectorDefinition, FormerRules } from '../contract.ts'
 import { redactDefinition, restoreDefinition } from '../definition.ts'
 import { kindOf } from '../kinds.ts'

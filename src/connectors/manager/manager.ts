@@ -1,11 +1,11 @@
-import { type Clock, within } from '../../base/clock.ts'
-import { DeadlineTimer } from '../../base/deadline-timer.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { PeerConfigurations } from '../../base/peer-configurations.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
+import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
 import { ConfiguredDefinitions } from '../../kv/catalog/configured.ts'
 import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
+import type { PeerConfigurations } from '../../kv/catalog/peer-configurations.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { TenantStates } from '../../tenant/index.ts'
 import type {
   ConnectorDefinition,

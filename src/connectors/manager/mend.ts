@@ -1,8 +1,8 @@
-import { isConnectorInbox, parseConnectorInbox } from '../../base/connector-inbox.ts'
 import { deleteRoute, storedRoutes } from '../../dist/index.ts'
 import { deleteSubscription } from '../../inbox/index.ts'
 import type { Mend } from '../../kv/mend/mend.ts'
 import { settingBounds, settingKey } from '../../kv/meta/schema.ts'
+import { isConnectorInbox, parseConnectorInbox } from '../../model/connector-inbox.ts'
 import { CONNECTORS_SECTION, recordKey } from './records.ts'
 
 /** Unsubscribes the queues of a connector whose definition is lost, because they would fill up and refuse publishes. */

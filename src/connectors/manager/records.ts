@@ -5,9 +5,9 @@
  *     connectors-deleted   <id>              a tombstone: a deleted connector, without secrets, whose queues may still exist
  */
 
-import type { TenantId } from '../../base/ids.ts'
-import { isMapping } from '../../base/mapping.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import type { CatalogEntry, CatalogKind } from '../../kv/catalog/kind.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { Connector, ConnectorDefinition, FormerRules } from '../contract.ts'
 import { redactDefinition, restoreDefinition } from '../definition.ts'
 import { isBridge } from '../mqtt/definition.ts'

@@ -1,5 +1,5 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { loadTls } from '../../base/io/client-tls.ts'
+import { loadTls } from '../../base/net/client-tls.ts'
 import type { Connect } from '../../mqtt/codec/packet.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
 import { MqttClient, type OnPublish, type OnUnreadable, PROTOCOL_PACKET_BYTES_MAX } from '../../mqtt-client/client.ts'

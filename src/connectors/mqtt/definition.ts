@@ -1,6 +1,6 @@
 import { filtersOverlap } from '../../auth/filter-subset.ts'
-import type { OptionTable, OptionValues } from '../../base/option.ts'
-import { isShared, isValidTopicFilter } from '../../base/topic.ts'
+import type { OptionTable, OptionValues } from '../../base/options/option.ts'
+import { isShared, isValidTopicFilter } from '../../model/topic.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
 
 const ADDRESSES_MAX = 8

@@ -1,4 +1,4 @@
-import { encodeDisallowed, isValidTopicName, topicMatches } from '../../base/topic.ts'
+import { encodeDisallowed, isValidTopicName, topicMatches } from '../../model/topic.ts'
 import type { MqttRule } from './definition.ts'
 
 /**

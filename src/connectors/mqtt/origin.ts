@@ -8,7 +8,7 @@
  * The mark includes the topic so that a response is not discarded when it copies the user properties of its request. A
  * loop that changes the topic on every round is stopped by a limit on the number of hops.
  */
-import { hashText } from '../../base/hash.ts'
+import { hashText } from '../../base/bytes/hash.ts'
 import type { UserProperties } from '../../mqtt/codec/packet.ts'
 
 export const ORIGIN_PROPERTY = 'flockmq-origin'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
-import { remainingExpirySeconds } from '../../base/message.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { remainingExpirySeconds } from '../../model/message.ts'
 import { PublishOut, publishSize } from '../../mqtt/codec/encode-publish.ts'
 import { decodeForwarded, encodeForwarded, type ForwardedProperties } from '../../mqtt/codec/message-properties.ts'
 import { hasControlCharacters } from '../../mqtt/codec/utf8.ts'

@@ -8,15 +8,16 @@
  * - Pages are read ahead, by as much as the bridge's rate calls for. Their batches alternate with those from the queue,
  *   so live messages wait neither for a read nor for the end of a long scan.
  */
-import { civilOfTimestamp } from '../../base/civil-time.ts'
-import { type Clock, within } from '../../base/clock.ts'
-import { connectorClientId, partitionOf } from '../../base/connector-inbox.ts'
-import { Fifo } from '../../base/fifo.ts'
-import { hashText } from '../../base/hash.ts'
-import type { HybridClock } from '../../base/hlc.ts'
-import type { Message } from '../../base/message.ts'
+
+import { hashText } from '../../base/bytes/hash.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
+import { civilOfTimestamp } from '../../base/time/civil-time.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
+import type { HybridClock } from '../../base/time/hlc.ts'
 import type { DropReason } from '../../events/index.ts'
 import { StorageWindow } from '../../inbox/index.ts'
+import { connectorClientId, partitionOf } from '../../model/connector-inbox.ts'
+import type { Message } from '../../model/message.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { Backlog, Connector, OutboundMessage, PartitionQueue } from '../contract.ts'
 import { isBridge, type MqttDefinition, type MqttRule } from './definition.ts'

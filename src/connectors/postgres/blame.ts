@@ -3,7 +3,7 @@
  * constraint, policy or trigger can refuse one row or all. So the decision rests on trials, which are rolled back. The row
  * is at fault if a value does not fit its column's type, or if the table accepts the content of another message.
  */
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { type Connector, type OutboundMessage, outageGraceMs, type Rejection } from '../contract.ts'
 import { constraintColumns, describeNamedTable } from './catalog.ts'
 import type { Destination } from './definition.ts'

@@ -1,5 +1,5 @@
-import { POSTGRES_OPTIONS, postgresProblems } from '../../base/io/postgres.ts'
-import type { OptionTable, OptionValues } from '../../base/option.ts'
+import type { OptionTable, OptionValues } from '../../base/options/option.ts'
+import { POSTGRES_OPTIONS, postgresProblems } from '../../postgres-client/postgres.ts'
 import type { OutboundMessage } from '../contract.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX } from '../options.ts'
 import { isIdentifier, quoteTable } from './identifiers.ts'

@@ -3,7 +3,7 @@
  * `DateStyle`, `TimeZone` and the time of the INSERT. Errors continue a sentence about the value, and never quote it.
  */
 
-import { DAY_MS } from '../../base/time-zone.ts'
+import { DAY_MS } from '../../base/time/time-zone.ts'
 import { constantOffsetOf, offsetOf, readZone, type Zone } from './time-zones.ts'
 import { AMBIGUOUS_ABBREVIATIONS } from './zone-abbreviations.ts'
 

@@ -1,4 +1,4 @@
-import { type PostgresOptions, postgresWarnings } from '../../base/io/postgres.ts'
+import { type PostgresOptions, postgresWarnings } from '../../postgres-client/postgres.ts'
 import type { ConnectorKind } from '../contract.ts'
 import { checkPostgresDefinition, POSTGRES_CONNECTOR_OPTIONS, type PostgresDefinition } from './definition.ts'
 

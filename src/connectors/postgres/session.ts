@@ -1,5 +1,5 @@
 import type { Client, QueryResultRow } from 'pg'
-import { connectPostgres, destroyPostgres } from '../../base/io/postgres.ts'
+import { connectPostgres, destroyPostgres } from '../../postgres-client/postgres.ts'
 import type { DriverContext } from '../contract.ts'
 import type { PostgresDefinition } from './definition.ts'
 import { asServerError, isOutage, type ServerError } from './failures.ts'

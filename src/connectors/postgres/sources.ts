@@ -2,8 +2,8 @@
  * The sources that `columns` can name, such as `topic[1]` or `payload.temperature`. A source reads only the queue entry,
  * never a clock or the node's state, so that a resent message gives the same row on any node.
  */
-import { asBuffer } from '../../base/binary.ts'
-import { parseFieldPath, parseTopicLevel, parseUserProperty } from '../../base/field-path.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
+import { parseFieldPath, parseTopicLevel, parseUserProperty } from '../../model/field-path.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
 import type { OutboundMessage } from '../contract.ts'
 import { type EventEnvelope, eventEnvelope } from '../envelope.ts'

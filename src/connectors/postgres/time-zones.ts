@@ -1,5 +1,5 @@
 /** The time zones in devices' times. Errors continue a sentence about the value, and never quote it. */
-import { TimeZone } from '../../base/time-zone.ts'
+import { TimeZone } from '../../base/time/time-zone.ts'
 import { ABBREVIATIONS } from './zone-abbreviations.ts'
 
 /** A fixed offset from UTC in ms, or the rules of a named zone such as `Europe/Berlin`. */

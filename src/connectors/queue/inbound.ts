@@ -1,7 +1,7 @@
-import { connectorClientId, connectorInboxPrefix } from '../../base/connector-inbox.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError, MessageOverQuota } from '../../base/errors.ts'
-import { Fifo } from '../../base/fifo.ts'
-import type { Message } from '../../base/message.ts'
+import { connectorClientId, connectorInboxPrefix } from '../../model/connector-inbox.ts'
+import type { Message } from '../../model/message.ts'
 import type { Connector, InboundMessage } from '../contract.ts'
 import type { QueueParts } from './parts.ts'
 

@@ -1,5 +1,5 @@
-import { within } from '../../base/clock.ts'
-import { hlcToMs } from '../../base/hlc.ts'
+import { within } from '../../base/time/clock.ts'
+import { hlcToMs } from '../../base/time/hlc.ts'
 import type { Backlog, Connector, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
 import { clientEventTypes } from '../event-types.ts'
 import { withRetainedResend } from '../mqtt/resend-retained.ts'

@@ -3,12 +3,12 @@
  * is limited by the connector's backlog instead of the tenant's storage quota, and can refuse the publisher when it is full.
  */
 import type { BrokerError } from '../../base/errors.ts'
-import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { type Message, messageBytes } from '../../base/message.ts'
 import type { Dist, MatchedInbox, TopicEntry } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
 import { type Inbox, type InsertTarget, ownerNameOf, queueFull } from '../../inbox/index.ts'
+import type { InboxId, TenantId } from '../../model/ids.ts'
+import { type Message, messageBytes } from '../../model/message.ts'
 import {
   type Publication,
   type PublishCompletion,

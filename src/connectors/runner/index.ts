@@ -1,8 +1,8 @@
-import { backoffMs } from '../../base/backoff.ts'
-import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import type { HttpEnvironment } from '../../base/io/http-environment.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { HttpEnvironment } from '../../base/net/http-environment.ts'
+import { backoffMs } from '../../base/scheduling/backoff.ts'
+import type { Clock, Random } from '../../base/time/clock.ts'
 import {
   type Connector,
   type ConnectorControl,

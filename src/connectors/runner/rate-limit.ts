@@ -1,4 +1,4 @@
-import { TokenBucket } from '../../base/token-bucket.ts'
+import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 
 /**
  * Limits the messages or bytes per second that one partition (parallel sender) of a connector sends. Bursts are limited

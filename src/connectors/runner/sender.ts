@@ -2,10 +2,11 @@
  * Sends messages from a connector's queue to the remote system. This is a hot path: promises and timers are per batch,
  * never per message.
  */
-import { connectorClientId } from '../../base/connector-inbox.ts'
+
+import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { Fifo } from '../../base/fifo.ts'
-import { remainingExpirySeconds } from '../../base/message.ts'
+import { connectorClientId } from '../../model/connector-inbox.ts'
+import { remainingExpirySeconds } from '../../model/message.ts'
 import {
   type InboundMessage,
   type OutboundMessage,

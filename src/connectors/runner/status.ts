@@ -1,7 +1,7 @@
-import { civilNow } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
-import { TokenBucket } from '../../base/token-bucket.ts'
+import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
+import { civilNow } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Connector, PartitionStatus } from '../contract.ts'
 import { maskSecrets } from '../definition.ts'
 

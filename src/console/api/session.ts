@@ -1,7 +1,7 @@
 /** Who is signed in, and what they may do. The console only hides what is not allowed: the server enforces it. */
 
 import type { Operation, Result } from '../../api-client/client.ts'
-import { type Access, includesRole } from '../../base/api-roles.ts'
+import { type Access, includesRole } from '../../rpc/access/api-roles.ts'
 import { useRoute } from '../router.ts'
 import { Store } from '../store.ts'
 

@@ -1,8 +1,8 @@
 import { unreachable } from '../../base/assert.ts'
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
-import type { TenantId } from '../../base/ids.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { CancelOutcome, DelayedRestoreOutcome } from '../contract.ts'
 import { decodeRecord, ID_BYTES } from './schema.ts'
 

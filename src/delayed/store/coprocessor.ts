@@ -1,6 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
-import { asBuffer } from '../../base/binary.ts'
-import type { TenantId } from '../../base/ids.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
 import { compareBytes, keyAfter } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
@@ -12,6 +11,7 @@ import {
   type TenantRemover,
   withTenantRemoval,
 } from '../../kv/range/tenant-removal.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { CancelOutcome, DelayedUsage } from '../contract.ts'
 import {
   type AddCommand,

@@ -17,9 +17,11 @@
  * The due time is cluster time, or civil time plus `CIVIL_DUE`. A message for a Unix time has the latter, because an outage
  * changes the cluster time at which it is due. The two kinds form two runs of keys, which `due-order.ts` merges.
  */
-import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
-import { hashBytes, hashText, murmurFinish } from '../../base/hash.ts'
-import type { TenantId } from '../../base/ids.ts'
+
+import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
+import { hashBytes, hashText, murmurFinish } from '../../base/bytes/hash.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { STORED_MESSAGE } from '../../model/message.ts'
 import type { DelayedMessage, DelayedUsage } from '../contract.ts'
 
 export const PART = { batch: 0x62, head: 0x68, message: 0x6d, marks: 0x71 } as const
@@ -118,7 +120,7 @@ export function encodeRecord({ message, sender }: MessageRecord): Uint8Array {
   if (sender !== null) {
     for (const text of [sender.user, sender.listener, sender.address, sender.fingerprint]) writer.text(text)
   }
-  writer.message(message)
+  writer.nested(STORED_MESSAGE, message)
   return writer.view()
 }
 
@@ -128,7 +130,7 @@ export function decodeRecord(bytes: Uint8Array): MessageRecord {
     sender: reader.flag()
       ? { user: reader.text(), listener: reader.text(), address: reader.text(), fingerprint: reader.text() }
       : null,
-    message: reader.message(),
+    message: reader.nested(STORED_MESSAGE),
   }))
 }
 

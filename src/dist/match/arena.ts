@@ -1,4 +1,4 @@
-import { murmurFinish } from '../../base/hash.ts'
+import { murmurFinish } from '../../base/bytes/hash.ts'
 
 /**
  * Compact memory for the tries that match topics against subscription filters. Data is kept as fixed-size records of

@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { hasWildcard } from '../../base/topic.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { hasWildcard } from '../../model/topic.ts'
 import type { CachedTopic } from './entry.ts'
 import type { Interner, LevelBuffer } from './interner.ts'
 import { TopicTrie } from './topic-trie.ts'

@@ -1,6 +1,6 @@
-import { isConnectorInbox, partitionOf, queuesTopic } from '../../base/connector-inbox.ts'
-import type { InboxId, TenantId } from '../../base/ids.ts'
-import { isStreamInbox, parseStreamInbox } from '../../base/stream-inbox.ts'
+import { isConnectorInbox, partitionOf, queuesTopic } from '../../model/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../model/ids.ts'
+import { isStreamInbox, parseStreamInbox } from '../../model/stream-inbox.ts'
 import type {
   GroupMember,
   MatchedGroup,

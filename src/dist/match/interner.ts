@@ -1,4 +1,4 @@
-import { fnvStep, hashText } from '../../base/hash.ts'
+import { fnvStep, hashText } from '../../base/bytes/hash.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 
 const HASH = 0

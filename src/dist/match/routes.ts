@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
-import type { InboxId } from '../../base/ids.ts'
+import type { InboxId } from '../../model/ids.ts'
 import type { GroupMember, Receiver } from '../contract.ts'
 import { detailOf } from '../store/schema.ts'
 import { unpackOptions } from '../subscription-options.ts'

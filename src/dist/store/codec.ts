@@ -1,4 +1,4 @@
-import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
+import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
 import type { Route } from '../contract.ts'
 import { readRoute, routeKey, routeValue } from './schema.ts'
 

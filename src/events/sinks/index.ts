@@ -1,6 +1,6 @@
-import type { Clock } from '../../base/clock.ts'
-import type { HttpEnvironment } from '../../base/io/http-environment.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { HttpEnvironment } from '../../base/net/http-environment.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { LogSink } from './log.ts'
 import type { SinkOptions } from './options.ts'
 import { TopicSink } from './topic.ts'

@@ -1,4 +1,4 @@
-import type { OptionTable, OptionValues } from '../../base/option.ts'
+import type { OptionTable, OptionValues } from '../../base/options/option.ts'
 
 /** The options of one event sink. */
 export const SINK_OPTIONS = {

@@ -1,7 +1,7 @@
-import { setBounded } from '../../base/bounded-map.ts'
-import type { Clock } from '../../base/clock.ts'
+import { setBounded } from '../../base/collections/bounded-map.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { ownerNameOf, parseStart } from '../store/schema.ts'
 
 /** Maximum groups with a series, and maximum log lines per `LOG_PERIOD_MS`. Clients can end groups at any rate. */

@@ -1,6 +1,7 @@
 /** Finds the queues that need an operator: those that refuse publishers, are stuck, have dead letters, or use QoS 0. */
-import type { TenantId } from '../../base/ids.ts'
+
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { qos0AtMsOf } from '../store/group-record.ts'
 import { readGroup } from '../store/query.ts'
 import { refusesMessages } from '../store/refusal.ts'

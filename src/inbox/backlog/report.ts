@@ -1,4 +1,4 @@
-import { hlcToMs } from '../../base/hlc.ts'
+import { hlcToMs } from '../../base/time/hlc.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { type Division, qos0AtMsOf, type SharedGroupRecord } from '../store/group-record.ts'

@@ -1,5 +1,5 @@
-import type { TenantId } from '../../base/ids.ts'
-import { compareUtf16 } from '../../base/top-k.ts'
+import { compareUtf16 } from '../../base/collections/top-k.ts'
+import type { TenantId } from '../../model/ids.ts'
 
 export const QUEUE_KINDS = ['session', 'group'] as const
 export type QueueKind = (typeof QUEUE_KINDS)[number]

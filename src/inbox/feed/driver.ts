@@ -1,4 +1,4 @@
-import type { Message } from '../../base/message.ts'
+import type { Message } from '../../model/message.ts'
 import type { Feed, FeedSink, InsertTarget, SessionHandle } from '../contract.ts'
 import { unqueuedEntry } from '../store/queue-entry-codec.ts'
 import { keyOf, parseStart } from '../store/schema.ts'

@@ -1,6 +1,6 @@
 import { unreachable } from '../../base/assert.ts'
-import type { OrderBy } from '../../base/group-order.ts'
-import type { Message } from '../../base/message.ts'
+import type { OrderBy } from '../../model/group-order.ts'
+import type { Message } from '../../model/message.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, SessionHandle } from '../contract.ts'
 import type { OpenedResponse } from '../store/command.ts'
 import { nameOf } from '../store/schema.ts'

@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
-import type { ScheduledRead } from '../../base/read-scheduler.ts'
+import type { ScheduledRead } from '../../kv/flow/read-scheduler.ts'
 import type { FeedOptions, FeedSink, SessionHandle } from '../contract.ts'
 import { type SessionEffect, SessionMachine } from './core/session-machine.ts'
 import { FeedDriver } from './driver.ts'

@@ -1,4 +1,4 @@
-import { backoffMs } from '../../base/backoff.ts'
+import { backoffMs } from '../../base/scheduling/backoff.ts'
 import type { Done } from '../../kv/client/client.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import type { DetachCommand, Response } from '../store/command.ts'

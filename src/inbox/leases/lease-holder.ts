@@ -1,6 +1,6 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
 import { FIRST_KEY, spanAt, within } from '../../kv/engine/bytes.ts'
 import { BULK, type LeaseRequest, type LeaseResponse, NodeHolder } from '../../kv/lease/index.ts'

@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 
 /** Lease requests share a confirmation that began less than this many ms ago. Its age shortens their leases. */
 const AGE_MS_MAX = 100

@@ -2,12 +2,13 @@
  * Watches the busy partitions of groups that this node leads. It divides one whose load lasts, and moves the group's
  * capacity to one that fills. It keeps no state that matters: every step can be repeated, also by another leader.
  */
-import type { Clock } from '../../base/clock.ts'
-import type { TenantId } from '../../base/ids.ts'
+
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { fillOf } from '../backlog/tracked-queue.ts'
 import type { QueueReport } from '../backlog/types.ts'
 import type { InboxRanges } from '../feed/types.ts'

@@ -1,4 +1,4 @@
-import type { Random } from '../../base/clock.ts'
+import type { Random } from '../../base/time/clock.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import type { JoinCommand, Response } from '../store/command.ts'
 import { readPartitions, wholeQueue } from './reports.ts'

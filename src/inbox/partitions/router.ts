@@ -7,10 +7,11 @@
  *
  * Hot path (benchmark: `scale-model --workloads group`).
  */
+
+import { hashText, murmurFinish } from '../../base/bytes/hash.ts'
 import { QueueFull } from '../../base/errors.ts'
-import { orderingKey } from '../../base/group-order.ts'
-import { hashText, murmurFinish } from '../../base/hash.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
+import { orderingKey } from '../../model/group-order.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import type { InsertCommand, Response } from '../store/command.ts'
 import { childFor, firstDepth, partitionStart } from '../store/partitions.ts'

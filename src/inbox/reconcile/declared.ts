@@ -1,12 +1,13 @@
 /** A declared group's settings are stored twice: in the catalog, and in its queue. Either is rebuilt from the other. */
-import { orderKeyOf } from '../../base/group-order.ts'
-import type { GroupSettings } from '../../base/group-settings.ts'
+
 import { restoreRoute } from '../../dist/index.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { Mend } from '../../kv/mend/mend.ts'
 import { BoundedReader } from '../../kv/range/boundary.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { under } from '../../kv/range/reconcile.ts'
+import { orderKeyOf } from '../../model/group-order.ts'
+import type { GroupSettings } from '../../model/group-settings.ts'
 import type { GroupKey } from '../contract.ts'
 import { declareCommand, rootOf } from '../declared-queues.ts'
 import { declare } from '../store/group-declaration.ts'

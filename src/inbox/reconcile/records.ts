@@ -1,7 +1,7 @@
-import { isValidTopicFilter, isValidTopicName } from '../../base/topic.ts'
 import { FIRST_KEY } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import { demand, type Pass } from '../../kv/range/reconcile.ts'
+import { isValidTopicFilter, isValidTopicName } from '../../model/topic.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'
 import { assignedIn } from '../store/assignments.ts'
 import { decodeGroup, decodeGroupTombstone, encodeGroup } from '../store/group-record.ts'

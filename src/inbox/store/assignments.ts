@@ -9,7 +9,7 @@
  * The second kind is a *block* (feature gate `delivery-windows`). With it, a batch of entries takes few writes, and
  * deleting an entry takes no read. Hot path (benchmark: `consumers drain-group`).
  */
-import { BinaryWriter } from '../../base/binary.ts'
+import { BinaryWriter } from '../../base/bytes/binary.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
 import { after, sequenceKey, sequenceOf } from './schema.ts'

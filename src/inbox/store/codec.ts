@@ -10,10 +10,10 @@
  */
 
 import { assert, unreachable } from '../../base/assert.ts'
-import { BinaryWriter } from '../../base/binary.ts'
-import type { InboxId } from '../../base/ids.ts'
-import type { Message, QoS } from '../../base/message.ts'
+import { BinaryWriter } from '../../base/bytes/binary.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import type { InboxId } from '../../model/ids.ts'
+import { type Message, type QoS, STORED_MESSAGE } from '../../model/message.ts'
 import type { Dedup, InboxLimits, InboxSubscription, InsertCopy, Will } from '../contract.ts'
 import type {
   AttachCommand,
@@ -167,7 +167,7 @@ export function encodeCommands(commands: readonly Command[]): Uint8Array {
   const writer = new BinaryWriter(bytes)
   writer.u8(VERSION)
   writer.varint(messages.length)
-  for (const message of messages) writer.message(message)
+  for (const message of messages) writer.nested(STORED_MESSAGE, message)
   writer.varint(commands.length)
   let messageIndex = 0
   let limitsAtMs = 0
@@ -525,7 +525,7 @@ export function decodeCommands(entry: Uint8Array): Command[] {
   const version = reader.u8()
   if (version !== VERSION) throw damaged(`a command batch has the unsupported format version ${version}`)
   const messages: Message[] = []
-  for (let left = reader.varint(); left > 0; left--) messages.push(reader.message())
+  for (let left = reader.varint(); left > 0; left--) messages.push(reader.nested(STORED_MESSAGE))
   const commands: Command[] = []
   let limitsAtMs = 0
   for (let left = reader.varint(); left > 0; left--) {

@@ -1,4 +1,4 @@
-import type { Message } from '../../base/message.ts'
+import type { Message } from '../../model/message.ts'
 import { messageOf } from './codec.ts'
 import type { Command, RestoreCommand } from './command.ts'
 

@@ -1,9 +1,9 @@
-import type { OrderBy } from '../../base/group-order.ts'
-import type { InboxId, TenantId } from '../../base/ids.ts'
-import type { Message, QoS } from '../../base/message.ts'
-import type { OfflineReason } from '../../base/presence.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { StepResponse } from '../../kv/range/tenant-removal.ts'
+import type { OrderBy } from '../../model/group-order.ts'
+import type { InboxId, TenantId } from '../../model/ids.ts'
+import type { Message, QoS } from '../../model/message.ts'
+import type { OfflineReason } from '../../model/presence.ts'
 import type { BacklogQuery, BacklogResult, ProblemsResult } from '../backlog/types.ts'
 import type {
   Allowance,

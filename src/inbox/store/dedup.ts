@@ -2,8 +2,9 @@
  * Keeps duplicate messages out of a session's queue. Two kinds of message carry a sequence number by which duplicates
  * are recognized: wills, and QoS 2 messages published by persistent sessions.
  */
-import { isMarked, mark } from '../../base/dedup-marks.ts'
-import { hashText } from '../../base/hash.ts'
+
+import { hashText } from '../../base/bytes/hash.ts'
+import { isMarked, mark } from '../../kv/range/dedup-marks.ts'
 import type { Dedup } from '../contract.ts'
 import { type DedupMarks, decodeMarks, encodeMarks, type QueueState } from './records.ts'
 import { after, PART_MARKS, partStart, textKey } from './schema.ts'

@@ -2,7 +2,7 @@
  * Encodes the protobuf messages that extend commands and records. To add a field, declare it in `inbox_store.proto` and
  * run `npm run proto`. A field that was not set is absent after decoding.
  */
-import type { BinaryWriter } from '../../base/binary.ts'
+import type { BinaryWriter } from '../../base/bytes/binary.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type * as proto from '../../rpc/generated/inbox-store.ts'
 import { schemaOf } from '../../rpc/services/schema.ts'

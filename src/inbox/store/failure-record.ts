@@ -1,5 +1,5 @@
 /** The history of a declared group's message that a member has failed to process (feature gate `declared-groups`). */
-import type { BinaryWriter } from '../../base/binary.ts'
+import type { BinaryWriter } from '../../base/bytes/binary.ts'
 import { damaged, type RecordReader } from './wire.ts'
 
 /** An index in this list is the stored code. `rejected` is a PUBACK with an error code. */

@@ -12,7 +12,7 @@
  * in the right range is no longer fenced, because it may still serve sessions of the left range.
  */
 
-import { BinaryWriter } from '../../base/binary.ts'
+import { BinaryWriter } from '../../base/bytes/binary.ts'
 import type { Write } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { NodeCommand, Response } from './command.ts'

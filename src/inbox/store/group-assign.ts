@@ -3,7 +3,7 @@
  * describes the data model.
  */
 
-import type { OrderBy } from '../../base/group-order.ts'
+import type { OrderBy } from '../../model/group-order.ts'
 import { chooseLeastLoaded, totalCapacity } from './group-demand.ts'
 import { releaseChildIfDue } from './group-division.ts'
 import {

@@ -5,7 +5,7 @@
  * *round* begins again when the order changes. If all decline, it waits in the backlog of an offline member until any
  * member connects. A declared group keeps it in any case: see `group-unclaimed.ts`.
  */
-import { hashText } from '../../base/hash.ts'
+import { hashText } from '../../base/bytes/hash.ts'
 import type { Command, Response } from './command.ts'
 import { moveToDeadLetters, newFailure } from './dead-letters.ts'
 import { assignmentsOf, type GroupContext, isOnline, isOrdered, orderingKeyIn, putReturned } from './group-entries.ts'

@@ -5,7 +5,7 @@
  * 2. `cut`: the partition rejects inserts that name its old depth, so their nodes send them again by the new one.
  * 3. Release: members are notified to read the child, once the entries from before the cut cannot be overtaken.
  */
-import { BY_PUBLISHER, type OrderBy } from '../../base/group-order.ts'
+import { BY_PUBLISHER, type OrderBy } from '../../model/group-order.ts'
 import type { InboxLimits } from '../contract.ts'
 import type { DivideCommand, Response } from './command.ts'
 import {

@@ -3,7 +3,7 @@
  * `group.ts`.
  */
 
-import { BY_PUBLISHER, orderingKey } from '../../base/group-order.ts'
+import { BY_PUBLISHER, orderingKey } from '../../model/group-order.ts'
 import type { FeedEntry } from '../contract.ts'
 import type { Assigned, Assignments } from './assignments.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'

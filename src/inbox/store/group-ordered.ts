@@ -3,8 +3,8 @@
  * in-flight limit, so that a slow member of an ordered group does not delay the others.
  */
 
-import { BY_PUBLISHER, orderingKey } from '../../base/group-order.ts'
-import type { Message } from '../../base/message.ts'
+import { BY_PUBLISHER, orderingKey } from '../../model/group-order.ts'
+import type { Message } from '../../model/message.ts'
 import {
   ASSIGN_MAX,
   assignEntry,

@@ -1,5 +1,5 @@
 /** The part of an ordered group's record that tracks its moving keys (feature gate `key-handover`). */
-import type { BinaryWriter } from '../../base/binary.ts'
+import type { BinaryWriter } from '../../base/bytes/binary.ts'
 import type { RecordReader } from './wire.ts'
 
 export interface Handover {

@@ -1,5 +1,5 @@
-import { BinaryWriter } from '../../base/binary.ts'
-import { OFFLINE_REASONS, type OfflineReason } from '../../base/presence.ts'
+import { BinaryWriter } from '../../base/bytes/binary.ts'
+import { OFFLINE_REASONS, type OfflineReason } from '../../model/presence.ts'
 import { open } from './records.ts'
 import { damaged, type RecordReader } from './wire.ts'
 

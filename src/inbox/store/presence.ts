@@ -5,7 +5,7 @@
  * A version is at least the time of its log entry in 1/1024 ms. That time never goes back, also across splits and
  * merges, so versions keep rising after the record has been deleted.
  */
-import type { OfflineReason } from '../../base/presence.ts'
+import type { OfflineReason } from '../../model/presence.ts'
 import type { PresenceRecord } from './presence-record.ts'
 import type { Session } from './records.ts'
 import { arm, disarm } from './timers.ts'

@@ -15,8 +15,8 @@
  */
 
 import { Buffer } from 'node:buffer'
-import { asBuffer, BinaryWriter } from '../../base/binary.ts'
-import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../base/message.ts'
+import { asBuffer, BinaryWriter } from '../../base/bytes/binary.ts'
+import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../model/message.ts'
 import type { FeedEntry, InsertTarget } from '../contract.ts'
 import { type Failure, readFailure, writeFailure } from './failure-record.ts'
 import { createRecordReader } from './wire.ts'

@@ -5,8 +5,8 @@
  * nothing is read before then. A *pass* then reads the queue, one bounded step per command. It ends at the first live
  * entry if the later ones expire in order, as they do when all messages have the same interval.
  */
-import { hlcToMs } from '../../base/hlc.ts'
-import type { Message } from '../../base/message.ts'
+import { hlcToMs } from '../../base/time/hlc.ts'
+import type { Message } from '../../model/message.ts'
 import { removeWaiting } from './group-ordered.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
 import { skipGap } from './queue-gaps.ts'

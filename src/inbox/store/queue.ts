@@ -6,7 +6,7 @@
  * queue's state only once. A trim deletes entries by key, without reading them.
  */
 
-import { type Message, messageBytes } from '../../base/message.ts'
+import { type Message, messageBytes } from '../../model/message.ts'
 import type { InsertResult } from '../contract.ts'
 import type { Command, InsertCommand, InsertedResponse, Response, ReviewLimitsCommand, TrimCommand } from './command.ts'
 import { isRepeated, remember } from './dedup.ts'

@@ -1,7 +1,7 @@
-import { asBuffer, BinaryWriter } from '../../base/binary.ts'
-import { NO_BYTES, type QoS } from '../../base/message.ts'
-import { shortLived } from '../../base/slab.ts'
+import { asBuffer, BinaryWriter } from '../../base/bytes/binary.ts'
+import { shortLived } from '../../base/bytes/slab.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import { NO_BYTES, type QoS, STORED_MESSAGE } from '../../model/message.ts'
 import type { InboxLimits, InboxSubscription, StreamPosition, Will } from '../contract.ts'
 import { readUpkeep, UPKEEP_BYTES, UPKEEP_BYTES_MAX, type Upkeep, writeUpkeep } from './upkeep-record.ts'
 import { createRecordReader, damaged, type RecordReader } from './wire.ts'
@@ -450,7 +450,7 @@ export function encodeWill(will: StoredWill): Buffer {
   } else writer.u8(VERSION)
   writer.varint(will.delaySeconds)
   writer.varint(will.dueMs)
-  writer.message(will.message)
+  writer.nested(STORED_MESSAGE, will.message)
   return writer.finish()
 }
 
@@ -463,7 +463,7 @@ export function decodeWill(bytes: Uint8Array): StoredWill {
 }
 
 function readWill(reader: RecordReader): StoredWill {
-  return { delaySeconds: reader.varint(), dueMs: reader.varint(), message: reader.message() }
+  return { delaySeconds: reader.varint(), dueMs: reader.varint(), message: reader.nested(STORED_MESSAGE) }
 }
 
 export interface ReceivedId {

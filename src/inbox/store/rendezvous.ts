@@ -1,5 +1,5 @@
-import { asBuffer } from '../../base/binary.ts'
-import { hashText, murmurFinish, pickByRendezvous } from '../../base/hash.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
+import { hashText, murmurFinish, pickByRendezvous } from '../../base/bytes/hash.ts'
 
 /**
  * Picks the shared subscription member that receives the messages with an ordering key. It uses rendezvous hashing, so a member

@@ -5,9 +5,10 @@
  * from it. A repeated part therefore changes nothing, even after its messages were delivered. Restored entries are
  * never dropped to meet a queue's limits.
  */
-import { isShared } from '../../base/topic.ts'
+
 import { within } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
+import { isShared } from '../../model/topic.ts'
 import type { Response, RestoreCommand, RestoredEntry, RestoredSession, RestoreOutcome } from './command.ts'
 import { putDeadLetter } from './dead-letters.ts'
 import { assignAll } from './group-assign.ts'

@@ -1,4 +1,4 @@
-import { BinaryWriter } from '../../base/binary.ts'
+import { BinaryWriter } from '../../base/bytes/binary.ts'
 import { timerHeadKey } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
 import { createRecordReader, damaged } from './wire.ts'

@@ -10,8 +10,8 @@
  * has no effect.
  */
 
-import { asBuffer } from '../../base/binary.ts'
-import { hashBytes } from '../../base/hash.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
+import { hashBytes } from '../../base/bytes/hash.ts'
 import { compareBytes, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst, rowsOf } from '../../kv/engine/scan.ts'

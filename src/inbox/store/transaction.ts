@@ -1,8 +1,8 @@
-import type { TenantId } from '../../base/ids.ts'
 import { compareBytes, equalKeys } from '../../kv/engine/bytes.ts'
 import type { Bounds, Cursor, Write } from '../../kv/engine/engine.ts'
 import { getMany } from '../../kv/range/boundary.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { Assignments } from './assignments.ts'
 import type { CountEffect, Effect, Fenced, QueueChange } from './command.ts'
 import {

@@ -1,5 +1,5 @@
-import { hlcToMs } from '../../base/hlc.ts'
-import type { Message } from '../../base/message.ts'
+import { hlcToMs } from '../../base/time/hlc.ts'
+import type { Message } from '../../model/message.ts'
 import type { WillEffect } from './command.ts'
 import { decodeWill, encodeWill, NEVER_SECONDS, type PublishNumbers, type StoredWill } from './records.ts'
 import { firingKey } from './schema.ts'

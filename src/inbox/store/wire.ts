@@ -1,4 +1,4 @@
-import { asBuffer, BinaryReader, binaryFormat } from '../../base/binary.ts'
+import { asBuffer, BinaryReader, binaryFormat } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 
 /**

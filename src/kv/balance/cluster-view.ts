@@ -1,4 +1,4 @@
-import { isBulk, roleOf } from '../../base/key-spaces.ts'
+import { isBulk, roleOf } from '../key-spaces.ts'
 import type { ClusterState, RangeView, StoreView } from './contract.ts'
 import { chooseHomes, type HomeView } from './home.ts'
 import { type MergeView, mergePairs, peakWrites, votersTowards } from './merge-pairs.ts'

@@ -1,4 +1,4 @@
-import { roleOf } from '../../base/key-spaces.ts'
+import { roleOf } from '../key-spaces.ts'
 import { ClusterView } from './cluster-view.ts'
 import type { ClusterState, RangeView } from './contract.ts'
 import { counted } from './format.ts'

@@ -4,8 +4,9 @@
  *
  * The home copyset is not stored. It is the voters of the meta range, which Raft commits and every node replicates.
  */
-import { KEY_SPACE_NAMES } from '../../base/key-spaces.ts'
+
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
+import { KEY_SPACE_NAMES } from '../key-spaces.ts'
 import type { RangeView, StoreView } from './contract.ts'
 import { crowding, least, type PlacementView } from './placement.ts'
 import { holds, ReplicaCounts, storesOf } from './replica-counts.ts'

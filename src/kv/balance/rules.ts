@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { Gate } from '../../base/feature-gates.ts'
-import { roleOf } from '../../base/key-spaces.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
+import { roleOf } from '../key-spaces.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 
 /**

@@ -1,4 +1,4 @@
-import { withKeySpaces } from '../../base/key-spaces.ts'
+import { withKeySpaces } from '../key-spaces.ts'
 import type { RangeView } from './contract.ts'
 import { isFullyReported } from './neighbours.ts'
 import type { Rules } from './rules.ts'

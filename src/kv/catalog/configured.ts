@@ -1,8 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../base/errors.ts'
-import type { Gate } from '../../base/feature-gates.ts'
-import type { NodeId } from '../../base/ids.ts'
-import type { Limit, PeerConfigurations } from '../../base/peer-configurations.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
+import type { NodeId } from '../../model/ids.ts'
 import { defined, type Field, type Fields } from '../files/decide.ts'
 import { FileFollower, type FollowerParts } from '../files/follower.ts'
 import { STORED_SETTINGS } from '../files/records.ts'
@@ -11,6 +10,7 @@ import { isDeleting } from '../meta/tenant-deletions.ts'
 import type { CatalogChanges } from './changes.ts'
 import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, keyOf, type Named, titleOf } from './kind.ts'
+import type { Limit, PeerConfigurations } from './peer-configurations.ts'
 
 /** How the definitions of a configuration file become records of their kind. */
 export interface FileRules<Entry, Definition> {

@@ -5,8 +5,8 @@
  *     section      <tenant>/<name>   a record
  *     tombstones   <id>              a deleted record whose data may still exist
  */
-import type { Gate } from '../../base/feature-gates.ts'
-import type { NodeId, TenantId } from '../../base/ids.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
+import type { NodeId, TenantId } from '../../model/ids.ts'
 import type { ClusterLimitName } from './cluster-limits.ts'
 
 export interface Named {

@@ -1,5 +1,5 @@
-import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
+import type { Clock, Random } from '../../base/time/clock.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { QueryOptions } from './client.ts'
 import { type LeaderCache, timeoutCode } from './leader-cache.ts'

@@ -2,8 +2,8 @@
  * The retry budget of calls to ranges. A command that is resent to a slow leader is appended to its log again, so
  * retries would otherwise multiply the load that made the leader slow.
  */
-import { backoffMs } from '../../base/backoff.ts'
-import type { Random } from '../../base/clock.ts'
+import { backoffMs } from '../../base/scheduling/backoff.ts'
+import type { Random } from '../../base/time/clock.ts'
 
 export interface RetryLimits {
   /**

@@ -1,4 +1,4 @@
-import { asBuffer } from '../../base/binary.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
 
 /** Returns the tenant of a key. Every service starts its keys with the tenant, followed by the byte 0x00 or 0x01. */
 export function tenantOfKey(key: Uint8Array): string {

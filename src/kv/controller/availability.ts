@@ -1,4 +1,4 @@
-import type { HealthReason } from '../../base/health.ts'
+import type { HealthReason } from '../../cluster/health.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import { hasMajority } from './quorum-check.ts'
 

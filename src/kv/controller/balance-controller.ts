@@ -1,12 +1,11 @@
-import { atNextPeriod } from '../../base/aligned-timer.ts'
 import { unreachable } from '../../base/assert.ts'
-import type { Clock } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
-import { withKeySpaces } from '../../base/key-spaces.ts'
 import type { Logger } from '../../base/logging.ts'
-import { nextMultiple } from '../../base/next-multiple.ts'
+import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { nextMultiple } from '../../base/time/next-multiple.ts'
 import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
+import type { NodeId } from '../../model/ids.ts'
 import {
   type BalancingProgress,
   balance,
@@ -18,6 +17,7 @@ import {
   type StoreView,
 } from '../balance/index.ts'
 import { serviceRules } from '../balance/rules.ts'
+import { withKeySpaces } from '../key-spaces.ts'
 import type { MetaState } from '../meta/index.ts'
 import { compareEpochs } from '../range/boundary.ts'
 import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'

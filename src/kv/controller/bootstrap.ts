@@ -1,8 +1,8 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { RangeClient } from '../client/client.ts'
 import type { MetaCommand, MetaQuery, MetaQueryResult, MetaResponse, MetaState } from '../meta/index.ts'
 

@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import { compareStarts, overlaps, subtract } from '../engine/bytes.ts'
 import type { Bounds } from '../engine/engine.ts'

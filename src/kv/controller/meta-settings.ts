@@ -1,6 +1,6 @@
-import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Gate } from '../../base/feature-gates.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import {
   exceededLimit,
   GATE_HOLD,

@@ -1,4 +1,3 @@
-import { roleOf } from '../../base/key-spaces.ts'
 import { MATCHING, ROLES } from '../../cluster/roles.ts'
 import {
   CPU_BALANCING,
@@ -11,6 +10,7 @@ import {
   rulesFrom,
 } from '../balance/index.ts'
 import { serviceRules } from '../balance/rules.ts'
+import { roleOf } from '../key-spaces.ts'
 import type { MetaState } from '../meta/index.ts'
 
 /**

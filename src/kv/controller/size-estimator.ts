@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
-import { AWAITED, type Pace, restMs, SCAN_STEP_MS, STEADY } from '../../base/rest.ts'
+import { AWAITED, type Pace, restMs, SCAN_STEP_MS, STEADY } from '../../base/scheduling/rest.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { compareBytes, compareStarts } from '../engine/bytes.ts'
 import type { Engine } from '../engine/engine.ts'
 import { rowsOf } from '../engine/scan.ts'

@@ -1,12 +1,12 @@
-import { atNextPeriod } from '../../base/aligned-timer.ts'
-import type { Clock } from '../../base/clock.ts'
-import type { HealthReason } from '../../base/health.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { HealthReason } from '../../cluster/health.ts'
 import { identityOf, liveMembers, parentOf } from '../../cluster/member-metadata.ts'
 import type { KeyEvent, Keys } from '../../cluster/overlay/index.ts'
 import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { PeerClocks } from '../../rpc/index.ts'
 import {
   BUSY_MIN,

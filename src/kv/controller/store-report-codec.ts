@@ -1,4 +1,4 @@
-import type { BinaryReader } from '../../base/binary.ts'
+import type { BinaryReader } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RangeView } from '../balance/index.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'

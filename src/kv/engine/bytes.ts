@@ -1,4 +1,4 @@
-import { fnvStep } from '../../base/hash.ts'
+import { fnvStep } from '../../base/bytes/hash.ts'
 import type { Bounds } from './families.ts'
 
 /** Keys are ordered like RocksDB's default comparator: by unsigned bytes, with a prefix before its extensions. */

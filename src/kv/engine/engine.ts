@@ -1,4 +1,4 @@
-import type { Gate } from '../../base/feature-gates.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import type { DamageLog, ReadOptions } from './damage.ts'
 import type { Bounds, Family } from './families.ts'
 

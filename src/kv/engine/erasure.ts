@@ -1,4 +1,4 @@
-import { isKeySpace, KEY_SPACES, type KeySpaceDeclaration } from '../../base/key-spaces.ts'
+import { isKeySpace, KEY_SPACES, type KeySpaceDeclaration } from '../key-spaces.ts'
 import { FAMILIES, type Family, type Span, type Write } from './engine.ts'
 
 const BULK: ReadonlySet<Family> = new Set(

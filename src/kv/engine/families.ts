@@ -1,4 +1,4 @@
-import { KEY_SPACE_NAMES } from '../../base/key-spaces.ts'
+import { KEY_SPACE_NAMES } from '../key-spaces.ts'
 
 /** The column families of the storage engine. Do not reorder them: the disk format depends on the positions. */
 export const FAMILIES = ['raft', 'meta', 'dist', 'inbox', 'retain', 'cluster', ...KEY_SPACE_NAMES] as const

@@ -5,8 +5,8 @@
  *     files-reported   <kind>/<node>   present once the node's first file is recorded completely, until the node is removed
  */
 import { createHash } from 'node:crypto'
-import { asBuffer } from '../../base/binary.ts'
-import { isMapping } from '../../base/mapping.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import type { MetaState, Setting } from '../meta/index.ts'
 import type { Field, FileRecord } from './decide.ts'
 

@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts'
-import { Fifo } from '../../base/fifo.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
 import type { AppliedReport, LeaseRequest, LeaseResponse } from './contract.ts'
 import { MatchHolder } from './match-holder.ts'
 import { MatchLeader } from './match-leader.ts'

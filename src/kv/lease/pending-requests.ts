@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts'
-import { nextMultiple } from '../../base/next-multiple.ts'
+import { nextMultiple } from '../../base/time/next-multiple.ts'
 import type { LeaseRequest, LeaseResponse } from './contract.ts'
 import { checkOptions, type LeaseOptions } from './options.ts'
 

@@ -1,4 +1,4 @@
-import type { Gate } from '../../base/feature-gates.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import { compareBytes, FIRST_KEY, keyAfter } from '../engine/bytes.ts'
 import { type Damage, DamageError, type DamageLog, idOf, type ReadOptions, STRICT, VERIFY } from '../engine/damage.ts'
 import type { Batch, Bounds, Cursor, Engine, EngineStats, Family, Scan } from '../engine/engine.ts'

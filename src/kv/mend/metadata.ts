@@ -1,8 +1,8 @@
 /** Rebuilds the bookkeeping of the meta range: the cluster's identity, its key spaces and its revisions. */
 
-import type { NodeId } from '../../base/ids.ts'
-import { isKeySpace } from '../../base/key-spaces.ts'
+import type { NodeId } from '../../model/ids.ts'
 import { encodeFirstVoters, KEY_SPACES_SECTION } from '../controller/key-space-record.ts'
+import { isKeySpace } from '../key-spaces.ts'
 import type { ClusterRecord, MetaChange, Setting } from '../meta/contract.ts'
 import { GATE_HOLD } from '../meta/coprocessor.ts'
 import { GATES, gateValue, readRecord, settingBounds, totalsKey, totalsValue, writeRecord } from '../meta/schema.ts'

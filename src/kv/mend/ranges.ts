@@ -1,8 +1,9 @@
 /** Rebuilds the records that a store keeps for its ranges: descriptors, applied states, client sessions and Raft logs. */
-import { isKeySpace } from '../../base/key-spaces.ts'
+
 import { subtract } from '../engine/bytes.ts'
 import type { Bounds } from '../engine/engine.ts'
 import { readFirst } from '../engine/scan.ts'
+import { isKeySpace } from '../key-spaces.ts'
 import type { Entry as LogEntry } from '../raft/index.ts'
 import { type RangeDescriptor, SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry } from '../range/entry.ts'

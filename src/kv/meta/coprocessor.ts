@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
-import type { NodeId } from '../../base/ids.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import { rowsOf } from '../engine/scan.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../range/coprocessor.ts'

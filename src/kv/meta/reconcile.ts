@@ -1,4 +1,4 @@
-import { asBuffer } from '../../base/binary.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
 import { compareBytes } from '../engine/bytes.ts'
 import { demand, type Pass } from '../range/reconcile.ts'
 import {

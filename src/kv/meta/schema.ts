@@ -1,6 +1,6 @@
-import { asBuffer, type BinaryReader, type BinaryWriter } from '../../base/binary.ts'
+import { asBuffer, type BinaryReader, type BinaryWriter } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
+import type { NodeId } from '../../model/ids.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 

@@ -1,7 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
-import type { Gate } from '../../base/feature-gates.ts'
-import { SortedMap } from '../../base/sorted-map.ts'
-import { compareUtf16 } from '../../base/top-k.ts'
+import { SortedMap } from '../../base/collections/sorted-map.ts'
+import { compareUtf16 } from '../../base/collections/top-k.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 
 /** An in-memory copy of the cluster metadata at one revision. */

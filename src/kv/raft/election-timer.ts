@@ -1,4 +1,4 @@
-import type { Random } from '../../base/clock.ts'
+import type { Random } from '../../base/time/clock.ts'
 import type { RaftLimits } from './options.ts'
 
 /**

@@ -1,4 +1,4 @@
-import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
+import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
 
 const WRITER_OPTIONS = { assertVarints: true }
 

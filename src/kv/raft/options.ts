@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts'
-import type { Random } from '../../base/clock.ts'
+import type { Random } from '../../base/time/clock.ts'
 import type { ConfState, HardState, LogStorage, ReplicaId } from './contract.ts'
 
 /** Raft timing and size limits. The driver defines the length of a tick; the defaults assume 100 ms. */

@@ -1,4 +1,4 @@
-import { Fifo } from '../../base/fifo.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
 import type { Entry, ProgressState } from './contract.ts'
 import { entryBytes } from './log.ts'
 

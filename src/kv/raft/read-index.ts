@@ -1,4 +1,4 @@
-import { Fifo } from '../../base/fifo.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
 
 /**
  * Linearizable reads without a log entry. The leader records its commit index, confirms its leadership with a round of

@@ -1,5 +1,5 @@
 import { assert, unreachable } from '../../base/assert.ts'
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import type { ConfigChange, ConfState, Entry, MemberChange, Message, ReplicaId, SnapshotMeta } from './contract.ts'
 import { createFrameReader, createFrameWriter } from './frame-bytes.ts'
 

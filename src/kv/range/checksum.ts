@@ -1,4 +1,4 @@
-import { murmurStep } from '../../base/hash.ts'
+import { murmurStep } from '../../base/bytes/hash.ts'
 import type { Write } from '../engine/engine.ts'
 
 const KINDS = { put: 1, delete: 2, deleteRange: 3 }

@@ -1,5 +1,5 @@
+import { hashText, murmurStep } from '../../base/bytes/hash.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { hashText, murmurStep } from '../../base/hash.ts'
 import type { Write } from '../engine/engine.ts'
 import type { Run } from './entry.ts'
 import { holds, type Interval, type Intervals, intersect, join, NO_INTERVALS, without } from './intervals.ts'

@@ -1,5 +1,5 @@
-import { KEY_SPACE_NAMES } from '../../base/key-spaces.ts'
 import type { Bounds, Cursor, Scan, Write } from '../engine/engine.ts'
+import { KEY_SPACE_NAMES } from '../key-spaces.ts'
 
 /**
  * The services that store data in ranges, each in its own column family. The service `cluster` stores the cluster

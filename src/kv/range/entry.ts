@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RangeDescriptor } from './coprocessor.ts'
 import type { Interval, Intervals } from './intervals.ts'

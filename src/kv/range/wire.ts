@@ -1,5 +1,5 @@
-import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
-import { shortLived } from '../../base/slab.ts'
+import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
+import { shortLived } from '../../base/bytes/slab.ts'
 
 const WRITER_OPTIONS = { slab: shortLived }
 const FORMAT = binaryFormat('a corrupt range entry or record', 'STORAGE_FAILED')

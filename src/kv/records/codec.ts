@@ -1,4 +1,4 @@
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { RECORD_TABLES, type RecordAppend, type RecordCommand, type RecordTable, type RecordWrite } from './contract.ts'
 

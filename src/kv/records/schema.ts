@@ -1,4 +1,4 @@
-import { asBuffer } from '../../base/binary.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { getMany } from '../range/boundary.ts'
 import type { Reader } from '../range/coprocessor.ts'

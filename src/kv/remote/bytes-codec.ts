@@ -1,4 +1,4 @@
-import { shortLived } from '../../base/slab.ts'
+import { shortLived } from '../../base/bytes/slab.ts'
 import type { Codec } from '../../rpc/index.ts'
 
 /**

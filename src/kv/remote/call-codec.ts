@@ -1,4 +1,4 @@
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import type { CommandBatch, QueryRequest } from '../client/transport.ts'
 import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import { LOST, type ResponseCodec } from '../range/client-sessions.ts'

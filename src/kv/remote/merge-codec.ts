@@ -1,4 +1,4 @@
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { encodeDescriptor } from '../range/schema.ts'
 import type { MergeRequest, MergeResponse } from '../store/transport/packet.ts'

@@ -1,4 +1,4 @@
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import { FrameWriter, readFrame } from '../raft/index.ts'
 import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'

@@ -1,4 +1,4 @@
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import type { KeySpan, ScrubPacket, Segment, Verdict, Vote } from '../store/scrub/contract.ts'
 
 const TYPES = ['scrub-request', 'scrub-vote', 'scrub-verdict', 'scrub-wanted'] as const

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import { isMapping } from '../../base/mapping.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import { tenantOfKey } from '../client/tenant-shares.ts'
 import type { PartialRefusal } from '../client/transport.ts'
 import type { MetaCommand, MetaObserver } from '../meta/index.ts'

@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts'
-import type { TokenBucket } from '../../base/token-bucket.ts'
+import type { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import { FIRST_KEY } from '../engine/bytes.ts'
 import type { Cursor } from '../engine/engine.ts'
 import { Packer, type Pair } from './chunker.ts'

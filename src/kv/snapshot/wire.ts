@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import { readSnapshot, writeSnapshot } from '../raft/wire.ts'
 import { SERVICE_NAMES } from '../range/coprocessor.ts'

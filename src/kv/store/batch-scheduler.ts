@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Engine } from '../engine/engine.ts'
 import type { FamilyWrite } from '../snapshot/index.ts'
 import { BatchMeter } from './health/batch-metrics.ts'

@@ -1,5 +1,5 @@
-import type { Clock, Random } from '../../base/clock.ts'
-import type { Gate } from '../../base/feature-gates.ts'
+import type { Clock, Random } from '../../base/time/clock.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { RunQueue } from './run-queue.ts'
 import type { PacketOutbox } from './transport/outbox.ts'

@@ -1,5 +1,5 @@
-import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
 import { type BatchListener, BatchScheduler } from './batch-scheduler.ts'
 import { FreeSpaceMonitor } from './health/admission.ts'
 import { MergeLoop } from './lifecycle/merge-loop.ts'

@@ -1,4 +1,4 @@
-import { atNextPeriod } from '../../base/aligned-timer.ts'
+import { atNextPeriod } from '../../base/time/aligned-timer.ts'
 import { ConsistencyCheck } from './health/consistency-check.ts'
 import { StaleReplicaCheck } from './health/stale-replica-check.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'

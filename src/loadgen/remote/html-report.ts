@@ -1,7 +1,7 @@
 /**
  * Renders a benchmark result as one HTML page with inline SVG plots. The page has no script and loads no other files.
  */
-import { escapeText } from '../../base/escape.ts'
+import { escapeText } from '../../base/text/escape.ts'
 import {
   type BenchResult,
   type BenchRun,

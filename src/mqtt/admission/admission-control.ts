@@ -8,12 +8,13 @@
  * Connected clients, Raft, gossip and leases never wait here. They keep their priority because the limit holds every
  * queue that they share with arrivals to a short delay.
  */
-import type { Clock } from '../../base/clock.ts'
-import type { HealthReason } from '../../base/health.ts'
+
+import type { Slot } from '../../base/collections/slot-list.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import type { QueueingDelay } from '../../base/queueing-delay.ts'
-import type { Slot } from '../../base/slot-list.ts'
+import type { QueueingDelay } from '../../base/scheduling/queueing-delay.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { HealthReason } from '../../cluster/health.ts'
 import { type Departing, Departures } from './departures.ts'
 import { Lanes } from './lanes.ts'
 import { AdaptiveLimit, LIMIT_INITIAL } from './limit.ts'

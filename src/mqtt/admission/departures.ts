@@ -1,5 +1,5 @@
-import { Fifo } from '../../base/fifo.ts'
-import type { Slot } from '../../base/slot-list.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
+import type { Slot } from '../../base/collections/slot-list.ts'
 
 /** A connection that was lost, has timed out or must end for a shutdown, and whose session is still open. */
 export interface Departing {

@@ -1,6 +1,6 @@
 import { splitUserName } from '../../auth/index.ts'
-import { setBounded } from '../../base/bounded-map.ts'
-import type { Clock } from '../../base/clock.ts'
+import { setBounded } from '../../base/collections/bounded-map.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { LaneKey } from './wait-queue.ts'
 
 /** Maximum number of remembered lanes of tenants, and of remembered addresses. The oldest entry is forgotten first. */

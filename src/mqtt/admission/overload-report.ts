@@ -1,6 +1,6 @@
-import type { HealthReason } from '../../base/health.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import type { HealthReason } from '../../cluster/health.ts'
 
 /** The node is reported as overloaded once connections have been waiting for this long without a break. */
 const BEGIN_MS = 2_000

@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 
 /** The pause between two listings, while connections wait. */
 export const REFRESH_MS = 1_000

@@ -1,4 +1,4 @@
-import { nextMultiple } from '../../base/next-multiple.ts'
+import { nextMultiple } from '../../base/time/next-multiple.ts'
 import { hashClaim, Rendezvous } from './hash.ts'
 import type { ClientMessage } from './message.ts'
 

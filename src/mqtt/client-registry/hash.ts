@@ -1,4 +1,4 @@
-import { hashText, murmurFinish, pickByRendezvous } from '../../base/hash.ts'
+import { hashText, murmurFinish, pickByRendezvous } from '../../base/bytes/hash.ts'
 
 /**
  * Hashes the fact that the client `key` connected at `time`. The checksum of a set of connected clients is the XOR of

@@ -1,4 +1,4 @@
-import { BinaryReader, BinaryWriter, NON_THROWING } from '../../base/binary.ts'
+import { BinaryReader, BinaryWriter, NON_THROWING } from '../../base/bytes/binary.ts'
 
 /**
  * The messages that nodes exchange so that each client id has only one connection in the cluster. `key` identifies the

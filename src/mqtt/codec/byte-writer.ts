@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts'
-import { BinaryWriter } from '../../base/binary.ts'
+import { BinaryWriter } from '../../base/bytes/binary.ts'
 import { VARINT_MAX, writeVarint } from './varint.ts'
 
 /**

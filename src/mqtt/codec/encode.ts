@@ -7,7 +7,7 @@
  */
 
 import { assert, unreachable } from '../../base/assert.ts'
-import { asBuffer } from '../../base/binary.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
 import { ByteWriter } from './byte-writer.ts'
 import type {
   Ack,

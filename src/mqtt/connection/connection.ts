@@ -6,7 +6,7 @@
  * Hot path: the frame loop runs for every packet (bench: `pairs`).
  */
 
-import type { Step } from '../../base/scheduler.ts'
+import type { Step } from '../../base/scheduling/scheduler.ts'
 import type { DecodeError, Packet } from '../codec/index.ts'
 import {
   ACK_BYTES_MAX,

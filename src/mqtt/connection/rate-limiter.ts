@@ -1,4 +1,4 @@
-import { TokenBucket } from '../../base/token-bucket.ts'
+import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Services } from '../services.ts'

@@ -1,6 +1,6 @@
-import type { Clock } from '../../base/clock.ts'
-import { Fifo } from '../../base/fifo.ts'
-import { TokenBucket } from '../../base/token-bucket.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
+import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Sink } from './write-buffer.ts'
 
 /**

@@ -4,7 +4,7 @@
  *
  * Hot path: it exposes offsets into the batch and allocates nothing per message (bench/micro/deliver.ts).
  */
-import { NO_EXPIRY, type QoS } from '../../base/message.ts'
+import { NO_EXPIRY, type QoS } from '../../model/message.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import { FLAG, FORMAT, HEADER_BYTES, KIND, RECORD, type TopicNames } from './batch-writer.ts'
 

@@ -1,4 +1,4 @@
-import { hashBytes } from '../../base/hash.ts'
+import { hashBytes } from '../../base/bytes/hash.ts'
 
 /** Maximum length in bytes of a cache key. Longer keys are not cached. */
 const KEY_BYTES_MAX = 1024

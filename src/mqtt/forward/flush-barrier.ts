@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { BatchWriter, HEADER_BYTES } from './batch-writer.ts'
 import type { PeerSender } from './peer-sender.ts'
 

@@ -4,13 +4,14 @@
  *
  * Hot path: {@link PeerSender.send} runs for every forwarded message and allocates nothing (bench/micro/deliver.ts).
  */
+
+import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { Fifo } from '../../base/fifo.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { type Message, type QoS, setWithdrawal } from '../../base/message.ts'
 import type { DropReason } from '../../events/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { type Message, type QoS, setWithdrawal } from '../../model/message.ts'
 import type { SendResult } from '../../rpc/index.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import { Publication } from '../routing/publication.ts'

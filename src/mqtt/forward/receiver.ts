@@ -5,12 +5,12 @@
  * packets are copied unchanged to subscribers that need no individual encoding (bench/micro/deliver.ts).
  */
 
-import type { Gate } from '../../base/feature-gates.ts'
-import { orderOf } from '../../base/group-order.ts'
-import { hlcToMs } from '../../base/hlc.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { NO_BYTES, NO_EXPIRY, type QoS } from '../../base/message.ts'
+import { hlcToMs } from '../../base/time/hlc.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import type { DropReason } from '../../events/index.ts'
+import { orderOf } from '../../model/group-order.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { NO_BYTES, NO_EXPIRY, type QoS } from '../../model/message.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { checkTopicName, FRAME_READY, FrameReader, PACKET, PublishView, parsePublish } from '../codec/index.ts'
 import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'

@@ -1,5 +1,5 @@
-import type { Random } from '../../base/clock.ts'
 import { type BrokerError, ERRORS } from '../../base/errors.ts'
+import type { Random } from '../../base/time/clock.ts'
 import type { MatchedGroup } from '../../dist/index.ts'
 import { pickMember } from '../../dist/index.ts'
 import type { DropReason } from '../../events/index.ts'

@@ -1,5 +1,5 @@
-import { setBounded } from '../../base/bounded-map.ts'
-import { TokenBucket } from '../../base/token-bucket.ts'
+import { setBounded } from '../../base/collections/bounded-map.ts'
+import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import { REASON } from '../codec/index.ts'
 import type { Services } from '../services.ts'
 import type { Device } from './login.ts'

@@ -1,6 +1,6 @@
-import type { Clock } from '../../base/clock.ts'
-import { FairPool, type Share, tenantHolder } from '../../base/fair-pool.ts'
-import { Fifo } from '../../base/fifo.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { FairPool, type Share, tenantHolder } from '../../rpc/access/fair-pool.ts'
 import { RequestRefused } from './responses.ts'
 
 /** Estimated memory for the output that a reader's socket buffers. */

@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { type FairPool, type Share, tenantHolder } from '../../base/fair-pool.ts'
+import { type FairPool, type Share, tenantHolder } from '../../rpc/access/fair-pool.ts'
 import { REASON } from '../codec/index.ts'
 import type { Device } from './login.ts'
 import { RequestRefused } from './responses.ts'

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import { type Message, NO_BYTES } from '../../base/message.ts'
+import { type Message, NO_BYTES } from '../../model/message.ts'
 import { encodeForwarded, REASON } from '../codec/index.ts'
 import { customizedProperties } from '../inbound/user-properties.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'

@@ -3,7 +3,7 @@
  * cannot be changed and may never retry, so they are repaired instead of refused. No error quotes the query.
  */
 import { isUtf8 } from 'node:buffer'
-import { maskTokens } from '../../base/token-masking.ts'
+import { maskTokens } from '../../rpc/access/token-masking.ts'
 import { RequestRefused } from './responses.ts'
 
 const USER_PROPERTIES_MAX = 256

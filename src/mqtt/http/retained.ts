@@ -1,5 +1,5 @@
-import type { Message } from '../../base/message.ts'
-import { isShared } from '../../base/topic.ts'
+import type { Message } from '../../model/message.ts'
+import { isShared } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { Services } from '../services.ts'
 import { isUndecided } from '../subscriptions/acl-checks.ts'

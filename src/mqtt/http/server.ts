@@ -9,10 +9,10 @@
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
-import { wallClock } from '../../base/clock.ts'
-import { FairPool } from '../../base/fair-pool.ts'
-import { PIPELINE_OPTIONS } from '../../base/io/http-pipelining.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { PIPELINE_OPTIONS } from '../../base/net/http-pipelining.ts'
+import { wallClock } from '../../base/time/clock.ts'
+import { FairPool } from '../../rpc/access/fair-pool.ts'
 import type { Ticket } from '../admission/index.ts'
 import type { ConnectionInfo, ListenerOptions, Transport } from '../listener/index.ts'
 import { TrustedProxies } from '../listener/trusted-proxies.ts'

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { Message } from '../../base/message.ts'
+import type { Message } from '../../model/message.ts'
 import type { PublishDecision } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import { pauseUntil } from '../connection/read-control.ts'

@@ -4,9 +4,10 @@
  *
  * Hot path: a QoS 0 or 1 PUBLISH to clean sessions on this node allocates nothing here (bench: `pairs`, `fan-out`).
  */
-import { within } from '../../base/clock.ts'
+
 import type { BrokerError } from '../../base/errors.ts'
-import type { QoS } from '../../base/message.ts'
+import { within } from '../../base/time/clock.ts'
+import type { QoS } from '../../model/message.ts'
 import type { Permissions } from '../../plugin/index.ts'
 import { type FrameReader, parsePublish, REASON } from '../codec/index.ts'
 import type { PublishHandler } from '../connection/connection.ts'

@@ -1,4 +1,4 @@
-import type { Message } from '../../base/message.ts'
+import type { Message } from '../../model/message.ts'
 import type { UserPropertiesPlugin } from '../../plugin/index.ts'
 import { PublishView } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'

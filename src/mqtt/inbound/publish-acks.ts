@@ -1,5 +1,5 @@
+import { IdSet } from '../../base/collections/id-set.ts'
 import { BrokerError, MessageRefused, QueueFull } from '../../base/errors.ts'
-import { IdSet } from '../../base/id-set.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
 import { LINGER_MS } from '../../kv/client/client.ts'
 import { encodeWithin, type FrameReader, PACKET, REASON } from '../codec/index.ts'

@@ -1,6 +1,6 @@
-import { civilNow } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
-import type { Message } from '../../base/message.ts'
+import { civilNow } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { Message } from '../../model/message.ts'
 import type { AwayClient, UserPropertiesPlugin } from '../../plugin/index.ts'
 import { decodeForwarded, encodeForwarded } from '../codec/index.ts'
 

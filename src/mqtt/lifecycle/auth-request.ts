@@ -1,4 +1,4 @@
-import { formatUnixMs } from '../../base/clock.ts'
+import { formatUnixMs } from '../../base/time/clock.ts'
 import type { AuthRequest, AuthResult, ClientCertificate, ExtendedAuthResult } from '../../plugin/contract.ts'
 import { type Connect, REASON } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'

@@ -1,5 +1,5 @@
 /** Filters and ranks the connections of one node. It reads their existing counters, so it adds no cost to a message. */
-import { compareUtf8 } from '../../base/top-k.ts'
+import { compareUtf8 } from '../../base/collections/top-k.ts'
 import type { ClientFilter } from '../../rpc/generated/diagnostics.ts'
 
 /** The properties of a connection or a stored session that a {@link ClientFilter} tests. */

@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Inbox, InboxHead, InboxKey } from '../../inbox/index.ts'
 
 /** Maximum number of old sessions that wait to be deleted after a Clean Start. Further ones are left to expire. */

@@ -1,4 +1,4 @@
-import type { Slot, SlotList } from '../../base/slot-list.ts'
+import type { Slot, SlotList } from '../../base/collections/slot-list.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
 import type { SessionMemory } from './session-memory.ts'

@@ -1,6 +1,6 @@
-import type { TenantId } from '../../base/ids.ts'
-import type { Slot } from '../../base/slot-list.ts'
-import { SortedMap } from '../../base/sorted-map.ts'
+import type { Slot } from '../../base/collections/slot-list.ts'
+import { SortedMap } from '../../base/collections/sorted-map.ts'
+import type { TenantId } from '../../model/ids.ts'
 
 /** The part of a connection that the node's table of connected clients needs. */
 export interface LocalClient {

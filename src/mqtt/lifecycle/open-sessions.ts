@@ -1,6 +1,6 @@
-import { toCivil } from '../../base/civil-time.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
+import { sortsAfter, TopKStrings } from '../../base/collections/top-k.ts'
+import { toCivil } from '../../base/time/civil-time.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { ClientCertificate } from '../../plugin/contract.ts'
 import type {
   ClientSubscription,

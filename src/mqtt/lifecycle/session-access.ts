@@ -1,8 +1,9 @@
 /** Decides what a user may do with a client id and its stored session. See "Who owns a session" in docs/authentication.md. */
-import { KNOWN_MS_MAX } from '../../base/no-response.ts'
-import { isShared } from '../../base/topic.ts'
+
 import type { InboxHead, InboxKey } from '../../inbox/index.ts'
+import { isShared } from '../../model/topic.ts'
 import type { Identity, TenantSettings } from '../../plugin/index.ts'
+import { KNOWN_MS_MAX } from '../../rpc/no-response.ts'
 import { REASON } from '../codec/index.ts'
 import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'

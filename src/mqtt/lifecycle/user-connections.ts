@@ -4,10 +4,10 @@
  * limit of 1. Concurrent CONNECTs are ordered by a Lamport clock, as in Ricart and Agrawala's mutual exclusion, and each
  * counts only the earlier ones. A user without that limit costs nothing.
  */
-import type { Clock } from '../../base/clock.ts'
-import type { NodeId, TenantId } from '../../base/ids.ts'
-import { NoResponse, untilKnown } from '../../base/no-response.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { NodeId, TenantId } from '../../model/ids.ts'
 import { bytesCodec, CHANNEL, type Peers, type RequestChannel } from '../../rpc/index.ts'
+import { NoResponse, untilKnown } from '../../rpc/no-response.ts'
 
 /** The request is a {@link CountRequest} and the response a number, both as JSON. */
 const COUNT: RequestChannel<Uint8Array, Uint8Array> = {

@@ -1,5 +1,5 @@
 import type { X509Certificate } from 'node:crypto'
-import { SERVER_CA_NAME } from '../../base/tls-policy.ts'
+import { SERVER_CA_NAME } from '../../rpc/tls/tls-policy.ts'
 import type { PemCertificate } from './pem.ts'
 
 /** Maximum number of certificates on the path from a certificate to its root. */

@@ -7,10 +7,10 @@
  */
 import type { X509Certificate } from 'node:crypto'
 import type { RevokedKeys } from '../../auth/index.ts'
-import { setBounded } from '../../base/bounded-map.ts'
-import type { Clock } from '../../base/clock.ts'
+import { setBounded } from '../../base/collections/bounded-map.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Credentials } from './certificates.ts'
 import type { CertificateInfo, CertificateIssuer, CertificateTrust, Distrust } from './contract.ts'
 import { bundleId, Issuers } from './issuers.ts'

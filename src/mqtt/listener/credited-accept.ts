@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
 import type { ServerHandle } from '../../base/io/node-internals/handles.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { BACKLOG_MAX, DUPLICATES } from './parallel-accept.ts'
 
 /** A worker is behind if each of its handles has had a connection in every turn for this long. */

@@ -19,7 +19,7 @@ import {
   shutDown,
   socketOf,
 } from '../../base/io/node-internals/handles.ts'
-import type { Scheduler } from '../../base/scheduler.ts'
+import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import { SocketTransport } from './socket-transport.ts'
 
 const READ_BYTES = 64 * 1024

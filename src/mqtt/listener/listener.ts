@@ -18,7 +18,7 @@ import {
 } from '../../base/io/node-internals/handles.ts'
 import { logMissing, type MissingInternals } from '../../base/io/node-internals/missing.ts'
 import { type Logger, silentLogger } from '../../base/logging.ts'
-import { TokenBucket } from '../../base/token-bucket.ts'
+import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import type { AdmissionControl, Ticket } from '../admission/index.ts'
 import type { Admission } from './admission.ts'
 import { type CertificateClaims, claimsOf } from './certificate-claims.ts'

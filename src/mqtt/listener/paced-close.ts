@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 import { wrapCloseSteps } from '../../base/io/node-internals/sockets.ts'
-import type { Scheduler } from '../../base/scheduler.ts'
+import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 
 /**
  * Makes the closing of a TLS or WebSocket connection a departure of the scheduler if its peer has left. libuv reports up

@@ -12,10 +12,10 @@
  */
 
 import { spawn } from 'node:child_process'
-import type { Clock } from '../../base/clock.ts'
 import type { ServerHandle } from '../../base/io/node-internals/handles.ts'
 import { sendListening } from '../../base/io/node-internals/ipc.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 
 /** Each duplicate costs one system call in every turn with a new connection, so they are kept only while needed. */
 export const DUPLICATES = 31

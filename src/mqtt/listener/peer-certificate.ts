@@ -1,7 +1,7 @@
 /** Reads a client's certificate after its TLS handshake. The result is plain data, because it may cross processes. */
 import { X509Certificate } from 'node:crypto'
 import type { DetailedPeerCertificate, PeerCertificate, TLSSocket } from 'node:tls'
-import { describeRejectedCertificate } from '../../base/tls-failure.ts'
+import { describeRejectedCertificate } from '../../rpc/tls/tls-failure.ts'
 import type { CertificateInfo, CertificateIssuer, RejectedCertificate } from './contract.ts'
 import { quoted } from './handshake.ts'
 import { authorityOf, formatName, hasSigned, type Issuers } from './issuers.ts'

@@ -10,9 +10,9 @@
 
 import { createHash, hkdfSync, randomBytes } from 'node:crypto'
 import type { Server } from 'node:tls'
-import type { Clock } from '../../base/clock.ts'
 import { type KeySelection, selectTicketKeys } from '../../base/io/node-internals/sockets.ts'
-import { RESUMPTION_SECONDS_MAX } from '../../base/tls-policy.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { RESUMPTION_SECONDS_MAX } from '../../rpc/tls/tls-policy.ts'
 import type { ListenerOptions } from './contract.ts'
 import { parseCertificates } from './pem.ts'
 

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import { CLOSED_DURING_TLS } from '../../base/tls-failure.ts'
+import { CLOSED_DURING_TLS } from '../../rpc/tls/tls-failure.ts'
 import type { Credentials } from './certificates.ts'
 import type { ListenerOptions, StageContext, Transport } from './contract.ts'
 import {

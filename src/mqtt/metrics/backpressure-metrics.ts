@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { BACKPRESSURE_REASONS, type BackpressureObserver, type BackpressureReason } from '../connection/backpressure.ts'
 
 /** Counts the held clients by reason. It also adds up their time, because a scrape misses most short holds. */

@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { BackpressureMetrics } from './backpressure-metrics.ts'
 import { DISCONNECT_REASONS, disconnectEventReason, REFUSAL_REASONS, refusalEventReason } from './disconnect-reasons.ts'
 import type { TenantTraffic } from './tenant-metrics.ts'

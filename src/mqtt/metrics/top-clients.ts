@@ -1,4 +1,4 @@
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type * as proto from '../../rpc/generated/mqtt.ts'
 import type { Services } from '../services.ts'
 import type { TrafficCounters } from './traffic-counters.ts'

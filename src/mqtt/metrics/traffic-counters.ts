@@ -5,8 +5,8 @@
  * batch of consecutive messages (bench: `pairs`).
  */
 
-import type { TenantId } from '../../base/ids.ts'
 import { Histogram } from '../../base/metrics.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { TrafficMeter } from './traffic-meter.ts'
 
 /** Latency histogram bounds in seconds, from a purely local delivery to a publish that waited for a leader election. */

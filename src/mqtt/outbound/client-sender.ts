@@ -5,8 +5,9 @@
  * Hot path: routing reads the fields of the `Subscriber` interface for every delivery. The sender keeps its own copies
  * of them, to avoid lookups through other objects (bench: `fan-out`).
  */
-import { type QoS, remainingExpirySeconds } from '../../base/message.ts'
+
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
+import { type QoS, remainingExpirySeconds } from '../../model/message.ts'
 import { type AckView, PACKET, type ProtocolVersion, packetName, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { AckWriter, DeliveryHandler } from '../connection/connection.ts'

@@ -1,4 +1,4 @@
-import type { Message } from '../../base/message.ts'
+import type { Message } from '../../model/message.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 
 /** The bounds of the number of waiting messages. Between them, it follows the client's rate. */

@@ -6,12 +6,12 @@
  * Hot path (bench: replay of a stream): a QoS 1 record allocates only its `ts` and what tracks its acknowledgement.
  */
 
-import { type CivilMs, toCivilMicros, whenCivilSettled } from '../../base/civil-time.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
-import { withCurrentTopic } from '../../base/presence.ts'
-import type { Step } from '../../base/scheduler.ts'
+import type { Step } from '../../base/scheduling/scheduler.ts'
+import { type CivilMs, toCivilMicros, whenCivilSettled } from '../../base/time/civil-time.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../model/message.ts'
+import { withCurrentTopic } from '../../model/presence.ts'
 import { type StreamReader, type StreamRecord, stampOf, type TakenRecord } from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'

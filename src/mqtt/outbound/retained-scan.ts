@@ -1,4 +1,4 @@
-import type { Message } from '../../base/message.ts'
+import type { Message } from '../../model/message.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 
 /** Pages double from the first size to the largest, which is small enough that a read does not delay other clients. */

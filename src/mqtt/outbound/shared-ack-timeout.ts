@@ -1,5 +1,5 @@
-import { keepsOrder } from '../../base/group-order.ts'
 import type { GroupKey } from '../../inbox/index.ts'
+import { keepsOrder } from '../../model/group-order.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'

@@ -1,5 +1,5 @@
-import { ClientWindow } from '../../base/client-window.ts'
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { ClientWindow } from '../../inbox/index.ts'
 import type { MemberLoad } from '../routing/subscriber.ts'
 
 /**

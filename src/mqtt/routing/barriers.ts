@@ -1,6 +1,6 @@
-import type { HealthReason } from '../../base/health.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { topicMatches } from '../../base/topic.ts'
+import type { HealthReason } from '../../cluster/health.ts'
+import { topicMatches } from '../../model/topic.ts'
 import { TenantStates } from '../../tenant/index.ts'
 
 const KINDS = ['restore', 'configuration'] as const

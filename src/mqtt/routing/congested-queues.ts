@@ -1,6 +1,6 @@
-import type { Clock } from '../../base/clock.ts'
-import type { InboxId, TenantId } from '../../base/ids.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { InsertTarget } from '../../inbox/index.ts'
+import type { InboxId, TenantId } from '../../model/ids.ts'
 
 /** A queue counts as congested for this many ms after an insert has reported that. */
 const CONGESTED_MS = 500

@@ -3,7 +3,7 @@
  *
  * Hot path: allocates nothing for plain subscribers (bench: `pairs`, `fan-out`).
  */
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { type Fanout, withoutNoLocal } from './fanout.ts'
 import type { Publication } from './publication.ts'
 import type { LocalTarget, Subscriber } from './subscriber.ts'

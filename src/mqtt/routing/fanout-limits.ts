@@ -1,6 +1,6 @@
 import { BrokerError, MessageOverQuota } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
 import { countQueues, type TopicEntry } from '../../dist/index.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
 import { copiesOf } from './copies.ts'

@@ -1,4 +1,3 @@
-import type { TenantId } from '../../base/ids.ts'
 import {
   countQueues,
   countStored,
@@ -7,6 +6,7 @@ import {
   type TopicEntry,
 } from '../../dist/index.ts'
 import type { InsertTarget } from '../../inbox/index.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import type { LocalTable, MessageWatch } from './local-table.ts'
 import type { NodeRoute, OtherNodes } from './remote-route.ts'

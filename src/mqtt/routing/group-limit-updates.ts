@@ -1,5 +1,5 @@
-import type { InboxId, TenantId } from '../../base/ids.ts'
 import { type Inbox, type InsertTarget, NO_CONNECTION } from '../../inbox/index.ts'
+import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { groupLimitsOf } from '../subscriptions/session-routes.ts'
 

@@ -1,4 +1,4 @@
-import type { WriteLimit } from '../../base/write-window.ts'
+import type { WriteLimit } from '../../kv/flow/write-window.ts'
 
 /** A publish is heavy if it meets a rule or causes more writes than this. Its further writes count as its surplus. */
 export const LIGHT_WRITES_MAX = 8

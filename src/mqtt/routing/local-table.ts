@@ -1,7 +1,7 @@
-import type { TenantId } from '../../base/ids.ts'
-import type { QoS } from '../../base/message.ts'
-import { parseSharedFilter } from '../../base/topic.ts'
 import type { Dist, RouteChange, SharedGroup, SubscriptionOptions } from '../../dist/index.ts'
+import type { TenantId } from '../../model/ids.ts'
+import type { QoS } from '../../model/message.ts'
+import { parseSharedFilter } from '../../model/topic.ts'
 import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 

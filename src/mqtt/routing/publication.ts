@@ -6,8 +6,8 @@
  * packet already has the right format, it serves as the template (bench: `pairs`, `fan-out`).
  */
 import { Buffer } from 'node:buffer'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../base/message.ts'
-import { utf8Length, writeUtf8 } from '../../base/utf8.ts'
+import { utf8Length, writeUtf8 } from '../../base/bytes/utf8.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../model/message.ts'
 import {
   copyBytes,
   forwardProperties,

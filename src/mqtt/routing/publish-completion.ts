@@ -1,5 +1,5 @@
-import type { TenantId } from '../../base/ids.ts'
 import type { Dedup, WhenFull } from '../../inbox/index.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainReservation } from '../../retain/index.ts'
 import type { BackpressureReason } from '../connection/backpressure.ts'

@@ -1,7 +1,7 @@
-import type { TenantId } from '../../base/ids.ts'
-import type { Message } from '../../base/message.ts'
 import type { MatchedGroup } from '../../dist/index.ts'
 import type { DeclineReason } from '../../inbox/index.ts'
+import type { TenantId } from '../../model/ids.ts'
+import type { Message } from '../../model/message.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import type { Publication } from './publication.ts'
 

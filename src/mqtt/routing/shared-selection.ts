@@ -1,6 +1,6 @@
-import { type OrderBy, orderingKey } from '../../base/group-order.ts'
-import { FNV_OFFSET, hashText, pickByRendezvous } from '../../base/hash.ts'
+import { FNV_OFFSET, hashText, pickByRendezvous } from '../../base/bytes/hash.ts'
 import type { DeclineReason } from '../../inbox/index.ts'
+import { type OrderBy, orderingKey } from '../../model/group-order.ts'
 import type { LocalGroup } from './local-table.ts'
 import { fitsMember } from './packet-limit.ts'
 import type { Publication } from './publication.ts'

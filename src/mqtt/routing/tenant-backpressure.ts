@@ -1,6 +1,5 @@
-import type { TenantId } from '../../base/ids.ts'
-import { AMPLE_PLAN } from '../../base/memory-plan.ts'
-import type { WriteWindow } from '../../base/write-window.ts'
+import type { WriteWindow } from '../../kv/flow/write-window.ts'
+import type { TenantId } from '../../model/ids.ts'
 
 /**
  * The limit on a tenant's pending storage writes while other tenants are writing too. Above it, the tenant's publishers
@@ -34,7 +33,7 @@ export class TenantBackpressure {
    */
   #run = ALONE_AFTER
 
-  constructor(heavy: TenantBackpressure['heavy'], pendingBytesMax = AMPLE_PLAN.pendingBytesMax) {
+  constructor(heavy: TenantBackpressure['heavy'], pendingBytesMax = 32 * 2 ** 20) {
     this.#aloneMax = pendingBytesMax / 1024
     this.heavy = heavy
   }

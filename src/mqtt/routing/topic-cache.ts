@@ -5,9 +5,9 @@
  * (bench/micro/codec.ts). The cache is four-way set-associative, and a miss takes the slow path. It holds only topics
  * that passed {@link checkTopicName}, so a hit needs no validation.
  */
-import { hashBytes } from '../../base/hash.ts'
-import type { TenantId } from '../../base/ids.ts'
+import { hashBytes } from '../../base/bytes/hash.ts'
 import type { TopicEntry } from '../../dist/index.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { hasControlCharacters } from '../codec/index.ts'
 import type { Move, TopicPrefix } from './rows.ts'
 

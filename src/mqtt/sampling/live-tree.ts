@@ -5,7 +5,7 @@
  * increment. Totals and rates are computed once per second, and only a few payloads are copied for previews. The
  * benchmark `console` measures it.
  */
-import { compareUtf8, TopKStrings } from '../../base/top-k.ts'
+import { compareUtf8, TopKStrings } from '../../base/collections/top-k.ts'
 import type { PublicationSource } from '../routing/publication.ts'
 import { type Excerpt, excerptOf } from './excerpt.ts'
 

@@ -11,11 +11,11 @@
  * Source: MQTT 5.0 4.3 (QoS), 4.9 (flow control), 3.3.2.3.4 (topic alias).
  */
 
-import { Fifo } from '../../base/fifo.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { isWithdrawn, type Message, NO_EXPIRY, remainingExpirySeconds } from '../../base/message.ts'
-import { isPresenceState, isPresenceTopic, withCurrentTopic } from '../../base/presence.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { isWithdrawn, type Message, NO_EXPIRY, remainingExpirySeconds } from '../../model/message.ts'
+import { isPresenceState, isPresenceTopic, withCurrentTopic } from '../../model/presence.ts'
 import { BurstCopier, PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import { Publication } from '../routing/publication.ts'

@@ -1,6 +1,6 @@
 import { BrokerError, ERRORS } from '../../base/errors.ts'
-import type { Message } from '../../base/message.ts'
 import type { GroupKey } from '../../inbox/index.ts'
+import type { Message } from '../../model/message.ts'
 
 /** A shared-subscription message that was assigned to a member of the group and that the member did not acknowledge. */
 export interface UnackedSharedMessage {

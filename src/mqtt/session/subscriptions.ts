@@ -1,4 +1,4 @@
-import { hasWildcard, isShared } from '../../base/topic.ts'
+import { hasWildcard, isShared } from '../../model/topic.ts'
 import type { SubscribeDecision, TenantSettings } from '../../plugin/index.ts'
 import { STREAM_PREFIX } from '../../stream/index.ts'
 import {

@@ -1,7 +1,7 @@
 import { BrokerError, isTemporary } from '../../base/errors.ts'
-import { isShared, parseSharedFilter } from '../../base/topic.ts'
 import { type SubscriptionOptions, sameOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry, FeedSink, GroupKey, InboxSubscription, SessionHandle } from '../../inbox/index.ts'
+import { isShared, parseSharedFilter } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client, ClientCloser } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'

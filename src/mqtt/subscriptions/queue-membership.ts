@@ -1,6 +1,6 @@
-import { keepsOrder } from '../../base/group-order.ts'
 import type { GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
+import { keepsOrder } from '../../model/group-order.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import { packetLimitOf } from '../routing/packet-limit.ts'

@@ -1,8 +1,6 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { parseSharedFilter } from '../../base/topic.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Dist, GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
 import {
   type GroupKey,
@@ -14,6 +12,8 @@ import {
   type InboxSubscription,
   type SessionHandle,
 } from '../../inbox/index.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { parseSharedFilter } from '../../model/topic.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 

@@ -1,10 +1,17 @@
 /** Recognizes, authorizes and validates a request for `$stream/NAME[@START][;OPTION][/FILTER]`. */
-import { type CivilMs, civilNow, formatCivil, requireCivilSettled, type TimeSource } from '../../base/civil-time.ts'
+
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
-import type { QoS } from '../../base/message.ts'
-import { isShared, isValidTopicFilter, parseSharedFilter } from '../../base/topic.ts'
+import {
+  type CivilMs,
+  civilNow,
+  formatCivil,
+  requireCivilSettled,
+  type TimeSource,
+} from '../../base/time/civil-time.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import type { TenantId } from '../../model/ids.ts'
+import type { QoS } from '../../model/message.ts'
+import { isShared, isValidTopicFilter, parseSharedFilter } from '../../model/topic.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import {
   fixedTimeOf,

@@ -1,4 +1,4 @@
-import type { CivilMs } from '../../base/civil-time.ts'
+import type { CivilMs } from '../../base/time/civil-time.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import {

@@ -1,5 +1,5 @@
-import type { QoS } from '../../base/message.ts'
 import type { InboxSubscription } from '../../inbox/index.ts'
+import type { QoS } from '../../model/message.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import { REASON, type Subscribe } from '../codec/index.ts'

@@ -1,5 +1,5 @@
-import { isShared } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import { isShared } from '../../model/topic.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 

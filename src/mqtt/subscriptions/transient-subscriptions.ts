@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
-import { isShared } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
+import { isShared } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'

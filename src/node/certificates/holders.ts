@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
-import { type Clock, within } from '../../base/clock.ts'
-import type { NodeId } from '../../base/ids.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { OwnCertificate } from '../../mqtt/listener/stored-renewals.ts'
 
 const PREFIX = 'certificate/'

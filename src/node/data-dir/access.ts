@@ -3,7 +3,7 @@ import { accessSync, constants, readdirSync, statSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import { describeDenial, isPermissionError } from '../../base/io/permissions.ts'
-import { ordinaryPaths, withOrdinaryPaths } from '../../base/pinned-paths.ts'
+import { ordinaryPaths, withOrdinaryPaths } from '../../base/text/pinned-paths.ts'
 import { dataDirectoryError } from './errors.ts'
 
 const { R_OK, W_OK, X_OK } = constants

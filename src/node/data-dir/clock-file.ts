@@ -3,11 +3,16 @@ import { rename, writeFile } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
-import type { Clock } from '../../base/clock.ts'
-import { CHECKPOINT_MS, type ClockCheckpoint, type MachineTime, resumeClock } from '../../base/clock-checkpoint.ts'
-import { ClusterClock } from '../../base/cluster-clock.ts'
 import type { Logger } from '../../base/logging.ts'
-import { timelineFromJson, timelineToJson } from '../../base/timeline.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { timelineFromJson, timelineToJson } from '../../base/time/timeline.ts'
+import {
+  CHECKPOINT_MS,
+  type ClockCheckpoint,
+  type MachineTime,
+  resumeClock,
+} from '../../cluster/time/clock-checkpoint.ts'
+import { ClusterClock } from '../../cluster/time/cluster-clock.ts'
 
 const FILE = 'clock.json'
 

@@ -1,5 +1,5 @@
 import { closeSync, fstatSync, openSync, type Stats, statSync } from 'node:fs'
-import { ordinaryPaths, registerPinnedPath } from '../../base/pinned-paths.ts'
+import { ordinaryPaths, registerPinnedPath } from '../../base/text/pinned-paths.ts'
 
 /**
  * A directory that stays the same when another one is mounted or moved onto its path. A node that wrote by the ordinary

@@ -1,7 +1,7 @@
 import { isIP } from 'node:net'
 import { namesHost } from '../../admin/doctor/limits.ts'
 import { distinct, listed, warning } from '../../admin/doctor/report.ts'
-import { CERTIFICATE_PART } from '../../base/health.ts'
+import { CERTIFICATE_PART } from '../../cluster/health.ts'
 import { isWildcard, normalIp } from '../../cluster/underlay/shell/addresses.ts'
 import { reaches } from '../../cluster/underlay/shell/dns.ts'
 import type { NodeFacts, Notice } from '../../rpc/generated/doctor.ts'

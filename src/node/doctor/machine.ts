@@ -2,7 +2,7 @@
 import { X509Certificate } from 'node:crypto'
 import { statfs } from 'node:fs/promises'
 import { availableParallelism, hostname, loadavg, networkInterfaces, release, totalmem } from 'node:os'
-import { isLoopback } from '../../base/io/loopback.ts'
+import { isLoopback } from '../../base/net/loopback.ts'
 import { normalIp, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import type { Config } from '../../config/index.ts'
 import { diskSpace } from '../../kv/engine/disk/disk-space.ts'

@@ -1,4 +1,4 @@
-import { type Clock, systemClock } from '../../base/clock.ts'
+import { type Clock, systemClock } from '../../base/time/clock.ts'
 
 /**
  * Returns a system clock whose `close` cancels all its timers, including any that are set later. A stopped broker may

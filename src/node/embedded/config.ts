@@ -1,6 +1,6 @@
 import { homedir, hostname } from 'node:os'
 import { BrokerError } from '../../base/errors.ts'
-import { isMapping } from '../../base/mapping.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import { type LoadedConfig, loadConfig } from '../../config/index.ts'
 import { cores } from '../cgroup.ts'
 import { memoryBytes } from '../memory-limits.ts'

@@ -1,4 +1,3 @@
-import type { QoS } from '../../base/message.ts'
 import type {
   GroupOption,
   IntegerOption,
@@ -7,8 +6,9 @@ import type {
   OptionTable,
   OptionValue,
   RecordsOption,
-} from '../../base/option.ts'
+} from '../../base/options/option.ts'
 import type { SCHEMA } from '../../config/schema.ts'
+import type { QoS } from '../../model/message.ts'
 import type {
   AuthPlugin,
   BalancerPlugin,

@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
-import { ordinaryPaths } from '../../base/pinned-paths.ts'
+import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { overlaps } from '../../kv/engine/bytes.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
 import { compareEpochs } from '../../kv/range/boundary.ts'

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
-import { ordinaryPaths, withOrdinaryPaths } from '../../base/pinned-paths.ts'
+import { ordinaryPaths, withOrdinaryPaths } from '../../base/text/pinned-paths.ts'
 import { DamagedStoreError } from '../../kv/engine/damage.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
 import { MemoryEngine } from '../../kv/engine/memory/engine.ts'

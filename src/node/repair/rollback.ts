@@ -3,10 +3,10 @@
  * and writes, and must be rebuilt. If most storage nodes have one, an operator has reverted the cluster.
  */
 
-import type { NodeId } from '../../base/ids.ts'
 import { identityOf, parentOf } from '../../cluster/member-metadata.ts'
 import { isStateful } from '../../cluster/roles.ts'
 import type { MemberRecord } from '../../cluster/underlay/index.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { RangeNode } from '../range-node.ts'
 import { decodeReport } from './plan.ts'

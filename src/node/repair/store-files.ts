@@ -1,6 +1,6 @@
 import { existsSync, linkSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { ordinaryPaths } from '../../base/pinned-paths.ts'
+import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
 import { DurableMarker } from '../../kv/engine/disk/durable-marker.ts'
 import type { NodeContext } from '../contract.ts'
 import { FORMAT_FILE, idIn, isOtherId } from '../data-dir/data-dir.ts'

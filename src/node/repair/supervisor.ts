@@ -1,6 +1,6 @@
-import { systemClock } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { ordinaryPaths, withOrdinaryPaths } from '../../base/pinned-paths.ts'
+import { ordinaryPaths, withOrdinaryPaths } from '../../base/text/pinned-paths.ts'
+import { systemClock } from '../../base/time/clock.ts'
 import type { Config } from '../../config/index.ts'
 import { SupersededError } from '../../kv/controller/bootstrap.ts'
 import { DamagedStoreError, DamageError } from '../../kv/engine/damage.ts'

@@ -5,7 +5,7 @@
 import { scrypt } from 'node:crypto'
 import { promisify } from 'node:util'
 import { editFirstUser, type FirstUserOptions, firstUserKeys } from '../../auth/builtin/first-user.ts'
-import { civilNow } from '../../base/civil-time.ts'
+import { civilNow } from '../../base/time/civil-time.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { defined, type Fields } from '../../kv/files/decide.ts'
 import { FileFollower, type FollowerParts } from '../../kv/files/follower.ts'

@@ -1,14 +1,14 @@
 /** Describes the stored values for `flockmq status`: which one is in force, where it came from, and what waits. */
 
 import { FOR_GROUPS, filesOf, settingOf, TENANTS_KIND } from '../../admin/tenants/file-fields.ts'
-import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
-import { USAGE_DAYS_DEFAULT, USAGE_KIND } from '../../base/usage-retention.ts'
 import { SERVICE_RULES } from '../../kv/balance/rules.ts'
 import { textsOf } from '../../kv/controller/rules.ts'
 import { fileRecord, filesVersion, type ValueInForce, valuesInForce, valuesOfRecord } from '../../kv/files/records.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
+import { DEFAULT_TENANT, type TenantId } from '../../model/ids.ts'
 import type { SettingsComparison, StoredValue } from '../../rpc/generated/node.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
+import { USAGE_DAYS_DEFAULT, USAGE_KIND } from '../../tenant/usage/usage-retention.ts'
 import { REPLICAS_KIND } from './cluster-settings.ts'
 import { listed, shortened } from './compare.ts'
 import { FIRST_USER_KIND } from './first-user-file.ts'

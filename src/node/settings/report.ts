@@ -1,5 +1,5 @@
 /** Selects the settings that a node reports to its peers: those that the option schema marks with `equalOn`. */
-import type { OptionSpec, OptionTable } from '../../base/option.ts'
+import type { OptionSpec, OptionTable } from '../../base/options/option.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import type { LoadedConfig } from '../../config/loaded-config.ts'
 import { type Config, SCHEMA } from '../../config/schema.ts'

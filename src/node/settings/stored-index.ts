@@ -1,6 +1,6 @@
 import { FOR_GROUPS, settingOf, TENANTS_KIND } from '../../admin/tenants/file-fields.ts'
-import { SortedMap } from '../../base/sorted-map.ts'
-import { compareUtf16 } from '../../base/top-k.ts'
+import { SortedMap } from '../../base/collections/sorted-map.ts'
+import { compareUtf16 } from '../../base/collections/top-k.ts'
 import type { Fields } from '../../kv/files/decide.ts'
 import { fileRecord, sectionOf, valuesOfRecord } from '../../kv/files/records.ts'
 import type { MetaObserver, MetaState } from '../../kv/meta/index.ts'

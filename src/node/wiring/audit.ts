@@ -2,7 +2,7 @@ import { readAudit } from '../../admin/audit/reader.ts'
 import { AuditWriter } from '../../admin/audit/writer.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { auditRoutes } from '../../api/v1/audit.ts'
-import type { AuditSink } from '../../base/audit.ts'
+import type { AuditSink } from '../../rpc/access/audit.ts'
 import { rateLimitedLogger } from '../../telemetry/rate-limited-logger.ts'
 import type { NodeParts } from './parts.ts'
 

@@ -1,4 +1,4 @@
-import { wallClock } from '../../base/clock.ts'
+import { wallClock } from '../../base/time/clock.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import type { CertificateReloader } from '../../mqtt/listener/certificate-reloader.ts'
 import { renewalsDirectory } from '../../mqtt/listener/stored-renewals.ts'

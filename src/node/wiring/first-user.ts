@@ -1,5 +1,5 @@
 import { FirstUser, type FirstUserOptions } from '../../auth/builtin/first-user.ts'
-import { civilClock } from '../../base/civil-time.ts'
+import { civilClock } from '../../base/time/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import type { Config } from '../../config/index.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'

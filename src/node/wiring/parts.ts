@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Config } from '../../config/index.ts'
 import type { MqttServer, RedirectControl } from '../../mqtt/index.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'

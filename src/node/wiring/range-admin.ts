@@ -5,8 +5,8 @@ import { RangeAdmin } from '../../admin/ranges/range-admin.ts'
 import { RangeCollector } from '../../admin/ranges/range-collector.ts'
 import { storesOf } from '../../admin/ranges/stores.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
-import type { NodeId } from '../../base/ids.ts'
 import { isWanted } from '../../kv/balance/index.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Creates the services with which operators manage ranges, balancers, the removal of nodes, and feature gates. */

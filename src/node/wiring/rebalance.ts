@@ -1,5 +1,5 @@
 import { Rebalance } from '../../admin/rebalance/rebalance.ts'
-import type { Health } from '../../base/health.ts'
+import type { Health } from '../../cluster/health.ts'
 import { connectionsOf, type NodeParts, redirectorOf } from './parts.ts'
 
 /** Starts connection rebalancing on this node. It is triggered by the API, by other nodes, or automatically. */

@@ -26,8 +26,8 @@ import { diagnosticRoutes } from '../../api/v1/diagnostics.ts'
 import { eventRoutes } from '../../api/v1/events.ts'
 import { queueRoutes } from '../../api/v1/queues.ts'
 import { clientRoutes, tenantsRoute } from '../../api/v1/sessions.ts'
-import { civilClock } from '../../base/civil-time.ts'
-import { systemRandom } from '../../base/clock.ts'
+import { civilClock } from '../../base/time/civil-time.ts'
+import { systemRandom } from '../../base/time/clock.ts'
 import {
   groupQosProblem,
   MQTT_SERVICE,

@@ -1,5 +1,5 @@
-import type { Health } from '../../base/health.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { Health } from '../../cluster/health.ts'
 import { EventLoopDelay } from '../../telemetry/event-loop-delay.ts'
 import { InfluxPush } from '../../telemetry/influx.ts'
 import { MetricReader } from '../../telemetry/metric-reader.ts'

@@ -4,7 +4,7 @@ import { TOPICS_SERVICE, topicsServer } from '../../admin/topics/service.ts'
 import { TopicTree } from '../../admin/topics/tree.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { topicRoutes } from '../../api/v1/topics.ts'
-import { systemRandom } from '../../base/clock.ts'
+import { systemRandom } from '../../base/time/clock.ts'
 import { MessageSampler } from '../../mqtt/sampling/sampler.ts'
 import type { NodeParts } from './parts.ts'
 

@@ -4,11 +4,11 @@
  */
 
 import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
-import type { Health } from '../../base/health.ts'
-import type { NodeId } from '../../base/ids.ts'
-import { ordinaryPaths } from '../../base/pinned-paths.ts'
+import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
+import type { Health } from '../../cluster/health.ts'
 import type { Config } from '../../config/index.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { ServingContext, WorkerControl } from '../contract.ts'

@@ -5,8 +5,8 @@
  */
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { NodeId } from '../../base/ids.ts'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
+import type { NodeId } from '../../model/ids.ts'
 import { readFormat } from '../data-dir/data-dir.ts'
 import { dataDirectoryError } from '../data-dir/errors.ts'
 import { readRecord } from '../data-dir/node-record.ts'

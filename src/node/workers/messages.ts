@@ -1,9 +1,10 @@
 /** The messages on the IPC channel between a node's main process and a worker. Both run the same build. */
-import type { HealthReason } from '../../base/health.ts'
-import type { NodeId } from '../../base/ids.ts'
+
 import type { LogLevel } from '../../base/logging.ts'
 import type { MetricLabels } from '../../base/metrics.ts'
+import type { HealthReason } from '../../cluster/health.ts'
 import type { Config } from '../../config/index.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { AcceptUpdate, DrainOrder, RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type { CertificatesInUse } from '../../mqtt/listener/certificate-reloader.ts'
 import type { NodeStats } from '../../telemetry/node-stats.ts'

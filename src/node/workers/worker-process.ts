@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from 'node:child_process'
-import type { Clock } from '../../base/clock.ts'
 import { closeUnserved } from '../../base/io/node-internals/handles.ts'
 import { sendConnection, sendListening } from '../../base/io/node-internals/ipc.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { AcceptedConnection, AcceptUpdate, ServerHandle, SharedListener } from '../../mqtt/index.ts'
 import type { RecentLog } from '../../telemetry/recent-log.ts'
 import type { CreditHolder } from './accept-credit.ts'

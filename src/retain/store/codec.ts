@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'

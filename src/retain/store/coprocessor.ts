@@ -1,15 +1,15 @@
 import { unreachable } from '../../base/assert.ts'
-import { asBuffer } from '../../base/binary.ts'
-import { lastTimestamp } from '../../base/hlc.ts'
-import type { TenantId } from '../../base/ids.ts'
-import type { Message } from '../../base/message.ts'
-import { isPresenceState } from '../../base/presence.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
+import { lastTimestamp } from '../../base/time/hlc.ts'
 import { compareBytes, earlierEnd, keyAfter, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst } from '../../kv/engine/scan.ts'
 import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
 import { isTenantRemoval, type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
+import type { TenantId } from '../../model/ids.ts'
+import type { Message } from '../../model/message.ts'
+import { isPresenceState } from '../../model/presence.ts'
 import {
   type ClearCommand,
   decodeCommands,

@@ -4,7 +4,7 @@
  *
  *     record = value | traits u8 | published ms f64 | count varint | { id | value | since ms f64 | contested u8 }
  */
-import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
 import { damaged, lastValueSlot, slotBody } from './schema.ts'

@@ -1,9 +1,9 @@
-import { asBuffer } from '../../base/binary.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
+import { hashText } from '../../base/bytes/hash.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { hashText } from '../../base/hash.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { type Message, messageBytes, NO_EXPIRY, readMessage, writeMessage } from '../../base/message.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { type Message, messageBytes, NO_EXPIRY, readMessage, writeMessage } from '../../model/message.ts'
 
 /**
  * Key layout of the `retain` column family, which stores retained messages sorted by topic. Below, `|` joins the parts

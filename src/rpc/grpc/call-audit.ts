@@ -1,6 +1,6 @@
-import type { ApiCaller } from '../../base/api-access.ts'
-import type { AuditedCall } from '../../base/audit.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { ApiCaller } from '../access/api-access.ts'
+import type { AuditedCall } from '../access/audit.ts'
 import type { Method } from '../services/method.ts'
 import { Refusal } from './call-status.ts'
 import { status } from './library.ts'

@@ -1,5 +1,8 @@
 import type { Http2Session, IncomingHttpHeaders } from 'node:http2'
 import { isDeepStrictEqual } from 'node:util'
+import type { Logger } from '../../base/logging.ts'
+import { isLoopback } from '../../base/net/loopback.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import {
   ANONYMOUS,
   type ApiCaller,
@@ -7,12 +10,9 @@ import {
   bearerTokenOf,
   type StoredTokens,
   storedTokenOf,
-} from '../../base/api-access.ts'
-import type { Clock } from '../../base/clock.ts'
-import { AuthThrottle } from '../../base/io/auth-throttle.ts'
-import { isLoopback } from '../../base/io/loopback.ts'
-import { TokenTable } from '../../base/io/token-table.ts'
-import type { Logger } from '../../base/logging.ts'
+} from '../access/api-access.ts'
+import { AuthThrottle } from '../access/auth-throttle.ts'
+import { TokenTable } from '../access/token-table.ts'
 import { type ProtectionSettings, protectionsOf } from '../protection.ts'
 import { Refusal } from './call-status.ts'
 import { status } from './library.ts'

@@ -1,6 +1,6 @@
 import type { ConnectionOptions, TlsOptions as ListenerOptions } from 'node:tls'
-import { deriveSecretKey } from '../../base/io/secret-keys.ts'
-import { tlsPolicy } from '../../base/tls-policy.ts'
+import { deriveSecretKey } from '../../cluster/secret-keys.ts'
+import { tlsPolicy } from '../tls/tls-policy.ts'
 
 /**
  * PEM files for mutual TLS. The CA must be private to the cluster, because any certificate that it signed grants

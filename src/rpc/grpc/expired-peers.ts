@@ -6,8 +6,8 @@
 import { X509Certificate } from 'node:crypto'
 import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
-import { SERVER_CA_NAME } from '../../base/tls-policy.ts'
 import { CERTIFICATES_PROTO } from '../generated/certificates.ts'
+import { SERVER_CA_NAME } from '../tls/tls-policy.ts'
 
 const DATE_ERRORS = ['CERT_HAS_EXPIRED', 'CERT_NOT_YET_VALID']
 

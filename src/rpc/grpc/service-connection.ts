@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 import type { ChannelOptions, Client, Metadata, StatusObject } from '@grpc/grpc-js'
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { LegacyNodeError, NotExecutedError, UnreachableError } from '../services/transport.ts'
 import { errorOf, isRefusal, RESPONSE_BYTES_MAX } from './call-status.ts'

@@ -6,8 +6,8 @@
 import { Buffer } from 'node:buffer'
 import { join } from 'node:path'
 import type { Field, Long, Reader, Root, Type } from 'protobufjs'
-import type { ClockSample } from '../../base/cluster-clock.ts'
 import { protobuf } from '../../base/io/libraries.ts'
+import type { ClockSample } from '../../cluster/time/cluster-clock.ts'
 import type { LinkKind } from '../contract.ts'
 import { protoDirectory } from '../proto-directory.ts'
 import {

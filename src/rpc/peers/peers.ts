@@ -1,8 +1,7 @@
 import { assert } from '../../base/assert.ts'
-import { BatchPacer } from '../../base/batch-pacer.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type {
   CallOptions,
   DiscardObserver,
@@ -25,6 +24,7 @@ import type {
 } from '../contract.ts'
 import { LinkMetrics } from '../link/core/index.ts'
 import type { AcceptedWire, WireEvents } from '../link/transport.ts'
+import { BatchPacer } from './batch-pacer.ts'
 import { ClockSkewMonitor } from './clock-skew-monitor.ts'
 import type { PeersContext, PeersOptions } from './context.ts'
 import { DEADLINE_STEP_MS, Deadlines } from './deadlines.ts'

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../base/ids.ts'
+import type { NodeId } from '../../model/ids.ts'
 
 /**
  * One instance of a service, as advertised through gossip. The information may be stale: the instance may have stopped

@@ -1,4 +1,4 @@
-import { murmurFinish, murmurStep, pickByRendezvous, weightedScore } from '../../base/hash.ts'
+import { murmurFinish, murmurStep, pickByRendezvous, weightedScore } from '../../base/bytes/hash.ts'
 import type { ServiceInstance } from './contract.ts'
 
 /**

@@ -1,9 +1,9 @@
-import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../base/ids.ts'
-import { LISTING_MS } from '../../base/no-response.ts'
+import type { Clock, Random } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
+import type { NodeId } from '../../model/ids.ts'
+import { LISTING_MS } from '../no-response.ts'
 import type { ServiceRegistry } from '../registry/contract.ts'
 import type {
   BroadcastOptions,

@@ -1,6 +1,6 @@
-import type { ApiCaller, ApiRole } from '../../base/api-access.ts'
-import type { NodeId } from '../../base/ids.ts'
 import type { Member } from '../../cluster/member-list.ts'
+import type { NodeId } from '../../model/ids.ts'
+import type { ApiCaller, ApiRole } from '../access/api-access.ts'
 
 /** What a server method knows about the call that it handles. */
 export interface CallContext {
@@ -23,7 +23,7 @@ export interface ProtoService<Server> {
 
 /** The access rules of a gRPC method, and its retry, audit and timeout settings. */
 export interface MethodPolicy<Request = Record<string, unknown>> {
-  /** The role of the matching operation in `base/api-roles.ts`, or `node` if only cluster nodes may call the method. */
+  /** The role of the matching operation in `rpc/access/api-roles.ts`, or `node` if only cluster nodes may call the method. */
   access: ApiRole | 'node'
   /**
    * The request field that names the tenant. If this is unset, an API token that is restricted to one tenant cannot

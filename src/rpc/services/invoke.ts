@@ -1,6 +1,6 @@
-import type { ApiCaller } from '../../base/api-access.ts'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { ApiCaller } from '../access/api-access.ts'
 import type { CallContext } from './contract.ts'
 import type { Handler, Method } from './method.ts'
 import type { CallLimits } from './transport.ts'

@@ -1,10 +1,8 @@
 import { type MessageOutput, quote } from '../../admin/messages/dto.ts'
 import { showStoredMessage, toStoredMessage } from '../../admin/messages/proto.ts'
-import { formatCivil } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
+import { formatCivil } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type {
   DelayedMessage,
   DelayedScan,
@@ -13,6 +11,8 @@ import type {
   DelayedUsage,
 } from '../../delayed/index.ts'
 import { civilDueTime } from '../../delayed/index.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../model/message.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 
 export interface DelayedAdminParts {

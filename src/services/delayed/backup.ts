@@ -2,11 +2,11 @@ import { backupMessage, named, ownTenant, type RecordType, type Typed } from '..
 import { isShort, isTime, messageProblem } from '../../admin/backup/format/validation.ts'
 import { hasAny } from '../../admin/backup/restore/times.ts'
 import { type BackupStage, ofType, positionAt, type RestoreStep } from '../../admin/backup/stage.ts'
-import { asCivil, CIVIL_TIME_GATE, civilNow, toCivil } from '../../base/civil-time.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
-import type { Message } from '../../base/message.ts'
+import { asCivil, CIVIL_TIME_GATE, civilNow, toCivil } from '../../base/time/civil-time.ts'
 import { civilDueTime, DELAYED_GATE, type DelayedStoreClient, withDueTime } from '../../delayed/index.ts'
+import type { TenantId } from '../../model/ids.ts'
+import type { Message } from '../../model/message.ts'
 import type * as proto from '../../rpc/generated/backup.ts'
 
 export type DelayedRecord = Typed<'delayed', proto.Delayed, { tenant: TenantId; message: Message }>

@@ -1,6 +1,6 @@
 import type { BanList } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Scheduler } from '../../base/scheduler.ts'
+import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { DelayedOutlet } from '../../delayed/index.ts'
 import type { Dist } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'

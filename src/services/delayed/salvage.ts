@@ -1,7 +1,7 @@
-import { isValidTopicName } from '../../base/topic.ts'
 import { delayedCoprocessor } from '../../delayed/store/coprocessor.ts'
 import { decodeRecord, ID_BYTES, PART, parseKey } from '../../delayed/store/schema.ts'
 import { exportPage } from '../../delayed/store-client.ts'
+import { isValidTopicName } from '../../model/topic.ts'
 import type { KeySpaceSalvage } from '../salvage.ts'
 
 export const DELAYED_SALVAGE: KeySpaceSalvage = {

@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { GroupSettings } from '../../base/group-settings.ts'
-import { parseOption } from '../../base/option-value.ts'
+import { parseOption } from '../../base/options/option-value.ts'
 import { GROUP_OPTIONS } from '../../groups/definition.ts'
+import type { GroupSettings } from '../../model/group-settings.ts'
 import type { TenantSettings } from '../../tenant/settings.ts'
 
 const CEILINGS = [

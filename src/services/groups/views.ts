@@ -1,9 +1,9 @@
 import type { NodeNames } from '../../admin/node-names.ts'
 import { type QueueDetails, type QueueView, storedView } from '../../admin/queues/views.ts'
 import { filterWarnings, type Warned, withWarnings } from '../../admin/typing-warnings.ts'
-import { formatEventTime } from '../../base/civil-time.ts'
-import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { formatEventTime } from '../../base/time/civil-time.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
 import { type DeclaredGroup, type GroupDefinition, groupKeyOf } from '../../groups/contract.ts'
 import { groupInbox, ownerNameOf, type QueueClient } from '../../inbox/index.ts'
 

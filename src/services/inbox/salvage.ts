@@ -1,5 +1,4 @@
 import { named } from '../../admin/backup/format/index.ts'
-import { parseConnectorInbox } from '../../base/connector-inbox.ts'
 import { CONNECTORS_SECTION, recordKey } from '../../connectors/manager/records.ts'
 import { InboxExporter } from '../../inbox/export.ts'
 import { UNKNOWN_LIMITS } from '../../inbox/reconcile/session.ts'
@@ -19,6 +18,7 @@ import {
   startOf,
   withKind,
 } from '../../inbox/store/schema.ts'
+import { parseConnectorInbox } from '../../model/connector-inbox.ts'
 import type { KeySpaceSalvage } from '../salvage.ts'
 
 /** The length of KIND_PARTS and an incarnation in a key. */

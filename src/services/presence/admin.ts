@@ -1,16 +1,16 @@
 import { quote } from '../../admin/messages/dto.ts'
-import { civilNow, requireCivilSettled } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Gate } from '../../base/feature-gates.ts'
-import type { TenantId } from '../../base/ids.ts'
+import { civilNow, requireCivilSettled } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
+import type { TenantId } from '../../model/ids.ts'
 import {
   PRESENCE_GATE,
   PRESENCE_PREFIX,
   type PresenceState,
   presenceStateOf,
   presenceTopic,
-} from '../../base/presence.ts'
+} from '../../model/presence.ts'
 import type { OfflineOrder, Position } from '../../presence/offline-window.ts'
 import { type ScanStatus, SharedScans } from '../../presence/shared-scans.ts'
 import { READ_BYTES_MAX, stateKeys } from '../../presence/state-keys.ts'

@@ -2,10 +2,10 @@
 
 import type { BackupRecord, RetainedRecord } from '../../admin/backup/format/index.ts'
 import type { BackupStage, RestoreStep } from '../../admin/backup/stage.ts'
-import { civilNow, civilOfTimestamp } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
-import { hlcToMs } from '../../base/hlc.ts'
-import { type Message, NO_EXPIRY } from '../../base/message.ts'
+import { civilNow, civilOfTimestamp } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { hlcToMs } from '../../base/time/hlc.ts'
+import { type Message, NO_EXPIRY } from '../../model/message.ts'
 import {
   encodePresence,
   isPresenceTopic,
@@ -13,7 +13,7 @@ import {
   presenceStateOf,
   presenceTopic,
   withCurrentTopic,
-} from '../../base/presence.ts'
+} from '../../model/presence.ts'
 import { isPresenceClient } from '../../tenant/index.ts'
 
 const EXPIRY_SECONDS_MAX = 0xffff_ffff

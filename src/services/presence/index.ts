@@ -1,5 +1,5 @@
-import type { Gate } from '../../base/feature-gates.ts'
-import { isPresenceState, isPresenceTopic, PRESENCE_CLIENT_IDS_GATE } from '../../base/presence.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
+import { isPresenceState, isPresenceTopic, PRESENCE_CLIENT_IDS_GATE } from '../../model/presence.ts'
 import { Presence } from '../../presence/publisher.ts'
 import { PresenceRepair } from '../../presence/repair.ts'
 import type { RunningService, ServiceDescriptor } from '../descriptor.ts'

@@ -1,4 +1,4 @@
-import { isTenantName } from '../../base/ids.ts'
+import { isTenantName } from '../../model/ids.ts'
 import { RetainExporter } from '../../retain/export.ts'
 import { retainCoprocessor } from '../../retain/store/coprocessor.ts'
 import { readLastValue } from '../../retain/store/last-value.ts'

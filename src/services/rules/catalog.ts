@@ -1,9 +1,9 @@
 import { errorMessage } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { isValidTopicFilter } from '../../base/topic.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
 import type { MetaChange } from '../../kv/meta/index.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { isValidTopicFilter } from '../../model/topic.ts'
 import { compileRules } from '../../rules/compile.ts'
 import {
   InvalidRule,

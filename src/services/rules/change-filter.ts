@@ -1,9 +1,10 @@
 /** Decides which outputs of rules with `changed` are published. README.md has the protocol. */
-import type { Clock } from '../../base/clock.ts'
-import { Fifo } from '../../base/fifo.ts'
-import type { TenantId } from '../../base/ids.ts'
-import type { Message } from '../../base/message.ts'
+
+import { Fifo } from '../../base/collections/fifo.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { TenantId } from '../../model/ids.ts'
+import type { Message } from '../../model/message.ts'
 import type { HeldOutputs } from '../../mqtt/index.ts'
 import { NO_VALUE } from '../../retain/index.ts'
 import { type Candidate, HeldMessage, type Lane } from './held-message.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/clock.ts'
-import { type Pace, restMs } from '../../base/rest.ts'
+import { type Pace, restMs } from '../../base/scheduling/rest.ts'
+import type { Clock } from '../../base/time/clock.ts'
 
 /** The share of a node's time that one tenant's requests may spend on compiling and testing rules. */
 const PACE: Pace = { share: 0.1, msMin: 0, msMax: 10_000 }

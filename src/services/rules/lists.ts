@@ -1,10 +1,10 @@
 /** The checks and the write that the API and the configuration file share. */
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
 import { clusterLimitOf } from '../../kv/catalog/cluster-limits.ts'
 import type { CountLimit, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { MetaState, SettingChange } from '../../kv/meta/index.ts'
 import { META_LIMITS } from '../../kv/meta/limits.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { parseRules } from '../../rules/compile.ts'
 import { InvalidRule } from '../../rules/contract.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'

@@ -1,7 +1,7 @@
-import { type Clock, type Random, randomName } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Gate } from '../../base/feature-gates.ts'
-import type { TenantId } from '../../base/ids.ts'
+import { type Clock, type Random, randomName } from '../../base/time/clock.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { type LastValueResult, type LastValueStep, NO_VALUE } from '../../retain/index.ts'
 
 export const MEMORY_GATE = 'changed-memory'

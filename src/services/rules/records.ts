@@ -6,9 +6,9 @@
  *     configured-rules  TENANT/list   {"language":1,"rules":[...],"declaredBy":{"NODE":"DIGEST"}}
  */
 import { createHash } from 'node:crypto'
-import { asBuffer } from '../../base/binary.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { isMapping } from '../../base/mapping.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import { RULE_LANGUAGE_VERSION } from '../../rules/contract.ts'
 
 export const RULES_GATE = 'rules'

@@ -1,6 +1,6 @@
 import { route } from '../../api/define-route.ts'
 import { field, list, object, optional } from '../../api/schema.ts'
-import { includesRole, PAYLOAD_ROLE } from '../../base/api-roles.ts'
+import { includesRole, PAYLOAD_ROLE } from '../../rpc/access/api-roles.ts'
 import type { RuleAdmin } from './admin.ts'
 import { IF_VERSION, RULE_DETAIL, RULE_INPUT, RULES, SAMPLE, SAVED, TENANTS, TEST_RESULT } from './schemas.ts'
 

@@ -1,6 +1,6 @@
 import { Type } from '@sinclair/typebox'
 import { choice, field, list, nullable, object, optional, orNull, TEXT } from '../../api/schema.ts'
-import type { OptionTable } from '../../base/option.ts'
+import type { OptionTable } from '../../base/options/option.ts'
 import { RULE_OPTIONS } from '../../config/schema-rules.ts'
 import type { RuleDefinition, StepOutcome } from '../../rules/contract.ts'
 

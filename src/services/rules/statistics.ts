@@ -1,6 +1,6 @@
-import { civilNow } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import { civilNow } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { LastRuleError, LocalRule } from '../../rpc/generated/rules.ts'
 import type { RuleCounters, RuleSet } from '../../rules/contract.ts'
 import type { RunningRules } from './step.ts'

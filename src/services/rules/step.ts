@@ -1,9 +1,9 @@
 /** The row that rules add to the publish stage. Hot path for topics that have a rule (benchmark: `rules`). */
 import { createHash } from 'node:crypto'
-import { type CivilMs, civilNow } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
-import type { TenantId } from '../../base/ids.ts'
-import type { Message } from '../../base/message.ts'
+import { type CivilMs, civilNow } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { TenantId } from '../../model/ids.ts'
+import type { Message } from '../../model/message.ts'
 import type { MessageCheck, Move, Output, Problem, PublishContext, Router, RulesRow, Ruling } from '../../mqtt/index.ts'
 import { NO_VALUE } from '../../retain/index.ts'
 import type {

@@ -1,10 +1,10 @@
 import { quote } from '../../admin/messages/dto.ts'
 import type { NodeNames } from '../../admin/node-names.ts'
 import { filterWarnings, type Warned, withWarnings } from '../../admin/typing-warnings.ts'
-import { formatEventTime } from '../../base/civil-time.ts'
-import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
+import { formatEventTime } from '../../base/time/civil-time.ts'
+import { type Clock, within } from '../../base/time/clock.ts'
+import type { TenantId } from '../../model/ids.ts'
 import {
   offsetsBetween,
   type PartitionStatus,

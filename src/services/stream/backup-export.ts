@@ -3,9 +3,9 @@
 import { CURSOR_FORMAT } from '../../admin/backup/cursor.ts'
 import { BLOCK_BYTES } from '../../admin/backup/format/index.ts'
 import type { ExportStep } from '../../admin/backup/stage.ts'
-import { BinaryReader, BinaryWriter } from '../../base/binary.ts'
+import { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import { nullIfNotFound } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { Stream, StreamCatalog, StreamStore } from '../../stream/index.ts'
 
 export interface StreamExportParts {

@@ -9,8 +9,8 @@ import {
   type Typed,
 } from '../../admin/backup/format/index.ts'
 import { isName, isTime, isWhole, messageProblem } from '../../admin/backup/format/validation.ts'
-import type { Message } from '../../base/message.ts'
 import { CLUSTER_LIMITS } from '../../kv/catalog/cluster-limits.ts'
+import type { Message } from '../../model/message.ts'
 import type * as proto from '../../rpc/generated/backup.ts'
 
 export type StreamDefinitionRecord = Typed<'stream', proto.Stream>

@@ -1,8 +1,8 @@
 /** Sends the result of a query of fields as server-sent events or as CSV. */
 import type { SinkOf } from '../../api/define-route.ts'
 import { problemOfError } from '../../api/problems.ts'
-import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { FieldsCsv } from '../../stream/fields/csv.ts'
 import type { Gap } from '../../stream/fields/rows.ts'
 import type { FieldQuery } from './field-queries.ts'

@@ -4,7 +4,7 @@ import {
   type StoredSessions,
   scanOffline,
 } from '../../admin/sessions/subscription-search.ts'
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { InboxSubscription } from '../../inbox/index.ts'
 import { pageOfSubscriptions, positionOf, subscriptionMatcher } from '../../mqtt/subscription-page.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'

@@ -1,4 +1,4 @@
-import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
+import { sortsAfter, TopKStrings } from '../../base/collections/top-k.ts'
 import { firstPage } from '../../mqtt/paging.ts'
 import { positionOf } from '../../mqtt/subscription-page.ts'
 import { checkLimit, checkTenant } from '../../mqtt/validation.ts'

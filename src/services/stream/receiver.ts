@@ -3,10 +3,10 @@
  * if the tenant's durability is `quorum-mem`.
  */
 import { type BrokerError, MessageOverQuota } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { type Message, messageBytes } from '../../base/message.ts'
 import type { MatchedStream, TopicEntry } from '../../dist/index.ts'
 import type { Dedup } from '../../inbox/index.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { type Message, messageBytes } from '../../model/message.ts'
 import { type Publication, type PublishCompletion, type Receiver, reportUndelivered } from '../../mqtt/index.ts'
 import type { StreamRecorder } from '../../stream/index.ts'
 import type { GaugeQuota } from '../../tenant/index.ts'

@@ -1,9 +1,9 @@
 import { quote } from '../../admin/messages/dto.ts'
-import { type CivilMs, requireCivilSettled, toCluster } from '../../base/civil-time.ts'
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { parseTimeZone, type TimeZone } from '../../base/time-zone.ts'
-import { isShared, isValidTopicFilter } from '../../base/topic.ts'
+import { type CivilMs, requireCivilSettled, toCluster } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { parseTimeZone, type TimeZone } from '../../base/time/time-zone.ts'
+import { isShared, isValidTopicFilter } from '../../model/topic.ts'
 import type { StreamPurge } from '../../stream/contract.ts'
 import { parseCivilTime, STREAM_PREFIX } from '../../stream/start.ts'
 

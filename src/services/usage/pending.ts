@@ -1,4 +1,4 @@
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { MeteredInterval } from '../../mqtt/index.ts'
 import { addSums, byDay, DAY_MS, dayOf, totalsOf } from './days.ts'
 import type { Counts, Entry } from './rounds.ts'

@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { addSums, DAY_MS, type DaySpan, dayOf, formatDay, parseDay, type Totals, totalsOf } from './days.ts'
 import { Ledger } from './ledger.ts'
 import { type Account, KEYS, scan, Transaction, type UsageTable } from './records.ts'

@@ -9,7 +9,7 @@
  *     ''       range/KEY_SPACE/RANGE  the range's first key, in base64
  *     ''       month/MONTH/TENANT     true: the tenant has records that expire with this month
  */
-import { asBuffer } from '../../base/binary.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordPosition, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
 import { formatDay } from './days.ts'

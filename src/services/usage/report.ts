@@ -1,7 +1,8 @@
 /** Selects rows of usage, as pages or as CSV. */
-import { formatUnixMs } from '../../base/clock.ts'
+
+import { guardFormulas } from '../../admin/users/secrets-csv.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { guardFormulas } from '../../base/secrets-csv.ts'
+import { formatUnixMs } from '../../base/time/clock.ts'
 import { type DaySpan, formatDay, parseDay } from './days.ts'
 import { positionOf, type UsageReader, type UsageRow } from './reader.ts'
 import { tenantAfter } from './records.ts'

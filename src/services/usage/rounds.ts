@@ -1,6 +1,6 @@
 /** Adds a process's counts to the stored totals, exactly once. */
 import { createHash } from 'node:crypto'
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { dayOf, type Totals } from './days.ts'
 import { Ledger } from './ledger.ts'
 import { KEYS, type Key, scan, type Transaction } from './records.ts'

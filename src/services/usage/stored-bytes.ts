@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
-import { asBuffer } from '../../base/binary.ts'
-import type { TenantId } from '../../base/ids.ts'
-import type { RangeBytes } from '../../base/range-bytes.ts'
+import { asBuffer } from '../../base/bytes/binary.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { RangeDescriptor, ServiceName } from '../../kv/range/coprocessor.ts'
+import type { TenantId } from '../../model/ids.ts'
+import type { RangeBytes } from '../../tenant/usage/range-bytes.ts'
 import { KEYS, type Levels, scan, type Transaction, type UsageTable } from './records.ts'
 
 /** The number of tenants' levels that one step reads. */

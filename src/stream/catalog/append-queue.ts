@@ -2,9 +2,10 @@
  * Limits each tenant's appends in flight to a range. One publish can become a hundred appends, and other tenants would
  * wait behind all of them in the range's queue. The excess waits here, where the copies still share one message.
  */
+
+import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { Fifo } from '../../base/fifo.ts'
-import type { Message } from '../../base/message.ts'
+import type { Message } from '../../model/message.ts'
 import type { StreamRef, StreamStore } from '../contract.ts'
 
 /** Twice what the range's client sends ahead, so that a single tenant keeps the range busy. */

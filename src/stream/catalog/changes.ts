@@ -10,12 +10,12 @@
  */
 
 import { isDeepStrictEqual } from 'node:util'
-import { type Clock, type Random, randomName } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { streamInbox } from '../../base/stream-inbox.ts'
+import { type Clock, type Random, randomName } from '../../base/time/clock.ts'
 import type { Dist, MatchedStream } from '../../dist/index.ts'
 import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH } from '../../kv/catalog/changes.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { streamInbox } from '../../model/stream-inbox.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import type { StreamDefinition, StreamStore } from '../contract.ts'
 import { invalidStream, STREAM_FILTER_BYTES_MAX } from '../definition.ts'

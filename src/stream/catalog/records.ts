@@ -5,7 +5,7 @@
  *     streams-deleted   <id>              a tombstone: a deleted stream whose routes and partitions may still exist
  */
 
-import { isMapping } from '../../base/mapping.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import type { CatalogKind } from '../../kv/catalog/kind.ts'
 import type { Stream } from '../contract.ts'
 

@@ -3,7 +3,7 @@
  *
  *     messages, then for each field: count, invalid, min, max, last, sum, compensation
  */
-import { roundingError, roundMean } from '../../base/mean.ts'
+import { roundingError, roundMean } from './mean.ts'
 import type { FieldStatistics } from './rows.ts'
 
 const [COUNT, INVALID, MIN, MAX, LAST, SUM, COMPENSATION, FIELD_DOUBLES] = [0, 1, 2, 3, 4, 5, 6, 7]

@@ -2,15 +2,16 @@
  * Turns a stream's records into intervals in which each value holds until the topic's next one. It first reads backwards
  * for the values at the start. Every topic stays in memory, so there is only one pass.
  */
-import { type TimeSource, toCivil } from '../../base/civil-time.ts'
+
 import { BrokerError } from '../../base/errors.ts'
-import { HeldValue } from '../../base/held-value.ts'
-import type { TimeZone } from '../../base/time-zone.ts'
-import { hasWildcard } from '../../base/topic.ts'
+import { type TimeSource, toCivil } from '../../base/time/civil-time.ts'
+import type { TimeZone } from '../../base/time/time-zone.ts'
+import { hasWildcard } from '../../model/topic.ts'
 import type { StreamRecord } from '../contract.ts'
 import { recordBytes } from '../span.ts'
 import type { MemoryBudget } from './aggregator.ts'
 import type { FieldReader } from './field-reader.ts'
+import { HeldValue } from './held-value.ts'
 import { type Every, intervalAt } from './intervals.ts'
 import type { Field } from './names.ts'
 import type { RecordMerge } from './record-merge.ts'

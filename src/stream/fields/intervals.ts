@@ -1,8 +1,8 @@
 /** Divides civil time into intervals that align to the clock of a time zone. */
 
-import { invalidInput } from '../../base/invalid-input.ts'
-import { findAmbiguity, parseQuantity } from '../../base/quantity.ts'
-import { DAY_MS, type TimeZone } from '../../base/time-zone.ts'
+import { findAmbiguity, parseQuantity } from '../../base/options/quantity.ts'
+import { invalidInput } from '../../base/text/invalid-input.ts'
+import { DAY_MS, type TimeZone } from '../../base/time/time-zone.ts'
 
 const EVERY_MS_MIN = 10
 const EVERY_MS_MAX = 366 * DAY_MS

@@ -1,5 +1,5 @@
-import { parseFieldPath, parseTopicLevel, parseUserProperty } from '../../base/field-path.ts'
-import { invalidInput } from '../../base/invalid-input.ts'
+import { invalidInput } from '../../base/text/invalid-input.ts'
+import { parseFieldPath, parseTopicLevel, parseUserProperty } from '../../model/field-path.ts'
 
 export const FIELDS_MAX = 32
 /** Maximum characters of one field's name. */

@@ -1,7 +1,7 @@
 /** Turns a stream's records into rows, in steps of bounded work. No promise or closure is made per message. */
 import { assert } from '../../base/assert.ts'
-import { asCivil, type TimeSource, toCivil, toCluster } from '../../base/civil-time.ts'
-import type { TimeZone } from '../../base/time-zone.ts'
+import { asCivil, type TimeSource, toCivil, toCluster } from '../../base/time/civil-time.ts'
+import type { TimeZone } from '../../base/time/time-zone.ts'
 import type { StreamRecord } from '../contract.ts'
 import { recordBytes } from '../span.ts'
 import { Aggregator, type MemoryBudget } from './aggregator.ts'

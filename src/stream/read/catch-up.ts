@@ -1,4 +1,4 @@
-import type { ScheduledRead } from '../../base/read-scheduler.ts'
+import type { ScheduledRead } from '../../kv/flow/read-scheduler.ts'
 import type { PartitionPage, StreamRecord, StreamRef } from '../contract.ts'
 import { nextSpan, offsetsBetween, Span } from '../span.ts'
 import { compact } from './memory.ts'

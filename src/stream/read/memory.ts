@@ -1,5 +1,5 @@
-import { NO_BYTES } from '../../base/message.ts'
-import type { ReadBudget } from '../../base/read-budget.ts'
+import type { ReadBudget } from '../../kv/flow/read-budget.ts'
+import { NO_BYTES } from '../../model/message.ts'
 import type { StreamRecord } from '../contract.ts'
 import { recordBytes } from '../span.ts'
 

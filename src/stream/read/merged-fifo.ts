@@ -1,4 +1,4 @@
-import { Fifo } from '../../base/fifo.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
 import type { StreamRecord } from '../contract.ts'
 import { stampOf } from '../stamp.ts'
 

@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts'
-import { Fifo } from '../../base/fifo.ts'
-import type { ReadRequester, ReadScheduler, ScheduledRead } from '../../base/read-scheduler.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
+import type { ReadRequester, ReadScheduler, ScheduledRead } from '../../kv/flow/read-scheduler.ts'
 import type { ReaderOptions, StreamPosition, StreamReader, StreamRecord, TakenRecord } from '../contract.ts'
 import { offsetsBetween } from '../span.ts'
 import { stampOf } from '../stamp.ts'

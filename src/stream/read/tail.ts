@@ -1,5 +1,5 @@
-import { backoffMs } from '../../base/backoff.ts'
-import type { Clock, Random } from '../../base/clock.ts'
+import { backoffMs } from '../../base/scheduling/backoff.ts'
+import type { Clock, Random } from '../../base/time/clock.ts'
 import type { Jump, PartitionPage, StreamRef, StreamStore } from '../contract.ts'
 import { BOUNDS_ONLY } from '../span.ts'
 import type { FilterIndex } from './filter-index.ts'

@@ -6,9 +6,9 @@
  *
  * Hot path: a message is encoded once, when it is appended. From then on it is copied as bytes until a reader decodes it.
  */
-import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
-import { type Message, messageBytes, readTopic, writeMessage } from '../../base/message.ts'
-import { shortLived } from '../../base/slab.ts'
+import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
+import { shortLived } from '../../base/bytes/slab.ts'
+import { type Message, messageBytes, readTopic, STORED_MESSAGE, writeMessage } from '../../model/message.ts'
 import type { StreamRecord } from '../contract.ts'
 import { indexedTopic, indexKey } from './schema.ts'
 
@@ -97,7 +97,7 @@ export function decodePage(page: Uint8Array, partition: number): StreamRecord[] 
       offset: reader.varint(),
       timeMs: reader.varint(),
       stamp: undefined,
-      message: reader.message(),
+      message: reader.nested(STORED_MESSAGE),
     })
   }
   return records

@@ -1,6 +1,6 @@
-import { isMarked, type Marks, mark } from '../../base/dedup-marks.ts'
 import type { Write } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
+import { isMarked, type Marks, mark } from '../../kv/range/dedup-marks.ts'
 import type { AppendCommand } from './codec.ts'
 import { decodeMarks, encodeMarks, generationKey, type Head, type PartitionName, withText } from './schema.ts'
 

@@ -1,5 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
-import { BinaryWriter } from '../../base/binary.ts'
+import { BinaryWriter } from '../../base/bytes/binary.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { Scan } from '../../kv/engine/engine.ts'
 import { readFirst } from '../../kv/engine/scan.ts'

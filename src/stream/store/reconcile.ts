@@ -1,9 +1,9 @@
-import { readMessage } from '../../base/message.ts'
-import { isValidTopicName } from '../../base/topic.ts'
 import { subtract, within } from '../../kv/engine/bytes.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
 import { demand, type Pass, describeTotals as text, under } from '../../kv/range/reconcile.ts'
+import { readMessage } from '../../model/message.ts'
+import { isValidTopicName } from '../../model/topic.ts'
 import { decodeBlock, indexKeysOf } from './block.ts'
 import { Partition } from './partition.ts'
 import {

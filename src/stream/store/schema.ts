@@ -16,13 +16,13 @@
  * at the start of a partition or segment. The keys under 'z' thus stay together, with the newest segments.
  */
 
-import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
-import type { Marks } from '../../base/dedup-marks.ts'
-import type { TenantId } from '../../base/ids.ts'
-import { shortLived } from '../../base/slab.ts'
-import { utf8Length, writeUtf8 } from '../../base/utf8.ts'
+import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
+import { shortLived } from '../../base/bytes/slab.ts'
+import { utf8Length, writeUtf8 } from '../../base/bytes/utf8.ts'
 import type { Span } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
+import type { Marks } from '../../kv/range/dedup-marks.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { Jump, PartitionStatus, StreamRef } from '../contract.ts'
 
 export const AREA = { segments: 0x73, head: 0x7a } as const

@@ -1,5 +1,5 @@
-import type { TenantId } from '../../base/ids.ts'
-import { nextMultiple } from '../../base/next-multiple.ts'
+import { nextMultiple } from '../../base/time/next-multiple.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { ReceivedReports } from './received-reports.ts'
 import { limitOf, type QuotaLimits, type Resource, STORED, type StoredUsage, type TotalName } from './resources.ts'
 import { fairShare } from './shares.ts'

@@ -1,4 +1,4 @@
-import { Fifo } from '../../base/fifo.ts'
+import { Fifo } from '../../base/collections/fifo.ts'
 import type { RateName } from './resources.ts'
 
 /** The capacity of a rate quota's token bucket, in seconds of traffic at the rate that this node allows the tenant. */

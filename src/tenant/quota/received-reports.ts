@@ -1,4 +1,4 @@
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { TotalName } from './resources.ts'
 import {
   type LegacyUsage,

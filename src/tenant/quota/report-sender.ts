@@ -1,4 +1,4 @@
-import { nextMultiple } from '../../base/next-multiple.ts'
+import { nextMultiple } from '../../base/time/next-multiple.ts'
 import { PART_TENANTS, type Report, type ResourceUsage, type UsageMessage, updateUsage } from './usage-messages.ts'
 
 /** Carries usage messages to the other nodes. It keeps their order, but may lose some. */

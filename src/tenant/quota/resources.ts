@@ -1,6 +1,6 @@
-import type { Gate } from '../../base/feature-gates.ts'
-import { KEY_SPACES } from '../../base/key-spaces.ts'
-import type { IntegerOption, OptionUnit } from '../../base/option.ts'
+import type { IntegerOption, OptionUnit } from '../../base/options/option.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
+import { KEY_SPACES } from '../../kv/key-spaces.ts'
 
 /**
  * The resources that have a cluster-wide quota per tenant. A `total` quota limits the amount in use at a time, and a

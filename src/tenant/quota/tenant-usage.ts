@@ -1,4 +1,4 @@
-import type { TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { GaugeQuota } from './gauge-quota.ts'
 import { lazyRecords } from './lazy-record.ts'
 import { RateQuota } from './rate-quota.ts'

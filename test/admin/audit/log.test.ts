@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { readAudit } from '../../../src/admin/audit/reader.ts'
 import { AUDIT_LIMITS, AuditWriter } from '../../../src/admin/audit/writer.ts'
-import type { AuditedCall } from '../../../src/base/audit.ts'
+import type { AuditedCall } from '../../../src/rpc/access/audit.ts'
 import { ManualClock, recordingLogger, tenant } from '../../plugin/helpers.ts'
 import { MemoryRecords } from '../../support/memory-records.ts'
 import { until } from '../../support/wait.ts'

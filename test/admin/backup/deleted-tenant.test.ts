@@ -4,8 +4,8 @@ import type { RestoreOptions } from '../../../src/admin/backup/restore/report.ts
 import { restoreBatch } from '../../../src/admin/backup/restore/restore.ts'
 import { encodeProgress, QUEUED } from '../../../src/admin/tenants/deletion/progress.ts'
 import { decodeState, encodeState, STATE_SECTION } from '../../../src/admin/tenants/state-records.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
 import { DELETIONS_SECTION } from '../../../src/kv/meta/tenant-deletions.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
 import { metadataCluster } from './metadata-cluster.ts'
 
 const ACME = 'acme' as TenantId

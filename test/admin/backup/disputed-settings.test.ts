@@ -6,8 +6,8 @@ import { restoreBatch } from '../../../src/admin/backup/restore/restore.ts'
 import { CORE_FORMAT } from '../../../src/admin/backup/stages/index.ts'
 import { TENANTS_KIND, toFields } from '../../../src/admin/tenants/file-fields.ts'
 import { encodeSettings, recordOf } from '../../../src/admin/tenants/records.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
 import { encodeFileRecord, sectionOf } from '../../../src/kv/files/records.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
 import { metadataCluster } from './metadata-cluster.ts'
 
 const ACME = 'acme' as TenantId

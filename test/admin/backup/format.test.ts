@@ -19,8 +19,8 @@ import {
   writeBackup,
   writeBackupFile,
 } from '../../../src/admin/backup/format/index.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
 import { fuzz } from '../../fuzz/fuzz.ts'
 import { target } from '../../fuzz/targets/backup.ts'
 import { bytesOf, DELAYED, FIXTURE, FORMAT, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf, SESSION } from './sample.ts'

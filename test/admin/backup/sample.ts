@@ -9,8 +9,8 @@ import {
   type SubscriptionRecord,
   writeBackup,
 } from '../../../src/admin/backup/format/index.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
 import { backupFormat } from '../../../src/services/backup.ts'
 import type { DelayedRecord } from '../../../src/services/delayed/backup.ts'
 import type { StreamDefinitionRecord, StreamMessageRecord } from '../../../src/services/stream/backup-records.ts'

@@ -10,10 +10,10 @@ import { RestoreBatcher } from '../../../src/admin/backup/restore/batches.ts'
 import type { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
 import { restoreBatch } from '../../../src/admin/backup/restore/restore.ts'
 import type { RestoreParts } from '../../../src/admin/backup/stage.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
 import { createBackup } from '../../../src/cli/backup/create.ts'
 import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
 import { until } from '../../support/wait.ts'
 import {
   bytesOf,

@@ -7,11 +7,11 @@ import { ConnectorMetrics, POLL_MS } from '../../../src/admin/connectors/metrics
 import { type ConnectorsClient, connectorsServer } from '../../../src/admin/connectors/service.ts'
 import { STALLED_MS } from '../../../src/admin/connectors/views.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { NodeId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger as log } from '../../../src/base/logging.ts'
 import type { MetricLabels } from '../../../src/base/metrics.ts'
 import { formatConnector, formatConnectors } from '../../../src/cli/connector-tables.ts'
 import type { Backlog, ConnectorControl, ConnectorView, PartitionStatus } from '../../../src/connectors/contract.ts'
+import type { NodeId, TenantId } from '../../../src/model/ids.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { TABLE } from '../../telemetry/table.ts'
 

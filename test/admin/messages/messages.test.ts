@@ -2,11 +2,10 @@ import { expect, test } from 'vitest'
 import { ApiPublisher } from '../../../src/admin/messages/publisher.ts'
 import type { ApiRequest, ApiRoute, EventSink } from '../../../src/api/index.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
-import { holderOf } from '../../../src/base/fair-pool.ts'
-import { HybridClock } from '../../../src/base/hlc.ts'
-import type { InboxId } from '../../../src/base/ids.ts'
+import { HybridClock } from '../../../src/base/time/hlc.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { ReservedTopics } from '../../../src/events/index.ts'
+import type { InboxId } from '../../../src/model/ids.ts'
 import {
   MQTT_SERVICE,
   MqttServiceClient,
@@ -16,6 +15,7 @@ import {
 } from '../../../src/mqtt/index.ts'
 import { messageRoutes } from '../../../src/node/wiring/messages.ts'
 import type { TenantSettings, ThrottlePlugin } from '../../../src/plugin/index.ts'
+import { holderOf } from '../../../src/rpc/access/fair-pool.ts'
 import type { LegacyControl } from '../../../src/rpc/legacy-control.ts'
 import { openTestApi } from '../../api/helpers.ts'
 import { Harness } from '../../mqtt/connection/harness.ts'

@@ -3,8 +3,8 @@ import { expect, test } from 'vitest'
 import { RequestRouter } from '../../../src/admin/messages/request-router.ts'
 import { type CommandRequest, Requester, WAITING_MAX } from '../../../src/admin/messages/requester.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
-import { tenantHolder } from '../../../src/base/fair-pool.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
+import { tenantHolder } from '../../../src/rpc/access/fair-pool.ts'
 import { World } from '../../sim/world.ts'
 
 const NEVER = new AbortController().signal

@@ -2,9 +2,9 @@ import { expect, test } from 'vitest'
 import { NodeNames } from '../../../src/admin/node-names.ts'
 import { RangeAdmin, type RangeOperation } from '../../../src/admin/ranges/range-admin.ts'
 import type { RangeCollector } from '../../../src/admin/ranges/range-collector.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { RangeStats } from '../../../src/kv/store/health/metrics.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { legacyHandler } from '../node-service-rig.ts'
 
 const [A, B, C] = ['A', 'B', 'C'] as NodeId[] as [NodeId, NodeId, NodeId]

@@ -6,7 +6,7 @@ import {
   planMoves,
   REBALANCE_CHECK_MS,
 } from '../../../src/admin/rebalance/plan.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 
 const load = (id: string, connections: number, reference: string | null = null): NodeLoad => {
   return { id: id as NodeId, name: id, connections, reference }

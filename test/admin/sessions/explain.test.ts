@@ -1,8 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { Explain } from '../../../src/admin/sessions/explain.ts'
-import { systemClock } from '../../../src/base/clock.ts'
-import { connectorInbox } from '../../../src/base/connector-inbox.ts'
-import type { InboxId, TenantId } from '../../../src/base/ids.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import { formatExplanation } from '../../../src/cli/commands/explain.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import {
@@ -15,6 +13,8 @@ import {
 } from '../../../src/dist/index.ts'
 import type { GroupKey, InboxClient, InboxHead, InboxKey } from '../../../src/inbox/index.ts'
 import type { ReportedRange } from '../../../src/kv/controller/store-reports.ts'
+import { connectorInbox } from '../../../src/model/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../../src/model/ids.ts'
 import { defaultSettings } from '../../../src/tenant/index.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
 import { localAdminCluster, serveMqtt } from './local-cluster.ts'

@@ -2,10 +2,10 @@
 import { describe, expect, test } from 'vitest'
 import { RecentEvents } from '../../../src/admin/sessions/recent-events.ts'
 import { type SearchQuery, SessionSearch, type SessionSearchOptions } from '../../../src/admin/sessions/search.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { EventBus } from '../../../src/events/event-bus.ts'
 import { QueueDrops } from '../../../src/events/queue-drops.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
 import { World } from '../../sim/world.ts'
 
 const acme = 'acme' as TenantId

@@ -1,4 +1,4 @@
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { Round } from '../plan.ts'
 
 const KINDS = ['hang', 'stop', 'restart'] as const

@@ -1,5 +1,5 @@
 /** Runs the consumer workload against real nodes, with new sessions and groups in each round. */
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import type { ChaosChecker } from '../checker.ts'
 import type { Cluster } from '../cluster.ts'
 import { isOverload } from '../plan.ts'

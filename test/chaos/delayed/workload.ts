@@ -1,4 +1,4 @@
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import { newHistory } from '../../durability/checker.ts'
 import type { Peer, PeerOptions } from '../../durability/peer.ts'
 import { untilReal } from '../../durability/process-node.ts'

@@ -2,7 +2,7 @@
  * The rules of the workload, its inputs, and the messages that each input must produce. {@link expectedOf} restates the
  * rules in plain code and uses nothing from `src/rules`, so a bug in the evaluator cannot mask itself.
  */
-import { hashText } from '../../../src/base/hash.ts'
+import { hashText } from '../../../src/base/bytes/hash.ts'
 
 export const RULES = [
   { name: 'legacy', filter: 'rules/old/+', set: { topic: 'rules/in/{topic[2]}' } },

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import type { Health } from '../../../src/base/health.ts'
+import type { Health } from '../../../src/cluster/health.ts'
 import { runCli } from '../../cli/run-cli.ts'
 import { type Fleet, using } from '../../support/fleet.ts'
 import { Network } from '../../support/network.ts'

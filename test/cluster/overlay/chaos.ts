@@ -1,4 +1,4 @@
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { LAN } from '../../../src/cluster/underlay/core/index.ts'
 import { reunionBoundMs } from '../underlay/bounds.ts'
 import { AGENTS, bytes, type OverlayHost, SimOverlay } from './sim-overlay.ts'

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import type { Hint } from '../../../src/cluster/overlay/core/lww-map.ts'
 import type { Message } from '../../../src/cluster/overlay/core/message.ts'
 import { LAN } from '../../../src/cluster/overlay/core/options.ts'
 import { sourceIdOf } from '../../../src/cluster/overlay/core/peer-state.ts'
 import { encodePayload } from '../../../src/cluster/overlay/core/wire.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { bytes } from './sim-overlay.ts'
 import { Wires } from './wires.ts'
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { bucketOf, type Hint, isNewer, LwwMap, TOMBSTONE_TTL_MS } from '../../../src/cluster/overlay/core/lww-map.ts'
 import { HINT_TTL_MS_MAX, HINTS_MAX } from '../../../src/cluster/overlay/core/options.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { bytes } from './sim-overlay.ts'
 

@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest'
-import type { NodeId } from '../../../src/base/ids.ts'
 import { bucketOf as bucket } from '../../../src/cluster/overlay/core/lww-map.ts'
 import type { Delta, Message } from '../../../src/cluster/overlay/core/message.ts'
 import { HINT_TTL_MS_MAX, LAN, VALUE_BYTES_MAX } from '../../../src/cluster/overlay/core/options.ts'
 import { sourceIdOf } from '../../../src/cluster/overlay/core/peer-state.ts'
 import { encodePayload } from '../../../src/cluster/overlay/core/wire.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { bytes, text } from './sim-overlay.ts'
 import { type WiredNode, Wires } from './wires.ts'
 

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { LocalState } from '../../../src/cluster/overlay/core/local-state.ts'
 import type { Delta } from '../../../src/cluster/overlay/core/message.ts'
 import {
@@ -11,6 +10,7 @@ import {
 } from '../../../src/cluster/overlay/core/options.ts'
 import { makeDelta, PeerState, type Source, sourceIdOf } from '../../../src/cluster/overlay/core/peer-state.ts'
 import type { Entry } from '../../../src/cluster/overlay/core/versioned-map.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { bytes, text } from './sim-overlay.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { BinaryReader, BinaryWriter, NON_THROWING } from '../../../src/base/binary.ts'
+import { BinaryReader, BinaryWriter, NON_THROWING } from '../../../src/base/bytes/binary.ts'
 import type { Hint } from '../../../src/cluster/overlay/core/lww-map.ts'
 import type { Message } from '../../../src/cluster/overlay/core/message.ts'
 import { HINT_TTL_MS_MAX, KEY_BYTES_MAX, VERSION_MAX } from '../../../src/cluster/overlay/core/options.ts'

@@ -1,5 +1,4 @@
-import { seededRandom } from '../../../src/base/clock.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import {
   type Input,
   LAN,
@@ -10,6 +9,7 @@ import {
 } from '../../../src/cluster/overlay/core/index.ts'
 import type { Message } from '../../../src/cluster/overlay/core/message.ts'
 import { decodePayload } from '../../../src/cluster/overlay/core/wire.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { bytes } from './sim-overlay.ts'
 
 /**

@@ -1,4 +1,4 @@
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { LAN, type SwimOptions } from '../../../src/cluster/underlay/core/index.ts'
 import { suspicionRange } from '../../../src/cluster/underlay/core/timeouts.ts'
 import { reunionBoundMs } from './bounds.ts'

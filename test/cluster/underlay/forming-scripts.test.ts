@@ -1,8 +1,8 @@
 import { join } from 'node:path'
 import { describe } from 'vitest'
-import type { NodeId } from '../../../src/base/ids.ts'
 import { ClusterBootstrap } from '../../../src/cluster/underlay/core/bootstrap.ts'
 import type { Address, ClusterId } from '../../../src/cluster/underlay/core/index.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { goldenScripts } from '../../golden.ts'
 import { place, placeOf } from './text.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { SimCluster, type SimClusterOptions, type SimHost } from './sim-cluster.ts'
 

@@ -1,6 +1,6 @@
-import type { NodeId } from '../../../src/base/ids.ts'
 import type { Address, MemberRecord } from '../../../src/cluster/underlay/core/index.ts'
 import type { Message } from '../../../src/cluster/underlay/core/message.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 
 export const record = (metadata: Record<string, string> = {}): MemberRecord => ({
   id: 'h2' as NodeId,

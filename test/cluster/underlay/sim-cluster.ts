@@ -1,6 +1,5 @@
-import type { Clock } from '../../../src/base/clock.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import type { Clock } from '../../../src/base/time/clock.ts'
 import type {
   Address,
   ClusterId,
@@ -14,6 +13,7 @@ import type {
 } from '../../../src/cluster/underlay/core/index.ts'
 import type { TransportHandlers } from '../../../src/cluster/underlay/shell/transport.ts'
 import { type GossipTransport, UnderlayLoop } from '../../../src/cluster/underlay/underlay-loop.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import type { NetworkOptions } from '../../sim/network.ts'
 import { World } from '../../sim/world.ts'
 

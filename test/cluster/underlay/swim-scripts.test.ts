@@ -1,7 +1,6 @@
 import { join } from 'node:path'
 import { describe } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import {
   type Address,
   type ClusterId,
@@ -14,6 +13,7 @@ import {
 } from '../../../src/cluster/underlay/core/index.ts'
 import type { Message } from '../../../src/cluster/underlay/core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../src/cluster/underlay/core/wire.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { goldenScripts } from '../../golden.ts'
 import { place, placeOf, showRecord, Text } from './text.ts'
 

@@ -1,6 +1,6 @@
 /** Runs one scenario. builds.ts replaces `BrokerWorld` and `settle` with a release's own, so use only what all releases have. */
-import { seededRandom } from '../../../src/base/clock.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
 import { type Attempt, NEVER, Worker } from '../../chaos/consumers/worker.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from '../../world/scripted-client.ts'
 import { settle } from '../../world/settled-cluster.ts'

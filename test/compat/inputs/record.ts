@@ -7,7 +7,14 @@ import { fixtureOf, isFirst, type Release } from '../release.ts'
 import { generateInputs } from './generate.ts'
 import { REFUSED, Readers, type Source } from './readers.ts'
 
-const MODULES = ['config/index', 'cli/program', 'base/io/postgres', 'mqtt/subscriptions/stream-requests']
+/** Each release has only some of these. */
+const MODULES = [
+  'config/index',
+  'cli/program',
+  'base/io/postgres',
+  'postgres-client/postgres',
+  'mqtt/subscriptions/stream-requests',
+]
 
 /** Compiles a release's source from git history, with today's libraries, and records every generated input that it accepts. */
 export async function recordInputs(release: Release, scratch: string): Promise<void> {

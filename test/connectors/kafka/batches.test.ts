@@ -1,7 +1,7 @@
 import zlib from 'node:zlib'
 import { compressionsAlgorithms, crc32c, createRecordsBatch, type MessageRecord } from '@platformatic/kafka'
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { readLog } from '../../../src/connectors/kafka/batches.ts'
 import { decompress } from '../../../src/connectors/kafka/decompress.ts'
 

@@ -1,7 +1,7 @@
 /** The Kafka connector in a running FlockMQ, against three real Kafka brokers whose leaders move and fail. */
 import { Admin, alterPartitionReassignmentsV0 } from '@platformatic/kafka'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { systemClock } from '../../../src/base/clock.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import { KafkaClient } from '../../../src/connectors/kafka/client.ts'
 import { startBroker } from '../../../src/index.ts'
 import { kcat, readRecords } from '../../support/kafka/kcat.ts'

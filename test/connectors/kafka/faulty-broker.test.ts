@@ -1,7 +1,7 @@
 /** Responses with which the Kafka library alone would throw in a timer, spin, or use unbounded memory or CPU. */
 import { Writer } from '@platformatic/kafka'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { type Clock, systemClock } from '../../../src/base/clock.ts'
+import { type Clock, systemClock } from '../../../src/base/time/clock.ts'
 import { withServer } from '../../fuzz/mock-server.ts'
 import {
   type Api,

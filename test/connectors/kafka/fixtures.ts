@@ -1,9 +1,9 @@
-import { asCivil } from '../../../src/base/civil-time.ts'
-import { lastTimestamp } from '../../../src/base/hlc.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
+import { asCivil } from '../../../src/base/time/civil-time.ts'
+import { lastTimestamp } from '../../../src/base/time/hlc.ts'
 import type { Connector, OutboundMessage } from '../../../src/connectors/contract.ts'
 import { parseDefinition } from '../../../src/connectors/definition.ts'
 import type { KafkaDefinition } from '../../../src/connectors/kafka/definition.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
 
 export const ACCEPTED_MS = Date.now() - 60_000
 

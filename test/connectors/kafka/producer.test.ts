@@ -1,11 +1,11 @@
 /** The outbound side of the Kafka connector, with the real runner, against fake brokers that fail. */
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { type Clock, seededRandom } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import type { Message } from '../../../src/base/message.ts'
+import { type Clock, seededRandom } from '../../../src/base/time/clock.ts'
 import type { ConnectorDriver } from '../../../src/connectors/contract.ts'
 import { kafkaDriver } from '../../../src/connectors/kafka/driver.ts'
 import { startRunner } from '../../../src/connectors/runner/index.ts'
+import type { Message } from '../../../src/model/message.ts'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { API, FakeKafka } from '../../support/kafka/fake.ts'

@@ -1,7 +1,6 @@
-import { type Clock, seededRandom } from '../../../src/base/clock.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
-import { ALL_GATES, type Gate } from '../../../src/base/feature-gates.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
+import { type Clock, seededRandom } from '../../../src/base/time/clock.ts'
+import { ALL_GATES, type Gate } from '../../../src/cluster/feature-gates.ts'
 import type { Connector, ConnectorControl, PartitionStatus } from '../../../src/connectors/contract.ts'
 import { parseDefinition } from '../../../src/connectors/definition.ts'
 import {
@@ -11,6 +10,7 @@ import {
 } from '../../../src/connectors/manager/index.ts'
 import type { MetaChange, MetaListener } from '../../../src/kv/meta/index.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { limitRefusal } from '../../kv/meta/limit-refusal.ts'
 
 /** Real managers around one in-memory copy of the cluster metadata, with fake queues, runners and time. */

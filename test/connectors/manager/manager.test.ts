@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { type NodeId, DEFAULT_TENANT as TENANT, type TenantId } from '../../../src/base/ids.ts'
 import { CONNECTORS_MAX, parseDefinition } from '../../../src/connectors/definition.ts'
 import { assignPartitions } from '../../../src/connectors/manager/assignment.ts'
+import { type NodeId, DEFAULT_TENANT as TENANT, type TenantId } from '../../../src/model/ids.ts'
 import { FakeCluster } from './cluster.ts'
 
 const HOOK = { type: 'http', url: 'http://127.0.0.1:1/a', headers: ['X-Key: hunter22'], out: [{ filter: 'a/#' }] }

@@ -1,7 +1,7 @@
 /** Runs a connector in simulated time against external systems that are slow, flaky or cannot process a message. */
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { RetryAfterError } from '../../../src/connectors/contract.ts'
 import { startRunner } from '../../../src/connectors/runner/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'

@@ -1,8 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
-import { civilOfTimestamp } from '../../../src/base/civil-time.ts'
-import { systemClock } from '../../../src/base/clock.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
+import { civilOfTimestamp } from '../../../src/base/time/civil-time.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import type {
   Connector,
   ConnectorDriver,
@@ -15,6 +13,8 @@ import type {
   SendResult,
 } from '../../../src/connectors/contract.ts'
 import { parseDefinition } from '../../../src/connectors/definition.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
 
 /** Lets all pending promise callbacks run. */
 export const settle = (): Promise<void> => setImmediate()

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import { RetryAfterError, type SendResult } from '../../../src/connectors/contract.ts'
 import { startRunner } from '../../../src/connectors/runner/index.ts'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { parseTimeZone } from '../../../src/base/time-zone.ts'
+import { parseTimeZone } from '../../../src/base/time/time-zone.ts'
 import { parseRange } from '../../../src/console/screens/streams/range.ts'
 import { defaultFields, findFields, readerOf, splitFields } from '../../../src/console/screens/topics/chart/fields.ts'
 import { chooseInterval, timeTicks } from '../../../src/console/screens/topics/chart/intervals.ts'

@@ -2,7 +2,7 @@
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { shellQuote } from '../../../src/base/shell-quote.ts'
+import { shellQuote } from '../../../src/base/text/shell-quote.ts'
 import { until } from '../../support/wait.ts'
 import { expectAcceptance } from '../acceptance.ts'
 import { Guest } from './guest.ts'

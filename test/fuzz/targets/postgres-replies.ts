@@ -1,5 +1,5 @@
 import { BrokerError, errorMessage } from '../../../src/base/errors.ts'
-import { connectPostgres, destroyPostgres } from '../../../src/base/io/postgres.ts'
+import { connectPostgres, destroyPostgres } from '../../../src/postgres-client/postgres.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 import { conversation, replay, withServer } from '../mock-server.ts'
 

@@ -1,7 +1,5 @@
 /** Scripts of inputs and the effects that they cause, without a driver. */
 import { describe, expect, test } from 'vitest'
-import type { InboxId } from '../../../src/base/ids.ts'
-import { ReadBudget } from '../../../src/base/read-budget.ts'
 import type { FeedEntry, SessionHandle } from '../../../src/inbox/contract.ts'
 import { Consumer } from '../../../src/inbox/feed/core/consumer.ts'
 import type { Proposal } from '../../../src/inbox/feed/core/effects.ts'
@@ -11,6 +9,8 @@ import { SessionMachine } from '../../../src/inbox/feed/core/session-machine.ts'
 import type { OpenedResponse, Response } from '../../../src/inbox/store/command.ts'
 import { decodeEntry, encodeEntry } from '../../../src/inbox/store/queue-entry-codec.ts'
 import { groupInbox, inboxStart } from '../../../src/inbox/store/schema.ts'
+import { ReadBudget } from '../../../src/kv/flow/read-budget.ts'
+import type { InboxId } from '../../../src/model/ids.ts'
 import { message, START_MS, TENANT } from '../harness.ts'
 
 const owner: SessionHandle = { tenant: TENANT, inbox: 'c' as InboxId, incarnation: 1, connection: '1' }

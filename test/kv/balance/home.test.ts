@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import {
   balance,
   balancingProgress,

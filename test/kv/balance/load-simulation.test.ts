@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import { balance, balancingProgress, type Proposal, RULES, type Rules } from '../../../src/kv/balance/index.ts'
 import { LoadMeter } from '../../../src/kv/controller/load-meter.ts'
 import { seeds } from '../../sim/seeds.ts'

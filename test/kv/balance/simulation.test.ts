@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import { balance, type ClusterState, type Proposal, RULES, type Rules } from '../../../src/kv/balance/index.ts'
 import { areAdjacent, sameStores } from '../../../src/kv/range/merge.ts'
 import { seeds } from '../../sim/seeds.ts'

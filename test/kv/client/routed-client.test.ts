@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import { BrokerError, type ErrorCode } from '../../../src/base/errors.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { QueueingDelay } from '../../../src/base/queueing-delay.ts'
+import { QueueingDelay } from '../../../src/base/scheduling/queueing-delay.ts'
 import type { MutateOptions } from '../../../src/kv/client/client.ts'
 import { RangeCache } from '../../../src/kv/client/range-cache.ts'
 import { type ClientLimits, RoutedClient } from '../../../src/kv/client/routed-client.ts'

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { KeyEntry, KeyEvent, Keys } from '../../../src/cluster/overlay/index.ts'
 import {
   decodeRangeReport,
@@ -11,6 +10,7 @@ import {
 } from '../../../src/kv/controller/store-report-codec.ts'
 import { StoreReports } from '../../../src/kv/controller/store-reports.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { World } from '../../sim/world.ts'
 
 const descriptor = (id: string, confVersion = 1): RangeDescriptor => ({

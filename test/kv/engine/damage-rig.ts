@@ -1,7 +1,7 @@
 /** A filled store, ways to damage its files, and a checker that compares an engine with a model. */
 import { closeSync, openSync, readFileSync, rmSync, truncateSync, writeSync } from 'node:fs'
 import { expect } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import { keyAfter, within } from '../../../src/kv/engine/bytes.ts'
 import { type Damage, DamageError, type ReadOptions, STRICT } from '../../../src/kv/engine/damage.ts'
 import type { Batch, Bounds, Engine, Family, Write } from '../../../src/kv/engine/engine.ts'

@@ -14,7 +14,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { type Damage, DamagedStoreError, STRICT, VERIFY } from '../../../src/kv/engine/damage.ts'
 import type { Batch, Engine } from '../../../src/kv/engine/engine.ts'
 import { openReadOnly } from '../../../src/kv/engine/lmdb/read-only.ts'

@@ -2,7 +2,7 @@ import fs, { cpSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import type { Clock } from '../../../src/base/clock.ts'
+import type { Clock } from '../../../src/base/time/clock.ts'
 import { FORMAT_KEY } from '../../../src/kv/engine/disk/layout.ts'
 import type { Cursor, Family, Write } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'

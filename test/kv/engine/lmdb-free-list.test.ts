@@ -1,7 +1,7 @@
 /** The scrubber overwrites the pages that LMDB's file lists as free, so those lists must be exact after every commit. */
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
 import { PageFile } from '../../../src/kv/engine/lmdb/page-file.ts'
 import { PageSource } from '../../../src/kv/engine/lmdb/page-source.ts'

@@ -2,7 +2,7 @@
 import { cpSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import { BACKGROUND_DELETION, type Engine, FAMILIES, type Write } from '../../../src/kv/engine/engine.ts'
 import { DELETIONS_KEY } from '../../../src/kv/engine/lmdb/deletions.ts'
 import { LmdbEngine, type LmdbOptions } from '../../../src/kv/engine/lmdb/engine.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import type { Cursor, Engine, Family, Write } from '../../../src/kv/engine/engine.ts'
 import { CHUNK_BYTES } from '../../../src/kv/engine/lmdb/layout.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { seededRandom, systemClock } from '../../../src/base/clock.ts'
+import { seededRandom, systemClock } from '../../../src/base/time/clock.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { Tree } from '../../../src/kv/engine/memory/tree.ts'
 import { SimulatedEngine } from '../../sim/simulated-engine.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { compareBytes } from '../../../src/kv/engine/bytes.ts'
 import type { Cursor, Engine, Write } from '../../../src/kv/engine/engine.ts'
 import { fewerInCi } from '../../suite/long.ts'

@@ -1,10 +1,11 @@
 /** Each kind of definition, as a node with real catalogs around the metadata of a {@link FakeCluster}. */
-import { seededRandom } from '../../../src/base/clock.ts'
-import type { NodeId, TenantId } from '../../../src/base/ids.ts'
+
 import { silentLogger } from '../../../src/base/logging.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { parseDefinition } from '../../../src/connectors/definition.ts'
 import { GroupCatalog } from '../../../src/groups/catalog.ts'
 import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
+import type { NodeId, TenantId } from '../../../src/model/ids.ts'
 import type { PendingDefinition } from '../../../src/services/descriptor.ts'
 import { ConfiguredRules } from '../../../src/services/rules/configured.ts'
 import { StreamCatalog } from '../../../src/stream/catalog/index.ts'

@@ -1,4 +1,4 @@
-import type { Random } from '../../../src/base/clock.ts'
+import type { Random } from '../../../src/base/time/clock.ts'
 import { NO_CONFIG, type Ready, type ReplicaId } from '../../../src/kv/raft/index.ts'
 import { World } from '../../sim/world.ts'
 import { Disk, RaftDriver, type SentMessage, textOf } from '../raft/host.ts'

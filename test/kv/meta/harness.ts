@@ -1,4 +1,3 @@
-import type { NodeId } from '../../../src/base/ids.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import {
   checkCommand,
@@ -14,6 +13,7 @@ import { engineReader } from '../../../src/kv/range/boundary.ts'
 import type { RangeDescriptor, Reader } from '../../../src/kv/range/coprocessor.ts'
 import { decodeEntry, encodeEntry } from '../../../src/kv/range/entry.ts'
 import { Range } from '../../../src/kv/range/range.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 
 export const START_MS = 1_000_000_000_000
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import { parseDefinition, redactDefinition } from '../../../src/connectors/definition.ts'
 import {
   checkCommand,

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { systemClock } from '../../../src/base/clock.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import { MetaRecordStore } from '../../../src/kv/controller/record-store.ts'
 import { type MetaCommand, metaCoprocessor, reconcileMeta } from '../../../src/kv/meta/index.ts'
 import { cutFor } from '../../../src/kv/range/boundary.ts'

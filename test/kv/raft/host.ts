@@ -1,4 +1,4 @@
-import type { Random } from '../../../src/base/clock.ts'
+import type { Random } from '../../../src/base/time/clock.ts'
 import {
   type ConfState,
   type Entry,

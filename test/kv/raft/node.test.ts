@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { InvariantError } from '../../../src/base/assert.ts'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { DiskStallTracker } from '../../../src/kv/raft/disk-stall.ts'
 import {
   type ConfState,

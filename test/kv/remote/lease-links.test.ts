@@ -1,5 +1,5 @@
 import { afterEach, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { MatchMessage } from '../../../src/kv/lease/index.ts'
 import { LeaseLinks } from '../../../src/kv/remote/lease-links.ts'
 import { bytesCodec, CHANNEL } from '../../../src/rpc/index.ts'

@@ -1,4 +1,4 @@
-import type { Random } from '../../../src/base/clock.ts'
+import type { Random } from '../../../src/base/time/clock.ts'
 import type { RangeClient } from '../../../src/kv/client/client.ts'
 import { checkLinearizable, checkList, type ListCall, type Operation } from './linearizable.ts'
 import { bytes, type Command, type Query, type Response, wordsOf } from './logic.ts'

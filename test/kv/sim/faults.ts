@@ -1,4 +1,4 @@
-import type { Random } from '../../../src/base/clock.ts'
+import type { Random } from '../../../src/base/time/clock.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { shapeOf } from './descriptors.ts'
 import { bytes, text } from './logic.ts'

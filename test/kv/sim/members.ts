@@ -1,4 +1,4 @@
-import type { Random } from '../../../src/base/clock.ts'
+import type { Random } from '../../../src/base/time/clock.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import type { ReplicaChange } from '../../../src/kv/store/lifecycle/replica-change.ts'
 import { oneOf } from './plan.ts'

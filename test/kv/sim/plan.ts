@@ -1,5 +1,5 @@
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
-import { GATE_RELEASES, type GateRelease } from '../../../src/base/feature-gates.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
+import { GATE_RELEASES, type GateRelease } from '../../../src/cluster/feature-gates.ts'
 
 /** The faults and operations that can occur while clients are running; see `faults.ts`. */
 export const FAULTS = [

@@ -1,4 +1,4 @@
-import { gatesOfRelease } from '../../../src/base/feature-gates.ts'
+import { gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import type { Batch } from '../../../src/kv/engine/engine.ts'
 import type { HardState } from '../../../src/kv/raft/index.ts'
 import type { RangeDescriptor, Reader } from '../../../src/kv/range/coprocessor.ts'

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib'
-import { TokenBucket } from '../../../src/base/token-bucket.ts'
+import { TokenBucket } from '../../../src/base/scheduling/token-bucket.ts'
 import type { Engine, Family } from '../../../src/kv/engine/engine.ts'
 import type { ConfState } from '../../../src/kv/raft/index.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { TokenBucket } from '../../../src/base/token-bucket.ts'
+import { TokenBucket } from '../../../src/base/scheduling/token-bucket.ts'
 import {
   decodeSnapshotMessage,
   emptyRange,

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { TokenBucket } from '../../../src/base/token-bucket.ts'
+import { TokenBucket } from '../../../src/base/scheduling/token-bucket.ts'
 import type { Cursor } from '../../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { Packer, type Pair, Unpacker } from '../../../src/kv/snapshot/chunker.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { MATCH_LEASE } from '../../../src/kv/lease/index.ts'
 import { MatchLeases } from '../../../src/kv/lease-driver/match-leases.ts'
 import type { WatchedReplica } from '../../../src/kv/store/replica-observer.ts'

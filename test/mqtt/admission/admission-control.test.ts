@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { QueueingDelay } from '../../../src/base/queueing-delay.ts'
+import { QueueingDelay } from '../../../src/base/scheduling/queueing-delay.ts'
 import { WAIT_MS_MAX } from '../../../src/mqtt/admission/admission-control.ts'
 import { AdmissionControl, type Ticket } from '../../../src/mqtt/admission/index.ts'
 import { LIMIT_INITIAL } from '../../../src/mqtt/admission/limit.ts'

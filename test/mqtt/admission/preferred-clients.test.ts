@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { QueueingDelay } from '../../../src/base/queueing-delay.ts'
+import { QueueingDelay } from '../../../src/base/scheduling/queueing-delay.ts'
 import { AdmissionControl, type Ticket } from '../../../src/mqtt/admission/index.ts'
 import { AdaptiveLimit } from '../../../src/mqtt/admission/limit.ts'
 import { PASSES } from '../../../src/mqtt/admission/preferred-clients.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { hashClaim, Rendezvous } from '../../../src/mqtt/client-registry/hash.ts'
 import { type ClientMessage, decodeMessages, encodeMessages } from '../../../src/mqtt/client-registry/message.ts'
 import { seeds } from '../../sim/seeds.ts'

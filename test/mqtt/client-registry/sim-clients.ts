@@ -1,4 +1,4 @@
-import { HybridClock } from '../../../src/base/hlc.ts'
+import { HybridClock } from '../../../src/base/time/hlc.ts'
 import type { ClientMessage } from '../../../src/mqtt/client-registry/message.ts'
 import { ClientRegistry, REGISTRY, type RegistryOptions, TICK_MS } from '../../../src/mqtt/client-registry/registry.ts'
 import { World } from '../../sim/world.ts'

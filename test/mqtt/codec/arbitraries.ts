@@ -1,5 +1,5 @@
 import fc, { type Arbitrary } from 'fast-check'
-import type { QoS } from '../../../src/base/message.ts'
+import type { QoS } from '../../../src/model/message.ts'
 import type {
   Ack,
   Auth,

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { BurstCopier } from '../../../src/mqtt/codec/index.ts'
 
 test('copies the same bytes as Buffer.copy, in bursts and while the buffers change', () => {

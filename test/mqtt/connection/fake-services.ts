@@ -1,7 +1,3 @@
-import type { InboxId, TenantId } from '../../../src/base/ids.ts'
-import type { Message } from '../../../src/base/message.ts'
-import { topicMatches } from '../../../src/base/topic.ts'
-import { UsageView } from '../../../src/base/usage-view.ts'
 import type {
   Attached,
   AttachRequest,
@@ -19,7 +15,11 @@ import type {
   SessionHandle,
   StreamPosition,
 } from '../../../src/inbox/index.ts'
+import type { InboxId, TenantId } from '../../../src/model/ids.ts'
+import type { Message } from '../../../src/model/message.ts'
+import { topicMatches } from '../../../src/model/topic.ts'
 import type { Retain, RetainPage, RetainPageRequest, RetainSetOptions } from '../../../src/retain/index.ts'
+import { UsageView } from '../../../src/tenant/usage/usage-view.ts'
 
 interface FakeSession {
   incarnation: number

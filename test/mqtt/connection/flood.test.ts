@@ -1,7 +1,7 @@
 import { getHeapCodeStatistics, queryObjects, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import { encodePacket, type Packet } from '../../../src/mqtt/codec/index.ts'
 import { connectOf, subscriptionOf, willOf } from '../session/values.ts'
 import type { FakeTransport } from './fake-transport.ts'

@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
-import { Scheduler } from '../../../src/base/scheduler.ts'
-import { SlotList } from '../../../src/base/slot-list.ts'
+import { SlotList } from '../../../src/base/collections/slot-list.ts'
+import { Scheduler } from '../../../src/base/scheduling/scheduler.ts'
 import { Connection } from '../../../src/mqtt/connection/connection.ts'
 import { ConnectionSweep, type SweepServices, type SweptClient } from '../../../src/mqtt/lifecycle/keep-alive.ts'
 import { SessionMemory } from '../../../src/mqtt/lifecycle/session-memory.ts'

@@ -1,8 +1,8 @@
 /** The rules step under faults and load, with a virtual clock. test/mqtt/origins has what users see of it. */
 
 import { expect, test, vi } from 'vitest'
-import { systemClock, systemRandom } from '../../../src/base/clock.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
+import { systemClock, systemRandom } from '../../../src/base/time/clock.ts'
 import { LastValues } from '../../../src/retain/last-values.ts'
 import { compileRules, parseRules } from '../../../src/rules/compile.ts'
 import { ChangeFilter } from '../../../src/services/rules/change-filter.ts'

@@ -1,6 +1,6 @@
 import { ok } from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import { FlushQueue } from '../../../src/mqtt/connection/flush-queue.ts'
 import { WriteBuffer } from '../../../src/mqtt/connection/write-buffer.ts'
 import { seeds } from '../../sim/seeds.ts'

@@ -2,13 +2,13 @@
 import { createServer } from 'node:http'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import type { Clock } from '../../../src/base/clock.ts'
-import { FairPool } from '../../../src/base/fair-pool.ts'
-import { PIPELINE_OPTIONS } from '../../../src/base/io/http-pipelining.ts'
+import { PIPELINE_OPTIONS } from '../../../src/base/net/http-pipelining.ts'
+import type { Clock } from '../../../src/base/time/clock.ts'
 import { HttpConnection } from '../../../src/mqtt/http/connection.ts'
 import { Exchange } from '../../../src/mqtt/http/exchange.ts'
 import { jsonResponse, problemResponse, refusalOf } from '../../../src/mqtt/http/responses.ts'
 import type { Transport } from '../../../src/mqtt/listener/index.ts'
+import { FairPool } from '../../../src/rpc/access/fair-pool.ts'
 import { until } from '../../support/wait.ts'
 
 const post = (body: string, length = body.length) =>

@@ -1,10 +1,10 @@
 /** Admission control on real sockets: connections that wait as bare handles, and a listener that falls behind. */
 import { connect as connectTls } from 'node:tls'
 import { afterAll, expect, test } from 'vitest'
-import { systemClock } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { QueueingDelay } from '../../../src/base/queueing-delay.ts'
-import { Scheduler } from '../../../src/base/scheduler.ts'
+import { QueueingDelay } from '../../../src/base/scheduling/queueing-delay.ts'
+import { Scheduler } from '../../../src/base/scheduling/scheduler.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import { AdmissionControl } from '../../../src/mqtt/admission/index.ts'
 import { LIMIT_INITIAL } from '../../../src/mqtt/admission/limit.ts'
 import { encodePacket } from '../../../src/mqtt/codec/index.ts'

@@ -5,8 +5,8 @@ import { connect, type NetConnectOpts, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, vi } from 'vitest'
-import { systemClock } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import {
   Admission,
   type ConnectionInfo,

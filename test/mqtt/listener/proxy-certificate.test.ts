@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { RememberedLogins } from '../../../src/auth/remembered-logins.ts'
-import { systemClock } from '../../../src/base/clock.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import { readProxyCertificate } from '../../../src/mqtt/listener/proxy-certificate.ts'
 import type { ProxyTlv } from '../../../src/mqtt/listener/proxy-protocol.ts'
 import { authRequest, recordingLogger } from '../../plugin/helpers.ts'

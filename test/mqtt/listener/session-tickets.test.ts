@@ -1,7 +1,7 @@
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
-import { systemClock } from '../../../src/base/clock.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import type { TlsOptions } from '../../../src/mqtt/listener/index.ts'
 import { ticketSecrets } from '../../../src/node/ticket-secrets.ts'
 import { Authority, NO_TLS, open, temporaryDirectory } from './harness.ts'

@@ -1,6 +1,6 @@
 import { afterAll, expect, test, vi } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { QueueingDelay } from '../../../src/base/queueing-delay.ts'
+import { QueueingDelay } from '../../../src/base/scheduling/queueing-delay.ts'
 import { AdmissionControl } from '../../../src/mqtt/admission/index.ts'
 import type { ListenerType } from '../../../src/mqtt/listener/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'

@@ -3,7 +3,7 @@ import { copyFileSync, readFileSync, renameSync, utimesSync, writeFileSync } fro
 import { join } from 'node:path'
 import { type ConnectionOptions, connect, Server, type TLSSocket } from 'node:tls'
 import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { type Clock, systemClock } from '../../../src/base/clock.ts'
+import { type Clock, systemClock } from '../../../src/base/time/clock.ts'
 import type { TlsOptions } from '../../../src/mqtt/listener/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { realScheduler } from '../../support/scheduler.ts'

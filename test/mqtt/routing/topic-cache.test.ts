@@ -1,8 +1,8 @@
 import { ok } from 'node:assert/strict'
 import { expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { TopicEntry } from '../../../src/dist/index.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
 import { equalBytes, TopicCache } from '../../../src/mqtt/routing/topic-cache.ts'
 import { seeds } from '../../sim/seeds.ts'
 

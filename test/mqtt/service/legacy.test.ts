@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { NodeId, TenantId } from '../../../src/base/ids.ts'
+import type { NodeId, TenantId } from '../../../src/model/ids.ts'
 import {
   MQTT_SERVICE,
   MqttServiceClient,

@@ -1,6 +1,6 @@
 import { ok } from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { PACKET } from '../../../src/mqtt/codec/index.ts'
 import { AckOrder } from '../../../src/mqtt/session/ack-order.ts'
 import { seeds } from '../../sim/seeds.ts'

@@ -1,6 +1,6 @@
 import { ok } from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { AWAITS_PUBACK, AWAITS_PUBCOMP, AWAITS_PUBREC, PacketIds } from '../../../src/mqtt/session/packet-ids.ts'
 import { seeds } from '../../sim/seeds.ts'
 

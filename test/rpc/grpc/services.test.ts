@@ -5,12 +5,12 @@ import { type AddressInfo, createServer } from 'node:net'
 import { Client, credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js'
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { validateTenant } from '../../../src/auth/identity.ts'
-import type { ApiToken } from '../../../src/base/api-access.ts'
-import { systemClock, systemRandom } from '../../../src/base/clock.ts'
 import { BrokerError, ERRORS, type ErrorCode } from '../../../src/base/errors.ts'
-import type { NodeId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import { systemClock, systemRandom } from '../../../src/base/time/clock.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
+import type { NodeId, TenantId } from '../../../src/model/ids.ts'
+import type { ApiToken } from '../../../src/rpc/access/api-access.ts'
 import {
   DIST_PROTO,
   type DistRpc,

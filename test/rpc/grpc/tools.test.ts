@@ -7,9 +7,9 @@ import {
 } from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
 import { afterEach, expect, test } from 'vitest'
-import { systemClock, systemRandom } from '../../../src/base/clock.ts'
-import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import { systemClock, systemRandom } from '../../../src/base/time/clock.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { type Rpc, startRpc } from '../../../src/rpc/index.ts'
 import { until } from '../../support/wait.ts'
 

@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { compareClocks } from '../../../src/rpc/link/core/clock-skew.ts'
 import { Flow } from '../../../src/rpc/link/core/flow.ts'
 import { FrameWriter } from '../../../src/rpc/link/core/frame-writer.ts'

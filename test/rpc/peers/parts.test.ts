@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import { Deadlines, type Timed } from '../../../src/rpc/peers/deadlines.ts'
 import { errorCodec } from '../../../src/rpc/peers/error-codec.ts'
 import { Assembler, BodyReader, TYPE, writeHeader } from '../../../src/rpc/peers/message.ts'

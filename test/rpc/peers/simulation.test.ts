@@ -1,7 +1,7 @@
 import { Buffer } from 'node:buffer'
 import { expect, test } from 'vitest'
-import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import type { NodeId } from '../../../src/model/ids.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
 import { LinkedPeers } from '../../../src/rpc/peers/peers.ts'
 import { seeds } from '../../sim/seeds.ts'

@@ -1,6 +1,6 @@
 import { setImmediate as settle } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../../src/base/ids.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
 import { type AdminParts, RuleAdmin } from '../../../src/services/rules/admin.ts'
 import { CompileTime } from '../../../src/services/rules/compile-time.ts'
 import { rulesOf } from '../core.ts'

@@ -1,4 +1,4 @@
-import type { Gate } from '../../../src/base/feature-gates.ts'
+import type { Gate } from '../../../src/cluster/feature-gates.ts'
 
 /** A note is a setting `TENANT/NAME` in the cluster metadata. Its value is JSON: `{"text": "..."}`. */
 export const NOTES_SECTION = 'notes'

@@ -2,8 +2,8 @@
 import { parse } from 'csv-parse/sync'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { ExactJson } from '../../../src/base/payload/exact-json.ts'
 import { parseSource } from '../../../src/connectors/postgres/sources.ts'
+import { ExactJson } from '../../../src/model/payload/exact-json.ts'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { FieldsCsv } from '../../../src/stream/fields/csv.ts'
 import {

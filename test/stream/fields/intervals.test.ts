@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { parseTimeZone } from '../../../src/base/time-zone.ts'
+import { parseTimeZone } from '../../../src/base/time/time-zone.ts'
 import { intervalAt, parseEvery } from '../../../src/stream/fields/intervals.ts'
 import { fixedTimeOf } from '../../../src/stream/start.ts'
 

@@ -1,8 +1,8 @@
-import { partitionOf } from '../../../src/base/connector-inbox.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
-import { topicMatches } from '../../../src/base/topic.ts'
+import { partitionOf } from '../../../src/model/connector-inbox.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
+import { topicMatches } from '../../../src/model/topic.ts'
 import type { PartitionPage, PartitionRead, Stream, StreamRecord, StreamRef } from '../../../src/stream/contract.ts'
 import type { World } from '../../sim/world.ts'
 

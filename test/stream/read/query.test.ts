@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { topicMatches } from '../../../src/base/topic.ts'
+import { topicMatches } from '../../../src/model/topic.ts'
 import type { Stream, StreamRecord } from '../../../src/stream/contract.ts'
 import { queryStream, type StreamQuery } from '../../../src/stream/query.ts'
 import { seeds } from '../../sim/seeds.ts'

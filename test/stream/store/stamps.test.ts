@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { Stream } from '../../../src/stream/contract.ts'
 import { mutate } from '../../../src/stream/ranges.ts'
 import { Locator } from '../../../src/stream/read/locator.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { atNextPeriod } from '../../../src/base/aligned-timer.ts'
+import { atNextPeriod } from '../../../src/base/time/aligned-timer.ts'
 import type { EventBus } from '../../../src/events/event-bus.ts'
 import { TICK_MS } from '../../../src/tenant/quota/allocator.ts'
 import { Quotas } from '../../../src/tenant/quota/quotas.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import { QuotaAllocator, TICK_MS } from '../../../src/tenant/quota/allocator.ts'
 import { fairShare } from '../../../src/tenant/quota/shares.ts'
 import { defaultSettings } from '../../../src/tenant/settings.ts'

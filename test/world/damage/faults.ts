@@ -1,4 +1,4 @@
-import type { Random } from '../../../src/base/clock.ts'
+import type { Random } from '../../../src/base/time/clock.ts'
 import { keyAfter } from '../../../src/kv/engine/bytes.ts'
 import type { Bounds, Engine, Family, Write } from '../../../src/kv/engine/engine.ts'
 import { rowsOf } from '../../../src/kv/engine/scan.ts'

@@ -1,4 +1,4 @@
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { Family } from '../../../src/kv/engine/engine.ts'
 import { checkDisk } from '../disks.ts'
 import { Faults } from '../faults.ts'

@@ -1,9 +1,9 @@
 /** Converts between records and the protobuf bodies of a backup's blocks. */
 import type { Reader, Type } from 'protobufjs'
-import { asBuffer } from '../../../base/binary.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
 import { errorMessage } from '../../../base/errors.ts'
 import { protobuf } from '../../../base/io/libraries.ts'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../../base/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../../model/message.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 import { schemaOf, withDefaults } from '../../../rpc/services/schema.ts'
 import { BLOCK_RECORDS_MAX } from './blocks.ts'

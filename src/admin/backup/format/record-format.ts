@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.ts'
-import { isTenantName } from '../../../base/ids.ts'
+import { isTenantName } from '../../../model/ids.ts'
 import type { BackupRecord, RecordCounts, RecordType } from './records.ts'
 
 /** The record types that a reader or writer knows. */

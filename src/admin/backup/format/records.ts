@@ -1,7 +1,7 @@
 /** The records of a backup. `proto/flockmq/backup/v1/backup.proto` documents their fields. */
 import type { Type } from 'protobufjs'
-import type { TenantId } from '../../../base/ids.ts'
-import type { Message, QoS } from '../../../base/message.ts'
+import type { TenantId } from '../../../model/ids.ts'
+import type { Message, QoS } from '../../../model/message.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 
 export type BackupHeader = Omit<proto.Header, 'cluster'> & { cluster?: string | undefined }

@@ -1,8 +1,8 @@
 /** The checks that several types of record share, and the check of the records' order. */
-import { asBuffer } from '../../../base/binary.ts'
-import { isTenantName } from '../../../base/ids.ts'
-import type { Message } from '../../../base/message.ts'
-import { isValidTopicName } from '../../../base/topic.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
+import { isTenantName } from '../../../model/ids.ts'
+import type { Message } from '../../../model/message.ts'
+import { isValidTopicName } from '../../../model/topic.ts'
 import { ByteReader } from '../../../mqtt/codec/byte-reader.ts'
 import { PACKET } from '../../../mqtt/codec/packet-type.ts'
 import { readPropertyList } from '../../../mqtt/codec/properties.ts'

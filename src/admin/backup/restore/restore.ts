@@ -1,6 +1,6 @@
-import { CIVIL_TIME_GATE, civilNow } from '../../../base/civil-time.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import type { Gate } from '../../../base/feature-gates.ts'
+import { CIVIL_TIME_GATE, civilNow } from '../../../base/time/civil-time.ts'
+import type { Gate } from '../../../cluster/feature-gates.ts'
 import { BACKUP_GATE } from '../../../inbox/index.ts'
 import { DELETIONS_SECTION } from '../../../kv/meta/tenant-deletions.ts'
 import { decodeRecords } from '../format/index.ts'

@@ -8,10 +8,10 @@
  * Until the restore writes its first batch, its record is a lease with the field `untilMs`, which each request renews.
  * Afterwards it never expires, because admitting devices to half restored data loses messages without anyone noticing.
  */
-import { asBuffer } from '../../../base/binary.ts'
-import type { Clock } from '../../../base/clock.ts'
-import { DeadlineTimer } from '../../../base/deadline-timer.ts'
-import { isMapping } from '../../../base/mapping.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
+import { isMapping } from '../../../base/options/mapping.ts'
+import type { Clock } from '../../../base/time/clock.ts'
+import { DeadlineTimer } from '../../../base/time/deadline-timer.ts'
 import type { MetaAccess } from '../../../kv/controller/meta-settings.ts'
 import { GATE_HOLD, type MetaState } from '../../../kv/meta/index.ts'
 import type { Barrier, Barriers } from '../../../mqtt/index.ts'

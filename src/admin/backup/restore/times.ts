@@ -1,5 +1,5 @@
 /** Converts a backup's civil times to the cluster time of the cluster that restores it. */
-import { requireCivilSettled } from '../../../base/civil-time.ts'
+import { requireCivilSettled } from '../../../base/time/civil-time.ts'
 import type { BackupRecord } from '../format/index.ts'
 import type { RestoreParts, RestoreStep } from '../stage.ts'
 import { TimeConverter } from '../times.ts'

@@ -1,8 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
-import { connectorInbox } from '../../../base/connector-inbox.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
-import type { TenantId } from '../../../base/ids.ts'
-import { MASK } from '../../../base/redaction.ts'
+import { MASK } from '../../../base/text/redaction.ts'
 import type { Connector, ConnectorDefinition, ConnectorView, FormerRules } from '../../../connectors/contract.ts'
 import {
   checkDefinition,
@@ -16,6 +14,8 @@ import { CONNECTORS_SECTION, decodeRecord, recordKey, toStoredJson } from '../..
 import { hasDerivedSession } from '../../../connectors/mqtt/client-id.ts'
 import type { RestorePart } from '../../../inbox/index.ts'
 import type { Setting } from '../../../kv/meta/index.ts'
+import { connectorInbox } from '../../../model/connector-inbox.ts'
+import type { TenantId } from '../../../model/ids.ts'
 import { backupMessage, type ConnectorRecord, named, ownTenant, type RecordType } from '../format/index.ts'
 import { isName, VALUE_BYTES_MAX, valueProblem } from '../format/validation.ts'
 import type { RestoreOptions, RestoreReport } from '../restore/report.ts'

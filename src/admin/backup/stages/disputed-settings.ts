@@ -3,10 +3,10 @@
  * value might delete what the value in force has kept. A restore then sets the value in force, as a command would.
  */
 import { BrokerError } from '../../../base/errors.ts'
-import { DEFAULT_TENANT, type TenantId } from '../../../base/ids.ts'
 import type { Fields } from '../../../kv/files/decide.ts'
 import { fileRecord, sectionOf } from '../../../kv/files/records.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
+import { DEFAULT_TENANT, type TenantId } from '../../../model/ids.ts'
 import type { TenantSettings } from '../../../plugin/index.ts'
 import { defaultSettings, deletesData, STORED_NAMES } from '../../../tenant/index.ts'
 import { filesOf, settingOf, TENANTS_KIND, toFields, valueIn } from '../../tenants/file-fields.ts'

@@ -18,7 +18,7 @@ import {
   encodeUser,
 } from '../../../auth/builtin/records.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
-import type { Gate } from '../../../base/feature-gates.ts'
+import type { Gate } from '../../../cluster/feature-gates.ts'
 import type { ExportPosition } from '../../../inbox/index.ts'
 import {
   CLUSTER_LIMIT_NAMES,

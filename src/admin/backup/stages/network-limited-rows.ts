@@ -2,7 +2,7 @@
  * A backup names the table of a user or role that has the limit `networks` differently. An older release would restore
  * such a row without its limit, but it refuses a table that it does not know.
  */
-import { asBuffer } from '../../../base/binary.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
 import type { RowRecord } from '../format/index.ts'
 
 const PREFIX = 'network-limited-'

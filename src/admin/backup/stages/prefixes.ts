@@ -2,9 +2,10 @@
  * A backup that is older than a service may have ordinary topics under that service's prefix. This stage turns the prefix
  * off for their tenant, so that those topics keep working.
  */
-import type { TenantId } from '../../../base/ids.ts'
-import { isMapping } from '../../../base/mapping.ts'
-import { parseSharedFilter } from '../../../base/topic.ts'
+
+import { isMapping } from '../../../base/options/mapping.ts'
+import type { TenantId } from '../../../model/ids.ts'
+import { parseSharedFilter } from '../../../model/topic.ts'
 import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS } from '../../../tenant/index.ts'
 import { explicitValue, storeUnlessExplicit } from '../../tenants/prefix-check.ts'
 import type { BackupRecord } from '../format/index.ts'

@@ -1,9 +1,10 @@
 /** Exports sessions, and the queues of shared groups and connectors. */
-import { connectorInboxPrefix, parseConnectorInbox } from '../../../base/connector-inbox.ts'
-import type { TenantId } from '../../../base/ids.ts'
+
 import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../../connectors/manager/records.ts'
 import { type ExportedInbox, type ExportPosition, ownerNameOf } from '../../../inbox/index.ts'
 import type { MetaState } from '../../../kv/meta/index.ts'
+import { connectorInboxPrefix, parseConnectorInbox } from '../../../model/connector-inbox.ts'
+import type { TenantId } from '../../../model/ids.ts'
 import { predatesSessionOwners } from '../../tenants/prefix-gates.ts'
 import type { BackupRecord, QueuedRecord, QueueOwner } from '../format/index.ts'
 import { hasAny } from '../restore/times.ts'

@@ -1,8 +1,5 @@
 /** Restores sessions with their routes, and the queues of shared groups and connectors. */
 
-import { connectorInbox } from '../../../base/connector-inbox.ts'
-import type { InboxId, TenantId } from '../../../base/ids.ts'
-import { parseSharedFilter } from '../../../base/topic.ts'
 import {
   DECLARED_GROUPS,
   encodeEntry,
@@ -21,6 +18,9 @@ import {
   type RestorePart,
   SESSION_OWNERS,
 } from '../../../inbox/index.ts'
+import { connectorInbox } from '../../../model/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../../model/ids.ts'
+import { parseSharedFilter } from '../../../model/topic.ts'
 import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
 import { QUEUE_LIMITS_GATE } from '../../../tenant/index.ts'
 import type { BackupRecord, QueuedRecord, QueueOwner, SessionRecord } from '../format/index.ts'

@@ -1,7 +1,8 @@
 /** The stages and record types of sessions, and of the queues of shared groups and connectors. */
-import type { QoS } from '../../../base/message.ts'
-import { isShared, isValidTopicFilter } from '../../../base/topic.ts'
+
 import { FAILURE_REASONS } from '../../../inbox/index.ts'
+import type { QoS } from '../../../model/message.ts'
+import { isShared, isValidTopicFilter } from '../../../model/topic.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 import {
   type BackupLimits,

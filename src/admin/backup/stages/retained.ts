@@ -1,5 +1,5 @@
-import { hlcToMs } from '../../../base/hlc.ts'
-import { NO_EXPIRY } from '../../../base/message.ts'
+import { hlcToMs } from '../../../base/time/hlc.ts'
+import { NO_EXPIRY } from '../../../model/message.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 import { backupMessage, messageOf, named, ownTenant, type RecordType, type RetainedRecord } from '../format/index.ts'
 import { messageProblem } from '../format/validation.ts'

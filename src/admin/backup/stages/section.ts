@@ -1,8 +1,8 @@
 /** Backs up data that is stored in a section of the meta range. */
 
-import { asBuffer } from '../../../base/binary.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
-import type { Gate } from '../../../base/feature-gates.ts'
+import type { Gate } from '../../../cluster/feature-gates.ts'
 import type { ExportPosition } from '../../../inbox/index.ts'
 import type { CountLimit } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'

@@ -1,5 +1,5 @@
 /** A session from before release 0.4.0 belongs to its client id. This stage keeps that for its tenant in another cluster. */
-import type { TenantId } from '../../../base/ids.ts'
+import type { TenantId } from '../../../model/ids.ts'
 import { explicitValue, storeUnlessExplicit } from '../../tenants/prefix-check.ts'
 import type { BackupHeader, BackupRecord } from '../format/index.ts'
 import { type BackupStage, metaSettingsOf, ofType, type RestoreStep } from '../stage.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../base/clock.ts'
 import type { MetricSink } from '../../../base/metrics.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import type { Notice } from '../../../rpc/generated/doctor.ts'
 import type { Match, Observation } from './conditions.ts'
 import { Reading } from './reading.ts'

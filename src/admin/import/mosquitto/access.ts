@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { isLoopback } from '../../../base/io/loopback.ts'
+import { isLoopback } from '../../../base/net/loopback.ts'
 import { type ConfigTree, type Conversion, invalidSource } from '../conversion.ts'
 import { AccessFiles } from './access-files.ts'
 import { type Directive, pathOf, type Section } from './directives.ts'

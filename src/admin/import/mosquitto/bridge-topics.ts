@@ -1,6 +1,6 @@
 import { filterCovers, filtersOverlap } from '../../../auth/filter-subset.ts'
-import { hasWildcard, isShared, isValidTopicFilter, isValidTopicName } from '../../../base/topic.ts'
 import { RULES_MAX } from '../../../connectors/options.ts'
+import { hasWildcard, isShared, isValidTopicFilter, isValidTopicName } from '../../../model/topic.ts'
 import { type ConfigTree, type Conversion, invalidSource } from '../conversion.ts'
 import { choiceOf, type Directive, integerOf, type Section, wordsOf } from './directives.ts'
 

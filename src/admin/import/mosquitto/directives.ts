@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { EMQX_ACL, isEmqxAcl } from '../../../base/io/emqx-acl.ts'
+import { EMQX_ACL, isEmqxAcl } from '../../../auth/emqx-acl.ts'
 import { type Conversion, invalidSource, type Subject } from '../conversion.ts'
 
 const DIRECTIVES_MAX = 100_000

@@ -1,9 +1,9 @@
 import { TopicTemplate } from '../../../auth/acl-template.ts'
 import { DEFAULT_ROLE, encodeRole, encodeUser, USER_LIMITS, type User } from '../../../auth/builtin/records.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import { DEFAULT_TENANT } from '../../../base/ids.ts'
 import { jsonSizeProblem } from '../../../base/io/heap-limits.ts'
-import { hasWildcard } from '../../../base/topic.ts'
+import { DEFAULT_TENANT } from '../../../model/ids.ts'
+import { hasWildcard } from '../../../model/topic.ts'
 import { type Conversion, invalidSource, type Subject, uniqueName } from '../conversion.ts'
 import { type DefaultAccess, type Grants, isPlaceholder, toRules } from './dynamic-security-rules.ts'
 

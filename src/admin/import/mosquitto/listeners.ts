@@ -1,4 +1,4 @@
-import { isTls13Suite, TLS_VERSIONS } from '../../../base/tls-policy.ts'
+import { isTls13Suite, TLS_VERSIONS } from '../../../rpc/tls/tls-policy.ts'
 import { type ConfigTree, type Conversion, invalidSource, type Subject } from '../conversion.ts'
 import { caFileOf, choiceOf, integerOf, pathOf, type Section, wordsOf } from './directives.ts'
 import { chainFileOf } from './server-chain.ts'

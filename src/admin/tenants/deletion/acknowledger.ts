@@ -1,10 +1,10 @@
-import { type Clock, sleep } from '../../../base/clock.ts'
 import { errorMessage } from '../../../base/errors.ts'
-import type { TenantId } from '../../../base/ids.ts'
 import type { Logger } from '../../../base/logging.ts'
+import { type Clock, sleep } from '../../../base/time/clock.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { META_LIMITS, type MetaObserver, type Setting } from '../../../kv/meta/index.ts'
 import { decodeNotice, hasNotices, noticesTo, parseNoticeName } from '../../../kv/meta/tenant-deletions.ts'
+import type { TenantId } from '../../../model/ids.ts'
 import { removeSettings } from './metadata.ts'
 
 export interface AcknowledgerParts {

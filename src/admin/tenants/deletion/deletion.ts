@@ -1,7 +1,6 @@
-import { type Clock, sleep } from '../../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
-import type { NodeId, TenantId } from '../../../base/ids.ts'
 import type { Logger } from '../../../base/logging.ts'
+import { type Clock, sleep } from '../../../base/time/clock.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { META_LIMITS, type Setting, type SettingChange } from '../../../kv/meta/index.ts'
 import {
@@ -11,6 +10,7 @@ import {
   NOTICES_SECTION,
   noticeName,
 } from '../../../kv/meta/tenant-deletions.ts'
+import type { NodeId, TenantId } from '../../../model/ids.ts'
 import { STATE_SECTION } from '../state-records.ts'
 import { awaitedMembers, type DeletionProgress, encodeProgress, QUEUED } from './progress.ts'
 import type { TenantData } from './tenant-data.ts'

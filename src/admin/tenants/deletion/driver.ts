@@ -1,5 +1,5 @@
-import { DeadlineTimer } from '../../../base/deadline-timer.ts'
-import { RetriedTasks, type WantedTask } from '../../../base/retried-tasks.ts'
+import { RetriedTasks, type WantedTask } from '../../../base/scheduling/retried-tasks.ts'
+import { DeadlineTimer } from '../../../base/time/deadline-timer.ts'
 import type { MetaObserver, Setting } from '../../../kv/meta/index.ts'
 import { DELETIONS_SECTION, hasNotices, noticesTo } from '../../../kv/meta/tenant-deletions.ts'
 import { Deletion, type DeletionParts } from './deletion.ts'

@@ -1,11 +1,12 @@
 /** Counts and removes what a tenant has in the meta range. The caller first waits for this node's copy to be current. */
-import type { TenantId } from '../../../base/ids.ts'
+
 import type { CatalogEntry, CatalogKind } from '../../../kv/catalog/kind.ts'
 import type { RecordStore } from '../../../kv/client/record-store.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { fileRecord } from '../../../kv/files/records.ts'
 import { META_LIMITS, type Setting, type SettingChange } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable } from '../../../kv/records/index.ts'
+import type { TenantId } from '../../../model/ids.ts'
 import { DONE_SECTION, TENANT_DONE } from '../../backup/restore/state.ts'
 import { TENANTS_KIND } from '../file-fields.ts'
 import { decodeSettings, TENANT_SECTION } from '../records.ts'

@@ -1,7 +1,7 @@
-import { asBuffer } from '../../../base/binary.ts'
-import type { NodeId } from '../../../base/ids.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
 import type { MetaState } from '../../../kv/meta/index.ts'
 import { noticeOf } from '../../../kv/meta/tenant-deletions.ts'
+import type { NodeId } from '../../../model/ids.ts'
 
 export const DELETION_STEPS = ['queued', 'disconnecting', 'removing', 'finishing'] as const
 

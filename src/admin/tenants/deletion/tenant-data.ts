@@ -1,4 +1,4 @@
-import type { TenantId } from '../../../base/ids.ts'
+import type { TenantId } from '../../../model/ids.ts'
 
 /** Numbers by kind of data. A kind is a plural in camel case that operators read, such as `retainedMessages`. */
 export type TenantCounts = Record<string, number>

@@ -1,8 +1,8 @@
 import { parse } from 'csv-parse/sync'
 import { stringify } from 'csv-stringify/sync'
 import type { User } from '../../../auth/builtin/records.ts'
-import { guardFormulas, unguardFormulas } from '../../../base/secrets-csv.ts'
 import { formatLimitPairs } from '../../../tenant/user-limits.ts'
+import { guardFormulas, unguardFormulas } from '../secrets-csv.ts'
 import { type Field, type Fields, fieldOf, fieldsOf, formatRoles, refuse } from './fields.ts'
 import type { Line } from './lines.ts'
 

@@ -1,6 +1,6 @@
 import { DIGEST_BYTES, hexPbkdf2Hash, saltedDigestHash } from '../../../auth/password-formats.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import { isMapping } from '../../../base/mapping.ts'
+import { isMapping } from '../../../base/options/mapping.ts'
 import { splitLimitPairs, USER_LIMIT_NAMES, type UserLimitsInput } from '../../../tenant/user-limits.ts'
 import type { UserInput } from '../user-input.ts'
 import { PBKDF2_FORM, PBKDF2_PATTERN, type SaltPosition } from './formats.ts'

@@ -1,7 +1,7 @@
+import { EMQX_ACL, isEmqxAcl } from '../../../auth/emqx-acl.ts'
 import { splitUserName, validateTenant } from '../../../auth/identity.ts'
 import { isMosquittoAcl } from '../../../auth/mosquitto-acl.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import { EMQX_ACL, isEmqxAcl } from '../../../base/io/emqx-acl.ts'
 import { jsonSizeProblem } from '../../../base/io/heap-limits.ts'
 import { validateUserInput } from '../user-input.ts'
 import { CsvTable } from './csv.ts'

@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import { asBuffer, type BinaryReader } from '../../../base/binary.ts'
+import { asBuffer, type BinaryReader } from '../../../base/bytes/binary.ts'
 
 /** Reads a string of `min` to `max` bytes of valid UTF-8, with a varint length. Any other string sets `reader.bad`. */
 export function readText(reader: BinaryReader, min: number, max: number): string {

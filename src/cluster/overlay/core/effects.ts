@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../model/ids.ts'
 
 export interface Now {
   /** Monotonic time in ms, used for all timers. */

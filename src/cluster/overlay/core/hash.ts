@@ -1,4 +1,4 @@
-import { asBuffer } from '../../../base/binary.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
 
 /**
  * Returns a 64-bit hash of a string as two 32-bit words. It is not collision-resistant, which is acceptable because

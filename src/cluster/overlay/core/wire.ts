@@ -24,8 +24,8 @@
  * never throws, and its memory use is proportional to the size of the input.
  */
 
-import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/binary.ts'
-import type { NodeId } from '../../../base/ids.ts'
+import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/bytes/binary.ts'
+import type { NodeId } from '../../../model/ids.ts'
 import { readBlob, readText } from './bytes.ts'
 import { BUCKETS, type Hint } from './lww-map.ts'
 import type { Delta, Digest, HintPush, HintSums, Message, Position } from './message.ts'

@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.ts'
-import { asBuffer, type BinaryReader, type BinaryWriter } from '../../../base/binary.ts'
+import { asBuffer, type BinaryReader, type BinaryWriter } from '../../../base/bytes/binary.ts'
 import { isAddress, METADATA_BYTES_MAX, type Metadata } from './member.ts'
 
 /** Maximum length of names and ids on the wire. They are printable ASCII, so characters and bytes are the same. */

@@ -1,4 +1,4 @@
-import type { Random } from '../../../base/clock.ts'
+import type { Random } from '../../../base/time/clock.ts'
 import type { BroadcastQueue } from './broadcast-queue.ts'
 import type { UnderlayCounters } from './counters.ts'
 import type { LocalHealth } from './local-health.ts'

@@ -1,5 +1,5 @@
-import { choose } from '../../../base/clock.ts'
-import type { NodeId } from '../../../base/ids.ts'
+import { choose } from '../../../base/time/clock.ts'
+import type { NodeId } from '../../../model/ids.ts'
 import type { Context } from './context.ts'
 import {
   type Address,

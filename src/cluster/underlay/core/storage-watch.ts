@@ -1,5 +1,5 @@
-import { setBounded } from '../../../base/bounded-map.ts'
-import { hashText } from '../../../base/hash.ts'
+import { hashText } from '../../../base/bytes/hash.ts'
+import { setBounded } from '../../../base/collections/bounded-map.ts'
 import type { Address } from './member.ts'
 import type { Hello } from './message.ts'
 

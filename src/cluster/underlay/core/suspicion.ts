@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../model/ids.ts'
 import { remainingSuspicionMs, type SuspicionRange } from './timeouts.ts'
 
 /**

@@ -17,8 +17,8 @@
  */
 
 import { assert } from '../../../base/assert.ts'
-import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/binary.ts'
-import type { NodeId } from '../../../base/ids.ts'
+import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/bytes/binary.ts'
+import type { NodeId } from '../../../model/ids.ts'
 import { readAddress, readMetadata, readName, writeMetadata, writeName } from './bytes.ts'
 import { type Address, type ClusterId, INCARNATION_MAX, type MemberRecord, type MemberState } from './member.ts'
 import { type Header, type Hello, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } from './message.ts'

@@ -1,5 +1,5 @@
-import { within } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
+import { within } from '../../../base/time/clock.ts'
 import type { UnderlayDriverOptions } from '../contract.ts'
 import type { Address } from '../core/index.ts'
 import { addressOf, type Endpoint, endpointOf, isLoopback, isWildcard, parseEndpoint } from './addresses.ts'

@@ -7,8 +7,8 @@
  * that address, and gets an acknowledgement only if a process with this id is running there. Pings change nothing in
  * the cluster and work with every release.
  */
-import type { Clock } from '../../../base/clock.ts'
-import type { NodeId } from '../../../base/ids.ts'
+import type { Clock } from '../../../base/time/clock.ts'
+import type { NodeId } from '../../../model/ids.ts'
 import type { Address, ClusterId } from '../core/index.ts'
 import type { Message, Packet } from '../core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../core/wire.ts'

@@ -1,5 +1,5 @@
 import { createCipheriv, createDecipheriv, type KeyObject, randomFillSync } from 'node:crypto'
-import { deriveSecretKey } from '../../../base/io/secret-keys.ts'
+import { deriveSecretKey } from '../../secret-keys.ts'
 import { WIRE_VERSION } from '../core/wire.ts'
 
 /**

@@ -1,6 +1,6 @@
-import { atMonotonic } from '../../../base/aligned-timer.ts'
-import type { Clock } from '../../../base/clock.ts'
-import { nextMultiple } from '../../../base/next-multiple.ts'
+import { atMonotonic } from '../../../base/time/aligned-timer.ts'
+import type { Clock } from '../../../base/time/clock.ts'
+import { nextMultiple } from '../../../base/time/next-multiple.ts'
 
 /** The period of the node's other frequent timers, so that the meter causes no wake-up of its own. */
 const PERIOD_MS = 250

@@ -1,8 +1,8 @@
 /** Tests whether a gossip address can be reached. It sends only pings, which join no cluster and change no member. */
 import { randomInt } from 'node:crypto'
 import { isIP } from 'node:net'
-import type { Clock } from '../../../base/clock.ts'
-import type { NodeId } from '../../../base/ids.ts'
+import type { Clock } from '../../../base/time/clock.ts'
+import type { NodeId } from '../../../model/ids.ts'
 import type { Address, ClusterId, MemberRecord } from '../core/index.ts'
 import { type Header, type Message, type Packet, PROBE_SENDER } from '../core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../core/wire.ts'

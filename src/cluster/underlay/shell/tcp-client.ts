@@ -1,5 +1,5 @@
 import { connect, type Socket } from 'node:net'
-import type { Clock } from '../../../base/clock.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import type { Endpoint } from './addresses.ts'
 import { FrameReader, frameOf } from './frames.ts'
 

@@ -1,5 +1,5 @@
 import type { Server, Socket } from 'node:net'
-import type { Clock } from '../../../base/clock.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import type { ShellCounters } from './counters.ts'
 import { FrameReader, frameOf } from './frames.ts'
 

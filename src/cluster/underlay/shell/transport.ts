@@ -1,5 +1,5 @@
 import { isIP, type Socket } from 'node:net'
-import type { Clock } from '../../../base/clock.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import { type Address, type Datagram, type Exchange, type ExchangeResponse, FRAME_BYTES_MAX } from '../core/index.ts'
 import { addressOf, endpointOf, isWildcard } from './addresses.ts'
 import type { ShellCounters } from './counters.ts'

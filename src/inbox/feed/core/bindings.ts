@@ -1,4 +1,4 @@
-import { Fifo } from '../../../base/fifo.ts'
+import { Fifo } from '../../../base/collections/fifo.ts'
 import type { FeedEntry } from '../../contract.ts'
 import type { Member } from '../../store/command.ts'
 import type { Outbox, Proposal } from './effects.ts'

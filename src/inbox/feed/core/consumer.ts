@@ -1,7 +1,7 @@
-import type { ClientActivity } from '../../../base/client-activity.ts'
-import { BATCH_LIMIT, ClientWindow, OPENING } from '../../../base/client-window.ts'
 import type { FeedOptions } from '../../contract.ts'
 import type { QueueLoad } from '../../store/queue-load.ts'
+import type { ClientActivity } from './client-activity.ts'
+import { BATCH_LIMIT, ClientWindow, OPENING } from './client-window.ts'
 import { PRESSED_FILL, QueuePressure } from './queue-pressure.ts'
 import { StorageWindow } from './storage-window.ts'
 

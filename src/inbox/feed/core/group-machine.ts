@@ -14,8 +14,8 @@
  */
 import { assert } from '../../../base/assert.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import { BY_PUBLISHER, type OrderBy } from '../../../base/group-order.ts'
-import type { Message, QoS } from '../../../base/message.ts'
+import { BY_PUBLISHER, type OrderBy } from '../../../model/group-order.ts'
+import type { Message, QoS } from '../../../model/message.ts'
 import type { DeclineReason, FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
 import { GROUP_SELECTION, JOB_RULES, KEY_HANDOVER } from '../../features.ts'

@@ -1,4 +1,4 @@
-import { Fifo } from '../../../base/fifo.ts'
+import { Fifo } from '../../../base/collections/fifo.ts'
 import type { FeedEntry } from '../../contract.ts'
 
 /** Approximate bytes of memory of a waiting QoS 0 message, without its payload. */

@@ -1,4 +1,4 @@
-import type { ReadBudget } from '../../../base/read-budget.ts'
+import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
 import type { InboxQueryResult } from '../../store/command.ts'
 import { decodeEntry, packetIdOf } from '../../store/queue-entry-codec.ts'
 import type { SizedEntry } from './read-ahead.ts'

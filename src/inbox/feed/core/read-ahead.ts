@@ -1,5 +1,5 @@
-import { Fifo } from '../../../base/fifo.ts'
-import type { ReadBudget } from '../../../base/read-budget.ts'
+import { Fifo } from '../../../base/collections/fifo.ts'
+import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
 import type { FeedEntry } from '../../contract.ts'
 
 /** Maximum memory of the entries that one feed holds ahead of its consumer. It is at most a quarter of the budget. */

@@ -1,4 +1,4 @@
-import type { ReadBudget } from '../../../base/read-budget.ts'
+import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
 import { availableBytes, ReadAhead, type SizedEntry } from './read-ahead.ts'
 
 /** A feed may always keep this many newly appended entries, if the budget allows. That saves reading a burst back. */

@@ -14,13 +14,13 @@
  * `grown` and `acknowledge` allocate no effect.
  */
 import { assert } from '../../../base/assert.ts'
-import { STALL_MS } from '../../../base/client-activity.ts'
 import type { FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
 import { DELIVERY_WINDOWS } from '../../features.ts'
 import type { Fenced, InboxQueryResult, TrimCommand } from '../../store/command.ts'
 import { keyOf } from '../../store/schema.ts'
 import { FIRST_WINDOW, reservableOf } from '../../store/session.ts'
+import { STALL_MS } from './client-activity.ts'
 import { type LossReason, Outbox, type Proposal, type Timer } from './effects.ts'
 import { HeldQos0 } from './held-qos0.ts'
 import { LagAccount } from './lag-account.ts'

@@ -17,8 +17,8 @@
  * Hot path: each queue entry is encoded once, and a message for several queues is written once per chunk.
  */
 
-import { BinaryWriter } from '../../../base/binary.ts'
-import type { Message } from '../../../base/message.ts'
+import { BinaryWriter } from '../../../base/bytes/binary.ts'
+import { type Message, STORED_MESSAGE } from '../../../model/message.ts'
 import type { FeedEntry } from '../../contract.ts'
 import type { EndedEffect } from '../../store/command.ts'
 import { decodeEntry, EntryCache, packetIdOf, RELEASED_VALUE } from '../../store/queue-entry-codec.ts'
@@ -145,7 +145,7 @@ function writePass(writer: BinaryWriter, request: ForwardedQos0): void {
   writer.u8(hops)
   writer.u8(retain ? 1 : 0)
   writer.varints(subscriptionIds)
-  writer.message(message)
+  writer.nested(STORED_MESSAGE, message)
   if (position === undefined) return
   writer.text(position.inbox)
   writer.varint(position.after)
@@ -172,7 +172,7 @@ function readRequest(reading: RecordReader): WatchRequest {
   const hops = reading.u8()
   const retain = reading.u8() === 1
   const subscriptionIds = reading.varints()
-  const message = copyMessage(reading.message())
+  const message = copyMessage(reading.nested(STORED_MESSAGE))
   const request: ForwardedQos0 = { type: 'pass', name, incarnation, hops, message, retain, subscriptionIds }
   if (type === 'pass-after') request.position = { inbox: reading.text(), after: reading.varint() }
   return request

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../base/ids.ts'
+import type { NodeId } from '../../../model/ids.ts'
 import type { Peers } from '../../../rpc/index.ts'
 import { WATCH } from './channels.ts'
 import { type ForwardedQos0, WatchRequestWriter } from './codec.ts'

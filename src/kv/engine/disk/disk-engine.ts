@@ -1,4 +1,4 @@
-import type { HealthReason } from '../../../base/health.ts'
+import type { HealthReason } from '../../../cluster/health.ts'
 import type { GroupCommit } from './group-commit.ts'
 
 /** The base class of the RocksDB and LMDB storage engines. Both write to disk through a {@link GroupCommit}. */

@@ -1,6 +1,6 @@
 import { statfs } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
-import type { Clock } from '../../../base/clock.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import { diskSpace } from './disk-space.ts'
 
 const POLL_MS = 1_000

@@ -1,6 +1,6 @@
-import type { Clock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import type { HealthReason } from '../../../base/health.ts'
+import type { Clock } from '../../../base/time/clock.ts'
+import type { HealthReason } from '../../../cluster/health.ts'
 import type { Batch } from '../engine.ts'
 import { storageFailed } from './errors.ts'
 import type { GroupWriteResult } from './storage-worker.ts'

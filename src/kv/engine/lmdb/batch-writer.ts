@@ -1,5 +1,5 @@
 import { statfsSync } from 'node:fs'
-import { type Pace, restMs } from '../../../base/rest.ts'
+import { type Pace, restMs } from '../../../base/scheduling/rest.ts'
 import { diskSpace } from '../disk/disk-space.ts'
 import { HOLES_KEY, Holes } from '../disk/holes.ts'
 import {

@@ -1,6 +1,6 @@
 /** The CRC-32 of LMDB's records. This is on the hot path of reads and writes (benchmark: `bench/micro/rocksdb.ts`). */
 import { crc32 } from 'node:zlib'
-import { crcTables, updateCrc } from '../../../base/crc32c.ts'
+import { crcTables, updateCrc } from '../../../base/bytes/crc32c.ts'
 
 /** From this length on, zlib is faster despite the cost of calling it. */
 const NATIVE_FROM_BYTES = 192

@@ -4,7 +4,7 @@
  */
 
 import { fstatSync } from 'node:fs'
-import { asBuffer } from '../../../base/binary.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
 import { FIRST_KEY } from '../bytes.ts'
 import { DamagedStoreError } from '../damage.ts'
 import { decodeNumber, encodeNumber } from '../disk/layout.ts'

@@ -1,5 +1,5 @@
 import binding, { type Column, type Database } from 'rocksdb/binding.js'
-import { isBulk } from '../../../base/key-spaces.ts'
+import { isBulk } from '../../key-spaces.ts'
 import { isEnvironmentError } from '../disk/errors.ts'
 import {
   BATCH_HEADER_BYTES,

@@ -1,10 +1,10 @@
 import { existsSync, rmSync } from 'node:fs'
 import { open, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { BinaryWriter } from '../../../base/binary.ts'
+import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { errorMessage } from '../../../base/errors.ts'
-import type { Gate } from '../../../base/feature-gates.ts'
-import { KEY_SPACES } from '../../../base/key-spaces.ts'
+import type { Gate } from '../../../cluster/feature-gates.ts'
+import { KEY_SPACES } from '../../key-spaces.ts'
 import { frameRecord } from './log-format.ts'
 import { Manifest, TAG } from './manifest.ts'
 

@@ -9,9 +9,9 @@
  *     held -> the shared values are collected -> waiting -> pass
  */
 
-import { asBuffer } from '../../../base/binary.ts'
-import type { Clock } from '../../../base/clock.ts'
-import { type Pace, restMs } from '../../../base/rest.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
+import { type Pace, restMs } from '../../../base/scheduling/rest.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import { compareBytes, within } from '../bytes.ts'
 import { decodeNumber, encodeNumber } from '../disk/layout.ts'
 import type { InternalPut } from '../disk/write-group.ts'

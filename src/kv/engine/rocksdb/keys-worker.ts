@@ -1,6 +1,6 @@
 /** Lists the keys of a span as if a damaged table file did not exist: see `bad-blocks.ts`. */
 import binding from 'rocksdb/binding.js'
-import { asBuffer } from '../../../base/binary.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
 import { errorMessage } from '../../../base/errors.ts'
 import { serveCall } from '../disk/blocking-call.ts'
 import type { Bounds } from '../engine.ts'

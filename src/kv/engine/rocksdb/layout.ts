@@ -1,5 +1,5 @@
 /** Constants shared by the RocksDB engine and its storage worker, in addition to those in `disk/layout.ts`. */
-import { binaryFormat } from '../../../base/binary.ts'
+import { binaryFormat } from '../../../base/bytes/binary.ts'
 
 /** The column family of the engine's internal keys. RocksDB requires one with this name. */
 export const INTERNAL_FAMILY = 'default'

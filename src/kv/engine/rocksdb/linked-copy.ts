@@ -1,6 +1,6 @@
 import { constants, copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { BinaryWriter } from '../../../base/binary.ts'
+import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { keyAfter } from '../bytes.ts'
 import type { Span } from '../engine.ts'
 import { appendEdits } from './drop-families.ts'

@@ -1,4 +1,4 @@
-import { isBulk } from '../../../base/key-spaces.ts'
+import { isBulk } from '../../key-spaces.ts'
 import { FAMILIES } from '../engine.ts'
 import { ballastBytes, COLUMN_NAMES, type ColumnName, logBytesMax, type TuningOptions } from './tuning.ts'
 

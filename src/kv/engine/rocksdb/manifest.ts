@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { BinaryReader } from '../../../base/binary.ts'
+import { BinaryReader } from '../../../base/bytes/binary.ts'
 import { DamagedStoreError } from '../damage.ts'
 import { isAbsent } from '../disk/errors.ts'
 import { KEY_TRAILER_BYTES, ROCKSDB_FORMAT } from './layout.ts'

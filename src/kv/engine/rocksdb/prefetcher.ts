@@ -1,5 +1,5 @@
 import type { Worker } from 'node:worker_threads'
-import { Fifo } from '../../../base/fifo.ts'
+import { Fifo } from '../../../base/collections/fifo.ts'
 import { startWorker } from '../disk/start-worker.ts'
 import type { Family, Scan } from '../engine.ts'
 

@@ -1,5 +1,5 @@
-import { asBuffer } from '../../../base/binary.ts'
-import { SLAB_PART_BYTES_MAX, Slab } from '../../../base/slab.ts'
+import { asBuffer } from '../../../base/bytes/binary.ts'
+import { SLAB_PART_BYTES_MAX, Slab } from '../../../base/bytes/slab.ts'
 import { hashOfKey, within } from '../bytes.ts'
 import type { Batch, Family, Write } from '../engine.ts'
 

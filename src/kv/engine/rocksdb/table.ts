@@ -1,4 +1,4 @@
-import { asBuffer, BinaryReader } from '../../../base/binary.ts'
+import { asBuffer, BinaryReader } from '../../../base/bytes/binary.ts'
 import { SourceFile } from '../disk/source-file.ts'
 import type { Row } from '../scan.ts'
 import type { Codecs } from './codecs.ts'

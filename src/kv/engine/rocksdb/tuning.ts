@@ -7,7 +7,7 @@ import {
   KEY_SPACES,
   type KeySpaceDeclaration,
   type KeySpaceName,
-} from '../../../base/key-spaces.ts'
+} from '../../key-spaces.ts'
 import type { Family } from '../engine.ts'
 import { INTERNAL_FAMILY } from './layout.ts'
 

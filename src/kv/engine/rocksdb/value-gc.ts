@@ -1,7 +1,7 @@
 import type Binding from 'rocksdb/binding.js'
 import type { Column, Database } from 'rocksdb/binding.js'
-import type { Clock } from '../../../base/clock.ts'
-import { restMs, SCAN_STEP_MS, STEADY } from '../../../base/rest.ts'
+import { restMs, SCAN_STEP_MS, STEADY } from '../../../base/scheduling/rest.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import { keyAfter } from '../bytes.ts'
 import { isEnvironmentError } from '../disk/errors.ts'
 import {

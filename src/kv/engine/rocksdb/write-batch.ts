@@ -3,7 +3,7 @@
  *
  *     record  first sequence number u64 LE | number of writes u32 LE | { tag u8 | [family varint] | key | [value] }
  */
-import { BinaryReader } from '../../../base/binary.ts'
+import { BinaryReader } from '../../../base/bytes/binary.ts'
 import { decodeNumber, LAST_BATCH_KEY } from '../disk/layout.ts'
 import type { Write } from '../engine.ts'
 import { ROCKSDB_FORMAT } from './layout.ts'

@@ -1,6 +1,6 @@
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Clock } from '../../../base/clock.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 
 /** A handle for syncing an SST file to disk while RocksDB is still writing it. */
 export interface GrowingFile {

@@ -1,4 +1,4 @@
-import { KEY_SPACE_NAMES } from '../../../base/key-spaces.ts'
+import { KEY_SPACE_NAMES } from '../../key-spaces.ts'
 import { FIRST_KEY } from '../bytes.ts'
 import { decodeNumber, LAST_BATCH_KEY } from '../disk/layout.ts'
 import { FAMILIES } from '../engine.ts'

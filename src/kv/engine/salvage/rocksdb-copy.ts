@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { KEY_SPACE_NAMES } from '../../../base/key-spaces.ts'
+import { KEY_SPACE_NAMES } from '../../key-spaces.ts'
 import { BATCH_HEADER_BYTES, DELETE, INTERNAL_FAMILY_INDEX, LAST_BATCH_KEY, PUT, writesOf } from '../disk/layout.ts'
 import { isReference, sharedKeyOf } from '../disk/value-dedup.ts'
 import { FAMILIES, type Family, type Write } from '../engine.ts'

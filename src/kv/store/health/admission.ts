@@ -1,6 +1,6 @@
-import type { Clock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/logging.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import { GROWTH_REFUSED, refusesGrowth } from '../../client/transport.ts'
 import type { Engine, EngineStats } from '../../engine/engine.ts'
 

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../base/clock.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import type { ReplicaTombstone } from '../replica/raft-schema.ts'
 import type { RunQueue } from '../run-queue.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'

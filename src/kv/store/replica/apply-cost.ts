@@ -1,4 +1,4 @@
-import type { Clock } from '../../../base/clock.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import type { ErasedResult } from '../erased-types.ts'
 
 /** The weight that earlier entries keep when another one is measured. */

@@ -1,5 +1,5 @@
+import { Fifo } from '../../../base/collections/fifo.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import { Fifo } from '../../../base/fifo.ts'
 import type { BatchCallback, CommandBatch } from '../../client/transport.ts'
 import type { Entry } from '../../range/entry.ts'
 import type { ErasedRange, ErasedResult } from '../erased-types.ts'

@@ -1,5 +1,5 @@
-import type { Random } from '../../../base/clock.ts'
 import type { ErrorCode } from '../../../base/errors.ts'
+import type { Random } from '../../../base/time/clock.ts'
 import type { Write } from '../../engine/engine.ts'
 import {
   type ConfState,

@@ -1,4 +1,4 @@
-import type { BinaryReader } from '../../../base/binary.ts'
+import type { BinaryReader } from '../../../base/bytes/binary.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { ConfigChange, ConfState, Entry, HardState, MemberChange } from '../../raft/index.ts'
 import { MEMBERS, writeChange, writeConfig } from '../../raft/wire.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../../base/clock.ts'
-import { extendRest, type Pace } from '../../../base/rest.ts'
+import { extendRest, type Pace } from '../../../base/scheduling/rest.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 
 /** The periodic pass takes at most this share of the event loop, which includes waiting for the disk. */
 const PACE: Pace = { share: 0.035, msMin: 0, msMax: 5_000 }

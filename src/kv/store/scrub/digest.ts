@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib'
-import { murmurStep } from '../../../base/hash.ts'
+import { murmurStep } from '../../../base/bytes/hash.ts'
 import { compareBytes, keyAfter, laterStart } from '../../engine/bytes.ts'
 import type { Cursor } from '../../engine/engine.ts'
 import { hashBytes } from '../../range/checksum.ts'

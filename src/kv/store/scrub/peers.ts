@@ -1,4 +1,4 @@
-import { setBounded } from '../../../base/bounded-map.ts'
+import { setBounded } from '../../../base/collections/bounded-map.ts'
 import type { Digest, ScrubVote, Verdict } from './contract.ts'
 import type { ScrubbedReplica, ScrubContext } from './scrub-context.ts'
 import type { ScrubVoter } from './voter.ts'

@@ -1,6 +1,6 @@
-import type { Clock } from '../../../base/clock.ts'
-import type { Gate } from '../../../base/feature-gates.ts'
 import type { Logger } from '../../../base/logging.ts'
+import type { Clock } from '../../../base/time/clock.ts'
+import type { Gate } from '../../../cluster/feature-gates.ts'
 import type { Engine } from '../../engine/engine.ts'
 import type { ErasedRange } from '../erased-types.ts'
 import type { RepairPort } from '../lifecycle/repair-port.ts'

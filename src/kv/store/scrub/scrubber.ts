@@ -1,5 +1,5 @@
-import { atNextPeriod } from '../../../base/aligned-timer.ts'
 import type { MetricSink } from '../../../base/metrics.ts'
+import { atNextPeriod } from '../../../base/time/aligned-timer.ts'
 import type { ReplicaRegistry } from '../replica-registry.ts'
 import { SCRUB_BYTES_PER_SECOND } from './budget.ts'
 import type { ReplicaScrub } from './replica-scrub.ts'

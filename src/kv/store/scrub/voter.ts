@@ -1,4 +1,4 @@
-import { murmurStep } from '../../../base/hash.ts'
+import { murmurStep } from '../../../base/bytes/hash.ts'
 import { earlierEnd, FIRST_KEY, laterStart } from '../../engine/bytes.ts'
 import { type ReadOptions, VERIFY } from '../../engine/damage.ts'
 import { isReadFailure } from '../../engine/disk/errors.ts'

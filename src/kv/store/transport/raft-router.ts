@@ -1,5 +1,5 @@
 import { unreachable } from '../../../base/assert.ts'
-import { setBounded } from '../../../base/bounded-map.ts'
+import { setBounded } from '../../../base/collections/bounded-map.ts'
 import type { Message, ReplicaId } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import { findRollback } from '../lifecycle/rollback.ts'

@@ -1,5 +1,5 @@
 import { deserialize, serialize } from 'node:v8'
-import type { BinaryReader, BinaryWriter } from '../../../base/binary.ts'
+import type { BinaryReader, BinaryWriter } from '../../../base/bytes/binary.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { ResponseCodec } from '../../range/client-sessions.ts'
 import { createEntryReader, createEntryWriter } from '../../range/wire.ts'

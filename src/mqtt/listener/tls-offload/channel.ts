@@ -7,8 +7,9 @@
  * Hot path: all frames of an event loop turn are copied into one buffer and written with one call (bench: `pairs
  * --tls`).
  */
-import type { Clock } from '../../../base/clock.ts'
-import type { Slot } from '../../../base/slot-list.ts'
+
+import type { Slot } from '../../../base/collections/slot-list.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import type { Transport } from '../contract.ts'
 import { type Carrier, KIND, PAYLOAD_BYTES_MAX, Stream } from './stream.ts'
 

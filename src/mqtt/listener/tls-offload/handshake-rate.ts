@@ -1,4 +1,4 @@
-import { TokenBucket } from '../../../base/token-bucket.ts'
+import { TokenBucket } from '../../../base/scheduling/token-bucket.ts'
 
 /**
  * The main thread performs up to this many TLS handshakes per second itself, without offloading clients to a child

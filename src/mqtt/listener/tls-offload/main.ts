@@ -4,10 +4,10 @@
  */
 
 import { Socket } from 'node:net'
-import { systemClock as clock } from '../../../base/clock.ts'
 import { type HandleOrSocket, socketOf } from '../../../base/io/node-internals/handles.ts'
 import { unreclaimableBytes } from '../../../base/io/process-memory.ts'
-import { Scheduler } from '../../../base/scheduler.ts'
+import { Scheduler } from '../../../base/scheduling/scheduler.ts'
+import { systemClock as clock } from '../../../base/time/clock.ts'
 import { plainAddress } from '../handshake.ts'
 import { SocketTransport } from '../socket-transport.ts'
 import { Stages } from '../stages.ts'

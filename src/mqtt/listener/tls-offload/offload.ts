@@ -26,9 +26,9 @@
  */
 
 import { statSync } from 'node:fs'
-import type { Clock } from '../../../base/clock.ts'
 import type { Logger } from '../../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../../base/metrics.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import { HandshakeBurstDetector } from './handshake-rate.ts'
 import { type Handover, TlsProcess } from './tls-process.ts'
 

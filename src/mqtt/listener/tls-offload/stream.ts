@@ -3,8 +3,9 @@
  * transport. Each direction has a flow control window, as in HTTP/2 (RFC 9113 5.2), so a slow reader blocks only its
  * own writer and its buffer is bounded.
  */
-import type { Clock } from '../../../base/clock.ts'
-import { Fifo } from '../../../base/fifo.ts'
+
+import { Fifo } from '../../../base/collections/fifo.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import type { Transport } from '../contract.ts'
 import { LINGER_MS } from '../socket-transport.ts'
 

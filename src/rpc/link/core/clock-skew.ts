@@ -1,4 +1,4 @@
-import type { ClockSample } from '../../../base/cluster-clock.ts'
+import type { ClockSample } from '../../../cluster/time/cluster-clock.ts'
 
 /**
  * Maximum difference in ms between the wall clocks of two nodes that do not use the cluster-wide clock. Such nodes

@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { assert } from '../../../base/assert.ts'
-import { nextMultiple } from '../../../base/next-multiple.ts'
+import { nextMultiple } from '../../../base/time/next-multiple.ts'
 import type { LinkMetrics } from './metrics.ts'
 import type { LinkOptions } from './options.ts'
 import { encodeWall, FRAME_HEADER_BYTES, type FramePacket, stampFrame } from './packet.ts'

@@ -1,5 +1,5 @@
 import { Buffer } from 'node:buffer'
-import type { ClockSample } from '../../../base/cluster-clock.ts'
+import type { ClockSample } from '../../../cluster/time/cluster-clock.ts'
 import type { LinkKind } from '../../contract.ts'
 
 /**

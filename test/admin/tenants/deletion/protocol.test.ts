@@ -10,15 +10,15 @@ import {
 } from '../../../../src/admin/tenants/deletion/progress.ts'
 import { TenantWork } from '../../../../src/admin/tenants/deletion/tenant-work.ts'
 import { followStates } from '../../../../src/admin/tenants/state-records.ts'
-import { systemClock } from '../../../../src/base/clock.ts'
-import type { NodeId } from '../../../../src/base/ids.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
+import { systemClock } from '../../../../src/base/time/clock.ts'
 import { MetaSettings } from '../../../../src/kv/controller/meta-settings.ts'
 import type { MetaChange, MetaCommand } from '../../../../src/kv/meta/index.ts'
 import type { MetaListener } from '../../../../src/kv/meta/observer.ts'
 import { MetaState } from '../../../../src/kv/meta/state.ts'
 import { DELETIONS_SECTION, NOTICES_SECTION } from '../../../../src/kv/meta/tenant-deletions.ts'
 import { TenantFences } from '../../../../src/kv/remote/tenant-fence.ts'
+import type { NodeId } from '../../../../src/model/ids.ts'
 import { until } from '../../../support/wait.ts'
 
 function rig(remove = async (_tenant: string) => true) {

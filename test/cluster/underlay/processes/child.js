@@ -6,7 +6,7 @@ const [build, options] = process.argv.slice(2)
 const load = (path) => import(pathToFileURL(`${build}/${path}`).href)
 const [{ UnderlayDriver }, { systemClock, systemRandom }, { silentLogger }] = await Promise.all([
   load('cluster/underlay/index.js'),
-  load('base/clock.js'),
+  load('base/time/clock.js'),
   load('base/logging.js'),
 ])
 

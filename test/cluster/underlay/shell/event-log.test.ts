@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import type { Clock } from '../../../../src/base/clock.ts'
-import type { NodeId } from '../../../../src/base/ids.ts'
 import type { Logger } from '../../../../src/base/logging.ts'
+import type { Clock } from '../../../../src/base/time/clock.ts'
 import type { UnderlayNotice } from '../../../../src/cluster/underlay/contract.ts'
 import type { Address, ClusterId, UnderlayMember } from '../../../../src/cluster/underlay/core/index.ts'
 import { MembershipLog } from '../../../../src/cluster/underlay/shell/event-log.ts'
 import { LagMeter } from '../../../../src/cluster/underlay/shell/lag-meter.ts'
+import type { NodeId } from '../../../../src/model/ids.ts'
 import { World } from '../../../sim/world.ts'
 
 const view = (change: Partial<UnderlayMember> = {}): UnderlayMember => ({

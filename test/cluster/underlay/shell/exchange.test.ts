@@ -1,6 +1,6 @@
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
-import { type Clock, systemClock } from '../../../../src/base/clock.ts'
+import { type Clock, systemClock } from '../../../../src/base/time/clock.ts'
 import { ShellCounters } from '../../../../src/cluster/underlay/shell/counters.ts'
 import { FrameReader, frameOf } from '../../../../src/cluster/underlay/shell/frames.ts'
 import { EXCHANGES_MAX, ExchangeClient } from '../../../../src/cluster/underlay/shell/tcp-client.ts'

@@ -1,7 +1,7 @@
 import { createSocket } from 'node:dgram'
 import { connect } from 'node:net'
 import { expect, test } from 'vitest'
-import { seededRandom } from '../../../../src/base/clock.ts'
+import { seededRandom } from '../../../../src/base/time/clock.ts'
 import { LAN } from '../../../../src/cluster/underlay/core/index.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../../src/cluster/underlay/core/wire.ts'
 import { until } from '../../../support/wait.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type Clock, systemClock } from '../../../../src/base/clock.ts'
+import { type Clock, systemClock } from '../../../../src/base/time/clock.ts'
 import type { Address, UnderlayDriverOptions } from '../../../../src/cluster/underlay/index.ts'
 import { AddressResolver } from '../../../../src/cluster/underlay/shell/address-resolver.ts'
 import { interfaceIps } from '../../../../src/cluster/underlay/shell/dns.ts'

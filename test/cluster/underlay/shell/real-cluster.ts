@@ -1,12 +1,12 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { systemClock, systemRandom } from '../../../../src/base/clock.ts'
-import type { NodeId } from '../../../../src/base/ids.ts'
 import { type Logger, silentLogger } from '../../../../src/base/logging.ts'
 import type { MetricSink } from '../../../../src/base/metrics.ts'
+import { systemClock, systemRandom } from '../../../../src/base/time/clock.ts'
 import type { UnderlayDriverOptions, UnderlayNotice } from '../../../../src/cluster/underlay/index.ts'
 import { UnderlayDriver } from '../../../../src/cluster/underlay/index.ts'
+import type { NodeId } from '../../../../src/model/ids.ts'
 import { freePorts } from '../../../support/free-ports.ts'
 
 /** Underlays on real loopback sockets, each with its own directory. */

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect, createServer } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
-import { type Clock, systemClock } from '../../../../src/base/clock.ts'
+import { type Clock, systemClock } from '../../../../src/base/time/clock.ts'
 import type { Address } from '../../../../src/cluster/underlay/core/index.ts'
 import { addressOf } from '../../../../src/cluster/underlay/shell/addresses.ts'
 import { ShellCounters } from '../../../../src/cluster/underlay/shell/counters.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { type Random, seededRandom } from '../../../../src/base/clock.ts'
+import { type Random, seededRandom } from '../../../../src/base/time/clock.ts'
 import { LINGER_MS } from '../../../../src/mqtt/listener/socket-transport.ts'
 import { Channel } from '../../../../src/mqtt/listener/tls-offload/channel.ts'
 import { bridge } from '../../../../src/mqtt/listener/tls-offload/pipe.ts'

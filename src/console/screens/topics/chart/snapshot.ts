@@ -1,5 +1,5 @@
 /** The rows that a chart shows, and how they continue live without counting a message twice. */
-import { HeldValue } from '../../../../base/held-value.ts'
+import { HeldValue } from '../../../../stream/fields/held-value.ts'
 import type { Result } from '../../../api/index.ts'
 import { readerOf } from './fields.ts'
 import type { Interval, Span } from './intervals.ts'

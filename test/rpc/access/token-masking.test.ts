@@ -1,0 +1,37 @@
+import { expect, test } from 'vitest'
+import { entryOf } from '../../../src/admin/audit/entries.ts'
+import { Trace } from '../../../src/admin/sessions/trace.ts'
+import { silentLogger } from '../../../src/base/logging.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
+import { EventBus } from '../../../src/events/index.ts'
+import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
+import { ANONYMOUS } from '../../../src/rpc/access/api-access.ts'
+import { maskSecrets, maskTokens } from '../../../src/rpc/access/token-masking.ts'
+
+const STORED = `fmq_${'Ab-_'.repeat(13)}`
+const jwt = (header: string) => `${Buffer.from(header).toString('base64url')}.eyJzdWIiOiJ4In0.c2lnbmF0dXJl`
+maskSecrets(['c0nfigured+t(ken', 'first+half+0/second+half+1', 'password', '12345678'])
+
+test.each([
+  [STORED, '[token]'],
+  [`Bearer ${STORED}, again ${STORED}`, 'Bearer [token], again [token]'],
+  [`device-${jwt('{"alg":"HS256"}')}`, 'device-[token]'],
+  [jwt('{\n  "alg": "HS256"\n}'), '[token]'],
+  ['acme/c0nfigured+t(ken', 'acme/[token]'],
+  ['tenant=first+half+0 user=second+half+1', 'tenant=[token] user=[token]'],
+])('%s is masked', (text, masked) => expect(maskTokens(text)).toBe(masked))
+
+test('ordinary text is kept', () => {
+  for (const text of ['fmq_sensor', 'eye-tracking-camera.hall.1', 'password 12345678', 'eyJ'.repeat(20_000)])
+    expect(maskTokens(text)).toBe(text)
+})
+
+test('events, traces and audit entries hold no token', () => {
+  const events = new EventBus({ clock: systemClock, logger: silentLogger })
+  const trace = new Trace(DEFAULT_TENANT, { client: null, topic: null, address: null })
+  events.add(trace)
+  events.drop('queue-full', DEFAULT_TENANT, STORED, `devices/${STORED}`, 1)
+  expect(trace.read(0, 1).events).toMatchObject([{ clientId: '[token]', detail: { topic: 'devices/[token]' } }])
+  const call = { caller: ANONYMOUS, address: '', protocol: 'http', operation: '', tenant: null, error: null } as const
+  expect(entryOf({ ...call, outcome: 'ok', target: { client: STORED } }, 0, 'n1').target).toEqual({ client: '[token]' })
+})
