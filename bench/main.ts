@@ -1,4 +1,5 @@
 /** The command line of the benchmarks: one command per scenario, `compare` and `goals`. */
+
 import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { STAMP_BYTES } from '../src/loadgen/codec.ts'
@@ -33,6 +34,7 @@ import { isolationCommand } from './isolation.ts'
 import { rangesCommands } from './kv/commands.ts'
 import { overheadCommand } from './overhead.ts'
 import { describeSpec, progressLine, resultText } from './report.ts'
+import { requestsCommand } from './requests/command.ts'
 import { rulesCommand } from './rules/command.ts'
 import { runOnce } from './run.ts'
 import { scaleModelCommand } from './scale-model/command.ts'
@@ -161,6 +163,7 @@ rangesCommands(program)
 clusterCommands(program)
 idleNodesCommand(program)
 ordinaryCommand(program)
+requestsCommand(program)
 distanceCommand(program)
 consumersCommand(program)
 slowNodeCommand(program)

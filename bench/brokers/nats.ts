@@ -36,13 +36,28 @@ export class NatsCluster {
     }
   }
 
+  get targets(): Target[] {
+    return this.#servers.map(({ target }) => target)
+  }
+
   get target(): Target {
-    const [first, ...others] = this.#servers.map(({ target }) => target)
+    const [first, ...others] = this.targets
     return { ...first!, others }
   }
 
   cpuMicros(): number {
     return this.#servers.reduce((sum, { child }) => sum + (cpuMicros(child.pid) ?? 0), 0)
+  }
+
+  /** Returns the number of messages that the servers have sent to each other. */
+  async routedMessages(): Promise<number> {
+    let sum = 0
+    for (const { apiPort } of this.targets) {
+      const response = await fetch(`http://${HOST}:${apiPort}/routez`)
+      const { routes } = (await response.json()) as { routes: { out_msgs: number }[] }
+      for (const route of routes) sum += route.out_msgs
+    }
+    return sum
   }
 
   /** Waits until every server has exactly this many MQTT messages in a replicated file store. */

@@ -1,10 +1,11 @@
 /** The `ordinary` benchmark: what a few hundred devices and one persistent back end cost, far below saturation. */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Command } from 'commander'
-import { PUBACK } from '../../src/loadgen/codec.ts'
-import { Link, setOnLost } from '../../src/loadgen/link.ts'
+import { setOnLost } from '../../src/loadgen/link.ts'
 import { bytesWritten, metricOf } from '../generator/disk-cost.ts'
 import { formatNumber, medianOf, table } from '../report.ts'
+import { BackEnd } from './back-end.ts'
 import { LocalCluster } from './local-cluster.ts'
 import { TimedClient } from './timed-client.ts'
 import { until } from './until.ts'
@@ -54,19 +55,6 @@ async function compare(given: Given): Promise<string> {
     return [name, formatNumber(current!), ...compared]
   })
   return table(['', 'current', 'baseline', 'ratio'], rows)
-}
-
-class BackEnd extends Link {
-  received = 0
-
-  override onPublish(_head: number, packetId: number): void {
-    this.received++
-    this.appendAck(PUBACK, packetId)
-  }
-
-  protected override onChunkEnd(): void {
-    this.flush()
-  }
 }
 
 async function measure(checkout: string | undefined, phases: readonly number[], given: Given): Promise<Sample> {

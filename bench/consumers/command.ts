@@ -1,7 +1,9 @@
 /** The `consumers` benchmark: what ordinary consumers receive from nodes with realistic links and disks. */
+
 import { writeFileSync } from 'node:fs'
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { type Command, Option } from 'commander'
 import { setOnLost } from '../../src/loadgen/link.ts'
+import { integerFrom } from '../arguments.ts'
 import { formatNumber, medianOf } from '../report.ts'
 import { CASES, type Case, type Load, type Metrics, RATE } from './cases.ts'
 import { Cloud, type Site, startMosquitto, startSingleNode } from './sites.ts'
@@ -47,11 +49,11 @@ export function consumersCommand(program: Command): void {
     .argument('[case...]', 'names from the list below; a final * matches any ending', DEFAULT_CASES)
     .addOption(new Option('--brokers <names...>', 'brokers to measure (default: all)').choices(BROKERS))
     .option('--baseline <directory>', 'also measure the FlockMQ built in this checkout')
-    .option('--apart <ms>', 'round-trip time between the three nodes; 0 for one node on loopback', atLeast(0))
-    .option('--rate <n>', 'messages per second', atLeast(1))
-    .option('--seconds <n>', 'duration of the load; for a drain, the longest wait', atLeast(1))
-    .option('--messages <n>', 'queued messages', atLeast(1))
-    .option('--rounds <n>', 'runs per case and broker', atLeast(1), 1)
+    .option('--apart <ms>', 'round-trip time between the three nodes; 0 for one node on loopback', integerFrom(0))
+    .option('--rate <n>', 'messages per second', integerFrom(1))
+    .option('--seconds <n>', 'duration of the load; for a drain, the longest wait', integerFrom(1))
+    .option('--messages <n>', 'queued messages', integerFrom(1))
+    .option('--rounds <n>', 'runs per case and broker', integerFrom(1), 1)
     .option('--set <key=value...>', 'FlockMQ settings', [])
     .option('--node-option <option...>', 'options for Node.js, as in --node-option=--perf-basic-prof', [])
     .option('--logs', "print the end of each node's log")
@@ -127,12 +129,4 @@ function casesMatching(pattern: string): string[] {
   const names = Object.keys(CASES).filter(matches)
   if (names.length === 0) throw new Error(`Unknown case "${pattern}": "consumers --help" lists the cases`)
   return names
-}
-
-function atLeast(min: number): (text: string) => number {
-  return (text) => {
-    if (!/^\d+$/.test(text) || Number(text) < min)
-      throw new InvalidArgumentError(`Must be an integer of at least ${min}.`)
-    return Number(text)
-  }
 }

@@ -29,6 +29,7 @@ export const QUICK: readonly string[] = [
   'bench/event-loop',
   'bench/isolation',
   'bench/link',
+  'bench/requests',
   'bench/results',
   'chaos/connectors/recorder',
   'clients/mqtt-js',

@@ -1,0 +1,16 @@
+import { PUBACK } from '../../src/loadgen/codec.ts'
+import { Link } from '../../src/loadgen/link.ts'
+
+/** A subscriber that counts and acknowledges QoS 1 messages. */
+export class BackEnd extends Link {
+  received = 0
+
+  override onPublish(_head: number, packetId: number): void {
+    this.received++
+    this.appendAck(PUBACK, packetId)
+  }
+
+  protected override onChunkEnd(): void {
+    this.flush()
+  }
+}

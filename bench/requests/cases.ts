@@ -1,0 +1,150 @@
+/** The requests whose cost is measured. Clients use the three servers in turn, so it does not matter which one leads. */
+import { setTimeout as delay } from 'node:timers/promises'
+import { disconnectPacket } from '../../src/loadgen/codec.ts'
+import type { LinkOptions } from '../../src/loadgen/link.ts'
+import { BackEnd } from '../cluster/back-end.ts'
+import { TimedClient } from '../cluster/timed-client.ts'
+import { until } from '../cluster/until.ts'
+import type { Site } from './sites.ts'
+
+/** Makes the request with this number, and resolves when the client has its last response. */
+type Request = (index: number) => Promise<unknown>
+
+export interface Load {
+  requests: number
+  atOnce: number
+  /** The pause after each request. */
+  gapMs: number
+}
+
+export interface Case extends Load {
+  about: string
+  hasSecret: boolean
+  /** Creates what the requests need, and warms the servers up. */
+  prepare(site: Site, load: Load, cleanQos: 0 | 1): Promise<Request>
+}
+
+const FILTERS_PER_APP = 5
+const LONE = { requests: 45, atOnce: 1, gapMs: 200, hasSecret: true }
+const LONE_WARMUP: Load = { requests: 300, atOnce: 1, gapMs: 0 }
+const REQUEST_MS_MAX = 60_000
+
+export const CASES: Record<string, Case> = {
+  app: {
+    about: 'an app connects with a clean session, subscribes to five filters one by one, and leaves',
+    requests: 600,
+    atOnce: 20,
+    gapMs: 0,
+    hasSecret: false,
+    prepare: prepareApps,
+  },
+  return: {
+    about: 'a device with a will resumes its session, subscribes again, and publishes a retained status',
+    requests: 10_000,
+    atOnce: 500,
+    gapMs: 0,
+    hasSecret: false,
+    prepare: prepareDevices,
+  },
+  publish: { ...LONE, about: 'a lone QoS 1 publish to a connected persistent session', prepare: preparePublishes },
+  subscribe: { ...LONE, about: 'a lone SUBSCRIBE of a clean session', prepare: prepareSubscribes },
+}
+
+/** Makes all requests, and returns how many ms each one took. */
+export async function runRequests({ requests, atOnce, gapMs }: Load, request: Request): Promise<number[]> {
+  const waits: number[] = []
+  let next = 0
+  const runLane = async () => {
+    while (next < requests) {
+      const beganMs = performance.now()
+      await withinLimit(request(next++))
+      waits.push(performance.now() - beganMs)
+      if (gapMs > 0) await delay(gapMs)
+    }
+  }
+  await Promise.all(Array.from({ length: atOnce }, runLane))
+  return waits
+}
+
+function withinLimit(response: Promise<unknown>): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(new Error(`No response within ${REQUEST_MS_MAX} ms`)), REQUEST_MS_MAX).unref()
+    void response.then(resolve, reject).finally(() => clearTimeout(timer))
+  })
+}
+
+/** Waits until each server accepts a client. NATS creates its streams for the first one, and refuses others meanwhile. */
+export async function untilServing(site: Site): Promise<void> {
+  for (const index of site.targets.keys()) {
+    await until('a server accepts a client', async () => {
+      const client = new TimedClient(clientOf(site, 'first', index))
+      const isAccepted = await client.open().then(
+        () => true,
+        () => false,
+      )
+      await client.close(disconnectPacket)
+      return isAccepted
+    })
+  }
+}
+
+async function prepareApps(site: Site, load: Load, qos: 0 | 1): Promise<Request> {
+  let visits = 0
+  const visit = async () => {
+    const app = new TimedClient(clientOf(site, 'app', visits++))
+    await app.open()
+    for (let i = 0; i < FILTERS_PER_APP; i++) await app.subscribe([`apps/${app.options.clientId}/${i}`], qos)
+    await app.close(disconnectPacket)
+  }
+  await runRequests(load, visit)
+  return visit
+}
+
+async function prepareDevices(site: Site, load: Load): Promise<Request> {
+  const arrive = async (index: number) => {
+    const device = new TimedClient({ ...clientOf(site, 'device', index), clean: false, will: true })
+    await device.open()
+    await device.subscribe([`cmd/${index}/#`], 1)
+    await device.publish(`status/${index}`, true)
+    return device
+  }
+  await runRequests(load, async (index) => await (await arrive(index)).close(disconnectPacket))
+  return async (index) => {
+    if (!(await arrive(index)).sessionPresent) throw new Error(`Device ${index} has lost its session`)
+  }
+}
+
+async function preparePublishes(site: Site): Promise<Request> {
+  const backEnds = site.targets.map((_, i) => new BackEnd({ ...clientOf(site, 'back-end', i), clean: false }))
+  for (const [i, backEnd] of backEnds.entries()) {
+    await backEnd.open()
+    await backEnd.subscribe([`data/${i}`], 1)
+  }
+  const publishers = await connectToEach(site, 'publisher')
+  const { length } = publishers
+  const publish = (index: number) => publishers[index % length]!.publish(`data/${(index + 1) % length}`)
+  await runRequests(LONE_WARMUP, publish)
+  await until('the messages arrive', async () =>
+    backEnds.every(({ received }) => received >= LONE_WARMUP.requests / length),
+  )
+  return publish
+}
+
+async function prepareSubscribes(site: Site, _load: Load, qos: 0 | 1): Promise<Request> {
+  const subscribers = await connectToEach(site, 'subscriber')
+  let filters = 0
+  const subscribe = (index: number) => subscribers[index % subscribers.length]!.subscribe([`lone/${filters++}`], qos)
+  await runRequests(LONE_WARMUP, subscribe)
+  return subscribe
+}
+
+async function connectToEach(site: Site, name: string): Promise<TimedClient[]> {
+  const clients = site.targets.map((_, i) => new TimedClient(clientOf(site, name, i)))
+  await Promise.all(clients.map((client) => client.open()))
+  return clients
+}
+
+function clientOf({ targets }: Site, name: string, index: number): LinkOptions {
+  const { host, port } = targets[index % targets.length]!
+  return { host, port, version: 4, clientId: `${name}${index}` }
+}

@@ -1,0 +1,98 @@
+/** Counts what the servers of a cluster do during a piece of work. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readdirSync, readFileSync } from 'node:fs'
+import { childrenOf, cpuMicros } from '../../src/loadgen/proc.ts'
+import type { Site } from './sites.ts'
+
+/** Amounts by their name in the results. One that cannot be measured is NaN. */
+export type Counts = Record<string, number>
+
+export interface Period {
+  ms: number
+  counts: Counts
+}
+
+const ANY_CALL = 'raw_syscalls:sys_enter'
+const SYNC_CALLS = ['syscalls:sys_enter_fdatasync', 'syscalls:sys_enter_fsync']
+
+export async function countDuring(site: Site, work: () => Promise<unknown>): Promise<Period> {
+  const servers = site.targets.map(({ pid }) => pid)
+  const pids = servers.flatMap((pid) => [pid, ...childrenOf(pid)])
+  const readKernel = () => ({
+    'CPU ms': sum(servers.map((pid) => cpuMicros(pid) ?? NaN)) / 1_000,
+    'wake-ups': sum(pids.map(wakeUpsOf)),
+  })
+  const stopPerf = await startPerf(pids)
+  try {
+    // A scrape takes as much CPU time as dozens of requests, so the kernel's counters are read between the two scrapes.
+    const before: Counts = { ...(await site.scrape()), ...readKernel() }
+    const beganMs = performance.now()
+    await work()
+    const ms = performance.now() - beganMs
+    const after = { ...readKernel(), ...(await site.scrape()) }
+    const changes = Object.entries(after).map(([name, value]) => [name, value - before[name]!])
+    return { ms, counts: { ...Object.fromEntries(changes), ...parsePerf(await stopPerf()) } }
+  } finally {
+    await stopPerf()
+  }
+}
+
+/** Subtracts what idling for the same time would have cost, and divides the rest among the requests. */
+export function perRequest(busy: Period, idle: Period, requests: number): Counts {
+  const net = (name: string) => busy.counts[name]! - (idle.counts[name]! * busy.ms) / idle.ms
+  return Object.fromEntries(Object.keys(busy.counts).map((name) => [name, net(name) / requests]))
+}
+
+/** Reads the output of `perf stat -x,`, whose lines begin with the count, the unit and the event. */
+export function parsePerf(output: string): Counts {
+  const rows = output.split('\n').map((line) => line.split(','))
+  const countOf = (event: string) => Number(rows.find((row) => row[2] === event)?.[0])
+  return { 'system calls': countOf(ANY_CALL), syncs: sum(SYNC_CALLS.map(countOf)) }
+}
+
+/**
+ * Counts system calls until the returned function is called, which resolves with perf's output. strace would stop a
+ * server at each call, and so change how it batches.
+ */
+async function startPerf(pids: readonly number[]): Promise<() => Promise<string>> {
+  // perf counts while its command runs. This one announces its start, and ends when its input does.
+  const command = ['sh', '-c', 'echo; cat']
+  const perf = spawn('perf', [
+    'stat',
+    '-x,',
+    '-e',
+    [ANY_CALL, ...SYNC_CALLS].join(),
+    '-p',
+    pids.join(),
+    '--',
+    ...command,
+  ])
+  let output = ''
+  perf.stderr.on('data', (data) => (output += data))
+  const ended = once(perf, 'close').catch((error: Error) => (output += error.message))
+  const isCounting = await Promise.race([once(perf.stdout, 'data').then(() => true), ended.then(() => false)])
+  if (!isCounting) process.stderr.write(`Cannot count system calls, which needs perf and root: ${output.trim()}\n`)
+  return async () => {
+    perf.stdin.destroy()
+    await ended
+    return output
+  }
+}
+
+/** Returns how often the threads of a process have gone to sleep, and so had to be woken. */
+function wakeUpsOf(pid: number): number {
+  const ofThread = (thread: string) => {
+    try {
+      return Number(/^voluntary_ctxt_switches:\s+(\d+)/m.exec(readFileSync(`/proc/${thread}/status`, 'latin1'))![1])
+    } catch {
+      // The thread has just ended.
+      return 0
+    }
+  }
+  return sum(readdirSync(`/proc/${pid}/task`).map(ofThread))
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0)
+}

@@ -1,0 +1,21 @@
+import { expect, test } from 'vitest'
+import { parsePerf, perRequest } from '../../bench/requests/counters.ts'
+
+test('the cost of a request leaves out idling for the same time', () => {
+  const idle = { ms: 2_000, counts: { hops: 20, syncs: NaN } }
+  const busy = { ms: 6_000, counts: { hops: 130, syncs: NaN } }
+  expect(perRequest(busy, idle, 10)).toEqual({ hops: 7, syncs: NaN })
+})
+
+test('both kinds of sync are counted', () => {
+  const output = [
+    '290,,raw_syscalls:sys_enter,512,100.00,,',
+    '7,,syscalls:sys_enter_fdatasync,512,100.00,,',
+    '2,,syscalls:sys_enter_fsync,512,100.00,,',
+  ]
+  expect(parsePerf(output.join('\n'))).toEqual({ 'system calls': 290, syncs: 9 })
+})
+
+test.each(['spawn perf ENOENT', '<not counted>,,raw_syscalls:sys_enter,0,0,,'])('%j is unknown, not zero', (output) => {
+  expect(parsePerf(output)).toEqual({ 'system calls': NaN, syncs: NaN })
+})
