@@ -50,6 +50,22 @@ const SHARED_WITH_CONSOLE = [
 /** Folders that are imported through their index.ts. Only `services/NAME/` also sees the other files of NAME. */
 const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
 
+/** The folders of `src/inbox` that have a part of its state machine. */
+const INBOX_SUBJECTS = [
+  'backup',
+  'connectors',
+  'dead-letters',
+  'fencing',
+  'groups',
+  'partitions',
+  'presence',
+  'queue',
+  'sessions',
+  'tenants',
+  'timers',
+  'wills',
+]
+
 /** Code that a simulator replays from a seed: no clock, no randomness, no timers, no I/O of its own. */
 export const PURE: readonly string[] = [
   'src/base/',
@@ -74,6 +90,7 @@ export const PURE: readonly string[] = [
   'src/dist/store/',
   'src/inbox/feed/core/',
   'src/inbox/store/',
+  ...INBOX_SUBJECTS.map((subject) => `src/inbox/${subject}/store/`),
   'src/retain/store/',
   'src/delayed/store/',
   'src/stream/store/',

@@ -8,9 +8,9 @@ import type { OfflineReason, PresenceState } from '../model/presence.ts'
 import type { SharedFilter } from '../model/topic.ts'
 import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
 import type { UsageView } from '../tenant/usage/usage-view.ts'
+import type { Failure } from './dead-letters/store/failure-record.ts'
 import type { Isolation } from './feed/core/isolation.ts'
 import type { LeaseWatch } from './leases/contract.ts'
-import type { Failure } from './store/failure-record.ts'
 
 /**
  * The `inbox` service stores persistent sessions: their subscriptions, queues, in-flight state and wills.

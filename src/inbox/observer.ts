@@ -12,8 +12,9 @@ import type { PacketIdBarrier } from './feed/packet-id-barrier.ts'
 import type { FeedUpdate } from './feed/remote/codec.ts'
 import type { FeedWatchServer, ForwardedEffect } from './feed/remote/watch-server.ts'
 import type { Grown, SessionFeed } from './feed/session-feed.ts'
-import { HolderIndex } from './holder-index.ts'
-import type { ObservedHolders } from './indexed-sweep.ts'
+import { HolderIndex } from './fencing/holder-index.ts'
+import type { ObservedHolders } from './fencing/indexed-sweep.ts'
+import { partitionIn, sequenceBase } from './partitions/store/partitions.ts'
 import type {
   ContendedEffect,
   CountEffect,
@@ -23,10 +24,9 @@ import type {
   QueueChange,
   WillEffect,
 } from './store/command.ts'
-import { partitionIn, sequenceBase } from './store/partitions.ts'
 import { inboxStart, isTransientMember, nameOf, ownerNameOf, parseStart } from './store/schema.ts'
-import type { ScheduleScan } from './tenant-usage.ts'
-import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
+import type { ScheduleScan } from './tenants/tenant-usage.ts'
+import { InboxUsageScan, InboxUsageTracker } from './tenants/tenant-usage.ts'
 
 /**
  * Maximum number of session notifications that are buffered until {@link InboxObserver.start} is called. Further ones

@@ -15,7 +15,7 @@ import type { InboxId, TenantId } from '../model/ids.ts'
 import { PRESENCE_GATE, type PresenceState } from '../model/presence.ts'
 import type { Peers } from '../rpc/index.ts'
 import { QUEUE_LIMITS_GATE } from '../tenant/index.ts'
-import { ConnectorInboxClient } from './connector-inboxes.ts'
+import { ConnectorInboxClient } from './connectors/connector-inboxes.ts'
 import type {
   Attached,
   AttachRequest,
@@ -47,7 +47,6 @@ import type {
   Will,
   WillPublisher,
 } from './contract.ts'
-import { DeclaredQueues } from './declared-queues.ts'
 import { conflict } from './errors.ts'
 import {
   DELIVERY_WINDOWS,
@@ -71,25 +70,28 @@ import { FeedWatchClient } from './feed/remote/watch-client.ts'
 import { FeedWatchServer } from './feed/remote/watch-server.ts'
 import { SessionFeed } from './feed/session-feed.ts'
 import type { InboxRanges, RunningFeed } from './feed/types.ts'
-import { FullQueues } from './full-queues.ts'
-import { GroupMemberGc } from './group-member-gc.ts'
-import { type InsertDone, insertAll, type UpkeptInsert } from './insert.ts'
-import { InsertFeedback } from './insert-feedback.ts'
+import { DeclaredQueues } from './groups/declared-queues.ts'
+import { GroupMemberGc } from './groups/group-member-gc.ts'
+import { NO_MEMBER } from './groups/store/group-record.ts'
+import { transientQueuesIn } from './groups/transient-queues.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { NodeLeases } from './leases/node-leases.ts'
-import { LimitReviews } from './limit-reviews.ts'
 import { groupsOf, type InboxObserver } from './observer.ts'
 import { joinPartitions } from './partitions/join.ts'
 import { PartitionRouter } from './partitions/router.ts'
+import { partitionStart } from './partitions/store/partitions.ts'
 import { mutatePartitions, throughPartitions } from './partitions/tree.ts'
-import { Qos0Router } from './qos0-router.ts'
-import { SessionLookups } from './session-lookups.ts'
-import { SessionOwnership } from './session-ownership.ts'
+import type { PresenceRecord } from './presence/store/presence-record.ts'
+import { FullQueues } from './queue/full-queues.ts'
+import { type InsertDone, insertAll, type UpkeptInsert } from './queue/insert.ts'
+import { InsertFeedback } from './queue/insert-feedback.ts'
+import { LimitReviews } from './queue/limit-reviews.ts'
+import { Qos0Router } from './queue/qos0-router.ts'
+import { decodeEntry } from './queue/store/queue-entry-codec.ts'
+import { SessionLookups } from './sessions/session-lookups.ts'
+import { SessionOwnership } from './sessions/session-ownership.ts'
+import { SubscriptionConfirmer } from './sessions/subscription-confirmer.ts'
 import type { Command, DetachCommand, Fenced, InboxQueryResult, JoinCommand, Response } from './store/command.ts'
-import { NO_MEMBER } from './store/group-record.ts'
-import { partitionStart } from './store/partitions.ts'
-import type { PresenceRecord } from './store/presence-record.ts'
-import { decodeEntry } from './store/queue-entry-codec.ts'
 import { decodeWill, NO_CONNECTION, type StoredWill } from './store/records.ts'
 import {
   GROUP_MARK,
@@ -103,8 +105,6 @@ import {
   transientConnection,
   transientMember,
 } from './store/schema.ts'
-import { SubscriptionConfirmer } from './subscription-confirmer.ts'
-import { transientQueuesIn } from './transient-queues.ts'
 
 /** An upper bound of all sequence numbers in a queue. */
 const SEQUENCE_MAX = Number.MAX_SAFE_INTEGER - 1

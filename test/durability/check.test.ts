@@ -1,8 +1,8 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { silentLogger } from '../../src/base/logging.ts'
 import { routeCoprocessor } from '../../src/dist/index.ts'
+import { decodeGroup, encodeGroup } from '../../src/inbox/groups/store/group-record.ts'
 import { groupInbox, inboxCoprocessor, inboxStart } from '../../src/inbox/index.ts'
-import { decodeGroup, encodeGroup } from '../../src/inbox/store/group-record.ts'
 import {
   decodeNumbers,
   decodeQueueState,

@@ -7,7 +7,7 @@ import { NEVER, type TestClient } from './test-client.ts'
 
 /** The Will Delay Interval of the clients that have one, in seconds. */
 const DELAY_SECONDS = 1
-/** If a broker crashes while it publishes a will, the will is retried after 30 s: see `inbox/store/will.ts`. */
+/** If a broker crashes while it publishes a will, the will is retried after 30 s: see `inbox/wills/store/will.ts`. */
 const FIRED_MS_MAX = 70_000
 
 interface Bearer {

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { Assignments, lastAssigned } from '../../src/inbox/store/assignments.ts'
+import { Assignments, lastAssigned } from '../../src/inbox/groups/store/assignments.ts'
 import { SequenceTable } from '../../src/inbox/store/sequence-table.ts'
 import type { Bounds, Write } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'

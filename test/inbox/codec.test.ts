@@ -1,9 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { toRanges } from '../../src/inbox/feed/core/trims.ts'
+import { decodeEntry, EntryCache, encodeEntry } from '../../src/inbox/queue/store/queue-entry-codec.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
-import { decodeEntry, EntryCache, encodeEntry } from '../../src/inbox/store/queue-entry-codec.ts'
 import {
   groupInbox,
   inboxStart,

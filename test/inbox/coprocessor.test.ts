@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
+import { rendezvous } from '../../src/inbox/groups/store/rendezvous.ts'
 import type { Command, Response } from '../../src/inbox/store/command.ts'
 import { commandBytesOf } from '../../src/inbox/store/command-size.ts'
-import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
 import { groupInbox, inboxStart } from '../../src/inbox/store/schema.ts'
 import type { InboxId } from '../../src/model/ids.ts'
 import { LIMITS, message, START_MS, TENANT, will } from './harness.ts'

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { InboxExporter } from '../../src/inbox/export.ts'
+import { InboxExporter } from '../../src/inbox/backup/export.ts'
+import type { ExportKind } from '../../src/inbox/backup/store/export-types.ts'
 import type { ExportedInbox, ExportPosition } from '../../src/inbox/index.ts'
-import type { ExportKind } from '../../src/inbox/store/export-types.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { LIMITS, message, TENANT, text, World, will } from './harness.ts'
 

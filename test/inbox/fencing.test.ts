@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
+import { readNodes } from '../../src/inbox/fencing/store/fencing.ts'
 import type { Command, Effect, NodeCommand, NodeEffect, Response } from '../../src/inbox/store/command.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
-import { readNodes } from '../../src/inbox/store/fencing.ts'
 import { groupInbox, inboxStart } from '../../src/inbox/store/schema.ts'
 import type { Bounds, Write } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'

@@ -9,27 +9,27 @@ import {
   type WatchRequest,
   WatchRequestWriter,
 } from '../../src/inbox/feed/remote/codec.ts'
-import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
-import type { Command, InboxQueryResult, InsertCommand, Query, Response } from '../../src/inbox/store/command.ts'
-import { decodeNode, encodeNode, type NodeRecord } from '../../src/inbox/store/fencing.ts'
+import { decodeNode, encodeNode, type NodeRecord } from '../../src/inbox/fencing/store/fencing.ts'
 import {
   decodeGroup,
   decodeGroupTombstone,
   encodeGroup,
   encodeGroupTombstone,
   type SharedGroupRecord,
-} from '../../src/inbox/store/group-record.ts'
-import { partitionInbox } from '../../src/inbox/store/partitions.ts'
+} from '../../src/inbox/groups/store/group-record.ts'
+import { rendezvous } from '../../src/inbox/groups/store/rendezvous.ts'
+import { partitionInbox } from '../../src/inbox/partitions/store/partitions.ts'
 import {
   decodePresenceRecord,
   encodePresenceRecord,
   type PresenceRecord,
-} from '../../src/inbox/store/presence-record.ts'
-import { decodeEntry, encodeEntry, RELEASED_VALUE } from '../../src/inbox/store/queue-entry-codec.ts'
+} from '../../src/inbox/presence/store/presence-record.ts'
+import { decodeEntry, encodeEntry, RELEASED_VALUE } from '../../src/inbox/queue/store/queue-entry-codec.ts'
+import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
+import type { Command, InboxQueryResult, InsertCommand, Query, Response } from '../../src/inbox/store/command.ts'
 import * as records from '../../src/inbox/store/records.ts'
-import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
 import * as schema from '../../src/inbox/store/schema.ts'
-import { decodeHead, encodeHead } from '../../src/inbox/store/timer-head.ts'
+import { decodeHead, encodeHead } from '../../src/inbox/timers/store/timer-head.ts'
 import { connectorInbox, partitionOf } from '../../src/model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../src/model/ids.ts'
 import type { Message } from '../../src/model/message.ts'

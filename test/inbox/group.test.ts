@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
+import { rendezvous } from '../../src/inbox/groups/store/rendezvous.ts'
 import type { FeedOptions, GroupKey, InboxLimits, InsertTarget, SessionHandle } from '../../src/inbox/index.ts'
-import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
 import type { QoS } from '../../src/model/message.ts'
 import { type Client, LIMITS, message, TENANT, text, World } from './harness.ts'
 

@@ -1,9 +1,9 @@
 /** An ordered group on the bare coprocessor, with a model that follows its commands and effects and checks each assignment. */
 import { assert } from '../../src/base/assert.ts'
+import { decodeGroup, type SharedGroupRecord } from '../../src/inbox/groups/store/group-record.ts'
 import type { InboxLimits } from '../../src/inbox/index.ts'
 import type { Command, Effect, Member, MemberDemand, Response } from '../../src/inbox/store/command.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
-import { decodeGroup, type SharedGroupRecord } from '../../src/inbox/store/group-record.ts'
 import { decodeQueueState } from '../../src/inbox/store/records.ts'
 import {
   groupInbox,

@@ -2,8 +2,8 @@ import { describe, expect, test, vi } from 'vitest'
 import type { MetricLabels } from '../../src/base/metrics.ts'
 import { KEPT_MAX } from '../../src/inbox/backlog/backlog-index.ts'
 import { EndedGroups } from '../../src/inbox/backlog/ended-groups.ts'
-import { declareCommand } from '../../src/inbox/declared-queues.ts'
 import type { SessionFeed } from '../../src/inbox/feed/session-feed.ts'
+import { declareCommand } from '../../src/inbox/groups/declared-queues.ts'
 import {
   type createInbox,
   type GroupKey,
@@ -13,9 +13,9 @@ import {
   type QueueSelection,
 } from '../../src/inbox/index.ts'
 import { wholeQueue } from '../../src/inbox/partitions/reports.ts'
+import { STEP_ENTRIES_MAX } from '../../src/inbox/queue/store/discard.ts'
 import { reconcileInboxes } from '../../src/inbox/reconcile/inbox.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
-import { STEP_ENTRIES_MAX } from '../../src/inbox/store/discard.ts'
 import { nameOf } from '../../src/inbox/store/schema.ts'
 import { BoundedReader, engineReader } from '../../src/kv/range/boundary.ts'
 import { dryRun } from '../../src/kv/range/reconcile.ts'

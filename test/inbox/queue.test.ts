@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { InboxRanges, InsertResult } from '../../src/inbox/index.ts'
-import { insertAll } from '../../src/inbox/insert.ts'
+import { insertAll } from '../../src/inbox/queue/insert.ts'
 import type { InboxId } from '../../src/model/ids.ts'
 import { LIMITS, message, START_MS, TENANT, text, toTarget, World } from './harness.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
+import { InboxRestorer } from '../../src/inbox/backup/restore.ts'
 import { encodeEntry, groupInbox, type RestoredEntry, type RestorePart } from '../../src/inbox/index.ts'
-import { InboxRestorer } from '../../src/inbox/restore.ts'
 import type { InboxId } from '../../src/model/ids.ts'
 import { LIMITS, message, START_MS, TENANT, World } from './harness.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
-import { HOLD_MS_MAX, LOOKUPS_MAX, SessionLookups } from '../../src/inbox/session-lookups.ts'
+import { HOLD_MS_MAX, LOOKUPS_MAX, SessionLookups } from '../../src/inbox/sessions/session-lookups.ts'
 import { inboxStart } from '../../src/inbox/store/schema.ts'
 import type { InboxId } from '../../src/model/ids.ts'
 import { TENANT, World, will } from './harness.ts'

@@ -5,7 +5,7 @@ import { seededRandom } from '../../src/base/time/clock.ts'
 import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import { AttachedSessions } from '../../src/inbox/leases/attached-sessions.ts'
 import type { InboxLeaseHolder } from '../../src/inbox/leases/lease-holder.ts'
-import { DETACHES_IN_FLIGHT_MAX, SessionOwnership } from '../../src/inbox/session-ownership.ts'
+import { DETACHES_IN_FLIGHT_MAX, SessionOwnership } from '../../src/inbox/sessions/session-ownership.ts'
 import type { AttachCommand, Command, DetachCommand } from '../../src/inbox/store/command.ts'
 import { TestClock } from './harness.ts'
 

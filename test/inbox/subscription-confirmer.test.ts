@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { SessionHandle } from '../../src/inbox/contract.ts'
 import type { SessionFeed } from '../../src/inbox/feed/session-feed.ts'
-import { SubscriptionConfirmer } from '../../src/inbox/subscription-confirmer.ts'
+import { SubscriptionConfirmer } from '../../src/inbox/sessions/subscription-confirmer.ts'
 
 const owner = { connection: 'n1/2' } as SessionHandle
 

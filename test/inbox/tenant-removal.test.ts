@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import { TenantInboxes } from '../../src/inbox/tenant-inboxes.ts'
+import { TenantInboxes } from '../../src/inbox/tenants/tenant-inboxes.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { TENANT, World, will } from './harness.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { inboxCoprocessor } from '../../src/inbox/index.ts'
-import { FORCED_MS, RECHECK_MS, WILLS_IN_FLIGHT_MAX, withPacedTimers } from '../../src/inbox/timer-pacing.ts'
+import { FORCED_MS, RECHECK_MS, WILLS_IN_FLIGHT_MAX, withPacedTimers } from '../../src/inbox/wills/timer-pacing.ts'
 
 test('timed commands wait for the wills in flight, but one batch per second is proposed in any case', () => {
   let [wills, nowMs] = [0, 0]

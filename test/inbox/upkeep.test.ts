@@ -1,9 +1,9 @@
 /** Expired entries in a full queue, and the limits of offline sessions, in the store. */
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { InboxLimits, InsertResult, LimitsProvider, SessionHandle } from '../../src/inbox/index.ts'
+import { EXPIRY_STEP_READS } from '../../src/inbox/queue/store/queue-expiry.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
-import { EXPIRY_STEP_READS } from '../../src/inbox/store/queue-expiry.ts'
 import { decodeQueueState, encodeQueueState, newQueueState, toQueueLimits } from '../../src/inbox/store/records.ts'
 import { SequenceTable } from '../../src/inbox/store/sequence-table.ts'
 import { type Client, LIMITS, message, START_MS, TENANT, toTarget, World } from './harness.ts'

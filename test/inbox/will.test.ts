@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { type WillDecision, type WillMoment, willDecision, willDueMs } from '../../src/inbox/store/will.ts'
-import { RECHECK_MS } from '../../src/inbox/timer-pacing.ts'
+import { type WillDecision, type WillMoment, willDecision, willDueMs } from '../../src/inbox/wills/store/will.ts'
+import { RECHECK_MS } from '../../src/inbox/wills/timer-pacing.ts'
 import { code, lastingEngine, START_MS, TENANT, World, will } from './harness.ts'
 
 const NEVER = 0xffffffff

@@ -1,5 +1,5 @@
 import { groupInbox, inboxStart, partitionInbox, type WholeQueue } from '../../src/inbox/index.ts'
-import { firstDepth } from '../../src/inbox/store/partitions.ts'
+import { firstDepth } from '../../src/inbox/partitions/store/partitions.ts'
 import { nameOf } from '../../src/inbox/store/schema.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { parseSharedFilter } from '../../src/model/topic.ts'

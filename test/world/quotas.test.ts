@@ -1,7 +1,7 @@
 /** Quotas and limits on a simulated cluster, for every origin of a message. Each test has its own tenant. */
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { FIRING_MS } from '../../src/inbox/store/will.ts'
-import { WILLS_IN_FLIGHT_MAX } from '../../src/inbox/timer-pacing.ts'
+import { FIRING_MS } from '../../src/inbox/wills/store/will.ts'
+import { WILLS_IN_FLIGHT_MAX } from '../../src/inbox/wills/timer-pacing.ts'
 import { MetaState } from '../../src/kv/meta/state.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'

@@ -1,12 +1,12 @@
 import { hlcToMs } from '../../base/time/hlc.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import { type Division, qos0AtMsOf, type SharedGroupRecord } from '../store/group-record.ts'
-import { childrenOf, partitionIn } from '../store/partitions.ts'
+import { type Division, qos0AtMsOf, type SharedGroupRecord } from '../groups/store/group-record.ts'
+import { childrenOf, partitionIn } from '../partitions/store/partitions.ts'
+import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
+import { refusesMessages } from '../queue/store/refusal.ts'
 import { readGroup, readQueueState, readSession } from '../store/query.ts'
-import { decodeEntry } from '../store/queue-entry-codec.ts'
 import type { QueueState } from '../store/records.ts'
-import { refusesMessages } from '../store/refusal.ts'
 import {
   after,
   isTransientMember,

@@ -1,6 +1,6 @@
 import type { Message } from '../../model/message.ts'
 import type { Feed, FeedSink, InsertTarget, SessionHandle } from '../contract.ts'
-import { unqueuedEntry } from '../store/queue-entry-codec.ts'
+import { unqueuedEntry } from '../queue/store/queue-entry-codec.ts'
 import { keyOf, parseStart } from '../store/schema.ts'
 import type { FeedEffect, LossReason, Proposal, Timer } from './core/effects.ts'
 import type { FeedMachine } from './core/machine.ts'

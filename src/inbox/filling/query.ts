@@ -4,8 +4,8 @@ import type { InboxId } from '../../model/ids.ts'
 import { type BacklogIndex, tenantOf } from '../backlog/backlog-index.ts'
 import { scoreOf } from '../backlog/tracked-queue.ts'
 import { QUEUE_KINDS } from '../backlog/types.ts'
+import { decodeGroup } from '../groups/store/group-record.ts'
 import type { InboxCoprocessor } from '../store/coprocessor.ts'
-import { decodeGroup } from '../store/group-record.ts'
 import { readSession } from '../store/query.ts'
 import {
   inboxStart,

@@ -7,8 +7,8 @@ import { BULK, type LeaseRequest, type LeaseResponse, NODE_LEASE, NodeLeader, Ta
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { WatchedReplica, WatchReplicas } from '../../kv/store/replica-observer.ts'
 import type { InboxRanges } from '../feed/types.ts'
+import { readNodes } from '../fencing/store/fencing.ts'
 import type { Command, ContendedEffect, NodeEffect } from '../store/command.ts'
-import { readNodes } from '../store/fencing.ts'
 import { QuiescedRanges } from './quiesced-ranges.ts'
 import { SharedConfirmation } from './shared-confirmation.ts'
 

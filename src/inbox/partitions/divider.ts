@@ -12,13 +12,13 @@ import type { TenantId } from '../../model/ids.ts'
 import { fillOf } from '../backlog/tracked-queue.ts'
 import type { QueueReport } from '../backlog/types.ts'
 import type { InboxRanges } from '../feed/types.ts'
-import { isOnline } from '../store/group-entries.ts'
-import { type SharedGroupRecord, WHOLE_SHARE } from '../store/group-record.ts'
-import { partitionIn, partitionStart, rootInbox } from '../store/partitions.ts'
+import { isOnline } from '../groups/store/group-entries.ts'
+import { type SharedGroupRecord, WHOLE_SHARE } from '../groups/store/group-record.ts'
 import { readGroup, readQueueState } from '../store/query.ts'
 import type { QueueState } from '../store/records.ts'
 import { inboxStart, keyOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import { readPartitions, usedShare } from './reports.ts'
+import { partitionIn, partitionStart, rootInbox } from './store/partitions.ts'
 
 const CHECK_MS = 1_000
 /** Load is measured over this period, because a saturated range commits in bursts. */

@@ -14,8 +14,8 @@ import type { Done, MutateOptions } from '../../kv/client/client.ts'
 import { orderingKey } from '../../model/group-order.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import type { InsertCommand, Response } from '../store/command.ts'
-import { childFor, firstDepth, partitionStart } from '../store/partitions.ts'
 import { nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
+import { childFor, firstDepth, partitionStart } from './store/partitions.ts'
 
 /** Maximum groups whose depths are cached. Above it, all are forgotten and learned again. */
 const GROUPS_MAX = 10_000

@@ -1,6 +1,6 @@
 import type { InboxRanges } from '../feed/types.ts'
 import type { Command, HasChildren, Response } from '../store/command.ts'
-import { partitionStart } from '../store/partitions.ts'
+import { partitionStart } from './store/partitions.ts'
 
 export interface PartitionResult<Result> {
   partition: number

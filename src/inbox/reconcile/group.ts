@@ -1,10 +1,23 @@
 import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { under } from '../../kv/range/reconcile.ts'
-import { newDivision } from '../store/group-division.ts'
-import { orderingKeyIn } from '../store/group-entries.ts'
-import { type GroupMember, type SharedGroupRecord, unclaimedBacklog, WHOLE_SHARE } from '../store/group-record.ts'
-import { childrenOf, firstDepth, PARTITIONS_MAX, partitionIn, partitionInbox, rootInbox } from '../store/partitions.ts'
+import { orderingKeyIn } from '../groups/store/group-entries.ts'
+import {
+  type GroupMember,
+  type SharedGroupRecord,
+  unclaimedBacklog,
+  WHOLE_SHARE,
+} from '../groups/store/group-record.ts'
+import { newDivision } from '../partitions/store/group-division.ts'
+import {
+  childrenOf,
+  firstDepth,
+  PARTITIONS_MAX,
+  partitionIn,
+  partitionInbox,
+  rootInbox,
+} from '../partitions/store/partitions.ts'
+import { FIRST_WINDOW } from '../sessions/store/session.ts'
 import { readSession } from '../store/query.ts'
 import type { QueueState } from '../store/records.ts'
 import {
@@ -17,7 +30,6 @@ import {
   sequenceKey,
   sequenceOf,
 } from '../store/schema.ts'
-import { FIRST_WINDOW } from '../store/session.ts'
 import type { Inbox } from './records.ts'
 import { storedIncarnation, storedSubscriptions } from './routes.ts'
 

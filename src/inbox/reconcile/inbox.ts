@@ -1,9 +1,9 @@
 import { compareBytes, equalKeys, FIRST_KEY, within } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import { demand, type Pass, under } from '../../kv/range/reconcile.ts'
-import { REVOKED } from '../store/discard.ts'
-import { decodeNode } from '../store/fencing.ts'
-import { partitionIn } from '../store/partitions.ts'
+import { decodeNode } from '../fencing/store/fencing.ts'
+import { partitionIn } from '../partitions/store/partitions.ts'
+import { REVOKED } from '../queue/store/discard.ts'
 import { newQueueState, type QueueState, storedBytes, storedMessages } from '../store/records.ts'
 import {
   isGroupStart,
@@ -16,7 +16,7 @@ import {
   timerHeadKey,
   timersStart,
 } from '../store/schema.ts'
-import { decodeHead } from '../store/timer-head.ts'
+import { decodeHead } from '../timers/store/timer-head.ts'
 import { reconcileGroup } from './group.ts'
 import { Inbox } from './records.ts'
 import { routedIncarnation } from './routes.ts'

@@ -3,10 +3,10 @@ import type { Bounds } from '../../kv/engine/engine.ts'
 import { demand, type Pass } from '../../kv/range/reconcile.ts'
 import { isValidTopicFilter, isValidTopicName } from '../../model/topic.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'
-import { assignedIn } from '../store/assignments.ts'
-import { decodeGroup, decodeGroupTombstone, encodeGroup } from '../store/group-record.ts'
-import { decodePresenceRecord, encodePresenceRecord } from '../store/presence-record.ts'
-import { decodeEntry, failureOf, isReleased } from '../store/queue-entry-codec.ts'
+import { assignedIn } from '../groups/store/assignments.ts'
+import { decodeGroup, decodeGroupTombstone, encodeGroup } from '../groups/store/group-record.ts'
+import { decodePresenceRecord, encodePresenceRecord } from '../presence/store/presence-record.ts'
+import { decodeEntry, failureOf, isReleased } from '../queue/store/queue-entry-codec.ts'
 import {
   decodeConnector,
   decodeMarks,

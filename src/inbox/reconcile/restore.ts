@@ -5,9 +5,9 @@ import { BoundedReader } from '../../kv/range/boundary.ts'
 import { decodeCommands, encodeCommands } from '../store/codec.ts'
 import type { Command } from '../store/command.ts'
 import { isEntryKey, rangeMetadataEnd, startOf } from '../store/schema.ts'
-import { readHead, writeHead } from '../store/timer-head.ts'
-import { indexSlice } from '../store/timers.ts'
 import { InboxTxn } from '../store/transaction.ts'
+import { readHead, writeHead } from '../timers/store/timer-head.ts'
+import { indexSlice } from '../timers/store/timers.ts'
 import { restoreRoutes, restoreSubscriptions } from './routes.ts'
 
 /** Rebuilds lost subscriptions, timer indexes and routes. */

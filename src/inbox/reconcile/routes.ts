@@ -9,7 +9,7 @@ import { under } from '../../kv/range/reconcile.ts'
 import type { InboxId } from '../../model/ids.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
 import type { GroupKey, InboxKey, InboxSubscription } from '../contract.ts'
-import { decodeGroup } from '../store/group-record.ts'
+import { decodeGroup } from '../groups/store/group-record.ts'
 import { decodeQueueState, decodeSession, decodeSubscription, encodeSubscription } from '../store/records.ts'
 import { scanInboxes } from '../store/scan.ts'
 import {

@@ -1,5 +1,5 @@
 import type { Pass } from '../../kv/range/reconcile.ts'
-import { readNodes } from '../store/fencing.ts'
+import { readNodes } from '../fencing/store/fencing.ts'
 import { NEVER_SECONDS, type QueueLimits, type QueueState, type Session, sessionEndMs } from '../store/records.ts'
 import { isConnectorStart, isGroupStart } from '../store/schema.ts'
 import type { Inbox } from './records.ts'

@@ -15,6 +15,10 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { InboxId } from '../../model/ids.ts'
 import { type Message, type QoS, STORED_MESSAGE } from '../../model/message.ts'
 import type { Dedup, InboxLimits, InboxSubscription, InsertCopy, Will } from '../contract.ts'
+import { readFailureReason, writeFailureReason } from '../dead-letters/store/failure-record.ts'
+import { readDeclaration, readProgress, writeDeclaration, writeProgress } from '../groups/store/group-record.ts'
+import { PARTITIONS_MAX } from '../partitions/store/partitions.ts'
+import { readReason, writeReason } from '../presence/store/presence-record.ts'
 import type {
   AttachCommand,
   Command,
@@ -30,10 +34,6 @@ import type {
   TrimCommand,
 } from './command.ts'
 import { readExtension, writeExtension } from './extensions.ts'
-import { readFailureReason, writeFailureReason } from './failure-record.ts'
-import { readDeclaration, readProgress, writeDeclaration, writeProgress } from './group-record.ts'
-import { PARTITIONS_MAX } from './partitions.ts'
-import { readReason, writeReason } from './presence-record.ts'
 import { decodeSubscription, encodeSubscription, readPosition, writePosition } from './records.ts'
 import { TIMERS } from './schema.ts'
 import { createRecordReader, damaged, type RecordReader } from './wire.ts'

@@ -5,6 +5,7 @@ import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { Message, QoS } from '../../model/message.ts'
 import type { OfflineReason } from '../../model/presence.ts'
 import type { BacklogQuery, BacklogResult, ProblemsResult } from '../backlog/types.ts'
+import type { ExportQuery, ExportResult } from '../backup/store/export-types.ts'
 import type {
   Allowance,
   ConnectorBacklog,
@@ -27,14 +28,13 @@ import type {
   Will,
   WillOwner,
 } from '../contract.ts'
+import type { Failure, FailureReason } from '../dead-letters/store/failure-record.ts'
+import type { Holder } from '../fencing/store/holders.ts'
 import type { FillingResult } from '../filling/ranking.ts'
-import type { ExportQuery, ExportResult } from './export-types.ts'
+import type { Declaration, MemberProgress } from '../groups/store/group-record.ts'
+import type { PresenceRecord } from '../presence/store/presence-record.ts'
+import type { QueueLoad } from '../queue/store/queue-load.ts'
 import type { CommandExtension } from './extensions.ts'
-import type { Failure, FailureReason } from './failure-record.ts'
-import type { Declaration, MemberProgress } from './group-record.ts'
-import type { Holder } from './holders.ts'
-import type { PresenceRecord } from './presence-record.ts'
-import type { QueueLoad } from './queue-load.ts'
 import type { QueueState } from './records.ts'
 import type { TimerKind } from './schema.ts'
 

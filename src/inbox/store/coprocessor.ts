@@ -1,13 +1,11 @@
 import { unreachable } from '../../base/assert.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/range/coprocessor.ts'
 import { isTenantRemoval, type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
-import { decodeCommands, encodeCommands } from './codec.ts'
-import type { Command, Effect, InboxQueryResult, Query, Response } from './command.ts'
-import { configure, retire } from './connector.ts'
-import { changePause } from './dead-letter-pause.ts'
-import { discard, explainConflict, isFeedRevoked } from './discard.ts'
-import { sweep, sweepInbox, swept } from './fence-cleanup.ts'
-import { enter, exit, fence, routed } from './fencing.ts'
+import { finishRestore, restore } from '../backup/store/restore.ts'
+import { configure, retire } from '../connectors/store/connector.ts'
+import { changePause } from '../dead-letters/store/dead-letter-pause.ts'
+import { sweep, sweepInbox, swept } from '../fencing/store/fence-cleanup.ts'
+import { enter, exit, fence, routed } from '../fencing/store/fencing.ts'
 import {
   bind,
   closeMember,
@@ -21,21 +19,23 @@ import {
   openMember,
   setShare,
   trimMember,
-} from './group.ts'
-import { declare, undeclare } from './group-declaration.ts'
-import { presencePublished } from './presence.ts'
-import { receive, refuse, release } from './qos2.ts'
+} from '../groups/store/group.ts'
+import { declare, undeclare } from '../groups/store/group-declaration.ts'
+import { presencePublished } from '../presence/store/presence.ts'
+import { discard, explainConflict, isFeedRevoked } from '../queue/store/discard.ts'
+import { expireEntries, insert, received, reviewLimits, setLimits, trim } from '../queue/store/queue.ts'
+import { confirmRefusal } from '../queue/store/refusal.ts'
+import { receive, refuse, release } from '../sessions/store/qos2.ts'
+import { attach, detach, due, expire, remove } from '../sessions/store/session.ts'
+import { advance, confirm, subscribe, unsubscribe } from '../sessions/store/subscriptions.ts'
+import { INBOX_REMOVER } from '../tenants/store/tenant-removal.ts'
+import { dueCommands, indexSlice, mergeIndexes, nextDue, pruneTimers } from '../timers/store/timers.ts'
+import { fired } from '../wills/store/will.ts'
+import { decodeCommands, encodeCommands } from './codec.ts'
+import type { Command, Effect, InboxQueryResult, Query, Response } from './command.ts'
 import { query, scanOf } from './query.ts'
-import { expireEntries, insert, received, reviewLimits, setLimits, trim } from './queue.ts'
-import { confirmRefusal } from './refusal.ts'
-import { finishRestore, restore } from './restore.ts'
 import { alignSplitKey } from './schema.ts'
-import { attach, detach, due, expire, remove } from './session.ts'
-import { advance, confirm, subscribe, unsubscribe } from './subscriptions.ts'
-import { INBOX_REMOVER } from './tenant-removal.ts'
-import { dueCommands, indexSlice, mergeIndexes, nextDue, pruneTimers } from './timers.ts'
 import { InboxTxn } from './transaction.ts'
-import { fired } from './will.ts'
 
 export type InboxCoprocessor = Coprocessor<Command, Response, Query, InboxQueryResult, Effect>
 

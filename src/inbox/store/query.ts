@@ -8,18 +8,21 @@ import type { Scan } from '../../kv/engine/engine.ts'
 import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
 import { getMany } from '../../kv/range/boundary.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
+import { exportPage, exportScan } from '../backup/store/export.ts'
+import { previewRestore } from '../backup/store/restore.ts'
 import type { InboxHead, InboxSubscription, PersistentMembers } from '../contract.ts'
-import { lastAssigned } from './assignments.ts'
+import { lastAssigned } from '../groups/store/assignments.ts'
+import { isOnline } from '../groups/store/group-entries.ts'
+import { decodeGroup, type SharedGroupRecord } from '../groups/store/group-record.ts'
+import { childrenField } from '../partitions/store/group-division.ts'
+import { partitionIn } from '../partitions/store/partitions.ts'
+import { isFeedRevoked } from '../queue/store/discard.ts'
+import { describeOffline } from '../queue/store/limit-review.ts'
+import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
+import { isExpiryDue, isPassRunning } from '../queue/store/queue-expiry.ts'
+import { refusesMessages, spaceOf } from '../queue/store/refusal.ts'
+import { countTenant } from '../tenants/store/tenant-removal.ts'
 import type { BacklogState, HasChildren, InboxQueryResult, InboxRef, Location, Query } from './command.ts'
-import { isFeedRevoked } from './discard.ts'
-import { exportPage, exportScan } from './export.ts'
-import { childrenField } from './group-division.ts'
-import { isOnline } from './group-entries.ts'
-import { decodeGroup, type SharedGroupRecord } from './group-record.ts'
-import { describeOffline } from './limit-review.ts'
-import { partitionIn } from './partitions.ts'
-import { decodeEntry } from './queue-entry-codec.ts'
-import { isExpiryDue, isPassRunning } from './queue-expiry.ts'
 import {
   decodeConnector,
   decodeNumbers,
@@ -30,8 +33,6 @@ import {
   type Session,
   sessionEndMs,
 } from './records.ts'
-import { refusesMessages, spaceOf } from './refusal.ts'
-import { previewRestore } from './restore.ts'
 import { scanInboxes } from './scan.ts'
 import {
   after,
@@ -56,7 +57,6 @@ import {
   textOf,
   withKind,
 } from './schema.ts'
-import { countTenant } from './tenant-removal.ts'
 
 export function query(request: Query, reader: Reader, context: QueryContext): InboxQueryResult {
   switch (request.type) {

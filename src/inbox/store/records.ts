@@ -3,7 +3,7 @@ import { shortLived } from '../../base/bytes/slab.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { NO_BYTES, type QoS, STORED_MESSAGE } from '../../model/message.ts'
 import type { InboxLimits, InboxSubscription, StreamPosition, Will } from '../contract.ts'
-import { readUpkeep, UPKEEP_BYTES, UPKEEP_BYTES_MAX, type Upkeep, writeUpkeep } from './upkeep-record.ts'
+import { readUpkeep, UPKEEP_BYTES, UPKEEP_BYTES_MAX, type Upkeep, writeUpkeep } from '../queue/store/upkeep-record.ts'
 import { createRecordReader, damaged, type RecordReader } from './wire.ts'
 
 /**

@@ -5,7 +5,7 @@ import { connectorClientId, isConnectorInbox, parseConnectorInbox } from '../../
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import { isStreamInbox, parseStreamInbox, streamClientId } from '../../model/stream-inbox.ts'
 import type { GroupKey, InboxKey } from '../contract.ts'
-import { rootInbox } from './partitions.ts'
+import { rootInbox } from '../partitions/store/partitions.ts'
 import { damaged } from './wire.ts'
 
 /**

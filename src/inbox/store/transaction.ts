@@ -3,8 +3,8 @@ import type { Bounds, Cursor, Write } from '../../kv/engine/engine.ts'
 import { getMany } from '../../kv/range/boundary.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { Assignments } from './assignments.ts'
-import type { CountEffect, Effect, Fenced, QueueChange } from './command.ts'
+import { groupHolders, type Holder, sessionHolders } from '../fencing/store/holders.ts'
+import { Assignments } from '../groups/store/assignments.ts'
 import {
   decodeGroup,
   decodeGroupTombstone,
@@ -13,11 +13,11 @@ import {
   type GroupTombstone,
   qos0AtMsOf,
   type SharedGroupRecord,
-} from './group-record.ts'
-import { groupHolders, type Holder, sessionHolders } from './holders.ts'
-import { partitionIn } from './partitions.ts'
-import { decodePresenceRecord, encodePresenceRecord, type PresenceRecord } from './presence-record.ts'
-import { EntryCache, isReleased, RELEASED_VALUE } from './queue-entry-codec.ts'
+} from '../groups/store/group-record.ts'
+import { partitionIn } from '../partitions/store/partitions.ts'
+import { decodePresenceRecord, encodePresenceRecord, type PresenceRecord } from '../presence/store/presence-record.ts'
+import { EntryCache, isReleased, RELEASED_VALUE } from '../queue/store/queue-entry-codec.ts'
+import type { CountEffect, Effect, Fenced, QueueChange } from './command.ts'
 import {
   type ConnectorRecord,
   decodeConnector,

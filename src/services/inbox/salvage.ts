@@ -1,9 +1,9 @@
 import { named } from '../../admin/backup/format/index.ts'
 import { CONNECTORS_SECTION, recordKey } from '../../connectors/manager/records.ts'
-import { InboxExporter } from '../../inbox/export.ts'
+import { InboxExporter } from '../../inbox/backup/export.ts'
+import { decodeEntry } from '../../inbox/queue/store/queue-entry-codec.ts'
 import { UNKNOWN_LIMITS } from '../../inbox/reconcile/session.ts'
 import { inboxCoprocessor } from '../../inbox/store/coprocessor.ts'
-import { decodeEntry } from '../../inbox/store/queue-entry-codec.ts'
 import { decodeQueueState, decodeSubscription, NEVER_SECONDS } from '../../inbox/store/records.ts'
 import { scanInboxes } from '../../inbox/store/scan.ts'
 import {

@@ -267,7 +267,7 @@ const INBOUND: readonly Mutation[] = [
     caughtBy: 'messages of a publisher arrive, and are acknowledged, in their order',
   },
   {
-    file: 'inbox/store/qos2.ts',
+    file: 'inbox/sessions/store/qos2.ts',
     before:
       "if (known?.refused === null) return { type: 'number', number: known.number, repeated: true, floor: floorOf(numbers) }",
     after:
@@ -348,7 +348,7 @@ const ROUTING: readonly Mutation[] = [
     caughtBy: 'each message goes to one member of a group, and to every plain subscriber',
   },
   {
-    file: 'inbox/store/group-entries.ts',
+    file: 'inbox/groups/store/group-entries.ts',
     before: 'entry.qos = entry.qos < options.qos ? entry.qos : options.qos',
     after: 'entry.qos = options.qos',
     caughtBy: 'a member gets no more than the QoS that it was granted',
@@ -357,19 +357,19 @@ const ROUTING: readonly Mutation[] = [
 
 const WILLS_AND_EXPIRY: readonly Mutation[] = [
   {
-    file: 'inbox/store/will.ts',
+    file: 'inbox/wills/store/will.ts',
     before: "return cleanStart || delaySeconds === 0 || expirySeconds === 0 ? 'fire' : 'discard'",
     after: "return delaySeconds === 0 || expirySeconds === 0 ? 'fire' : 'discard'",
     caughtBy: 'at takeover the will is sent, unless the session is resumed and the will has a delay',
   },
   {
-    file: 'inbox/store/will.ts',
+    file: 'inbox/wills/store/will.ts',
     before: "return delaySeconds === 0 || expirySeconds === 0 ? 'fire' : 'arm'",
     after: "return 'fire'",
     caughtBy: 'the will waits for its delay',
   },
   {
-    file: 'inbox/store/session.ts',
+    file: 'inbox/sessions/store/session.ts',
     before: "const moment = command.discardWill ? 'disconnected' : command.abandoned ? 'abandoned' : 'lost'",
     after: "const moment = command.abandoned ? 'abandoned' : 'lost'",
     caughtBy: 'DISCONNECT with 0x00 discards the will',
@@ -381,13 +381,13 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
     caughtBy: 'a will with retain is retained',
   },
   {
-    file: 'inbox/store/session.ts',
+    file: 'inbox/sessions/store/session.ts',
     before: 'return command.cleanStart || session.expirySeconds === 0 || sessionEndMs(session) <= nowMs',
     after: 'return session.expirySeconds === 0 || sessionEndMs(session) <= nowMs',
     caughtBy: 'clean start discards the previous session: subscriptions, queue and messages in flight',
   },
   {
-    file: 'inbox/store/session.ts',
+    file: 'inbox/sessions/store/session.ts',
     before: 'if (options.expirySeconds !== null) session.expirySeconds = options.expirySeconds',
     after: 'if (options.expirySeconds === 0) session.expirySeconds = options.expirySeconds',
     caughtBy: 'DISCONNECT may change the expiry of a session that has one',
@@ -432,7 +432,7 @@ const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
     caughtBy: 'a subscription that needs a disabled feature fails with the specific reason code',
   },
   {
-    file: 'inbox/store/queue.ts',
+    file: 'inbox/queue/store/queue.ts',
     before:
       'if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, message)) || null',
     after: 'if (queue.limits.dropNewest && opened !== null) return dropNewestFromBacklog(txn, opened, message) || null',

@@ -1,5 +1,5 @@
 import type { FeedOptions } from '../../contract.ts'
-import type { QueueLoad } from '../../store/queue-load.ts'
+import type { QueueLoad } from '../../queue/store/queue-load.ts'
 import type { ClientActivity } from './client-activity.ts'
 import { BATCH_LIMIT, ClientWindow, OPENING } from './client-window.ts'
 import { PRESSED_FILL, QueuePressure } from './queue-pressure.ts'

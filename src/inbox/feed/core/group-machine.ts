@@ -17,8 +17,10 @@ import { BrokerError } from '../../../base/errors.ts'
 import { BY_PUBLISHER, type OrderBy } from '../../../model/group-order.ts'
 import type { Message, QoS } from '../../../model/message.ts'
 import type { DeclineReason, FeedEntry, SessionHandle } from '../../contract.ts'
+import type { FailureReason } from '../../dead-letters/store/failure-record.ts'
 import { conflict } from '../../errors.ts'
 import { GROUP_SELECTION, JOB_RULES, KEY_HANDOVER } from '../../features.ts'
+import { forMember } from '../../groups/store/group-entries.ts'
 import type {
   Command,
   FailedDelivery,
@@ -29,8 +31,6 @@ import type {
   OpenedResponse,
   Response,
 } from '../../store/command.ts'
-import type { FailureReason } from '../../store/failure-record.ts'
-import { forMember } from '../../store/group-entries.ts'
 import { isOrderedGroup, isTransientMember, nameOf } from '../../store/schema.ts'
 import { NO_TIMEOUT } from './ack-timeout.ts'
 import { Bindings } from './bindings.ts'

@@ -1,4 +1,4 @@
-import type { QueueLoad } from '../../store/queue-load.ts'
+import type { QueueLoad } from '../../queue/store/queue-load.ts'
 
 /** Above this fill, a queue opens its consumer's window. */
 export const PRESSED_FILL = 0.25

@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 import type { FeedEntry } from '../../contract.ts'
-import { packetIdOf, RELEASED_VALUE, SEQUENCES_MAX } from '../../store/queue-entry-codec.ts'
+import { packetIdOf, RELEASED_VALUE, SEQUENCES_MAX } from '../../queue/store/queue-entry-codec.ts'
 import { Consumer } from './consumer.ts'
 import type { FeedSettings } from './machine.ts'
 import { Trims } from './trims.ts'

@@ -1,0 +1,91 @@
+import { compareBytes } from '../../kv/engine/bytes.ts'
+import { isConnectorInbox } from '../../model/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../model/ids.ts'
+import type { FeedEntry, InboxKey } from '../contract.ts'
+import type { InboxRanges } from '../feed/types.ts'
+import { partitionIn, rootInbox, sequenceBase } from '../partitions/store/partitions.ts'
+import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
+import { GROUP_MARK, isGroupStart, nameOf, pageBounds, parseStart } from '../store/schema.ts'
+import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './store/export-types.ts'
+
+/**
+ * The exported data of one session, shared subscription queue or connector queue. An export is read in pages, and this
+ * is only the part that is on one page.
+ */
+export interface ExportedInbox extends InboxKey, Pick<InboxPart, 'start' | 'subscriptions'> {
+  owner: 'session' | 'group' | 'connector'
+  /**
+   * The queued messages. A message that was already sent to a client has a packet id, and the others have 0. In a
+   * shared subscription's queue, `member` names the subscriber that it was sent to.
+   */
+  entries: { entry: FeedEntry; member: string }[]
+}
+
+/**
+ * The key interval that covers the stored sessions of all tenants. Their keys start with the tenant name. The interval
+ * begins at 0x01, because keys that start with 0x00 hold range metadata instead. It ends at 0xff, a byte that never
+ * occurs in a UTF-8 name.
+ */
+const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
+
+/** Reads stored sessions and queues in bulk. Use it only while the feature gate `backup` is open. */
+export class InboxExporter {
+  readonly #ranges: Pick<InboxRanges, 'query'>
+
+  constructor(ranges: Pick<InboxRanges, 'query'>) {
+    this.#ranges = ranges
+  }
+
+  /**
+   * Reads one page of stored sessions or queues, with linearizable consistency. More pages may follow an empty one.
+   * @param tenant the tenant to read, or null for all. No other tenant's data is returned, whatever `position` is.
+   */
+  async page(
+    kind: ExportKind,
+    tenant: TenantId | null,
+    position: ExportPosition | null,
+  ): Promise<{ inboxes: ExportedInbox[]; next: ExportPosition | null }> {
+    const { start, end } = tenant === null ? ALL_TENANTS : pageBounds(tenant, '', null)
+    const at: ExportPosition =
+      position !== null && compareBytes(position.from, start) >= 0 ? position : { from: start, inside: null }
+    const { parts, next } = (await this.#ranges.query(at.from, {
+      type: 'export',
+      kind,
+      to: end,
+      ...at,
+    })) as ExportResult
+    // The partitions of a group follow each other, and are exported as one queue. A child's entries are the newer ones.
+    let previous = at.continuesGroup ? ownerOf(at.from) : null
+    const inboxes = parts.map((part) => {
+      const continues = partitionOf(part.key) > 0 && ownerOf(part.key) === previous
+      previous = ownerOf(part.key)
+      return decodePart(continues ? { ...part, start: null } : part)
+    })
+    const continuesGroup = next !== null && partitionOf(next.from) > 0 && ownerOf(next.from) === previous
+    return { inboxes, next: continuesGroup ? { ...next, continuesGroup } : next }
+  }
+}
+
+function partitionOf(key: Uint8Array): number {
+  return isGroupStart(key) ? partitionIn(nameOf(key)) : 0
+}
+
+/** Returns a name that the partitions of one group have in common. */
+function ownerOf(key: Uint8Array): string {
+  return rootInbox(nameOf(key).slice(0, -1) as InboxId)
+}
+
+function decodePart({ key, start, subscriptions, entries }: InboxPart): ExportedInbox {
+  const { tenant, inbox } = parseStart(key)
+  const base = sequenceBase(partitionOf(key))
+  return {
+    tenant,
+    inbox,
+    owner: isConnectorInbox(inbox) ? 'connector' : inbox.startsWith(GROUP_MARK) ? 'group' : 'session',
+    start,
+    subscriptions,
+    entries: entries.map(([sequence, packetId, member, value]) => {
+      return { entry: decodeEntry(base + sequence, packetId, packetId !== 0, value), member }
+    }),
+  }
+}

@@ -1,0 +1,112 @@
+import type { InboxKey, InboxSubscription } from '../contract.ts'
+import type { InboxRanges } from '../feed/types.ts'
+import { RELEASED_VALUE } from '../queue/store/queue-entry-codec.ts'
+import type { RestoreCommand, RestoreOutcome, RestoreResponse } from '../store/command.ts'
+import { inboxStart } from '../store/schema.ts'
+import { StoredMessages } from './stored-messages.ts'
+
+/**
+ * One part of a session or queue that is being restored: some of its subscriptions and queued messages. A queue may
+ * belong to a shared subscription or a connector.
+ */
+export type RestorePart = Omit<RestoreCommand, 'type' | 'key'>
+
+type AddRoutes = (incarnation: number, subscriptions: readonly InboxSubscription[]) => Promise<unknown>
+
+/** Maximum sessions in one query, which blocks the event loop. */
+const PREVIEW_KEYS_MAX = 500
+
+/**
+ * Restores sessions and queues from a backup. Use it only once all nodes support backups, which the feature gate
+ * `backup` indicates.
+ */
+export class InboxRestorer {
+  readonly #ranges: InboxRanges
+  /**
+   * The last parts of multi-part sessions that are in flight. Adding the routes of a large session can outlast the
+   * request. Its retry joins the first attempt, because each attempt holds all of the subscriptions in memory.
+   */
+  readonly #finishing = new Map<string, Promise<RestoreOutcome>>()
+  /** What the queue that spans several requests had before. A restore has one such queue at a time. */
+  #compared: { id: string; stored: Promise<StoredMessages>; isPending: boolean } | null = null
+
+  constructor(ranges: InboxRanges) {
+    this.#ranges = ranges
+  }
+
+  /**
+   * Restores a session or queue from a backup, one part of its data per call. Calls in the same event loop turn are
+   * batched into shared Raft log entries.
+   * @param addRoutes adds the session's subscriptions to the routing table. It is called after the last part, before
+   * the client may connect.
+   */
+  restore(key: InboxKey, part: RestorePart, addRoutes?: AddRoutes): Promise<RestoreOutcome> {
+    if (part.isFirst || !part.isLast || addRoutes === undefined) return this.#restore(key, part, addRoutes)
+    const id = JSON.stringify([part.backup, part.replace, key.tenant, key.inbox])
+    const pending =
+      this.#finishing.get(id) ?? this.#restore(key, part, addRoutes).finally(() => this.#finishing.delete(id))
+    this.#finishing.set(id, pending)
+    return pending
+  }
+
+  /**
+   * Restores one part of a group's or connector's queue, without the messages that the queue still has. It needs the
+   * feature gate `queue-admin`.
+   * @returns the outcome, and the number of messages that were left out
+   */
+  async merge(key: InboxKey, part: RestorePart): Promise<{ outcome: RestoreOutcome; present: number }> {
+    const stored = await this.#storedIn(key, part)
+    let present = 0
+    const entries = part.entries.map((entry) => {
+      if (!stored.match(entry)) return entry
+      present++
+      // An entry without a message only advances the restore mark, so a later run skips it even after its delivery.
+      return { sequence: entry.sequence, packetId: 0, member: '', value: RELEASED_VALUE }
+    })
+    return { outcome: await this.#restore(key, { ...part, isFirst: false, entries }), present }
+  }
+
+  async #storedIn({ tenant, inbox }: InboxKey, part: RestorePart): Promise<StoredMessages> {
+    if (part.isFirst && part.isLast && part.entries.length === 0) return new StoredMessages()
+    const id = JSON.stringify([part.backup, tenant, inbox])
+    let compared = this.#compared
+    // Reading a long queue can outlast the request, whose retry then joins it.
+    if (compared?.id !== id || (part.isFirst && !compared.isPending)) {
+      compared = { id, stored: StoredMessages.read(this.#ranges, inboxStart(tenant, inbox)), isPending: true }
+      if (!part.isLast) this.#compared = compared
+    }
+    try {
+      const stored = await compared.stored
+      compared.isPending = false
+      return stored
+    } finally {
+      if ((part.isLast || compared.isPending) && this.#compared === compared) this.#compared = null
+    }
+  }
+
+  async #restore({ tenant, inbox }: InboxKey, part: RestorePart, addRoutes?: AddRoutes): Promise<RestoreOutcome> {
+    const key = inboxStart(tenant, inbox)
+    const response = await this.#ranges.mutate(key, { type: 'restore', key, ...part })
+    const { outcome, incarnation, unrouted } = response as RestoreResponse
+    if (unrouted.length > 0 && addRoutes !== undefined) {
+      await addRoutes(incarnation, unrouted)
+      await this.#ranges.mutate(key, { type: 'finish-restore', key, incarnation })
+    }
+    return outcome
+  }
+
+  /**
+   * Returns the outcome that restoring each of these sessions would have, assuming that existing sessions are not
+   * replaced. Writes nothing.
+   */
+  async preview(backup: string, sessions: readonly InboxKey[]): Promise<RestoreOutcome[]> {
+    const all = sessions.map(({ tenant, inbox }) => inboxStart(tenant, inbox))
+    const outcomes: RestoreOutcome[] = []
+    while (outcomes.length < all.length) {
+      const keys = all.slice(outcomes.length, outcomes.length + PREVIEW_KEYS_MAX)
+      const result = await this.#ranges.query(keys[0]!, { type: 'preview-restore', keys, backup })
+      outcomes.push(...(result as { outcomes: RestoreOutcome[] }).outcomes)
+    }
+    return outcomes
+  }
+}

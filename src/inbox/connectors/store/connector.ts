@@ -1,0 +1,68 @@
+/**
+ * State machine commands for the queues that hold a connector's outgoing messages. Each queue is stored as a persistent
+ * session that never expires, plus one extra record. Unlike a CONNECT, a command that configures the queue causes no
+ * session takeover, so the node that reads the queue is not interrupted.
+ *
+ * These commands are sent only once all nodes support the feature gate `connectors`.
+ */
+
+import { create, endSession, subscriptionsOf } from '../../sessions/store/session.ts'
+import type { ConfigureCommand, Response } from '../../store/command.ts'
+import { encodeSubscription, NEVER_SECONDS, toQueueLimits } from '../../store/records.ts'
+import { PART_FILTER, partStart, textKey } from '../../store/schema.ts'
+import type { InboxTxn } from '../../store/transaction.ts'
+
+/**
+ * Creates a connector's queue, or updates its limits and subscriptions. Does nothing if a later version of the
+ * configuration is stored.
+ *
+ * Changing subscriptions takes two commands, because the queue must know every subscription that the routing table may
+ * hold for it:
+ * 1. Before the routing table is updated, the first marks the affected subscriptions as pending.
+ * 2. Afterwards, the second (with `routed` set) confirms the wanted subscriptions and deletes the rest.
+ */
+export function configure(txn: InboxTxn, command: ConfigureCommand): Response {
+  const inbox = txn.inbox(command.key)
+  const record = inbox.connector.get() ?? { version: 0, dropped: 0, refusingUntilMs: 0, retired: false }
+  if (record.retired) return 'none'
+  const session = inbox.session.get() ?? {
+    ...create(txn, inbox, command.limits),
+    expirySeconds: NEVER_SECONDS,
+    detachedAtMs: txn.nowMs,
+  }
+  if (command.version >= record.version) {
+    inbox.connector.set({ ...record, version: command.version })
+    inbox.queue.set({ ...inbox.queue.get()!, limits: toQueueLimits(command.limits) })
+    const prefix = partStart(inbox.key, session.incarnation, PART_FILTER)
+    const stored = new Map(subscriptionsOf(txn, inbox, session).map((each) => [each.filter, each]))
+    for (const { filter, options } of command.subscriptions) {
+      const before = stored.get(filter)
+      const isRouted = command.routed || (before?.pending === false && before.options.qos === options.qos)
+      txn.put(textKey(prefix, filter), encodeSubscription(options, !isRouted))
+      stored.delete(filter)
+    }
+    for (const { filter, options } of stored.values()) {
+      if (command.routed) txn.delete(textKey(prefix, filter))
+      else txn.put(textKey(prefix, filter), encodeSubscription(options, true))
+    }
+    session.filters = command.subscriptions.length + (command.routed ? 0 : stored.size)
+    inbox.session.set(session)
+  }
+  const { version } = inbox.connector.get()!
+  const subscriptions = subscriptionsOf(txn, inbox, session)
+  return { type: 'configured', version, incarnation: session.incarnation, subscriptions }
+}
+
+/**
+ * Deletes a connector's queue and leaves a tombstone. Without the tombstone, a node with an outdated list of connectors
+ * could create the queue again. That queue would have no reader, so it would fill up and refuse publishers.
+ */
+export function retire(txn: InboxTxn, key: Uint8Array): Response {
+  const inbox = txn.inbox(key)
+  inbox.connector.set({ version: 0, dropped: 0, refusingUntilMs: 0, retired: true })
+  const session = inbox.session.get()
+  if (session === null) return 'none'
+  const subscriptions = subscriptionsOf(txn, inbox, session)
+  endSession(txn, inbox, session, 'removed', subscriptions)
+  return { type: 'configured', version: 0, incarnation: session.incarnation, subscriptions }
+}

@@ -1,0 +1,34 @@
+/**
+ * Limits what an outage of the workers costs (feature gate `job-rules`). After a job has become a dead letter by using up
+ * its attempts, a pause begins, which a success ends early. Only a delivery that was sent after the pause can make the next
+ * dead letter, because those from an outage still time out after it. The root partition stores the pause for the whole group.
+ */
+
+import type { SharedGroupRecord } from '../../groups/store/group-record.ts'
+import type { DeadLetterPauseCommand, Response } from '../../store/command.ts'
+import type { InboxTxn } from '../../store/transaction.ts'
+
+const FIRST_PAUSE_MS = 60_000
+const PAUSE_MS_MAX = 3_600_000
+
+/** Returns whether a delivery of this age may make a dead letter. If so, a pause of twice the previous length begins. */
+export function beginPause(group: SharedGroupRecord, ageMs: number, nowMs: number): boolean {
+  const { pauseMs: previousMs = 0, pausedUntilMs = 0 } = group.extension ?? {}
+  if (nowMs - ageMs < pausedUntilMs) return false
+  const pauseMs = Math.min(2 * previousMs || FIRST_PAUSE_MS, PAUSE_MS_MAX)
+  group.extension = { ...group.extension, pauseMs, pausedUntilMs: Math.ceil(nowMs) + pauseMs }
+  return true
+}
+
+export function changePause(txn: InboxTxn, { type, key, extension }: DeadLetterPauseCommand): Response {
+  const record = txn.inbox(key).group
+  const group = record.get()
+  if (group?.declared === undefined) return 'none'
+  if (type === 'end-pause') {
+    if (group.extension?.pauseMs === undefined) return 'none'
+    delete group.extension.pauseMs
+    group.extension.pausedUntilMs = Math.ceil(txn.nowMs)
+  } else if (!beginPause(group, extension?.ageMs ?? 0, txn.nowMs)) return 'conflict'
+  record.set(group)
+  return 'done'
+}

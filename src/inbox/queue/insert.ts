@@ -1,0 +1,187 @@
+/**
+ * Appends a message to the queues of many persistent sessions. Hot path: allocates only one command and one callback
+ * per queue (bench: `insert`).
+ */
+
+import type { Done, MutateOptions } from '../../kv/client/client.ts'
+import type { InboxId, TenantId } from '../../model/ids.ts'
+import type { Message } from '../../model/message.ts'
+import type { Insert, InsertResult, InsertTarget } from '../contract.ts'
+import type { InsertCommand, InsertedResponse, Response } from '../store/command.ts'
+import { inboxStart } from '../store/schema.ts'
+
+export type InsertDone = (error: Error | null, results: InsertResult[] | null) => void
+
+/**
+ * Delivers a QoS 0 message to one session without writing it to the Raft log. Returns the outcome if it is known
+ * synchronously. Otherwise returns null, and calls `later` with the outcome.
+ */
+export type DeliverQos0 = (
+  target: InsertTarget,
+  later: (error: Error | null, result: InsertResult | null) => void,
+) => InsertResult | null
+
+/**
+ * The interface through which QoS 1 and 2 messages are proposed to the Raft range that stores the subscriber's queue.
+ */
+export interface InsertLog {
+  mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag?: number): void
+  /**
+   * Called if a message could not be stored in a subscriber's queue, after the publisher has been notified of the
+   * failure.
+   */
+  failed?(tenant: TenantId, message: Message, error: Error): void
+  /** Confirms a refusal to the queue, after the publisher has been notified of it. See `store/refusal.ts`. */
+  confirmRefusal?(tenant: TenantId, command: InsertCommand): void
+}
+
+/** An insert with what the feature gate `queue-upkeep` adds to it. */
+export interface UpkeptInsert extends Insert {
+  limitsAtMs?: number
+}
+
+/** A target's response, which `insert-feedback.ts` turns into its result. */
+export type InsertResponse = InsertResult | InsertedResponse
+
+const LINGERING: MutateOptions = { mayLinger: true }
+
+export function insertAll(
+  ranges: InsertLog,
+  tenant: TenantId,
+  insert: Insert,
+  deliverQos0: DeliverQos0,
+  done: InsertDone,
+): void {
+  const { targets, received } = insert
+  const plain = insert.mayLinger ? LINGERING : undefined
+  if (targets.length === 1 && targets[0]!.qos > 0) {
+    const command = toCommand(tenant, insert, targets[0]!)
+    const onResponse = (error: Error | null, response: Response | null) => {
+      if (response === 'full') onRefused(ranges, tenant, insert, 0)
+      if (error === null) return done(null, [response as InsertResult])
+      done(error, null)
+      ranges.failed?.(tenant, insert.message, error)
+    }
+    ranges.mutateWith(command.key, command, onResponse, received ? { received } : plain)
+    return
+  }
+  const options = received ? whenAllReceived(targets, received) : plain
+  const refused = (at: number) => onRefused(ranges, tenant, insert, at)
+  const open = new PendingInsert(targets.length, refused, (error, results) => {
+    done(error, results)
+    if (error !== null) ranges.failed?.(tenant, insert.message, error)
+  })
+  for (let i = 0; i < targets.length; i++) {
+    const target = targets[i]!
+    if (target.qos > 0) {
+      const command = toCommand(tenant, insert, target)
+      ranges.mutateWith(command.key, command, open.onResponse, options, i)
+    } else {
+      const result = deliverQos0(target, (error, later) => open.settle(i, error, later))
+      if (result !== null) open.settle(i, null, result)
+    }
+  }
+  open.settle(-1, null, null)
+}
+
+function onRefused(ranges: InsertLog, tenant: TenantId, insert: Insert, at: number): void {
+  if (insert.refused === undefined) return
+  const target = insert.targets[at]!
+  insert.refused(target)
+  if (insert.allowance === undefined) ranges.confirmRefusal?.(tenant, toCommand(tenant, insert, target))
+}
+
+/**
+ * Returns the options for appending one message to several session queues. They call `received` once, when every QoS 1
+ * and 2 append has reached a Raft quorum.
+ */
+function whenAllReceived(targets: readonly InsertTarget[], received: () => void): MutateOptions {
+  let open = 1
+  const settle = () => {
+    if (--open === 0) received()
+  }
+  for (const { qos } of targets) if (qos > 0) open++
+  settle()
+  return { received: settle }
+}
+
+/** Cache of the encoded storage keys of recently used session queues, by tenant and queue name. */
+const keys = new Map<TenantId, Map<InboxId, Buffer>>()
+const KEYS_MAX = 65_536
+let keysCount = 0
+
+function keyOf(tenant: TenantId, inbox: InboxId): Buffer {
+  let own = keys.get(tenant)
+  const known = own?.get(inbox)
+  if (known !== undefined) return known
+  if (own === undefined || keysCount >= KEYS_MAX) {
+    if (keysCount >= KEYS_MAX) keys.clear()
+    if (keys.size === 0) keysCount = 0
+    keys.set(tenant, (own = new Map()))
+  }
+  // Copy the key out of Node's buffer pool, because it is long-lived and would pin a whole pool chunk.
+  const key = Buffer.from(new Uint8Array(inboxStart(tenant, inbox)).buffer)
+  own.set(inbox, key)
+  keysCount++
+  return key
+}
+
+export function toCommand(
+  tenant: TenantId,
+  { message, dedup, allowance, limitsAtMs }: UpkeptInsert,
+  target: InsertTarget,
+): InsertCommand {
+  const command: InsertCommand = {
+    type: 'insert',
+    key: keyOf(tenant, target.inbox),
+    incarnation: target.incarnation,
+    qos: target.qos,
+    retain: target.retain,
+    standing: target.standing === true,
+    subscriptionIds: target.subscriptionIds,
+    message,
+    dedup: target.isCopy === true ? null : dedup,
+    countsDrops: undefined,
+    limitsAtMs,
+  }
+  if (target.copies !== undefined) command.copies = target.copies
+  if (target.orderBy !== undefined) command.orderBy = target.orderBy
+  if (allowance !== undefined) command.allowance = allowance
+  return command
+}
+
+/**
+ * Collects the results of appending one message to several session queues. The first error is reported immediately, so
+ * that the client's later publishes can be stopped before they overtake the failed one. The pending count stays one too
+ * high until all appends have started, so that it cannot reach zero early.
+ */
+class PendingInsert {
+  readonly #refused: (at: number) => void
+  readonly #results: InsertResult[]
+  readonly #done: InsertDone
+  #open: number
+  #failed = false
+
+  constructor(targets: number, refused: (at: number) => void, done: InsertDone) {
+    this.#refused = refused
+    this.#results = new Array<InsertResult>(targets).fill('absent')
+    this.#open = targets + 1
+    this.#done = done
+  }
+
+  readonly onResponse = (error: Error | null, response: Response | null, at: number): void => {
+    if (response === 'full') this.#refused(at)
+    this.settle(at, error, response as InsertResult | null)
+  }
+
+  settle(at: number, error: Error | null, result: InsertResult | null): void {
+    this.#open--
+    if (this.#failed) return
+    if (error !== null) {
+      this.#failed = true
+      return this.#done(error, null)
+    }
+    if (at >= 0 && result !== null) this.#results[at] = result
+    if (this.#open === 0) this.#done(null, this.#results)
+  }
+}

@@ -1,0 +1,180 @@
+/**
+ * Deletes one message, or all of them, from a queue on an operator's request (feature gate `queue-admin`).
+ *
+ * A feed may hold a deleted entry in memory or in flight, so the same command ends that feed. A client that reconnects
+ * therefore never finds the entry. A QoS 2 entry that may have been sent is released instead of deleted. The client
+ * then gets a PUBREL, without which it would take a later message with that packet id for a duplicate.
+ */
+
+import type { Assigned } from '../../groups/store/assignments.ts'
+import { assignAll, takeOffline } from '../../groups/store/group-assign.ts'
+import { assignedTo, assignmentsOf, type GroupContext, isOnline } from '../../groups/store/group-entries.ts'
+import { removeWaiting, waitingLists } from '../../groups/store/group-ordered.ts'
+import type { GroupMember } from '../../groups/store/group-record.ts'
+import type { DiscardCommand, Member, Response } from '../../store/command.ts'
+import type { QueueState } from '../../store/records.ts'
+import { isTransientMember, sequenceKey } from '../../store/schema.ts'
+import type { InboxState, InboxTxn } from '../../store/transaction.ts'
+import { isReleased, qosOf, RELEASED_VALUE } from './queue-entry-codec.ts'
+
+/** One command of a purge reads at most this many entries in flight, and about this many bytes. It reads no others. */
+export const STEP_ENTRIES_MAX = 4_096
+const STEP_BYTES_MAX = 16 * 1024 * 1024
+/** The value of `QueueState.trim` or `GroupMember.credit` from a deletion until the next connection. */
+export const REVOKED = Number.MAX_SAFE_INTEGER
+
+/** Whether a session's connection has lost its feed. Its trims would subtract the deleted entries a second time. */
+export function isFeedRevoked(queue: QueueState | null): boolean {
+  return queue?.trim === REVOKED
+}
+
+/** Replaces a member's `conflict` if a deletion caused it, so that its client gets no takeover reason. */
+export function explainConflict(txn: InboxTxn, { key, member }: Member, response: Response): Response {
+  if (response !== 'conflict') return response
+  const members = txn.inbox(key).group.get()?.members ?? []
+  return members.some(({ inbox, credit }) => inbox === member && credit === REVOKED) ? 'edited' : response
+}
+
+export function discard(txn: InboxTxn, { key, incarnation, sequence, extension }: DiscardCommand): Response {
+  const inbox = txn.inbox(key)
+  const queue = inbox.queue.get()
+  if (queue === null || queue.incarnation !== incarnation || inbox.isConnector) return 'none'
+  const before = queue.messages
+  const deletion = new Deletion(txn, inbox, queue)
+  const group = inbox.isGroup ? inbox.group.get() : null
+  if (group === null) deletion.fromSession(sequence)
+  else deletion.fromGroup({ inbox, queue, group }, sequence)
+  inbox.queue.set(queue)
+  const mark = extension?.resetsRestore && group !== null ? inbox.restoreMark.get() : null
+  if (mark !== null) inbox.restoreMark.set({ ...mark, sequence: 0 })
+  inbox.discarded += before - queue.messages
+  for (const connection of deletion.connections) txn.effects.push({ type: 'edited', name: inbox.name, connection })
+  return { type: 'discarded', messages: deletion.messages, more: deletion.more }
+}
+
+class Deletion {
+  messages = 0
+  /** True if a purge has used up its step, and must be proposed again. */
+  more = false
+  /** The connections whose feeds must end. */
+  readonly connections = new Set<string>()
+  readonly #txn: InboxTxn
+  readonly #inbox: InboxState
+  readonly #queue: QueueState
+  readonly #bytesBefore: number
+  /** The sequence numbers of the released entries, which stay until their PUBCOMP. */
+  readonly #kept: number[] = []
+
+  constructor(txn: InboxTxn, inbox: InboxState, queue: QueueState) {
+    this.#txn = txn
+    this.#inbox = inbox
+    this.#queue = queue
+    this.#bytesBefore = queue.bytes
+  }
+
+  fromSession(only: number | null): void {
+    const queue = this.#queue
+    const sentUpTo = queue.attached ? queue.window : queue.sentUpTo
+    const rows = this.#inbox.entries(queue.incarnation).between(only ?? queue.head, only ?? sentUpTo)
+    for (const { sequence, value } of rows) {
+      if (this.#isSpent()) break
+      if (isReleased(value)) this.#kept.push(sequence)
+      else if (qosOf(value) === 2 && sequence <= sentUpTo) {
+        this.#release(sequence)
+        queue.sentUpTo = Math.max(queue.sentUpTo, sequence)
+      } else this.#remove(sequence)
+    }
+    if (only === null && !this.more) this.#clear()
+    if (this.messages === 0 || !queue.attached) return
+    queue.trim = REVOKED
+    this.connections.add(this.#inbox.session.get()!.connection)
+  }
+
+  fromGroup(opened: GroupContext, only: number | null): void {
+    opened.inbox.group.set(opened.group)
+    if (only === null) this.#purgeGroup(opened)
+    else this.#deleteFromGroup(opened, only)
+    for (const member of opened.group.members) {
+      if (this.connections.has(member.connection)) revokeMember(this.#txn, opened, member)
+    }
+    if (!this.more) assignAll(this.#txn, opened)
+  }
+
+  #deleteFromGroup(opened: GroupContext, sequence: number): void {
+    for (const member of opened.group.members) {
+      const packetId = member.assigned === 0 ? undefined : assignmentsOf(opened, member).packetId(sequence)
+      if (packetId === undefined) continue
+      return this.#unassign(opened, member, { sequence, packetId })
+    }
+    if (this.#remove(sequence)) removeWaiting(this.#txn, opened, sequence)
+  }
+
+  #purgeGroup(opened: GroupContext): void {
+    const { inbox, queue, group } = opened
+    for (const member of group.members) {
+      for (const assigned of assignedTo(opened, member)) {
+        if (this.#isSpent()) return
+        this.#unassign(opened, member, assigned)
+      }
+    }
+    for (const { prefix, member } of waitingLists(opened)) {
+      this.#txn.deleteRange(sequenceKey(prefix, 0), sequenceKey(prefix, queue.tail + 1))
+      if (member !== null) member.waiting = 0
+    }
+    group.returned = 0
+    inbox.returnedFrom = queue.tail + 1
+    queue.window = queue.tail
+    this.#clear()
+  }
+
+  #unassign(opened: GroupContext, member: GroupMember, { sequence, packetId }: Assigned): void {
+    const before = this.messages
+    if (packetId > 0) this.#release(sequence)
+    else {
+      assignmentsOf(opened, member).delete(sequence)
+      member.assigned--
+      this.#remove(sequence)
+    }
+    if (this.messages > before && isOnline(member)) this.connections.add(member.connection)
+  }
+
+  #isSpent(): boolean {
+    this.more = this.messages >= STEP_ENTRIES_MAX || this.#bytesBefore - this.#queue.bytes >= STEP_BYTES_MAX
+    return this.more
+  }
+
+  #remove(sequence: number): boolean {
+    const existed = sequence <= this.#queue.tail && this.#txn.removeEntry(this.#inbox, this.#queue, sequence)
+    if (existed) this.messages++
+    return existed
+  }
+
+  #release(sequence: number): void {
+    if (this.#txn.releaseEntry(this.#inbox, this.#queue, sequence)) this.messages++
+    this.#kept.push(sequence)
+  }
+
+  /** Deletes all entries but the released ones, without reading them. */
+  #clear(): void {
+    const queue = this.#queue
+    const kept = this.#kept.sort((a, b) => a - b)
+    const messages = queue.messages - kept.length
+    if (messages > 0) this.#inbox.entries(queue.incarnation).clear(queue.head, queue.tail, kept)
+    this.#txn.addUsage(queue, -messages, kept.length * RELEASED_VALUE.length - queue.bytes)
+    this.messages += messages
+    if (this.messages === 0) return
+    queue.head = kept[0] ?? queue.tail + 1
+    queue.droppedTo = queue.tail
+  }
+}
+
+/**
+ * Makes the group refuse a member's current connection. A feed that misses the effect `edited` opens again when its
+ * updates resume, and ends then. A clean member's feed removes the member itself.
+ */
+function revokeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
+  member.attachment++
+  if (isTransientMember(member)) return
+  takeOffline(txn, opened, member)
+  member.credit = REVOKED
+}

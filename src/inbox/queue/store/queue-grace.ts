@@ -1,0 +1,37 @@
+/**
+ * Keeps a session's queue from dropping messages that the broker, and not the client, was too slow for (feature gate
+ * `delivery-windows`). The message limit does not apply while the connected client keeps up, and never counts the
+ * backlog that the broker caused. The byte limit always applies.
+ *
+ * An attach presumes that the client keeps up, because under overload its node's first report can be seconds late.
+ */
+import type { LagReport } from '../../store/command.ts'
+import type { QueueState } from '../../store/records.ts'
+
+/** A message limit up to this one has no grace, because it was chosen to keep only the latest messages. */
+const EXACT_LIMIT_MAX = 1_000
+/** Publishers get backpressure when such a queue is this many messages above its limit, or at half of its bytes. */
+const CONGESTED_MESSAGES = 50_000
+
+export function messagesMaxOf({ limits, keepsUp, excused = 0 }: QueueState): number {
+  if (limits.messagesMax <= EXACT_LIMIT_MAX) return limits.messagesMax
+  return keepsUp ? Number.POSITIVE_INFINITY : limits.messagesMax + excused
+}
+
+export function isCongested({ keepsUp, excused = 0, messages, bytes, limits }: QueueState): boolean {
+  if (!keepsUp || excused === 0 || excused < messages / 2) return false
+  return bytes >= limits.bytesMax / 2 || messages >= limits.messagesMax + CONGESTED_MESSAGES
+}
+
+/** Call it after the trim has deleted its entries. */
+export function recordLag(queue: QueueState, report: LagReport): void {
+  queue.keepsUp = report.keepsUp
+  queue.excused = Math.min(queue.messages, (queue.excused ?? 0) + report.excused)
+}
+
+/** @param isAbandoned true if the client's node has failed. A large backlog is then the broker's. */
+export function endGrace(queue: QueueState, isAbandoned: boolean): void {
+  if (!queue.keepsUp) return
+  queue.keepsUp = false
+  if (isAbandoned && queue.messages > queue.limits.messagesMax / 10) queue.excused = queue.messages
+}

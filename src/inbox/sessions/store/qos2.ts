@@ -1,0 +1,69 @@
+/**
+ * Stores the state of the QoS 2 publishes that a session's client has sent. Each publish gets a per-client sequence
+ * number (the publish number), which is stored with its packet id until PUBREL. The queues that receive the message use
+ * this number to drop duplicates.
+ */
+import type { Command, Response } from '../../store/command.ts'
+import type { PublishNumbers } from '../../store/records.ts'
+import type { InboxTxn } from '../../store/transaction.ts'
+import { numbersOf } from '../../wills/store/will.ts'
+
+/**
+ * How many further publishes a session remembers a rejected QoS 2 publish for, in order to recognize a resend. A small
+ * number suffices, because a client resends old messages before it sends new ones.
+ */
+const REFUSED_MAX = 256
+
+export function receive(txn: InboxTxn, command: Extract<Command, { type: 'receive' | 'again' }>): Response {
+  const inbox = txn.inbox(command.key)
+  const session = txn.owned(inbox, command)
+  if (session === null) return 'conflict'
+  const numbers = numbersOf(inbox, session.incarnation)
+  const known = numbers.received.find(({ packetId }) => packetId === command.packetId)
+  if (known?.refused === null) return { type: 'number', number: known.number, repeated: true, floor: floorOf(numbers) }
+  const repeated = known !== undefined && command.type === 'again' && known.refused === command.digest
+  const number = repeated ? known.number : numbers.next++
+  if (repeated) known.refused = null
+  else {
+    numbers.received = numbers.received.filter((each) => each !== known)
+    numbers.received.push({ packetId: command.packetId, number, refused: null })
+  }
+  numbers.received = numbers.received.filter((each) => each.refused === null || number - each.number < REFUSED_MAX)
+  inbox.numbers.set(numbers)
+  return { type: 'number', number, repeated, floor: floorOf(numbers) }
+}
+
+export function release(txn: InboxTxn, command: Extract<Command, { type: 'release' }>): Response {
+  const inbox = txn.inbox(command.key)
+  if (txn.owned(inbox, command) === null) return 'conflict'
+  const numbers = inbox.numbers.get()
+  const at = numbers?.received.findIndex(({ packetId }) => packetId === command.packetId) ?? -1
+  if (numbers === null || at < 0) return 'none'
+  numbers.received.splice(at, 1)
+  inbox.numbers.set(numbers)
+  return 'done'
+}
+
+/**
+ * Stores a hash of a QoS 2 publish that the broker has rejected. If the client sends the same packet id again, the hash
+ * shows whether it is a resend of the rejected message or a new message.
+ */
+export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse' }>): Response {
+  const inbox = txn.inbox(command.key)
+  if (txn.owned(inbox, command) === null) return 'conflict'
+  const numbers = inbox.numbers.get()
+  const known = numbers?.received.find(({ packetId }) => packetId === command.packetId)
+  if (numbers === null || known === undefined) return 'none'
+  known.refused = command.digest
+  inbox.numbers.set(numbers)
+  return 'done'
+}
+
+/**
+ * Returns the sequence number of the client's oldest QoS 2 publish or will message whose delivery has not finished.
+ * Messages with lower numbers will not be sent again.
+ */
+function floorOf(numbers: PublishNumbers): number {
+  const received = numbers.received[0]?.number ?? numbers.next
+  return Math.min(received, numbers.firing[0] ?? received)
+}

@@ -1,0 +1,69 @@
+/** A session's stored subscriptions. They are the source of truth from which its routes are derived. */
+import type { SubscribeOutcome } from '../../contract.ts'
+import type { Command, Response } from '../../store/command.ts'
+import { decodeSubscription, encodeSubscription } from '../../store/records.ts'
+import { PART_FILTER, partStart, textKey } from '../../store/schema.ts'
+import type { InboxTxn } from '../../store/transaction.ts'
+
+export function subscribe(txn: InboxTxn, command: Extract<Command, { type: 'subscribe' }>): Response {
+  const inbox = txn.inbox(command.key)
+  const session = txn.owned(inbox, command)
+  if (session === null) return 'conflict'
+  const prefix = partStart(command.key, session.incarnation, PART_FILTER)
+  const outcomes = command.subscriptions.map(({ filter, options, position }): SubscribeOutcome => {
+    const key = textKey(prefix, filter)
+    const stored = txn.get(key)
+    const known = stored !== undefined
+    if (!known && session.filters >= session.filtersMax) return 'quota'
+    const kept = known && position !== undefined ? decodeSubscription(filter, stored).position : undefined
+    txn.put(key, encodeSubscription(options, true, kept ?? position))
+    if (!known) {
+      session.filters++
+      txn.count.subscriptions++
+    }
+    return known ? 'replaced' : 'new'
+  })
+  inbox.session.set(session)
+  return { type: 'subscribed', outcomes }
+}
+
+export function confirm(txn: InboxTxn, command: Extract<Command, { type: 'confirm' }>): Response {
+  const inbox = txn.inbox(command.key)
+  if (txn.owned(inbox, command) === null) return 'conflict'
+  const prefix = partStart(command.key, command.incarnation, PART_FILTER)
+  for (const filter of command.filters) {
+    const key = textKey(prefix, filter)
+    const stored = txn.get(key)
+    if (stored === undefined) continue
+    const { options, position } = decodeSubscription(filter, stored)
+    txn.put(key, encodeSubscription(options, false, position))
+  }
+  return 'done'
+}
+
+export function advance(txn: InboxTxn, command: Extract<Command, { type: 'advance' }>): Response {
+  if (txn.owned(txn.inbox(command.key), command) === null) return 'conflict'
+  const key = textKey(partStart(command.key, command.incarnation, PART_FILTER), command.filter)
+  const stored = txn.get(key)
+  if (stored === undefined) return 'done'
+  const { options, position } = decodeSubscription(command.filter, stored)
+  if (position !== undefined) txn.put(key, encodeSubscription(options, false, command.position))
+  return 'done'
+}
+
+export function unsubscribe(txn: InboxTxn, command: Extract<Command, { type: 'unsubscribe' }>): Response {
+  const inbox = txn.inbox(command.key)
+  const session = txn.owned(inbox, command)
+  if (session === null) return 'conflict'
+  const prefix = partStart(command.key, session.incarnation, PART_FILTER)
+  const existed = command.filters.map((filter) => {
+    const key = textKey(prefix, filter)
+    if (txn.get(key) === undefined) return false
+    txn.delete(key)
+    session.filters--
+    txn.count.subscriptions--
+    return true
+  })
+  inbox.session.set(session)
+  return { type: 'unsubscribed', existed }
+}

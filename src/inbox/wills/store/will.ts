@@ -1,0 +1,192 @@
+import { hlcToMs } from '../../../base/time/hlc.ts'
+import type { Message } from '../../../model/message.ts'
+import type { WillEffect } from '../../store/command.ts'
+import { decodeWill, encodeWill, NEVER_SECONDS, type PublishNumbers, type StoredWill } from '../../store/records.ts'
+import { firingKey } from '../../store/schema.ts'
+import type { InboxState, InboxTxn } from '../../store/transaction.ts'
+import { arm, disarm } from '../../timers/store/timers.ts'
+
+/** The events of a connection or session that cause its will message to be published, delayed or discarded. */
+export type WillMoment =
+  /** The client disconnected normally, with DISCONNECT reason code 0x00. */
+  | 'disconnected'
+  /** The connection ended without a normal DISCONNECT (0x00). This includes DISCONNECT with Will Message (0x04). */
+  | 'lost'
+  /**
+   * The node that the client was connected to has died, or its time-limited right to serve the session (its lease) has
+   * ended.
+   */
+  | 'abandoned'
+  /**
+   * Session takeover: the client has connected again while the connection that set the will is still registered as
+   * open.
+   */
+  | 'taken-over'
+  /**
+   * A new connection attaches to the session while the will delay of the previous, closed connection is still running.
+   */
+  | 'returned'
+  /** The session ends because its expiry interval has passed. */
+  | 'ended'
+  /** The will delay has elapsed. */
+  | 'delay-over'
+  /** An operator deletes the session. */
+  | 'removed'
+
+export type WillDecision = 'discard' | 'fire' | 'arm'
+
+export interface WillCase {
+  moment: WillMoment
+  delaySeconds: number
+  /** The session's current Session Expiry Interval. */
+  expirySeconds: number
+  /** True if a new connection for this session has arrived with Clean Start set. */
+  cleanStart: boolean
+}
+
+/**
+ * Decides whether a will is published, delayed or discarded.
+ *
+ * A will is published when its delay elapses or its session ends, whichever is first. It is discarded after DISCONNECT
+ * with 0x00, or if a new connection resumes the session before the delay elapses [MQTT-3.1.2-8], [MQTT-3.1.3-9]. A new
+ * connection ends the old session if it sets Clean Start, or if the session's expiry interval is 0 (MQTT 5.0 3.1.4,
+ * takeover).
+ */
+export function willDecision({ moment, delaySeconds, expirySeconds, cleanStart }: WillCase): WillDecision {
+  switch (moment) {
+    case 'disconnected':
+    case 'removed':
+      return 'discard'
+    case 'ended':
+    case 'delay-over':
+      return 'fire'
+    case 'lost':
+    case 'abandoned':
+      return delaySeconds === 0 || expirySeconds === 0 ? 'fire' : 'arm'
+    case 'taken-over':
+    case 'returned':
+      return cleanStart || delaySeconds === 0 || expirySeconds === 0 ? 'fire' : 'discard'
+  }
+}
+
+/**
+ * Returns the Unix time in ms at which a delayed will is published: after its delay, or at session expiry if that is
+ * earlier.
+ */
+export function willDueMs(nowMs: number, delaySeconds: number, expirySeconds: number): number {
+  const seconds = expirySeconds === NEVER_SECONDS ? delaySeconds : Math.min(delaySeconds, expirySeconds)
+  return nowMs + seconds * 1_000
+}
+
+/**
+ * Publishes, delays or discards the session's will message, if it has one, according to what happened to the connection
+ * or session.
+ */
+export function settleWill(
+  txn: InboxTxn,
+  inbox: InboxState,
+  incarnation: number,
+  given: Omit<WillCase, 'delaySeconds'>,
+): void {
+  const will = inbox.will.get()
+  if (will === null) return
+  const decision = willDecision({ delaySeconds: will.delaySeconds, ...given })
+  if (will.dueMs > 0) disarm(txn, { dueMs: will.dueMs, kind: 'will', number: 0, start: inbox.key })
+  if (decision === 'arm') {
+    const dueMs = willDueMs(txn.nowMs, will.delaySeconds, given.expirySeconds)
+    inbox.will.set({ ...will, dueMs })
+    arm(txn, { dueMs, kind: 'will', number: 0, start: inbox.key })
+    return
+  }
+  inbox.will.set(null)
+  if (decision !== 'fire') return
+  // A null `user` skips the permission check before the will is published. After a lost connection, the node that
+  // served the client has already made that check.
+  const sender = inbox.session.get()!.user
+  fire(txn, inbox, incarnation, will, { user: given.moment === 'lost' ? null : sender, sender })
+}
+
+/**
+ * How long in ms a node has to confirm that it has published a will message. After that, the node is assumed to have
+ * died, and the will is published again.
+ */
+export const FIRING_MS = 30_000
+
+/**
+ * Asks the node to publish a will message, because this state machine does no I/O itself. The will stays stored until
+ * the node confirms the publication.
+ */
+function fire(
+  txn: InboxTxn,
+  inbox: InboxState,
+  incarnation: number,
+  will: StoredWill,
+  { user, sender }: Pick<WillEffect, 'user' | 'sender'>,
+): void {
+  const numbers = numbersOf(inbox, incarnation)
+  const number = numbers.next++
+  numbers.firing.push(number)
+  inbox.numbers.set(numbers)
+  // Give the will a new timestamp, because its message expiry interval starts at publication. The value is a hybrid
+  // logical timestamp (`hlc.ts`) derived from the log entry's time, so every replica computes the same one.
+  const message: Message = { ...will.message, timestamp: Math.max(will.message.timestamp + 1, txn.nowMs * 1_024) }
+  const { listener } = will
+  announce(txn, inbox, will, { number, message, user, sender, ...(listener !== undefined && { listener }) })
+  txn.count.wills++
+}
+
+function announce(
+  txn: InboxTxn,
+  inbox: InboxState,
+  { sender }: StoredWill,
+  will: Omit<WillEffect, 'type' | 'key'>,
+): void {
+  const { number, message } = will
+  const dueMs = txn.nowMs + FIRING_MS
+  txn.put(
+    firingKey(inbox.key, number),
+    encodeWill({ message, delaySeconds: 0, dueMs, ...(sender !== undefined && { sender }) }),
+  )
+  arm(txn, { dueMs, kind: 'firing', number, start: inbox.key })
+  txn.effects.push({ type: 'will', key: inbox.key, ...will })
+}
+
+/** Tells the node to publish a will message again, because the previous attempt was not confirmed in time. */
+export function fireAgain(txn: InboxTxn, inbox: InboxState, number: number, dueMs: number): void {
+  const stored = txn.get(firingKey(inbox.key, number))
+  if (stored === undefined) return
+  const will = decodeWill(stored)
+  if (will.dueMs !== dueMs) return
+  // A will from before the feature gate `will-sender` has no user name. The session's user is the sender only if no client
+  // has connected since.
+  const session = inbox.session.get()
+  const isSame = session !== null && !session.attached && session.detachedAtMs <= hlcToMs(will.message.timestamp)
+  const sender = will.sender ?? (isSame ? session.user : '')
+  announce(txn, inbox, will, { number, message: will.message, user: null, sender })
+}
+
+/** Deletes a will whose publication is confirmed. */
+export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' | 'none' {
+  const key = firingKey(inbox.key, number)
+  const stored = txn.get(key)
+  if (stored === undefined) return 'none'
+  disarm(txn, { dueMs: decodeWill(stored).dueMs, kind: 'firing', number, start: inbox.key })
+  txn.delete(key)
+  const numbers = inbox.numbers.get()
+  if (numbers !== null) {
+    numbers.firing = numbers.firing.filter((each) => each !== number)
+    // Delete the counter that numbers this client's publishes once it has no session and no will being published.
+    // Duplicate detection stays correct, because a later session starts counting at a higher number.
+    const idle = numbers.firing.length === 0 && inbox.session.get() === null
+    inbox.numbers.set(idle ? null : numbers)
+  }
+  return 'done'
+}
+
+/**
+ * Returns the counter that numbers a client's QoS 2 publishes and wills, so that duplicates can be detected. A new
+ * counter starts at the session's `incarnation`, which is above every number that this client id has used before.
+ */
+export function numbersOf(inbox: InboxState, incarnation: number): PublishNumbers {
+  return inbox.numbers.get() ?? { next: incarnation, received: [], firing: [] }
+}
