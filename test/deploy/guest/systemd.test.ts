@@ -115,6 +115,6 @@ describe.skipIf(skipsGuest())('the systemd units', { timeout: GUEST_MS_MAX }, ()
       cd ~reader/flockmq-tutorial
       ${commandsOf('deployment', "Keep the tutorial's broker").join('')}`)
     await follow('deployment', 'Start the service')
-    expect(await shell('flockmq users list')).toContain('sensor-1')
+    expect(await shell('flockmq users')).toContain('sensor-1')
   })
 })

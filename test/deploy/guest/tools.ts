@@ -28,7 +28,12 @@ export function skipsGuest(): boolean {
 
 /** Runs a program on the host, and returns its output. It must succeed. */
 export async function onHost(program: string, ...args: string[]): Promise<string> {
-  const { stdout } = await promisify(execFile)(program, args, { timeout: GUEST_MS_MAX }).catch((error) => {
+  // The variables of `npm test` describe the checkout, and must not reach an npm that runs elsewhere.
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => !/^(VITEST|npm_(?!config_(registry|userconfig)$))/.test(name),
+  )
+  const options = { env: Object.fromEntries(inherited), timeout: GUEST_MS_MAX }
+  const { stdout } = await promisify(execFile)(program, args, options).catch((error) => {
     throw new Error(`${error.message}\n${error.stdout}`)
   })
   return stdout.trim()
