@@ -73,15 +73,18 @@ function withinLimit(response: Promise<unknown>): Promise<unknown> {
   })
 }
 
-/** Waits until each server accepts a client. NATS creates its streams for the first one, and refuses others meanwhile. */
+/** Waits until each server accepts a subscription. NATS creates its streams only for its first client. */
 export async function untilServing(site: Site): Promise<void> {
   for (const index of site.targets.keys()) {
     await until('a server accepts a client', async () => {
       const client = new TimedClient(clientOf(site, 'first', index))
-      const isAccepted = await client.open().then(
-        () => true,
-        () => false,
-      )
+      const isAccepted = await client
+        .open()
+        .then(() => client.subscribe(['first'], 1))
+        .then(
+          () => true,
+          () => false,
+        )
       await client.close(disconnectPacket)
       return isAccepted
     })

@@ -42,7 +42,7 @@ export function requestsCommand(program: Command): void {
     .option('--requests <n>', 'measured requests', integerFrom(1))
     .option('--at-once <n>', 'concurrent requests in "app" and "return"', integerFrom(1))
     .option('--gap-ms <n>', 'pause after each request', integerFrom(0))
-    .addOption(new Option('--qos <n>', 'QoS of the subscriptions of clean sessions').choices(['0', '1']).default('1'))
+    .addOption(new Option('--qos <n>', 'QoS of the subscriptions of clean sessions').choices(['0', '1']).default('0'))
     .option('--idle-seconds <n>', 'time for which idling is measured', integerFrom(1), 5)
     .option('--rounds <n>', 'runs per case and broker; the median is reported', integerFrom(1), 1)
     .option('--set <key=value...>', 'FlockMQ settings', [])

@@ -5,6 +5,7 @@ import { LocalCluster, type LocalClusterOptions } from '../cluster/local-cluster
 import { metricOf } from '../generator/disk-cost.ts'
 
 const NODES = 3
+const START_MS_MAX = 180_000
 
 export interface Site {
   targets: readonly Target[]
@@ -14,7 +15,7 @@ export interface Site {
 }
 
 export async function startFlockmq(options: Omit<LocalClusterOptions, 'nodes'>): Promise<Site> {
-  const cluster = await LocalCluster.start({ ...options, nodes: NODES })
+  const cluster = await LocalCluster.start({ ...options, nodes: NODES, msMax: START_MS_MAX })
   return {
     targets: cluster.nodes.map(({ target }) => target),
     async scrape() {
