@@ -1,9 +1,15 @@
 /** Checks the files of deploy/compose without starting a node. docker.test.ts runs them. */
-import { spawnSync } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { createServer as createHttpsServer } from 'node:https'
+import { createServer } from 'node:net'
 import { dirname, join } from 'node:path'
-import { afterAll, expect, test } from 'vitest'
+import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { parse } from 'yaml'
-import { runCli } from '../cli/run-cli.ts'
+import { createAuthority, issueServer } from '../../src/admin/pki/issue.ts'
+import { CliProcess, runCli } from '../cli/run-cli.ts'
+import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { ownsDirectory } from './containers.ts'
 import { configOf, guideSection, removeWritten, seconds, textOf, writtenAs } from './examples.ts'
 
@@ -48,6 +54,36 @@ test.skipIf(lacks('haproxy'))('HAProxy accepts its file (skipped without haproxy
   const result = spawnSync('haproxy', ['-c', '-f', writtenAs('haproxy.cfg', local)], { encoding: 'utf8', env })
   expect(result.status, result.stderr).toBe(0)
 })
+
+test.skipIf(lacks('haproxy'))(
+  'a node with a slow TLS handshake passes the health checks (skipped without haproxy)',
+  { tags: 'long' },
+  async () => {
+    const nowMs = Date.now()
+    const { cert, key } = await issueServer(await createAuthority('servers', { nowMs }), ['127.0.0.1'], { nowMs })
+    const api = createHttpsServer({ cert, key }, (_request, response) => response.end())
+    const busy = createServer((socket) => {
+      socket.on('error', () => {})
+      setTimeout(() => api.emit('connection', socket), 2_200)
+    })
+    const [port, ...frontends] = await freePorts(3)
+    await once(busy.listen(port, '127.0.0.1'), 'listening')
+    const local = proxyConfig
+      .replace('maxconn 100000', 'maxconn 200')
+      .replace('option tcplog', 'option log-health-checks')
+      .replaceAll(/^resolvers .*(\n .*)*| resolvers names/gm, '')
+      .replaceAll(/bind :\d+/g, () => `bind 127.0.0.1:${frontends.pop()}`)
+      .replaceAll(/node-\d:\d+/g, `127.0.0.1:${port}`)
+      .replace('port 8091', `port ${port}`)
+    const proxy = new CliProcess(spawn('haproxy', ['-db', '-f', writtenAs('haproxy.cfg', local)], { env }))
+    onTestFinished(() => {
+      proxy.kill('SIGKILL')
+      busy.close()
+    })
+    for (const backend of ['mqtt-nodes', 'api-nodes'])
+      await until(() => expect(proxy.stdout).toContain(`${backend}/node-1 succeeded`))
+  },
+)
 
 test.skipIf(lacks('docker-compose'))('Compose accepts its file (skipped without docker-compose)', () => {
   // Debian's docker-compose is too old to support the top-level `name` key.
