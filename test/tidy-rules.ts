@@ -52,6 +52,7 @@ const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
 
 /** The folders of `src/inbox` that have a part of its state machine. */
 const INBOX_SUBJECTS = [
+  'backlog',
   'backup',
   'connectors',
   'dead-letters',

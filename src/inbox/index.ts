@@ -10,7 +10,6 @@ import { InboxRestorer } from './backup/restore.ts'
 import type { Inbox, InboxUsageByTenant } from './contract.ts'
 import { DeadLetterClient } from './dead-letters/dead-letter-client.ts'
 import { INDEXED_SWEEP } from './features.ts'
-import type { InboxRanges } from './feed/types.ts'
 import { withIndexedSweep } from './fencing/indexed-sweep.ts'
 import { FillingQueues } from './filling/client.ts'
 import { withFillingQuery } from './filling/query.ts'
@@ -19,11 +18,13 @@ import type { Incarnations, LeasePorts } from './leases/contract.ts'
 import { NodeLeases } from './leases/node-leases.ts'
 import { InboxObserver } from './observer.ts'
 import { type DivisionPolicy, GroupDivider } from './partitions/divider.ts'
-import type { Command, Effect } from './store/command.ts'
+import type { InboxRanges } from './ranges.ts'
 import { commandBytesOf } from './store/command-size.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
+import type { Effect } from './store/effects.ts'
 import { loadExtensions } from './store/extensions.ts'
-import { InboxStoreClient, type InboxStoreClientOptions } from './store-client.ts'
+import type { Command } from './store/tables.ts'
+import { createStoreClient, type InboxStoreClient, type InboxStoreClientOptions } from './store-client.ts'
 import { TenantInboxes } from './tenants/tenant-inboxes.ts'
 import { withUsageHandover } from './tenants/usage-handover.ts'
 import { withOrphanedWills } from './wills/orphaned-wills.ts'
@@ -44,8 +45,8 @@ export {
 } from './backlog/types.ts'
 export type { ExportedInbox, InboxExporter } from './backup/export.ts'
 export type { InboxRestorer, RestorePart } from './backup/restore.ts'
-export type { ExportPosition } from './backup/store/export-types.ts'
 export { hasExpired } from './backup/store/restore.ts'
+export type { ExportPosition, RestoredEntry, RestoredSession } from './backup/store/types.ts'
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
 export type { DeadLetterClient } from './dead-letters/dead-letter-client.ts'
@@ -54,7 +55,6 @@ export { BACKUP_GATE, DECLARED_GROUPS, GROUP_PARTITIONS, JOB_RULES, QUEUE_ADMIN,
 export { ClientWindow } from './feed/core/client-window.ts'
 export { Isolation } from './feed/core/isolation.ts'
 export { StorageWindow } from './feed/core/storage-window.ts'
-export type { InboxRanges } from './feed/types.ts'
 export type { DeclaredQueues } from './groups/declared-queues.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'
 export { SLEPT_MS } from './leases/lease-holder.ts'
@@ -64,13 +64,13 @@ export { partitionInbox, sequenceBase } from './partitions/store/partitions.ts'
 export { PRESENCE_RETRY_MS } from './presence/store/presence.ts'
 export { queueFull } from './queue/full-queues.ts'
 export { encodeEntry, RELEASED_VALUE } from './queue/store/queue-entry-codec.ts'
+export type { InboxRanges } from './ranges.ts'
 export { restoreDeclaration, storedDeclaration } from './reconcile/declared.ts'
 export { deleteSubscription, groupRoute } from './reconcile/routes.ts'
 export { InboxServer } from './server.ts'
 export { FREE_MS } from './sessions/session-ownership.ts'
-export type { RestoredEntry, RestoredSession } from './store/command.ts'
+export { NO_CONNECTION } from './sessions/store/session-record.ts'
 export { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
-export { NO_CONNECTION } from './store/records.ts'
 export { groupInbox, inboxStart, isSessionName, ownerNameOf } from './store/schema.ts'
 
 const NO_DIVISION: DivisionPolicy = { copysets: () => 1, busyLoad: () => 0, partitionsMax: () => 1 }
@@ -137,7 +137,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   const endedGroups = new EndedGroups(clock, log, options.isActive)
   observer.groupAbandoned = (key, count) => endedGroups.record(key, count)
   const mayDivide = () => policy.copysets() > 1
-  const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases, mayDivide })
+  const client: InboxStoreClient = createStoreClient({ ...options, ranges, observer, leases, mayDivide })
   const close = client.close.bind(client)
   leases.holder.renew = (incarnation) => client.renewed(incarnation)
   return Object.assign(client, {

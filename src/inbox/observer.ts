@@ -23,10 +23,9 @@ import type {
   NodeEffect,
   QueueChange,
   WillEffect,
-} from './store/command.ts'
+} from './store/effects.ts'
 import { inboxStart, isTransientMember, nameOf, ownerNameOf, parseStart } from './store/schema.ts'
-import type { ScheduleScan } from './tenants/tenant-usage.ts'
-import { InboxUsageScan, InboxUsageTracker } from './tenants/tenant-usage.ts'
+import { InboxUsageScan, InboxUsageTracker, type ScheduleScan } from './tenants/tenant-usage.ts'
 
 /**
  * Maximum number of session notifications that are buffered until {@link InboxObserver.start} is called. Further ones

@@ -11,7 +11,7 @@ import type { StoredMessage } from '../rpc/generated/message.ts'
 import type { ServiceClient } from '../rpc/index.ts'
 import { invalidField, pageLimit } from '../rpc/services/validate.ts'
 import type { Inbox, InboxHead, InboxKey } from './contract.ts'
-import { NEVER_SECONDS } from './store/records.ts'
+import { NEVER_SECONDS } from './sessions/store/session-record.ts'
 import { groupInbox, isSessionName } from './store/schema.ts'
 
 const PAGE_MAX = 1_000

@@ -3,15 +3,8 @@ import { silentLogger } from '../../src/base/logging.ts'
 import { routeCoprocessor } from '../../src/dist/index.ts'
 import { decodeGroup, encodeGroup } from '../../src/inbox/groups/store/group-record.ts'
 import { groupInbox, inboxCoprocessor, inboxStart } from '../../src/inbox/index.ts'
-import {
-  decodeNumbers,
-  decodeQueueState,
-  decodeWill,
-  encodeNumbers,
-  encodeQueueState,
-  encodeWill,
-  type QueueState,
-} from '../../src/inbox/store/records.ts'
+import { decodeQueueState, encodeQueueState, type QueueState } from '../../src/inbox/queue/store/queue-record.ts'
+import { decodeNumbers, encodeNumbers } from '../../src/inbox/sessions/store/numbers-record.ts'
 import {
   KIND_GROUP,
   KIND_NUMBERS,
@@ -24,6 +17,7 @@ import {
   PART_FILTER,
   withKind,
 } from '../../src/inbox/store/schema.ts'
+import { decodeWill, encodeWill } from '../../src/inbox/wills/store/will-record.ts'
 import { type Engine, FAMILIES, type Family } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { decodeDescriptor, descriptorKey, encodeDescriptor } from '../../src/kv/range/schema.ts'

@@ -1,17 +1,19 @@
 /** Attempts and dead letters in the coprocessor. */
 import { describe, expect, test } from 'vitest'
-import type { ExportPosition, ExportResult } from '../../src/inbox/backup/store/export-types.ts'
+import type { ExportPosition, ExportResult } from '../../src/inbox/backup/store/types.ts'
 import type { FailureReason } from '../../src/inbox/dead-letters/store/failure-record.ts'
+import type { DeadLettersCommand, MemberFailCommand } from '../../src/inbox/dead-letters/store/types.ts'
 import { declareCommand, rootOf } from '../../src/inbox/groups/declared-queues.ts'
 import { failureOf } from '../../src/inbox/queue/store/queue-entry-codec.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
-import type { Command, DeadLettersCommand, InboxQueryResult, MemberFailCommand } from '../../src/inbox/store/command.ts'
-import { readQueueState } from '../../src/inbox/store/query.ts'
 import { inboxEnd, transientConnection, transientMember } from '../../src/inbox/store/schema.ts'
+import type { Command, InboxQueryResult } from '../../src/inbox/store/tables.ts'
 import { dueCommands } from '../../src/inbox/timers/store/timers.ts'
 import type { GroupSettings } from '../../src/model/group-settings.ts'
 import { message, TENANT, text } from './harness.ts'
 import { Lone } from './lone.ts'
+import { readRecord, } from '../../src/inbox/store/records.ts'
+import { QUEUE_RECORD } from '../../src/inbox/queue/store/queue-record.ts'
 
 const key = rootOf({ tenant: TENANT, group: 'g', filter: 't', ordered: false })
 const SETTINGS: GroupSettings = {
@@ -37,7 +39,7 @@ class Group extends Lone {
   }
 
   get queue() {
-    return readQueueState(this.reader, key)!
+    return readRecord(this.reader, key, QUEUE_RECORD)!
   }
 
   run(...commands: Command[]) {

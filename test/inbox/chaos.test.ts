@@ -2,10 +2,11 @@ import { afterEach, describe, expect, test, vi } from 'vitest'
 import { silentLogger } from '../../src/base/logging.ts'
 import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
 import { InboxObserver } from '../../src/inbox/observer.ts'
-import type { Command, Effect, InboxQueryResult, Query, Response } from '../../src/inbox/store/command.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
+import type { Effect } from '../../src/inbox/store/effects.ts'
 import { inboxStart } from '../../src/inbox/store/schema.ts'
-import { InboxStoreClient } from '../../src/inbox/store-client.ts'
+import type { Command, InboxQueryResult, Query, Response } from '../../src/inbox/store/tables.ts'
+import { createStoreClient } from '../../src/inbox/store-client.ts'
 import type { InboxId } from '../../src/model/ids.ts'
 import { type ChaosOptions, chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
@@ -63,7 +64,7 @@ const apart: Setup = ({ chaos, observer }, watcher) => {
   })
   const led = () => (chaos.store?.ranges() ?? []).filter(({ leads }) => leads).map(({ descriptor }) => descriptor)
   const others = (name: string) => ({ peers: links.node(name).peers, led })
-  const back = new InboxStoreClient({
+  const back = createStoreClient({
     ranges: client,
     observer,
     clock,

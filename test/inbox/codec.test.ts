@@ -3,7 +3,6 @@ import { describe, expect, test } from 'vitest'
 import { toRanges } from '../../src/inbox/feed/core/trims.ts'
 import { decodeEntry, EntryCache, encodeEntry } from '../../src/inbox/queue/store/queue-entry-codec.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
-import type { Command } from '../../src/inbox/store/command.ts'
 import {
   groupInbox,
   inboxStart,
@@ -13,6 +12,7 @@ import {
   TIMERS,
   timerHeadKey,
 } from '../../src/inbox/store/schema.ts'
+import type { Command } from '../../src/inbox/store/tables.ts'
 import { compareBytes } from '../../src/kv/engine/bytes.ts'
 import type { Message } from '../../src/model/message.ts'
 import { LIMITS, message } from './harness.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { InboxExporter } from '../../src/inbox/backup/export.ts'
-import type { ExportKind } from '../../src/inbox/backup/store/export-types.ts'
+import type { ExportKind } from '../../src/inbox/backup/store/types.ts'
 import type { ExportedInbox, ExportPosition } from '../../src/inbox/index.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { LIMITS, message, TENANT, text, World, will } from './harness.ts'

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import { FillingQueues } from '../../src/inbox/filling/client.ts'
 import { CONSUMERS_MAX, mostUrgent, TENANT_CONSUMERS_MAX } from '../../src/inbox/filling/ranking.ts'
+import type { InboxRanges } from '../../src/inbox/ranges.ts'
 
 const queues = (count: number, tenant: string, arrivals: number, score: number) =>
   Array.from({ length: count }, () => ({ tenant, arrivals, score }))

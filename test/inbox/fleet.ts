@@ -1,6 +1,6 @@
 import { silentLogger } from '../../src/base/logging.ts'
 import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
-import type { InboxRanges } from '../../src/inbox/feed/types.ts'
+import type { OtherInboxes } from '../../src/inbox/feed/local-feeds.ts'
 import type {
   Dedup,
   Feed,
@@ -11,7 +11,8 @@ import type {
   WillPublisher,
 } from '../../src/inbox/index.ts'
 import type { InboxObserver } from '../../src/inbox/observer.ts'
-import { InboxStoreClient, type OtherInboxes } from '../../src/inbox/store-client.ts'
+import type { InboxRanges } from '../../src/inbox/ranges.ts'
+import { createStoreClient, type InboxStoreClient } from '../../src/inbox/store-client.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../src/model/message.ts'
 import type { World } from '../sim/world.ts'
 import { ClusterOfOne } from '../support/cluster-of-one.ts'
@@ -43,7 +44,7 @@ export class Fleet implements WillPublisher {
   ) {
     this.world = world
     this.#watcher = watcher
-    this.inbox = new InboxStoreClient({
+    this.inbox = createStoreClient({
       ranges,
       observer,
       clock: world.clock,

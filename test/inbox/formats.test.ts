@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import { decodeRestoreMark, encodeRestoreMark, type RestoreMark } from '../../src/inbox/backup/store/restore-mark.ts'
+import { CONNECTOR_RECORD, type ConnectorRecord } from '../../src/inbox/connectors/store/connector-record.ts'
 import type { FeedEntry, InboxHead } from '../../src/inbox/contract.ts'
 import { FEED } from '../../src/inbox/feed/remote/channels.ts'
 import {
@@ -12,10 +14,9 @@ import {
 import { decodeNode, encodeNode, type NodeRecord } from '../../src/inbox/fencing/store/fencing.ts'
 import {
   decodeGroup,
-  decodeGroupTombstone,
   encodeGroup,
-  encodeGroupTombstone,
   type SharedGroupRecord,
+  TOMBSTONE_RECORD,
 } from '../../src/inbox/groups/store/group-record.ts'
 import { rendezvous } from '../../src/inbox/groups/store/rendezvous.ts'
 import { partitionInbox } from '../../src/inbox/partitions/store/partitions.ts'
@@ -24,12 +25,24 @@ import {
   encodePresenceRecord,
   type PresenceRecord,
 } from '../../src/inbox/presence/store/presence-record.ts'
+import { type DedupMarks, decodeMarks, encodeMarks } from '../../src/inbox/queue/store/dedup.ts'
 import { decodeEntry, encodeEntry, RELEASED_VALUE } from '../../src/inbox/queue/store/queue-entry-codec.ts'
+import {
+  decodeQueueState,
+  encodeQueueState,
+  newQueueState,
+  type QueueState,
+} from '../../src/inbox/queue/store/queue-record.ts'
+import type { InsertCommand } from '../../src/inbox/queue/store/types.ts'
+import { decodeNumbers, encodeNumbers, type PublishNumbers } from '../../src/inbox/sessions/store/numbers-record.ts'
+import { decodeSession, encodeSession, type Session } from '../../src/inbox/sessions/store/session-record.ts'
+import { decodeSubscription, encodeSubscription } from '../../src/inbox/sessions/store/subscription-record.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
-import type { Command, InboxQueryResult, InsertCommand, Query, Response } from '../../src/inbox/store/command.ts'
-import * as records from '../../src/inbox/store/records.ts'
+import { open } from '../../src/inbox/store/records.ts'
 import * as schema from '../../src/inbox/store/schema.ts'
+import type { Command, InboxQueryResult, Query, Response } from '../../src/inbox/store/tables.ts'
 import { decodeHead, encodeHead } from '../../src/inbox/timers/store/timer-head.ts'
+import { decodeWill, encodeWill, type StoredWill } from '../../src/inbox/wills/store/will-record.ts'
 import { connectorInbox, partitionOf } from '../../src/model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../src/model/ids.ts'
 import type { Message } from '../../src/model/message.ts'
@@ -312,6 +325,10 @@ test('every release assigns a publisher to the same member', () => {
 
 // --- records on disk
 
+test('a record of another version is refused', () => {
+  expect(() => open(Uint8Array.of(2, 0))).toThrow('it has version 2')
+})
+
 frozen<Command>(
   'a command behind the gate subscription-settings',
   { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },
@@ -338,7 +355,7 @@ frozen<Command>(
   },
 )
 
-const session: records.Session = {
+const session: Session = {
   incarnation: 300,
   connection: 'x1',
   attached: false,
@@ -356,7 +373,7 @@ const session: records.Session = {
 }
 frozen(
   'a session on disk',
-  { encode: records.encodeSession, decode: records.decodeSession },
+  { encode: encodeSession, decode: decodeSession },
   {
     session: [session, '0102ac02027831026e310175033a3a31053c80d095ffbc3104090203'],
     'with presence': [{ ...session, hasPresence: true }, '0106ac02027831026e310175033a3a31053c80d095ffbc3104090203'],
@@ -371,13 +388,13 @@ frozen<PresenceRecord>(
     offline: [{ ...presence, reason: 'node-lost', isPublished: false }, '01 02 ac02 80d095ffbc31 0175 0d 3c 07'],
   },
 )
-frozen<records.QueueState>(
+frozen<QueueState>(
   'the state of a queue on disk',
-  { encode: records.encodeQueueState, decode: records.decodeQueueState },
+  { encode: encodeQueueState, decode: decodeQueueState },
   {
     'with separate limits for dead letters, behind the gate job-rules': [
       {
-        ...records.newQueueState(0, { messagesMax: 0, bytesMax: 0, dropNewest: false, queueQos0: false }),
+        ...newQueueState(0, { messagesMax: 0, bytesMax: 0, dropNewest: false, queueQos0: false }),
         head: 0,
         hasJobRules: true,
       },
@@ -385,7 +402,7 @@ frozen<records.QueueState>(
     ],
     'with dead letters, behind the gate declared-groups': [
       {
-        ...records.newQueueState(0, { messagesMax: 0, bytesMax: 0, dropNewest: false, queueQos0: false }),
+        ...newQueueState(0, { messagesMax: 0, bytesMax: 0, dropNewest: false, queueQos0: false }),
         head: 0,
         deadLetters: 2,
         deadLetterBytes: 300,
@@ -412,23 +429,21 @@ frozen<records.QueueState>(
     ],
   },
 )
-frozen<records.ConnectorRecord>(
-  'a connector record',
-  { encode: records.encodeConnector, decode: records.decodeConnector },
-  { all: [{ retired: true, version: 300, dropped: 5, refusingUntilMs: MS }, '01 01 ac02 05 80d095ffbc31'] },
-)
+frozen<ConnectorRecord>('a connector record', CONNECTOR_RECORD, {
+  all: [{ retired: true, version: 300, dropped: 5, refusingUntilMs: MS }, '01 01 ac02 05 80d095ffbc31'],
+})
 test("the name of a connector's inbox and the partition of a topic are unchanged", () => {
   expect(connectorInbox({ name: 'lake', id: 'x1' }, 2, 3)).toBe('\u0001clake/x1/2/3')
   expect(['a', 'sensors/1', 'ü/x'].map((topic) => partitionOf(topic, 64))).toEqual([51, 51, 16])
 })
-frozen<records.RestoreMark>(
+frozen<RestoreMark>(
   'a restore mark on disk',
-  { encode: records.encodeRestoreMark, decode: records.decodeRestoreMark },
+  { encode: encodeRestoreMark, decode: decodeRestoreMark },
   { mark: [{ backup: 'b1', sequence: 300, heldUntilMs: MS, isComplete: true }, '01026231ac0280d095ffbc3101'] },
 )
-frozen<records.StoredWill>(
+frozen<StoredWill>(
   'a will on disk',
-  { encode: records.encodeWill, decode: records.decodeWill },
+  { encode: encodeWill, decode: decodeWill },
   {
     will: [
       { delaySeconds: 60, dueMs: MS, message },
@@ -448,9 +463,9 @@ frozen<records.StoredWill>(
     ],
   },
 )
-frozen<records.PublishNumbers>(
+frozen<PublishNumbers>(
   'publish numbers on disk',
-  { encode: records.encodeNumbers, decode: records.decodeNumbers },
+  { encode: encodeNumbers, decode: decodeNumbers },
   {
     numbers: [
       {
@@ -465,16 +480,16 @@ frozen<records.PublishNumbers>(
     ],
   },
 )
-frozen<records.DedupMarks>(
+frozen<DedupMarks>(
   'deduplication marks on disk',
-  { encode: records.encodeMarks, decode: records.decodeMarks },
+  { encode: encodeMarks, decode: decodeMarks },
   { marks: [{ floor: 300, lastMs: MS, seen: [301, 700] }, '01ac0280d095ffbc3102018f03'] },
 )
 frozen(
   'a subscription on disk',
   {
-    encode: (value) => records.encodeSubscription(value.options, value.pending, value.position),
-    decode: (value) => records.decodeSubscription('a/+', value),
+    encode: (value) => encodeSubscription(value.options, value.pending, value.position),
+    decode: (value) => decodeSubscription('a/+', value),
   },
   {
     subscription: [{ filter: 'a/+', options, pending: true }, '011e00000005'],
@@ -695,11 +710,9 @@ frozen<SharedGroupRecord>(
   { encode: encodeGroup, decode: decodeGroup },
   { unused: [{ members: [], turn: 0, returned: 0, declared }, '01000000 10 0220ac0205'] },
 )
-frozen(
-  "a declared group's tombstone",
-  { encode: encodeGroupTombstone, decode: decodeGroupTombstone },
-  { divided: [{ version: 3, incarnation: 300, depth: 1 }, '01 03 ac02 01'] },
-)
+frozen("a declared group's tombstone", TOMBSTONE_RECORD, {
+  divided: [{ version: 3, incarnation: 300, depth: 1 }, '01 03 ac02 01'],
+})
 frozen<Command[]>(
   'a join that makes room',
   { encode: encodeCommands, decode: decodeCommands },

@@ -1,5 +1,6 @@
-import type { Command, Effect, Response } from '../../src/inbox/store/command.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
+import type { Effect } from '../../src/inbox/store/effects.ts'
+import type { Command, Response } from '../../src/inbox/store/tables.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../src/kv/range/boundary.ts'
 import { START_MS } from './harness.ts'

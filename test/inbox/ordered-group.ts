@@ -1,10 +1,11 @@
 /** An ordered group on the bare coprocessor, with a model that follows its commands and effects and checks each assignment. */
 import { assert } from '../../src/base/assert.ts'
 import { decodeGroup, type SharedGroupRecord } from '../../src/inbox/groups/store/group-record.ts'
+import type { Member, MemberDemand } from '../../src/inbox/groups/store/types.ts'
 import type { InboxLimits } from '../../src/inbox/index.ts'
-import type { Command, Effect, Member, MemberDemand, Response } from '../../src/inbox/store/command.ts'
+import { decodeQueueState } from '../../src/inbox/queue/store/queue-record.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
-import { decodeQueueState } from '../../src/inbox/store/records.ts'
+import type { Effect } from '../../src/inbox/store/effects.ts'
 import {
   groupInbox,
   inboxStart,
@@ -15,6 +16,7 @@ import {
   sequenceKey,
   withKind,
 } from '../../src/inbox/store/schema.ts'
+import type { Command, Response } from '../../src/inbox/store/tables.ts'
 import { LIMITS, message, TENANT } from './harness.ts'
 import { Lone } from './lone.ts'
 

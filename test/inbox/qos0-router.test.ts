@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
 import type { SessionHandle } from '../../src/inbox/index.ts'
-import type { Query } from '../../src/inbox/store/command.ts'
+import type { Query } from '../../src/inbox/store/tables.ts'
 import { code, LIMITS, message, World } from './harness.ts'
 
 /** Records the QoS 0 lookups of the node. `change` may replace a query, or delay it. */

@@ -1,8 +1,13 @@
 import { beforeEach, expect, test } from 'vitest'
 import type { Allowance, InboxLimits, SessionHandle } from '../../src/inbox/index.ts'
+import {
+  decodeQueueState,
+  encodeQueueState,
+  newQueueState,
+  toQueueLimits,
+} from '../../src/inbox/queue/store/queue-record.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
-import type { Command } from '../../src/inbox/store/command.ts'
-import { decodeQueueState, encodeQueueState, newQueueState, toQueueLimits } from '../../src/inbox/store/records.ts'
+import type { Command } from '../../src/inbox/store/tables.ts'
 import { LIMITS, message, TENANT, toTarget, World } from './harness.ts'
 
 const limits: InboxLimits = { ...LIMITS, messagesMax: 2, bytesMax: 1_000, dropPolicy: 'refuse', queueQos0: false }

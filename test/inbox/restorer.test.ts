@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { InboxRestorer, type RestorePart } from '../../src/inbox/backup/restore.ts'
 import type { InboxKey } from '../../src/inbox/contract.ts'
-import type { InboxRanges } from '../../src/inbox/feed/types.ts'
+import type { InboxRanges } from '../../src/inbox/ranges.ts'
 
 test("a retry of a session's last part joins the attempt in flight, and starts again after a failure", async () => {
   const commands: string[] = []

@@ -2,10 +2,15 @@
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { InboxLimits, InsertResult, LimitsProvider, SessionHandle } from '../../src/inbox/index.ts'
 import { EXPIRY_STEP_READS } from '../../src/inbox/queue/store/queue-expiry.ts'
+import {
+  decodeQueueState,
+  encodeQueueState,
+  newQueueState,
+  toQueueLimits,
+} from '../../src/inbox/queue/store/queue-record.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
-import type { Command } from '../../src/inbox/store/command.ts'
-import { decodeQueueState, encodeQueueState, newQueueState, toQueueLimits } from '../../src/inbox/store/records.ts'
 import { SequenceTable } from '../../src/inbox/store/sequence-table.ts'
+import type { Command } from '../../src/inbox/store/tables.ts'
 import { type Client, LIMITS, message, START_MS, TENANT, toTarget, World } from './harness.ts'
 
 const POLICIES = ['oldest', 'newest', 'refuse'] as const

@@ -1,7 +1,7 @@
 /** Hot path (benchmark: `insert`): a queue that is not among the deepest costs one failed lookup per batch. */
 import type { Bounds } from '../../kv/engine/engine.ts'
-import type { QueueChange } from '../store/command.ts'
-import type { QueueState } from '../store/records.ts'
+import type { QueueState } from '../queue/store/queue-record.ts'
+import type { QueueChange } from '../store/effects.ts'
 import { GROUP_MARK, nameOf } from '../store/schema.ts'
 import { scoreOf, selectQueues, TrackedQueue } from './tracked-queue.ts'
 import type { QueueKind } from './types.ts'

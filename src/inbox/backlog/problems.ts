@@ -2,9 +2,8 @@
 
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { qos0AtMsOf } from '../groups/store/group-record.ts'
+import { qos0AtMsOf, readGroup } from '../groups/store/group-record.ts'
 import { refusesMessages } from '../queue/store/refusal.ts'
-import { readGroup } from '../store/query.ts'
 import { keyOf } from '../store/schema.ts'
 import { type BacklogIndex, kindOf, tenantOf } from './backlog-index.ts'
 import { readReport } from './report.ts'

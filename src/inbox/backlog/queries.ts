@@ -2,8 +2,9 @@ import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { InboxObserver } from '../observer.ts'
+import { QUEUE_RECORD } from '../queue/store/queue-record.ts'
 import type { InboxCoprocessor } from '../store/coprocessor.ts'
-import { readQueueState } from '../store/query.ts'
+import { readRecord } from '../store/records.ts'
 import { scanInboxes } from '../store/scan.ts'
 import { isConnectorStart, nameOf, pageBounds } from '../store/schema.ts'
 import { SCAN_STEP, type ScheduleScan } from '../tenants/tenant-usage.ts'
@@ -11,12 +12,12 @@ import { readProblems } from './problems.ts'
 import { oldestAgeSeconds, readReport } from './report.ts'
 import { fillOf, scoreOf } from './tracked-queue.ts'
 import {
-  type BacklogQuery,
   type BacklogResult,
   furthestBehind,
   liveFirst,
   QUEUE_KINDS,
   type QueueReport,
+  type QueuesQuery,
 } from './types.ts'
 
 /** Maximum members in the report of one group. Connected ones come first. */
@@ -60,7 +61,7 @@ class BacklogQueries {
     return { type: 'queues', queues: report === null ? [] : [report], more: false, indexing: false, end: null }
   }
 
-  list(request: Extract<BacklogQuery, { type: 'queues' }>, reader: Reader, context: QueryContext): BacklogResult {
+  list(request: QueuesQuery, reader: Reader, context: QueryContext): BacklogResult {
     const { tenant, sort, limit } = request
     const { nowMs, boundary } = context
     const { backlogs, isScanning } = this.#local
@@ -118,7 +119,7 @@ class BacklogQueries {
     let left = SCAN_STEP
     const stopped = scanInboxes(reader, { start, end }, (key) => {
       if (left-- === 0) return false
-      const queue = isConnectorStart(key) ? null : readQueueState(reader, key)
+      const queue = isConnectorStart(key) ? null : readRecord(reader, key, QUEUE_RECORD)
       if (queue !== null) this.#local.backlogs.found(nameOf(key), queue)
       return true
     })

@@ -1,12 +1,13 @@
 import { hlcToMs } from '../../base/time/hlc.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import { type Division, qos0AtMsOf, type SharedGroupRecord } from '../groups/store/group-record.ts'
+import { type Division, qos0AtMsOf, readGroup, type SharedGroupRecord } from '../groups/store/group-record.ts'
 import { childrenOf, partitionIn } from '../partitions/store/partitions.ts'
 import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
+import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
 import { refusesMessages } from '../queue/store/refusal.ts'
-import { readGroup, readQueueState, readSession } from '../store/query.ts'
-import type { QueueState } from '../store/records.ts'
+import { SESSION_RECORD } from '../sessions/store/session-record.ts'
+import { readRecord } from '../store/records.ts'
 import {
   after,
   isTransientMember,
@@ -26,7 +27,7 @@ import { isRecentQos0, type QueueMember, type QueueReport, STUCK_SECONDS } from 
 /** Reads the current state of a queue, or returns null if it does not exist. It corrects what a scan put in the index. */
 export function readReport(index: BacklogIndex, name: string, reader: Reader, nowMs: number): QueueReport | null {
   const key = keyOf(name)
-  const state = readQueueState(reader, key)
+  const state = readRecord(reader, key, QUEUE_RECORD)
   const known = index.get(name)
   if (state?.incarnation !== known?.state.incarnation) index.delete(name)
   if (state === null) return null
@@ -101,7 +102,7 @@ function readOldest(tracked: TrackedQueue, { incarnation, head }: QueueState, re
 }
 
 function sessionMember(key: Uint8Array, reader: Reader): QueueMember {
-  const { attached, node, expirySeconds, resumed } = readSession(reader, key)!
+  const { attached, node, expirySeconds, resumed } = readRecord(reader, key, SESSION_RECORD)!
   const persistent = expirySeconds > 0 || resumed
   return { client: parseStart(key).inbox, persistent, node: attached ? node : null, unacknowledged: null }
 }

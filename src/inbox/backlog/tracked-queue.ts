@@ -1,5 +1,5 @@
-import type { QueueChange } from '../store/command.ts'
-import { limitedBytes, limitedMessages, type QueueState } from '../store/records.ts'
+import { limitedBytes, limitedMessages, type QueueState } from '../queue/store/queue-record.ts'
+import type { QueueChange } from '../store/effects.ts'
 import { type QueueKind, type QueueRates, STUCK_SECONDS } from './types.ts'
 
 /** Rates cover the current period and the one before it. */

@@ -20,11 +20,7 @@ export interface QueueSelection {
 }
 
 /** Reads a tenant's queues that are furthest behind in one range, or one queue with its members. */
-export type BacklogQuery =
-  | (QueueSelection & { type: 'queues'; tenant: string })
-  | { type: 'report'; key: Uint8Array }
-  /** Reads the queues that need an operator, of one tenant or of all (feature gate `queue-upkeep`). */
-  | { type: 'problems'; tenant: string | null }
+export type QueuesQuery = QueueSelection & { tenant: string }
 
 export interface ProblemsResult {
   type: 'problems'

@@ -2,11 +2,11 @@ import { compareBytes } from '../../kv/engine/bytes.ts'
 import { isConnectorInbox } from '../../model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { FeedEntry, InboxKey } from '../contract.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import { partitionIn, rootInbox, sequenceBase } from '../partitions/store/partitions.ts'
 import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { GROUP_MARK, isGroupStart, nameOf, pageBounds, parseStart } from '../store/schema.ts'
-import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './store/export-types.ts'
+import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './store/types.ts'
 
 /**
  * The exported data of one session, shared subscription queue or connector queue. An export is read in pages, and this

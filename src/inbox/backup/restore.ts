@@ -1,8 +1,8 @@
 import type { InboxKey, InboxSubscription } from '../contract.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import { RELEASED_VALUE } from '../queue/store/queue-entry-codec.ts'
-import type { RestoreCommand, RestoreOutcome, RestoreResponse } from '../store/command.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { inboxStart } from '../store/schema.ts'
+import type { RestoreCommand, RestoreOutcome, RestoreResponse } from './store/types.ts'
 import { StoredMessages } from './stored-messages.ts'
 
 /**

@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto'
 import { BrokerError } from '../../base/errors.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import { readPartitions } from '../partitions/reports.ts'
 import { partitionStart } from '../partitions/store/partitions.ts'
 import { decodeEntry, isReleased } from '../queue/store/queue-entry-codec.ts'
-import type { InboxQueryResult, RestoredEntry } from '../store/command.ts'
+import { type InboxRanges, queryAt } from '../ranges.ts'
+import type { RestoredEntry } from './store/types.ts'
 
 const PAGE = { limit: 2_000, bytesMax: 1024 * 1024 }
 /** Maximum messages that are compared with a backup. The digest of each takes about 70 bytes of memory. */
@@ -28,10 +28,9 @@ export class StoredMessages {
       const key = partitionStart(root, division?.partition ?? 0)
       for (const part of deadLetters === undefined ? [{}] : [{}, { isDead: true } as const]) {
         for (let from = 1; from <= to; ) {
-          const page = await ranges.query(key, { type: 'entries', key, incarnation, from, to, ...PAGE, ...part })
-          const { values, examined } = page as Extract<InboxQueryResult, { type: 'entries' }>
-          for (const value of values) if (!isReleased(value)) stored.#add(digestOf(value))
-          from = examined + 1
+          const page = await queryAt(ranges, { type: 'entries', key, incarnation, from, to, ...PAGE, ...part })
+          for (const value of page.values) if (!isReleased(value)) stored.#add(digestOf(value))
+          from = page.examined + 1
         }
       }
     }

@@ -1,11 +1,11 @@
 import type { QueueReport } from '../backlog/types.ts'
 import type { FeedEntry, GroupKey } from '../contract.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import { readPartitions } from '../partitions/reports.ts'
 import { partitionStart, sequenceBase } from '../partitions/store/partitions.ts'
 import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
-import type { DeadLettersCommand, InboxQueryResult } from '../store/command.ts'
+import { type InboxRanges, queryAt } from '../ranges.ts'
 import { groupInbox, inboxStart } from '../store/schema.ts'
+import type { DeadLettersCommand } from './store/types.ts'
 
 /** A page ends at this size, even if it has fewer dead letters than requested. */
 const PAGE_BYTES = 1024 * 1024
@@ -42,7 +42,7 @@ export class DeadLetterClient {
       if (from > to) continue
       const limit = page.limit + 1 - entries.length
       const query = { type: 'entries', isDead: true, key, incarnation, from, to, limit, bytesMax } as const
-      const result = (await this.#ranges.query(key, query)) as Extract<InboxQueryResult, { type: 'entries' }>
+      const result = await queryAt(this.#ranges, query)
       for (const [i, value] of result.values.entries()) {
         entries.push(decodeEntry(base + result.sequences[i]!, 0, false, value))
         bytesMax -= value.length

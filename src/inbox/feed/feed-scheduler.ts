@@ -6,9 +6,10 @@ import type { ReadBudget } from '../../kv/flow/read-budget.ts'
 import type { ReadScheduler } from '../../kv/flow/read-scheduler.ts'
 import type { InboxKey } from '../contract.ts'
 import type { LeaseWatch } from '../leases/contract.ts'
+import type { InboxRanges } from '../ranges.ts'
 import type { FeedEnvironment } from './core/machine.ts'
 import type { FeedWatchClient, WatchingFeed } from './remote/watch-client.ts'
-import type { DelayedWriter, InboxRanges, RunningFeed } from './types.ts'
+import type { DelayedWriter, RunningFeed } from './types.ts'
 
 export interface FeedSchedulerOptions {
   ranges: InboxRanges

@@ -1,6 +1,6 @@
 import type { Feed, FeedEntry, FeedOptions, FeedSink, SessionHandle } from '../contract.ts'
+import type { OpenedResponse } from '../groups/store/types.ts'
 import { partitionOfSequence, partitionStart, sequenceBase } from '../partitions/store/partitions.ts'
-import type { OpenedResponse } from '../store/command.ts'
 import { isTransientMember, nameOf } from '../store/schema.ts'
 import { ClientWindow, OPENING } from './core/client-window.ts'
 import { Consumer, type SharedWindow } from './core/consumer.ts'

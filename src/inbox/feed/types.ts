@@ -1,8 +1,3 @@
-import type { RangeClient } from '../../kv/client/client.ts'
-import type { Command, InboxQueryResult, Query, Response } from '../store/command.ts'
-
-export type InboxRanges = RangeClient<Command, Response, Query, InboxQueryResult>
-
 /**
  * A component that holds back its writes to stored message queues for a short time, so that several can share one Raft
  * proposal.

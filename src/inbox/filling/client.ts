@@ -4,7 +4,7 @@ import type { Gate } from '../../cluster/feature-gates.ts'
 import { rangeStarts } from '../backlog/client.ts'
 import type { InboxHead } from '../contract.ts'
 import { FILLING_QUEUES } from '../features.ts'
-import type { InboxRanges } from '../feed/types.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { inboxStart, nameOf } from '../store/schema.ts'
 import { CONSUMERS_MAX, type FillingConsumer, type FillingResult, mostUrgent } from './ranking.ts'
 

@@ -4,19 +4,11 @@ import type { InboxId } from '../../model/ids.ts'
 import { type BacklogIndex, tenantOf } from '../backlog/backlog-index.ts'
 import { scoreOf } from '../backlog/tracked-queue.ts'
 import { QUEUE_KINDS } from '../backlog/types.ts'
-import { decodeGroup } from '../groups/store/group-record.ts'
+import { readGroup } from '../groups/store/group-record.ts'
+import { SESSION_RECORD } from '../sessions/store/session-record.ts'
 import type { InboxCoprocessor } from '../store/coprocessor.ts'
-import { readSession } from '../store/query.ts'
-import {
-  inboxStart,
-  isGroupStart,
-  isTransientMember,
-  KIND_GROUP,
-  keyOf,
-  nameOf,
-  parseStart,
-  withKind,
-} from '../store/schema.ts'
+import { readRecord } from '../store/records.ts'
+import { inboxStart, isGroupStart, isTransientMember, keyOf, nameOf, parseStart } from '../store/schema.ts'
 import { type FillingConsumer, mostUrgent, TENANT_CONSUMERS_MAX } from './ranking.ts'
 
 /** A queue is filling once its score and its recent arrivals add up to this. */
@@ -65,14 +57,16 @@ function findConsumers(index: BacklogIndex, reader: Reader, { boundary, nowMs }:
   })
   return mostUrgent(consumers).map((consumer) => {
     const key = inboxStart(consumer.tenant, consumer.inbox)
-    return { address: within(key, boundary) ? (readSession(reader, key)?.address ?? '') : null, ...consumer }
+    return {
+      address: within(key, boundary) ? (readRecord(reader, key, SESSION_RECORD)?.address ?? '') : null,
+      ...consumer,
+    }
   })
 }
 
 /** Returns a group's persistent members: first those that are offline, and of these the latest to join. */
 function membersOf(key: Uint8Array, reader: Reader): InboxId[] {
-  const stored = reader.get(withKind(key, KIND_GROUP))
-  return (stored === undefined ? [] : decodeGroup(stored).members)
+  return (readGroup(reader, key)?.members ?? [])
     .filter((member) => !isTransientMember(member))
     .reverse()
     .sort((a, b) => Number(a.connection !== '') - Number(b.connection !== ''))

@@ -5,12 +5,10 @@ import type { TenantId } from '../../model/ids.ts'
 import type { SharedFilter } from '../../model/topic.ts'
 import type { DeclaredGroups, GroupKey, InboxLimits } from '../contract.ts'
 import { JOB_RULES } from '../features.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import { throughPartitions } from '../partitions/tree.ts'
-import type { Command, DeclareCommand, Response } from '../store/command.ts'
+import { type InboxRanges, propose } from '../ranges.ts'
 import { groupInbox, inboxStart, nameOf } from '../store/schema.ts'
-
-type ResponseOf<Type> = Extract<Response, { type: Type }>
+import type { DeclareCommand, DeclareResponse, UndeclaredResponse } from './store/types.ts'
 
 /** The queues of declared groups. The catalog changes them through this class, and keeps its settings current. */
 export class DeclaredQueues implements DeclaredGroups {
@@ -50,15 +48,11 @@ export class DeclaredQueues implements DeclaredGroups {
   }
 
   /** Creates or updates all partitions. The caller then adds the route. */
-  async declare(
-    group: GroupKey,
-    settings: GroupSettings,
-    version: number,
-  ): Promise<ResponseOf<'declared' | 'outdated'>> {
+  async declare(group: GroupKey, settings: GroupSettings, version: number): Promise<DeclareResponse> {
     const partitions = await throughPartitions(rootOf(group), (key) =>
-      this.#ranges.mutate(key, declareCommand(key, settings, version, this.#isOpen(JOB_RULES))),
+      propose(this.#ranges, declareCommand(key, settings, version, this.#isOpen(JOB_RULES))),
     )
-    const responses = partitions.map(({ result }) => result as ResponseOf<'declared' | 'outdated'>)
+    const responses = partitions.map(({ result }) => result)
     return responses.find(({ type }) => type === 'outdated') ?? responses[0]!
   }
 
@@ -66,11 +60,11 @@ export class DeclaredQueues implements DeclaredGroups {
    * Deletes all partitions. The caller then updates the route. Returns null if the queue has a later definition.
    * @param limits those of the undeclared group in which persistent members remain
    */
-  async undeclare(group: GroupKey, version: number, limits: InboxLimits): Promise<ResponseOf<'undeclared'> | null> {
+  async undeclare(group: GroupKey, version: number, limits: InboxLimits): Promise<UndeclaredResponse | null> {
     const [root] = await throughPartitions(rootOf(group), (key) =>
-      this.#ranges.mutate(key, { type: 'undeclare', key, version, limits }),
+      propose(this.#ranges, { type: 'undeclare', key, version, limits }),
     )
-    return root!.result === 'none' ? null : (root!.result as ResponseOf<'undeclared'>)
+    return root!.result === 'none' ? null : root!.result
   }
 }
 
@@ -79,7 +73,7 @@ export function declareCommand(
   settings: GroupSettings,
   version: number,
   hasJobRules = false,
-): Command & DeclareCommand {
+): DeclareCommand {
   const { messagesMax, bytesMax, dropPolicy, orderKey, window, ackTimeoutSeconds, attemptsMax, requireAcks } = settings
   return {
     type: 'declare',

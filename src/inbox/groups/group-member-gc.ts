@@ -4,24 +4,22 @@ import { within } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { GroupKey, InboxHead, InboxKey } from '../contract.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import { groupsOf } from '../observer.ts'
 import { partitionIn } from '../partitions/store/partitions.ts'
-import type { InboxQueryResult } from '../store/command.ts'
+import { type InboxRanges, queryAt } from '../ranges.ts'
+import { readRecord } from '../store/records.ts'
 import {
   groupInbox,
   inboxStart,
   isTransientMember,
-  KIND_GROUP,
   keyOf,
   nameOf,
   parseGroupInbox,
   parseStart,
-  withKind,
 } from '../store/schema.ts'
 import { rootOf } from './declared-queues.ts'
 import { isOnline } from './store/group-entries.ts'
-import { decodeGroup, type GroupMember, NO_MEMBER, type SharedGroupRecord } from './store/group-record.ts'
+import { GROUP_RECORD, type GroupMember, NO_MEMBER, type SharedGroupRecord } from './store/group-record.ts'
 
 /**
  * Interval between scans of shared subscriptions for members whose session has ended or has unsubscribed. A scan
@@ -100,8 +98,7 @@ export class GroupMemberGc {
 
   #read(start: Uint8Array): SharedGroupRecord | null {
     const replica = this.#options.replicas().find(({ bounds }) => within(start, bounds))
-    const stored = replica?.reader.get(withKind(start, KIND_GROUP))
-    return stored === undefined ? null : decodeGroup(stored)
+    return replica ? readRecord(replica.reader, start, GROUP_RECORD) : null
   }
 
   async #checkMembers(start: Uint8Array, group: GroupKey, record: SharedGroupRecord): Promise<void> {
@@ -134,10 +131,7 @@ export class GroupMemberGc {
     // Check whether this member of a shared subscription is still subscribed. If its current connection is consuming
     // from the group's queue, it certainly is. Otherwise look for the subscription in its stored session.
     if (head.connection !== null && head.connection === connection) return true
-    const { subscriptions } = (await ranges.query(key, { type: 'filters', key })) as Extract<
-      InboxQueryResult,
-      { type: 'filters' }
-    >
+    const { subscriptions } = await queryAt(ranges, { type: 'filters', key })
     return groupsOf(session, subscriptions).some((each) => groupInbox(each) === groupInbox(group))
   }
 }

@@ -1,8 +1,9 @@
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import type { Done } from '../../kv/client/client.ts'
-import type { InboxRanges } from '../feed/types.ts'
-import type { DetachCommand, Response } from '../store/command.ts'
+import type { InboxRanges } from '../ranges.ts'
+import type { DetachCommand } from '../sessions/store/types.ts'
 import { keyOf, nameOf } from '../store/schema.ts'
+import type { Response } from '../store/tables.ts'
 
 /** A client connection on this node that is attached to a persistent session, and so has the exclusive use of it. */
 export interface AttachedSession {

@@ -1,6 +1,6 @@
 import { atNextPeriod } from '../../base/time/aligned-timer.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { InboxRanges } from '../feed/types.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { InboxLeaseGrantor, type InboxLeaseGrantorOptions } from './lease-grantor.ts'
 import { InboxLeaseHolder, type InboxLeaseHolderOptions } from './lease-holder.ts'
 

@@ -11,11 +11,11 @@ import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { fillOf } from '../backlog/tracked-queue.ts'
 import type { QueueReport } from '../backlog/types.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import { isOnline } from '../groups/store/group-entries.ts'
-import { type SharedGroupRecord, WHOLE_SHARE } from '../groups/store/group-record.ts'
-import { readGroup, readQueueState } from '../store/query.ts'
-import type { QueueState } from '../store/records.ts'
+import { readGroup, type SharedGroupRecord, WHOLE_SHARE } from '../groups/store/group-record.ts'
+import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
+import type { InboxRanges } from '../ranges.ts'
+import { readRecord } from '../store/records.ts'
 import { inboxStart, keyOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import { readPartitions, usedShare } from './reports.ts'
 import { partitionIn, partitionStart, rootInbox } from './store/partitions.ts'
@@ -120,7 +120,7 @@ export class GroupDivider {
   async #check(name: string, watched: Watched, reader: Reader): Promise<boolean> {
     const { ranges } = this.#options
     const key = keyOf(name)
-    const queue = readQueueState(reader, key)
+    const queue = readRecord(reader, key, QUEUE_RECORD)
     if (queue === null) return false
     const group = readGroup(reader, key)!
     const { division } = group

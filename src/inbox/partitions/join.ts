@@ -1,6 +1,7 @@
 import type { Random } from '../../base/time/clock.ts'
-import type { InboxRanges } from '../feed/types.ts'
-import type { JoinCommand, Response } from '../store/command.ts'
+import type { JoinCommand } from '../groups/store/types.ts'
+import type { InboxRanges } from '../ranges.ts'
+import type { Response } from '../store/tables.ts'
 import { readPartitions, wholeQueue } from './reports.ts'
 import { mutatePartitions } from './tree.ts'
 

@@ -7,8 +7,8 @@ import {
   type QueueReport,
   type WholeQueue,
 } from '../backlog/types.ts'
-import type { InboxRanges } from '../feed/types.ts'
-import { limitedBytes, limitedMessages } from '../store/records.ts'
+import { limitedBytes, limitedMessages } from '../queue/store/queue-record.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { throughPartitions } from './tree.ts'
 
 const SUMMED = [

@@ -12,9 +12,10 @@ import { hashText, murmurFinish } from '../../base/bytes/hash.ts'
 import { QueueFull } from '../../base/errors.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
 import { orderingKey } from '../../model/group-order.ts'
-import type { InboxRanges } from '../feed/types.ts'
-import type { InsertCommand, Response } from '../store/command.ts'
+import type { InsertCommand } from '../queue/store/types.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
+import type { Response } from '../store/tables.ts'
 import { childFor, firstDepth, partitionStart } from './store/partitions.ts'
 
 /** Maximum groups whose depths are cached. Above it, all are forgotten and learned again. */

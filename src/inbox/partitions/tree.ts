@@ -1,5 +1,6 @@
-import type { InboxRanges } from '../feed/types.ts'
-import type { Command, HasChildren, Response } from '../store/command.ts'
+import type { InboxRanges } from '../ranges.ts'
+import type { HasChildren } from '../store/command.ts'
+import type { Command, Response } from '../store/tables.ts'
 import { partitionStart } from './store/partitions.ts'
 
 export interface PartitionResult<Result> {

@@ -4,12 +4,12 @@ import type { Clock, Random } from '../../base/time/clock.ts'
 import { isConnectorInbox, parseConnectorInbox } from '../../model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { InboxKey, LimitsProvider, QueueBackpressure, QueueSpace, WhenFull } from '../contract.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import { throughPartitions } from '../partitions/tree.ts'
-import type { BacklogState } from '../store/command.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { GROUP_MARK, inboxStart, ownerNameOf } from '../store/schema.ts'
 import type { LimitReviews } from './limit-reviews.ts'
 import { QueueCredit } from './queue-credit.ts'
+import type { BacklogState } from './store/types.ts'
 
 /** Publishers wait this long for a connected consumer that finishes no message. A connector has no long jobs. */
 const STUCK_MS = 30_000

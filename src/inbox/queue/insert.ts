@@ -7,8 +7,9 @@ import type { Done, MutateOptions } from '../../kv/client/client.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import type { Insert, InsertResult, InsertTarget } from '../contract.ts'
-import type { InsertCommand, InsertedResponse, Response } from '../store/command.ts'
 import { inboxStart } from '../store/schema.ts'
+import type { Response } from '../store/tables.ts'
+import type { InsertCommand, InsertedResponse } from './store/types.ts'
 
 export type InsertDone = (error: Error | null, results: InsertResult[] | null) => void
 

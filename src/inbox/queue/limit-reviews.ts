@@ -1,5 +1,5 @@
 import type { InboxKey, LimitsProvider, OfflineQueue } from '../contract.ts'
-import type { InboxRanges } from '../feed/types.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { inboxStart } from '../store/schema.ts'
 
 /** Maximum reviews in flight, so that a broadcast to a million offline sessions does not fill the proposal queue. */

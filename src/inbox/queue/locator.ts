@@ -1,5 +1,7 @@
-import type { InboxRanges } from '../feed/types.ts'
-import type { InboxQueryResult, InboxRef, Location } from '../store/command.ts'
+import type { InboxRanges } from '../ranges.ts'
+import type { InboxRef } from '../store/command.ts'
+import type { InboxQueryResult } from '../store/tables.ts'
+import type { Location } from './store/types.ts'
 
 /** A request to find the nodes that a persistent session's client, or a shared group's members, are connected to. */
 export interface Lookup extends InboxRef {

@@ -28,14 +28,15 @@ import type { GroupFeed } from '../feed/group-feed.ts'
 import type { ForwardedQos0 } from '../feed/remote/codec.ts'
 import type { Qos0Forwarder } from '../feed/remote/qos0-forwarder.ts'
 import type { SessionFeed } from '../feed/session-feed.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import { rendezvous } from '../groups/store/rendezvous.ts'
 import type { InboxObserver } from '../observer.ts'
 import type { PartitionRouter } from '../partitions/router.ts'
-import type { InsertCommand, Location, Receiver, Response } from '../store/command.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { GROUP_MARK, isGroupStart, isOrderedGroup, nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
+import type { Response } from '../store/tables.ts'
 import { type InsertLog, toCommand } from './insert.ts'
 import { Locator, type Lookup } from './locator.ts'
+import type { InsertCommand, Location, Receiver } from './store/types.ts'
 
 export interface Qos0RouterOptions {
   ranges: InboxRanges

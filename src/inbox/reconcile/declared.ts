@@ -11,9 +11,11 @@ import type { GroupSettings } from '../../model/group-settings.ts'
 import type { GroupKey } from '../contract.ts'
 import { declareCommand, rootOf } from '../groups/declared-queues.ts'
 import { declare } from '../groups/store/group-declaration.ts'
+import { readGroup } from '../groups/store/group-record.ts'
 import { declaredOrderOf, wholeLimitsOf } from '../partitions/store/group-division.ts'
 import { PARTITIONS_MAX, partitionStart } from '../partitions/store/partitions.ts'
-import { readGroup, readQueueState } from '../store/query.ts'
+import { QUEUE_RECORD } from '../queue/store/queue-record.ts'
+import { readRecord } from '../store/records.ts'
 import { InboxTxn } from '../store/transaction.ts'
 import { groupRoute, storedIncarnation } from './routes.ts'
 
@@ -25,7 +27,7 @@ export function restoreDeclaration(mend: Mend, group: GroupKey, settings: GroupS
     const key = partitionStart(root, partition)
     const boundary = mend.rangesOf('inbox').find((range) => within(key, range))
     if (boundary === undefined || !mend.affects('inbox', under(key))) continue
-    if (partition > 0 && readQueueState(reader, key) === null) continue
+    if (partition > 0 && readRecord(reader, key, QUEUE_RECORD) === null) continue
     const txn = new InboxTxn(new BoundedReader(reader, boundary), { nowMs: mend.nowMs, index: 0, boundary })
     declare(txn, declareCommand(key, settings, version))
     for (const write of txn.finish().writes) mend.write('inbox', write)
@@ -36,7 +38,7 @@ export function restoreDeclaration(mend: Mend, group: GroupKey, settings: GroupS
 
 /** Returns what a group's queue has stored of its definition, or null if it is not declared. */
 export function storedDeclaration(reader: Reader, key: GroupKey): (GroupSettings & { version: number }) | null {
-  const [group, queue] = [readGroup(reader, rootOf(key)), readQueueState(reader, rootOf(key))]
+  const [group, queue] = [readGroup(reader, rootOf(key)), readRecord(reader, rootOf(key), QUEUE_RECORD)]
   if (group?.declared === undefined || queue === null) return null
   const { messagesMax, bytesMax, dropPolicy } = wholeLimitsOf(queue, group)
   const orderKey = orderKeyOf(declaredOrderOf(group) ?? undefined)

@@ -2,36 +2,16 @@ import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { under } from '../../kv/range/reconcile.ts'
 import { orderingKeyIn } from '../groups/store/group-entries.ts'
-import {
-  type GroupMember,
-  type SharedGroupRecord,
-  unclaimedBacklog,
-  WHOLE_SHARE,
-} from '../groups/store/group-record.ts'
+import { type GroupMember, type SharedGroupRecord, unclaimedBacklog, WHOLE_SHARE } from '../groups/store/group-record.ts'
 import { newDivision } from '../partitions/store/group-division.ts'
-import {
-  childrenOf,
-  firstDepth,
-  PARTITIONS_MAX,
-  partitionIn,
-  partitionInbox,
-  rootInbox,
-} from '../partitions/store/partitions.ts'
+import { childrenOf, firstDepth, PARTITIONS_MAX, partitionIn, partitionInbox, rootInbox } from '../partitions/store/partitions.ts'
+import type { QueueState } from '../queue/store/queue-record.ts'
 import { FIRST_WINDOW } from '../sessions/store/session.ts'
-import { readSession } from '../store/query.ts'
-import type { QueueState } from '../store/records.ts'
-import {
-  inboxStart,
-  ownerNameOf,
-  PART_ENTRY,
-  PART_RETURNED,
-  parseStart,
-  partStart,
-  sequenceKey,
-  sequenceOf,
-} from '../store/schema.ts'
+import { inboxStart, ownerNameOf, PART_ENTRY, PART_RETURNED, parseStart, partStart, sequenceKey, sequenceOf } from '../store/schema.ts'
 import type { Inbox } from './records.ts'
 import { storedIncarnation, storedSubscriptions } from './routes.ts'
+import { SESSION_RECORD } from '../sessions/store/session-record.ts'
+import { readRecord } from '../store/records.ts'
 
 const OFFLINE = { connection: '', node: '', nodeIncarnation: 0 }
 
@@ -144,7 +124,7 @@ function subscribersOf(reader: Reader, start: Buffer): GroupMember[] {
   const members: GroupMember[] = []
   storedSubscriptions(reader, under(Buffer.from(`${tenant}\0`)), ({ inbox }, incarnation, { filter, options }) => {
     if (filter !== ownerNameOf(name)) return
-    const session = readSession(reader, inboxStart(tenant, inbox))
+    const session = readRecord(reader, inboxStart(tenant, inbox), SESSION_RECORD)
     const { connection, node, nodeIncarnation } = session?.attached ? session : OFFLINE
     const counts = { attachment: 0, credit: FIRST_WINDOW, assigned: 0, waiting: 0, waitsFrom: 0 }
     members.push({ inbox, incarnation, options, connection, node, nodeIncarnation, ...counts })

@@ -2,37 +2,21 @@ import { FIRST_KEY } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import { demand, type Pass } from '../../kv/range/reconcile.ts'
 import { isValidTopicFilter, isValidTopicName } from '../../model/topic.ts'
+import { RESTORE_RECORD } from '../backup/store/restore-mark.ts'
+import { CONNECTOR_RECORD } from '../connectors/store/connector-record.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'
 import { assignedIn } from '../groups/store/assignments.ts'
-import { decodeGroup, decodeGroupTombstone, encodeGroup } from '../groups/store/group-record.ts'
-import { decodePresenceRecord, encodePresenceRecord } from '../presence/store/presence-record.ts'
+import { GROUP_RECORD, TOMBSTONE_RECORD } from '../groups/store/group-record.ts'
+import { PRESENCE_RECORD } from '../presence/store/presence-record.ts'
+import { decodeMarks } from '../queue/store/dedup.ts'
 import { decodeEntry, failureOf, isReleased } from '../queue/store/queue-entry-codec.ts'
+import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
+import { NUMBERS_RECORD } from '../sessions/store/numbers-record.ts'
+import { SESSION_RECORD } from '../sessions/store/session-record.ts'
+import { decodeSubscription } from '../sessions/store/subscription-record.ts'
 import {
-  decodeConnector,
-  decodeMarks,
-  decodeNumbers,
-  decodeQueueState,
-  decodeRestoreMark,
-  decodeSession,
-  decodeSubscription,
-  decodeWill,
-  encodeConnector,
-  encodeNumbers,
-  encodeQueueState,
-  encodeSession,
-  type QueueState,
-} from '../store/records.ts'
-import {
-  KIND_CONNECTOR,
   KIND_FIRING,
-  KIND_GROUP,
-  KIND_NUMBERS,
   KIND_PARTS,
-  KIND_PRESENCE,
-  KIND_QUEUE_STATE,
-  KIND_RESTORE,
-  KIND_SESSION,
-  KIND_UNDECLARED,
   KIND_WILL,
   PART_ASSIGNED,
   PART_DEAD,
@@ -49,6 +33,7 @@ import {
   timerKey,
   withKind,
 } from '../store/schema.ts'
+import { decodeWill, WILL_RECORD } from '../wills/store/will-record.ts'
 
 /** The records of one incarnation: the keys that end in `0x10 | incarnation u64 | part | name`. */
 class Parts {
@@ -67,15 +52,15 @@ class Parts {
 
 /** The records that an inbox has at most one of. */
 const SINGLES = {
-  session: { kind: KIND_SESSION, decode: decodeSession, encode: encodeSession },
-  queue: { kind: KIND_QUEUE_STATE, decode: decodeQueueState, encode: encodeQueueState },
-  will: { kind: KIND_WILL, decode: decodeWill, encode: null },
-  numbers: { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers },
-  group: { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup },
-  undeclared: { kind: KIND_UNDECLARED, decode: decodeGroupTombstone, encode: null },
-  connector: { kind: KIND_CONNECTOR, decode: decodeConnector, encode: encodeConnector },
-  restoreMark: { kind: KIND_RESTORE, decode: decodeRestoreMark, encode: null },
-  presence: { kind: KIND_PRESENCE, decode: decodePresenceRecord, encode: encodePresenceRecord },
+  session: SESSION_RECORD,
+  queue: QUEUE_RECORD,
+  will: WILL_RECORD,
+  numbers: NUMBERS_RECORD,
+  group: GROUP_RECORD,
+  undeclared: TOMBSTONE_RECORD,
+  connector: CONNECTOR_RECORD,
+  restoreMark: RESTORE_RECORD,
+  presence: PRESENCE_RECORD,
 }
 type Single = keyof typeof SINGLES
 type Records = { [Name in Single]: ReturnType<(typeof SINGLES)[Name]['decode']> | null }
@@ -113,7 +98,7 @@ export class Inbox {
 
   /** Corrects a record if the running check has found a violation. Null deletes it. */
   correct<Name extends Single>(name: Name, value: Records[Name]): void {
-    if (this.pass.isViolated) this.pass.set(this.keyOf(name), value && SINGLES[name].encode!(value as never))
+    if (this.pass.isViolated) this.pass.set(this.keyOf(name), value && SINGLES[name].encode(value as never))
   }
 
   expectTimer(kind: TimerKind, dueMs: number, number = 0): void {

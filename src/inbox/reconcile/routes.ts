@@ -10,14 +10,16 @@ import type { InboxId } from '../../model/ids.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
 import type { GroupKey, InboxKey, InboxSubscription } from '../contract.ts'
 import { decodeGroup } from '../groups/store/group-record.ts'
-import { decodeQueueState, decodeSession, decodeSubscription, encodeSubscription } from '../store/records.ts'
+import { QUEUE_RECORD } from '../queue/store/queue-record.ts'
+import { SESSION_RECORD } from '../sessions/store/session-record.ts'
+import { decodeSubscription, encodeSubscription } from '../sessions/store/subscription-record.ts'
+import { readRecord } from '../store/records.ts'
 import { scanInboxes } from '../store/scan.ts'
 import {
   groupInbox,
   inboxStart,
   KIND_GROUP,
   KIND_PARTS,
-  KIND_QUEUE_STATE,
   KIND_SESSION,
   ownerNameOf,
   PART_FILTER,
@@ -33,10 +35,8 @@ import type { Inbox } from './records.ts'
 
 /** Returns the incarnation that an inbox's remaining records name, or null if none does. */
 export function storedIncarnation(reader: Reader, start: Buffer): number | null {
-  const queue = reader.get(withKind(start, KIND_QUEUE_STATE))
-  if (queue !== undefined) return decodeQueueState(queue).incarnation
-  const session = reader.get(withKind(start, KIND_SESSION))
-  if (session !== undefined) return decodeSession(session).incarnation
+  const record = readRecord(reader, start, QUEUE_RECORD) ?? readRecord(reader, start, SESSION_RECORD)
+  if (record !== null) return record.incarnation
   return readFirst(reader.cursor(under(withKind(start, KIND_PARTS))), ({ key }) =>
     readU64(Buffer.from(key), start.length + 1),
   )

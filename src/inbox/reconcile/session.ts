@@ -1,6 +1,7 @@
 import type { Pass } from '../../kv/range/reconcile.ts'
 import { readNodes } from '../fencing/store/fencing.ts'
-import { NEVER_SECONDS, type QueueLimits, type QueueState, type Session, sessionEndMs } from '../store/records.ts'
+import type { QueueLimits, QueueState } from '../queue/store/queue-record.ts'
+import { NEVER_SECONDS, type Session, sessionEndMs } from '../sessions/store/session-record.ts'
 import { isConnectorStart, isGroupStart } from '../store/schema.ts'
 import type { Inbox } from './records.ts'
 import { checkRoutes } from './routes.ts'

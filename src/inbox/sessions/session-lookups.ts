@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/time/clock.ts'
-import type { InboxRanges } from '../feed/types.ts'
+import type { InboxRanges } from '../ranges.ts'
 
 /** Maximum sessions in one query. */
 export const LOOKUPS_MAX = 256

@@ -3,10 +3,11 @@ import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import { WriteWindow } from '../../kv/flow/write-window.ts'
 import type { AttachRequest, InboxHead } from '../contract.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import type { InboxLeaseHolder } from '../leases/lease-holder.ts'
-import type { AttachCommand, AttachResponse, DetachCommand, Response } from '../store/command.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { nameOf } from '../store/schema.ts'
+import type { Response } from '../store/tables.ts'
+import type { AttachCommand, AttachResponse, DetachCommand } from './store/types.ts'
 
 /**
  * Maximum detaches that one process has in flight. A leader applies this many in about 20 ms. A fleet that disconnects

@@ -1,6 +1,5 @@
 import type { Message } from '../../model/message.ts'
-import { messageOf } from './codec.ts'
-import type { Command, RestoreCommand } from './command.ts'
+import { type Command, definitionOf } from './tables.ts'
 
 /** Estimated size in bytes of a command in the Raft log, without its key and message. */
 const OVERHEAD_BYTES = 64
@@ -13,18 +12,11 @@ const OVERHEAD_BYTES = 64
 export function commandBytesOf(): (command: Command) => number {
   let last: Message | null = null
   return (command) => {
-    const bytes = OVERHEAD_BYTES + command.key.length
-    if (command.type === 'restore') return bytes + restoreBytes(command)
+    const { bytesOf, messageOf } = definitionOf(command)
+    const bytes = OVERHEAD_BYTES + command.key.length + bytesOf(command)
     const message = messageOf(command)
     if (message === null || message === last) return bytes
     last = message
     return bytes + message.payload.length + message.properties.length + message.topic.length
   }
-}
-
-function restoreBytes({ session, subscriptions, entries }: RestoreCommand): number {
-  let bytes = session === null ? 0 : session.user.length + session.receivedPacketIds.length * 3 + OVERHEAD_BYTES
-  for (const { filter, position } of subscriptions) bytes += filter.length + 8 + (position?.offsets.length ?? 0) * 8
-  for (const { value } of entries) bytes += value.length + 8
-  return bytes
 }

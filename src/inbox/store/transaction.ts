@@ -3,85 +3,30 @@ import type { Bounds, Cursor, Write } from '../../kv/engine/engine.ts'
 import { getMany } from '../../kv/range/boundary.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { RESTORE_RECORD, type RestoreMark } from '../backup/store/restore-mark.ts'
+import { CONNECTOR_RECORD, type ConnectorRecord } from '../connectors/store/connector-record.ts'
 import { groupHolders, type Holder, sessionHolders } from '../fencing/store/holders.ts'
 import { Assignments } from '../groups/store/assignments.ts'
 import {
-  decodeGroup,
-  decodeGroupTombstone,
-  encodeGroup,
-  encodeGroupTombstone,
+  GROUP_RECORD,
   type GroupTombstone,
   qos0AtMsOf,
   type SharedGroupRecord,
+  TOMBSTONE_RECORD,
 } from '../groups/store/group-record.ts'
 import { partitionIn } from '../partitions/store/partitions.ts'
-import { decodePresenceRecord, encodePresenceRecord, type PresenceRecord } from '../presence/store/presence-record.ts'
+import { PRESENCE_RECORD, type PresenceRecord } from '../presence/store/presence-record.ts'
 import { EntryCache, isReleased, RELEASED_VALUE } from '../queue/store/queue-entry-codec.ts'
-import type { CountEffect, Effect, Fenced, QueueChange } from './command.ts'
-import {
-  type ConnectorRecord,
-  decodeConnector,
-  decodeNumbers,
-  decodeQueueState,
-  decodeRestoreMark,
-  decodeSession,
-  decodeWill,
-  encodeConnector,
-  encodeNumbers,
-  encodeQueueState,
-  encodeRestoreMark,
-  encodeSession,
-  encodeWill,
-  NO_CONNECTION,
-  type PublishNumbers,
-  type QueueState,
-  type RestoreMark,
-  type Session,
-  type StoredWill,
-} from './records.ts'
-import {
-  assignedPrefix,
-  isConnectorStart,
-  KIND_CONNECTOR,
-  KIND_GROUP,
-  KIND_NUMBERS,
-  KIND_PRESENCE,
-  KIND_QUEUE_STATE,
-  KIND_RESTORE,
-  KIND_SESSION,
-  KIND_UNDECLARED,
-  KIND_WILL,
-  nameOf,
-  PART_ENTRY,
-  partStart,
-  withKind,
-} from './schema.ts'
+import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
+import { NUMBERS_RECORD, type PublishNumbers } from '../sessions/store/numbers-record.ts'
+import { NO_CONNECTION, SESSION_RECORD, type Session } from '../sessions/store/session-record.ts'
+import { type StoredWill, WILL_RECORD } from '../wills/store/will-record.ts'
+import type { Fenced } from './command.ts'
+import type { CountEffect, Effect, QueueChange } from './effects.ts'
+import type { RecordKind } from './records.ts'
+import { assignedPrefix, isConnectorStart, nameOf, PART_ENTRY, partStart, withKind } from './schema.ts'
 import { SequenceTable } from './sequence-table.ts'
 import { WrittenKeys } from './written-keys.ts'
-
-interface Codec<Value> {
-  kind: number
-  decode(bytes: Uint8Array): Value
-  encode(value: Value): Uint8Array
-}
-
-const SESSION: Codec<Session> = { kind: KIND_SESSION, decode: decodeSession, encode: encodeSession }
-const QUEUE_STATE: Codec<QueueState> = { kind: KIND_QUEUE_STATE, decode: decodeQueueState, encode: encodeQueueState }
-const WILL: Codec<StoredWill> = { kind: KIND_WILL, decode: decodeWill, encode: encodeWill }
-const NUMBERS: Codec<PublishNumbers> = { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers }
-const CONNECTOR: Codec<ConnectorRecord> = { kind: KIND_CONNECTOR, decode: decodeConnector, encode: encodeConnector }
-const RESTORE_MARK: Codec<RestoreMark> = { kind: KIND_RESTORE, decode: decodeRestoreMark, encode: encodeRestoreMark }
-const PRESENCE: Codec<PresenceRecord> = {
-  kind: KIND_PRESENCE,
-  decode: decodePresenceRecord,
-  encode: encodePresenceRecord,
-}
-const UNDECLARED: Codec<GroupTombstone> = {
-  kind: KIND_UNDECLARED,
-  decode: decodeGroupTombstone,
-  encode: encodeGroupTombstone,
-}
-const GROUP: Codec<SharedGroupRecord> = { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup }
 
 /**
  * Caches one stored record of a persistent session, such as its metadata or will, during a batch of commands. The
@@ -90,12 +35,12 @@ const GROUP: Codec<SharedGroupRecord> = { kind: KIND_GROUP, decode: decodeGroup,
  */
 class Slot<Value extends object> {
   readonly #key: Buffer
-  readonly #codec: Codec<Value>
+  readonly #codec: RecordKind<Value>
   readonly #reader: Reader
   #value: Value | null | undefined
   #changed = false
 
-  constructor(reader: Reader, start: Uint8Array, codec: Codec<Value>) {
+  constructor(reader: Reader, start: Uint8Array, codec: RecordKind<Value>) {
     this.#reader = reader
     this.#key = withKind(start, codec.kind)
     this.#codec = codec
@@ -192,7 +137,7 @@ export class InboxState {
     this.key = key
     this.name = name
     this.isConnector = isConnectorStart(key)
-    this.queue = new Slot(reader, key, QUEUE_STATE)
+    this.queue = new Slot(reader, key, QUEUE_RECORD)
   }
 
   /**
@@ -218,35 +163,35 @@ export class InboxState {
   }
 
   get session(): Slot<Session> {
-    return (this.#session ??= new Slot(this.#reader, this.key, SESSION))
+    return (this.#session ??= new Slot(this.#reader, this.key, SESSION_RECORD))
   }
 
   get will(): Slot<StoredWill> {
-    return (this.#will ??= new Slot(this.#reader, this.key, WILL))
+    return (this.#will ??= new Slot(this.#reader, this.key, WILL_RECORD))
   }
 
   get numbers(): Slot<PublishNumbers> {
-    return (this.#numbers ??= new Slot(this.#reader, this.key, NUMBERS))
+    return (this.#numbers ??= new Slot(this.#reader, this.key, NUMBERS_RECORD))
   }
 
   get group(): Slot<SharedGroupRecord> {
-    return (this.#group ??= new Slot(this.#reader, this.key, GROUP))
+    return (this.#group ??= new Slot(this.#reader, this.key, GROUP_RECORD))
   }
 
   get undeclared(): Slot<GroupTombstone> {
-    return (this.#undeclared ??= new Slot(this.#reader, this.key, UNDECLARED))
+    return (this.#undeclared ??= new Slot(this.#reader, this.key, TOMBSTONE_RECORD))
   }
 
   get connector(): Slot<ConnectorRecord> {
-    return (this.#connector ??= new Slot(this.#reader, this.key, CONNECTOR))
+    return (this.#connector ??= new Slot(this.#reader, this.key, CONNECTOR_RECORD))
   }
 
   get restoreMark(): Slot<RestoreMark> {
-    return (this.#restoreMark ??= new Slot(this.#reader, this.key, RESTORE_MARK))
+    return (this.#restoreMark ??= new Slot(this.#reader, this.key, RESTORE_RECORD))
   }
 
   get presence(): Slot<PresenceRecord> {
-    return (this.#presence ??= new Slot(this.#reader, this.key, PRESENCE))
+    return (this.#presence ??= new Slot(this.#reader, this.key, PRESENCE_RECORD))
   }
 
   /** Returns the node incarnations that serve this session, or this group's members. */

@@ -3,10 +3,10 @@ import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { Span } from '../../kv/engine/engine.ts'
 import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import type { TenantId } from '../../model/ids.ts'
-import type { InboxRanges } from '../feed/types.ts'
 import type { InboxObserver } from '../observer.ts'
-import type { TenantCountResult } from '../store/command.ts'
+import type { InboxRanges } from '../ranges.ts'
 import { pageBounds } from '../store/schema.ts'
+import type { TenantCountResult } from './store/tenant-removal.ts'
 
 /** Counts and removes all inboxes of a tenant (feature gate `tenant-lifecycle`). It leaves their routes. */
 export class TenantInboxes {

@@ -12,7 +12,8 @@ import type { HolderIndex } from '../fencing/holder-index.ts'
 import { groupHolders, sessionHolders } from '../fencing/store/holders.ts'
 import { decodeGroup } from '../groups/store/group-record.ts'
 import { partitionIn } from '../partitions/store/partitions.ts'
-import { countSession, decodeQueueState, decodeSession, storedBytes, storedMessages } from '../store/records.ts'
+import { decodeQueueState, storedBytes, storedMessages } from '../queue/store/queue-record.ts'
+import { countSession, decodeSession } from '../sessions/store/session-record.ts'
 import { skipInbox } from '../store/scan.ts'
 import {
   GROUP_MARK,

@@ -2,9 +2,11 @@ import { named } from '../../admin/backup/format/index.ts'
 import { CONNECTORS_SECTION, recordKey } from '../../connectors/manager/records.ts'
 import { InboxExporter } from '../../inbox/backup/export.ts'
 import { decodeEntry } from '../../inbox/queue/store/queue-entry-codec.ts'
+import { decodeQueueState } from '../../inbox/queue/store/queue-record.ts'
 import { UNKNOWN_LIMITS } from '../../inbox/reconcile/session.ts'
+import { NEVER_SECONDS } from '../../inbox/sessions/store/session-record.ts'
+import { decodeSubscription } from '../../inbox/sessions/store/subscription-record.ts'
 import { inboxCoprocessor } from '../../inbox/store/coprocessor.ts'
-import { decodeQueueState, decodeSubscription, NEVER_SECONDS } from '../../inbox/store/records.ts'
 import { scanInboxes } from '../../inbox/store/scan.ts'
 import {
   isConnectorStart,

@@ -7,7 +7,7 @@ import type { Connector, InboundMessage, OutboundMessage, PartitionQueue } from 
 import { InboxConnectorQueues, type QueueParts } from '../../../src/connectors/queue/index.ts'
 import { startRunner } from '../../../src/connectors/runner/index.ts'
 import { DistServer } from '../../../src/dist/index.ts'
-import { InboxStoreClient } from '../../../src/inbox/store-client.ts'
+import { InboxNode } from '../../../src/inbox/store-client.ts'
 import { connectorInbox, partitionOf } from '../../../src/model/connector-inbox.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
@@ -222,7 +222,7 @@ describe('a full backlog', () => {
   })
 
   test('until the gate opens, space that is freed just after a refusal does not let a later message overtake', async () => {
-    const gate = vi.spyOn(InboxStoreClient.prototype, 'acceptsQueueUpkeep', 'get').mockReturnValue(false)
+    const gate = vi.spyOn(InboxNode.prototype, 'acceptsQueueUpkeep', 'get').mockReturnValue(false)
     onTestFinished(() => gate.mockRestore())
     const connector = await created('order', { messagesMax: 1 })
     const [one, two] = [await connected(it, b, { id: 'order1' }), await connected(it, a, { id: 'order2' })]

@@ -6,17 +6,13 @@
 import { compareBytes, earlierEnd, equalKeys, laterStart } from '../../../kv/engine/bytes.ts'
 import type { Cursor, Scan } from '../../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../../kv/range/coprocessor.ts'
-import { decodeGroup } from '../../groups/store/group-record.ts'
+import { GROUP_RECORD } from '../../groups/store/group-record.ts'
 import { failureOf, isReleased, packetIdOf, qosOf, withFailure } from '../../queue/store/queue-entry-codec.ts'
-import {
-  decodeNumbers,
-  decodeQueueState,
-  decodeSession,
-  decodeSubscription,
-  type QueueState,
-  type Session,
-  sessionEndMs,
-} from '../../store/records.ts'
+import { decodeQueueState, type QueueState } from '../../queue/store/queue-record.ts'
+import { NUMBERS_RECORD } from '../../sessions/store/numbers-record.ts'
+import { decodeSession, type Session, sessionEndMs } from '../../sessions/store/session-record.ts'
+import { decodeSubscription } from '../../sessions/store/subscription-record.ts'
+import { readRecord } from '../../store/records.ts'
 import {
   after,
   assignedPrefix,
@@ -24,8 +20,6 @@ import {
   isConnectorStart,
   isGroupStart,
   isTransientMember,
-  KIND_GROUP,
-  KIND_NUMBERS,
   KIND_QUEUE_STATE,
   KIND_SESSION,
   PART_DEAD,
@@ -41,7 +35,7 @@ import {
   withKind,
 } from '../../store/schema.ts'
 import { createRecordReader } from '../../store/wire.ts'
-import type { ExportPosition, ExportQuery, ExportResult, InboxPart, InboxPosition } from './export-types.ts'
+import type { ExportPosition, ExportQuery, ExportResult, InboxPart, InboxPosition } from './types.ts'
 
 /** Maximum bytes in one page of a backup export. An entry that is larger than this gets a page of its own. */
 const PAGE_BYTES_MAX = 2 ** 20
@@ -155,8 +149,7 @@ class PageReader {
     // Leave expired and clean sessions out of the backup. A clean session is stored only for its will, and ends with
     // its connection.
     if (isClient && (session.expirySeconds === 0 || sessionEndMs(session) <= this.#nowMs)) return null
-    const numbers = isClient ? this.#reader.get(withKind(key, KIND_NUMBERS)) : undefined
-    const received = numbers === undefined ? [] : decodeNumbers(numbers).received
+    const received = isClient ? (readRecord(this.#reader, key, NUMBERS_RECORD)?.received ?? []) : []
     const receivedPacketIds = received.filter(({ refused }) => refused === null).map(({ packetId }) => packetId)
     part.start = { session, limits: queue.limits, receivedPacketIds }
     this.#bytes += key.length + (session?.user.length ?? 0) * 3 + received.length * 4 + 256
@@ -245,7 +238,7 @@ class PageReader {
     const bindings = new Map<number, { member: string; packetId: number }>()
     if (position.sequence > position.sentUpTo) return bindings
     const cursor = this.#cursor
-    for (const member of decodeGroup(this.#reader.get(withKind(key, KIND_GROUP))!).members) {
+    for (const member of readRecord(this.#reader, key, GROUP_RECORD)!.members) {
       if (member.assigned === 0 || isTransientMember(member)) continue
       const prefix = assignedPrefix(key, position.incarnation, member.inbox)
       const end = after(prefix)

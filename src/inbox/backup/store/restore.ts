@@ -11,37 +11,21 @@ import type { QueryContext, Reader } from '../../../kv/range/coprocessor.ts'
 import { isShared } from '../../../model/topic.ts'
 import { putDeadLetter } from '../../dead-letters/store/dead-letters.ts'
 import { assignAll } from '../../groups/store/group-assign.ts'
-import {
-  assignedTo,
-  assignmentsOf,
-  type GroupContext,
-  orderingKeyIn,
-  putReturned,
-} from '../../groups/store/group-entries.ts'
-import {
-  decodeEntry,
-  failureOf,
-  isReleased,
-  packetIdOf,
-  qosOf,
-  SEQUENCES_MAX,
-} from '../../queue/store/queue-entry-codec.ts'
+import { assignedTo, assignmentsOf, type GroupContext, orderingKeyIn, putReturned } from '../../groups/store/group-entries.ts'
+import { decodeEntry, failureOf, isReleased, packetIdOf, qosOf, SEQUENCES_MAX } from '../../queue/store/queue-entry-codec.ts'
 import { trackStored } from '../../queue/store/queue-expiry.ts'
+import type { QueueState } from '../../queue/store/queue-record.ts'
 import { armExpiry, create, remove, subscriptionsOf } from '../../sessions/store/session.ts'
-import type { Response, RestoreCommand, RestoredEntry, RestoredSession, RestoreOutcome } from '../../store/command.ts'
-import {
-  countSession,
-  decodeRestoreMark,
-  encodeSubscription,
-  type QueueState,
-  type RestoreMark,
-  type Session,
-  sessionEndMs,
-} from '../../store/records.ts'
-import { KIND_RESTORE, KIND_SESSION, PART_FILTER, partStart, textKey, withKind } from '../../store/schema.ts'
+import { countSession, type Session, sessionEndMs } from '../../sessions/store/session-record.ts'
+import { encodeSubscription } from '../../sessions/store/subscription-record.ts'
+import type { InboxRef, Status } from '../../store/command.ts'
+import { readRecord } from '../../store/records.ts'
+import { KIND_SESSION, PART_FILTER, partStart, textKey, withKind } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { numbersOf } from '../../wills/store/will.ts'
+import { RESTORE_RECORD, type RestoreMark } from './restore-mark.ts'
 import { takePlace } from './restore-place.ts'
+import type { RestoreCommand, RestoredEntry, RestoredSession, RestoreOutcome, RestoreResponse } from './types.ts'
 
 /**
  * A session is restored from a backup in several parts, and its client cannot connect until the last part is stored. If
@@ -56,7 +40,7 @@ const HOLD_MS = 30_000
 const FIRST_SEQUENCE_MAX = 2 ** 48
 const PACKET_IDS = SEQUENCES_MAX + 1
 
-export function restore(txn: InboxTxn, command: RestoreCommand): Response {
+export function restore(txn: InboxTxn, command: RestoreCommand): RestoreResponse {
   const inbox = txn.inbox(command.key)
   if (inbox.isGroup || inbox.isConnector) return respond(restoreShared(txn, inbox, command))
   const outcome = openSession(txn, inbox, command)
@@ -82,7 +66,7 @@ export function restore(txn: InboxTxn, command: RestoreCommand): Response {
  * The last step of restoring a session from a backup, after its subscriptions were added to the routing table. Marks
  * the session as complete, so that its client can connect.
  */
-export function finishRestore(txn: InboxTxn, key: Uint8Array, incarnation: number): Response {
+export function finishRestore(txn: InboxTxn, { key, incarnation }: InboxRef): Status {
   const inbox = txn.inbox(key)
   const session = inbox.session.get()
   if (session?.incarnation !== incarnation || inbox.restoreMark.get() === null) return 'none'
@@ -102,17 +86,16 @@ export function previewRestore(
   { keys, backup }: { keys: readonly Uint8Array[]; backup: string },
   reader: Reader,
   { boundary }: QueryContext,
-): RestoreOutcome[] {
+): { type: 'preview-restore'; outcomes: RestoreOutcome[] } {
   const outcomes: RestoreOutcome[] = []
   for (const key of keys) {
     if (!within(key, boundary)) break
     const exists = reader.get(withKind(key, KIND_SESSION)) !== undefined
-    const stored = exists ? reader.get(withKind(key, KIND_RESTORE)) : undefined
-    const mark = stored === undefined ? null : decodeRestoreMark(stored)
+    const mark = exists ? readRecord(reader, key, RESTORE_RECORD) : null
     if (mark?.backup === backup) outcomes.push(mark.isComplete ? 'present' : 'restored')
     else outcomes.push(exists ? 'skipped' : 'restored')
   }
-  return outcomes
+  return { type: 'preview-restore', outcomes }
 }
 
 /**
@@ -123,7 +106,7 @@ export function hasExpired({ expirySeconds, disconnectedAtMs }: RestoredSession,
   return sessionEndMs({ attached: false, expirySeconds, detachedAtMs: disconnectedAtMs ?? nowMs }) <= nowMs
 }
 
-function respond(outcome: RestoreOutcome): Response {
+function respond(outcome: RestoreOutcome): RestoreResponse {
   return { type: 'restored', outcome, incarnation: 0, unrouted: [] }
 }
 
@@ -164,7 +147,7 @@ function openSession(txn: InboxTxn, inbox: InboxState, command: RestoreCommand):
 function removeReplaced(txn: InboxTxn, { key, subscriptions }: RestoreCommand): void {
   const kept = new Set(subscriptions.map(({ filter }) => filter).filter(isShared))
   const earlier = txn.effects.length
-  remove(txn, { type: 'remove', key, incarnation: null })
+  remove(txn, { key, incarnation: null })
   for (const effect of txn.effects.slice(earlier)) {
     if (effect.type === 'ended') effect.subscriptions = effect.subscriptions.filter(({ filter }) => !kept.has(filter))
   }

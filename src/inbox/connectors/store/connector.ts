@@ -6,11 +6,25 @@
  * These commands are sent only once all nodes support the feature gate `connectors`.
  */
 
+import type { ConnectorInboxSetup, ConnectorInboxState } from '../../contract.ts'
+import { LIMITS, toQueueLimits } from '../../queue/store/queue-record.ts'
 import { create, endSession, subscriptionsOf } from '../../sessions/store/session.ts'
-import type { ConfigureCommand, Response } from '../../store/command.ts'
-import { encodeSubscription, NEVER_SECONDS, toQueueLimits } from '../../store/records.ts'
+import { NEVER_SECONDS } from '../../sessions/store/session-record.ts'
+import { encodeSubscription, SUBSCRIPTIONS } from '../../sessions/store/subscription-record.ts'
+import type { Keyed } from '../../store/command.ts'
+import { defineCommand } from '../../store/definition.ts'
+import { BOOLEAN, VARINT } from '../../store/fields.ts'
 import { PART_FILTER, partStart, textKey } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
+
+const SETUP = { version: VARINT, routed: BOOLEAN, limits: LIMITS, subscriptions: SUBSCRIPTIONS }
+
+export const CONNECTOR_COMMANDS = {
+  configure: defineCommand(28, configure, SETUP, { changesRoutes: true }),
+  retire: defineCommand(29, retire, {}, { changesRoutes: true }),
+}
+
+type Configured = (ConnectorInboxState & { type: 'configured' }) | 'none'
 
 /**
  * Creates a connector's queue, or updates its limits and subscriptions. Does nothing if a later version of the
@@ -21,7 +35,7 @@ import type { InboxTxn } from '../../store/transaction.ts'
  * 1. Before the routing table is updated, the first marks the affected subscriptions as pending.
  * 2. Afterwards, the second (with `routed` set) confirms the wanted subscriptions and deletes the rest.
  */
-export function configure(txn: InboxTxn, command: ConfigureCommand): Response {
+function configure(txn: InboxTxn, command: Keyed & ConnectorInboxSetup): Configured {
   const inbox = txn.inbox(command.key)
   const record = inbox.connector.get() ?? { version: 0, dropped: 0, refusingUntilMs: 0, retired: false }
   if (record.retired) return 'none'
@@ -57,7 +71,7 @@ export function configure(txn: InboxTxn, command: ConfigureCommand): Response {
  * Deletes a connector's queue and leaves a tombstone. Without the tombstone, a node with an outdated list of connectors
  * could create the queue again. That queue would have no reader, so it would fill up and refuse publishers.
  */
-export function retire(txn: InboxTxn, key: Uint8Array): Response {
+function retire(txn: InboxTxn, { key }: Keyed): Configured {
   const inbox = txn.inbox(key)
   inbox.connector.set({ version: 0, dropped: 0, refusingUntilMs: 0, retired: true })
   const session = inbox.session.get()

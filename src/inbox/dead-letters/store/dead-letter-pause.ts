@@ -5,8 +5,9 @@
  */
 
 import type { SharedGroupRecord } from '../../groups/store/group-record.ts'
-import type { DeadLetterPauseCommand, Response } from '../../store/command.ts'
+import type { Status } from '../../store/command.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
+import type { DeadLetterPauseCommand } from './types.ts'
 
 const FIRST_PAUSE_MS = 60_000
 const PAUSE_MS_MAX = 3_600_000
@@ -20,7 +21,7 @@ export function beginPause(group: SharedGroupRecord, ageMs: number, nowMs: numbe
   return true
 }
 
-export function changePause(txn: InboxTxn, { type, key, extension }: DeadLetterPauseCommand): Response {
+export function changePause(txn: InboxTxn, { type, key, extension }: DeadLetterPauseCommand): Status {
   const record = txn.inbox(key).group
   const group = record.get()
   if (group?.declared === undefined) return 'none'

@@ -8,8 +8,7 @@ import { type GroupContext, orderingKeyIn, putReturned } from '../../groups/stor
 import type { GroupMember } from '../../groups/store/group-record.ts'
 import { withFailure } from '../../queue/store/queue-entry-codec.ts'
 import { trackStored } from '../../queue/store/queue-expiry.ts'
-import type { DeadLettersCommand, Response } from '../../store/command.ts'
-import type { QueueState } from '../../store/records.ts'
+import type { QueueState } from '../../queue/store/queue-record.ts'
 import {
   isTransientMember,
   PART_DEAD,
@@ -20,6 +19,7 @@ import {
 } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { FAILURE_CLIENT_LENGTH_MAX, type Failure, type FailureReason } from './failure-record.ts'
+import type { DeadLettersCommand, DeadLettersResponse } from './types.ts'
 
 /** One command retries or deletes at most this many dead letters, and about this many bytes. */
 const STEP_ENTRIES_MAX = 1_024
@@ -99,7 +99,7 @@ export function deleteDeadLetter(txn: InboxTxn, opened: GroupContext, sequence: 
 }
 
 /** Takes one step of an operator's request. The caller assigns the retried entries. */
-export function editDeadLetters(txn: InboxTxn, opened: GroupContext, command: DeadLettersCommand): Response {
+export function editDeadLetters(txn: InboxTxn, opened: GroupContext, command: DeadLettersCommand): DeadLettersResponse {
   const end = deadLetterKey(opened, command.to + 1)
   let next = command.from
   let messages = 0

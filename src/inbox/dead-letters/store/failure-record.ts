@@ -1,6 +1,5 @@
 /** The history of a declared group's message that a member has failed to process (feature gate `declared-groups`). */
-import type { BinaryWriter } from '../../../base/bytes/binary.ts'
-import { damaged, type RecordReader } from '../../store/wire.ts'
+import { BOOLEAN, listOf, oneOf, struct, TEXT, VARINT } from '../../store/fields.ts'
 
 /** An index in this list is the stored code. `rejected` is a PUBACK with an error code. */
 export const FAILURE_REASONS = ['connection-lost', 'ack-timeout', 'rejected', 'too-large', 'not-authorized'] as const
@@ -30,41 +29,18 @@ export interface Failure {
   failedAtMs: number
 }
 
-export function writeFailureReason(writer: BinaryWriter, reason: FailureReason): void {
-  writer.u8(FAILURE_REASONS.indexOf(reason))
-}
-
-export function readFailureReason(reader: RecordReader): FailureReason {
-  const reason = FAILURE_REASONS[reader.u8()]
-  if (reason === undefined) throw damaged('the reason of a failed delivery has an unknown code')
-  return reason
-}
-
-export function writeFailure(writer: BinaryWriter, failure: Failure): void {
-  writer.varint(failure.deliveries)
-  writer.varint(failure.attempts)
-  writer.varint(failure.stalls)
-  writer.u8(failure.isSingledOut ? 1 : 0)
-  writer.u8(failure.needsNewConnection ? 1 : 0)
-  writeFailureReason(writer, failure.reason)
-  writer.text(failure.client)
-  writer.varint(failure.sentAtMs)
-  writer.varint(failure.failedAtMs)
-}
-
-export function readFailure(reader: RecordReader): Failure {
-  return {
-    deliveries: reader.varint(),
-    attempts: reader.varint(),
-    stalls: reader.varint(),
-    isSingledOut: reader.u8() === 1,
-    needsNewConnection: reader.u8() === 1,
-    reason: readFailureReason(reader),
-    client: reader.text(),
-    sentAtMs: reader.varint(),
-    failedAtMs: reader.varint(),
-  }
-}
+export const FAILURE_REASON = oneOf('the reason of a failed delivery', FAILURE_REASONS)
+export const FAILURE = struct<Failure>({
+  deliveries: VARINT,
+  attempts: VARINT,
+  stalls: VARINT,
+  isSingledOut: BOOLEAN,
+  needsNewConnection: BOOLEAN,
+  reason: FAILURE_REASON,
+  client: TEXT,
+  sentAtMs: VARINT,
+  failedAtMs: VARINT,
+})
 
 /** Reserves a suspect for one member: see `suspect-pins.ts`. */
 export interface Pin {
@@ -78,17 +54,6 @@ export interface Pin {
   connection: string
 }
 
-export function writePin(writer: BinaryWriter, pin: Pin): void {
-  for (const value of [pin.sequence, pin.keyHash, pin.openedFromMs, pin.dueMs]) writer.varint(value)
-  writer.text(pin.connection)
-}
-
-export function readPin(reader: RecordReader): Pin {
-  return {
-    sequence: reader.varint(),
-    keyHash: reader.varint(),
-    openedFromMs: reader.varint(),
-    dueMs: reader.varint(),
-    connection: reader.text(),
-  }
-}
+export const PINS = listOf(
+  struct<Pin>({ sequence: VARINT, keyHash: VARINT, openedFromMs: VARINT, dueMs: VARINT, connection: TEXT }),
+)

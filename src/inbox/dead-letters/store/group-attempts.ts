@@ -14,20 +14,20 @@ import {
 } from '../../groups/store/group-entries.ts'
 import type { GroupMember } from '../../groups/store/group-record.ts'
 import { failureOf, withFailure } from '../../queue/store/queue-entry-codec.ts'
-import type { FailedDelivery, MemberFailCommand, Response } from '../../store/command.ts'
 import type { CommandExtension } from '../../store/extensions.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { beginPause } from './dead-letter-pause.ts'
 import { moveToDeadLetters, newFailure } from './dead-letters.ts'
 import { CHANCE_FAILURES_MAX, type Failure, type FailureReason } from './failure-record.ts'
 import { pinSuspect } from './suspect-pins.ts'
+import type { FailedDelivery, FailResponse, MemberFailCommand } from './types.ts'
 
 export function recordFailures(
   txn: InboxTxn,
   opened: GroupContext,
   member: GroupMember,
   { reason, deliveries, extension = {} }: MemberFailCommand,
-): Response {
+): FailResponse {
   const { keepsAssigned } = extension
   const { inbox, queue, group } = opened
   const attemptsMax = group.declared?.attemptsMax || Number.POSITIVE_INFINITY

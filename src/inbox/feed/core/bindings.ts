@@ -1,6 +1,6 @@
 import { Fifo } from '../../../base/collections/fifo.ts'
 import type { FeedEntry } from '../../contract.ts'
-import type { Member } from '../../store/command.ts'
+import type { Member } from '../../groups/store/types.ts'
 import type { Outbox, Proposal } from './effects.ts'
 
 /**

@@ -1,5 +1,6 @@
 import type { FeedEntry, FeedSink } from '../../contract.ts'
-import type { Command } from '../../store/command.ts'
+import { downgrade, type OpenGates } from '../../store/downgrade.ts'
+import type { Command } from '../../store/tables.ts'
 
 export type LossReason = Parameters<FeedSink['lost']>[0]
 
@@ -36,6 +37,11 @@ export class Outbox<Effect = never> {
   #effects: (FeedEffect | Effect)[] | null = null
   #taken = 0
   #runningTimers = 0
+  readonly #gates: OpenGates
+
+  constructor(gates: OpenGates) {
+    this.#gates = gates
+  }
 
   push(effect: FeedEffect | Effect): void {
     if (this.#effects === null) this.#effects = [effect]
@@ -52,6 +58,7 @@ export class Outbox<Effect = never> {
   }
 
   propose(command: Command): Proposal {
+    downgrade(command, this.#gates)
     const proposal: Proposal = { type: 'propose', command }
     this.push(proposal)
     return proposal

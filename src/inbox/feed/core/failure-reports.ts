@@ -3,8 +3,9 @@
  * (`store/dead-letter-pause.ts`). Only the root partition stores that pause. A job's last attempt in another partition
  * therefore takes two steps: `begin-pause` in the root, and then `member-fail` with the root's decision.
  */
+
+import type { MemberFailCommand } from '../../dead-letters/store/types.ts'
 import { JOB_RULES } from '../../features.ts'
-import type { MemberFailCommand } from '../../store/command.ts'
 import type { CommandExtension } from '../../store/extensions.ts'
 import type { Outbox, Proposal } from './effects.ts'
 import type { FeedEnvironment, Outcome } from './machine.ts'

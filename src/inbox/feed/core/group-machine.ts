@@ -18,35 +18,20 @@ import { BY_PUBLISHER, type OrderBy } from '../../../model/group-order.ts'
 import type { Message, QoS } from '../../../model/message.ts'
 import type { DeclineReason, FeedEntry, SessionHandle } from '../../contract.ts'
 import type { FailureReason } from '../../dead-letters/store/failure-record.ts'
+import type { FailedDelivery, MemberFailCommand } from '../../dead-letters/store/types.ts'
 import { conflict } from '../../errors.ts'
 import { GROUP_SELECTION, JOB_RULES, KEY_HANDOVER } from '../../features.ts'
-import { forMember } from '../../groups/store/group-entries.ts'
-import type {
-  Command,
-  FailedDelivery,
-  Member,
-  MemberFailCommand,
-  MemberOpenCommand,
-  MemberTrimCommand,
-  OpenedResponse,
-  Response,
-} from '../../store/command.ts'
-import { isOrderedGroup, isTransientMember, nameOf } from '../../store/schema.ts'
+import { forMember, } from '../../groups/store/group-entries.ts'
+import type { Member, MemberOpenCommand, MemberTrimCommand, OpenedResponse } from '../../groups/store/types.ts'
+import { isOrderedGroup, isTransientMember, nameOf, } from '../../store/schema.ts'
+import type { Response } from '../../store/tables.ts'
 import { NO_TIMEOUT } from './ack-timeout.ts'
 import { Bindings } from './bindings.ts'
 import type { Consumer } from './consumer.ts'
 import { type LossReason, Outbox, type Proposal, type Timer } from './effects.ts'
 import { FailureReports } from './failure-reports.ts'
 import { Listing } from './listing.ts'
-import {
-  type FeedEnvironment,
-  type FeedMachine,
-  type FeedSettings,
-  hasExpired,
-  type Outcome,
-  type Transitions,
-  transition,
-} from './machine.ts'
+import { type FeedEnvironment, type FeedMachine, type FeedSettings, hasExpired, type Outcome, type Transitions, transition } from './machine.ts'
 import { Attempts, HANDOVER_TIMEOUTS, type Overdue } from './member-attempts.ts'
 import { MemberBatch } from './member-batch.ts'
 import { Demand } from './member-demand.ts'
@@ -106,15 +91,15 @@ export interface GroupMachineConfig {
 }
 
 export class GroupMachine implements FeedMachine<GroupEffect> {
-  readonly outbox = new Outbox<GroupEffect>()
+  readonly outbox: Outbox<GroupEffect>
   readonly #config: GroupMachineConfig
   readonly #options: FeedSettings
   readonly #consumer: Consumer
   readonly #demand: Demand
   readonly #batch: MemberBatch
   readonly #reports: FailureReports
-  readonly #listing = new Listing(this.outbox)
-  readonly #bindings = new Bindings(this.outbox)
+  readonly #listing: Listing
+  readonly #bindings: Bindings
   #state: State = 'opening'
   /** The packet ids (0 for none) of the member's entries by sequence number, until their trim is committed. */
   readonly #assigned = new Map<number, number>()
@@ -142,6 +127,9 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   constructor(config: GroupMachineConfig) {
     const { environment, options, consumer, key, parent } = config
     this.#config = config
+    this.outbox = new Outbox(environment)
+    this.#listing = new Listing(this.outbox)
+    this.#bindings = new Bindings(this.outbox)
     this.#options = options
     this.#consumer = consumer
     this.#demand = new Demand(environment, options, consumer, this.#assigned)
@@ -624,10 +612,9 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   #trim(nowMs: number, returned: readonly number[] = [], credit?: number): void {
     // The feature gate may have opened since this member joined, and no change of the settings reports that.
     this.renew(nowMs)
-    const command: Command & MemberTrimCommand = { type: 'member-trim', ...this.#member, sequences: this.#acknowledged }
+    const command: MemberTrimCommand = { type: 'member-trim', ...this.#member, sequences: this.#acknowledged }
     this.#acknowledged = []
-    if (this.#sentAtQos0 > 0 && this.#config.environment.isOpen(JOB_RULES))
-      command.extension = { sentAtQos0: this.#sentAtQos0 }
+    if (this.#sentAtQos0 > 0) command.extension = { sentAtQos0: this.#sentAtQos0 }
     this.#sentAtQos0 = 0
     if (command.sequences.length === 0) this.#emptyTrims++
     for (const sequence of returned) this.#assigned.delete(sequence)
@@ -640,7 +627,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   }
 
   #trimCompleted(
-    { sequences, demand, extension }: Command & MemberTrimCommand,
+    { sequences, demand, extension }: MemberTrimCommand,
     { error, response, tookMs }: Outcome,
     nowMs: number,
   ): void {
@@ -797,9 +784,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.#unbindUnsent()
     this.#dropUnsent()
     this.#opens.clear()
-    const type = this.#config.environment.isOpen(KEY_HANDOVER) ? 'member-timeout' : 'member-close'
-    const staysConnected = this.#config.environment.isOpen(JOB_RULES)
-    this.outbox.propose({ type, ...this.#member, ...(staysConnected && { extension: { staysConnected } }) })
+    this.outbox.propose({ type: 'member-timeout', ...this.#member, extension: { staysConnected: true } })
   }
 
   /** Records that the client has acknowledged a message of any partition. A silent member then rejoins. */

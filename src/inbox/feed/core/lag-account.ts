@@ -1,4 +1,4 @@
-import type { LagReport } from '../../store/command.ts'
+import type { LagReport } from '../../queue/store/types.ts'
 
 /** New entries are attributed in periods of at least this many ms. */
 const PERIOD_MS = 250

@@ -1,5 +1,6 @@
 import type { FeedEntry } from '../../contract.ts'
-import type { Command, OpenedResponse } from '../../store/command.ts'
+import type { OpenedResponse } from '../../groups/store/types.ts'
+import type { Command } from '../../store/tables.ts'
 import type { Outbox } from './effects.ts'
 
 /** If the latest assignment seemed outdated, the feed fetches its entries again after this many ms. */

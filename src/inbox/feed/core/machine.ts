@@ -3,7 +3,7 @@ import type { Gate } from '../../../cluster/feature-gates.ts'
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
 import { type Message, remainingExpirySeconds } from '../../../model/message.ts'
 import type { FeedEntry, FeedOptions } from '../../contract.ts'
-import type { Response } from '../../store/command.ts'
+import type { Response } from '../../store/tables.ts'
 import type { LossReason, Outbox, Proposal, Timer } from './effects.ts'
 
 /** The options that a machine may read. The others have side effects, so only the driver calls them. */

@@ -10,7 +10,7 @@
  */
 import type { FeedEntry } from '../../contract.ts'
 import { CHANCE_FAILURES_MAX, type Failure } from '../../dead-letters/store/failure-record.ts'
-import type { FailedDelivery } from '../../store/command.ts'
+import type { FailedDelivery } from '../../dead-letters/store/types.ts'
 import { NO_TIMEOUT } from './ack-timeout.ts'
 import type { Consumer } from './consumer.ts'
 import type { Isolation, Participant } from './isolation.ts'

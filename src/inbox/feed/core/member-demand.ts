@@ -1,6 +1,6 @@
 import { DELIVERY_WINDOWS } from '../../features.ts'
 import { ASSIGN_MAX } from '../../groups/store/group-entries.ts'
-import type { MemberDemand } from '../../store/command.ts'
+import type { MemberDemand } from '../../groups/store/types.ts'
 import { AckTimeout } from './ack-timeout.ts'
 import { STALL_MS } from './client-activity.ts'
 import type { Consumer } from './consumer.ts'

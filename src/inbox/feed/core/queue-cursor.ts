@@ -1,6 +1,6 @@
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
 import { decodeEntry, packetIdOf } from '../../queue/store/queue-entry-codec.ts'
-import type { InboxQueryResult } from '../../store/command.ts'
+import type { InboxQueryResult } from '../../store/tables.ts'
 import type { SizedEntry } from './read-ahead.ts'
 import { SessionBuffer } from './session-buffer.ts'
 

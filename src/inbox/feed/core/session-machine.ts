@@ -17,9 +17,11 @@ import { assert } from '../../../base/assert.ts'
 import type { FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
 import { DELIVERY_WINDOWS } from '../../features.ts'
+import type { TrimCommand } from '../../queue/store/types.ts'
 import { FIRST_WINDOW, reservableOf } from '../../sessions/store/session.ts'
-import type { Fenced, InboxQueryResult, TrimCommand } from '../../store/command.ts'
+import type { Fenced } from '../../store/command.ts'
 import { keyOf } from '../../store/schema.ts'
+import type { InboxQueryResult } from '../../store/tables.ts'
 import { STALL_MS } from './client-activity.ts'
 import { type LossReason, Outbox, type Proposal, type Timer } from './effects.ts'
 import { HeldQos0 } from './held-qos0.ts'
@@ -86,7 +88,7 @@ interface Page {
 }
 
 export class SessionMachine implements FeedMachine<SessionEffect> {
-  readonly outbox = new Outbox<SessionEffect>()
+  readonly outbox: Outbox<SessionEffect>
   readonly #options: FeedSettings
   readonly #environment: FeedEnvironment
   readonly #name: string
@@ -115,6 +117,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
 
   constructor(environment: FeedEnvironment, name: string, owner: SessionHandle, options: FeedSettings) {
     this.#environment = environment
+    this.outbox = new Outbox(environment)
     this.#name = name
     this.#owner = owner
     this.#options = options
@@ -442,8 +445,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
       window += Math.max(0, this.#width - this.#cursor.reserved)
     }
     const command = trims.begin(this.fence, consumer.inFlight.keys().next().value ?? this.#cursor.next, window)
-    const lag = this.#lag?.report() ?? { keepsUp: this.#options.isClient === true, excused: 0 }
-    if (this.#environment.isOpen(DELIVERY_WINDOWS)) command.lag = lag
+    command.lag = this.#lag?.report() ?? { keepsUp: this.#options.isClient === true, excused: 0 }
     this.outbox.propose(command)
   }
 

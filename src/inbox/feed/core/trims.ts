@@ -1,5 +1,6 @@
 import { assert } from '../../../base/assert.ts'
-import type { Fenced, TrimCommand } from '../../store/command.ts'
+import type { TrimCommand } from '../../queue/store/types.ts'
+import type { Fenced } from '../../store/command.ts'
 
 /**
  * Batches a session's acknowledged entries into numbered trims. An open feed has at most one pending, and repeats a failed

@@ -21,7 +21,7 @@ import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { type Message, STORED_MESSAGE } from '../../../model/message.ts'
 import type { FeedEntry } from '../../contract.ts'
 import { decodeEntry, EntryCache, packetIdOf, RELEASED_VALUE } from '../../queue/store/queue-entry-codec.ts'
-import type { EndedEffect } from '../../store/command.ts'
+import type { EndedEffect } from '../../store/effects.ts'
 import { createRecordReader, damaged, type RecordReader } from '../../store/wire.ts'
 
 export type WatchRequest =

@@ -6,7 +6,7 @@ import type { TenantFences } from '../../../kv/remote/tenant-fence.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Peers, StreamSink } from '../../../rpc/index.ts'
 import { tenantOf } from '../../backlog/backlog-index.ts'
-import type { Effect } from '../../store/command.ts'
+import type { Effect } from '../../store/effects.ts'
 import { FEED, type FeedRequest, WATCH } from './channels.ts'
 import { FeedUpdateWriter, type ForwardedQos0, readWatchRequests, type WatchRequest } from './codec.ts'
 

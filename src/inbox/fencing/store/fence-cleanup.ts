@@ -1,11 +1,11 @@
 import { closeMember } from '../../groups/store/group.ts'
 import { detachSession } from '../../sessions/store/session.ts'
-import type { NodeCommand, Response } from '../../store/command.ts'
+import type { Keyed, Status } from '../../store/command.ts'
 import { scanInboxes } from '../../store/scan.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { setSweeping } from '../../timers/store/timer-head.ts'
 import { isHere } from '../../timers/store/timers.ts'
-import { allNodes, isChanging, readNode, recordHolder, reportNode, writeNode } from './fencing.ts'
+import { allNodes, isChanging, type NodeCommand, readNode, recordHolder, reportNode, writeNode } from './fencing.ts'
 import { hasHolder } from './holders.ts'
 
 /** Maximum number of stored sessions that one step of a sweep handles. */
@@ -15,7 +15,7 @@ export const SWEEP_SLICE = 256
  * Detaches an inbox from the fenced nodes that serve it, and records the other nodes as present. The leader takes the
  * key from its holder index, which may be outdated, so only the stored records decide.
  */
-export function sweepInbox(txn: InboxTxn, key: Uint8Array): Response {
+export function sweepInbox(txn: InboxTxn, { key }: Keyed): Status {
   if (!isHere(txn, key)) return 'none'
   const inbox = txn.inbox(key)
   inbox.reportsHolders = true
@@ -31,7 +31,7 @@ export function sweepInbox(txn: InboxTxn, key: Uint8Array): Response {
  * Ends the sweep of a node, unless its fence is not the one that the leader had seen. In that case the record is only
  * reported, so that the leader sees it.
  */
-export function swept(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
+export function swept(txn: InboxTxn, { node, incarnation }: NodeCommand): Status {
   const record = readNode(txn, node)
   if (record.swept === null) return 'none'
   if (record.fenced === incarnation) record.swept = null
@@ -44,7 +44,7 @@ export function swept(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
  * Scans the next stored sessions, and detaches those of a fenced node. Leaders propose this only until the feature gate
  * `indexed-sweep` opens.
  */
-export function sweep(txn: InboxTxn): Response {
+export function sweep(txn: InboxTxn): Status {
   const nodes = allNodes(txn)
   const next = nodes.find(({ record }) => record.swept !== null)
   if (next === undefined) {

@@ -15,11 +15,28 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import type { Write } from '../../../kv/engine/engine.ts'
 import type { Reader } from '../../../kv/range/coprocessor.ts'
-import type { NodeCommand, Response } from '../../store/command.ts'
+import type { Status } from '../../store/command.ts'
 import { open as openRecord } from '../../store/records.ts'
 import { after, nodeKey, nodesStart, textOf } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { setSweeping } from '../../timers/store/timer-head.ts'
+
+/**
+ * Grants or revokes a node's right to serve the sessions stored in a range. The right belongs to one incarnation, that
+ * is, one run of the node. `key` is any key in the range.
+ *
+ * - `enter`: this incarnation may serve sessions from now on, and earlier ones are barred (fenced).
+ * - `fence`: this incarnation may no longer serve sessions.
+ * - `exit`: this incarnation has released all its sessions and is stopping.
+ * - `routed`: the subscriptions of the barred incarnations have been removed from the routing table.
+ * - `swept`: the barred incarnations up to this one have no session left (feature gate `indexed-sweep`).
+ */
+export interface NodeCommand {
+  type: 'enter' | 'fence' | 'exit' | 'routed' | 'swept'
+  key: Uint8Array
+  node: string
+  incarnation: number
+}
 
 export interface NodeRecord {
   /**
@@ -69,7 +86,7 @@ export function isFenced(txn: InboxTxn, node: string, incarnation: number): bool
   return incarnation <= readNode(txn, node).fenced
 }
 
-export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
+export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): 'done' | 'fenced' {
   const before = readNode(txn, node)
   if (!admit(txn, node, incarnation)) return 'fenced'
   const record = readNode(txn, node)
@@ -82,7 +99,7 @@ export function enter(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
   return 'done'
 }
 
-export function fence(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
+export function fence(txn: InboxTxn, { node, incarnation }: NodeCommand): Status {
   const record = readNode(txn, node)
   if (incarnation <= record.fenced) return 'none'
   if (record.present <= incarnation) record.present = 0
@@ -95,7 +112,7 @@ export function fence(txn: InboxTxn, { node, incarnation }: NodeCommand): Respon
  * Records that a node has shut down cleanly, so that further commands from that incarnation are rejected. No session
  * needs to be marked offline, because the node did that before it stopped.
  */
-export function exit(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
+export function exit(txn: InboxTxn, { node, incarnation }: NodeCommand): Status {
   const record = readNode(txn, node)
   if (record.present !== incarnation) return 'none'
   record.present = 0
@@ -105,7 +122,7 @@ export function exit(txn: InboxTxn, { node, incarnation }: NodeCommand): Respons
   return 'done'
 }
 
-export function routed(txn: InboxTxn, { node, incarnation }: NodeCommand): Response {
+export function routed(txn: InboxTxn, { node, incarnation }: NodeCommand): Status {
   const record = readNode(txn, node)
   if (!record.owesRoutes || record.fenced !== incarnation) return 'none'
   record.owesRoutes = false

@@ -1,5 +1,5 @@
 import type { GroupMember, SharedGroupRecord } from '../../groups/store/group-record.ts'
-import type { Session } from '../../store/records.ts'
+import type { Session } from '../../sessions/store/session-record.ts'
 import { isTransientMember } from '../../store/schema.ts'
 
 /** An incarnation of a node that serves a session, or a member of a shared subscription. */

@@ -8,7 +8,6 @@
 import { applyGroupLimits, childrenField, declaredOrderOf } from '../../partitions/store/group-division.ts'
 import { childrenOf, firstDepth } from '../../partitions/store/partitions.ts'
 import { REVOKED } from '../../queue/store/discard.ts'
-import type { Command, DeclareCommand, Response, UndeclareCommand } from '../../store/command.ts'
 import { isTransientMember } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { disarm, groupTimers } from '../../timers/store/timers.ts'
@@ -16,12 +15,10 @@ import { endGroup, offlineMember, openGroup, openOrCreateGroup } from './group.t
 import { assignAll, setOrder } from './group-assign.ts'
 import { type GroupContext, isOnline, onlineMembers } from './group-entries.ts'
 import { offerUnclaimed } from './group-unclaimed.ts'
+import type { DeclareCommand, DeclareResponse, UndeclareCommand, UndeclaredResponse } from './types.ts'
 
 /** Creates the partition if it does not exist. Otherwise it keeps its messages and members. */
-export function declare(
-  txn: InboxTxn,
-  { key, declared, limits, orderBy, extension }: Command & DeclareCommand,
-): Response {
+export function declare(txn: InboxTxn, { key, declared, limits, orderBy, extension }: DeclareCommand): DeclareResponse {
   const inbox = txn.inbox(key)
   const tombstone = inbox.undeclared.get()
   const versionMin = inbox.group.get()?.declared?.version ?? (tombstone?.version ?? 0) + 1
@@ -47,7 +44,7 @@ export function declare(
 }
 
 /** Deletes the partition with its messages. A repeated command gets the same response, so its caller can continue. */
-export function undeclare(txn: InboxTxn, command: UndeclareCommand): Response {
+export function undeclare(txn: InboxTxn, command: UndeclareCommand): UndeclaredResponse | 'none' {
   const { key, version } = command
   const inbox = txn.inbox(key)
   if (version <= (inbox.group.get()?.declared?.version ?? 0)) return 'none'

@@ -7,7 +7,7 @@
  */
 import { hashText } from '../../../base/bytes/hash.ts'
 import { moveToDeadLetters, newFailure } from '../../dead-letters/store/dead-letters.ts'
-import type { Command, Response } from '../../store/command.ts'
+import type { Status } from '../../store/command.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { assignmentsOf, type GroupContext, isOnline, isOrdered, orderingKeyIn, putReturned } from './group-entries.ts'
 import { addToBacklog } from './group-ordered.ts'
@@ -15,6 +15,7 @@ import type { GroupMember } from './group-record.ts'
 import { addUnclaimed } from './group-unclaimed.ts'
 import { avoidMember, ownerOf } from './key-owners.ts'
 import { byRendezvous, hashKey } from './rendezvous.ts'
+import type { MemberDeclineCommand } from './types.ts'
 
 /** Maximum declined entries that wait for offline members. One command moves them all when a member connects. */
 const WAITING_FOR_OFFLINE_MAX = 10_000
@@ -24,8 +25,8 @@ export function decline(
   txn: InboxTxn,
   opened: GroupContext,
   member: GroupMember,
-  { sequence, isTooLarge }: Extract<Command, { type: 'member-decline' }>,
-): Response {
+  { sequence, isTooLarge }: MemberDeclineCommand,
+): Status | 'dropped' {
   const { inbox, queue, group } = opened
   const assignments = assignmentsOf(opened, member)
   if (assignments.packetId(sequence) !== 0) return 'none'

@@ -1,7 +1,8 @@
 /** Shares a group's messages by the speed that each member's node reports (feature gate `delivery-windows`). */
-import type { MemberDemand } from '../../store/command.ts'
+
 import { capacityOf, type GroupContext } from './group-entries.ts'
 import type { GroupMember } from './group-record.ts'
+import type { MemberDemand } from './types.ts'
 
 /**
  * A stalled member gets this many more entries if all others are full. One that has merely omitted an acknowledgement

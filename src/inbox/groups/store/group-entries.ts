@@ -6,7 +6,7 @@
 import { BY_PUBLISHER, orderingKey } from '../../../model/group-order.ts'
 import type { FeedEntry } from '../../contract.ts'
 import { decodeEntry } from '../../queue/store/queue-entry-codec.ts'
-import type { QueueState } from '../../store/records.ts'
+import type { QueueState } from '../../queue/store/queue-record.ts'
 import { after, isOrderedGroup, PART_RETURNED, partStart, sequenceKey, sequenceOf } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import type { Assigned, Assignments } from './assignments.ts'

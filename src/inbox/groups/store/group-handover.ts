@@ -11,7 +11,6 @@
  */
 
 import { crossGap } from '../../queue/store/queue-gaps.ts'
-import type { HandoverTerms } from '../../store/command.ts'
 import { sequenceOf } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import {
@@ -39,6 +38,7 @@ import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { addHold, isHeld, keysOf, releaseFinished, releaseWhere, scheduleTimeout } from './key-holds.ts'
 import { divertIfTooLarge, forgetLargeEntries, ownerOf } from './key-owners.ts'
 import { hashKey } from './rendezvous.ts'
+import type { HandoverTerms } from './types.ts'
 
 /** Applies the terms of a `member-open`. The first ones convert a group that has been ordered without the gate. */
 export function applyTerms(

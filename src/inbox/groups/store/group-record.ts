@@ -1,16 +1,18 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import type { SubscriptionOptions } from '../../../dist/index.ts'
+import type { Reader } from '../../../kv/range/coprocessor.ts'
 import type { OrderBy } from '../../../model/group-order.ts'
 import type { GroupSettings } from '../../../model/group-settings.ts'
-import { type Pin, readPin, writePin } from '../../dead-letters/store/failure-record.ts'
+import { PINS, type Pin } from '../../dead-letters/store/failure-record.ts'
+import { decodeSubscription, encodeSubscription } from '../../sessions/store/subscription-record.ts'
 import { type GroupExtension, readExtension, writeExtension } from '../../store/extensions.ts'
-import { decodeSubscription, encodeSubscription, open } from '../../store/records.ts'
-import { GROUP_MARK } from '../../store/schema.ts'
-import { damaged, type RecordReader } from '../../store/wire.ts'
+import { oneOf, struct, U8, VARINT } from '../../store/fields.ts'
+import { open, plainRecord, RECORD_VERSION, readRecord, recordKind } from '../../store/records.ts'
+import { GROUP_MARK, isGroupStart, KIND_GROUP, KIND_UNDECLARED } from '../../store/schema.ts'
+import type { RecordReader } from '../../store/wire.ts'
 import { type Handover, readHandover, writeHandover } from './handover-record.ts'
 
-/** An index in this list is the stored code. */
-const PROGRESS = ['steady', 'batching', 'stalled', 'joining'] as const
+export const PROGRESS = oneOf("a group member's progress", ['steady', 'batching', 'stalled', 'joining'])
 
 /**
  * - `steady`: the member acknowledges as it receives.
@@ -18,7 +20,7 @@ const PROGRESS = ['steady', 'batching', 'stalled', 'joining'] as const
  * - `stalled`: it is silent. It may hang, or wait for its first batch.
  * - `joining`: it is new in an ordered group, and waits for the others. Only `group-legacy-order.ts` sets it.
  */
-export type MemberProgress = (typeof PROGRESS)[number]
+export type MemberProgress = ReturnType<typeof PROGRESS.read>
 
 /** The stored membership of a shared group. */
 export interface SharedGroupRecord {
@@ -67,8 +69,12 @@ export interface GroupTombstone {
   depth: number
 }
 
-/** The stored fields of a declaration, in order. */
-const DECLARATION_FIELDS = ['version', 'window', 'ackTimeoutSeconds', 'attemptsMax'] as const
+export const DECLARATION = struct<Declaration>({
+  version: VARINT,
+  window: VARINT,
+  ackTimeoutSeconds: VARINT,
+  attemptsMax: VARINT,
+})
 
 export const WHOLE_SHARE = 65_536
 
@@ -99,17 +105,16 @@ export interface Division {
   bytesMax: number
 }
 
-/** The stored fields of a division, in order. */
-const DIVISION_FIELDS = [
-  'plannedDepth',
-  'depth',
-  'readableDepth',
-  'cut',
-  'assignedAtMs',
-  'share',
-  'messagesMax',
-  'bytesMax',
-] as const satisfies readonly (keyof Division)[]
+const DIVISION = struct<Division>({
+  plannedDepth: VARINT,
+  depth: VARINT,
+  readableDepth: VARINT,
+  cut: VARINT,
+  assignedAtMs: VARINT,
+  share: VARINT,
+  messagesMax: VARINT,
+  bytesMax: VARINT,
+})
 
 export interface GroupMember {
   /** The client id of the shared subscription member, which also names its stored session. */
@@ -170,7 +175,6 @@ export function unclaimedBacklog(waiting: number, waitsFrom: number): Backlog {
   return { inbox: GROUP_MARK, waiting, waitsFrom }
 }
 
-const VERSION = 1
 const LISTED_ORDERED = 1
 const FOLLOWS_DEMAND = 2
 const HAS_ORDER_BY = 4
@@ -179,26 +183,6 @@ const DECLARED = 16
 const HANDOVER = 32
 const EXTENSION = 64
 const ATTEMPTS = 128
-
-export function writeDeclaration(writer: BinaryWriter, declared: Declaration): void {
-  for (const field of DECLARATION_FIELDS) writer.varint(declared[field])
-}
-
-export function readDeclaration(reader: RecordReader): Declaration {
-  const declared = {} as Declaration
-  for (const field of DECLARATION_FIELDS) declared[field] = reader.varint()
-  return declared
-}
-
-export function writeProgress(writer: BinaryWriter, progress: MemberProgress): void {
-  writer.u8(PROGRESS.indexOf(progress))
-}
-
-export function readProgress(reader: RecordReader): MemberProgress {
-  const progress = PROGRESS[reader.u8()]
-  if (progress === undefined) throw damaged("a group member's progress has an unknown code")
-  return progress
-}
 
 /** Returns when a group last sent a message at QoS 0. Returns 0 if it never did, or now requires acknowledgements. */
 export function qos0AtMsOf(group: SharedGroupRecord | null): number {
@@ -240,7 +224,7 @@ function readGroupExtension(reader: RecordReader, group: SharedGroupRecord): voi
 
 export function encodeGroup(group: SharedGroupRecord): Buffer {
   const writer = new BinaryWriter(64 + group.members.length * 64)
-  writer.u8(VERSION)
+  writer.u8(RECORD_VERSION)
   writer.varint(group.turn)
   writer.varint(group.returned)
   writer.varint(group.members.length)
@@ -272,21 +256,20 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
   }
   if (flags !== 0) writer.u8(flags)
   if (orderBy) writer.varint(orderBy)
-  if (division) for (const field of DIVISION_FIELDS) writer.varint(division[field])
-  if (declared) writeDeclaration(writer, declared)
+  if (division) DIVISION.write(writer, division)
+  if (declared) DECLARATION.write(writer, declared)
   if (group.handover) {
     writeHandover(writer, group.handover)
     for (const { packetBytesMax = 0 } of group.members) writer.varint(packetBytesMax)
   }
   if ((flags & ATTEMPTS) !== 0) {
     for (const { openedAtMs = 0 } of group.members) writer.varint(openedAtMs)
-    writer.varint(group.pins?.length ?? 0)
-    for (const pin of group.pins ?? []) writePin(writer, pin)
+    PINS.write(writer, group.pins ?? [])
   }
   if (group.extension) writeGroupExtension(writer, group)
   if (!group.followsDemand) return writer.finish()
   for (const { progress = 'steady', stalledCredit = 0, awaitedAcks = 0 } of group.members) {
-    writeProgress(writer, progress)
+    PROGRESS.write(writer, progress)
     writer.varint(stalledCredit)
     writer.varint(awaitedAcks)
   }
@@ -323,41 +306,35 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
   const flags = reader.left > 0 ? reader.u8() : 0
   if ((flags & LISTED_ORDERED) !== 0) group.isListedOrdered = true
   if ((flags & HAS_ORDER_BY) !== 0) group.orderBy = reader.varint()
-  if ((flags & DIVIDED) !== 0) {
-    group.division = {} as Division
-    for (const field of DIVISION_FIELDS) group.division[field] = reader.varint()
-  }
-  if ((flags & DECLARED) !== 0) group.declared = readDeclaration(reader)
+  if ((flags & DIVIDED) !== 0) group.division = DIVISION.read(reader)
+  if ((flags & DECLARED) !== 0) group.declared = DECLARATION.read(reader)
   if ((flags & HANDOVER) !== 0) {
     group.handover = readHandover(reader)
     for (const member of group.members) member.packetBytesMax = reader.varint()
   }
   if ((flags & ATTEMPTS) !== 0) {
     for (const member of group.members) member.openedAtMs = reader.varint()
-    const pins = reader.list(readPin)
+    const pins = PINS.read(reader)
     if (pins.length > 0) group.pins = pins
   }
   if ((flags & EXTENSION) !== 0) readGroupExtension(reader, group)
   if ((flags & FOLLOWS_DEMAND) === 0) return group
   group.followsDemand = true
   for (const member of group.members) {
-    member.progress = readProgress(reader)
+    member.progress = PROGRESS.read(reader)
     member.stalledCredit = reader.varint()
     member.awaitedAcks = reader.varint()
   }
   return group
 }
 
-export function encodeGroupTombstone({ version, incarnation, depth }: GroupTombstone): Buffer {
-  const writer = new BinaryWriter(24)
-  writer.u8(VERSION)
-  writer.varint(version)
-  writer.varint(incarnation)
-  writer.u8(depth)
-  return writer.finish()
-}
+export const GROUP_RECORD = recordKind(KIND_GROUP, encodeGroup, decodeGroup)
 
-export function decodeGroupTombstone(bytes: Uint8Array): GroupTombstone {
-  const reader = open(bytes)
-  return { version: reader.varint(), incarnation: reader.varint(), depth: reader.u8() }
+export const TOMBSTONE_RECORD = plainRecord(
+  KIND_UNDECLARED,
+  struct<GroupTombstone>({ version: VARINT, incarnation: VARINT, depth: U8 }),
+)
+
+export function readGroup(reader: Reader, key: Uint8Array): SharedGroupRecord | null {
+  return isGroupStart(key) ? readRecord(reader, key, GROUP_RECORD) : null
 }

@@ -20,36 +20,16 @@
  */
 
 import type { FeedEntry, InboxLimits } from '../../contract.ts'
-import { editDeadLetters } from '../../dead-letters/store/dead-letters.ts'
-import { recordFailures } from '../../dead-letters/store/group-attempts.ts'
 import { admit } from '../../fencing/store/fencing.ts'
-import {
-  applyGroupLimits,
-  applyShare,
-  childrenField,
-  divide,
-  newDivision,
-} from '../../partitions/store/group-division.ts'
+import { applyGroupLimits, childrenField, newDivision } from '../../partitions/store/group-division.ts'
 import { childrenOf } from '../../partitions/store/partitions.ts'
 import { decodeEntry, isReleased } from '../../queue/store/queue-entry-codec.ts'
 import { loadOf } from '../../queue/store/queue-load.ts'
-import type {
-  Command,
-  DeadLettersCommand,
-  DivideCommand,
-  DueCommand,
-  JoinCommand,
-  Member,
-  MemberFailCommand,
-  MemberOpenCommand,
-  MemberTrimCommand,
-  OpenedResponse,
-  Response,
-} from '../../store/command.ts'
-import { newQueueState, storedBytes, storedMessages, toQueueLimits } from '../../store/records.ts'
+import { newQueueState, storedBytes, storedMessages, toQueueLimits } from '../../queue/store/queue-record.ts'
+import type { HasChildren, Keyed, Status } from '../../store/command.ts'
 import { isTransientMember, partsBounds } from '../../store/schema.ts'
-import type { InboxTxn } from '../../store/transaction.ts'
-import { disarm, isHere, nextIncarnation } from '../../timers/store/timers.ts'
+import type { InboxState, InboxTxn } from '../../store/transaction.ts'
+import { type DueCommand, nextIncarnation } from '../../timers/store/timers.ts'
 import type { Assigned } from './assignments.ts'
 import { assignAll, returnEntries, setOrder, takeOffline } from './group-assign.ts'
 import { decline } from './group-decline.ts'
@@ -71,6 +51,16 @@ import { endReturned, returnListed } from './group-return.ts'
 import { offerUnclaimed } from './group-unclaimed.ts'
 import { assignedKeyHash, recordProgress, setTimer } from './key-holds.ts'
 import { forgetDenials } from './key-owners.ts'
+import type {
+  JoinCommand,
+  LeftResponse,
+  Member,
+  MemberDeclineCommand,
+  MemberOpenCommand,
+  MemberTrimCommand,
+  MemberTrimmedResponse,
+  OpenedResponse,
+} from './types.ts'
 
 /**
  * How long an ordered queue outlives its last clean member. That client may still be connected and about to join again,
@@ -94,7 +84,10 @@ const TRANSIENT_MEMBERS_MAX = 1_000
 const READ_ENTRIES_MAX = 256
 const READ_BYTES = 1024 * 1024
 
-export function join(txn: InboxTxn, command: JoinCommand): Response {
+export function join(
+  txn: InboxTxn,
+  command: JoinCommand,
+): (HasChildren & { type: 'joined'; incarnation: number; created: boolean }) | 'quota' {
   const inbox = txn.inbox(command.key)
   const isRoot = inbox.partition === 0
   if (!makeRoom(txn, command)) return 'quota'
@@ -152,7 +145,7 @@ function isIdle({ connection, node, credit, assigned, waiting }: GroupMember): b
   return connection === '' && assigned + waiting === 0 && !(node === '' && credit === OPENING)
 }
 
-export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }>): Response {
+export function leave(txn: InboxTxn, command: Keyed & { member: string; incarnation: number | null }): LeftResponse {
   const opened = openGroup(txn, command.key)
   if (opened === null) return { type: 'left', endedIncarnation: null }
   const children = childrenField(opened.inbox.partition, opened.group.division)
@@ -172,31 +165,10 @@ function isAbandoned({ members, declared }: SharedGroupRecord): boolean {
   return members.length === 0 && declared === undefined
 }
 
-/** Takes one step of a division, and releases the child if it is due. */
-export function divideGroup(txn: InboxTxn, command: DivideCommand): Response {
-  const opened = openGroup(txn, command.key)
-  if (opened === null) return 'none'
-  const response = divide(opened, command)
-  assignAll(txn, opened)
-  return response
-}
-
-export function editGroupDeadLetters(txn: InboxTxn, command: DeadLettersCommand): Response {
-  const opened = openGroup(txn, command.key)
-  if (opened?.queue.incarnation !== command.incarnation) return 'none'
-  const response = editDeadLetters(txn, opened, command)
-  assignAll(txn, opened)
-  return response
-}
-
-export function setShare(txn: InboxTxn, { key, share }: Extract<Command, { type: 'set-share' }>): Response {
-  const opened = openGroup(txn, key)
-  if (opened?.group.division === undefined) return 'none'
-  applyShare(opened, share)
-  return 'done'
-}
-
-export function setGroupLimits(txn: InboxTxn, { key, limits }: Extract<Command, { type: 'set-limits' }>): Response {
+export function setGroupLimits(
+  txn: InboxTxn,
+  { key, limits }: Keyed & { limits: InboxLimits },
+): Status | (HasChildren & { type: 'limited' }) {
   const opened = openGroup(txn, key)!
   if (opened.group.declared === undefined) applyGroupLimits(opened, limits)
   const { division } = opened.group
@@ -252,7 +224,7 @@ export function endGroup(txn: InboxTxn, { inbox, queue, group }: GroupContext): 
  * Starts or restarts delivery from a shared subscription's queue to one member. Returns the queue entries that are
  * already assigned to the member, and starts assigning new ones to it.
  */
-export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response {
+export function openMember(txn: InboxTxn, command: MemberOpenCommand): OpenedResponse | Status | 'quota' {
   if (!admit(txn, command.node, command.nodeIncarnation)) return 'conflict'
   const opened = openGroup(txn, command.key)
   let member = opened?.group.members.find((each) => each.inbox === command.member)
@@ -305,8 +277,8 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
 
 export function closeMember(
   txn: InboxTxn,
-  command: Extract<Command, { type: 'member-close' | 'member-timeout' }>,
-): Response {
+  command: Member & { type: 'member-close' | 'member-timeout' },
+): Status | LeftResponse {
   const isTransient = isTransientMember({ inbox: command.member })
   const hasTimedOut = command.type === 'member-timeout'
   if (!hasTimedOut) forgetSilentConnection(txn, command)
@@ -342,7 +314,7 @@ function forgetSilentConnection(txn: InboxTxn, { key, member: name, connection }
  * Removes a member that has a clean session from a shared subscription. If the delivery of a QoS 2 message to this
  * member has begun, the message is not passed to another member [MQTT-4.8.2-5].
  */
-function closeTransient(txn: InboxTxn, opened: GroupContext, member: GroupMember): Response {
+function closeTransient(txn: InboxTxn, opened: GroupContext, member: GroupMember): Status | LeftResponse {
   const { inbox, queue } = opened
   const { length: count } = assignedTo(opened, member).filter(({ packetId, sequence }) => {
     const value = packetId === 0 ? undefined : txn.entry(inbox, queue.incarnation, sequence)
@@ -352,11 +324,11 @@ function closeTransient(txn: InboxTxn, opened: GroupContext, member: GroupMember
   return doneOrEnded(removeMember(txn, opened, member))
 }
 
-function doneOrEnded(endedIncarnation: number | null): Response {
+function doneOrEnded(endedIncarnation: number | null): Status | LeftResponse {
   return endedIncarnation === null ? 'done' : { type: 'left', endedIncarnation }
 }
 
-export function trimMember(txn: InboxTxn, command: Command & MemberTrimCommand): Response {
+export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Status | LeftResponse | MemberTrimmedResponse {
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
   const unassigned = endEntries(txn, found.opened, found.member, command.sequences)
@@ -394,9 +366,8 @@ function countQos0(txn: InboxTxn, group: SharedGroupRecord, count: number): void
 }
 
 /** Moves the keys whose holds have timed out, or ends a queue that no member has rejoined. A timer with a number ends the wait of that suspect instead. */
-export function handoverDue(txn: InboxTxn, command: DueCommand): Response {
-  disarm(txn, { start: command.key, ...command })
-  const opened = isHere(txn, command.key) ? openGroup(txn, command.key) : null
+export function handoverDue(txn: InboxTxn, { key }: InboxState, command: DueCommand): Status {
+  const opened = openGroup(txn, key)
   if (opened === null) return 'none'
   const { handover, pins } = opened.group
   const timed = command.number === 0 ? handover : pins?.find(({ sequence }) => sequence === command.number)
@@ -407,15 +378,7 @@ export function handoverDue(txn: InboxTxn, command: DueCommand): Response {
   return 'done'
 }
 
-export function failEntries(txn: InboxTxn, command: MemberFailCommand): Response {
-  const found = findMember(txn, command)
-  if (found === null) return 'conflict'
-  const response = recordFailures(txn, found.opened, found.member, command)
-  assignAll(txn, found.opened)
-  return response
-}
-
-export function declineEntry(txn: InboxTxn, command: Extract<Command, { type: 'member-decline' }>): Response {
+export function declineEntry(txn: InboxTxn, command: MemberDeclineCommand): Status | 'dropped' {
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
   const response = decline(txn, found.opened, found.member, command)
@@ -427,7 +390,10 @@ export function declineEntry(txn: InboxTxn, command: Extract<Command, { type: 'm
  * Stores how far the delivery of a shared subscription's queued message has got. Called with the packet id before the
  * PUBLISH is sent, and again once the client has sent PUBREC.
  */
-export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bind' }>): Response {
+export function bind(
+  txn: InboxTxn,
+  command: Member & { sequence: number; packetId: number; released: boolean },
+): Status {
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
   const { opened, member } = found
@@ -463,7 +429,7 @@ export function openGroup(txn: InboxTxn, key: Uint8Array): GroupContext | null {
   return { inbox, queue, group }
 }
 
-function findMember(txn: InboxTxn, command: Member): { opened: GroupContext; member: GroupMember } | null {
+export function findMember(txn: InboxTxn, command: Member): { opened: GroupContext; member: GroupMember } | null {
   const opened = openGroup(txn, command.key)
   const member = opened?.group.members.find((each) => each.inbox === command.member)
   if (opened === null || member === undefined || member.connection !== command.connection) return null

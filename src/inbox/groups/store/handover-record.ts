@@ -1,5 +1,6 @@
 /** The part of an ordered group's record that tracks its moving keys (feature gate `key-handover`). */
 import type { BinaryWriter } from '../../../base/bytes/binary.ts'
+import { listOf, struct, VARINT } from '../../store/fields.ts'
 import type { RecordReader } from '../../store/wire.ts'
 
 export interface Handover {
@@ -33,6 +34,7 @@ interface LargeEntry {
   atMs: number
 }
 
+const LARGE_ENTRIES = listOf(struct<LargeEntry>({ bucket: VARINT, bytes: VARINT, sequence: VARINT, atMs: VARINT }))
 const NEEDS_REVIEW = 1
 const NEEDS_PLACEMENT = 2
 
@@ -51,10 +53,7 @@ export function writeHandover(writer: BinaryWriter, handover: Handover): void {
       writer.u32(keyHash)
     }
   }
-  writer.varint(handover.largeEntries.length)
-  for (const { bucket, bytes, sequence, atMs } of handover.largeEntries) {
-    for (const value of [bucket, bytes, sequence, atMs]) writer.varint(value)
-  }
+  LARGE_ENTRIES.write(writer, handover.largeEntries)
 }
 
 export function readHandover(reader: RecordReader): Handover {
@@ -64,23 +63,13 @@ export function readHandover(reader: RecordReader): Handover {
     needsPlacement: (flags & NEEDS_PLACEMENT) !== 0,
     timeoutMs: reader.varint(),
     dueMs: reader.varint(),
-    holds: readList(reader, readHold),
-    largeEntries: readList(reader, readLargeEntry),
+    holds: reader.list(readHold),
+    largeEntries: LARGE_ENTRIES.read(reader),
   }
 }
 
 function readHold(reader: RecordReader): Hold {
   const [member, cut, progressAtMs] = [reader.text(), reader.varint(), reader.varint()]
-  const entries = readList(reader, () => ({ sequence: cut - reader.varint(), keyHash: reader.u32() }))
+  const entries = reader.list(() => ({ sequence: cut - reader.varint(), keyHash: reader.u32() }))
   return { member, cut, progressAtMs, entries }
-}
-
-function readLargeEntry(reader: RecordReader): LargeEntry {
-  return { bucket: reader.varint(), bytes: reader.varint(), sequence: reader.varint(), atMs: reader.varint() }
-}
-
-function readList<Item>(reader: RecordReader, read: (reader: RecordReader) => Item): Item[] {
-  const items: Item[] = []
-  for (let left = reader.varint(); left > 0; left--) items.push(read(reader))
-  return items
 }

@@ -24,12 +24,28 @@ import {
   UNCHANGED,
   WHOLE_SHARE,
 } from '../../groups/store/group-record.ts'
+import type { DeclareCommand, JoinCommand } from '../../groups/store/types.ts'
+import type { QueueState } from '../../queue/store/queue-record.ts'
 import { applyLimits } from '../../queue/store/refusal.ts'
-import type { DivideCommand, Response } from '../../store/command.ts'
-import type { QueueState } from '../../store/records.ts'
+import type { Status } from '../../store/command.ts'
 import { isTransientMember, sequenceOf } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { childrenOf, firstDepth } from './partitions.ts'
+
+/** One step of dividing the partition of a group's queue that has this depth (feature gate `group-partitions`). */
+export interface DivideCommand {
+  type: 'divide'
+  key: Uint8Array
+  step: 'plan' | 'cut'
+  depth: number
+}
+
+export interface PlannedResponse {
+  type: 'planned'
+  members: Pick<JoinCommand, 'member' | 'incarnation' | 'options'>[]
+  limits: InboxLimits
+  definition?: Pick<DeclareCommand, 'declared' | 'orderBy' | 'extension'>
+}
 
 /** An entry is overdue once twice as many later ones were distributed as the members have at present, and this many more. */
 const OVERDUE_SLACK = 4_096
@@ -66,7 +82,7 @@ export function applyShare({ queue, group }: GroupContext, share: number): void 
 }
 
 /** Each step names the depth before the division, so a repeated or late one changes nothing. */
-export function divide(opened: GroupContext, { step, depth }: DivideCommand): Response {
+export function divide(opened: GroupContext, { step, depth }: DivideCommand): Status | PlannedResponse {
   const { inbox, queue, group } = opened
   if (step === 'plan' && wouldDelayChild(opened)) return 'none'
   if (step === 'plan') group.division ??= newDivision(inbox.partition, queue.limits)

@@ -1,9 +1,10 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { OFFLINE_REASONS, type OfflineReason } from '../../../model/presence.ts'
-import { open } from '../../store/records.ts'
-import { damaged, type RecordReader } from '../../store/wire.ts'
+import { oneOf } from '../../store/fields.ts'
+import { open, RECORD_VERSION, recordKind } from '../../store/records.ts'
+import { KIND_PRESENCE } from '../../store/schema.ts'
 
-const VERSION = 1
+export const OFFLINE_REASON = oneOf('the reason of a presence state', OFFLINE_REASONS)
 
 /** A client's latest presence state. It outlives the session, until the state is published (feature gate `presence`). */
 export interface PresenceRecord {
@@ -21,12 +22,12 @@ export interface PresenceRecord {
 
 export function encodePresenceRecord(record: PresenceRecord): Buffer {
   const writer = new BinaryWriter(64)
-  writer.u8(VERSION)
+  writer.u8(RECORD_VERSION)
   writer.u8((record.isPublished ? 1 : 0) | (record.reason === null ? 0 : 2))
   writer.varint(record.version)
   writer.varint(record.timeMs)
   writer.text(record.user)
-  if (record.reason !== null) writeReason(writer, record.reason)
+  if (record.reason !== null) OFFLINE_REASON.write(writer, record.reason)
   writer.varint(record.retentionSeconds)
   writer.varint(record.dueMs)
   return writer.finish()
@@ -39,19 +40,11 @@ export function decodePresenceRecord(bytes: Uint8Array): PresenceRecord {
     version: reader.varint(),
     timeMs: reader.varint(),
     user: reader.text(),
-    reason: (flags & 2) === 0 ? null : readReason(reader),
+    reason: (flags & 2) === 0 ? null : OFFLINE_REASON.read(reader),
     retentionSeconds: reader.varint(),
     isPublished: (flags & 1) !== 0,
     dueMs: reader.varint(),
   }
 }
 
-export function writeReason(writer: BinaryWriter, reason: OfflineReason): void {
-  writer.u8(OFFLINE_REASONS.indexOf(reason))
-}
-
-export function readReason(reader: RecordReader): OfflineReason {
-  const reason = OFFLINE_REASONS[reader.u8()]
-  if (reason === undefined) throw damaged('a presence state has an unknown reason code')
-  return reason
-}
+export const PRESENCE_RECORD = recordKind(KIND_PRESENCE, encodePresenceRecord, decodePresenceRecord)

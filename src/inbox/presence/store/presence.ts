@@ -6,10 +6,15 @@
  * merges, so versions keep rising after the record has been deleted.
  */
 import type { OfflineReason } from '../../../model/presence.ts'
-import type { Session } from '../../store/records.ts'
+import type { Session } from '../../sessions/store/session-record.ts'
+import type { Keyed, Status } from '../../store/command.ts'
+import { defineCommand } from '../../store/definition.ts'
+import { VARINT } from '../../store/fields.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
-import { arm, disarm } from '../../timers/store/timers.ts'
+import { arm, type DueCommand, disarm } from '../../timers/store/timers.ts'
 import type { PresenceRecord } from './presence-record.ts'
+
+export const PRESENCE_COMMANDS = { 'presence-published': defineCommand(32, presencePublished, { version: VARINT }) }
 
 /** A state whose publication is not confirmed within this time is announced again. */
 export const PRESENCE_RETRY_MS = 15_000
@@ -34,7 +39,8 @@ export function recordOffline(txn: InboxTxn, inbox: InboxState, session: Session
 }
 
 /** Confirms that a state is retained and has been routed to its subscribers. */
-export function presencePublished(txn: InboxTxn, inbox: InboxState, version: number): 'done' | 'none' {
+function presencePublished(txn: InboxTxn, { key, version }: Keyed & { version: number }): Status {
+  const inbox = txn.inbox(key)
   const record = inbox.presence.get()
   if (record === null) return 'none'
   if (record.version === version) {
@@ -48,11 +54,12 @@ export function presencePublished(txn: InboxTxn, inbox: InboxState, version: num
   return 'none'
 }
 
-export function presenceDue(txn: InboxTxn, inbox: InboxState, dueMs: number): void {
+export function presenceDue(txn: InboxTxn, inbox: InboxState, { dueMs }: DueCommand): Status {
   const record = inbox.presence.get()
-  if (record?.dueMs !== dueMs) return
+  if (record?.dueMs !== dueMs) return 'done'
   if (record.isPublished) inbox.presence.set(null)
   else announce(txn, inbox, record)
+  return 'done'
 }
 
 function nextRecord(

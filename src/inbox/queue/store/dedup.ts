@@ -3,12 +3,14 @@
  * are recognized: wills, and QoS 2 messages published by persistent sessions.
  */
 
+import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { hashText } from '../../../base/bytes/hash.ts'
 import { isMarked, mark } from '../../../kv/range/dedup-marks.ts'
 import type { Dedup } from '../../contract.ts'
-import { type DedupMarks, decodeMarks, encodeMarks, type QueueState } from '../../store/records.ts'
+import { open, RECORD_VERSION } from '../../store/records.ts'
 import { after, PART_MARKS, partStart, textKey } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
+import type { QueueState } from './queue-record.ts'
 
 /**
  * A queue evicts no deduplication state while it has fewer publishers than this. For a command without `keepsRecent`, it
@@ -90,4 +92,48 @@ function readMarks(txn: InboxTxn, inbox: InboxState, queue: QueueState, publishe
 
 function marksKey(inbox: InboxState, queue: QueueState, publisher: string): Buffer {
   return textKey(partStart(inbox.key, queue.incarnation, PART_MARKS), publisher)
+}
+
+/**
+ * A publisher numbers its messages so that a queue can detect duplicates. This records which numbers a queue has
+ * received from one publisher.
+ */
+export interface DedupMarks {
+  /**
+   * A queue detects duplicates by the sequence number that the publisher gives each message. Any message numbered below
+   * this value counts as a duplicate.
+   */
+  floor: number
+  /** Unix time in ms of the publisher's last message. */
+  lastMs: number
+  /**
+   * The publisher's sequence numbers that this queue has already received, in ascending order, to detect duplicates.
+   * Numbers below `floor` are not kept.
+   */
+  seen: number[]
+}
+
+export function encodeMarks(marks: DedupMarks): Buffer {
+  const writer = new BinaryWriter(32 + marks.seen.length * 3)
+  writer.u8(RECORD_VERSION)
+  writer.varint(marks.floor)
+  writer.varint(marks.lastMs)
+  writer.varint(marks.seen.length)
+  let last = marks.floor
+  for (const number of marks.seen) {
+    writer.varint(number - last)
+    last = number
+  }
+  return writer.finish()
+}
+
+export function decodeMarks(bytes: Uint8Array): DedupMarks {
+  const reader = open(bytes)
+  const marks: DedupMarks = { floor: reader.varint(), lastMs: reader.varint(), seen: [] }
+  let last = marks.floor
+  for (let left = reader.varint(); left > 0; left--) {
+    last += reader.varint()
+    marks.seen.push(last)
+  }
+  return marks
 }

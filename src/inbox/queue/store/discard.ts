@@ -11,11 +11,13 @@ import { assignAll, takeOffline } from '../../groups/store/group-assign.ts'
 import { assignedTo, assignmentsOf, type GroupContext, isOnline } from '../../groups/store/group-entries.ts'
 import { removeWaiting, waitingLists } from '../../groups/store/group-ordered.ts'
 import type { GroupMember } from '../../groups/store/group-record.ts'
-import type { DiscardCommand, Member, Response } from '../../store/command.ts'
-import type { QueueState } from '../../store/records.ts'
+import type { Member } from '../../groups/store/types.ts'
+import type { Status } from '../../store/command.ts'
 import { isTransientMember, sequenceKey } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { isReleased, qosOf, RELEASED_VALUE } from './queue-entry-codec.ts'
+import type { QueueState } from './queue-record.ts'
+import type { DiscardCommand } from './types.ts'
 
 /** One command of a purge reads at most this many entries in flight, and about this many bytes. It reads no others. */
 export const STEP_ENTRIES_MAX = 4_096
@@ -29,13 +31,16 @@ export function isFeedRevoked(queue: QueueState | null): boolean {
 }
 
 /** Replaces a member's `conflict` if a deletion caused it, so that its client gets no takeover reason. */
-export function explainConflict(txn: InboxTxn, { key, member }: Member, response: Response): Response {
+export function explainConflict<Result>(txn: InboxTxn, { key, member }: Member, response: Result): Result | 'edited' {
   if (response !== 'conflict') return response
   const members = txn.inbox(key).group.get()?.members ?? []
   return members.some(({ inbox, credit }) => inbox === member && credit === REVOKED) ? 'edited' : response
 }
 
-export function discard(txn: InboxTxn, { key, incarnation, sequence, extension }: DiscardCommand): Response {
+export function discard(
+  txn: InboxTxn,
+  { key, incarnation, sequence, extension }: DiscardCommand,
+): Status | { type: 'discarded'; messages: number; more: boolean } {
   const inbox = txn.inbox(key)
   const queue = inbox.queue.get()
   if (queue === null || queue.incarnation !== incarnation || inbox.isConnector) return 'none'

@@ -18,7 +18,7 @@ import { Buffer } from 'node:buffer'
 import { asBuffer, BinaryWriter } from '../../../base/bytes/binary.ts'
 import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../../model/message.ts'
 import type { FeedEntry, InsertTarget } from '../../contract.ts'
-import { type Failure, readFailure, writeFailure } from '../../dead-letters/store/failure-record.ts'
+import { FAILURE, type Failure } from '../../dead-letters/store/failure-record.ts'
 import { createRecordReader } from '../../store/wire.ts'
 
 const RETAIN = 4
@@ -85,7 +85,7 @@ function encodeExtended(message: Message, flags: number, { subscriptionIds: ids,
   const writer = new BinaryWriter(64)
   writer.u8(flags | (ids.length > 0 ? IDENTIFIERS : 0) | (failure === undefined ? 0 : FAILED))
   if (ids.length > 0) writer.varints(ids)
-  if (failure !== undefined) writeFailure(writer, failure)
+  if (failure !== undefined) FAILURE.write(writer, failure)
   const head = writer.finish()
   const value = Buffer.allocUnsafe(head.length + messageBytes(message))
   value.set(head)
@@ -141,7 +141,7 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
   if ((flags & (IDENTIFIERS | FAILED)) !== 0) {
     const reader = createRecordReader(value, 1)
     if ((flags & IDENTIFIERS) !== 0) ids = Array.from({ length: reader.varint() }, () => reader.varint())
-    if ((flags & FAILED) !== 0) failure = readFailure(reader)
+    if ((flags & FAILED) !== 0) failure = FAILURE.read(reader)
     at = value.length - reader.left
   }
   const message = readMessage(asBuffer(value), at, value.length)

@@ -8,10 +8,10 @@
 import { hlcToMs } from '../../../base/time/hlc.ts'
 import type { Message } from '../../../model/message.ts'
 import { removeWaiting } from '../../groups/store/group-ordered.ts'
-import type { QueueState } from '../../store/records.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
 import { skipGap } from './queue-gaps.ts'
+import type { QueueState } from './queue-record.ts'
 import type { ExpiryState, Upkeep } from './upkeep-record.ts'
 
 /** One step makes about this many reads, of about this many bytes, at most. */

@@ -1,6 +1,7 @@
 /** Crosses the gaps that expired entries leave among a queue's unsent ones, without visiting each missing sequence number. */
-import type { QueueState } from '../../store/records.ts'
+
 import type { InboxState } from '../../store/transaction.ts'
+import type { QueueState } from './queue-record.ts'
 
 /** Extending a window across gaps reads about this many bytes at most. */
 const READ_BYTES_MAX = 4 * 1024 * 1024

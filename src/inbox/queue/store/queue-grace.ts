@@ -5,8 +5,9 @@
  *
  * An attach presumes that the client keeps up, because under overload its node's first report can be seconds late.
  */
-import type { LagReport } from '../../store/command.ts'
-import type { QueueState } from '../../store/records.ts'
+
+import type { QueueState } from './queue-record.ts'
+import type { LagReport } from './types.ts'
 
 /** A message limit up to this one has no grace, because it was chosen to keep only the latest messages. */
 const EXACT_LIMIT_MAX = 1_000

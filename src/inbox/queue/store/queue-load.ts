@@ -1,4 +1,4 @@
-import { limitedBytes, limitedMessages, type QueueState } from '../../store/records.ts'
+import { limitedBytes, limitedMessages, type QueueState } from './queue-record.ts'
 
 /** How full a queue is. The response to a trim reports it, unless the leader runs an earlier release. */
 export interface QueueLoad {

@@ -7,30 +7,32 @@
  */
 
 import { type Message, messageBytes } from '../../../model/message.ts'
-import type { InsertResult } from '../../contract.ts'
+import type { InboxLimits, InsertResult } from '../../contract.ts'
 import { setGroupLimits } from '../../groups/store/group.ts'
 import { assign } from '../../groups/store/group-assign.ts'
 import { dropReturned, isOnline } from '../../groups/store/group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from '../../groups/store/group-ordered.ts'
 import { dropUnclaimed } from '../../groups/store/group-unclaimed.ts'
-import type {
-  Command,
-  InsertCommand,
-  InsertedResponse,
-  Response,
-  ReviewLimitsCommand,
-  TrimCommand,
-} from '../../store/command.ts'
-import { limitedBytes, limitedMessages, type QueueState } from '../../store/records.ts'
+import type { Fenced, HasChildren, Keyed, Status } from '../../store/command.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { isRepeated, remember } from './dedup.ts'
+import { isFeedRevoked } from './discard.ts'
 import { describeOffline, isOutdated, recordLimitsTime, recordOrigin } from './limit-review.ts'
 import { packetIdOf, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
 import { beginUpkeep, dropExpired, isExpiryDue, isPassRunning, trackExpiry } from './queue-expiry.ts'
 import { countGaps, skipGap } from './queue-gaps.ts'
 import { endGrace, isCongested, messagesMaxOf, recordLag } from './queue-grace.ts'
 import { loadOf } from './queue-load.ts'
+import { limitedBytes, limitedMessages, type QueueState } from './queue-record.ts'
 import { admitMessage, applyLimits, hasBackpressure, isFull, spaceOf } from './refusal.ts'
+import type {
+  InsertCommand,
+  InsertedResponse,
+  MovedResponse,
+  ReviewLimitsCommand,
+  TrimCommand,
+  TrimmedResponse,
+} from './types.ts'
 
 /**
  * Maximum number of messages dropped from a full queue to make space for one new message. It bounds the work per Raft
@@ -43,7 +45,7 @@ const REVIEW_BYTES_MAX = 16 * 1024 * 1024
 /** While a queue is searched for expired entries, it may grow to this multiple of its limits. */
 const SEARCH_FILL_MAX = 1.01
 
-export function insert(txn: InboxTxn, command: InsertCommand): Response {
+export function insert(txn: InboxTxn, command: InsertCommand): InsertResult | InsertedResponse | MovedResponse {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queueOf(command.incarnation)
   if (queue === null) return 'absent'
@@ -143,7 +145,10 @@ function hasConsumer(inbox: InboxState, queue: QueueState): boolean {
 }
 
 /** Replaces a queue's limits. A queue that exceeds the new ones shrinks, or refuses, from the next insert. */
-export function setLimits(txn: InboxTxn, command: Extract<Command, { type: 'set-limits' }>): Response {
+export function setLimits(
+  txn: InboxTxn,
+  command: Fenced & { limits: InboxLimits },
+): Status | (HasChildren & { type: 'limited' }) {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queueOf(command.incarnation)
   if (queue === null) return 'none'
@@ -157,7 +162,7 @@ export function setLimits(txn: InboxTxn, command: Extract<Command, { type: 'set-
 }
 
 /** Gives an offline session its current limits, and makes the drops that it has postponed. See `limit-review.ts`. */
-export function reviewLimits(txn: InboxTxn, command: ReviewLimitsCommand): Response {
+export function reviewLimits(txn: InboxTxn, command: ReviewLimitsCommand): Status {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queueOf(command.incarnation)
   if (queue === null || queue.attached || inbox.session.get()?.attachment !== command.attachment) return 'none'
@@ -191,7 +196,7 @@ function dropExcess(txn: InboxTxn, inbox: InboxState, queue: QueueState, keptUpT
   queue.dropped += count
 }
 
-export function expireEntries(txn: InboxTxn, key: Uint8Array): Response {
+export function expireEntries(txn: InboxTxn, { key }: Keyed): Status {
   const inbox = txn.inbox(key)
   const queue = inbox.queue.get()
   if (queue === null) return 'none'
@@ -261,9 +266,10 @@ function dropOldest(txn: InboxTxn, inbox: InboxState, queue: QueueState): boolea
   return false
 }
 
-export function trim(txn: InboxTxn, command: TrimCommand): Response {
+export function trim(txn: InboxTxn, command: TrimCommand): TrimmedResponse | 'conflict' | 'edited' {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queue.get()
+  if (isFeedRevoked(queue)) return 'edited'
   if (queue === null || txn.owned(inbox, command) === null) return 'conflict'
   if (command.number <= queue.trim) return trimResponse(queue, command)
   const { ranges } = command
@@ -283,7 +289,7 @@ export function trim(txn: InboxTxn, command: TrimCommand): Response {
   return trimResponse(queue, command)
 }
 
-function trimResponse(queue: QueueState, { lag }: TrimCommand): Response {
+function trimResponse(queue: QueueState, { lag }: TrimCommand): TrimmedResponse {
   const { window, limits } = queue
   // The feed discards its copies of the entries that may have been deleted.
   const droppedTo = Math.max(queue.droppedTo, queue.upkeep?.gapsTo ?? 0)
@@ -291,7 +297,7 @@ function trimResponse(queue: QueueState, { lag }: TrimCommand): Response {
   return { type: 'trimmed', droppedTo, window, messagesMax: limits.messagesMax, load: loadOf(queue) }
 }
 
-export function received(txn: InboxTxn, command: Extract<Command, { type: 'received' }>): Response {
+export function received(txn: InboxTxn, command: Fenced & { sequence: number }): Status {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queue.get()
   if (queue === null || txn.owned(inbox, command) === null) return 'conflict'

@@ -10,16 +10,13 @@
  * would overtake the refused one. The publisher's node stops sending when it sees a refusal, and confirms it. A range
  * applies one node's commands in order, so no such message is left once every refusal is confirmed.
  */
+
+import type { ConnectorRecord } from '../../connectors/store/connector-record.ts'
 import type { InboxLimits, QueueSpace } from '../../contract.ts'
-import type { InsertCommand } from '../../store/command.ts'
-import {
-  type ConnectorRecord,
-  limitedBytes,
-  limitedMessages,
-  type QueueState,
-  toQueueLimits,
-} from '../../store/records.ts'
+import type { InboxRef } from '../../store/command.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
+import { limitedBytes, limitedMessages, type QueueState, toQueueLimits } from './queue-record.ts'
+import type { InsertCommand } from './types.ts'
 
 /** How long a queue waits for confirmations after its last refusal. A node that has died sends none. */
 const CONFIRMATION_MS = 5_000
@@ -74,7 +71,7 @@ export function admitMessage(
   return 'full'
 }
 
-export function confirmRefusal(txn: InboxTxn, key: Uint8Array, incarnation: number): 'done' | 'none' {
+export function confirmRefusal(txn: InboxTxn, { key, incarnation }: InboxRef): 'done' | 'none' {
   const inbox = txn.inbox(key)
   const queue = inbox.queueOf(incarnation)
   if (!queue?.limits.refuses || !queue.unconfirmedRefusals) return 'none'

@@ -3,10 +3,12 @@
  * number (the publish number), which is stored with its packet id until PUBREL. The queues that receive the message use
  * this number to drop duplicates.
  */
-import type { Command, Response } from '../../store/command.ts'
-import type { PublishNumbers } from '../../store/records.ts'
+
+import type { PublishNumber } from '../../contract.ts'
+import type { Fenced, Status } from '../../store/command.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { numbersOf } from '../../wills/store/will.ts'
+import type { PublishNumbers } from './numbers-record.ts'
 
 /**
  * How many further publishes a session remembers a rejected QoS 2 publish for, in order to recognize a resend. A small
@@ -14,14 +16,26 @@ import { numbersOf } from '../../wills/store/will.ts'
  */
 const REFUSED_MAX = 256
 
-export function receive(txn: InboxTxn, command: Extract<Command, { type: 'receive' | 'again' }>): Response {
+type PacketCommand = Fenced & { packetId: number }
+type DigestCommand = PacketCommand & { digest: number }
+type Numbered = (PublishNumber & { type: 'number' }) | 'conflict'
+
+/**
+ * Records that the client has resent a PUBLISH with DUP set. `digest`, a hash of the message, distinguishes a resend of
+ * a rejected message from a new message that reuses the packet id.
+ */
+export function receiveAgain(txn: InboxTxn, command: DigestCommand): Numbered {
+  return receive(txn, command, command.digest)
+}
+
+export function receive(txn: InboxTxn, command: PacketCommand, digest?: number): Numbered {
   const inbox = txn.inbox(command.key)
   const session = txn.owned(inbox, command)
   if (session === null) return 'conflict'
   const numbers = numbersOf(inbox, session.incarnation)
   const known = numbers.received.find(({ packetId }) => packetId === command.packetId)
   if (known?.refused === null) return { type: 'number', number: known.number, repeated: true, floor: floorOf(numbers) }
-  const repeated = known !== undefined && command.type === 'again' && known.refused === command.digest
+  const repeated = known !== undefined && known.refused === digest
   const number = repeated ? known.number : numbers.next++
   if (repeated) known.refused = null
   else {
@@ -33,7 +47,7 @@ export function receive(txn: InboxTxn, command: Extract<Command, { type: 'receiv
   return { type: 'number', number, repeated, floor: floorOf(numbers) }
 }
 
-export function release(txn: InboxTxn, command: Extract<Command, { type: 'release' }>): Response {
+export function release(txn: InboxTxn, command: PacketCommand): Status {
   const inbox = txn.inbox(command.key)
   if (txn.owned(inbox, command) === null) return 'conflict'
   const numbers = inbox.numbers.get()
@@ -48,7 +62,7 @@ export function release(txn: InboxTxn, command: Extract<Command, { type: 'releas
  * Stores a hash of a QoS 2 publish that the broker has rejected. If the client sends the same packet id again, the hash
  * shows whether it is a resend of the rejected message or a new message.
  */
-export function refuse(txn: InboxTxn, command: Extract<Command, { type: 'refuse' }>): Response {
+export function refuse(txn: InboxTxn, command: DigestCommand): Status {
   const inbox = txn.inbox(command.key)
   if (txn.owned(inbox, command) === null) return 'conflict'
   const numbers = inbox.numbers.get()

@@ -2,31 +2,20 @@
 
 import type { InboxLimits, InboxSubscription } from '../../contract.ts'
 import { admit, isFenced } from '../../fencing/store/fencing.ts'
-import { presenceDue, recordOffline, recordOnline } from '../../presence/store/presence.ts'
+import { recordOffline, recordOnline } from '../../presence/store/presence.ts'
 import { recordOrigin } from '../../queue/store/limit-review.ts'
 import { endGrace } from '../../queue/store/queue-grace.ts'
+import { newQueueState, toQueueLimits } from '../../queue/store/queue-record.ts'
 import { applyLimits } from '../../queue/store/refusal.ts'
-import type {
-  AttachCommand,
-  AttachResponse,
-  Command,
-  DetachCommand,
-  DueCommand,
-  EndedEffect,
-  Response,
-} from '../../store/command.ts'
-import {
-  countSession,
-  decodeSubscription,
-  newQueueState,
-  type Session,
-  sessionEndMs,
-  toQueueLimits,
-} from '../../store/records.ts'
+import type { InboxRef, Keyed, Status } from '../../store/command.ts'
+import type { EndedEffect } from '../../store/effects.ts'
 import { after, PART_FILTER, partStart, partsBounds, textOf } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
-import { arm, disarm, isHere, nextIncarnation } from '../../timers/store/timers.ts'
-import { fireAgain, numbersOf, settleWill, type WillMoment } from '../../wills/store/will.ts'
+import { arm, type DueCommand, disarm, nextIncarnation } from '../../timers/store/timers.ts'
+import { numbersOf, settleWill, type WillMoment } from '../../wills/store/will.ts'
+import { countSession, type Session, sessionEndMs } from './session-record.ts'
+import { decodeSubscription } from './subscription-record.ts'
+import type { AttachCommand, AttachResponse, DetachCommand } from './types.ts'
 
 /** The number of entries that an attach reserves for sending. */
 export const FIRST_WINDOW = 64
@@ -39,6 +28,10 @@ export function reservableOf(messagesMax: number): number {
   return Math.max(1, Math.floor(messagesMax / 4))
 }
 
+/**
+ * Responds `fenced` if the requesting node has lost the right to hold sessions. Responds `held` while another node is
+ * being told to close the session's connection, or while the session is being restored from a backup.
+ */
 export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 'fenced' | 'held' | 'none' {
   if (!admit(txn, command.node, command.nodeIncarnation)) return 'fenced'
   const inbox = txn.inbox(command.key)
@@ -205,7 +198,7 @@ function attachResponse(
   return attached
 }
 
-export function detach(txn: InboxTxn, command: DetachCommand): Response {
+export function detach(txn: InboxTxn, command: DetachCommand): Status {
   const inbox = txn.inbox(command.key)
   const session = inbox.session.get()
   // The session no longer exists, so there is nothing to detach. This command may be a retry whose first attempt
@@ -265,7 +258,7 @@ function release(txn: InboxTxn, inbox: InboxState, session: Session, sentUpTo: n
   inbox.queue.set(queue)
 }
 
-export function remove(txn: InboxTxn, command: Extract<Command, { type: 'remove' }>): Response {
+export function remove(txn: InboxTxn, command: Keyed & { incarnation: number | null }): Status {
   const inbox = txn.inbox(command.key)
   const session = inbox.session.get()
   if (session === null || inbox.isConnector) return 'none'
@@ -276,8 +269,8 @@ export function remove(txn: InboxTxn, command: Extract<Command, { type: 'remove'
   return 'done'
 }
 
-/** Expires an offline session before its timer is due. */
-export function expire(txn: InboxTxn, command: Extract<Command, { type: 'expire' }>): Response {
+/** Expires an offline session before its timer is due, if it has been offline since `sinceMs`. */
+export function expire(txn: InboxTxn, command: InboxRef & { sinceMs: number }): Status {
   const inbox = txn.inbox(command.key)
   const session = inbox.session.get()
   if (session === null || inbox.isConnector || session.incarnation !== command.incarnation) return 'none'
@@ -286,26 +279,9 @@ export function expire(txn: InboxTxn, command: Extract<Command, { type: 'expire'
   return 'done'
 }
 
-/**
- * Handles a session's timer, for which the range's leader proposes a command when it is due. The timer either expires
- * the session, publishes a delayed will, or retries publishing a will or a presence state.
- */
-export function due(txn: InboxTxn, command: DueCommand): Response {
-  disarm(txn, { start: command.key, ...command })
-  if (!isHere(txn, command.key)) return 'none'
-  const inbox = txn.inbox(command.key)
+export function expiryDue(txn: InboxTxn, inbox: InboxState, { dueMs }: DueCommand): Status {
   const session = inbox.session.get()
-  if (command.kind === 'firing') {
-    fireAgain(txn, inbox, command.number, command.dueMs)
-  } else if (command.kind === 'presence') {
-    presenceDue(txn, inbox, command.dueMs)
-  } else if (session !== null && command.kind === 'will') {
-    if (inbox.will.get()?.dueMs !== command.dueMs) return 'none'
-    const { incarnation, expirySeconds } = session
-    settleWill(txn, inbox, incarnation, { moment: 'delay-over', expirySeconds, cleanStart: false })
-  } else if (session !== null && sessionEndMs(session) === command.dueMs) {
-    endWithWill(txn, inbox, session, 'expired')
-  }
+  if (session !== null && sessionEndMs(session) === dueMs) endWithWill(txn, inbox, session, 'expired')
   return 'done'
 }
 

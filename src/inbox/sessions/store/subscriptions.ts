@@ -1,11 +1,14 @@
 /** A session's stored subscriptions. They are the source of truth from which its routes are derived. */
-import type { SubscribeOutcome } from '../../contract.ts'
-import type { Command, Response } from '../../store/command.ts'
-import { decodeSubscription, encodeSubscription } from '../../store/records.ts'
+import type { InboxSubscription, StreamPosition, SubscribeOutcome } from '../../contract.ts'
+import type { Fenced, Status } from '../../store/command.ts'
 import { PART_FILTER, partStart, textKey } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
+import { decodeSubscription, encodeSubscription } from './subscription-record.ts'
 
-export function subscribe(txn: InboxTxn, command: Extract<Command, { type: 'subscribe' }>): Response {
+export function subscribe(
+  txn: InboxTxn,
+  command: Fenced & { subscriptions: readonly InboxSubscription[] },
+): { type: 'subscribed'; outcomes: SubscribeOutcome[] } | 'conflict' {
   const inbox = txn.inbox(command.key)
   const session = txn.owned(inbox, command)
   if (session === null) return 'conflict'
@@ -27,7 +30,7 @@ export function subscribe(txn: InboxTxn, command: Extract<Command, { type: 'subs
   return { type: 'subscribed', outcomes }
 }
 
-export function confirm(txn: InboxTxn, command: Extract<Command, { type: 'confirm' }>): Response {
+export function confirm(txn: InboxTxn, command: Fenced & { filters: readonly string[] }): Status {
   const inbox = txn.inbox(command.key)
   if (txn.owned(inbox, command) === null) return 'conflict'
   const prefix = partStart(command.key, command.incarnation, PART_FILTER)
@@ -41,7 +44,7 @@ export function confirm(txn: InboxTxn, command: Extract<Command, { type: 'confir
   return 'done'
 }
 
-export function advance(txn: InboxTxn, command: Extract<Command, { type: 'advance' }>): Response {
+export function advance(txn: InboxTxn, command: Fenced & { filter: string; position: StreamPosition }): Status {
   if (txn.owned(txn.inbox(command.key), command) === null) return 'conflict'
   const key = textKey(partStart(command.key, command.incarnation, PART_FILTER), command.filter)
   const stored = txn.get(key)
@@ -51,7 +54,10 @@ export function advance(txn: InboxTxn, command: Extract<Command, { type: 'advanc
   return 'done'
 }
 
-export function unsubscribe(txn: InboxTxn, command: Extract<Command, { type: 'unsubscribe' }>): Response {
+export function unsubscribe(
+  txn: InboxTxn,
+  command: Fenced & { filters: readonly string[] },
+): { type: 'unsubscribed'; existed: boolean[] } | 'conflict' {
   const inbox = txn.inbox(command.key)
   const session = txn.owned(inbox, command)
   if (session === null) return 'conflict'

@@ -1,22 +1,38 @@
 /** Counts and deletes a tenant's inboxes. A deletion publishes no will or presence state, and reports no drop. */
+
+import { unreachable } from '../../../base/assert.ts'
 import { laterStart } from '../../../kv/engine/bytes.ts'
 import type { Span } from '../../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../../kv/range/coprocessor.ts'
-import { partIn, type TenantRemover } from '../../../kv/range/tenant-removal.ts'
-import type { Effect, RemoveTenantCommand, TenantCountResult } from '../../store/command.ts'
-import { countSession, decodeQueueState, decodeSession, storedBytes, storedMessages } from '../../store/records.ts'
+import { partIn, type StepResponse, type TenantRemover } from '../../../kv/range/tenant-removal.ts'
+import { QUEUE_RECORD, storedBytes, storedMessages } from '../../queue/store/queue-record.ts'
+import { countSession, SESSION_RECORD } from '../../sessions/store/session-record.ts'
+import { defineCommand } from '../../store/definition.ts'
+import type { Effect } from '../../store/effects.ts'
+import { readRecord } from '../../store/records.ts'
 import { scanInboxes } from '../../store/scan.ts'
-import {
-  after,
-  isConnectorStart,
-  isTransientMember,
-  KIND_QUEUE_STATE,
-  KIND_SESSION,
-  rangeMetadataEnd,
-  withKind,
-} from '../../store/schema.ts'
+import { after, isConnectorStart, isTransientMember, rangeMetadataEnd } from '../../store/schema.ts'
 import { InboxTxn } from '../../store/transaction.ts'
 import { disarm, timersOf } from '../../timers/store/timers.ts'
+
+export const TENANT_COMMANDS = {
+  /** `withTenantRemoval` takes this command out of its batch, and applies it with {@link INBOX_REMOVER}. */
+  'remove-tenant': defineCommand(51, (_, command): StepResponse => unreachable(command as never), {}),
+}
+export const TENANT_QUERIES = { 'count-tenant': { read: countTenant } }
+
+/** Deletes some of a tenant's inboxes, from `key` on (feature gate `tenant-lifecycle`). */
+export interface RemoveTenantCommand {
+  type: 'remove-tenant'
+  key: Uint8Array
+}
+
+export interface TenantCountResult {
+  type: 'count-tenant'
+  sessions: number
+  messages: number
+  next: Uint8Array | null
+}
 
 /** The inboxes of one command and of one query. Their queues are not read, so they may have any length. */
 const REMOVED_MAX = 64
@@ -60,15 +76,16 @@ function endInbox(txn: InboxTxn, key: Buffer): void {
   }
 }
 
-export function countTenant(from: Uint8Array, reader: Reader, { boundary }: QueryContext): TenantCountResult {
-  const { span, next } = partIn(boundary, restOfTenant(from))
+/** Counts some of a tenant's inboxes, from `key` on. */
+function countTenant(request: { key: Uint8Array }, reader: Reader, { boundary }: QueryContext): TenantCountResult {
+  const { span, next } = partIn(boundary, restOfTenant(request.key))
   const count = { sessions: 0, attached: 0, messages: 0 }
   let left = COUNTED_MAX
   const stoppedAt = scanInboxes(reader, span, (key) => {
     if (left-- === 0) return false
-    const [session, queue] = [KIND_SESSION, KIND_QUEUE_STATE].map((kind) => reader.get(withKind(key, kind)))
-    if (session !== undefined && !isConnectorStart(key)) countSession(count, decodeSession(session), 1)
-    if (queue !== undefined) count.messages += storedMessages(decodeQueueState(queue))
+    const [session, queue] = [readRecord(reader, key, SESSION_RECORD), readRecord(reader, key, QUEUE_RECORD)]
+    if (session !== null && !isConnectorStart(key)) countSession(count, session, 1)
+    if (queue !== null) count.messages += storedMessages(queue)
     return true
   })
   return { type: 'count-tenant', sessions: count.sessions, messages: count.messages, next: stoppedAt ?? next }

@@ -18,19 +18,16 @@ import { readFirst, rowsOf } from '../../../kv/engine/scan.ts'
 import type { Reader } from '../../../kv/range/coprocessor.ts'
 import type { StepResponse } from '../../../kv/range/tenant-removal.ts'
 import { mergeNodes, recordHolder } from '../../fencing/store/fencing.ts'
-import { decodeGroup, type SharedGroupRecord } from '../../groups/store/group-record.ts'
-import { decodePresenceRecord } from '../../presence/store/presence-record.ts'
-import type { Command } from '../../store/command.ts'
-import { decodeSession, decodeWill, sessionEndMs } from '../../store/records.ts'
+import { GROUP_RECORD, type SharedGroupRecord } from '../../groups/store/group-record.ts'
+import { PRESENCE_RECORD } from '../../presence/store/presence-record.ts'
+import { SESSION_RECORD, sessionEndMs } from '../../sessions/store/session-record.ts'
+import type { Keyed } from '../../store/command.ts'
+import { readRecord } from '../../store/records.ts'
 import { scanInboxes } from '../../store/scan.ts'
 import {
   after,
   KIND_FIRING,
-  KIND_GROUP,
   KIND_INDEX,
-  KIND_PRESENCE,
-  KIND_SESSION,
-  KIND_WILL,
   rangeMetadataEnd,
   readTimer,
   readU64,
@@ -43,7 +40,22 @@ import {
   withKind,
 } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
+import { decodeWill, WILL_RECORD } from '../../wills/store/will-record.ts'
 import { decodeHead, encodeHead, type IndexHead, readHead, writeHead } from './timer-head.ts'
+
+/**
+ * Fires a stored timer whose deadline has passed. The timer is checked against the session's current record, so a stale
+ * timer has no effect.
+ */
+export interface DueCommand {
+  type: 'due'
+  key: Uint8Array
+  kind: TimerKind
+  dueMs: number
+  number: number
+}
+
+type TimedCommand = DueCommand | (Keyed & ({ type: 'index' } | { type: 'sweep' }))
 
 /** Number of session or group queues that one command scans while the index of pending timers is being rebuilt. */
 const INDEX_SLICE = 256
@@ -120,9 +132,9 @@ export function mergeIndexes(reader: Reader, { start }: Bounds, right: Bounds): 
 
 function armAll(txn: InboxTxn, start: Buffer): void {
   for (const timer of timersOf(txn, start)) arm(txn, timer)
-  const session = readRecord(txn, start, KIND_SESSION, decodeSession)
+  const session = readRecord(txn, start, SESSION_RECORD)
   if (session?.attached) recordHolder(txn, session.node, session.nodeIncarnation)
-  for (const member of readRecord(txn, start, KIND_GROUP, decodeGroup)?.members ?? []) {
+  for (const member of readRecord(txn, start, GROUP_RECORD)?.members ?? []) {
     if (member.connection !== '') recordHolder(txn, member.node, member.nodeIncarnation)
   }
 }
@@ -136,16 +148,16 @@ function timersOfKind(txn: InboxTxn, start: Uint8Array, kind: TimerKind): Timer[
   const at = (dueMs = 0): Timer[] => (dueMs > 0 ? [{ dueMs, kind, number: 0, start }] : [])
   switch (kind) {
     case 'expiry': {
-      const session = readRecord(txn, start, KIND_SESSION, decodeSession)
+      const session = readRecord(txn, start, SESSION_RECORD)
       const dueMs = session === null ? Number.POSITIVE_INFINITY : sessionEndMs(session)
       return dueMs === Number.POSITIVE_INFINITY ? [] : [{ dueMs, kind, number: 0, start }]
     }
     case 'will':
-      return at(readRecord(txn, start, KIND_WILL, decodeWill)?.dueMs)
+      return at(readRecord(txn, start, WILL_RECORD)?.dueMs)
     case 'presence':
-      return at(readRecord(txn, start, KIND_PRESENCE, decodePresenceRecord)?.dueMs)
+      return at(readRecord(txn, start, PRESENCE_RECORD)?.dueMs)
     case 'handover':
-      return groupTimers(start, readRecord(txn, start, KIND_GROUP, decodeGroup))
+      return groupTimers(start, readRecord(txn, start, GROUP_RECORD))
     case 'firing': {
       const prefix = withKind(start, KIND_FIRING)
       return txn.scan({ start: prefix, end: after(prefix) }).map(({ key, value }) => ({
@@ -164,21 +176,11 @@ export function groupTimers(start: Uint8Array, group: SharedGroupRecord | null):
     .map(({ dueMs, sequence }) => ({ dueMs, kind: 'handover', number: sequence, start }))
 }
 
-function readRecord<Value>(
-  txn: InboxTxn,
-  start: Uint8Array,
-  kind: number,
-  decode: (bytes: Uint8Array) => Value,
-): Value | null {
-  const stored = txn.get(withKind(start, kind))
-  return stored === undefined ? null : decode(stored)
-}
-
 /**
  * Deletes the stale timers among the next ones. A split leaves them, so the index is scanned only once for each
  * boundary, however many tenants are deleted. The next step is at `key` again, or in the next range.
  */
-export function pruneTimers(txn: InboxTxn, key: Uint8Array): StepResponse {
+export function pruneTimers(txn: InboxTxn, { key }: Keyed): StepResponse {
   const { start, end = null } = txn.context.boundary
   const prefix = timersStart(start)
   const head = readHead(txn)
@@ -202,10 +204,10 @@ export function pruneTimers(txn: InboxTxn, key: Uint8Array): StepResponse {
  * Returns the commands that the range leader must propose now, such as those for session expiries and wills that are
  * due. Implements `Coprocessor.due`.
  */
-export function dueCommands(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Command[] {
+export function dueCommands(reader: Reader, nowMs: number, limit: number, boundary: Bounds): TimedCommand[] {
   const index = findIndex(reader, boundary)
   if (index === null) return []
-  const commands: Command[] = []
+  const commands: TimedCommand[] = []
   if (index.head === null || index.head.covered !== null) commands.push({ type: 'index', key: index.rangeStart })
   if (index.head === null) return commands
   if (index.head.sweeping) commands.push({ type: 'sweep', key: index.rangeStart })
@@ -225,9 +227,9 @@ export function willRetries(
   boundary: Bounds,
   { fromMs, toMs }: { fromMs: number; toMs: number },
   limit: number,
-): Command[] {
+): TimedCommand[] {
   const prefix = timersStart(boundary.start ?? NO_KEY)
-  const commands: Command[] = []
+  const commands: TimedCommand[] = []
   let left = limit
   for (const { key } of rowsOf(reader.cursor(timerBounds(prefix)))) {
     const { dueMs, kind, number, start } = readTimer(Buffer.from(key), prefix)

@@ -1,10 +1,17 @@
 import { hlcToMs } from '../../../base/time/hlc.ts'
 import type { Message } from '../../../model/message.ts'
-import type { WillEffect } from '../../store/command.ts'
-import { decodeWill, encodeWill, NEVER_SECONDS, type PublishNumbers, type StoredWill } from '../../store/records.ts'
+import type { PublishNumbers } from '../../sessions/store/numbers-record.ts'
+import { NEVER_SECONDS } from '../../sessions/store/session-record.ts'
+import type { Keyed, Status } from '../../store/command.ts'
+import { defineCommand } from '../../store/definition.ts'
+import type { WillEffect } from '../../store/effects.ts'
+import { VARINT } from '../../store/fields.ts'
 import { firingKey } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
-import { arm, disarm } from '../../timers/store/timers.ts'
+import { arm, type DueCommand, disarm } from '../../timers/store/timers.ts'
+import { decodeWill, encodeWill, type StoredWill } from './will-record.ts'
+
+export const WILL_COMMANDS = { fired: defineCommand(11, fired, { number: VARINT }) }
 
 /** The events of a connection or session that cause its will message to be published, delayed or discarded. */
 export type WillMoment =
@@ -152,21 +159,33 @@ function announce(
 }
 
 /** Tells the node to publish a will message again, because the previous attempt was not confirmed in time. */
-export function fireAgain(txn: InboxTxn, inbox: InboxState, number: number, dueMs: number): void {
+export function fireAgain(txn: InboxTxn, inbox: InboxState, { number, dueMs }: DueCommand): Status {
   const stored = txn.get(firingKey(inbox.key, number))
-  if (stored === undefined) return
+  if (stored === undefined) return 'done'
   const will = decodeWill(stored)
-  if (will.dueMs !== dueMs) return
+  if (will.dueMs !== dueMs) return 'done'
   // A will from before the feature gate `will-sender` has no user name. The session's user is the sender only if no client
   // has connected since.
   const session = inbox.session.get()
   const isSame = session !== null && !session.attached && session.detachedAtMs <= hlcToMs(will.message.timestamp)
   const sender = will.sender ?? (isSame ? session.user : '')
   announce(txn, inbox, will, { number, message: will.message, user: null, sender })
+  return 'done'
+}
+
+/** Publishes a will whose delay has elapsed. */
+export function willDue(txn: InboxTxn, inbox: InboxState, { dueMs }: DueCommand): Status {
+  const session = inbox.session.get()
+  if (session === null) return 'done'
+  if (inbox.will.get()?.dueMs !== dueMs) return 'none'
+  const { incarnation, expirySeconds } = session
+  settleWill(txn, inbox, incarnation, { moment: 'delay-over', expirySeconds, cleanStart: false })
+  return 'done'
 }
 
 /** Deletes a will whose publication is confirmed. */
-export function fired(txn: InboxTxn, inbox: InboxState, number: number): 'done' | 'none' {
+function fired(txn: InboxTxn, { key: start, number }: Keyed & { number: number }): Status {
+  const inbox = txn.inbox(start)
   const key = firingKey(inbox.key, number)
   const stored = txn.get(key)
   if (stored === undefined) return 'none'

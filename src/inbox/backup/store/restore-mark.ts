@@ -1,0 +1,43 @@
+import { BinaryWriter } from '../../../base/bytes/binary.ts'
+import { open, RECORD_VERSION, recordKind } from '../../store/records.ts'
+import { KIND_RESTORE } from '../../store/schema.ts'
+
+/** Records how much of a session or queue has been restored from a backup. It is deleted with the queue. */
+export interface RestoreMark {
+  /** The id of the backup from which this session or queue is being restored. */
+  backup: string
+  /** The sequence number, in the backup, of the last queued message that has been restored. */
+  sequence: number
+  /**
+   * A client cannot connect to its session while the session is being restored from a backup. That block ends at this
+   * time, even if the restore has not finished.
+   */
+  heldUntilMs: number
+  isComplete: boolean
+  /** The sequence number, in a group's queue, of the last restored job. See `restore-place.ts`. */
+  placedTo?: number
+}
+
+export function encodeRestoreMark(mark: RestoreMark): Buffer {
+  const writer = new BinaryWriter()
+  writer.u8(RECORD_VERSION)
+  writer.text(mark.backup)
+  writer.varint(mark.sequence)
+  writer.varint(mark.heldUntilMs)
+  writer.u8(mark.isComplete ? 1 : 0)
+  if (mark.placedTo !== undefined) writer.varint(mark.placedTo)
+  return writer.finish()
+}
+
+export function decodeRestoreMark(bytes: Uint8Array): RestoreMark {
+  const reader = open(bytes)
+  return {
+    backup: reader.text(),
+    sequence: reader.varint(),
+    heldUntilMs: reader.varint(),
+    isComplete: reader.u8() === 1,
+    ...(reader.left > 0 && { placedTo: reader.varint() }),
+  }
+}
+
+export const RESTORE_RECORD = recordKind(KIND_RESTORE, encodeRestoreMark, decodeRestoreMark)

@@ -1,0 +1,50 @@
+import { findMember, openGroup } from '../../groups/store/group.ts'
+import { assignAll } from '../../groups/store/group-assign.ts'
+import { MEMBER } from '../../groups/store/types.ts'
+import { defineCommand } from '../../store/definition.ts'
+import { BOOLEAN, listOf, oneOf, struct, VARINT } from '../../store/fields.ts'
+import type { InboxTxn } from '../../store/transaction.ts'
+import { changePause } from './dead-letter-pause.ts'
+import { editDeadLetters } from './dead-letters.ts'
+import { FAILURE_REASON } from './failure-record.ts'
+import { recordFailures } from './group-attempts.ts'
+import type {
+  DeadLettersCommand,
+  DeadLettersResponse,
+  FailedDelivery,
+  FailResponse,
+  MemberFailCommand,
+} from './types.ts'
+
+const ACTION = oneOf('an action on dead letters', ['delete', 'return', 'append'])
+const DELIVERY = struct<FailedDelivery>({
+  sequence: VARINT,
+  earlier: VARINT,
+  ageMs: VARINT,
+  wasIsolated: BOOLEAN,
+  hasStalled: BOOLEAN,
+  isSingledOut: BOOLEAN,
+})
+
+export const DEAD_LETTER_COMMANDS = {
+  'member-fail': defineCommand(46, failEntries, { ...MEMBER, reason: FAILURE_REASON, deliveries: listOf(DELIVERY) }),
+  'dead-letters': defineCommand(42, edit, { action: ACTION, incarnation: VARINT, from: VARINT, to: VARINT }),
+  'begin-pause': defineCommand(49, changePause, {}),
+  'end-pause': defineCommand(50, changePause, {}),
+}
+
+function failEntries(txn: InboxTxn, command: MemberFailCommand): FailResponse {
+  const found = findMember(txn, command)
+  if (found === null) return 'conflict'
+  const response = recordFailures(txn, found.opened, found.member, command)
+  assignAll(txn, found.opened)
+  return response
+}
+
+function edit(txn: InboxTxn, command: DeadLettersCommand): DeadLettersResponse | 'none' {
+  const opened = openGroup(txn, command.key)
+  if (opened?.queue.incarnation !== command.incarnation) return 'none'
+  const response = editDeadLetters(txn, opened, command)
+  assignAll(txn, opened)
+  return response
+}

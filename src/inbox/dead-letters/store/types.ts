@@ -1,0 +1,51 @@
+import type { Member } from '../../groups/store/types.ts'
+import type { InboxRef, Status } from '../../store/command.ts'
+import type { CommandExtension } from '../../store/extensions.ts'
+import type { FailureReason } from './failure-record.ts'
+
+/** Returns entries that a member has failed to process, or makes them dead letters (feature gate `declared-groups`). */
+export interface MemberFailCommand extends Member {
+  type: 'member-fail'
+  reason: FailureReason
+  deliveries: readonly FailedDelivery[]
+  /** With `keepsAssigned`, the response is `dropped` if the member no longer has the entry. */
+  extension?: CommandExtension
+}
+
+export interface FailedDelivery {
+  sequence: number
+  /** The number of the entry's earlier failed deliveries. With it, a repeated command counts once. */
+  earlier: number
+  /** The time since the entry was sent. */
+  ageMs: number
+  /** True if the entry was a suspect, and no other one can have caused the failure. */
+  wasIsolated: boolean
+  /** These two update `stalls` and `isSingledOut` in the entry's failure record. */
+  hasStalled: boolean
+  isSingledOut: boolean
+}
+
+/** Edits the dead letters with sequence numbers in [from, to] (feature gate `declared-groups`). */
+export interface DeadLettersCommand extends InboxRef {
+  type: 'dead-letters'
+  /** `return` retries them at their places in the queue, and `append` at its end. */
+  action: 'delete' | 'return' | 'append'
+  from: number
+  to: number
+}
+
+/**
+ * Changes a group's pause between dead letters (feature gate `job-rules`). `begin-pause` is a `conflict` unless the failed
+ * delivery was sent after the previous pause.
+ */
+export interface DeadLetterPauseCommand {
+  type: 'begin-pause' | 'end-pause'
+  key: Uint8Array
+  extension?: CommandExtension
+}
+
+/** `isComplete` is false if a listed entry stays assigned. `hasOthers` is true if another member is connected. */
+export type FailResponse = Status | 'dropped' | { type: 'failed'; isComplete: boolean; hasOthers: boolean }
+
+/** `next` is the `from` of the next step, or null after the last one. `isFull`: a retry ended at the queue's limits. */
+export type DeadLettersResponse = { type: 'dead-letters'; messages: number; next: number | null; isFull?: true }

@@ -1,0 +1,85 @@
+import type { Logger } from '../../base/logging.ts'
+import type { Clock, Random } from '../../base/time/clock.ts'
+import type { QueueCalls, QueueSize } from '../contract.ts'
+import { RECENT_PUBLISHERS } from '../features.ts'
+import { mutatePartitions, throughPartitions } from '../partitions/tree.ts'
+import { fenceOf, type InboxRanges, inboxKey, queryAt } from '../ranges.ts'
+import type { OpenGates } from '../store/downgrade.ts'
+import { FullQueues } from './full-queues.ts'
+import { insertAll, type UpkeptInsert } from './insert.ts'
+import { InsertFeedback } from './insert-feedback.ts'
+import { LimitReviews } from './limit-reviews.ts'
+import type { Qos0Router } from './qos0-router.ts'
+import { decodeEntry } from './store/queue-entry-codec.ts'
+
+/** An upper bound of all sequence numbers in a queue. */
+const SEQUENCE_MAX = Number.MAX_SAFE_INTEGER - 1
+
+export function queueCalls(
+  {
+    ranges,
+    clock,
+    random,
+    log,
+    isOpen,
+  }: OpenGates & { ranges: InboxRanges; clock: Clock; random: Random; log: Logger },
+  qos0: Qos0Router,
+  acceptsUpkeep: () => boolean,
+): QueueCalls & { fullQueues: FullQueues } {
+  const reviews = new LimitReviews(ranges)
+  const fullQueues = new FullQueues({ ranges, reviews, clock, random, log, hasUpkeep: acceptsUpkeep })
+  const feedback = new InsertFeedback(fullQueues, reviews)
+  return {
+    fullQueues,
+    whenSent: (done) => qos0.whenSent(done),
+
+    insert(tenant, given, done) {
+      const keepsRecent = given.dedup !== null && isOpen(RECENT_PUBLISHERS)
+      const insert: UpkeptInsert = keepsRecent ? { ...given, dedup: { keepsRecent, ...given.dedup! } } : given
+      const hasUpkeep = insert.isAdmitted === true && acceptsUpkeep()
+      if (hasUpkeep) insert.limitsAtMs = insert.limits?.changedAtMs(tenant) ?? 0
+      insertAll(
+        qos0,
+        tenant,
+        insert,
+        (target, later) => qos0.deliverQos0(tenant, insert, target, later),
+        hasUpkeep ? feedback.track(tenant, insert, done) : done,
+      )
+    },
+
+    async setLimits(queue, limits) {
+      await mutatePartitions(ranges, { type: 'set-limits', ...fenceOf(queue), limits })
+    },
+
+    async isOnline(key, incarnation) {
+      return typeof (await queryAt(ranges, { type: 'qos0', key: inboxKey(key), incarnation })) === 'object'
+    },
+
+    async queued(key, msMax, membersMax) {
+      const options = msMax === undefined ? {} : { deadlineMs: msMax }
+      const members = membersMax === undefined ? {} : { membersMax }
+      const results = await throughPartitions(inboxKey(key), (each) =>
+        queryAt(ranges, { type: 'queue', key: each, ...members }, options),
+      )
+      const [size, ...others] = results.map(({ result }) => result)
+      for (const other of others) if (other !== null) addSize(size!, other)
+      return size ?? null
+    },
+
+    async peek(session, { after, limit, bytesMax }) {
+      const key = inboxKey(session)
+      const { incarnation } = session
+      const query = { type: 'entries', key, incarnation, from: after + 1, to: SEQUENCE_MAX, limit, bytesMax } as const
+      const { sequences, values, examined } = await queryAt(ranges, query)
+      const entries = sequences.map((sequence, i) => decodeEntry(sequence, 0, false, values[i]!))
+      return { entries, next: examined === SEQUENCE_MAX ? null : examined }
+    },
+  }
+}
+
+function addSize(total: QueueSize, { messages, bytes, members }: QueueSize): void {
+  total.messages += messages
+  total.bytes += bytes
+  const inFlight = new Map(members?.listed.map((member) => [member.client, member.inFlight]))
+  for (const member of total.members?.listed ?? []) member.inFlight += inFlight.get(member.client) ?? 0
+}

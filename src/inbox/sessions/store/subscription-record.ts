@@ -1,0 +1,62 @@
+import { asBuffer, BinaryWriter } from '../../../base/bytes/binary.ts'
+import type { SubscriptionOptions } from '../../../dist/index.ts'
+import type { QoS } from '../../../model/message.ts'
+import type { InboxSubscription, StreamPosition } from '../../contract.ts'
+import { listOf, struct, TEXT, VARINT } from '../../store/fields.ts'
+import { RECORD_VERSION } from '../../store/records.ts'
+import { createRecordReader, damaged } from '../../store/wire.ts'
+
+const SUBSCRIPTION_BYTES = 6
+/** Marks a subscription that ends with a stream position. Used only once the feature gate `streams` is enabled. */
+const HAS_POSITION = 32
+
+export const POSITION = struct<StreamPosition>({ id: TEXT, offsets: listOf(VARINT) })
+
+/** A subscription with a position has no route, so it is never stored as pending. */
+export function encodeSubscription(options: SubscriptionOptions, pending: boolean, position?: StreamPosition): Buffer {
+  const bytes = Buffer.allocUnsafe(SUBSCRIPTION_BYTES)
+  const state = position !== undefined ? HAS_POSITION : pending ? 16 : 0
+  bytes[0] = RECORD_VERSION
+  bytes[1] = options.qos | (options.noLocal ? 4 : 0) | (options.retainAsPublished ? 8 : 0) | state
+  bytes.writeUInt32BE(options.subscriptionId, 2)
+  if (position === undefined) return bytes
+  const writer = new BinaryWriter(32 + position.offsets.length * 4)
+  POSITION.write(writer, position)
+  return Buffer.concat([bytes, writer.view()])
+}
+
+export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubscription {
+  const source = asBuffer(bytes)
+  const flags = source[1] ?? 0
+  const hasPosition = (flags & HAS_POSITION) !== 0
+  if (
+    (hasPosition ? source.length <= SUBSCRIPTION_BYTES : source.length !== SUBSCRIPTION_BYTES) ||
+    source[0] !== RECORD_VERSION
+  )
+    throw damaged('a stored subscription record has the wrong length or version')
+  const subscription: InboxSubscription = {
+    filter,
+    options: {
+      qos: (flags & 3) as QoS,
+      noLocal: (flags & 4) !== 0,
+      retainAsPublished: (flags & 8) !== 0,
+      subscriptionId: source.readUInt32BE(2),
+    },
+    pending: (flags & 16) !== 0,
+  }
+  if (hasPosition) {
+    const reader = createRecordReader(source, SUBSCRIPTION_BYTES)
+    subscription.position = POSITION.read(reader)
+    reader.end()
+  }
+  return subscription
+}
+
+/** Subscriptions with their filters, as a field of a command. */
+export const SUBSCRIPTIONS = listOf<InboxSubscription>({
+  write(writer, { filter, options, pending, position }) {
+    writer.text(filter)
+    writer.bytes(encodeSubscription(options, pending, position))
+  },
+  read: (reader) => decodeSubscription(reader.text(), reader.bytes()),
+})

@@ -1,0 +1,35 @@
+import type { Message } from '../../model/message.ts'
+import type { InboxKey } from '../keys.ts'
+
+export interface WillCalls {
+  /** Resolves when no will of the client id is being published any more, or after `msMax`. Never rejects. */
+  whenWillPublished(key: InboxKey, msMax: number): Promise<void>
+  /**
+   * Returns a client's will, or null if it has none. `dueMs` is 0 while its connection is open. The result is `unknown`
+   * if the range's leader runs an earlier release.
+   */
+  will(key: InboxKey): Promise<(Will & { dueMs: number }) | null | 'unknown'>
+}
+
+export interface Will {
+  message: Message
+  /** Will delay interval in seconds. The will is published earlier if the session ends first. */
+  delaySeconds: number
+  /** Selects the auth provider that authorizes the will when it is due: see `ClientAuth.storedListener`. */
+  listener?: string
+  /** The user of the connection that set the will. The session store adds it, because a retry can outlast the session. */
+  sender?: string
+}
+
+/** Identifies the client that set a will message. */
+export interface WillOwner extends InboxKey {
+  /**
+   * The user whose permission must be checked before the will is published. Null if no check is needed, either because
+   * it was just made when the client disconnected, or because this is a retry of publishing the will.
+   */
+  user: string | null
+  /** The user name that rules see. A retry may lack it if the will was stored without {@link Will.sender}. */
+  sender?: string
+  /** See {@link Will.listener}. */
+  listener?: string | undefined
+}
