@@ -11,23 +11,29 @@ export const FEATURE_GATES = {
   /** Followers truncate the log entries that every replica has. */
   'short-logs': '0.1.0',
 
+  /** A node stops serving sessions soon after it loses their leader, which can thus declare it failed before its lease ends. */
   'fast-takeover': '0.2.0-early',
   'load-balancing': '0.2.0-early',
   'qos0-order': '0.2.0-early',
   backup: '0.2.0-early',
   'transient-members': '0.2.0-early',
+  /** Adds the commands of the record store, on which an older replica would halt. */
   users: '0.2.0-early',
   connectors: '0.2.0-early',
 
   'recent-publishers': '0.2.0-late',
   'will-listener': '0.2.0-late',
+  /** Adds a record, a timer and a command to `inbox`, and extends `attach` and `detach`. */
   presence: '0.2.0-late',
+  /** Adds to a connector's record, for example `resendRetained` and `formerRules`. */
   'bridge-state': '0.2.0-late',
   'postgres-connector': '0.2.0-late',
+  /** An older node would merge the ranges that a newer one has just split. */
   'split-points': '0.2.0-late',
   delayed: '0.2.0-late',
   streams: '0.2.0-late',
 
+  /** Adds the CPU pressure to a store's report. */
   'cpu-balancing': '0.3.0',
   /** A failed node's wills do not wait for a scan of all stored sessions. */
   'indexed-sweep': '0.3.0',
@@ -35,35 +41,47 @@ export const FEATURE_GATES = {
   'session-lookups': '0.3.0',
   /** Only main processes keep client ids unique, so that other nodes need not send claims to each worker. */
   'node-registry': '0.3.0',
+  /** Adds the timeline's record to the cluster metadata, and civil times to delayed messages and backups. */
   'civil-time': '0.3.0',
+  /** Adds the command `countMarks` and version 2 of a head. */
   'stream-marks': '0.3.0',
+  /** A command carries its limit on stored records, for the state machine to enforce. Until then, a node checks its own copy. */
   'count-limits': '0.3.0',
+  /** An older node would resume a subscription without its `;prefix`. */
   'stream-prefix': '0.3.0',
   'subscription-settings': '0.3.0',
+  /** An older release would show the keys of LMDB's pending deletions again after a restart. */
   'background-deletion': '0.3.0',
+  /** Adds a packet. An older node drops the whole frame around an unknown one. */
   'store-heartbeats': '0.3.0',
   rules: '0.3.0',
   'presence-client-ids': '0.3.0',
   'will-sender': '0.3.0',
 
   'queue-admin': '0.4.0',
+  /** Extends users, roles, a queue's state and `insert`, and adds the commands `set-limits` and `confirm-refusal`. */
   'queue-limits': '0.4.0',
   /** Also lets a session pass its dropped messages in one step. */
   'delivery-windows': '0.4.0',
   /** With three voters, a follower's read takes one round trip instead of two. */
   'read-witness': '0.4.0',
   'backup-times': '0.4.0',
+  /** Adds the scrub's packets. Until then, each replica only reads its own data. */
   scrub: '0.4.0',
+  /** Every voter sends its checksum. An older replica takes any checksum for the leader's, and halts if its own differs. */
   'checksum-majority': '0.4.0',
   'changed-memory': '0.4.0',
+  /** An older node would take a rule with a newer function for broken, and refuse its messages. */
   'rule-functions': '0.4.0',
   'filling-queues': '0.4.0',
   'stop-reservations': '0.4.0',
   'restore-barrier': '0.4.0',
   'session-owners': '0.4.0',
+  /** An older node would move the leaders back to a demoted node. */
   'slow-nodes': '0.4.0',
   'group-partitions': '0.4.0',
   'group-selection': '0.4.0',
+  /** An older node would ignore the limit `networks`. */
   'user-networks': '0.4.0',
   'member-profiles': '0.4.0',
 

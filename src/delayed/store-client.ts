@@ -1,5 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
-import { CIVIL_TIME_GATE, toCivil } from '../base/time/civil-time.ts'
+import { toCivil } from '../base/time/civil-time.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Gate } from '../cluster/feature-gates.ts'
 import type { ReservedTopics } from '../events/index.ts'
@@ -75,7 +75,7 @@ export class DelayedStoreClient {
       tenant,
       record: encodeRecord(request),
       delayMs,
-      notBeforeMs: atMs === null ? 0 : storedDueMs(this.#clock, atMs, this.#isOpen(CIVIL_TIME_GATE)),
+      notBeforeMs: atMs === null ? 0 : storedDueMs(this.#clock, atMs, this.#isOpen('civil-time')),
       messagesMax: limits.delayedMessagesMax,
       bytesMax: limits.delayedBytesMax,
       dedup,

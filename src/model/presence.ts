@@ -6,9 +6,6 @@ import { cutToFit, encodeDisallowed } from './topic.ts'
 /** Feature gate for presence. It adds a record, a timer and a command to `inbox`, and extends `attach` and `detach`. */
 export const PRESENCE_GATE = 'presence'
 
-/** Feature gate for storing the tenant setting `presenceClientIds`. */
-export const PRESENCE_CLIENT_IDS_GATE = 'presence-client-ids'
-
 export const PRESENCE_PREFIX = '$presence/'
 
 /** Why a client is offline. A reason's index is its stored code, so add new ones at the end. */

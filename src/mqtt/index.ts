@@ -1,5 +1,5 @@
 export { type ClientResult, MqttServiceClient } from './client.ts'
-export { ClientRegistryDriver, type ClientRegistryDriverOptions, NODE_REGISTRY_GATE } from './client-registry/index.ts'
+export { ClientRegistryDriver, type ClientRegistryDriverOptions } from './client-registry/index.ts'
 export type { MqttOptions, MqttParts } from './contract.ts'
 export { Forwarder, type ForwarderOptions } from './forward/index.ts'
 export { MqttServer } from './front-end.ts'

@@ -18,7 +18,7 @@ import { type Health, type HealthReason, healthFrom, STANDBY_PART } from '../clu
 import { hasMatchingRole } from '../cluster/roles.ts'
 import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
 import type { Config } from '../config/index.ts'
-import { type MqttParts, MqttServer, NODE_REGISTRY_GATE } from '../mqtt/index.ts'
+import { type MqttParts, MqttServer } from '../mqtt/index.ts'
 import type { Listener } from '../mqtt/listener/contract.ts'
 import type { AuditSink } from '../rpc/access/audit.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
@@ -504,7 +504,7 @@ function startNodeServices(
       hasClients: config.node.roles.includes('mqtt'),
       isSibling: (member) => cluster.isSibling(member),
       isWorker: (member) => cluster.isWorker(member),
-      ownsClientIds: (member) => !cluster.isWorker(member) || !ranges.isOpen(NODE_REGISTRY_GATE),
+      ownsClientIds: (member) => !cluster.isWorker(member) || !ranges.isOpen('node-registry'),
     },
   })
 }

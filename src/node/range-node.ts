@@ -9,7 +9,7 @@ import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
 import type { LeasePorts } from '../inbox/index.ts'
-import { isEnabled, type Rules, SLOW_NODES } from '../kv/balance/index.ts'
+import { isEnabled, type Rules } from '../kv/balance/index.ts'
 import { serviceRules } from '../kv/balance/rules.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
@@ -27,17 +27,15 @@ import { MetaRecordStore } from '../kv/controller/record-store.ts'
 import { keepingVoters, type Replication, rulesOf } from '../kv/controller/rules.ts'
 import { SizeEstimator } from '../kv/controller/size-estimator.ts'
 import { type NodeCapacity, SlowNodes } from '../kv/controller/slow-nodes.ts'
-import { SPLIT_POINTS_GATE, SplitPoints } from '../kv/controller/split-points.ts'
+import { SplitPoints } from '../kv/controller/split-points.ts'
 import { StoreReports } from '../kv/controller/store-reports.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import { isKeySpace, KEY_SPACE_NAMES, type KeySpaceName } from '../kv/key-spaces.ts'
-import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 import { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import { checkCommand, type MetaChange, MetaObserver, metaCommandBytes, metaCoprocessor } from '../kv/meta/index.ts'
 import { isErasureRequired } from '../kv/meta/tenant-deletions.ts'
 import { cutFor } from '../kv/range/boundary.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
-import { READ_WITNESS } from '../kv/remote/call-codec.ts'
 import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { StoreLinks } from '../kv/remote/store-links.ts'
@@ -285,7 +283,7 @@ export class RangeNode implements MetricSource {
       return leader !== null && this.#reachableNodes().has(leader) ? leader : null
     }
     transport.witness = ({ id }, leader) =>
-      this.meta.state.isOpen(READ_WITNESS) ? this.store.witness(id, leader) : undefined
+      this.meta.state.isOpen('read-witness') ? this.store.witness(id, leader) : undefined
     transport.isLeaderUnlinked = ({ id }) => {
       const leader = this.storeReports.leaderOf(id)
       return leader !== null && !this.#reachableNodes().has(leader) && this.#membersIn('alive').has(leader)
@@ -337,7 +335,7 @@ export class RangeNode implements MetricSource {
       gossipedRanges: () => this.storeReports.rangesOf(service),
       send: (store, range, message) => this.leaseLinks.send(store as NodeId, 'node', range, message),
       attach: (receiver) => this.leaseLinks.attach('node', receiver),
-      fastTakeover: () => this.meta.state.isOpen(FAST_TAKEOVER),
+      fastTakeover: () => this.meta.state.isOpen('fast-takeover'),
       refusesConnections: (node) => peers.refusesConnections(node as NodeId),
       processOf: (node) => {
         const member = underlay.member(node as NodeId)
@@ -588,7 +586,7 @@ export class RangeNode implements MetricSource {
       takeSyncMs: () => this.store.takeShortestSyncMs(),
       linksDown: (forMs) => this.readiness.linksDown(forMs),
       isServing: () => !this.balanceController.draining && this.readiness.health().ready,
-      isEnabled: () => this.isOpen(SLOW_NODES) && isEnabled(this.rules(), 'slow-nodes'),
+      isEnabled: () => this.isOpen('slow-nodes') && isEnabled(this.rules(), 'slow-nodes'),
       isDemotable: demoteWhenSlow,
       withdrawalChanged: (isWithdrawn) => this.matchLeases.setRenewing(!isWithdrawn),
       clock,
@@ -629,7 +627,7 @@ export class RangeNode implements MetricSource {
       hasClockSkew: (host) => peers.clocks.apart.has(host),
       slowStores: () => this.slowNodes.list().map(({ id }) => id),
       leaderless: () => catalog.leaderless(),
-      suppliedSplits: () => (this.isOpen(SPLIT_POINTS_GATE) ? this.splitPoints.union() : undefined),
+      suppliedSplits: () => (this.isOpen('split-points') ? this.splitPoints.union() : undefined),
       isLinked: (host) => peers.linkState(host, 'raft') === 'open',
       rules: () => this.rules(),
       meta: () => this.meta.state,

@@ -9,7 +9,7 @@
 import { asBuffer } from '../base/bytes/binary.ts'
 import type { Logger } from '../base/logging.ts'
 import { atNextPeriod } from '../base/time/aligned-timer.ts'
-import { CIVIL_TIME_GATE, civilNow } from '../base/time/civil-time.ts'
+import { civilNow } from '../base/time/civil-time.ts'
 import { constantTimeline, offsetOf, type Timeline, timelineFromJson, timelineToJson } from '../base/time/timeline.ts'
 import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
 import {
@@ -125,7 +125,7 @@ export class TimelineKeeper {
     if (this.#isStopped) return
     const { clock, local } = this.#parts
     const { civil } = clock
-    const isOpen = local.state.isOpen(CIVIL_TIME_GATE)
+    const isOpen = local.state.isOpen('civil-time')
     const isAlone = this.#isAlone()
     const isLocal = isAlone || !isOpen
     const record = this.#readRecord()

@@ -1,7 +1,7 @@
 export type { MetadataRanges, StreamCatalog } from './catalog/index.ts'
 export type { StreamMeter } from './catalog/meter.ts'
 export type { StreamRecorder } from './catalog/recorder.ts'
-export { STREAM_PREFIX_GATE, STREAMS_GATE, STREAMS_SECTION } from './catalog/records.ts'
+export { STREAMS_SECTION } from './catalog/records.ts'
 export type * from './contract.ts'
 export {
   checkedStreamDefinition,

@@ -4,7 +4,6 @@ import { TenantWalk } from '../kv/client/tenant-walk.ts'
 import type { StepResponse } from '../kv/range/tenant-removal.ts'
 import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
 import { type CatalogOptions, StreamCatalog } from './catalog/index.ts'
-import { STREAM_MARKS_GATE } from './catalog/records.ts'
 import type { StreamStore } from './contract.ts'
 import { StreamObserver } from './observer.ts'
 import type { StreamRanges } from './ranges.ts'
@@ -42,7 +41,7 @@ export class StreamService implements MetricSource {
     this.bytes = observer.bytes
     const ranges = options.serve(streamCoprocessor, observer, { commandBytes })
     const store = new StreamStoreClient(ranges, options.space, observer, options.led)
-    const countsMarks = () => options.ranges.meta.state.isOpen(STREAM_MARKS_GATE)
+    const countsMarks = () => options.ranges.meta.state.isOpen('stream-marks')
     store.countsMarks = countsMarks
     this.store = store
     this.removal = new TenantWalk<Uint8Array>(async (name, key) => {

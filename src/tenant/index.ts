@@ -15,7 +15,7 @@ export {
   SETTINGS,
   sameSetting,
 } from './settings.ts'
-export { QUEUE_LIMITS_GATE, SEND_WINDOW_GATE } from './settings-client.ts'
+export { QUEUE_LIMITS_GATE } from './settings-client.ts'
 export {
   type ConfiguredSettings,
   SETTING_SOURCES,
@@ -25,4 +25,4 @@ export {
 } from './settings-source.ts'
 export { TENANT_STATES, type TenantState, TenantStates } from './states.ts'
 export { type UserLimits, withUserLimits } from './user-limits.ts'
-export { isInNetworks, UNIX_NETWORK, USER_NETWORKS_GATE } from './user-networks.ts'
+export { isInNetworks, UNIX_NETWORK } from './user-networks.ts'

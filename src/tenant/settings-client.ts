@@ -9,7 +9,6 @@ const GIB = 1024 * MIB
  * queue's state and the command `insert`, and adds the commands `set-limits` and `confirm-refusal`.
  */
 export const QUEUE_LIMITS_GATE = 'queue-limits'
-export const SEND_WINDOW_GATE = 'send-window'
 
 /** Tenant settings that limit each client: its connection, session and queue. */
 export const CLIENT_SETTINGS = {
@@ -58,7 +57,7 @@ export const CLIENT_SETTINGS = {
     max: 65_535,
     unit: 'count',
     live: true,
-    gate: SEND_WINDOW_GATE,
+    gate: 'send-window',
     sentence:
       "Unacknowledged messages that a client is sent, like a Receive Maximum, from its next connection. With 0, its Receive Maximum or the broker's estimate applies.",
   },

@@ -1,6 +1,6 @@
 import { KEY_SPACES } from '../kv/key-spaces.ts'
 import { ORDER_KEY_PATTERN } from '../model/group-order.ts'
-import { PRESENCE_CLIENT_IDS_GATE, PRESENCE_GATE } from '../model/presence.ts'
+import { PRESENCE_GATE } from '../model/presence.ts'
 import { CLIENT_SETTINGS, QUEUE_LIMITS_GATE } from './settings-client.ts'
 import type { SettingTable } from './settings-table.ts'
 
@@ -258,7 +258,7 @@ export const TENANT_SETTINGS = {
     itemsMax: 32,
     allowed: 'a list of up to 32 client id patterns, such as meter-*, each of up to 128 characters',
     live: true,
-    gate: PRESENCE_CLIENT_IDS_GATE,
+    gate: 'presence-client-ids',
     sentence:
       'Limits presence to the client ids that match one of these patterns, in which * matches any text; empty = all clients. Other clients leave the lists and counts immediately. Subscribers still get their states for 15 minutes, so that a mistake can be corrected. A client that is added gets a state at its next CONNECT.',
   },

@@ -28,7 +28,6 @@ export type UserLimitsInput = { readonly [Key in Name]?: string | number | null 
   readonly networks?: string | readonly string[] | null
 }
 
-export const CAPPED_LIMITS_GATE = 'capped-limits'
 /** The limits that replace a tenant setting, and so could exceed it. */
 export const CAPPED_LIMITS = ['queueMessagesMax', 'queueBytesMax', 'publishesPerSecondMax'] as const
 export type CappedLimit = (typeof CAPPED_LIMITS)[number]

@@ -1,8 +1,6 @@
 /** The limit `networks`: the source networks from which a user may connect. */
 import { type Address, formatRange, parseAddress, parseRange } from '../base/net/ip-ranges.ts'
 
-/** The feature gate for storing the limit. An older node would ignore it, and cannot join once the gate is open. */
-export const USER_NETWORKS_GATE = 'user-networks'
 /** The entry that stands for the clients of Unix socket listeners, which have no address. */
 export const UNIX_NETWORK = 'unix'
 const NETWORKS_MAX = 64

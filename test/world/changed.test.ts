@@ -3,7 +3,6 @@ import { BrokerError } from '../../src/base/errors.ts'
 import { LastValues } from '../../src/retain/last-values.ts'
 import { CLAIM_MS } from '../../src/retain/store/last-value.ts'
 import { ChangeFilter } from '../../src/services/rules/change-filter.ts'
-import { MEMORY_GATE } from '../../src/services/rules/memory.ts'
 import { RecordBatch } from '../../src/services/rules/record-batch.ts'
 import { fewerInCi } from '../suite/long.ts'
 import { runChanged } from './changed-check.ts'
@@ -154,7 +153,7 @@ describe('with a publisher on each of two nodes', () => {
     const { ranges } = first.node!
     let isShut = true
     const isOpen = ranges.isOpen.bind(ranges)
-    vi.spyOn(ranges, 'isOpen').mockImplementation((gate) => (gate === MEMORY_GATE ? !isShut : isOpen(gate)))
+    vi.spyOn(ranges, 'isOpen').mockImplementation((gate) => (gate === 'changed-memory' ? !isShut : isOpen(gate)))
     expect([await send(a, 'ON'), await send(a, 'ON'), step.mock.calls]).toEqual([true, true, []])
     await send(b, 'ON')
     const query = ranges.metaRanges.query.bind(ranges.metaRanges)

@@ -3,7 +3,7 @@
 import { describe, expect, test } from 'vitest'
 import { ApiPublisher } from '../../src/admin/messages/publisher.ts'
 import { FeatureGateAdmin } from '../../src/admin/ranges/feature-gates.ts'
-import { CIVIL_TIME_GATE, civilNow, civilOfTimestamp, toCivil } from '../../src/base/time/civil-time.ts'
+import { civilNow, civilOfTimestamp, toCivil } from '../../src/base/time/civil-time.ts'
 import { ALL_GATES } from '../../src/cluster/feature-gates.ts'
 import { messageEnvelope } from '../../src/connectors/envelope.ts'
 import { outboundMapping } from '../../src/connectors/kafka/mapping.ts'
@@ -38,7 +38,7 @@ async function cluster(nodes: number, gates = ALL_GATES): Promise<BrokerWorld> {
 async function heldCluster(nodes: number): Promise<BrokerWorld> {
   const it = await cluster(
     nodes,
-    ALL_GATES.filter((gate) => gate !== CIVIL_TIME_GATE),
+    ALL_GATES.filter((gate) => gate !== 'civil-time'),
   )
   await holdGates(it, true)
   it.declare(ALL_GATES)
@@ -117,7 +117,7 @@ describe.each([1, 3])('on %i nodes', (nodes) => {
   test('events keep their true times through outages, short reboots and restarts', async () => {
     const it = await cluster(nodes)
     const events = new Events(it)
-    expect(it.up[0]!.node!.ranges.isOpen(CIVIL_TIME_GATE)).toBe(true)
+    expect(it.up[0]!.node!.ranges.isOpen('civil-time')).toBe(true)
     expect(await events.add()).toBeLessThan(600)
     for (const offMs of [12 * HOUR_MS, 2_000, 3 * HOUR_MS]) {
       await powerCut(it, offMs)
@@ -175,7 +175,7 @@ describe.each([1, 3])('on %i nodes', (nodes) => {
       await holdGates(it, isHeld)
       await it.world.run(2_000)
       for (const machine of it.machines) {
-        expect(machine.node!.ranges.isOpen(CIVIL_TIME_GATE)).toBe(!isHeld)
+        expect(machine.node!.ranges.isOpen('civil-time')).toBe(!isHeld)
         const times = (await readStream(it, stream, machine)).map((time) => Date.parse(time))
         expect(times).toEqual(trueTimes.map((ms) => expect.closeTo(ms, -2)))
       }

@@ -3,7 +3,6 @@ import { civilNow } from '../../src/base/time/civil-time.ts'
 import { NodeLeader } from '../../src/kv/lease/index.ts'
 import { RaftNode } from '../../src/kv/raft/index.ts'
 import { StreamRepairer } from '../../src/stream/catalog/repairer.ts'
-import { STREAMS_GATE } from '../../src/stream/index.ts'
 import { StreamStoreClient } from '../../src/stream/store-client.ts'
 import { slowedBy } from './budget.ts'
 import { ScaleCounts } from './scale-counts.ts'
@@ -105,7 +104,7 @@ test('no periodic work visits the partitions of empty streams', async () => {
   const machine = it.machines[0]!
   it.start(machine)
   await it.untilReady()
-  await until(it, () => machine.node!.ranges.meta.state.isOpen(STREAMS_GATE))
+  await until(it, () => machine.node!.ranges.meta.state.isOpen('streams'))
   const { catalog } = machine.node!.services.parts.streams
   const definition = { tenant: TENANT, name: 's', filters: ['s/#'], partitions: 64 }
   await it.world.resolve(catalog.create({ ...definition, retentionMs: 60_000, retentionBytes: 2 ** 30 }))

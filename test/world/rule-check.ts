@@ -3,7 +3,7 @@ import type { TenantId } from '../../src/model/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
 import { parseRules } from '../../src/rules/compile.ts'
 import { writeList } from '../../src/services/rules/lists.ts'
-import { keyOf, listOf, RULES_GATE, RULES_SECTION } from '../../src/services/rules/records.ts'
+import { keyOf, listOf, RULES_SECTION } from '../../src/services/rules/records.ts'
 import { expectedOf } from '../chaos/rules/model.ts'
 import { type Call, RuleWorkload } from '../chaos/rules/workload.ts'
 import { TENANT } from '../chaos/streams/workload.ts'
@@ -96,7 +96,7 @@ export async function saveRules(it: BrokerWorld, rules: readonly object[], tenan
   const metas = it.up.map(
     ({ node }) => new MetaSettings({ meta: node!.ranges.metaRanges, local: node!.ranges.meta }, node!.clock),
   )
-  await metas[0]!.requireGate(RULES_GATE, 'Cannot store rules yet')
+  await metas[0]!.requireGate('rules', 'Cannot store rules yet')
   const expected = metas[0]!.state.setting(RULES_SECTION, keyOf(tenant))?.version ?? 0
   await writeList(
     metas[0]!,

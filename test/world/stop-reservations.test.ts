@@ -8,7 +8,7 @@ import { silentLogger } from '../../src/base/logging.ts'
 import { ALL_GATES } from '../../src/cluster/feature-gates.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
-import { reservedNodes, STOP_RESERVATIONS_GATE } from '../../src/kv/controller/stop-reservations.ts'
+import { reservedNodes } from '../../src/kv/controller/stop-reservations.ts'
 import { seeds } from '../sim/seeds.ts'
 import type { Machine } from './node.ts'
 import { FIVE_META_VOTERS, settle, settledCluster, votersFor } from './settled-cluster.ts'
@@ -161,7 +161,7 @@ test('without a quorum of the meta range, the check alone decides', async () => 
 })
 
 test('while the gate is closed, the check alone decides and nothing is stored', async () => {
-  const gates = ALL_GATES.filter((gate) => gate !== STOP_RESERVATIONS_GATE)
+  const gates = ALL_GATES.filter((gate) => gate !== 'stop-reservations')
   const it = await settle(new BrokerWorld({ seed: 1, nodes: 3, gates }))
   const [first, second] = it.machines as [Machine, Machine]
   expect(await request(it, first)).toMatchObject({ safe: true, reserved: false })

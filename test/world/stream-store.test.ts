@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { STREAMS_GATE, type Stream, type StreamStore } from '../../src/stream/index.ts'
+import type { Stream, StreamStore } from '../../src/stream/index.ts'
 import { EVERYTHING, messageOf, STREAM } from '../stream/store/harness.ts'
 import { checkDisk } from './disks.ts'
 import { settledCluster } from './settled-cluster.ts'
@@ -30,7 +30,7 @@ test('the balancers split a growing partition, and merge its ranges once the ret
   const machine = it.machines[0]!
   it.start(machine)
   await it.untilReady()
-  await until(it, () => machine.node!.ranges.meta.state.isOpen(STREAMS_GATE))
+  await until(it, () => machine.node!.ranges.meta.state.isOpen('streams'))
   await setRule(it, 'coolDownMs', '500')
   await setRule(it, 'mergeCoolDownMs', '1000')
   await setRule(it, 'services.stream.mergeBytes', `${4 * MIB}`)

@@ -5,7 +5,6 @@ import { DeletionAdmin } from '../../src/admin/tenants/deletion/admin.ts'
 import { DeletionDriver } from '../../src/admin/tenants/deletion/driver.ts'
 import { TenantWork } from '../../src/admin/tenants/deletion/tenant-work.ts'
 import { StateAdmin } from '../../src/admin/tenants/state-admin.ts'
-import { LIFECYCLE_GATE } from '../../src/admin/tenants/state-records.ts'
 import { silentLogger as log } from '../../src/base/logging.ts'
 import { ALL_GATES } from '../../src/cluster/feature-gates.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
@@ -129,7 +128,7 @@ test.each(fewerInCi(['leads', 'follows']))(
 )
 
 test('a deletion is refused while the gate is closed', async () => {
-  const it = new BrokerWorld({ seed: 1, nodes: 1, gates: ALL_GATES.filter((gate) => gate !== LIFECYCLE_GATE) })
+  const it = new BrokerWorld({ seed: 1, nodes: 1, gates: ALL_GATES.filter((gate) => gate !== 'tenant-lifecycle') })
   const machine = it.machines[0]!
   it.start(machine)
   await it.untilReady()

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import { CIVIL_TIME_GATE, requireCivilSettled } from '../../base/time/civil-time.ts'
+import { requireCivilSettled } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { BACKUP_GATE, type ExportPosition } from '../../inbox/index.ts'
 import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
@@ -46,7 +46,7 @@ export class BackupExport {
     const { id: cluster, foundedMs } = this.#checkCluster(given)
     await requireCivilSettled(clock)
     const encoder = new RecordEncoder(format)
-    const isCivil = meta.state.isOpen(CIVIL_TIME_GATE)
+    const isCivil = meta.state.isOpen('civil-time')
     const convert = toBackupRecord(format, clock, isCivil)
     const add = (stored: BackupRecord) => encoder.add(convert(stored))
     // One storage read can add many records. To leave space for them, the page is full at half of its maximum count.

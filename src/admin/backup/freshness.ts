@@ -11,8 +11,6 @@ import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Setting } from '../../kv/meta/index.ts'
 import type { BackupStatus } from '../../rpc/generated/node.ts'
 
-export const BACKUP_TIMES_GATE = 'backup-times'
-
 /** The section has the settings `attempt` and `success`. Each is a civil time in Unix ms, as decimal text. */
 const SECTION = 'backup-times'
 const WRITES_MAX = 5
@@ -77,7 +75,7 @@ export class BackupFreshness implements MetricSource {
   }
 
   async #record(name: BackupEvent, ageMs: number): Promise<void> {
-    await this.#meta.requireGate(BACKUP_TIMES_GATE, 'Backups are not recorded yet')
+    await this.#meta.requireGate('backup-times', 'Backups are not recorded yet')
     const timeMs = Math.max(0, Math.round(civilNow(this.#clock) - ageMs))
     const value = Buffer.from(String(timeMs))
     for (let writes = 0; writes < WRITES_MAX; writes++) {

@@ -3,12 +3,7 @@ import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Readiness } from '../../kv/controller/readiness.ts'
-import {
-  activeReservations,
-  encodeReservations,
-  STOP_RESERVATIONS_GATE,
-  type StopReservation,
-} from '../../kv/controller/stop-reservations.ts'
+import { activeReservations, encodeReservations, type StopReservation } from '../../kv/controller/stop-reservations.ts'
 import { type Setting, STOP_RESERVATIONS } from '../../kv/meta/index.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { NodeNames } from '../node-names.ts'
@@ -92,7 +87,7 @@ export class StopPermission {
    */
   #canReserve(ranges: readonly RangeInfo[]): boolean {
     const { settings, readiness } = this.#options
-    if (!settings.state.isOpen(STOP_RESERVATIONS_GATE)) return false
+    if (!settings.state.isOpen('stop-reservations')) return false
     return (
       readiness.hasQuorum('cluster') || ranges.some((range) => range.service === 'cluster' && hasRunningQuorum(range))
     )

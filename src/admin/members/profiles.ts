@@ -5,7 +5,6 @@ import { ANY_KEY, type MetaAccess } from '../../kv/controller/meta-settings.ts'
 import { META_LIMITS, type MetaObserver, type MetaState, type SettingChange } from '../../kv/meta/index.ts'
 import type { NodeId } from '../../model/ids.ts'
 
-export const MEMBER_PROFILES_GATE = 'member-profiles'
 /** The section of the cluster metadata with each member's {@link MemberProfile} as JSON, by node id. */
 const SECTION = 'member-profiles'
 const RETRY_MS = 1_000
@@ -74,7 +73,7 @@ export class ProfileWriter {
   async #update(): Promise<boolean> {
     const { self, profile, meta, local, log } = this.#options
     const { state } = local
-    if (!state.isOpen(MEMBER_PROFILES_GATE) || !state.members.has(self)) return false
+    if (!state.isOpen('member-profiles') || !state.members.has(self)) return false
     const value = encodeProfile(profile())
     const stored = state.setting(SECTION, self)
     if (stored !== null && Buffer.compare(stored.value, value) === 0) return false

@@ -9,7 +9,6 @@ import { isStateful } from '../../cluster/roles.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { Decommissioner } from '../ranges/decommission.ts'
-import { MEMBER_PROFILES_GATE } from './profiles.ts'
 
 /** What a node remembers from joining its cluster until it has no namesake left to replace. */
 export interface Succession {
@@ -149,7 +148,7 @@ export class Replacement {
   /** An older release may finish a decommission without checking the quorums. */
   #requireUpgraded(): void {
     const { members, state } = this.#options
-    const isOld = ({ id }: Member) => state().members.get(id)?.features.includes(MEMBER_PROFILES_GATE) === false
+    const isOld = ({ id }: Member) => state().members.get(id)?.features.includes('member-profiles') === false
     const old = members().find((member) => member.state !== 'dead' && isOld(member))
     if (old !== undefined) throw new BrokerError('CONFLICT', `Upgrade ${old.name} first: it runs an older release`)
   }

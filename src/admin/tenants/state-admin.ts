@@ -5,7 +5,7 @@ import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { SettingChange } from '../../kv/meta/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { TenantState } from '../../tenant/index.ts'
-import { decodeState, encodeState, LIFECYCLE_GATE, STATE_SECTION, type StateRecord } from './state-records.ts'
+import { decodeState, encodeState, STATE_SECTION, type StateRecord } from './state-records.ts'
 
 export interface StateInfo {
   tenant: TenantId
@@ -66,7 +66,7 @@ export class StateAdmin {
     alongside: readonly SettingChange[] = [],
   ): Promise<StateInfo> {
     const meta = this.#meta
-    await meta.requireGate(LIFECYCLE_GATE, `Cannot ${verb} tenant "${tenant}" yet`)
+    await meta.requireGate('tenant-lifecycle', `Cannot ${verb} tenant "${tenant}" yet`)
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       const stored = await meta.read(STATE_SECTION, tenant)
       const current = stored && decodeState(stored.value)

@@ -11,7 +11,6 @@ import { NOTICES_SECTION, noticeOf, parseNoticeName } from '../../kv/meta/tenant
 import type { TenantId } from '../../model/ids.ts'
 import { type TenantState, TenantStates } from '../../tenant/index.ts'
 
-export const LIFECYCLE_GATE = 'tenant-lifecycle'
 export const STATE_SECTION = 'tenant-states'
 export const REASON_CHARS_MAX = 256
 

@@ -4,11 +4,9 @@
  */
 import { createHash, createPublicKey, type KeyObject } from 'node:crypto'
 import { BrokerError } from '../../base/errors.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
 import type { RecordKey, StoredRecord } from '../../kv/records/index.ts'
 import { BAN_LIMITS } from './records.ts'
 
-export const REVOCATIONS_GATE: Gate = 'revocations'
 export const REVOCATION_PREFIX = 'key:'
 /** Maximum certificates that one revocation describes. */
 export const CERTIFICATES_MAX = 8

@@ -23,8 +23,6 @@ import {
   storedUserOf,
 } from './verifier-records.ts'
 
-export const VERIFIERS_GATE = 'password-verifiers'
-
 export interface StoredVerifiersOptions {
   records: RecordStore
   /** `cluster.secret`. Without one, nothing is stored. */

@@ -8,9 +8,6 @@ import { type Clock, formatUnixMs, within } from './clock.ts'
 import { hlcToMs } from './hlc.ts'
 import { civilMicrosAt, civilMsAt, clusterMsAt, constantTimeline, SLEW_RATE, type Timeline } from './timeline.ts'
 
-/** Opens the timeline's record in the cluster metadata, and civil times in delayed messages and backups. */
-export const CIVIL_TIME_GATE = 'civil-time'
-
 declare const timeBase: unique symbol
 
 /** Civil time in ms since 1970. Only a conversion or {@link asCivil} produces one. */

@@ -12,7 +12,7 @@ import type { Backlog, Connector, ConnectorDefinition, ConnectorQueues } from '.
 import { invalidDefinition, restoreDefinition } from '../definition.ts'
 import { kindOf } from '../kinds.ts'
 import { removedRules, withinLimits } from './former-rules.ts'
-import { BRIDGE_STATE_GATE, CONNECTOR_KIND, type ConnectorRecord, needsBridgeStateGate } from './records.ts'
+import { CONNECTOR_KIND, type ConnectorRecord, needsBridgeStateGate } from './records.ts'
 import { updateWarnings } from './update-warnings.ts'
 
 export interface CatalogOptions extends MetaAccess {
@@ -43,7 +43,7 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
   }
 
   get storesBridgeState(): boolean {
-    return this.#options.local.state.isOpen(BRIDGE_STATE_GATE)
+    return this.#options.local.state.isOpen('bridge-state')
   }
 
   protected quotaFor({ tenant }: ConnectorRecord): number {
@@ -93,7 +93,7 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
       const problem = `cannot be changed from ${record.definition[key]} to ${definition[key]}; create a connector with another name, and delete this one once its backlog is empty`
       throw invalidDefinition([{ key, problem }])
     }
-    const removed = this.#options.local.state.isOpen(BRIDGE_STATE_GATE)
+    const removed = this.#options.local.state.isOpen('bridge-state')
       ? removedRules(record.definition, definition)
       : null
     const kept = withinLimits([...(removed === null ? [] : [removed]), ...(record.formerRules ?? [])], definition)
@@ -148,6 +148,6 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
     if (gate) await this.meta.requireGate(gate, `Connectors of type ${type} are not enabled yet`)
     if (!needsBridgeStateGate(record)) return
     const problem = `Cannot store bridge "${record.name}" with resendRetained or a restored client id yet`
-    await this.meta.requireGate(BRIDGE_STATE_GATE, problem)
+    await this.meta.requireGate('bridge-state', problem)
   }
 }

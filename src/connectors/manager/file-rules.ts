@@ -6,7 +6,7 @@ import type { ConnectorDefinition } from '../contract.ts'
 import { kindOf } from '../kinds.ts'
 import { localFilter } from '../options.ts'
 import type { ConnectorCatalog } from './catalog.ts'
-import { BRIDGE_STATE_GATE, type ConnectorRecord, needsBridgeStateGate } from './records.ts'
+import { type ConnectorRecord, needsBridgeStateGate } from './records.ts'
 
 export type ConfiguredConnector = Pick<ConnectorRecord, 'tenant' | 'name' | 'definition'>
 
@@ -36,7 +36,7 @@ export function connectorFileRules(catalog: ConnectorCatalog): FileRules<Connect
       return prevails(own, value) ? own.definition.out.map(localFilter).filter((each) => !queued.includes(each)) : []
     },
     gatesOf: (own) =>
-      [kindOf(own.definition.type).gate ?? [], needsBridgeStateGate(own) ? ([BRIDGE_STATE_GATE] as const) : []].flat(),
+      [kindOf(own.definition.type).gate ?? [], needsBridgeStateGate(own) ? (['bridge-state'] as const) : []].flat(),
     limits: LIMITS.map((limit) => `backlog.${limit}`),
     lowered: 'Stored backlog limit corrected to the lower value of the configuration',
     withdrawn:

@@ -12,14 +12,6 @@ import type { Connector, ConnectorDefinition, FormerRules } from '../contract.ts
 import { redactDefinition, restoreDefinition } from '../definition.ts'
 import { isBridge } from '../mqtt/definition.ts'
 
-/**
- * The feature gate for connectors. Once it is open, connector definitions and their message queues are allowed to be
- * stored in the cluster.
- */
-const CONNECTORS_GATE = 'connectors'
-/** The feature gate for what was added after `connectors`, such as the option `resendRetained` and `formerRules`. */
-export const BRIDGE_STATE_GATE = 'bridge-state'
-
 export const CONNECTORS_SECTION = 'connectors'
 
 export interface ConnectorRecord extends CatalogEntry, Pick<Connector, 'originCluster' | 'remoteSession'> {
@@ -37,7 +29,7 @@ export function recordKey(tenant: string, name: string): string {
 
 export const CONNECTOR_KIND: CatalogKind<ConnectorRecord> = {
   noun: 'connector',
-  gate: CONNECTORS_GATE,
+  gate: 'connectors',
   section: CONNECTORS_SECTION,
   tombstones: 'connectors-deleted',
   limit: 'connectorsMax',
@@ -62,7 +54,7 @@ export function toStoredJson(value: object): string {
   return JSON.stringify(value, (key, item) => (key === 'resendRetained' && item === false ? undefined : item))
 }
 
-/** Whether a record may be stored only once {@link BRIDGE_STATE_GATE} is open. */
+/** Whether a record may be stored only once the gate `bridge-state` is open. */
 export function needsBridgeStateGate({
   definition,
   originCluster,

@@ -6,17 +6,13 @@ export { firstVoters } from './first-voters.ts'
 export { type BalancingProgress, balancingProgress } from './progress.ts'
 export { canonicalRuleText, type RuleText, rulesFrom, textsFrom } from './rule-parser.ts'
 export {
-  CPU_BALANCING,
   checkRules,
-  HOME_COPYSET,
   isEnabled,
-  LOAD_BALANCING,
   RULE_GATES,
   RULES,
   type Rules,
   SERVICE_RULES,
   type ServiceRules,
-  SLOW_NODES,
   serviceRules,
 } from './rules.ts'
 export { type SplitTolerance, splitTolerance } from './split-tolerance.ts'

@@ -4,35 +4,14 @@ import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import { roleOf } from '../key-spaces.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 
-/**
- * Feature gate for balancing by load. Once it is enabled, the balancers size and place ranges by their load, and
- * merging of ranges is on by default. Older nodes balance only the number of replicas, and would undo these changes.
- */
-export const LOAD_BALANCING = 'load-balancing'
-
-/**
- * Feature gate for splitting by CPU pressure and placing on copysets. Older nodes split and place busy ranges for an even
- * share of the writes. Until the gate opens, this release leaves busy ranges where they are, so that neither undoes the
- * other's changes.
- */
-export const CPU_BALANCING = 'cpu-balancing'
-
-/** Feature gate for demoting slow nodes. Older nodes would move the leaders back, and cannot parse the off switch. */
-export const SLOW_NODES = 'slow-nodes'
-
-/**
- * Feature gate for keeping ranges on the home copyset. Older nodes spread all ranges by their number, and give the meta
- * range five voters. This release does the same until the gate opens.
- */
-export const HOME_COPYSET = 'home-copyset'
 const OLDER_META_VOTERS = 5
 
 /** The rules that older nodes cannot parse, each with the feature gate that must be open before it can be set. */
 export const RULE_GATES: ReadonlyMap<string, Gate> = new Map([
-  ['spreadLoad', LOAD_BALANCING],
-  ['loadCoolDownMs', LOAD_BALANCING],
-  ['enabled.slow-nodes', SLOW_NODES],
-  ['voters', HOME_COPYSET],
+  ['spreadLoad', 'load-balancing'],
+  ['loadCoolDownMs', 'load-balancing'],
+  ['enabled.slow-nodes', 'slow-nodes'],
+  ['voters', 'home-copyset'],
 ])
 
 /** The targets and limits of the balancers. They are stored in the cluster's metadata range. */
@@ -44,13 +23,13 @@ export interface Rules {
    */
   enabled: Partial<Record<BalancerName, boolean>>
   /**
-   * True once all nodes support balancing ranges by load (the feature gate {@link LOAD_BALANCING}). Unlike the other
+   * True once all nodes support balancing ranges by load (the feature gate `load-balancing`). Unlike the other
    * rules, it cannot be set by operators.
    */
   loadAware: boolean
-  /** True once the feature gate {@link CPU_BALANCING} is open. It cannot be set by operators either. */
+  /** True once the feature gate `cpu-balancing` is open. It cannot be set by operators either. */
   cpuAware: boolean
-  /** The same for {@link HOME_COPYSET}. */
+  /** The same for the gate `home-copyset`. */
   homeAware: boolean
   /** The number of voters of every service that has no rule of its own. With 0, the nodes' configuration decides. */
   voters: number

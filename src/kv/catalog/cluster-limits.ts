@@ -2,7 +2,6 @@
 import type { MetaState } from '../meta/index.ts'
 
 export const LIMITS_SECTION = 'limits'
-export const LIMITS_GATE = 'tenant-lifecycle'
 
 const MIB = 2 ** 20
 

@@ -4,7 +4,6 @@ import type { Gate } from '../../cluster/feature-gates.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { defined, type Field, type Fields } from '../files/decide.ts'
 import { FileFollower, type FollowerParts } from '../files/follower.ts'
-import { STORED_SETTINGS } from '../files/records.ts'
 import { GATE_HOLD, type SettingChange } from '../meta/index.ts'
 import { isDeleting } from '../meta/tenant-deletions.ts'
 import type { CatalogChanges } from './changes.ts'
@@ -85,7 +84,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
         accepts: (key, node, field) => this.#accepts(this.#definitions.get(key)!, node as NodeId, field),
       },
     })
-    peers?.watch(() => meta.state.isOpen(STORED_SETTINGS) || this.follower.recheck())
+    peers?.watch(() => meta.state.isOpen('stored-settings') || this.follower.recheck())
   }
 
   /** Sets the definitions of this node's file. They are stored in the background. */
@@ -157,7 +156,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
     const staysClosed =
       meta.state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null ||
       [...meta.state.members.values()].some(
-        ({ host, features }) => host !== self && !features.includes(STORED_SETTINGS),
+        ({ host, features }) => host !== self && !features.includes('stored-settings'),
       )
     const option = (definition as unknown as Record<string, unknown>)[field]
     const value = Array.isArray(option) ? option.toSorted().join() : this.#rules.fieldsOf(definition)[field]

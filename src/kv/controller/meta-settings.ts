@@ -11,7 +11,6 @@ import {
   type SettingChange,
   type SettingLimit,
 } from '../meta/index.ts'
-import { COUNT_LIMITS_GATE } from '../records/index.ts'
 import type { MetaRanges } from './bootstrap.ts'
 
 export interface MetaAccess {
@@ -32,7 +31,7 @@ export interface CountLimit extends SettingLimit {
 
 /**
  * Changes settings atomically, and throws QUOTA_EXCEEDED if that would exceed one of the limits.
- * @param state this node's copy of the metadata, which decides while {@link COUNT_LIMITS_GATE} is closed
+ * @param state this node's copy of the metadata, which decides while the gate `count-limits` is closed
  */
 export async function setWithinLimits(
   meta: Pick<MetaRanges, 'mutate'>,
@@ -41,7 +40,7 @@ export async function setWithinLimits(
   limits: readonly CountLimit[],
 ): Promise<MetaResponse> {
   const refusal = (index: number) => new BrokerError('QUOTA_EXCEEDED', limits[index]!.refusal)
-  if (limits.length > 0 && state.isOpen(COUNT_LIMITS_GATE)) {
+  if (limits.length > 0 && state.isOpen('count-limits')) {
     const response = await meta.mutate(ANY_KEY, { type: 'set', changes, limits })
     if (response.type === 'refused' && response.limit !== undefined) throw refusal(response.limit)
     return response

@@ -2,20 +2,18 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { RecordStore } from '../client/record-store.ts'
 import type { MetaObserver } from '../meta/index.ts'
-import {
-  COUNT_LIMITS_GATE,
-  type RecordAppend,
-  type RecordCommand,
-  type RecordKey,
-  type RecordListener,
-  type RecordPage,
-  type RecordScan,
-  type RecordTable,
-  type RecordWrite,
-  type RecordWriteOptions,
-  type RecordWriteResult,
-  type StoredRecord,
-  USERS_GATE,
+import type {
+  RecordAppend,
+  RecordCommand,
+  RecordKey,
+  RecordListener,
+  RecordPage,
+  RecordScan,
+  RecordTable,
+  RecordWrite,
+  RecordWriteOptions,
+  RecordWriteResult,
+  StoredRecord,
 } from '../records/index.ts'
 import { checkRecordCommand } from '../records/limits.ts'
 import type { MetaRanges } from './bootstrap.ts'
@@ -54,7 +52,7 @@ export class MetaRecordStore implements RecordStore {
   }
 
   get writable(): boolean {
-    return this.#options.local.state.isOpen(USERS_GATE)
+    return this.#options.local.state.isOpen('users')
   }
 
   get(key: RecordKey): StoredRecord | null {
@@ -83,7 +81,7 @@ export class MetaRecordStore implements RecordStore {
     // enabled once all nodes do. A lagging replica may still show the gate as disabled, so catch up with the leader and
     // check again.
     if (!this.writable) {
-      const { revision } = await meta.query(ANY_KEY, { type: 'setting', section: USERS_GATE, name: USERS_GATE })
+      const { revision } = await meta.query(ANY_KEY, { type: 'setting', section: 'users', name: 'users' })
       if (!(await this.#until(() => this.loaded && local.state.revision >= revision))) throw lagging()
       if (!this.writable) return
     }
@@ -98,7 +96,7 @@ export class MetaRecordStore implements RecordStore {
     const { state, records } = this.#options.local
     const command = { type: 'write-records', writes, skipConflicts: onConflict === 'skip' } as const
     if (countMax === undefined) return this.#run(command)
-    if (state.isOpen(COUNT_LIMITS_GATE)) return this.#run({ ...command, countMax })
+    if (state.isOpen('count-limits')) return this.#run({ ...command, countMax })
     checkRecordCommand(command)
     const preview = records.preview({ ...command, countMax })
     return preview.isOverLimit ? preview : this.#run(command)
@@ -150,6 +148,6 @@ function lagging(): BrokerError {
 function gateClosed(): BrokerError {
   return new BrokerError(
     'UNAVAILABLE',
-    `Cannot store users, roles, tokens or bans yet: the feature gate "${USERS_GATE}" opens once the cluster has formed and every node supports it`,
+    `Cannot store users, roles, tokens or bans yet: the feature gate "users" opens once the cluster has formed and every node supports it`,
   )
 }

@@ -1,14 +1,5 @@
 import { MATCHING, ROLES } from '../../cluster/roles.ts'
-import {
-  CPU_BALANCING,
-  checkRules,
-  HOME_COPYSET,
-  LOAD_BALANCING,
-  type RangeView,
-  type Rules,
-  type RuleText,
-  rulesFrom,
-} from '../balance/index.ts'
+import { checkRules, type RangeView, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
 import { serviceRules } from '../balance/rules.ts'
 import { roleOf } from '../key-spaces.ts'
 import type { MetaState } from '../meta/index.ts'
@@ -27,7 +18,7 @@ export interface Replication {
 
 /**
  * The defaults that older releases used for balancing ranges. During an upgrade they stay in effect, until every node
- * supports load-based balancing ({@link LOAD_BALANCING}).
+ * supports load-based balancing (the gate `load-balancing`).
  */
 const OLDER_DEFAULTS: readonly RuleText[] = [['mergeCoolDownMs', '3600000']]
 
@@ -47,9 +38,9 @@ export function defaultRules(state: MetaState): Rules {
 }
 
 function gatedRules(replication: Replication | null, texts: readonly RuleText[], state: MetaState): Rules {
-  const loadAware = state.isOpen(LOAD_BALANCING)
-  const cpuAware = state.isOpen(CPU_BALANCING)
-  const homeAware = state.isOpen(HOME_COPYSET)
+  const loadAware = state.isOpen('load-balancing')
+  const cpuAware = state.isOpen('cpu-balancing')
+  const homeAware = state.isOpen('home-copyset')
   return {
     ...rulesFromTexts(replication, [...(loadAware ? [] : OLDER_DEFAULTS), ...texts]),
     loadAware,

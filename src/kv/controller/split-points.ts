@@ -4,9 +4,6 @@ import { compareBytes } from '../engine/bytes.ts'
 import { SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 
-/** Feature gate for supplied split points. An older node would merge the ranges that a newer one has just split. */
-export const SPLIT_POINTS_GATE = 'split-points'
-
 /** Limits on one node's split keys for one service. They keep the list below the 16 KiB maximum of a gossiped value. */
 export const SPLIT_KEYS_MAX = 256
 export const SPLIT_KEYS_BYTES_MAX = 15_000

@@ -1,7 +1,5 @@
 import { type MetaState, type Setting, STOP_RESERVATIONS } from '../meta/index.ts'
 
-export const STOP_RESERVATIONS_GATE = 'stop-reservations'
-
 /** A node's permission to stop. While it lasts, the other nodes count that node as stopped. */
 export interface StopReservation {
   node: string

@@ -66,9 +66,6 @@ export interface Engine {
   close(): Promise<void>
 }
 
-/** Feature gate for LMDB's pending deletions, whose keys an older release would show again after a restart. */
-export const BACKGROUND_DELETION = 'background-deletion'
-
 /** A request for the first keys of [start, end), limited by their number and by the total size of their values. */
 export interface Scan {
   start: Uint8Array

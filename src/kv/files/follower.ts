@@ -10,7 +10,7 @@ import { META_LIMITS } from '../meta/limits.ts'
 import { DELETIONS_SECTION, NOTICES_SECTION } from '../meta/tenant-deletions.ts'
 import { decide, defined, type Field, type Fields, type FileRecord, isEmpty, NO_RECORD } from './decide.ts'
 import { DueKeys } from './due-keys.ts'
-import { encodeFileRecord, fileRecord, hasReported, REPORTED_SECTION, STORED_SETTINGS, sectionOf } from './records.ts'
+import { encodeFileRecord, fileRecord, hasReported, REPORTED_SECTION, sectionOf } from './records.ts'
 
 /** A kind of subject in the configuration file. Its methods read this node's copy of the metadata. */
 export interface FileKind {
@@ -162,7 +162,7 @@ export class FileFollower {
   }
 
   get #isActive(): boolean {
-    return this.#file !== null && (this.#kind.target !== undefined || this.#parts.meta.state.isOpen(STORED_SETTINGS))
+    return this.#file !== null && (this.#kind.target !== undefined || this.#parts.meta.state.isOpen('stored-settings'))
   }
 
   get #hasDefinitions(): boolean {
@@ -199,7 +199,7 @@ export class FileFollower {
     const { self, meta } = this.#parts
     const [{ state }, kind] = [meta, this.#kind]
     const { name, target } = kind
-    const [file, last, isOpen] = [this.#file?.get(key), this.#last.get(key), state.isOpen(STORED_SETTINGS)]
+    const [file, last, isOpen] = [this.#file?.get(key), this.#last.get(key), state.isOpen('stored-settings')]
     const stored = fileRecord(state, name, key)
     const fileOf = (node: string): Fields | null =>
       target?.fileOf?.(key, node) ?? stored?.files[node] ?? (hasReported(state, name, node) ? {} : null)
@@ -275,7 +275,7 @@ export class FileFollower {
     if (target) for (const key of due) want(`store ${key}`, [key], () => this.#storeDefinition(key, target))
     else if (due.length > 0) want(`store ${name}`, due, () => this.#storeSettings(due))
     const isUnreported = !hasReported(meta.state, name, self) && !meta.state.gone.has(self)
-    if (due.length === 0 && meta.state.isOpen(STORED_SETTINGS) && isUnreported)
+    if (due.length === 0 && meta.state.isOpen('stored-settings') && isUnreported)
       wanted.set(`report ${name}`, { delayMs: 0, run: () => this.#setMarker(self, Uint8Array.of(1)) })
     const removed = [...meta.state.gone.keys()].filter((node) => hasReported(meta.state, name, node))
     for (const node of removed)

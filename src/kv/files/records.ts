@@ -10,7 +10,6 @@ import { isMapping } from '../../base/options/mapping.ts'
 import type { MetaState, Setting } from '../meta/index.ts'
 import type { Field, FileRecord } from './decide.ts'
 
-export const STORED_SETTINGS = 'stored-settings'
 export const REPORTED_SECTION = 'files-reported'
 /** Starts a field that stands for a large or secret value. It is never shown. */
 export const DIGEST_PREFIX = 'sha256:'

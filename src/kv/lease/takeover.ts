@@ -1,13 +1,6 @@
 import type { NodeIncarnation } from './contract.ts'
 
 /**
- * The feature gate that lets clients quickly resume their sessions elsewhere when their node stops responding. With it,
- * a node stops serving sessions after {@link ACTIVE_MS} without confirmation from their Raft leader. That leader can
- * thus safely declare the node failed after the longer {@link SILENT_MS}.
- */
-export const FAST_TAKEOVER = 'fast-takeover'
-
-/**
  * How long in ms a node may go without renewing its right to serve sessions before it is treated as failed. Applies
  * only while one of its clients is waiting to reconnect through another node.
  */

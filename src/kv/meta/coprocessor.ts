@@ -5,7 +5,7 @@ import { rowsOf } from '../engine/scan.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../range/coprocessor.ts'
 import { PendingWritesReader } from '../range/pending-writes-reader.ts'
 import { applyRecordCommand } from '../records/apply.ts'
-import { type RecordCommand, type RecordWriteResult, USERS_GATE } from '../records/contract.ts'
+import type { RecordCommand, RecordWriteResult } from '../records/contract.ts'
 import { readNumber, revisionKey } from '../records/schema.ts'
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type {
@@ -150,8 +150,8 @@ class Entry {
   }
 
   #changeRecords(command: RecordCommand): MetaResponse | RecordWriteResult {
-    if (!this.#isOpen(USERS_GATE)) {
-      return this.#refuse('lacks-gate', `the feature gate "${USERS_GATE}" is not open`)
+    if (!this.#isOpen('users')) {
+      return this.#refuse('lacks-gate', `the feature gate "users" is not open`)
     }
     const { writes, result } = applyRecordCommand(command, this.#overlay, this.#avoidsScans())
     this.#pending = writes

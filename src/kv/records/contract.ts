@@ -5,18 +5,6 @@
 export const RECORD_TABLES = ['users', 'roles', 'tokens', 'bans', 'audit', 'markers', 'verifiers', 'usage'] as const
 export type RecordTable = (typeof RECORD_TABLES)[number]
 
-/**
- * The name of the feature gate for the replicated store of users and other administrative records. Nothing may be
- * written to that store until all nodes support this feature.
- */
-export const USERS_GATE = 'users'
-
-/**
- * The feature gate that lets a command carry a limit on the number of stored records or settings. The state machine
- * then enforces it, so it holds under concurrent requests. Until the gate opens, a node checks its own copy instead.
- */
-export const COUNT_LIMITS_GATE = 'count-limits'
-
 /** The position of a record in its table. Records are ordered by tenant, then by name, both as UTF-8 bytes. */
 export interface RecordPosition {
   /** The tenant that owns the record, or '' for a cluster-wide record. It must not contain U+0000. */

@@ -12,9 +12,6 @@ export interface CallCodec<Command> {
   values: ResponseCodec
 }
 
-/** The feature gate for the witness at the end of a query. Older releases reject a query that has one. */
-export const READ_WITNESS = 'read-witness'
-
 const VERSION = 1
 const NAME_BYTES_MAX = 255
 const STREAM_BYTES_MAX = 1_024

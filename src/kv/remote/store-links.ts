@@ -48,12 +48,6 @@ const MESSAGE_BYTES_MAX = 4 * 1024 * 1024
 /** Minimum interval between warnings about the same node. */
 const WARN_INTERVAL_MS = 60_000
 
-/**
- * The feature gate for the packet with which a leader announces the log index that all replicas have reached. Older
- * releases drop a whole frame if it contains an unknown packet, so this packet is sent only once all nodes support it.
- */
-export const SHORT_LOGS = 'short-logs'
-
 export interface StoreLinksOptions {
   clock: Pick<Clock, 'monotonic'>
   log: Logger
@@ -109,7 +103,7 @@ export class StoreLinks {
 
   /** Sends Raft and range management packets to another store; see {@link StoreOptions.send}. */
   readonly send = (to: string, all: readonly Packet[]): void => {
-    const packets = this.#isOpen(SHORT_LOGS) ? all : all.filter(({ type }) => type !== 'replicated-index')
+    const packets = this.#isOpen('short-logs') ? all : all.filter(({ type }) => type !== 'replicated-index')
     const snapshots = packets.filter(({ type }) => type === 'snapshot')
     const rest = snapshots.length === 0 ? packets : packets.filter(({ type }) => type !== 'snapshot')
     for (const part of inMessages(rest)) this.#send(to, RAFT, part)

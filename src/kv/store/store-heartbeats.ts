@@ -5,9 +5,6 @@ import type { RunQueue } from './run-queue.ts'
 import type { PacketOutbox } from './transport/outbox.ts'
 import type { FollowedRange, StoreHeartbeat, StoreHeartbeatResponse } from './transport/packet.ts'
 
-/** The feature gate for store heartbeats. Older releases drop a whole frame if it contains an unknown packet. */
-export const STORE_HEARTBEATS = 'store-heartbeats'
-
 /**
  * A confirmation that store heartbeats have not given after this many ms also asks Raft. That wakes the group, so a
  * leader without a quorum steps down.
@@ -81,7 +78,7 @@ export class StoreHeartbeats {
   }
 
   get isEnabled(): boolean {
-    return this.#parts.isOpen(STORE_HEARTBEATS)
+    return this.#parts.isOpen('store-heartbeats')
   }
 
   /** Calls `done` with true once a quorum is known to have been in this leader's term after this call. */

@@ -10,7 +10,6 @@ import type { ReplicaHandle } from './replica/replica-handle.ts'
 import { ReplicaRegistry } from './replica-registry.ts'
 import { RunQueue } from './run-queue.ts'
 import { ScrubBudget } from './scrub/budget.ts'
-import { SCRUB } from './scrub/contract.ts'
 import { Scrubber } from './scrub/scrubber.ts'
 import { type StoreContext, StoreState } from './store-context.ts'
 import { StoreHeartbeats } from './store-heartbeats.ts'
@@ -74,7 +73,7 @@ export class StoreLoop implements BatchListener {
       limits: { ...STORE_LIMITS, ...options.limits },
       streamLimits: options.streamLimits ?? {},
       raftLimits: options.raftLimits ?? {},
-      isOpen: (gate) => isOpen(gate) || (gate === SCRUB && this.#state.hasScrubbingPeer),
+      isOpen: (gate) => isOpen(gate) || (gate === 'scrub' && this.#state.hasScrubbingPeer),
       outvoted: (range) => this.#onDamaged(range),
       repair: options.repair,
       lossy: options.lossy ?? false,

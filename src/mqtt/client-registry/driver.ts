@@ -20,9 +20,6 @@ const CLIENTS: MessageChannel<Uint8Array> = {
   message: bytesCodec,
 }
 
-/** Feature gate that assigns client ids only to the main processes of nodes. All members must agree on the owners. */
-export const NODE_REGISTRY_GATE = 'node-registry'
-
 /**
  * The part of a client connection that is needed by the client registry, which allows one connection per client id in
  * the cluster.

@@ -42,5 +42,4 @@ export {
   ClientRegistryDriver,
   type ClientRegistryDriverOptions,
   type ClusterClients,
-  NODE_REGISTRY_GATE,
 } from './driver.ts'

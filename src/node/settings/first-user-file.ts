@@ -9,7 +9,7 @@ import { civilNow } from '../../base/time/civil-time.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { defined, type Fields } from '../../kv/files/decide.ts'
 import { FileFollower, type FollowerParts } from '../../kv/files/follower.ts'
-import { digestField, fileRecord, STORED_SETTINGS, sectionOf } from '../../kv/files/records.ts'
+import { digestField, fileRecord, sectionOf } from '../../kv/files/records.ts'
 import type { SettingChange } from '../../kv/meta/index.ts'
 
 export const FIRST_USER_KIND = 'first-user'
@@ -85,7 +85,7 @@ export class FirstUserFile {
 
   #inForce(): Fields {
     const { state } = this.#parts.meta
-    return (state.isOpen(STORED_SETTINGS) ? fileRecord(state, FIRST_USER_KIND, KEY)?.value : this.#last) ?? {}
+    return (state.isOpen('stored-settings') ? fileRecord(state, FIRST_USER_KIND, KEY)?.value : this.#last) ?? {}
   }
 
   #isEdited(field: string): boolean {

@@ -1,10 +1,8 @@
 import { BanAdmin } from '../../admin/bans/ban-admin.ts'
 import { RevocationAdmin } from '../../admin/bans/revocation-admin.ts'
-import { LIFECYCLE_GATE } from '../../admin/tenants/state-records.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { banRoutes } from '../../api/v1/bans.ts'
 import { revocationRoutes } from '../../api/v1/revocations.ts'
-import { REVOCATIONS_GATE } from '../../auth/bans/revocation-records.ts'
 import type { BanList } from '../../auth/index.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -30,13 +28,10 @@ export function wireBans(parts: NodeParts, bans: BanList, listening: readonly Li
     records,
     clock,
     requireGate: () =>
-      gates.requireGate(
-        REVOCATIONS_GATE,
-        'Cannot revoke yet, so use `flockmq bans add certificate FILE --all-tenants`',
-      ),
+      gates.requireGate('revocations', 'Cannot revoke yet, so use `flockmq bans add certificate FILE --all-tenants`'),
     proxied: () => [...new Set(keys.entries(PROXIED_PREFIX).map(({ key }) => key.slice(PROXIED_PREFIX.length)))].sort(),
   })
-  const storesSetter = () => meta.state.isOpen(LIFECYCLE_GATE)
+  const storesSetter = () => meta.state.isOpen('tenant-lifecycle')
   return [
     ...banRoutes(
       new BanAdmin(records, bans, clock, (networks) => hidden.warnings(networks), storesSetter, parts.plugins.settings),

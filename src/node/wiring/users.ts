@@ -7,8 +7,7 @@ import { userRoutes } from '../../api/v1/users.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
-import { QUEUE_LIMITS_GATE, SEND_WINDOW_GATE, USER_NETWORKS_GATE } from '../../tenant/index.ts'
-import { CAPPED_LIMITS_GATE } from '../../tenant/user-limits.ts'
+import { QUEUE_LIMITS_GATE } from '../../tenant/index.ts'
 import { HiddenAddresses } from '../hidden-addresses.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -39,7 +38,7 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
     roles: new RoleAdmin(records, requireLimitsGate, networkWarnings, plugins.settings),
     tokens,
     settings: plugins.settings,
-    storesCappedLimits: () => parts.ranges.meta.state.isOpen(CAPPED_LIMITS_GATE),
+    storesCappedLimits: () => parts.ranges.meta.state.isOpen('capped-limits'),
   })
 }
 
@@ -47,8 +46,8 @@ export function limitsGateOf({ ranges, clock }: Pick<NodeParts, 'ranges' | 'cloc
   const gates = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
   return async (inputs = []) => {
     await gates.requireGate(QUEUE_LIMITS_GATE, 'Cannot set the limits of a user or role yet')
-    if (inputs.some(hasSendWindow)) await gates.requireGate(SEND_WINDOW_GATE, 'Cannot set the limit sendWindow yet')
+    if (inputs.some(hasSendWindow)) await gates.requireGate('send-window', 'Cannot set the limit sendWindow yet')
     if (inputs.some(hasNetworks))
-      await gates.requireGate(USER_NETWORKS_GATE, 'Cannot limit a user or role to networks yet')
+      await gates.requireGate('user-networks', 'Cannot limit a user or role to networks yet')
   }
 }

@@ -1,4 +1,4 @@
-import { StoredVerifiers, VERIFIERS_GATE } from '../../auth/passwords/stored-verifiers.ts'
+import { StoredVerifiers } from '../../auth/passwords/stored-verifiers.ts'
 import type { ServingContext } from '../contract.ts'
 import type { ShutdownBudget } from '../shutdown-budget.ts'
 import type { NodeParts } from './parts.ts'
@@ -16,7 +16,7 @@ export async function startVerifiers(
     secrets: config.cluster.secret,
     isEnabled: config.plugins.storeVerifiers,
     deletes: context.worker === undefined,
-    isGateOpen: () => ranges.isOpen(VERIFIERS_GATE),
+    isGateOpen: () => ranges.isOpen('password-verifiers'),
     clock,
     log: context.log,
   })

@@ -3,8 +3,8 @@ import { isShort, isTime, messageProblem } from '../../admin/backup/format/valid
 import { hasAny } from '../../admin/backup/restore/times.ts'
 import { type BackupStage, ofType, positionAt, type RestoreStep } from '../../admin/backup/stage.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { asCivil, CIVIL_TIME_GATE, civilNow, toCivil } from '../../base/time/civil-time.ts'
-import { civilDueTime, DELAYED_GATE, type DelayedStoreClient, withDueTime } from '../../delayed/index.ts'
+import { asCivil, civilNow, toCivil } from '../../base/time/civil-time.ts'
+import { civilDueTime, type DelayedStoreClient, withDueTime } from '../../delayed/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import type * as proto from '../../rpc/generated/backup.ts'
@@ -45,7 +45,7 @@ export const DELAYED_BACKUP: BackupStage<Service> = {
   types: [DELAYED],
   export: {
     code: 9,
-    gate: DELAYED_GATE,
+    gate: 'delayed',
     async read({ parts, scope, position, isCivil, add }, { delayed }) {
       const { messages, next } = await delayed.exportPage(scope.tenant, position?.from ?? null)
       for (const each of messages) {
@@ -80,7 +80,7 @@ async function restoreDelayed(step: RestoreStep, { delayed }: Service): Promise<
   )
   if (!isCivil && forms.some((each) => each.isCivil)) {
     const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
-    const message = `Cannot restore a delayed message for a Unix time until the feature "${CIVIL_TIME_GATE}" is enabled: ${advice}`
+    const message = `Cannot restore a delayed message for a Unix time until the feature "civil-time" is enabled: ${advice}`
     throw new BrokerError('UNAVAILABLE', message)
   }
   const records = forms.map(({ moved }) => moved)

@@ -1,5 +1,5 @@
 import type { Gate } from '../../cluster/feature-gates.ts'
-import { isPresenceState, isPresenceTopic, PRESENCE_CLIENT_IDS_GATE } from '../../model/presence.ts'
+import { isPresenceState, isPresenceTopic } from '../../model/presence.ts'
 import { Presence } from '../../presence/publisher.ts'
 import { PresenceRepair } from '../../presence/repair.ts'
 import type { RunningService, ServiceDescriptor } from '../descriptor.ts'
@@ -30,7 +30,7 @@ export const presenceService = {
         inbox.announcePresenceTo(publisher)
         const led = () => ranges.led('retain')
         // Every node that has this gate also encodes control characters in topics.
-        const isUpgraded = () => isOpen(PRESENCE_CLIENT_IDS_GATE)
+        const isUpgraded = () => isOpen('presence-client-ids')
         repair = new PresenceRepair({ retain, settings, states, led, isUpgraded, clock, log })
       },
       // The states are retained messages, and go with those.

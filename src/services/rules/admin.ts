@@ -16,7 +16,7 @@ import type { CountQuotas } from '../../tenant/count-quotas.ts'
 import type { ListedRule, RuleCatalog, TenantRules } from './catalog.ts'
 import { CompileTime } from './compile-time.ts'
 import { checkQuotas, checkTogether, writeList } from './lists.ts'
-import { FUNCTIONS_GATE, keyOf, listOf, RULES_GATE, RULES_SECTION, readableRules, type StoredRule } from './records.ts'
+import { keyOf, listOf, RULES_SECTION, readableRules, type StoredRule } from './records.ts'
 import { type Counts, sumOf } from './statistics.ts'
 
 /** Maximum attempts of an edit that has no `version` and loses to concurrent edits. */
@@ -220,7 +220,7 @@ export class RuleAdmin {
     change: (read: () => readonly StoredRule[]) => readonly StoredRule[],
   ): Promise<Saved> {
     const { meta, catalog, nodes } = this.#parts
-    await meta.requireGate(RULES_GATE, 'Cannot store rules yet')
+    await meta.requireGate('rules', 'Cannot store rules yet')
     await meta.catchUp()
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const stored = await meta.read(RULES_SECTION, keyOf(tenant))
@@ -234,7 +234,7 @@ export class RuleAdmin {
       )
       // Every process will compile the new list, also after a deletion. Compiling it here charges that cost.
       const { set } = await this.#compileTime.run(tenant, () => this.#build(tenant, rules))
-      if (set.gated !== null) await meta.requireGate(FUNCTIONS_GATE, `Cannot store a rule with ${set.gated} yet`)
+      if (set.gated !== null) await meta.requireGate('rule-functions', `Cannot store a rule with ${set.gated} yet`)
       const list = rules.length === 0 ? null : listOf(rules)
       if (list !== null) checkQuotas(this.#parts.settings, tenant, stored?.value ?? null, list)
       const revision = await writeList(meta, { section: RULES_SECTION, tenant, expected }, list)

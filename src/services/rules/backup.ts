@@ -2,7 +2,7 @@ import { sectionStage } from '../../admin/backup/stages/section.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { gatedIn, parseRules } from '../../rules/compile.ts'
 import { checkSize, clusterLimit } from './lists.ts'
-import { FUNCTIONS_GATE, LIST_NAME, RULES_GATE, RULES_SECTION, readableRules } from './records.ts'
+import { LIST_NAME, RULES_SECTION, readableRules } from './records.ts'
 
 /** Throws if a stored list is damaged, too large, or has a rule that this version cannot compile. */
 export function checkList({ value }: { value: Uint8Array }): void {
@@ -17,10 +17,10 @@ export const RULES_BACKUP = sectionStage({
   label: 'rule lists',
   field: 13,
   code: 11,
-  gate: RULES_GATE,
+  gate: 'rules',
   gatesOf: ({ value }) => {
     try {
-      return gatedIn(readableRules(value)) === null ? [] : [FUNCTIONS_GATE]
+      return gatedIn(readableRules(value)) === null ? [] : ['rule-functions']
     } catch {
       // `check` reports the mistake, with the record's name.
       return []

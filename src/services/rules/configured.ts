@@ -21,10 +21,8 @@ import {
   decodeList,
   digestOf,
   encodeList,
-  FUNCTIONS_GATE,
   keyOf,
   listOf,
-  RULES_GATE,
   type RuleList,
   type StoredRule,
   tenantOf,
@@ -53,7 +51,7 @@ export class ConfiguredRules implements ServiceConfiguration {
   readonly #follower: FileFollower
   readonly #lists = new WeakMap<Setting, RuleList | null>()
   #files = new Map<TenantId, RuleDefinition[]>()
-  /** For each tenant, what its rules use that needs {@link FUNCTIONS_GATE}. */
+  /** For each tenant, what its rules use that needs the gate `rule-functions`. */
   #gated = new Map<TenantId, string | null>()
 
   constructor(parts: ConfiguredParts) {
@@ -62,7 +60,7 @@ export class ConfiguredRules implements ServiceConfiguration {
     const target: FileTarget = {
       section: CONFIGURED_SECTION,
       noun: 'list of rules',
-      blocked: () => (meta.state.isOpen(RULES_GATE) ? null : closed(RULES_GATE)),
+      blocked: () => (meta.state.isOpen('rules') ? null : closed('rules')),
       inForce: (key) => this.#stored(key) && fieldsOf(digestOf(this.#stored(key)!.rules)),
       fileOf: (key, id) => (id in this.#declared(key) ? fieldsOf(this.#declared(key)[id]!) : undefined),
       isStored: (key) => (this.#declared(key)[node] ?? NONE) === digestOf(this.#own(key)),
@@ -98,7 +96,7 @@ export class ConfiguredRules implements ServiceConfiguration {
     return [...this.#files].flatMap(([tenant, rules]) => {
       const key = keyOf(tenant)
       if (this.#follower.unstored(key) === null || this.#follower.overruled(key).length > 0) return []
-      const gates: Gate[] = this.#gated.get(tenant) ? [RULES_GATE, FUNCTIONS_GATE] : [RULES_GATE]
+      const gates: Gate[] = this.#gated.get(tenant) ? ['rules', 'rule-functions'] : ['rules']
       return changedRules(rules, this.#stored(key)?.rules ?? []).map(({ name, filter }) => {
         return { subject: `rule "${name}"`, tenant, filters: [filter], gates, problem: this.#follower.refusalOf(key) }
       })
@@ -134,15 +132,15 @@ export class ConfiguredRules implements ServiceConfiguration {
 
   /** Returns why a feature gate keeps some of the file's rules from being stored, or null. */
   #heldBack(): string | null {
-    if (!this.#parts.meta.state.isOpen(RULES_GATE)) return closed(RULES_GATE)
+    if (!this.#parts.meta.state.isOpen('rules')) return closed('rules')
     const tenant = [...this.#gated.keys()].find((each) => this.#awaitsFunctions(each))
     return tenant === undefined
       ? null
-      : `tenant "${tenant}" uses ${this.#gated.get(tenant)}, and ${closed(FUNCTIONS_GATE)}`
+      : `tenant "${tenant}" uses ${this.#gated.get(tenant)}, and ${closed('rule-functions')}`
   }
 
   #awaitsFunctions(tenant: TenantId): boolean {
-    return Boolean(this.#gated.get(tenant)) && !this.#parts.meta.state.isOpen(FUNCTIONS_GATE)
+    return Boolean(this.#gated.get(tenant)) && !this.#parts.meta.state.isOpen('rule-functions')
   }
 
   /** Returns a warning for each tenant whose running rules come from another node's file. */
@@ -177,7 +175,7 @@ export class ConfiguredRules implements ServiceConfiguration {
   async #store(key: string, value: Fields, changes: readonly SettingChange[]): Promise<boolean> {
     const { meta, log } = this.#parts
     const [tenant, own, stored] = [tenantOf(key) as TenantId, this.#own(key), this.#stored(key) ?? listOf([])]
-    if (this.#awaitsFunctions(tenant)) throw new BrokerError('UNAVAILABLE', closed(FUNCTIONS_GATE))
+    if (this.#awaitsFunctions(tenant)) throw new BrokerError('UNAVAILABLE', closed('rule-functions'))
     const list = fieldsOf(digestOf(stored.rules)).rules === value.rules ? stored : listOf(own)
     const declaredBy = this.#declaredWith(key, own)
     const next = Object.values(declaredBy).every((digest) => digest === NONE) ? null : { ...list, declaredBy }

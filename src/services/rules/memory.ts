@@ -4,8 +4,6 @@ import type { Gate } from '../../cluster/feature-gates.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type LastValueResult, type LastValueStep, NO_VALUE } from '../../retain/index.ts'
 
-export const MEMORY_GATE = 'changed-memory'
-
 const RETRY_MS = 1_000
 const RETRIES_PER_STEP = 4_096
 /** Maximum records that wait to be erased after a failed write. Their messages were not acknowledged. */
@@ -60,7 +58,8 @@ export class ChangeMemory {
 
   /** Resolves with null if the record cannot be read or trusted. Never rejects. */
   async read(tenant: TenantId, key: string, step: Exclude<LastValueStep, Settlement>): Promise<LastValueResult | null> {
-    if (this.isDown || this.#awaitingGate > 0 || this.#stale.has(key) || !this.#parts.isOpen(MEMORY_GATE)) return null
+    if (this.isDown || this.#awaitingGate > 0 || this.#stale.has(key) || !this.#parts.isOpen('changed-memory'))
+      return null
     try {
       const result = await this.#parts.step(tenant, key, step)
       this.isDown = false
@@ -73,7 +72,7 @@ export class ChangeMemory {
   /** Resolves with the error if the step may not have been applied. The record is then erased as soon as possible. */
   async settle(tenant: TenantId, key: string, step: Settlement): Promise<Error | null> {
     try {
-      if (this.#parts.isOpen(MEMORY_GATE) || (await this.#hasOpened())) await this.#parts.step(tenant, key, step)
+      if (this.#parts.isOpen('changed-memory') || (await this.#hasOpened())) await this.#parts.step(tenant, key, step)
       this.isDown = false
       return null
     } catch (error) {
@@ -103,7 +102,7 @@ export class ChangeMemory {
     })
     this.#awaitingGate++
     try {
-      if (await this.#nextGateCheck) return this.#parts.isOpen(MEMORY_GATE)
+      if (await this.#nextGateCheck) return this.#parts.isOpen('changed-memory')
       throw new BrokerError('UNAVAILABLE', "Cannot publish: this node is behind the cluster's settings; retry later")
     } finally {
       this.#awaitingGate--

@@ -11,9 +11,6 @@ import { BrokerError } from '../../base/errors.ts'
 import { isMapping } from '../../base/options/mapping.ts'
 import { RULE_LANGUAGE_VERSION } from '../../rules/contract.ts'
 
-export const RULES_GATE = 'rules'
-/** A node without this gate would take a rule with a newer function for broken, and refuse its messages. */
-export const FUNCTIONS_GATE = 'rule-functions'
 /** The rules that were written through the API. */
 export const RULES_SECTION = 'rules'
 /** The rules from the nodes' configuration files. */

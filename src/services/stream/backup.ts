@@ -1,6 +1,6 @@
 import { type BackupStage, ofType, positionAt } from '../../admin/backup/stage.ts'
 import { nullIfNotFound } from '../../base/errors.ts'
-import { STREAM_PREFIX_GATE, STREAMS_GATE, topicPrefixOf } from '../../stream/index.ts'
+import { topicPrefixOf } from '../../stream/index.ts'
 import { exportStreams, type StreamExportParts } from './backup-export.ts'
 import { positionProblem, STREAM, STREAM_MESSAGE } from './backup-records.ts'
 import { clampPositions, restoreStreams, type StreamRestoreParts, withRestoredPositions } from './backup-restore.ts'
@@ -12,13 +12,13 @@ export const STREAM_BACKUP: BackupStage<{ streams: StreamExportParts & StreamRes
   types: [STREAM, STREAM_MESSAGE],
   export: {
     code: 10,
-    gate: STREAMS_GATE,
+    gate: 'streams',
     read: async (step, { streams }) => positionAt(await exportStreams(step, streams)),
   },
   requiredGates(records) {
     const readers = ofType(records, 'subscription').filter(({ position }) => position !== undefined)
-    if (readers.some(({ filter }) => topicPrefixOf(filter) !== '')) return [STREAMS_GATE, STREAM_PREFIX_GATE]
-    return readers.length > 0 || records.some(({ type }) => type === 'stream') ? [STREAMS_GATE] : []
+    if (readers.some(({ filter }) => topicPrefixOf(filter) !== '')) return ['streams', 'stream-prefix']
+    return readers.length > 0 || records.some(({ type }) => type === 'stream') ? ['streams'] : []
   },
   restore: (step, { streams }) => restoreStreams(step, streams),
   async hasTimedData(_, { streams: { catalog, store } }) {

@@ -13,7 +13,7 @@ import type * as proto from '../../rpc/generated/backup.ts'
 import { formatDay, parseDay, SUMS, TOTALS, totalsOf } from './days.ts'
 import { Ledger } from './ledger.ts'
 import { UsageReader } from './reader.ts'
-import { KEYS, Transaction, tenantAfter, USAGE_GATE } from './records.ts'
+import { KEYS, Transaction, tenantAfter } from './records.ts'
 
 export type UsageRecord = Typed<'usage', proto.Usage>
 
@@ -52,7 +52,7 @@ export const USAGE_BACKUP: BackupStage<Service> = {
   types: [USAGE],
   export: {
     code: 13,
-    gate: USAGE_GATE,
+    gate: 'tenant-lifecycle',
     read({ parts, scope, position, add, isFull }, service: Partial<Service>) {
       if (scope.withUsage === false) return null
       // A salvage has no running service, and knows no retention.
@@ -72,7 +72,7 @@ export const USAGE_BACKUP: BackupStage<Service> = {
       return null
     },
   },
-  requiredGates: (records) => (ofType(records, 'usage').length > 0 ? [USAGE_GATE] : []),
+  requiredGates: (records) => (ofType(records, 'usage').length > 0 ? ['tenant-lifecycle'] : []),
   restore: restoreUsage,
 }
 

@@ -8,7 +8,7 @@ import { USAGE_BACKUP } from './backup.ts'
 import { expire } from './expiry.ts'
 import { Ledger } from './ledger.ts'
 import { UsageReader } from './reader.ts'
-import { Transaction, USAGE_GATE } from './records.ts'
+import { Transaction } from './records.ts'
 import { usageRoutes } from './routes.ts'
 import { StoredBytes } from './stored-bytes.ts'
 import { UsageWriter } from './writer.ts'
@@ -25,7 +25,7 @@ export const usageService = {
       isRegistered: () => true,
       clock,
     })
-    const isOpen = (): boolean => ranges.isOpen(USAGE_GATE)
+    const isOpen = (): boolean => ranges.isOpen('tenant-lifecycle')
     const reader = new UsageReader(records, clock, () => {
       const stored = fileRecord(ranges.meta.state, USAGE_KIND, USAGE_KIND)?.value
       // Until the files of all nodes are known, nothing that one of them could keep may expire.

@@ -14,7 +14,6 @@ import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordPosition, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
 import { formatDay } from './days.ts'
 
-export const USAGE_GATE = 'tenant-lifecycle'
 const PAGE = 64
 
 export type UsageTable = Pick<RecordStore, 'get' | 'getMany' | 'scan' | 'write' | 'sync'>

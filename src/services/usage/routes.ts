@@ -6,7 +6,6 @@ import { PAGE } from '../../api/v1/user-schemas.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isTenantName } from '../../model/ids.ts'
 import type { UsageReader } from './reader.ts'
-import { USAGE_GATE } from './records.ts'
 import { UsageReport } from './report.ts'
 
 const SPAN = {
@@ -44,7 +43,7 @@ interface UsageRequest {
 export function usageRoutes(reader: UsageReader, isOpen: () => boolean) {
   const reportOf = ({ params, query: { tenant = params.tenant, from, to }, checkpoint }: UsageRequest): UsageReport => {
     if (!isOpen()) {
-      const reason = `the feature gate "${USAGE_GATE}" opens once every node supports it (see \`flockmq gates\`)`
+      const reason = `the feature gate "tenant-lifecycle" opens once every node supports it (see \`flockmq gates\`)`
       throw new BrokerError('UNAVAILABLE', `Usage is not recorded yet: ${reason}`)
     }
     if (tenant !== undefined && !isTenantName(tenant))

@@ -2,7 +2,7 @@ import type { Logger } from '../../base/logging.ts'
 import { CatalogCopy } from '../../kv/catalog/copy.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
 import type { Stream } from '../contract.ts'
-import { type CatalogRecord, STREAM_KIND, STREAM_PREFIX_GATE } from './records.ts'
+import { type CatalogRecord, STREAM_KIND } from './records.ts'
 
 /** This node's copy of the stream records, which may lag by a moment. */
 export class LocalCopy extends CatalogCopy<CatalogRecord> {
@@ -18,7 +18,7 @@ export class LocalCopy extends CatalogCopy<CatalogRecord> {
   }
 
   get allowsPrefix(): boolean {
-    return this.#local.state.isOpen(STREAM_PREFIX_GATE)
+    return this.#local.state.isOpen('stream-prefix')
   }
 
   byId(id: string): CatalogRecord | undefined {

@@ -11,11 +11,6 @@ import type { Stream } from '../contract.ts'
 
 export { keyOf } from '../../kv/catalog/kind.ts'
 
-export const STREAMS_GATE = 'streams'
-/** Feature gate for the option `;prefix`. An older node would resume such a subscription without the prefix. */
-export const STREAM_PREFIX_GATE = 'stream-prefix'
-/** Feature gate for counting and expiring dedup marks. It adds the command `countMarks` and version 2 of a head. */
-export const STREAM_MARKS_GATE = 'stream-marks'
 export const STREAMS_SECTION = 'streams'
 export const TOMBSTONES_SECTION = 'streams-deleted'
 
@@ -28,7 +23,7 @@ const STATES: readonly unknown[] = ['starting', 'recording', 'restoring'] satisf
 
 export const STREAM_KIND: CatalogKind<CatalogRecord> = {
   noun: 'stream',
-  gate: STREAMS_GATE,
+  gate: 'streams',
   section: STREAMS_SECTION,
   tombstones: TOMBSTONES_SECTION,
   limit: 'streamsMax',

@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest'
 import { BackupExport } from '../../../src/admin/backup/export.ts'
 import { type BackupRecord, decodeRecords } from '../../../src/admin/backup/format/index.ts'
-import { DELAYED_GATE } from '../../../src/delayed/index.ts'
 import { BACKUP_GATE } from '../../../src/inbox/index.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
 import type { NodeId, TenantId } from '../../../src/model/ids.ts'
@@ -60,7 +59,7 @@ const namesOf = (records: readonly BackupRecord[]) => records.map((record) => 'n
 test('delayed messages are read only once their feature gate is open', async () => {
   const { pages, state } = createCluster()
   expect(await readAll(pages, null)).toEqual([])
-  state.gates.add(DELAYED_GATE)
+  state.gates.add('delayed')
   expect(await readAll(pages, null)).toEqual([DELAYED])
 })
 

@@ -3,7 +3,7 @@ import { cpSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } 
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
-import { BACKGROUND_DELETION, type Engine, FAMILIES, type Write } from '../../../src/kv/engine/engine.ts'
+import { type Engine, FAMILIES, type Write } from '../../../src/kv/engine/engine.ts'
 import { DELETIONS_KEY } from '../../../src/kv/engine/lmdb/deletions.ts'
 import { LmdbEngine, type LmdbOptions } from '../../../src/kv/engine/lmdb/engine.ts'
 import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
@@ -29,7 +29,7 @@ function write(engine: Engine, writes: Write[]): Promise<void> {
 /** Opens an engine with open gates, and a view of what its file really holds. */
 async function open(path: string, options: Partial<LmdbOptions> = {}) {
   const engine = await LmdbEngine.open({ path, scrubDelayMs: 0, ...options })
-  engine.useGates((gate) => gate === BACKGROUND_DELETION)
+  engine.useGates((gate) => gate === 'background-deletion')
   const { environment, internal } = openEnvironment(join(path, 'lmdb'), { mapBytes: MIB, families: FAMILIES })
   let closing: Promise<void> | undefined
   const close = () => (closing ??= environment.close().then(() => engine.close()))

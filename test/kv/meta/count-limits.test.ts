@@ -19,7 +19,7 @@ import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
 import { MetaRecordStore } from '../../../src/kv/controller/record-store.ts'
 import { decodeCommands, encodeCommands } from '../../../src/kv/meta/codec.ts'
 import type { MetaCommand, MetaQuery } from '../../../src/kv/meta/index.ts'
-import { COUNT_LIMITS_GATE, type RecordTable } from '../../../src/kv/records/index.ts'
+import type { RecordTable } from '../../../src/kv/records/index.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { ServiceDirectory } from '../../../src/rpc/index.ts'
 import { SettingsSource } from '../../../src/tenant/index.ts'
@@ -111,7 +111,7 @@ const KINDS: Record<string, (it: ReturnType<typeof scene>) => (name: string) => 
 
 describe.each(Object.keys(KINDS))('%s', (kind) => {
   test('of six concurrent requests, exactly those succeed that fit', async () => {
-    const add = KINDS[kind]!(scene([COUNT_LIMITS_GATE]))
+    const add = KINDS[kind]!(scene(['count-limits']))
     const outcomes = await Promise.allSettled(range(6).map((i) => add(`new${i}`)))
     const codes = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason.code] : []))
     expect(codes).toEqual(Array(3).fill('QUOTA_EXCEEDED'))
@@ -127,7 +127,7 @@ describe.each(Object.keys(KINDS))('%s', (kind) => {
 })
 
 test('above a limit, a record can still be replaced or deleted', async () => {
-  const it = scene([COUNT_LIMITS_GATE])
+  const it = scene(['count-limits'])
   it.fillSection('traffic', 5)
   const limits = [{ section: 'traffic', prefix: 'old', countMax: 2, refusal: 'Full' }]
   const set = (name: string, value: Uint8Array | null) =>
@@ -165,7 +165,7 @@ test('the bytes of commands with limits are frozen', () => {
 })
 
 test('the gate tenant-lifecycle raises the limit of tenant settings', async () => {
-  const it = scene([COUNT_LIMITS_GATE, 'stored-settings', 'tenant-lifecycle'])
+  const it = scene(['count-limits', 'stored-settings', 'tenant-lifecycle'])
   it.fillSection('tenants', 17, Buffer.alloc(2 ** 20))
   await settingsAdmin(it)('new')
   expect(it.sent).toMatchObject([{ limits: [{ countMax: 200_000, bytesMax: 128 * 2 ** 20 }] }])

@@ -10,7 +10,6 @@ import {
   type RecordPosition,
   type RecordScan,
   type RecordWrite,
-  USERS_GATE,
 } from '../../../src/kv/records/index.ts'
 import { countKey, numberValue, recordKey, recordValue } from '../../../src/kv/records/schema.ts'
 import { host, LocalMeta } from './harness.ts'
@@ -19,7 +18,7 @@ const put = (tenant: string, name: string, expected?: number): RecordWrite => {
   return { table: 'users', tenant, name, value: Buffer.from(name), expected }
 }
 
-function scene(features = [USERS_GATE]) {
+function scene(features = ['users']) {
   const meta = new LocalMeta().found()
   meta.one({ type: 'register', host: host('n1'), incarnation: 1, features })
   const sent: string[] = []

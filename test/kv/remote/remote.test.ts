@@ -12,7 +12,7 @@ import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { decodeResponses, encodeResponses } from '../../../src/kv/remote/call-codec.ts'
 import { decodePackets, encodePackets } from '../../../src/kv/remote/packet-codec.ts'
 import { RangeCalls } from '../../../src/kv/remote/range-calls.ts'
-import { SHORT_LOGS, StoreLinks } from '../../../src/kv/remote/store-links.ts'
+import { StoreLinks } from '../../../src/kv/remote/store-links.ts'
 import { Store } from '../../../src/kv/store/store.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { RESPONSE_CODEC } from '../../../src/kv/store/transport/response-codec.ts'
@@ -150,7 +150,7 @@ test('a packet that older versions cannot decode is sent only when its feature g
   ]
   links.send('n2', packets)
   expect(arrived.splice(0)).toEqual(['gone'])
-  open.add(SHORT_LOGS)
+  open.add('short-logs')
   links.send('n2', packets)
   expect(arrived).toEqual(['replicated-index', 'gone'])
 })

@@ -14,8 +14,6 @@ import {
   decodeRestore,
   encodeRestore,
   hasLapsed,
-  RESTORE_GATE,
-  RESTORE_LEASE_GATE,
   RESTORE_LEASE_MS,
   RESTORES_SECTION,
   type RestoreRecord,
@@ -82,8 +80,8 @@ export class RestoreControl {
         return hasWritten || phase === 'abandoned' ? [] : [set({ ...before, untilMs: this.#leaseEnd() })]
       if (phase === 'abandoned') return removal
       // A node of an earlier release would write batches without ending the lease.
-      const isLease = !hasWritten && !isKeptClosed(meta.state, RESTORE_LEASE_GATE)
-      if (isLease) await meta.requireGate(RESTORE_LEASE_GATE, 'Cannot restore yet')
+      const isLease = !hasWritten && !isKeptClosed(meta.state, 'restore-lease')
+      if (isLease) await meta.requireGate('restore-lease', 'Cannot restore yet')
       const sinceMs = before?.sinceMs ?? Math.floor(civilNow(clock))
       const change = set({ phase, tenants, sinceMs, untilMs: isLease ? this.#leaseEnd() : undefined })
       return record === null ? [...this.#makeRoom(), change] : [change]
@@ -97,7 +95,7 @@ export class RestoreControl {
   async beforeBatch(id: string, writes: boolean): Promise<void> {
     const { meta, clock } = this.#parts
     const backup = nameOf(id)
-    if (!meta.state.isOpen(RESTORE_LEASE_GATE)) return
+    if (!meta.state.isOpen('restore-lease')) return
     const changesOf = async () => {
       const { record, set } = await this.#read(backup)
       if (record?.untilMs === undefined) return []
@@ -158,8 +156,8 @@ export class RestoreControl {
   async #change(fields: object, changesOf: () => Promise<SettingChange[]>): Promise<RestoreState> {
     const { meta, barriers, awaitRevision, log } = this.#parts
     const refusals = () => barriers.health().flatMap(({ part, message }) => (part === 'restore' ? message : []))
-    if (isKeptClosed(meta.state, RESTORE_GATE)) return { isEnabled: false, unreachable: [], refusals: refusals() }
-    await meta.requireGate(RESTORE_GATE, 'Cannot restore yet')
+    if (isKeptClosed(meta.state, 'restore-barrier')) return { isEnabled: false, unreachable: [], refusals: refusals() }
+    await meta.requireGate('restore-barrier', 'Cannot restore yet')
     const revision = await this.#commit(changesOf)
     if (revision !== null) log.info(fields, 'Restore changed its phase')
     return { isEnabled: true, unreachable: await awaitRevision(revision ?? meta.state.revision), refusals: refusals() }

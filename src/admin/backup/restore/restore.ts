@@ -1,5 +1,5 @@
 import { BrokerError } from '../../../base/errors.ts'
-import { CIVIL_TIME_GATE, civilNow } from '../../../base/time/civil-time.ts'
+import { civilNow } from '../../../base/time/civil-time.ts'
 import type { Gate } from '../../../cluster/feature-gates.ts'
 import { BACKUP_GATE } from '../../../inbox/index.ts'
 import { DELETIONS_SECTION } from '../../../kv/meta/tenant-deletions.ts'
@@ -41,7 +41,7 @@ export async function restoreBatch(
     for (const record of records) if ('message' in record) delete record.message?.withdrawEarlyMs
   }
   const report = new RestoreReport(format)
-  const step: RestoreStep = { parts, records, isCivil: parts.meta.state.isOpen(CIVIL_TIME_GATE), options, report }
+  const step: RestoreStep = { parts, records, isCivil: parts.meta.state.isOpen('civil-time'), options, report }
   if (step.isCivil) step.records = await inClusterTime(step)
   if (records.length === 0) await reportFirstUser(step, civilNow(parts.clock))
   for (const stage of format.stages) {

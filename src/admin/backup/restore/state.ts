@@ -17,8 +17,6 @@ import { GATE_HOLD, type MetaState } from '../../../kv/meta/index.ts'
 import type { Barrier, Barriers } from '../../../mqtt/index.ts'
 import { isKeptClosed } from '../../tenants/prefix-gates.ts'
 
-export const RESTORE_GATE = 'restore-barrier'
-export const RESTORE_LEASE_GATE = 'restore-lease'
 /** How long a restore that has written nothing keeps its barrier after its last request. */
 export const RESTORE_LEASE_MS = 15_000
 export const RESTORES_SECTION = 'restores'
@@ -63,7 +61,7 @@ export function decodeRestore(value: Uint8Array): RestoreRecord {
 
 /** True if a restore has ended without writing. A check that an earlier release has left behind has no lease. */
 export function hasLapsed({ phase, untilMs }: RestoreRecord, state: MetaState, nowMs: number): boolean {
-  return untilMs === undefined ? phase === 'checking' && state.isOpen(RESTORE_LEASE_GATE) : untilMs <= nowMs
+  return untilMs === undefined ? phase === 'checking' && state.isOpen('restore-lease') : untilMs <= nowMs
 }
 
 /** Returns the restores that refuse clients, by the id of their backup. */
@@ -76,7 +74,8 @@ export function activeRestores(state: MetaState, nowMs: number): [string, Restor
 /** @param awaitsRestore the configuration key `node.awaitRestore` */
 function waitBarriers(state: MetaState, awaitsRestore: boolean): Barrier[] {
   // While an upgrade keeps the gate closed, nothing could end the wait.
-  if (!awaitsRestore || state.setting(DONE_SECTION, ALL_DONE) !== null || isKeptClosed(state, RESTORE_GATE)) return []
+  if (!awaitsRestore || state.setting(DONE_SECTION, ALL_DONE) !== null || isKeptClosed(state, 'restore-barrier'))
+    return []
   const except = [...(state.settings.get(DONE_SECTION)?.keys() ?? [])].map((name) => name.slice(TENANT_DONE.length))
   const whose = except.length === 0 ? '' : ` of all but ${nameTenants(except)}`
   const notice = `Waiting for a restore (node.awaitRestore): clients and publishes${whose} are refused. Run \`flockmq restore FILE\`, or \`flockmq restore --cancel\` to serve without one`

@@ -2,12 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { checkBanRecord } from '../../../auth/bans/records.ts'
-import {
-  decodeRevocation,
-  encodeRevocation,
-  isRevocation,
-  REVOCATIONS_GATE,
-} from '../../../auth/bans/revocation-records.ts'
+import { decodeRevocation, encodeRevocation, isRevocation } from '../../../auth/bans/revocation-records.ts'
 import { FIRST_USER_MARKER, isUnchangedFirstUser } from '../../../auth/builtin/first-user.ts'
 import {
   decodeRole,
@@ -25,21 +20,14 @@ import {
   CLUSTER_LIMITS,
   clusterLimitOf,
   decodeLimit,
-  LIMITS_GATE,
   LIMITS_SECTION,
 } from '../../../kv/catalog/cluster-limits.ts'
 import { ANY_KEY } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
-import {
-  DEFAULT_PREFIXES,
-  gateOfSetting,
-  QUEUE_LIMITS_GATE,
-  SEND_WINDOW_GATE,
-  USER_NETWORKS_GATE,
-} from '../../../tenant/index.ts'
+import { DEFAULT_PREFIXES, gateOfSetting, QUEUE_LIMITS_GATE } from '../../../tenant/index.ts'
 import { decodeSettings, encodeSettings, TENANT_SECTION } from '../../tenants/records.ts'
-import { LIFECYCLE_GATE, STATE_SECTION } from '../../tenants/state-records.ts'
+import { STATE_SECTION } from '../../tenants/state-records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
 import {
   backupMessage,
@@ -122,7 +110,7 @@ export const SETTINGS_STAGE: BackupStage = {
   export: { code: 0, read: exportSettings },
   // Skipping a suspension would grant access.
   requiredGates: (records) =>
-    ofType(records, 'setting').some(({ section }) => section === STATE_SECTION) ? [LIFECYCLE_GATE] : [],
+    ofType(records, 'setting').some(({ section }) => section === STATE_SECTION) ? ['tenant-lifecycle'] : [],
   restore: restoreSettings,
 }
 
@@ -137,8 +125,8 @@ export const ROW_STAGES: readonly BackupStage[] = [
 /** Other limits are skipped while their gate is closed. Skipping `networks` or a revocation would grant access, so it refuses the batch. */
 function gatesOfRows(records: RestoreStep['records']): Gate[] {
   const rows = ofType(records, 'row')
-  const gates: Gate[] = rows.some(isNetworkLimited) ? [QUEUE_LIMITS_GATE, USER_NETWORKS_GATE] : []
-  return rows.some(isRevocation) ? [...gates, REVOCATIONS_GATE] : gates
+  const gates: Gate[] = rows.some(isNetworkLimited) ? [QUEUE_LIMITS_GATE, 'user-networks'] : []
+  return rows.some(isRevocation) ? [...gates, 'revocations'] : gates
 }
 
 function tableStage(table: RecordTable, code: number): BackupStage {
@@ -250,7 +238,8 @@ async function restoreLimit({ parts, options, report }: RestoreStep, record: Set
   if (limit === null) throw invalid(record, 'it is not a number')
   if (name === undefined || limit > CLUSTER_LIMITS[name].max)
     return report.leaveOut(record, 'this version does not support it')
-  if (!meta.state.isOpen(LIMITS_GATE)) return report.leaveOut(record, `the feature gate "${LIMITS_GATE}" is not open`)
+  if (!meta.state.isOpen('tenant-lifecycle'))
+    return report.leaveOut(record, `the feature gate "tenant-lifecycle" is not open`)
   const stored = await meta.read(LIMITS_SECTION, name)
   const outcome =
     stored !== null && clusterLimitOf(meta.state, name) >= limit ? 'present' : outcomeOf(stored, record.value, options)
@@ -343,7 +332,7 @@ function withKeptSettings(value: Uint8Array, stored: Setting | null, inForce: Se
 function storableValue(row: RowRecord, state: MetaState, report: RestoreReport): Uint8Array {
   const value = checkedValue(row)
   if (row.table !== 'users' && row.table !== 'roles') return value
-  if (state.isOpen(QUEUE_LIMITS_GATE) && state.isOpen(SEND_WINDOW_GATE)) return value
+  if (state.isOpen(QUEUE_LIMITS_GATE) && state.isOpen('send-window')) return value
   const { limits, initial, ...rest } = JSON.parse(Buffer.from(value).toString())
   if (limits === undefined) return value
   if (!state.isOpen(QUEUE_LIMITS_GATE)) {
@@ -352,7 +341,7 @@ function storableValue(row: RowRecord, state: MetaState, report: RestoreReport):
   }
   const { sendWindow, ...others } = limits
   if (sendWindow === undefined) return value
-  report.warn(`Skipped the sendWindow of ${describe(row)}: the feature gate "${SEND_WINDOW_GATE}" is closed`)
+  report.warn(`Skipped the sendWindow of ${describe(row)}: the feature gate "send-window" is closed`)
   return Buffer.from(JSON.stringify({ ...rest, limits: Object.keys(others).length > 0 ? others : undefined, initial }))
 }
 

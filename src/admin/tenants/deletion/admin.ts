@@ -9,7 +9,6 @@ import type { TenantState } from '../../../tenant/index.ts'
 import { activeRestores } from '../../backup/restore/state.ts'
 import type { NodeNames } from '../../node-names.ts'
 import type { StateAdmin } from '../state-admin.ts'
-import { LIFECYCLE_GATE } from '../state-records.ts'
 import { awaitedMembers, type DeletionProgress, decodeProgress, encodeProgress, QUEUED } from './progress.ts'
 import type { TenantCounts, TenantData } from './tenant-data.ts'
 
@@ -46,7 +45,7 @@ export class DeletionAdmin {
 
   async show(tenant: TenantId): Promise<DeletionInfo> {
     const { meta, records, comesBack } = this.#parts
-    await meta.requireGate(LIFECYCLE_GATE, `Cannot delete tenant "${tenant}" yet`)
+    await meta.requireGate('tenant-lifecycle', `Cannot delete tenant "${tenant}" yet`)
     const [isCurrent] = await Promise.all([meta.catchUp(), records.sync()])
     if (!isCurrent)
       throw new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is behind; try again")

@@ -14,15 +14,7 @@ import { type DiskEngineOptions, GroupCommit } from '../disk/group-commit.ts'
 import type { Opened } from '../disk/storage-worker.ts'
 import { FAMILY_INDEXES } from '../disk/write-group.ts'
 import { WorkerWriter } from '../disk/writer.ts'
-import {
-  BACKGROUND_DELETION,
-  type Batch,
-  type Bounds,
-  type Cursor,
-  type Engine,
-  type EngineStats,
-  type Family,
-} from '../engine.ts'
+import type { Batch, Bounds, Cursor, Engine, EngineStats, Family } from '../engine.ts'
 import { erasedBy } from '../erasure.ts'
 import { requireAddressSpace } from './address-space.ts'
 import { delayExit } from './exit-barrier.ts'
@@ -204,7 +196,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
         erases ||= erasedBy(family, write) !== null
       }
     }
-    const mayDefer = hasRanges && this.#isOpen(BACKGROUND_DELETION)
+    const mayDefer = hasRanges && this.#isOpen('background-deletion')
     Atomics.store(this.#signals, SIGNAL.mayDefer, Number(mayDefer))
     Atomics.store(this.#signals, SIGNAL.erases, Number(erases))
   }

@@ -3,12 +3,6 @@ import type { RaftGroup } from '../replica/raft-group.ts'
 import type { ScrubContext } from '../scrub/scrub-context.ts'
 import { type Electorate, electorateOf, Majority } from './majority.ts'
 
-/**
- * Feature gate that lets every voter send its checksum. A replica of an older release takes any checksum for the
- * leader's, and halts if its own differs.
- */
-export const CHECKSUM_MAJORITY = 'checksum-majority'
-
 /** A replica can still compare its checksum after this many further entries. */
 const RECENT_MAX = 16
 
@@ -95,7 +89,7 @@ export class ChecksumVote {
     if (hash === undefined || halted !== null) return
     const electorate = electorateOf(latest, this.#context.isCache)
     const counts = electorate.voters.includes(storeId) || electorate.witnesses.includes(storeId)
-    const allVote = this.#context.isOpen(CHECKSUM_MAJORITY)
+    const allVote = this.#context.isOpen('checksum-majority')
     if (!this.#hasSent && (isLeadersRound || (allVote && counts))) {
       this.#hasSent = true
       for (const { store } of latest.replicas) {

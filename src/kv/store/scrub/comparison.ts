@@ -1,6 +1,6 @@
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import { type Decision, electorateOf, Majority } from '../health/majority.ts'
-import { type KeySpan, type Outcome, SCRUB, type ScrubRequest, type ScrubVote, type Verification } from './contract.ts'
+import type { KeySpan, Outcome, ScrubRequest, ScrubVote, Verification } from './contract.ts'
 import { spansFrom } from './digest.ts'
 import { type ScrubPeers, textOf } from './peers.ts'
 import type { ScrubbedReplica, ScrubContext } from './scrub-context.ts'
@@ -79,7 +79,7 @@ export class Comparison implements Verification {
     this.#options = options
     this.#term = replica.group.term
     this.#version = epoch.version
-    this.#isLocal = !context.isOpen(SCRUB)
+    this.#isLocal = !context.isOpen('scrub')
     this.position = options.spans[0]!.start
     this.agreeing = replicas.filter(({ store }) => !this.#isLocal || store === context.storeId)
     this.beganMs = context.clock.monotonic()

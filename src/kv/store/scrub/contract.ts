@@ -1,8 +1,5 @@
 import type { ReplicaId } from '../../raft/index.ts'
 
-/** Feature gate for the scrub's packets. While it is closed, each replica only reads its own data. */
-export const SCRUB = 'scrub'
-
 /** The default time between the starts of two passes over a range. */
 export const SCRUB_INTERVAL_MS = 60_000
 

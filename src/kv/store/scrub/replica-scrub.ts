@@ -2,7 +2,7 @@ import { BrokerError } from '../../../base/errors.ts'
 import { FIRST_KEY } from '../../engine/bytes.ts'
 import { Audit } from './audit.ts'
 import { Comparison, type ComparisonOptions, type ComparisonParts } from './comparison.ts'
-import { type KeySpan, SCRUB, type ScrubPacket, type ScrubRequest, type Verification } from './contract.ts'
+import type { KeySpan, ScrubPacket, ScrubRequest, Verification } from './contract.ts'
 import { ScrubPeers } from './peers.ts'
 import type { ScrubbedReplica, ScrubContext } from './scrub-context.ts'
 import { ScrubVoter } from './voter.ts'
@@ -138,7 +138,7 @@ export class ReplicaScrub {
   }
 
   get #coordinates(): boolean {
-    return this.#parts.replica.group.established || !this.#parts.context.isOpen(SCRUB)
+    return this.#parts.replica.group.established || !this.#parts.context.isOpen('scrub')
   }
 
   #respond(leader: string, request: ScrubRequest): void {
