@@ -19,7 +19,6 @@ import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
 import {
   BALANCER_SECTION,
   configuredTexts,
-  defaultRules,
   type Replication,
   rulesFromTexts,
   textsOf,
@@ -126,7 +125,7 @@ export class BalancerAdmin {
     const keySpaces = KEY_SPACE_NAMES.filter((name) => state().isOpen(KEY_SPACES[name].gate))
     const inherited = { ...rules(), services: { ...rules().services } }
     for (const name of keySpaces) inherited.services[name] = {}
-    const built = new Map([...textsFrom(inherited, keySpaces), ...textsFrom(defaultRules(state()), SERVICES)])
+    const built = new Map([...textsFrom(inherited, keySpaces), ...textsFrom(rulesFromTexts(null, []), SERVICES)])
     // A default voter count depends on the other rules in effect.
     for (const service of SERVICES) {
       const services = Object.assign({}, rules().services, { [service]: {} })

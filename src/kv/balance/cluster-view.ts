@@ -28,8 +28,9 @@ export class ClusterView implements MergeView, HomeView {
   readonly ranges: readonly RangeView[]
   /** The ranges that are placed by their write load. */
   readonly weighted: readonly RangeView[]
-  readonly voters: ReplicaCounts
-  readonly leaders: ReplicaCounts
+  /** The totals leave out the meta range, which has hardly any work. Otherwise the node that lacks it would get more. */
+  readonly voters = new ReplicaCounts('cluster')
+  readonly leaders = new ReplicaCounts('cluster')
   /**
    * For each store, the total writes per second of the ranges in which it is a voter. Only the ranges that the balancer
    * distributes by write load are included.
@@ -73,7 +74,7 @@ export class ClusterView implements MergeView, HomeView {
   readonly #byService = new Map<string, RangeView[]>()
   /** The number of planned splits, by service. */
   readonly #splits = new Map<string, number>()
-  /** Empty while the feature gate is closed, or the meta range is unknown. */
+  /** Empty during an upgrade, or while the meta range is unknown. */
   readonly #homes: ReadonlyMap<string, readonly string[]>
   readonly #spreadCauses: ReadonlyMap<string, SpreadCause>
   readonly #reported = new Map<string, boolean>()
@@ -83,10 +84,6 @@ export class ClusterView implements MergeView, HomeView {
     this.rules = rules
     this.nowMs = nowMs
     this.#supplied = state.supplied
-    // The meta range has hardly any work. If it counted, the node that lacks it would get more of the other ranges.
-    const negligible = rules.cpuAware ? 'cluster' : null
-    this.voters = new ReplicaCounts(negligible)
-    this.leaders = new ReplicaCounts(negligible)
     this.stores = [...state.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
     this.ranges = [...state.ranges].sort((a, b) => (a.descriptor.id < b.descriptor.id ? -1 : 1))
     this.loads = new ServiceLoads(this.ranges, rules)
@@ -108,7 +105,7 @@ export class ClusterView implements MergeView, HomeView {
       }
     }
     const [meta] = this.rangesOf('cluster')
-    this.#homes = rules.homeAware && meta !== undefined ? chooseHomes(this, meta) : new Map()
+    this.#homes = rules.upgrading || meta === undefined ? new Map() : chooseHomes(this, meta)
     this.#spreadCauses = spreadCauses(this, [...this.#byService.keys()])
     this.#mergeTargets = mergePairs(this)
     for (const [right, left] of this.#mergeTargets) this.#merging.add(right).add(left.descriptor.id)
@@ -152,9 +149,9 @@ export class ClusterView implements MergeView, HomeView {
     return this.belongsHome(range) || !(this.spreadsByCount(range) || this.loads.isBusy(range.descriptor.service))
   }
 
-  /** True if the voters of the range's service are spread evenly by their number, as older releases do with all. */
+  /** True if the voters of the range's service are spread evenly by their number. */
   spreadsByCount({ descriptor: { service } }: RangeView): boolean {
-    return !this.rules.homeAware || this.spreadCause(service)?.byCount === true
+    return this.spreadCause(service)?.byCount === true
   }
 
   /** True if the load and size of all ranges of the service are known. */
@@ -244,7 +241,7 @@ export class ClusterView implements MergeView, HomeView {
 
   /** True if a live node is in a storm of connections. */
   get inStorm(): boolean {
-    return this.rules.cpuAware && this.stores.some(({ alive, storm }) => alive && storm === true)
+    return this.stores.some(({ alive, storm }) => alive && storm === true)
   }
 
   zone(id: string): string {
@@ -389,14 +386,10 @@ export class ClusterView implements MergeView, HomeView {
     return (services[service]?.splitLoad ?? services[roleOf(service)]?.splitLoad) !== undefined
   }
 
-  /**
-   * True if the range is split when that relieves a node, instead of at a fixed load. Older releases do that only with
-   * more nodes than voters.
-   */
+  /** True if the range is split when that relieves a node, instead of at a fixed load. */
   splitsForRelief(range: RangeView): boolean {
     const { service } = range.descriptor
-    if (!this.loads.covers(service) || this.hasSplitLoad(range)) return false
-    return this.#live(service) > (this.rules.cpuAware ? 1 : this.service(range).voters)
+    return this.loads.covers(service) && !this.hasSplitLoad(range) && this.#live(service) > 1
   }
 
   /** Returns the left neighbour that the range is about to be merged into, if any. */

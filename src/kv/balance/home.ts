@@ -10,11 +10,10 @@ import { KEY_SPACE_NAMES } from '../key-spaces.ts'
 import type { RangeView, StoreView } from './contract.ts'
 import { crowding, least, type PlacementView } from './placement.ts'
 import { holds, ReplicaCounts, storesOf } from './replica-counts.ts'
-import { isEnabled, type Rules } from './rules.ts'
+import { isEnabled } from './rules.ts'
 
 /** The part of the cluster state that is needed to choose the home copyset. */
 export interface HomeView extends PlacementView {
-  readonly rules: Rules
   readonly ranges: readonly RangeView[]
   preferred(id: string): boolean
   isSettled(range: RangeView): boolean

@@ -52,8 +52,7 @@ export function loadSplitStep(view: ClusterView, range: RangeView): Step | null 
   const key = range.splitHint
   const load = range.writeLoad + range.queryLoad
   if (load <= splitLoad) return null
-  const needsPressure = view.rules.cpuAware && !view.hasSplitLoad(range)
-  if (needsPressure && (service === 'dist' || !isOnlyLeaderSaturated(view, range))) return null
+  if (!view.hasSplitLoad(range) && (service === 'dist' || !isOnlyLeaderSaturated(view, range))) return null
   // Splitting a range because of its load gains nothing if only one node can lead the resulting ranges.
   const leaders = view.stores.filter(({ id, roles }) => view.alive(id) && roles.includes(service))
   if (leaders.length < 2 || !maySplit(view, range, key)) return null
@@ -70,7 +69,7 @@ function isOnlyLeaderSaturated(view: ClusterView, range: RangeView): boolean {
 
 /** Plans to split a range if that relieves a node which is short of CPU. Every split makes the batches smaller. */
 export function reliefSplitStep(view: ClusterView, range: RangeView): Step | null {
-  if (!view.rules.cpuAware || !view.splitsForRelief(range) || !view.loads.isWorthSplitting(range)) return null
+  if (!view.splitsForRelief(range) || !view.loads.isWorthSplitting(range)) return null
   const why = unevenShare(view, range) ?? saturatedLeader(view, range)
   const key = range.splitHint
   if (why === null || !view.busyRangesRest || !maySplit(view, range, key, view.rules.loadCoolDownMs)) return null
@@ -181,6 +180,6 @@ export function leaderLoadStep(view: ClusterView, range: RangeView): Step | null
 }
 
 function mayMove(view: ClusterView, range: RangeView): boolean {
-  if (!view.rules.cpuAware || view.weight(range) === 0 || view.isMerging(range)) return false
+  if (view.weight(range) === 0 || view.isMerging(range)) return false
   return view.loads.isBusy(range.descriptor.service) && view.isStable(range, view.rules.loadCoolDownMs)
 }

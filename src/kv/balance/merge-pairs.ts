@@ -3,12 +3,11 @@ import type { RangeView } from './contract.ts'
 import { rightNeighbours } from './neighbours.ts'
 import { crowding, least, type PlacementView } from './placement.ts'
 import { holds, storesOf } from './replica-counts.ts'
-import { isEnabled, type Rules, type ServiceRules } from './rules.ts'
+import { isActive, type ServiceRules } from './rules.ts'
 import type { ServiceLoads } from './service-loads.ts'
 
 /** The part of the cluster state that is needed to decide which ranges may merge. */
 export interface MergeView extends PlacementView {
-  readonly rules: Rules
   readonly ranges: readonly RangeView[]
   readonly loads: ServiceLoads
   service(range: RangeView): ServiceRules
@@ -30,12 +29,11 @@ const SURPLUS_SHARE = 0.75
  * replicas is not checked.
  */
 export function isMergeable(view: MergeView, left: RangeView, right: RangeView): boolean {
-  const { loadAware, mergeCoolDownMs } = view.rules
   const { mergeBytes, splitLoad, preSplit } = view.service(left)
   const { start } = right.descriptor
   if (start === undefined || preSplit.some((key) => compareBytes(key, start) === 0)) return false
-  const ageMs = (range: RangeView) => (loadAware ? (range.resizedForMs ?? range.changedForMs) : range.changedForMs)
-  if (Math.min(ageMs(left), ageMs(right)) < mergeCoolDownMs) return false
+  const ageMs = (range: RangeView) => range.resizedForMs ?? range.changedForMs
+  if (Math.min(ageMs(left), ageMs(right)) < view.rules.mergeCoolDownMs) return false
   if (left.sizeBytes + right.sizeBytes >= mergeBytes) return false
   const writes = peakWrites(left) + peakWrites(right)
   const queries = left.queryLoad + right.queryLoad
@@ -45,7 +43,7 @@ export function isMergeable(view: MergeView, left: RangeView, right: RangeView):
 
 /** True if two neighbours have so small a part of their service's writes that one range balances as well as two. */
 function isSurplus(view: MergeView, left: RangeView, right: RangeView): boolean {
-  if (!view.rules.cpuAware || !view.splitsForRelief(left)) return false
+  if (!view.splitsForRelief(left)) return false
   const { peak, now } = view.evenShare(left)
   if (left.writeLoad + right.writeLoad >= now * SURPLUS_SHARE) return false
   return peakWrites(left) + peakWrites(right) < peak * SURPLUS_PEAK_SHARE
@@ -64,7 +62,7 @@ export function peakWrites({ writeLoad, peakWriteLoad = 0 }: RangeView): number 
 export function mergePairs(view: MergeView): Map<string, RangeView> {
   const pairs = new Map<string, RangeView>()
   const { rules, ranges } = view
-  if (!rules.loadAware || !isEnabled(rules, 'merge') || !isEnabled(rules, 'range-spread')) return pairs
+  if (!isActive(rules, 'merge') || !isActive(rules, 'range-spread')) return pairs
   const rights = rightNeighbours(ranges)
   const inKeyOrder = [...ranges].sort((a, b) => compareStarts(a.descriptor, b.descriptor))
   for (const left of inKeyOrder) {

@@ -4,7 +4,11 @@ import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import { roleOf } from '../key-spaces.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 
+/** The meta range's default number of voters before the home copyset. Older nodes would restore it. */
 const OLDER_META_VOTERS = 5
+
+/** The balancers that wait during an upgrade, because older nodes have other goals for them and would undo their moves. */
+const POSTPONED: readonly BalancerName[] = ['load-split', 'range-spread', 'leader-spread', 'merge']
 
 /** The rules that older nodes cannot parse, each with the feature gate that must be open before it can be set. */
 export const RULE_GATES: ReadonlyMap<string, Gate> = new Map([
@@ -17,20 +21,15 @@ export const RULE_GATES: ReadonlyMap<string, Gate> = new Map([
 /** The targets and limits of the balancers. They are stored in the cluster's metadata range. */
 export interface Rules {
   /**
-   * Which range balancers are enabled. By default all are, but `merge` only once all nodes support balancing by load
-   * (`loadAware`). The `catch-up` balancer cannot be disabled, because it completes the changes that other balancers
-   * began.
+   * Which range balancers are enabled. By default all are. The `catch-up` balancer cannot be disabled, because it
+   * completes the changes that other balancers began.
    */
   enabled: Partial<Record<BalancerName, boolean>>
   /**
-   * True once all nodes support balancing ranges by load (the feature gate `load-balancing`). Unlike the other
+   * True until the feature gate `home-copyset` opens, so while other nodes may run an older balancer. Unlike the other
    * rules, it cannot be set by operators.
    */
-  loadAware: boolean
-  /** True once the feature gate `cpu-balancing` is open. It cannot be set by operators either. */
-  cpuAware: boolean
-  /** The same for the gate `home-copyset`. */
-  homeAware: boolean
+  upgrading: boolean
   /** The number of voters of every service that has no rule of its own. With 0, the nodes' configuration decides. */
   voters: number
   /**
@@ -119,9 +118,7 @@ export const SERVICE_RULES: ServiceRules = {
 
 export const RULES: Rules = {
   enabled: {},
-  loadAware: true,
-  cpuAware: true,
-  homeAware: true,
+  upgrading: false,
   voters: 0,
   spreadLoad: 1_000,
   spreadsWithoutPressure: false,
@@ -139,7 +136,12 @@ export const RULES: Rules = {
 }
 
 export function isEnabled(rules: Rules, name: BalancerName): boolean {
-  return name === 'catch-up' || (rules.enabled[name] ?? (name !== 'merge' || rules.loadAware))
+  return name === 'catch-up' || (rules.enabled[name] ?? true)
+}
+
+/** True if the balancer is enabled, and does not wait for the end of an upgrade. */
+export function isActive(rules: Rules, name: BalancerName): boolean {
+  return isEnabled(rules, name) && !(rules.upgrading && POSTPONED.includes(name))
 }
 
 /** Returns a service's rules. A key space inherits those of its role, except the split keys, which it cannot share. */
@@ -150,7 +152,7 @@ export function serviceRules(rules: Rules, service: string): ServiceRules {
 
 /** Returns the meta range's default number of voters. Unreplicated data does not make the users and settings so too. */
 function metaVoters(rules: Rules): number {
-  if (!rules.homeAware) return OLDER_META_VOTERS
+  if (rules.upgrading) return OLDER_META_VOTERS
   const counts = STATEFUL_ROLES.map((service) => serviceRules(rules, service).voters)
   return Math.max(rules.voters || SERVICE_RULES.voters, ...counts)
 }

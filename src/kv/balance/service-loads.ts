@@ -30,7 +30,7 @@ export class ServiceLoads {
   readonly #busy = new Set<string>()
 
   constructor(ranges: readonly RangeView[], rules: Rules) {
-    this.#spreadLoad = rules.loadAware ? rules.spreadLoad : 0
+    this.#spreadLoad = rules.spreadLoad
     if (this.#spreadLoad === 0) return
     for (const service of SPREAD_SERVICES) {
       const own = ranges.filter(({ descriptor }) => descriptor.service === service)

@@ -16,12 +16,6 @@ export interface Replication {
   retain: number
 }
 
-/**
- * The defaults that older releases used for balancing ranges. During an upgrade they stay in effect, until every node
- * supports load-based balancing (the gate `load-balancing`).
- */
-const OLDER_DEFAULTS: readonly RuleText[] = [['mergeCoolDownMs', '3600000']]
-
 const decoder = new TextDecoder()
 
 /**
@@ -29,24 +23,7 @@ const decoder = new TextDecoder()
  * CONFIG_INVALID if they conflict.
  */
 export function rulesOf(replication: Replication, state: MetaState): Rules {
-  return gatedRules(replication, textsOf(state), state)
-}
-
-/** Returns the range balancing rules that apply if neither the configuration nor an operator sets any. */
-export function defaultRules(state: MetaState): Rules {
-  return gatedRules(null, [], state)
-}
-
-function gatedRules(replication: Replication | null, texts: readonly RuleText[], state: MetaState): Rules {
-  const loadAware = state.isOpen('load-balancing')
-  const cpuAware = state.isOpen('cpu-balancing')
-  const homeAware = state.isOpen('home-copyset')
-  return {
-    ...rulesFromTexts(replication, [...(loadAware ? [] : OLDER_DEFAULTS), ...texts]),
-    loadAware,
-    cpuAware,
-    homeAware,
-  }
+  return { ...rulesFromTexts(replication, textsOf(state)), upgrading: !state.isOpen('home-copyset') }
 }
 
 /**

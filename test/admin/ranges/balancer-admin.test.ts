@@ -70,10 +70,9 @@ test('every rule is listed with its source, and its text parses back to the effe
   }
 })
 
-test('the feature gate changes the defaults, and allows the rules that older nodes cannot parse', async () => {
+test('the feature gate allows the rules that older nodes cannot parse', async () => {
   const { balancerAdmin, state } = world()
   const shown = (name: string) => balancerAdmin.rules().find((rule) => rule.name === name)!.value
-  expect(shown('mergeCoolDownMs')).toBe('3600000')
   await expect(balancerAdmin.set('spreadLoad', '500')).rejects.toThrow('until the feature load-balancing')
   state.apply({ type: 'gate', gate: 'load-balancing' })
   await balancerAdmin.set('spreadLoad', '500')

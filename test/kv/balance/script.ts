@@ -60,13 +60,11 @@ export class ScriptedCluster {
       case 'explain':
         return explain(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules, id)
       case 'gate':
-        this.#rules = {
-          ...this.#rules,
-          loadAware: options.closed !== true,
-          cpuAware: options.open === true || options['by-count'] === true,
-          homeAware: options.open === true,
-        }
+        this.#rules = { ...this.#rules, upgrading: options.closed === true }
         return []
+      case 'spread-by-count':
+        // A service with a split key is spread by count, and the empty key splits no range.
+        return ['dist', 'inbox', 'retain'].flatMap((service) => this.#rule({ service, preSplit: '' }))
       case 'splits':
         return [JSON.stringify(splitTolerance(this.#cluster.clusterState(), this.#rules))]
       case 'progress':
