@@ -1,3 +1,4 @@
+import type { GateRequirement } from '../cluster/feature-gates.ts'
 import type { ApiCaller, Grant } from '../rpc/access/api-access.ts'
 import type { Access } from '../rpc/access/api-roles.ts'
 import type { Holder } from '../rpc/access/fair-pool.ts'
@@ -40,6 +41,8 @@ export interface RouteOptions {
    * response may be large, and it takes none of the download slots that backups need.
    */
   concurrent?: true
+  /** While this feature gate is closed, requests are refused and do not reach the handler. */
+  requires?: GateRequirement
   /** The section of the API documentation that lists the route, such as `ranges`. */
   tag: string
   /** What the route does, in one sentence. */

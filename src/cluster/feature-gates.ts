@@ -1,3 +1,5 @@
+import { BrokerError } from '../base/errors.ts'
+
 /** The releases, oldest first. Two of them call themselves 0.2.0. The last one is not released yet. */
 export const GATE_RELEASES = ['0.1.0', '0.2.0-early', '0.2.0-late', '0.3.0', '0.4.0', '0.5.0', '0.6.0'] as const
 export type GateRelease = (typeof GATE_RELEASES)[number]
@@ -109,4 +111,21 @@ export const ALL_GATES = Object.keys(FEATURE_GATES) as readonly Gate[]
 /** Returns the gates that a release supports. */
 export function gatesOfRelease(release: GateRelease): Gate[] {
   return ALL_GATES.filter((gate) => GATE_RELEASES.indexOf(FEATURE_GATES[gate]) <= GATE_RELEASES.indexOf(release))
+}
+
+/** A gate that must be open for a request. */
+export interface GateRequirement {
+  gate: Gate
+  /** How the refusal begins, such as "Cannot store rules yet". */
+  problem: string
+}
+
+/** Tells an operator what a closed gate waits for. */
+export function whyClosed(gate: Gate): string {
+  return `the feature gate "${gate}" opens once the cluster has formed and every node supports it, unless the gates are held (see \`flockmq gates\`)`
+}
+
+/** Returns the error for a request whose gate is closed. CONFLICT is only for the requests that were released with it. */
+export function gateClosed(gate: Gate, problem: string, code: 'UNAVAILABLE' | 'CONFLICT' = 'UNAVAILABLE'): BrokerError {
+  return new BrokerError(code, `${problem}: ${whyClosed(gate)}`)
 }

@@ -2,8 +2,8 @@ import { clusterTolerance } from '../admin/monitor/tolerance.ts'
 import type { NodeStatus } from '../admin/node-service/status.ts'
 import { followRecords } from '../admin/tenants/records.ts'
 import { Tokens } from '../admin/users/tokens.ts'
-import { withNodeNamesInErrors } from '../api/error-names.ts'
 import { type Api, type ApiOptions, startApi } from '../api/index.ts'
+import { withGateChecks, withNodeNamesInErrors } from '../api/route-wrappers.ts'
 import { clusterRoutes } from '../api/v1/cluster.ts'
 import { configRoutes } from '../api/v1/config.ts'
 import { rebalanceRoutes } from '../api/v1/rebalance.ts'
@@ -18,6 +18,7 @@ import { type Health, type HealthReason, healthFrom, STANDBY_PART } from '../clu
 import { hasMatchingRole } from '../cluster/roles.ts'
 import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
 import type { Config } from '../config/index.ts'
+import { MetaSettings } from '../kv/controller/meta-settings.ts'
 import { type MqttParts, MqttServer } from '../mqtt/index.ts'
 import type { Listener } from '../mqtt/listener/contract.ts'
 import type { AuditSink } from '../rpc/access/audit.ts'
@@ -306,7 +307,11 @@ async function serve(
   }
   adminRoutes.push(...monitorRoutes, ...wireDoctor(parts, examined, stops))
   const allRoutes = [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...adminRoutes]
-  const routes = withNodeNamesInErrors(startTenantDeletion(parts, allRoutes, stops), cluster.names)
+  const meta = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
+  const routes = withNodeNamesInErrors(
+    withGateChecks(startTenantDeletion(parts, allRoutes, stops), meta),
+    cluster.names,
+  )
   const starting: Promise<Api | null> = isWorker
     ? Promise.resolve(null)
     : startHttp(parts, { context, health, routes, audit: audit.record, metrics, clientsLog }, stops)

@@ -1,7 +1,7 @@
-import { isKeptClosed } from '../admin/tenants/prefix-gates.ts'
 import { type Clock, within } from '../base/time/clock.ts'
 import { DeadlineTimer } from '../base/time/deadline-timer.ts'
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
+import { isKeptClosed } from '../kv/meta/index.ts'
 import type { Barrier, Barriers } from '../mqtt/index.ts'
 import type { PendingDefinition, ServiceConfiguration } from '../services/descriptor.ts'
 

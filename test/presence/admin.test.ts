@@ -9,13 +9,6 @@ const tenant = 'acme' as TenantId
 const settings = { of: () => ({ presence: true, presenceClientIds: [] }) }
 const ALL = { online: null, prefix: '', after: '', limit: 100 }
 
-test('names the feature gate while it is closed', async () => {
-  const admin = new PresenceAdmin({ settings, isOpen: () => false } as unknown as PresenceParts)
-  const error = { code: 'UNAVAILABLE', message: expect.stringContaining('flockmq gates') }
-  await expect(admin.show(tenant, 'a')).rejects.toMatchObject(error)
-  await expect(admin.list(tenant, ALL, async () => {})).rejects.toMatchObject(error)
-})
-
 test('a request scans at most 5,000 states, and its cursor continues the search', async () => {
   const messages = Array.from({ length: 6_000 }, (_, i) => {
     const state = { clientId: `d${1_000 + i}`, online: i !== 5_500, version: 1, timeMs: 1, user: '' }
@@ -33,7 +26,7 @@ test('a request scans at most 5,000 states, and its cursor continues the search'
     scanned += messagesMax
     return { messages: messages.slice(from, from + messagesMax), next: keys[from + messagesMax] ?? null }
   }
-  const admin = new PresenceAdmin({ settings, isOpen: () => true, retain: { match } } as unknown as PresenceParts)
+  const admin = new PresenceAdmin({ settings, retain: { match } } as unknown as PresenceParts)
   const first = await admin.list(tenant, { ...ALL, online: false }, async () => {})
   expect([first.clients, scanned]).toEqual([[], 5_000])
   const second = await admin.list(tenant, { ...ALL, online: false, after: first.next! }, async () => {})

@@ -11,6 +11,7 @@ export const QUICK: readonly string[] = [
   'admin/topics/topics',
   'api/api',
   'api/auth',
+  'api/closed-gates',
   'api/contract',
   'api/reference',
   'api/results',

@@ -109,7 +109,7 @@ test('the first use fails while the feature gate is closed', async () => {
       .catch((error: Error) => error.message),
   )
   closed.mockRestore()
-  expect(refusal).toContain('the feature gate "delayed" opens once every node supports it')
+  expect(refusal).toContain('the feature gate "delayed" opens once the cluster has formed and every node supports it')
   expect(replicas(it)).toEqual([])
   await it.world.resolve(append(only, 'a', 'one'))
   expect(led(it).map(votersOf)).toEqual([['n1']])

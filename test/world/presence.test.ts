@@ -225,7 +225,6 @@ test('an ordinary retained message is never listed as a state, and a state repla
   const admin = new PresenceAdmin({
     retain,
     settings: machine.node!.settings,
-    isOpen: () => true,
     clock: machine.node!.clock,
   })
   const listed = async () => {

@@ -6,7 +6,6 @@ import { DeletionDriver } from '../../src/admin/tenants/deletion/driver.ts'
 import { TenantWork } from '../../src/admin/tenants/deletion/tenant-work.ts'
 import { StateAdmin } from '../../src/admin/tenants/state-admin.ts'
 import { silentLogger as log } from '../../src/base/logging.ts'
-import { ALL_GATES } from '../../src/cluster/feature-gates.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { DELETIONS_SECTION, NOTICES_SECTION } from '../../src/kv/meta/tenant-deletions.ts'
 import type { NodeId, TenantId } from '../../src/model/ids.ts'
@@ -15,7 +14,7 @@ import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
 import { until } from './spread-cluster.ts'
-import { BrokerWorld } from './world.ts'
+import type { BrokerWorld } from './world.ts'
 
 const TENANT = 'acme' as TenantId
 
@@ -126,14 +125,3 @@ test.each(fewerInCi(['leads', 'follows']))(
     expect([neighbour.got, neighbour.closed]).toEqual([['kept'], false])
   },
 )
-
-test('a deletion is refused while the gate is closed', async () => {
-  const it = new BrokerWorld({ seed: 1, nodes: 1, gates: ALL_GATES.filter((gate) => gate !== 'tenant-lifecycle') })
-  const machine = it.machines[0]!
-  it.start(machine)
-  await it.untilReady()
-  const client = await connected(it, machine, { id: 'c', filters: ['t'] })
-  const refusal = await it.world.resolve(startDeletions(machine).start(TENANT, 'ops').catch(String))
-  expect(refusal).toContain('Cannot delete tenant "acme" yet: the feature gate "tenant-lifecycle"')
-  expect(await it.world.resolve(client.publish('t', 'x'))).toMatchObject({ code: 0 })
-})

@@ -1,7 +1,8 @@
 import { BrokerError } from '../../base/errors.ts'
 import { requireCivilSettled } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { BACKUP_GATE, type ExportPosition } from '../../inbox/index.ts'
+import { gateClosed } from '../../cluster/feature-gates.ts'
+import type { ExportPosition } from '../../inbox/index.ts'
 import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
 import type { ClusterRecord } from '../../kv/meta/index.ts'
 import { TENANT_SECTION } from '../tenants/records.ts'
@@ -77,7 +78,7 @@ export class BackupExport {
     const { meta, metaRanges, records, clock } = this.#parts
     // Learn the current revision of the cluster metadata from the leader. Every query response includes it, so query an
     // arbitrary setting and ignore its value.
-    const query = { type: 'setting', section: TENANT_SECTION, name: BACKUP_GATE } as const
+    const query = { type: 'setting', section: TENANT_SECTION, name: 'backup' } as const
     const [{ revision }] = await Promise.all([metaRanges.query(ANY_KEY, query), records.sync()])
     for (const untilMs = clock.monotonic() + CATCH_UP_MS_MAX; meta.state.revision < revision; ) {
       if (clock.monotonic() >= untilMs) {
@@ -94,13 +95,7 @@ export class BackupExport {
   #checkCluster(cursor: BackupCursor | null): ClusterRecord {
     const { state } = this.#parts.meta
     if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot back up: the node is not in a cluster yet')
-    if (!state.isOpen(BACKUP_GATE)) {
-      const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
-      throw new BrokerError(
-        'CONFLICT',
-        `Cannot back up until the feature "${BACKUP_GATE}" is enabled in the cluster: ${advice}`,
-      )
-    }
+    if (!state.isOpen('backup')) throw gateClosed('backup', 'Cannot back up yet', 'CONFLICT')
     if (cursor !== null && cursor.cluster !== state.cluster.id) {
       throw new BrokerError('INVALID_ARGUMENT', 'Cannot continue the backup: it was begun in another cluster')
     }

@@ -75,7 +75,6 @@ export class BackupFreshness implements MetricSource {
   }
 
   async #record(name: BackupEvent, ageMs: number): Promise<void> {
-    await this.#meta.requireGate('backup-times', 'Backups are not recorded yet')
     const timeMs = Math.max(0, Math.round(civilNow(this.#clock) - ageMs))
     const value = Buffer.from(String(timeMs))
     for (let writes = 0; writes < WRITES_MAX; writes++) {

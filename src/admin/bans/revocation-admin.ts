@@ -19,8 +19,6 @@ export type RevocationInfo = Omit<Revocation, 'issuerKey'> & Warned & { kind: 'k
 export interface RevocationAdminOptions {
   records: RecordStore
   clock: Clock
-  /** Rejects unless every node enforces revocations. */
-  requireGate(): Promise<void>
   /** The names of the listeners that take client certificates from a proxy, on any node. */
   proxied(): readonly string[]
 }
@@ -56,7 +54,7 @@ export class RevocationAdmin {
 
   /** Revokes the key of a certificate. If the key is already revoked, the certificate is added to its revocation. */
   async revoke(named: string, pem: string, reason: string | undefined): Promise<RevocationInfo> {
-    const { records, clock, requireGate } = this.#options
+    const { records, clock } = this.#options
     const { x509, key } = parseCertificate(pem)
     if (named.toLowerCase() !== key)
       throw new BrokerError('INVALID_ARGUMENT', `Cannot revoke: the key of this certificate is ${key}`)
@@ -64,7 +62,6 @@ export class RevocationAdmin {
     const fingerprint = canonicalFingerprint(x509.fingerprint256)
     // A root of X.509 version 1 has no mark of a CA.
     const isIssuer = x509.ca || (x509.checkIssued(x509) && x509.verify(x509.publicKey))
-    await requireGate()
     await records.sync()
     const stored = records.get(revocationKey(key))
     const before = stored && decodeRevocation(stored)

@@ -1,4 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
+import { gateClosed } from '../../cluster/feature-gates.ts'
 import {
   type Action,
   BALANCERS,
@@ -154,12 +155,7 @@ export class BalancerAdmin {
     const value = canonicalRuleText(name, text)
     const { replication, state } = this.#options
     const gate = RULE_GATES.get(name)
-    if (gate !== undefined && !state().isOpen(gate)) {
-      throw new BrokerError(
-        'CONFLICT',
-        `Cannot set rule "${name}" until the feature ${gate} is enabled: see \`flockmq gates\``,
-      )
-    }
+    if (gate !== undefined && !state().isOpen(gate)) throw gateClosed(gate, `Cannot set rule "${name}" yet`, 'CONFLICT')
     const others = textsOf(state()).filter(([other]) => other !== name)
     const texts: RuleText[] = [...others, [name, value]]
     rulesFromTexts(replication(), texts)

@@ -42,7 +42,6 @@ export class LimitsAdmin {
   /** Changes several limits atomically. Null restores a default. */
   async change(given: Readonly<Record<string, unknown>>): Promise<LimitList> {
     const parsed = Object.entries(given).map(([name, raw]) => parseLimit(name, raw))
-    await this.#meta.requireGate('tenant-lifecycle', "Cannot change the cluster's limits yet")
     await this.#meta.catchUp()
     const changes = parsed.map(({ name, value }) => {
       const used = this.#used(name)

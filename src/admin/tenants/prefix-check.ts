@@ -5,6 +5,7 @@ import type { Clock } from '../../base/time/clock.ts'
 import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
 import type { DistService } from '../../dist/index.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { isKeptClosed } from '../../kv/meta/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainExporter } from '../../retain/index.ts'
@@ -16,14 +17,7 @@ import {
   SETTING_SOURCES,
   type SettingsSource,
 } from '../../tenant/index.ts'
-import {
-  finishCheck,
-  isKeptClosed,
-  isOpening,
-  ordinaryPrefixes,
-  recordChecks,
-  unrecordedChecks,
-} from './prefix-gates.ts'
+import { finishCheck, isOpening, ordinaryPrefixes, recordChecks, unrecordedChecks } from './prefix-gates.ts'
 import { decodeSettings, encodeSettings, recordOf } from './records.ts'
 
 export interface PrefixCheckParts extends MetaAccess {

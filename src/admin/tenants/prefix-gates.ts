@@ -11,12 +11,11 @@
  */
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
-import { GATE_CHECKS_SECTION, GATE_HOLD, type MetaState, type SettingChange } from '../../kv/meta/index.ts'
+import { GATE_CHECKS_SECTION, isKeptClosed, type MetaState, type SettingChange } from '../../kv/meta/index.ts'
 import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS, type PrefixSetting } from '../../tenant/index.ts'
 
 const PENDING = 0
 const DONE = 1
-const SESSION_OWNERS: Gate = 'session-owners'
 
 /** Returns the settings whose prefix is ordinary for all tenants. */
 export function ordinaryPrefixes(state: MetaState): PrefixSetting[] {
@@ -28,18 +27,7 @@ export function ordinaryPrefixes(state: MetaState): PrefixSetting[] {
 
 /** True if the cluster has run a release in which sessions belonged to client ids, and not to users. */
 export function predatesSessionOwners(state: MetaState): boolean {
-  return state.setting(GATE_CHECKS_SECTION, SESSION_OWNERS) !== null || isKeptClosed(state, SESSION_OWNERS)
-}
-
-/**
- * True if the hold or an older node keeps a gate closed. In a new cluster neither does, so its prefixes have their meaning
- * even before the gates open.
- * @param except a node whose features do not count
- */
-export function isKeptClosed(state: MetaState, gate: Gate, except?: string): boolean {
-  if (state.isOpen(gate)) return false
-  if (state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null) return true
-  return [...state.members.values()].some(({ host, features }) => host !== except && !features.includes(gate))
+  return state.setting(GATE_CHECKS_SECTION, 'session-owners') !== null || isKeptClosed(state, 'session-owners')
 }
 
 /** True if a gate, which may be one of a newer release, is open, but its feature still waits for the check. */
@@ -49,7 +37,7 @@ export function isOpening(state: MetaState, gate: string): boolean {
 
 /** Returns the closed gates whose check is not yet recorded as pending. */
 export function unrecordedChecks(state: MetaState): Gate[] {
-  const gates = [...DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!), SESSION_OWNERS]
+  const gates: Gate[] = [...DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!), 'session-owners']
   return gates.filter((gate) => isKeptClosed(state, gate) && state.setting(GATE_CHECKS_SECTION, gate) === null)
 }
 
@@ -60,7 +48,7 @@ export async function recordChecks(meta: MetaSettings): Promise<void> {
   // with a current copy, such as the leader, records the checks.
   if (!(await meta.catchUp())) return
   for (const gate of unrecordedChecks(meta.state)) {
-    await meta.write('the check of gate', [changeOf(gate, gate === SESSION_OWNERS ? DONE : PENDING, 0)])
+    await meta.write('the check of gate', [changeOf(gate, gate === 'session-owners' ? DONE : PENDING, 0)])
   }
 }
 

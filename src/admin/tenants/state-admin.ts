@@ -66,7 +66,6 @@ export class StateAdmin {
     alongside: readonly SettingChange[] = [],
   ): Promise<StateInfo> {
     const meta = this.#meta
-    await meta.requireGate('tenant-lifecycle', `Cannot ${verb} tenant "${tenant}" yet`)
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       const stored = await meta.read(STATE_SECTION, tenant)
       const current = stored && decodeState(stored.value)

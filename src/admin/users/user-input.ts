@@ -1,5 +1,6 @@
 import { encodeUser } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { UserLimitsInput } from '../../tenant/user-limits.ts'
 
@@ -47,12 +48,16 @@ export function validateUserInput(input: UserInput): void {
 /** Fails unless the feature gates allow storing limits, and each limit of these users or roles. */
 export type LimitsGate = (inputs?: readonly Pick<UserInput, 'limits'>[]) => Promise<void>
 
-export function hasNetworks({ limits }: Pick<UserInput, 'limits'>): boolean {
-  return (limits?.networks ?? null) !== null
+/** Returns the feature gates that must be open before these users or roles are stored with limits. */
+export function gatesOfLimits(inputs: readonly Pick<UserInput, 'limits'>[]): Gate[] {
+  const gates: Gate[] = ['queue-limits']
+  if (inputs.some(({ limits }) => (limits?.sendWindow ?? null) !== null)) gates.push('send-window')
+  if (inputs.some(hasNetworks)) gates.push('user-networks')
+  return gates
 }
 
-export function hasSendWindow({ limits }: Pick<UserInput, 'limits'>): boolean {
-  return (limits?.sendWindow ?? null) !== null
+export function hasNetworks({ limits }: Pick<UserInput, 'limits'>): boolean {
+  return (limits?.networks ?? null) !== null
 }
 
 export function hasLimits({ limits }: Pick<UserInput, 'limits'>): boolean {

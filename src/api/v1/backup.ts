@@ -57,14 +57,17 @@ export function backupRoutes(parts: BackupDownloadParts) {
 }
 
 export function backupTimeRoutes(freshness: BackupFreshness) {
+  const requires = { gate: 'backup-times', problem: 'Backups are not recorded yet' } as const
   return [
     route('POST /backup/attempt', {
+      requires,
       tag: 'backup',
       summary: 'Record that a scheduled backup of the cluster is starting.',
       result: BACKUP_STATUS,
       handle: () => freshness.recordAttempt().then(() => freshness.status()),
     }),
     route('POST /backup/success', {
+      requires,
       tag: 'backup',
       summary: 'Record that a backup of the whole cluster has been stored and verified.',
       body: object({

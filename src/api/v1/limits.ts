@@ -30,6 +30,7 @@ export function limitRoutes(admin: LimitsAdmin) {
       handle: () => admin.list(),
     }),
     route('PUT /limits', {
+      requires: { gate: 'tenant-lifecycle', problem: "Cannot change the cluster's limits yet" },
       tag: 'settings',
       summary: "Change some of the cluster's limits atomically.",
       body: CHANGE,

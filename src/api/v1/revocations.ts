@@ -39,6 +39,10 @@ export function revocationRoutes(admin: RevocationAdmin, listeners: readonly Cer
       handle: ({ query: { after, limit = PAGE_DEFAULT } }) => admin.list(after, limit),
     }),
     route('PUT /revocations/{key}', {
+      requires: {
+        gate: 'revocations',
+        problem: 'Cannot revoke yet, so use `flockmq bans add certificate FILE --all-tenants`',
+      },
       tag: 'bans',
       summary: 'Revoke the key of a device or a CA in all tenants, and disconnect its clients.',
       params: { key: KEY },

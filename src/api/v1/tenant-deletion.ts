@@ -22,8 +22,10 @@ const DELETION = object({
 })
 
 export function tenantDeletionRoutes(admin: DeletionAdmin) {
+  const requires = { gate: 'tenant-lifecycle', problem: 'Cannot delete a tenant yet' } as const
   return [
     route('GET /tenants/{tenant}/deletion', {
+      requires,
       tag: 'tenants',
       summary:
         'Show what deleting a tenant would remove, and the progress of its deletion, which is null once that has ended.',
@@ -31,6 +33,7 @@ export function tenantDeletionRoutes(admin: DeletionAdmin) {
       handle: ({ params }) => admin.show(params.tenant),
     }),
     route('DELETE /tenants/{tenant}', {
+      requires,
       tag: 'tenants',
       summary:
         'Start to delete a tenant with all its data. The cluster finishes in the background, and cannot be stopped.',

@@ -16,6 +16,7 @@ const STATE = object({
 })
 
 export function tenantStateRoutes(admin: StateAdmin) {
+  const requires = { gate: 'tenant-lifecycle', problem: 'Cannot suspend or resume a tenant yet' } as const
   return [
     route('GET /tenants/{tenant}/state', {
       tag: 'tenants',
@@ -24,6 +25,7 @@ export function tenantStateRoutes(admin: StateAdmin) {
       handle: ({ params }) => admin.show(params.tenant),
     }),
     route('POST /tenants/{tenant}/suspend', {
+      requires,
       tag: 'tenants',
       summary: 'Suspend a tenant: disconnect its clients, refuse its tokens and pause its connectors. Its data stays.',
       body: object(optional({ reason: REASON })),
@@ -31,6 +33,7 @@ export function tenantStateRoutes(admin: StateAdmin) {
       handle: ({ params, caller, body }) => admin.suspend(params.tenant, caller.name, body.reason),
     }),
     route('POST /tenants/{tenant}/resume', {
+      requires,
       tag: 'tenants',
       summary: 'Resume a suspended tenant.',
       result: STATE,

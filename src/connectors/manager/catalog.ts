@@ -10,9 +10,8 @@ import type { TenantId } from '../../model/ids.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import type { Backlog, Connector, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
 import { invalidDefinition, restoreDefinition } from '../definition.ts'
-import { kindOf } from '../kinds.ts'
 import { removedRules, withinLimits } from './former-rules.ts'
-import { CONNECTOR_KIND, type ConnectorRecord, needsBridgeStateGate } from './records.ts'
+import { CONNECTOR_KIND, type ConnectorRecord, gatesOfRecord } from './records.ts'
 import { updateWarnings } from './update-warnings.ts'
 
 export interface CatalogOptions extends MetaAccess {
@@ -93,9 +92,7 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
       const problem = `cannot be changed from ${record.definition[key]} to ${definition[key]}; create a connector with another name, and delete this one once its backlog is empty`
       throw invalidDefinition([{ key, problem }])
     }
-    const removed = this.#options.local.state.isOpen('bridge-state')
-      ? removedRules(record.definition, definition)
-      : null
+    const removed = this.storesBridgeState ? removedRules(record.definition, definition) : null
     const kept = withinLimits([...(removed === null ? [] : [removed]), ...(record.formerRules ?? [])], definition)
     const formerRules = kept.length === 0 ? undefined : kept
     return { ...record, version: record.version + 1, state: 'starting', definition, formerRules }
@@ -109,7 +106,9 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
   ): Promise<boolean> {
     const { clock, log } = this.#options
     const before = stored.record
-    if (next !== null && next !== before) await this.#requireGates(next)
+    if (next !== null && next !== before)
+      for (const gate of gatesOfRecord(next))
+        await this.meta.requireGate(gate, `Cannot store connector "${next.name}" with this type or these options yet`)
     if (!before || !next || before.definition === next.definition) return super.replace(key, stored, next, others)
     // Read the backlog first, because the new definition may drain it immediately.
     const backlogs = await within(clock, BACKLOG_MS_MAX, this.backlogs(before)).catch(() => null)
@@ -140,14 +139,5 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
 
   protected deleteData(tombstone: ConnectorRecord): Promise<void> {
     return this.#options.queues.remove(this.connectorOf(tombstone))
-  }
-
-  async #requireGates(record: ConnectorRecord): Promise<void> {
-    const { type } = record.definition
-    const { gate } = kindOf(type)
-    if (gate) await this.meta.requireGate(gate, `Connectors of type ${type} are not enabled yet`)
-    if (!needsBridgeStateGate(record)) return
-    const problem = `Cannot store bridge "${record.name}" with resendRetained or a restored client id yet`
-    await this.meta.requireGate('bridge-state', problem)
   }
 }

@@ -3,10 +3,9 @@ import type { Fields } from '../../kv/files/decide.ts'
 import { digestField } from '../../kv/files/records.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { ConnectorDefinition } from '../contract.ts'
-import { kindOf } from '../kinds.ts'
 import { localFilter } from '../options.ts'
 import type { ConnectorCatalog } from './catalog.ts'
-import { type ConnectorRecord, needsBridgeStateGate } from './records.ts'
+import { type ConnectorRecord, gatesOfRecord } from './records.ts'
 
 export type ConfiguredConnector = Pick<ConnectorRecord, 'tenant' | 'name' | 'definition'>
 
@@ -35,8 +34,7 @@ export function connectorFileRules(catalog: ConnectorCatalog): FileRules<Connect
       const queued = stored?.state === 'applied' ? stored.definition.out.map(localFilter) : []
       return prevails(own, value) ? own.definition.out.map(localFilter).filter((each) => !queued.includes(each)) : []
     },
-    gatesOf: (own) =>
-      [kindOf(own.definition.type).gate ?? [], needsBridgeStateGate(own) ? (['bridge-state'] as const) : []].flat(),
+    gatesOf: gatesOfRecord,
     limits: LIMITS.map((limit) => `backlog.${limit}`),
     lowered: 'Stored backlog limit corrected to the lower value of the configuration',
     withdrawn:

@@ -6,10 +6,12 @@
  */
 
 import { isMapping } from '../../base/options/mapping.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import type { CatalogEntry, CatalogKind } from '../../kv/catalog/kind.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Connector, ConnectorDefinition, FormerRules } from '../contract.ts'
 import { redactDefinition, restoreDefinition } from '../definition.ts'
+import { kindOf } from '../kinds.ts'
 import { isBridge } from '../mqtt/definition.ts'
 
 export const CONNECTORS_SECTION = 'connectors'
@@ -54,13 +56,15 @@ export function toStoredJson(value: object): string {
   return JSON.stringify(value, (key, item) => (key === 'resendRetained' && item === false ? undefined : item))
 }
 
-/** Whether a record may be stored only once the gate `bridge-state` is open. */
-export function needsBridgeStateGate({
+/** Returns the feature gates, besides `connectors`, that must be open before a record is stored. */
+export function gatesOfRecord({
   definition,
   originCluster,
-}: Pick<ConnectorRecord, 'definition' | 'originCluster'>): boolean {
-  if (originCluster !== undefined) return true
-  return isBridge(definition) && definition.out.some((rule) => rule.resendRetained)
+}: Pick<ConnectorRecord, 'definition' | 'originCluster'>): Gate[] {
+  const { gate } = kindOf(definition.type)
+  const gates: Gate[] = gate === undefined ? [] : [gate]
+  const resends = isBridge(definition) && definition.out.some((rule) => rule.resendRetained)
+  return resends || originCluster !== undefined ? [...gates, 'bridge-state'] : gates
 }
 
 /** Decodes a stored connector record. Returns null if this release cannot read it. */

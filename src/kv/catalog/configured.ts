@@ -4,7 +4,7 @@ import type { Gate } from '../../cluster/feature-gates.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { defined, type Field, type Fields } from '../files/decide.ts'
 import { FileFollower, type FollowerParts } from '../files/follower.ts'
-import { GATE_HOLD, type SettingChange } from '../meta/index.ts'
+import { isKeptClosed, type SettingChange } from '../meta/index.ts'
 import { isDeleting } from '../meta/tenant-deletions.ts'
 import type { CatalogChanges } from './changes.ts'
 import type { CatalogCopy } from './copy.ts'
@@ -153,11 +153,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
   /** Gossip lacks some fields, so it decides nothing if the feature gate is about to open. */
   #accepts(definition: Definition, node: NodeId, field: string): boolean {
     const { copy, meta, peers, self } = this.#parts
-    const staysClosed =
-      meta.state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null ||
-      [...meta.state.members.values()].some(
-        ({ host, features }) => host !== self && !features.includes('stored-settings'),
-      )
+    const staysClosed = isKeptClosed(meta.state, 'stored-settings', self)
     const option = (definition as unknown as Record<string, unknown>)[field]
     const value = Array.isArray(option) ? option.toSorted().join() : this.#rules.fieldsOf(definition)[field]
     const setting = `${copy.kind.section}.${definition.name}.${field}`

@@ -1,6 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import { gateClosed } from '../../cluster/feature-gates.ts'
 import { type ClusterState, firstVoters, type Rules } from '../balance/index.ts'
 import type { KeySpace } from '../client/key-space.ts'
 import { KEY_SPACES, type KeySpaceName } from '../key-spaces.ts'
@@ -104,9 +105,7 @@ export class MetaKeySpace implements KeySpace {
     const { gate, role } = KEY_SPACES[name]
     await this.#catchUp()
     if (this.exists) return
-    if (!local.state.isOpen(gate)) {
-      throw this.#unavailable(`the feature gate "${gate}" opens once every node supports it (see \`flockmq gates\`)`)
-    }
+    if (!local.state.isOpen(gate)) throw gateClosed(gate, `Cannot store "${name}" data yet`)
     // A node that has just started may not know all members yet, and would choose too few voters. The ranges of the
     // role's own service name the stores that matter, even those that are down.
     const knowsRanges = () => clusterState().gaps?.includes(role) !== true

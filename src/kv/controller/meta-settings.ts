@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
+import { type Gate, gateClosed } from '../../cluster/feature-gates.ts'
 import {
   exceededLimit,
   GATE_HOLD,
@@ -107,11 +107,7 @@ export class MetaSettings {
   async requireGate(gate: Gate, problem: string): Promise<void> {
     const isOpen = () => this.#access.local.state.isOpen(gate)
     await this.until(isOpen)
-    if (isOpen()) return
-    throw new BrokerError(
-      'UNAVAILABLE',
-      `${problem}: the feature gate "${gate}" opens once the cluster has formed and every node supports it, unless the gates are held (see \`flockmq gates\`)`,
-    )
+    if (!isOpen()) throw gateClosed(gate, problem)
   }
 
   /** Waits until this node's copy of the metadata meets the condition, for at most `msMax`. */

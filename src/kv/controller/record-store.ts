@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import { gateClosed } from '../../cluster/feature-gates.ts'
 import type { RecordStore } from '../client/record-store.ts'
 import type { MetaObserver } from '../meta/index.ts'
 import type {
@@ -111,9 +112,9 @@ export class MetaRecordStore implements RecordStore {
     // Wait until all nodes support this command (feature gate `users`), because a replica on an older release would
     // halt on it. Even a new cluster enables that gate only shortly after startup.
     if (!this.writable) await this.#until(() => this.writable || this.#options.isRegistered())
-    if (!this.writable) throw gateClosed()
-    const response = await this.#options.meta.mutate(ANY_KEY, command)
-    if (response.type === 'refused' || response.records === undefined) throw gateClosed()
+    const response = this.writable ? await this.#options.meta.mutate(ANY_KEY, command) : null
+    if (response?.type !== 'done' || response.records === undefined)
+      throw gateClosed('users', 'Cannot store users, roles, tokens or bans yet')
     // Wait for the local replica to apply the write. Ignore a timeout, because the write is already committed.
     await this.#reach(response.records.version)
     return response.records
@@ -143,11 +144,4 @@ export class MetaRecordStore implements RecordStore {
 
 function lagging(): BrokerError {
   return new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is not up to date; try again later")
-}
-
-function gateClosed(): BrokerError {
-  return new BrokerError(
-    'UNAVAILABLE',
-    `Cannot store users, roles, tokens or bans yet: the feature gate "users" opens once the cluster has formed and every node supports it`,
-  )
 }

@@ -7,6 +7,7 @@ export {
   STOP_RESERVATIONS,
   TIMELINE_SETTING,
 } from './coprocessor.ts'
+export { isKeptClosed } from './kept-closed.ts'
 export { checkCommand, META_LIMITS, metaCommandBytes } from './limits.ts'
 export { type MetaListener, MetaObserver } from './observer.ts'
 export { reconcileMeta } from './reconcile.ts'

@@ -5,7 +5,6 @@ import { banRoutes } from '../../api/v1/bans.ts'
 import { revocationRoutes } from '../../api/v1/revocations.ts'
 import type { BanList } from '../../auth/index.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
-import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import { HiddenAddresses } from '../hidden-addresses.ts'
 import type { NodeParts } from './parts.ts'
@@ -16,10 +15,9 @@ const NAME_LENGTH_MAX = 64
 
 /** Returns the routes for bans and revocations. */
 export function wireBans(parts: NodeParts, bans: BanList, listening: readonly Listener[]): ApiRoute[] {
-  const { records, metaRanges, meta } = parts.ranges
+  const { records, meta } = parts.ranges
   const clock = civilClock(parts.clock)
   const hidden = new HiddenAddresses(parts)
-  const gates = new MetaSettings({ meta: metaRanges, local: meta }, parts.clock)
   const listeners = listening.map(({ name, trust }) => ({ name, trust, tls: parts.config.mqtt.listeners[name]!.tls }))
   const { keys } = parts.cluster.overlay
   for (const { name, tls } of listeners)
@@ -27,8 +25,6 @@ export function wireBans(parts: NodeParts, bans: BanList, listening: readonly Li
   const revocations = new RevocationAdmin({
     records,
     clock,
-    requireGate: () =>
-      gates.requireGate('revocations', 'Cannot revoke yet, so use `flockmq bans add certificate FILE --all-tenants`'),
     proxied: () => [...new Set(keys.entries(PROXIED_PREFIX).map(({ key }) => key.slice(PROXIED_PREFIX.length)))].sort(),
   })
   const storesSetter = () => meta.state.isOpen('tenant-lifecycle')

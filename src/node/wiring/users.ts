@@ -1,13 +1,12 @@
 import { RoleAdmin } from '../../admin/users/role-admin.ts'
 import { Tokens } from '../../admin/users/tokens.ts'
 import { UserAdmin } from '../../admin/users/user-admin.ts'
-import { hasNetworks, hasSendWindow, type LimitsGate } from '../../admin/users/user-input.ts'
+import { gatesOfLimits, type LimitsGate } from '../../admin/users/user-input.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { userRoutes } from '../../api/v1/users.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
-import { QUEUE_LIMITS_GATE } from '../../tenant/index.ts'
 import { HiddenAddresses } from '../hidden-addresses.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -45,9 +44,7 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
 export function limitsGateOf({ ranges, clock }: Pick<NodeParts, 'ranges' | 'clock'>): LimitsGate {
   const gates = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
   return async (inputs = []) => {
-    await gates.requireGate(QUEUE_LIMITS_GATE, 'Cannot set the limits of a user or role yet')
-    if (inputs.some(hasSendWindow)) await gates.requireGate('send-window', 'Cannot set the limit sendWindow yet')
-    if (inputs.some(hasNetworks))
-      await gates.requireGate('user-networks', 'Cannot limit a user or role to networks yet')
+    for (const gate of gatesOfLimits(inputs))
+      await gates.requireGate(gate, 'Cannot set these limits of a user or role yet')
   }
 }

@@ -2,8 +2,8 @@ import { backupMessage, named, ownTenant, type RecordType, type Typed } from '..
 import { isShort, isTime, messageProblem } from '../../admin/backup/format/validation.ts'
 import { hasAny } from '../../admin/backup/restore/times.ts'
 import { type BackupStage, ofType, positionAt, type RestoreStep } from '../../admin/backup/stage.ts'
-import { BrokerError } from '../../base/errors.ts'
 import { asCivil, civilNow, toCivil } from '../../base/time/civil-time.ts'
+import { gateClosed } from '../../cluster/feature-gates.ts'
 import { civilDueTime, type DelayedStoreClient, withDueTime } from '../../delayed/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
@@ -78,11 +78,8 @@ async function restoreDelayed(step: RestoreStep, { delayed }: Service): Promise<
   const forms = given.map((each) =>
     withDueTime(clock, each, isCivil ? asCivil(each.dueMs) : toCivil(clock, each.dueMs)),
   )
-  if (!isCivil && forms.some((each) => each.isCivil)) {
-    const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
-    const message = `Cannot restore a delayed message for a Unix time until the feature "civil-time" is enabled: ${advice}`
-    throw new BrokerError('UNAVAILABLE', message)
-  }
+  if (!isCivil && forms.some((each) => each.isCivil))
+    throw gateClosed('civil-time', 'Cannot restore a delayed message for a Unix time yet')
   const records = forms.map(({ moved }) => moved)
   const outcomes = await delayed.preview(records)
   // The cluster that made the backup may still have a message under its original id.

@@ -2,15 +2,8 @@ import { quote } from '../../admin/messages/dto.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { civilNow, requireCivilSettled } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
 import type { TenantId } from '../../model/ids.ts'
-import {
-  PRESENCE_GATE,
-  PRESENCE_PREFIX,
-  type PresenceState,
-  presenceStateOf,
-  presenceTopic,
-} from '../../model/presence.ts'
+import { PRESENCE_PREFIX, type PresenceState, presenceStateOf, presenceTopic } from '../../model/presence.ts'
 import type { OfflineOrder, Position } from '../../presence/offline-window.ts'
 import { type ScanStatus, SharedScans } from '../../presence/shared-scans.ts'
 import { READ_BYTES_MAX, stateKeys } from '../../presence/state-keys.ts'
@@ -34,7 +27,6 @@ export interface PresenceQuery {
 export interface PresenceParts {
   retain: Pick<Retain, 'get' | 'match' | 'usage'>
   settings: Pick<SettingsSource, 'of'>
-  isOpen(gate: Gate): boolean
   clock: Clock
 }
 
@@ -163,12 +155,6 @@ export class PresenceAdmin {
    * on are no longer updated, so they are not shown.
    */
   #patternsOf(tenant: TenantId): readonly string[] {
-    if (!this.#parts.isOpen(PRESENCE_GATE)) {
-      throw new BrokerError(
-        'UNAVAILABLE',
-        `Presence is not recorded until the feature "${PRESENCE_GATE}" is enabled in the cluster: upgrade all nodes and release the feature gates (see \`flockmq gates\`)`,
-      )
-    }
     const { presence, presenceClientIds } = this.#parts.settings.of(tenant)
     if (!presence) {
       throw new BrokerError(

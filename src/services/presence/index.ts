@@ -1,4 +1,3 @@
-import type { Gate } from '../../cluster/feature-gates.ts'
 import { isPresenceState, isPresenceTopic } from '../../model/presence.ts'
 import { Presence } from '../../presence/publisher.ts'
 import { PresenceRepair } from '../../presence/repair.ts'
@@ -11,8 +10,7 @@ import { presenceRoutes } from './routes.ts'
 export const presenceService = {
   backup: PRESENCE_BACKUP,
   open({ ranges, inbox, retain, settings, states, clock, log }) {
-    const isOpen = (gate: Gate) => ranges.isOpen(gate)
-    const admin = new PresenceAdmin({ retain, settings, isOpen, clock })
+    const admin = new PresenceAdmin({ retain, settings, clock })
     let publisher: Presence | undefined
     let repair: PresenceRepair | undefined
     return {
@@ -30,7 +28,7 @@ export const presenceService = {
         inbox.announcePresenceTo(publisher)
         const led = () => ranges.led('retain')
         // Every node that has this gate also encodes control characters in topics.
-        const isUpgraded = () => isOpen('presence-client-ids')
+        const isUpgraded = () => ranges.isOpen('presence-client-ids')
         repair = new PresenceRepair({ retain, settings, states, led, isUpgraded, clock, log })
       },
       // The states are retained messages, and go with those.

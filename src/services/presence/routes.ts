@@ -27,8 +27,10 @@ const SCAN = object({
 
 /** The routes that read presence states. Like the session routes, which show the same facts, they need the role `read`. */
 export function presenceRoutes(presence: PresenceAdmin) {
+  const requires = { gate: 'presence', problem: 'Presence is not recorded yet' } as const
   return [
     route('GET /tenants/{tenant}/presence', {
+      requires,
       role: 'read',
       tag: 'sessions',
       summary: "List the presence of a tenant's clients, including offline clients that have no session.",
@@ -61,6 +63,7 @@ export function presenceRoutes(presence: PresenceAdmin) {
     }),
     // The path is not below `/presence/`, where every name is a client id.
     route('GET /tenants/{tenant}/presence-counts', {
+      requires,
       role: 'read',
       tag: 'sessions',
       summary: "Count a tenant's online and offline clients by their presence states.",
@@ -73,6 +76,7 @@ export function presenceRoutes(presence: PresenceAdmin) {
       handle: ({ params, query }) => presence.count(params.tenant, query.prefix ?? ''),
     }),
     route('GET /tenants/{tenant}/presence/{client}', {
+      requires,
       role: 'read',
       tag: 'sessions',
       summary: 'Show whether a client is online, and since when.',

@@ -220,7 +220,6 @@ export class RuleAdmin {
     change: (read: () => readonly StoredRule[]) => readonly StoredRule[],
   ): Promise<Saved> {
     const { meta, catalog, nodes } = this.#parts
-    await meta.requireGate('rules', 'Cannot store rules yet')
     await meta.catchUp()
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const stored = await meta.read(RULES_SECTION, keyOf(tenant))

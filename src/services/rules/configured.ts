@@ -1,7 +1,7 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
+import { type Gate, whyClosed } from '../../cluster/feature-gates.ts'
 import type { Config } from '../../config/index.ts'
 import { rulesByTenant } from '../../config/schema-rules.ts'
 import type { MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -39,8 +39,6 @@ export interface ConfiguredParts {
 }
 
 const NONE = digestOf([])
-const closed = (gate: Gate): string =>
-  `the feature gate "${gate}" is not open: it opens once the cluster has formed and every node supports it, unless the gates are held (see \`flockmq gates\`)`
 
 /**
  * Connects the rules to this node's configuration file. A tenant's list is one field, and removing it is an edit. The
@@ -60,7 +58,7 @@ export class ConfiguredRules implements ServiceConfiguration {
     const target: FileTarget = {
       section: CONFIGURED_SECTION,
       noun: 'list of rules',
-      blocked: () => (meta.state.isOpen('rules') ? null : closed('rules')),
+      blocked: () => (meta.state.isOpen('rules') ? null : whyClosed('rules')),
       inForce: (key) => this.#stored(key) && fieldsOf(digestOf(this.#stored(key)!.rules)),
       fileOf: (key, id) => (id in this.#declared(key) ? fieldsOf(this.#declared(key)[id]!) : undefined),
       isStored: (key) => (this.#declared(key)[node] ?? NONE) === digestOf(this.#own(key)),
@@ -132,11 +130,11 @@ export class ConfiguredRules implements ServiceConfiguration {
 
   /** Returns why a feature gate keeps some of the file's rules from being stored, or null. */
   #heldBack(): string | null {
-    if (!this.#parts.meta.state.isOpen('rules')) return closed('rules')
+    if (!this.#parts.meta.state.isOpen('rules')) return whyClosed('rules')
     const tenant = [...this.#gated.keys()].find((each) => this.#awaitsFunctions(each))
     return tenant === undefined
       ? null
-      : `tenant "${tenant}" uses ${this.#gated.get(tenant)}, and ${closed('rule-functions')}`
+      : `tenant "${tenant}" uses ${this.#gated.get(tenant)}, and ${whyClosed('rule-functions')}`
   }
 
   #awaitsFunctions(tenant: TenantId): boolean {
@@ -175,7 +173,7 @@ export class ConfiguredRules implements ServiceConfiguration {
   async #store(key: string, value: Fields, changes: readonly SettingChange[]): Promise<boolean> {
     const { meta, log } = this.#parts
     const [tenant, own, stored] = [tenantOf(key) as TenantId, this.#own(key), this.#stored(key) ?? listOf([])]
-    if (this.#awaitsFunctions(tenant)) throw new BrokerError('UNAVAILABLE', closed('rule-functions'))
+    if (this.#awaitsFunctions(tenant)) throw new BrokerError('UNAVAILABLE', whyClosed('rule-functions'))
     const list = fieldsOf(digestOf(stored.rules)).rules === value.rules ? stored : listOf(own)
     const declaredBy = this.#declaredWith(key, own)
     const next = Object.values(declaredBy).every((digest) => digest === NONE) ? null : { ...list, declaredBy }

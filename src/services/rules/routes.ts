@@ -11,6 +11,7 @@ const TEST_BYTES_MAX = 1024 * 1024
 
 export function ruleRoutes(admin: RuleAdmin) {
   const tag = 'rules'
+  const requires = { gate: 'rules', problem: 'Cannot store rules yet' } as const
   return [
     route('GET /rules', {
       role: 'read',
@@ -27,6 +28,7 @@ export function ruleRoutes(admin: RuleAdmin) {
       handle: ({ params, caller }) => admin.list(params.tenant, includesRole(caller.role, PAYLOAD_ROLE)),
     }),
     route('PUT /tenants/{tenant}/rules', {
+      requires,
       role: 'admin',
       tag,
       summary: "Replace all of a tenant's rules atomically, except those of the configuration file.",
@@ -43,6 +45,7 @@ export function ruleRoutes(admin: RuleAdmin) {
       handle: ({ params, caller }) => admin.show(params.tenant, params.name, includesRole(caller.role, PAYLOAD_ROLE)),
     }),
     route('PUT /tenants/{tenant}/rules/{name}', {
+      requires,
       role: 'admin',
       tag,
       summary: 'Create or replace a rule. By default, a new rule runs last and an existing one keeps its place.',
@@ -56,6 +59,7 @@ export function ruleRoutes(admin: RuleAdmin) {
       handle: ({ params, query, body }) => admin.put(params.tenant, params.name, body, query),
     }),
     route('DELETE /tenants/{tenant}/rules/{name}', {
+      requires,
       role: 'admin',
       tag,
       summary: 'Delete a rule.',

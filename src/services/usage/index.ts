@@ -25,7 +25,6 @@ export const usageService = {
       isRegistered: () => true,
       clock,
     })
-    const isOpen = (): boolean => ranges.isOpen('tenant-lifecycle')
     const reader = new UsageReader(records, clock, () => {
       const stored = fileRecord(ranges.meta.state, USAGE_KIND, USAGE_KIND)?.value
       // Until the files of all nodes are known, nothing that one of them could keep may expire.
@@ -39,7 +38,7 @@ export const usageService = {
       meter: context.meter,
       clock,
       records,
-      isOpen,
+      isOpen: () => ranges.isOpen('tenant-lifecycle'),
       stored: new StoredBytes(context.rangeBytes, (keySpace) => ranges.led(keySpace)),
       isDeleting: (tenant) => states.of(tenant) === 'deleting',
       pause: () => scheduler.turn('background', ''),
@@ -63,7 +62,7 @@ export const usageService = {
         forget: (tenant) => writer.forget(tenant),
       },
       start: () => writer.start(),
-      routes: () => usageRoutes(reader, isOpen),
+      routes: () => usageRoutes(reader),
       collect: () => {},
       drain: (msMax) => writer.drain(msMax),
       stop: () => writer.stop(),

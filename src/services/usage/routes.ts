@@ -32,7 +32,11 @@ const ROWS = object({
   to: field('string', 'The last day that was selected.'),
 })
 const CSV = { description: 'CSV in UTF-8, with a header and all selected rows.' }
-const COMMON = { role: 'read', tag: 'tenants' } as const
+const COMMON = {
+  role: 'read',
+  tag: 'tenants',
+  requires: { gate: 'tenant-lifecycle', problem: 'Usage is not recorded yet' },
+} as const
 
 interface UsageRequest {
   params: { tenant?: string }
@@ -40,12 +44,8 @@ interface UsageRequest {
   checkpoint(): Promise<void>
 }
 
-export function usageRoutes(reader: UsageReader, isOpen: () => boolean) {
+export function usageRoutes(reader: UsageReader) {
   const reportOf = ({ params, query: { tenant = params.tenant, from, to }, checkpoint }: UsageRequest): UsageReport => {
-    if (!isOpen()) {
-      const reason = `the feature gate "tenant-lifecycle" opens once every node supports it (see \`flockmq gates\`)`
-      throw new BrokerError('UNAVAILABLE', `Usage is not recorded yet: ${reason}`)
-    }
     if (tenant !== undefined && !isTenantName(tenant))
       throw new BrokerError('INVALID_ARGUMENT', '"tenant" must have 1 to 64 letters, digits and _ . : @ -')
     return new UsageReport(reader, { tenant, from, to, withDeleted: params.tenant === undefined, checkpoint })

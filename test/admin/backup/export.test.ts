@@ -104,7 +104,7 @@ test("a tenant's cursors do not name another tenant's connector", async () => {
 test('a backup is refused while its gate is closed', async () => {
   const { pages, state } = createCluster()
   state.gates.clear()
-  await expect(pages.page(WHOLE, null)).rejects.toThrow('until the feature "backup" is enabled')
+  await expect(pages.page(WHOLE, null)).rejects.toThrow('the feature gate "backup" opens')
 })
 
 test('a backup cannot be continued in another cluster', async () => {

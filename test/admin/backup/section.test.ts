@@ -108,7 +108,7 @@ test.each([
 })
 
 test('a section is not restored while its gate is closed', async () => {
-  await expect(cluster(['backup']).restore([memo('acme', 'a', '1')])).rejects.toThrow('the feature "memos" is enabled')
+  await expect(cluster(['backup']).restore([memo('acme', 'a', '1')])).rejects.toThrow('the feature gate "memos" opens')
 })
 
 test('only a reader that has the stage accepts its records', async () => {

@@ -248,5 +248,5 @@ test('a subscription with ;prefix is not restored while a node cannot resume it'
   const options = { backup: HEADER.id } as Parameters<typeof restoreBatch>[2]
   await expect(
     restoreBatch({ format: FORMAT, meta: { state } } as unknown as RestoreParts, block, options),
-  ).rejects.toThrow('until the feature "stream-prefix" is enabled')
+  ).rejects.toThrow('the feature gate "stream-prefix" opens')
 })

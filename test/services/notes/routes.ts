@@ -20,13 +20,13 @@ export function noteRoutes(meta: MetaSettings) {
       },
     }),
     route('PUT /tenants/{tenant}/notes/{name}', {
+      requires: { gate: NOTES_GATE, problem: 'Cannot store notes yet' },
       role: 'operate',
       tag: 'notes',
       summary: 'Create or replace a note.',
       body: NOTE,
       result: NOTE,
       handle: async ({ params: { tenant, name }, body: { text } }) => {
-        await meta.requireGate(NOTES_GATE, 'Cannot store notes yet')
         const change = { section: NOTES_SECTION, name: `${tenant}/${name}`, value: encodeNote(text), expected: null }
         await meta.write('note', [change])
         return { text }

@@ -4,10 +4,9 @@ import type { Logger } from '../../../base/logging.ts'
 import { civilNow } from '../../../base/time/civil-time.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import type { CountLimit, MetaSettings } from '../../../kv/controller/meta-settings.ts'
-import type { SettingChange } from '../../../kv/meta/index.ts'
+import { isKeptClosed, type SettingChange } from '../../../kv/meta/index.ts'
 import { isTenantName } from '../../../model/ids.ts'
 import type { Barriers } from '../../../mqtt/index.ts'
-import { isKeptClosed } from '../../tenants/prefix-gates.ts'
 import {
   ALL_DONE,
   DONE_SECTION,

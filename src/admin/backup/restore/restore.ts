@@ -1,13 +1,13 @@
 import { BrokerError } from '../../../base/errors.ts'
 import { civilNow } from '../../../base/time/civil-time.ts'
-import type { Gate } from '../../../cluster/feature-gates.ts'
-import { BACKUP_GATE } from '../../../inbox/index.ts'
+import { type Gate, gateClosed } from '../../../cluster/feature-gates.ts'
 import { DELETIONS_SECTION } from '../../../kv/meta/tenant-deletions.ts'
 import { decodeRecords } from '../format/index.ts'
 import { RecordSequence } from '../format/validation.ts'
 import { checkScope } from '../scope.ts'
 import type { RestoreParts, RestoreStep } from '../stage.ts'
 import { reportFirstUser } from '../stages/metadata.ts'
+import { removeGatedFields } from './older-formats.ts'
 import { type RestoreOptions, RestoreReport } from './report.ts'
 import { inClusterTime } from './times.ts'
 
@@ -26,7 +26,7 @@ export async function restoreBatch(
   block: Uint8Array,
   options: RestoreOptions,
 ): Promise<RestoreReport> {
-  checkGate(parts, BACKUP_GATE)
+  checkGate(parts, 'backup')
   const { format } = parts
   const records = decodeRecords(format, block)
   if (records.length > BATCH_RECORDS_MAX) {
@@ -37,9 +37,7 @@ export async function restoreBatch(
   if (options.tenant !== undefined) checkScope(format, records, options.tenant)
   for (const gate of format.stages.flatMap((stage) => stage.requiredGates?.(records) ?? [])) checkGate(parts, gate)
   for (const record of records) checkNotDeleting(parts, format.tenantOf(record))
-  if (!parts.meta.state.isOpen('withdrawn-commands')) {
-    for (const record of records) if ('message' in record) delete record.message?.withdrawEarlyMs
-  }
+  removeGatedFields(parts, records)
   const report = new RestoreReport(format)
   const step: RestoreStep = { parts, records, isCivil: parts.meta.state.isOpen('civil-time'), options, report }
   if (step.isCivil) step.records = await inClusterTime(step)
@@ -58,12 +56,5 @@ function checkNotDeleting({ meta: { state } }: RestoreParts, tenant: string | nu
 
 function checkGate({ meta: { state } }: RestoreParts, gate: Gate): void {
   if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot restore: the node is not in a cluster yet')
-  if (state.isOpen(gate)) return
-  // A feature gate opens once every node supports it. In a new cluster that happens
-  // shortly after startup, so the error is retryable.
-  const advice = 'upgrade all nodes and release the feature gates (see `flockmq gates`)'
-  throw new BrokerError(
-    'UNAVAILABLE',
-    `Cannot restore until the feature "${gate}" is enabled in the cluster: ${advice}`,
-  )
+  if (!state.isOpen(gate)) throw gateClosed(gate, 'Cannot restore yet')
 }

@@ -13,9 +13,8 @@ import { isMapping } from '../../../base/options/mapping.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import { DeadlineTimer } from '../../../base/time/deadline-timer.ts'
 import type { MetaAccess } from '../../../kv/controller/meta-settings.ts'
-import { GATE_HOLD, type MetaState } from '../../../kv/meta/index.ts'
+import { GATE_HOLD, isKeptClosed, type MetaState } from '../../../kv/meta/index.ts'
 import type { Barrier, Barriers } from '../../../mqtt/index.ts'
-import { isKeptClosed } from '../../tenants/prefix-gates.ts'
 
 /** How long a restore that has written nothing keeps its barrier after its last request. */
 export const RESTORE_LEASE_MS = 15_000

@@ -38,6 +38,7 @@ import {
   type SettingRecord,
 } from '../format/index.ts'
 import { isName, valueProblem } from '../format/validation.ts'
+import { storableRow } from '../restore/older-formats.ts'
 import { isWritten, outcomeOf, type RestoreReport } from '../restore/report.ts'
 import { type BackupStage, type ExportStep, metaSettingsOf, ofType, positionAt, type RestoreStep } from '../stage.ts'
 import {
@@ -248,8 +249,10 @@ async function restoreLimit({ parts, options, report }: RestoreStep, record: Set
   report.add(record, outcome)
 }
 
-async function restoreRows({ parts: { records, meta }, records: batch, options, report }: RestoreStep): Promise<void> {
-  const rows = ofType(batch, 'row').map(toStoredRow)
+async function restoreRows(step: RestoreStep): Promise<void> {
+  const { options, report } = step
+  const { records } = step.parts
+  const rows = ofType(step.records, 'row').map(toStoredRow)
   if (rows.length === 0) return
   await records.sync()
   let writes: RecordWrite[] = []
@@ -265,7 +268,7 @@ async function restoreRows({ parts: { records, meta }, records: batch, options, 
     bytes = 0
   }
   for (const row of rows) {
-    const value = storableValue(row, meta.state, report)
+    const value = storableRow(step, row, checkedValue(row))
     const key = { table: row.table as RecordTable, tenant: row.tenant, name: row.name }
     const stored = records.get(key)
     let outcome = outcomeOf(stored, value, options)
@@ -326,23 +329,6 @@ function withKeptSettings(value: Uint8Array, stored: Setting | null, inForce: Se
       : own === false && DEFAULT_PREFIXES.some((each) => each === name)
   })
   return kept.length === 0 ? value : encodeSettings({ ...settings, ...Object.fromEntries(kept) })!
-}
-
-/** Returns a row's value, without those limits of a user or role that this cluster cannot store. */
-function storableValue(row: RowRecord, state: MetaState, report: RestoreReport): Uint8Array {
-  const value = checkedValue(row)
-  if (row.table !== 'users' && row.table !== 'roles') return value
-  if (state.isOpen(QUEUE_LIMITS_GATE) && state.isOpen('send-window')) return value
-  const { limits, initial, ...rest } = JSON.parse(Buffer.from(value).toString())
-  if (limits === undefined) return value
-  if (!state.isOpen(QUEUE_LIMITS_GATE)) {
-    report.warn(`Skipped the limits of ${describe(row)}: the feature gate "${QUEUE_LIMITS_GATE}" is closed`)
-    return Buffer.from(JSON.stringify(rest))
-  }
-  const { sendWindow, ...others } = limits
-  if (sendWindow === undefined) return value
-  report.warn(`Skipped the sendWindow of ${describe(row)}: the feature gate "send-window" is closed`)
-  return Buffer.from(JSON.stringify({ ...rest, limits: Object.keys(others).length > 0 ? others : undefined, initial }))
 }
 
 function checkedValue(row: RowRecord): Uint8Array {

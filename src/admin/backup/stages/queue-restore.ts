@@ -1,7 +1,6 @@
 /** Restores sessions with their routes, and the queues of shared groups and connectors. */
 
 import {
-  DECLARED_GROUPS,
   encodeEntry,
   type FailureReason,
   groupInbox,
@@ -9,21 +8,18 @@ import {
   type InboxKey,
   type InboxLimits,
   type InboxSubscription,
-  JOB_RULES,
   NO_CONNECTION,
-  QUEUE_ADMIN,
   RELEASED_VALUE,
   type RestoredEntry,
   type RestoredSession,
   type RestorePart,
-  SESSION_OWNERS,
 } from '../../../inbox/index.ts'
 import { connectorInbox } from '../../../model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../../model/ids.ts'
 import { parseSharedFilter } from '../../../model/topic.ts'
 import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
-import { QUEUE_LIMITS_GATE } from '../../../tenant/index.ts'
 import type { BackupRecord, QueuedRecord, QueueOwner, SessionRecord } from '../format/index.ts'
+import { mergeIntoQueue, type SharedOutcome, storableLimits } from '../restore/older-formats.ts'
 import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from '../restore/report.ts'
 import type { RestoreParts, RestoreStep } from '../stage.ts'
 import { admission, findConnector } from './connectors.ts'
@@ -36,12 +32,6 @@ interface Queue<Owner = QueueOwner> extends RestorePart {
   owner: Owner
   subscriptions: InboxSubscription[]
   entries: RestoredEntry[]
-}
-
-interface SharedOutcome {
-  outcome: Outcome
-  /** The number of the part's messages that the queue still had. */
-  present?: number
 }
 
 export async function restoreQueues({ parts, records, options, report }: RestoreStep): Promise<void> {
@@ -140,16 +130,14 @@ async function restoreShared(
   { owner: _, ...part }: Queue,
 ): Promise<SharedOutcome> {
   const { tenant } = owner
-  const { inbox, meta } = parts
-  if (meta.state.isOpen(JOB_RULES)) part.extension = { keepsPlaces: true }
-  const send = async (key: InboxKey): Promise<SharedOutcome> =>
-    meta.state.isOpen(QUEUE_ADMIN)
-      ? await inbox.merge(key, part)
-      : { outcome: await inbox.restore(key, { ...part, isFirst: false }) }
-  if (owner.type === 'group') return await send(groupQueueOf(tenant, owner.filter)!)
+  if (owner.type === 'group') return await mergeIntoQueue(parts, groupQueueOf(tenant, owner.filter)!, part)
   const connector = await findConnector(parts, tenant, owner.name)
   if (connector === null) return { outcome: 'skipped' }
-  return await send({ tenant, inbox: connectorInbox(connector, owner.partition, owner.partitions) })
+  return await mergeIntoQueue(
+    parts,
+    { tenant, inbox: connectorInbox(connector, owner.partition, owner.partitions) },
+    part,
+  )
 }
 
 function keyOf({ owner }: Queue<SessionRecord>): InboxKey {
@@ -171,7 +159,7 @@ function queuesOf(parts: RestoreParts, records: readonly BackupRecord[], options
   for (const record of records) {
     if (record.type === 'queued') {
       const { sequence, packetId, member, message } = record
-      const value = message === null ? RELEASED_VALUE : encodeEntry(message, deliveryOf(record, parts))
+      const value = message === null ? RELEASED_VALUE : encodeEntry(message, deliveryOf(record))
       queues.at(-1)!.entries.push({ sequence, packetId, member, value })
     } else if (record.type === 'subscription') {
       const { filter, qos, noLocal, retainAsPublished, subscriptionId, position } = record
@@ -187,9 +175,8 @@ function queuesOf(parts: RestoreParts, records: readonly BackupRecord[], options
   return queues
 }
 
-/** A cluster that cannot store dead letters yet gets them as ordinary messages. */
-function deliveryOf(record: QueuedRecord, { meta }: RestoreParts): Parameters<typeof encodeEntry>[1] {
-  if (record.deadLetter === undefined || !meta.state.isOpen(DECLARED_GROUPS)) return record
+function deliveryOf(record: QueuedRecord): Parameters<typeof encodeEntry>[1] {
+  if (record.deadLetter === undefined) return record
   const { attempts, client } = record.deadLetter
   const reason = record.deadLetter.reason as FailureReason
   const failedAtMs = Math.floor(record.deadLetter.failedAtMs)
@@ -203,20 +190,19 @@ function deliveryOf(record: QueuedRecord, { meta }: RestoreParts): Parameters<ty
   return { failure: { attempts, reason, client, failedAtMs, ...history }, ...record }
 }
 
-function sessionOf(record: SessionRecord, { settings, meta }: RestoreParts): RestoredSession {
+function sessionOf(record: SessionRecord, parts: RestoreParts): RestoredSession {
   const { user, address, protocol, expirySeconds, disconnectedAtMs, receivedPacketIds } = record
-  const limits = record.limits === null ? queueLimitsOf(settings.of(record.tenant)) : limitsOf(record.limits)
-  if (limits.dropPolicy === 'refuse' && !meta.state.isOpen(QUEUE_LIMITS_GATE)) limits.dropPolicy = 'newest'
+  const limits = record.limits === null ? queueLimitsOf(parts.settings.of(record.tenant)) : limitsOf(record.limits)
   const session: RestoredSession = {
     user,
     address,
     protocol,
     expirySeconds,
     disconnectedAtMs,
-    limits,
+    limits: storableLimits(parts, limits),
     receivedPacketIds,
   }
-  if (record.ownsClientId && meta.state.isOpen(SESSION_OWNERS)) session.ownsClientId = true
+  if (record.ownsClientId) session.ownsClientId = true
   return session
 }
 

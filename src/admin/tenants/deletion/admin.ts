@@ -45,7 +45,6 @@ export class DeletionAdmin {
 
   async show(tenant: TenantId): Promise<DeletionInfo> {
     const { meta, records, comesBack } = this.#parts
-    await meta.requireGate('tenant-lifecycle', `Cannot delete tenant "${tenant}" yet`)
     const [isCurrent] = await Promise.all([meta.catchUp(), records.sync()])
     if (!isCurrent)
       throw new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is behind; try again")

@@ -1,0 +1,59 @@
+/**
+ * Reduces what a restore writes to the formats whose feature gates are open. What must not be left out, for example
+ * because that would grant access, is in a stage's `requiredGates` instead.
+ */
+
+import type { Gate } from '../../../cluster/feature-gates.ts'
+import type { InboxKey, InboxLimits, RestorePart } from '../../../inbox/index.ts'
+import type { BackupRecord, RowRecord } from '../format/index.ts'
+import type { RestoreParts, RestoreStep } from '../stage.ts'
+import type { Outcome } from './report.ts'
+
+/** The fields that a record loses while their gate is closed. A dead letter thus becomes an ordinary message. */
+const GATED_FIELDS: readonly (readonly [Gate, (record: BackupRecord) => void])[] = [
+  ['session-owners', (record) => record.type === 'session' && (record.ownsClientId = null)],
+  ['declared-groups', (record) => record.type === 'queued' && delete record.deadLetter],
+  ['withdrawn-commands', (record) => 'message' in record && delete record.message?.withdrawEarlyMs],
+]
+
+export function removeGatedFields({ meta }: RestoreParts, records: readonly BackupRecord[]): void {
+  for (const [gate, remove] of GATED_FIELDS) if (!meta.state.isOpen(gate)) records.forEach(remove)
+}
+
+export function storableLimits({ meta }: RestoreParts, limits: InboxLimits): InboxLimits {
+  return limits.dropPolicy !== 'refuse' || meta.state.isOpen('queue-limits')
+    ? limits
+    : { ...limits, dropPolicy: 'newest' }
+}
+
+/** Returns a row's validated value, without those limits of a user or role that this cluster cannot store. */
+export function storableRow({ parts, report }: RestoreStep, row: RowRecord, value: Uint8Array): Uint8Array {
+  const closed = (['queue-limits', 'send-window'] as const).find((gate) => !parts.meta.state.isOpen(gate))
+  if (closed === undefined || (row.table !== 'users' && row.table !== 'roles')) return value
+  const { limits, initial, ...rest } = JSON.parse(Buffer.from(value).toString())
+  if (limits === undefined) return value
+  const without = (skipped: string, kept: object): Uint8Array => {
+    report.warn(`Skipped the ${skipped} of ${parts.format.describe(row)}: the feature gate "${closed}" is closed`)
+    return Buffer.from(JSON.stringify(kept))
+  }
+  if (closed === 'queue-limits') return without('limits', rest)
+  const { sendWindow, ...others } = limits
+  if (sendWindow === undefined) return value
+  return without('sendWindow', { ...rest, limits: Object.keys(others).length > 0 ? others : undefined, initial })
+}
+
+export interface SharedOutcome {
+  outcome: Outcome
+  /** The number of the part's messages that the queue still had. */
+  present?: number
+}
+
+/** Adds messages to the queue of a group or connector, with the newest command that all nodes know. */
+export async function mergeIntoQueue(
+  { inbox, meta }: RestoreParts,
+  key: InboxKey,
+  part: RestorePart,
+): Promise<SharedOutcome> {
+  if (!meta.state.isOpen('queue-admin')) return { outcome: await inbox.restore(key, { ...part, isFirst: false }) }
+  return await inbox.merge(key, meta.state.isOpen('job-rules') ? { ...part, extension: { keepsPlaces: true } } : part)
+}
