@@ -62,7 +62,7 @@ test('every rule is listed with its source, and its text parses back to the effe
   })
   expect(find('services.dist.learnersOn')).toMatchObject({ value: 'mqtt,inbox', source: 'default' })
   expect(find('services.cluster.learnersOn')).toMatchObject({ value: 'mqtt,dist,inbox,retain,api', source: 'default' })
-  expect(find('enabled.merge')).toMatchObject({ value: 'false', source: 'default' })
+  expect(find('enabled.merge')).toMatchObject({ value: 'true', source: 'default' })
   const inForce = rulesOf(REPLICATION, state)
   const again = rulesFrom(rules.map(({ name, value }) => [name, value]))
   for (const service of ['cluster', 'dist', 'inbox', 'retain']) {

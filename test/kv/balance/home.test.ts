@@ -41,7 +41,7 @@ describe.each(ZONES)('with the zones "%s", all ranges get the same voters', (zon
     const world = new QuietWorld(nodes, zones)
     world.rules.upgrading = true
     // An older release has spread the ranges.
-    world.cluster.addRange('inbox', 'inbox', ['n2', 'n3', 'n4'])
+    world.cluster.addRange('retain', 'retain', ['n2', 'n3', 'n4'])
     world.settle()
     expect(world.votersOf('cluster')).toHaveLength(nodes < 5 ? 3 : 5)
     expect(world.tolerance.cause).toBe('upgrade')
