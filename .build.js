@@ -164,8 +164,7 @@ function checkRelativeUrls(files) {
   const paths = new Set(files.map(({ fileName }) => join(fileName)))
   for (const { fileName, code = '' } of files) {
     for (const [, url] of code.matchAll(/new URL\("(\.[^"]*)", import\.meta\.url\)/g)) {
-      // Only a run from the sources uses the script in test/.
-      if (!url.includes('/test/') && !paths.has(join(dirname(fileName), url)))
+      if (!paths.has(join(dirname(fileName), url)))
         fail(`build/${fileName} refers to ${url}, which does not exist: see chunkFileNames in .build.js`)
     }
   }

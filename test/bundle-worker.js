@@ -1,5 +1,5 @@
 /**
- * The entry point of a worker thread when tests run the TypeScript sources: see src/kv/engine/disk/start-worker.ts.
+ * The entry point of a worker thread when tests run the TypeScript sources: see support/start-source-worker.ts.
  * It bundles the worker named by its argument, unless the bundle is current, and then runs the bundle.
  */
 import { existsSync, renameSync } from 'node:fs'

@@ -302,6 +302,12 @@ export function checkEnvironment(path: string, text: string): string[] {
   return /\bprocess\s*\.\s*env\b/.test(stripComments(text, true)) ? [`${path}: reads process.env`] : []
 }
 
+/** The product does not depend on its tests. Only a README may say where they are. */
+export function checkTestReferences(path: string, text: string): string[] {
+  const refers = /(?<![\w./-])(\.{1,2}\/)*test\/|\.\.\/test\b|\.test\.tsx?\b/.test(text)
+  return refers && !path.endsWith('/README.md') ? [`${path}: refers to test/`] : []
+}
+
 /** Rules for every file, including tests. */
 export function checkText(path: string, text: string): string[] {
   const problems: string[] = []

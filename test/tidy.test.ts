@@ -7,6 +7,7 @@ import {
   checkImports,
   checkPurity,
   checkSource,
+  checkTestReferences,
   checkText,
   checkWaits,
   importsOf,
@@ -48,6 +49,10 @@ describe('the source tree', () => {
       /^\.\/|\/store\/|\/model\/|\/read-budget|\/feature-gates|\/base\/(?!time\/clock|scheduling\/scheduler|logging|io\/|net\/)|^\.\.\/\.\.\/(contract|errors|features)\.ts$/
     const imports = filesOf('src/inbox/feed/core').flatMap((path) => importsOf(readFileSync(path, 'utf8')))
     expect(imports.filter((specifier) => !allowed.test(specifier))).toEqual([])
+  })
+
+  test('src does not refer to test/', () => {
+    expect(sources.flatMap((path) => checkTestReferences(path, readFileSync(path, 'utf8')))).toEqual([])
   })
 
   test('src has no JavaScript files', () => {
@@ -263,6 +268,16 @@ describe('planted violations of purity are caught', () => {
     expect(checkPurity('src/base/x.ts', "// it's\nDate.now() // it's")).toHaveLength(1)
     expect(checkPurity('src/base/x.ts', 'const a = b / 2\nDate.now()\nconst c = d / 2')).toHaveLength(1)
   })
+})
+
+test.each([
+  ['src/kv/x.ts', "new URL('../../test/bundle-worker.js', import.meta.url)", 1],
+  ['src/kv/x.ts', '// See test/kv.', 1],
+  ['src/console/tsconfig.json', '"include": ["../../test"]', 1],
+  ['src/kv/x.ts', "get('latest/a', '/rules/test/a')", 0],
+  ['src/kv/README.md', '`test/kv` checks this.', 0],
+])('references to tests are caught: %s: %s', (path, text, count) => {
+  expect(checkTestReferences(path, text)).toHaveLength(count)
 })
 
 test('only the composition root reads the environment', () => {

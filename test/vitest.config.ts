@@ -1,4 +1,4 @@
-import { relative } from 'node:path'
+import { relative, resolve } from 'node:path'
 import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
 import { BaseSequencer, parseCLI, type TestSpecification } from 'vitest/node'
 import { plainExports } from './plain-exports.ts'
@@ -28,6 +28,7 @@ function projectOf(stage: Stage, files: readonly string[], skipsLong: boolean): 
     // The mode is part of the module cache's key, and all stages should share that cache.
     mode: 'test',
     plugins: [plainExports],
+    resolve: { alias: [{ find: /^.*\/start-worker\.ts$/, replacement: resolve('test/support/start-source-worker.ts') }] },
     test: {
       name: stage,
       include: files.filter((path) => stageOf(path) === stage),

@@ -26,7 +26,7 @@ export interface Case extends Load {
 
 const FILTERS_PER_APP = 5
 const LONE = { requests: 45, atOnce: 1, gapMs: 200, hasSecret: true }
-const LONE_WARMUP: Load = { requests: 300, atOnce: 1, gapMs: 0 }
+const LONE_WARMUP: Load = { requests: 150, atOnce: 1, gapMs: 0 }
 const REQUEST_MS_MAX = 60_000
 
 export const CASES: Record<string, Case> = {

@@ -100,8 +100,10 @@ async function run(selected: Case, site: Site, given: Given): Promise<Counts> {
   const { requests = selected.requests, atOnce = selected.atOnce, gapMs = selected.gapMs } = given
   const load = { requests, atOnce: selected.atOnce === 1 ? 1 : atOnce, gapMs }
   await untilServing(site)
+  process.stderr.write('  warming up\n')
   const request = await selected.prepare(site, load, given.qos === '0' ? 0 : 1)
   await delay(2 * SETTLE_MS)
+  process.stderr.write('  measuring\n')
   const idle = await countDuring(site, () => delay(given.idleSeconds * 1_000))
   let waits: number[] = []
   const busy = await countDuring(site, async () => {

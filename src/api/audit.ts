@@ -1,3 +1,4 @@
+import { isMapping } from '../base/options/mapping.ts'
 import type { FastifyRequest, RouteShorthandOptions } from 'fastify'
 import type { AuditSink } from '../rpc/access/audit.ts'
 import { type ProblemCode, problemOfError } from './problems.ts'
@@ -43,7 +44,7 @@ function declaredQuery({ query: declared = {} }: ApiRoute, query: Record<string,
  * valid, it also lists the names of the other fields.
  */
 function describeBody(body: unknown, isValid: boolean): Record<string, string> {
-  if (typeof body !== 'object' || body === null || Array.isArray(body) || body instanceof Uint8Array) return {}
+  if (!isMapping(body) || body instanceof Uint8Array) return {}
   const { name, ...rest } = body as Record<string, unknown>
   const fields = isValid ? Object.keys(rest).join(',') : ''
   return { ...(typeof name === 'string' ? { name } : {}), ...(fields === '' ? {} : { fields }) }

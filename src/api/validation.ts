@@ -8,7 +8,7 @@ const SHARED = {
   strictTypes: false,
   strictRequired: false,
   validateFormats: false,
-  // Compiling the meta-schema would stall the node on its first request. test/api/contract.test.ts checks the schemas.
+  // Compiling the meta-schema would stall the node on its first request. A test checks the schemas.
   validateSchema: false,
 } as const
 

@@ -1,3 +1,4 @@
+import { isMapping } from '../base/options/mapping.ts'
 import type { Document, Tags } from 'yaml'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import { yaml } from '../base/io/libraries.ts'
@@ -225,7 +226,7 @@ class Reader {
   /** Returns the fields of the mapping at `path`. Throws on a field that is not in `names`. */
   fields<Name extends string>(path: Path, names: readonly Name[]): { readonly [Key in Name]?: unknown } {
     const value = this.#at(path)
-    if (typeof value !== 'object' || value === null || Array.isArray(value)) {
+    if (!isMapping(value)) {
       const empty = value === null && path.length === 0 ? ', but the file is empty' : ''
       throw this.error(path, `expected a mapping with ${names.join(', ')}${empty}`)
     }

@@ -120,6 +120,10 @@ export class TenantInactive extends BrokerError {
   }
 }
 
+export function invalidArgument(message: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', message)
+}
+
 /** Whether a client should retry after this error. An unexpected error is not the client's fault, so it counts as temporary. */
 export function isTemporary(error: unknown): boolean {
   return !(error instanceof BrokerError) || ERRORS[error.code].temporary

@@ -2,7 +2,7 @@
  * Templates for text that a connector or rule derives from a message, such as `site-{topic[1]}`. The syntax has no `$`,
  * because the configuration file expands `${NAME}` to an environment variable. `{{` and `}}` are literal braces.
  */
-import { BrokerError } from '../base/errors.ts'
+import { invalidArgument, BrokerError } from '../base/errors.ts'
 import type { Message } from '../model/message.ts'
 
 /** Renders a compiled template. Rendering runs once per message, so all parsing is done at compile time. */
@@ -60,14 +60,14 @@ export function compileTemplate<Input>(
   placeholders: Placeholders<Input>,
   encode: (value: string) => string = (value) => value,
 ): Template<Input> {
-  if (text.length > TEMPLATE_LENGTH_MAX) throw invalid(`the template is longer than ${TEMPLATE_LENGTH_MAX} characters`)
+  if (text.length > TEMPLATE_LENGTH_MAX) throw invalidArgument(`the template is longer than ${TEMPLATE_LENGTH_MAX} characters`)
   const parts: (string | Template<Input>)[] = []
   for (const { kind, text: token, index } of templateTokens(text)) {
     if (kind === 'placeholder') {
       const read = resolve(token, index, placeholders)
       parts.push((input) => encode(read(input)))
     } else if (kind === 'unmatched') {
-      throw invalid(
+      throw invalidArgument(
         `the template has an unmatched "${token}" at position ${index + 1}: write "${token}${token}" for a literal brace`,
       )
     } else parts.push(token)
@@ -105,9 +105,6 @@ function resolve<Input>(placeholder: string, index: number, placeholders: Placeh
   if (read !== undefined) return (input) => read(input, argument ?? '')
   const known = Object.keys(placeholders).map((key) => `{${key}}`)
   const shown = name === undefined ? `at position ${index + 1}` : `{${placeholder}}`
-  throw invalid(`the template has an unknown placeholder ${shown}: use ${known.join(', ')}`)
+  throw invalidArgument(`the template has an unknown placeholder ${shown}: use ${known.join(', ')}`)
 }
 
-function invalid(problem: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', problem)
-}

@@ -1,4 +1,4 @@
-import { BrokerError } from '../base/errors.ts'
+import { invalidArgument, BrokerError } from '../base/errors.ts'
 import type { Done } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import { isShared, isValidTopicFilter, isValidTopicName } from '../model/topic.ts'
@@ -111,7 +111,7 @@ export class StreamStoreClient implements StreamStore {
   }
 
   async seek(stream: StreamRef, partition: number, timeMs: number): Promise<number> {
-    if (Number.isNaN(timeMs)) throw invalid('The time to seek to in a stream is not a number')
+    if (Number.isNaN(timeMs)) throw invalidArgument('The time to seek to in a stream is not a number')
     const name = await this.#open(stream, partition)
     const result = this.#found(stream, await read(this.#ranges, { type: 'seek', name, timeMs }))
     if (typeof result === 'number') return result
@@ -193,7 +193,7 @@ export class StreamStoreClient implements StreamStore {
 
   async restore(stream: StreamRef, partition: number, records: readonly StreamRecord[], nextOffset?: number) {
     const packed = records.map(({ offset, timeMs, message }) => {
-      if (!isValidTopicName(message.topic)) throw invalid(`Cannot restore record ${offset}: its topic is invalid`)
+      if (!isValidTopicName(message.topic)) throw invalidArgument(`Cannot restore record ${offset}: its topic is invalid`)
       const position = {
         offset: checkInteger('offset', offset, RESTORED_OFFSET_MAX),
         timeMs: checkInteger('time', timeMs),
@@ -321,7 +321,7 @@ export class StreamStoreClient implements StreamStore {
 }
 
 function nameOf(stream: StreamRef, partition: number): PartitionName {
-  if (!/^[a-z0-9]{12}$/.test(stream.id)) throw invalid('The id of a stream must be 12 lowercase letters and digits')
+  if (!/^[a-z0-9]{12}$/.test(stream.id)) throw invalidArgument('The id of a stream must be 12 lowercase letters and digits')
   return partitionName(stream, checkInteger('partition', partition, Math.min(stream.partitions - 1, 127)))
 }
 
@@ -330,7 +330,7 @@ function namesOf(stream: StreamRef): PartitionName[] {
 }
 
 function checkRead({ filter, start, end, reverse, messagesMax, bytesMax }: PartitionRead): SentRead {
-  if (!(messagesMax >= 1 && bytesMax >= 1)) throw invalid('The page of a stream must hold at least one record')
+  if (!(messagesMax >= 1 && bytesMax >= 1)) throw invalidArgument('The page of a stream must hold at least one record')
   return {
     filter: checkFilter(filter),
     start: Math.min(checkInteger('offset', start), OFFSET_MAX),
@@ -343,12 +343,12 @@ function checkRead({ filter, start, end, reverse, messagesMax, bytesMax }: Parti
 
 function checkFilter(filter: string | null): string | null {
   if (filter === null || (isValidTopicFilter(filter) && !isShared(filter))) return filter
-  throw invalid(`"${filter}" is not a valid, non-shared topic filter`)
+  throw invalidArgument(`"${filter}" is not a valid, non-shared topic filter`)
 }
 
 function checkInteger(what: string, value: number, max = Number.MAX_SAFE_INTEGER): number {
   if (Number.isInteger(value) && value >= 0 && value <= max) return value
-  throw invalid(`Invalid ${what} ${value} for a stream: expected an integer from 0 to ${max}`)
+  throw invalidArgument(`Invalid ${what} ${value} for a stream: expected an integer from 0 to ${max}`)
 }
 
 function formatSpan({ start, end }: Span): string {
@@ -358,11 +358,8 @@ function formatSpan({ start, end }: Span): string {
 function parseSpans(cursor: string, partitions: number): Span[] {
   const spans = cursor.split('.').map((text) => /^(\d{1,15})-(\d{1,15})$/.exec(text))
   if (spans.length !== partitions || spans.includes(null))
-    throw invalid('The cursor is not from a purge of this stream')
+    throw invalidArgument('The cursor is not from a purge of this stream')
   const offsetOf = (text: string | undefined) => checkInteger('offset', Number(text), OFFSET_MAX)
   return spans.map((span) => ({ start: offsetOf(span![1]), end: offsetOf(span![2]) }))
 }
 
-function invalid(message: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', message)
-}

@@ -1,4 +1,4 @@
-import { BrokerError } from '../../base/errors.ts'
+import { invalidArgument, BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { compareBytes, within } from '../../kv/engine/bytes.ts'
@@ -241,9 +241,6 @@ function successorOf({ descriptor, lag, leads }: RangeStats): string | null {
   return leads ? (voters.find((store) => (lag[store] ?? Number.POSITIVE_INFINITY) <= CAUGHT_UP) ?? null) : null
 }
 
-function invalidArgument(message: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', message)
-}
 
 function hexOf(key: Uint8Array): string {
   return Buffer.from(key).toString('hex')

@@ -1,4 +1,5 @@
-import { createHash, randomBytes, timingSafeEqual } from 'node:crypto'
+import { digestOf } from '../../rpc/access/token-table.ts'
+import { randomBytes, timingSafeEqual } from 'node:crypto'
 import { decodeToken, encodeToken, type Token, validateName } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -145,9 +146,6 @@ function scopeOf(tenant: string | null): string {
   return tenant === null ? 'for the whole cluster' : `in tenant "${tenant}"`
 }
 
-function digestOf(secret: string): Buffer {
-  return createHash('sha256').update(secret).digest()
-}
 
 function infoOf({ secretHash: _, ...token }: Token): TokenInfo {
   return token

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import type { Worker } from 'node:worker_threads'
-import { startWorker } from '../../kv/engine/disk/start-worker.ts'
+import { startWorker } from '../../base/io/start-worker.ts'
 import type { HashJob } from './derive.ts'
 
 /** An idle hashing thread is terminated after this time, to free its memory. */

@@ -1,3 +1,4 @@
+import { counted } from '../../kv/balance/format.ts'
 import { type DoctorReport, type Finding, groupsOf, listed } from '../../admin/doctor/report.ts'
 import { formatLine } from '../table.ts'
 
@@ -9,11 +10,11 @@ export function formatReport({ findings, nodes, ports }: DoctorReport): string {
   const found =
     findings.length === 0
       ? 'No problems found'
-      : `${count(errors, 'error')}, ${count(findings.length - errors, 'warning')}`
-  const probes = ports.length === 0 ? '' : ` with ${count(ports.length, 'port probe')}`
+      : `${counted(errors, 'error')}, ${counted(findings.length - errors, 'warning')}`
+  const probes = ports.length === 0 ? '' : ` with ${counted(ports.length, 'port probe')}`
   const lines = [
     ...findings.flatMap(linesOf),
-    `${found}. Checked ${count(nodes.length - unchecked.length, 'node')}${probes}.`,
+    `${found}. Checked ${counted(nodes.length - unchecked.length, 'node')}${probes}.`,
     ...groupsOf(unchecked, ({ state }) => state).map(
       (same) => `Not checked: ${listed(same.map(({ name }) => name))} (${same[0].state.replace('-', ' ')}).`,
     ),
@@ -27,6 +28,3 @@ function linesOf({ severity, check, message, related }: Finding): string[] {
   return [`${severity.padEnd(8)} ${check}: ${message}`, ...indented]
 }
 
-function count(number: number, noun: string): string {
-  return `${number} ${noun}${number === 1 ? '' : 's'}`
-}

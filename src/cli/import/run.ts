@@ -1,7 +1,8 @@
+import { realPathOf } from '../../config/data-path.ts'
 import { randomUUID } from 'node:crypto'
-import { existsSync, mkdirSync, realpathSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
-import { dirname, join, resolve } from 'node:path'
+import { dirname, join } from 'node:path'
 import { Document, visit } from 'yaml'
 import { type BackupRecord, writeBackup, writeBackupFile } from '../../admin/backup/format/index.ts'
 import { CORE_FORMAT } from '../../admin/backup/stages/index.ts'
@@ -109,17 +110,6 @@ function assertReplaceable(path: string, inputs: ReadonlySet<string>, { force }:
   if (!force) throw new CommandError(EXIT.usage, `"${path}" already exists; use --force to overwrite it`)
 }
 
-/**
- * Resolves symbolic links in a path. Falls back to the absolute path if that fails, as it does for a pipe such as
- * `/dev/stdin`.
- */
-function realPathOf(path: string): string {
-  try {
-    return realpathSync(path)
-  } catch {
-    return resolve(path)
-  }
-}
 
 /** Returns the text of `flockmq.yml`. */
 export function formatConfig(origin: Origin, { config }: Conversion): string {

@@ -4,6 +4,7 @@
  * A digest leaves a node only by gossip, whose readers can already join the cluster. Reports number the versions
  * instead. A digest of secrets is also stretched with scrypt, salted with the cluster id, and cut to 32 bits.
  */
+import { isMapping } from '../../base/options/mapping.ts'
 import { createHash, scrypt } from 'node:crypto'
 import { promisify } from 'node:util'
 import type { NodeStatus } from '../../admin/node-service/status.ts'
@@ -132,7 +133,7 @@ async function digestOf({ key, isSecret, entries }: TrustItem, clusterId: string
 }
 
 function sortFields(_name: string, value: unknown): unknown {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return value
+  if (!isMapping(value)) return value
   return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
 }
 

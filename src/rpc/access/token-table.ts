@@ -28,6 +28,6 @@ export class TokenTable {
 }
 
 /** Hashes a token. Digests all have the same length, so comparing them does not leak the length of a token. */
-function digestOf(token: string): Buffer {
+export function digestOf(token: string): Buffer {
   return createHash('sha256').update(token).digest()
 }

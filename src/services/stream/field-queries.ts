@@ -3,7 +3,7 @@
 import { getHeapStatistics } from 'node:v8'
 import { quote } from '../../admin/messages/dto.ts'
 import type { ApiRequest } from '../../api/routes.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { invalidArgument, BrokerError } from '../../base/errors.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -145,11 +145,11 @@ export class FieldQueries {
 
 function parseShape({ fields, every, steps = false, convert = steps, order, limit }: FieldSelection) {
   if (fields === undefined && every === undefined)
-    throw invalid('Give "fields", such as temp,hum, or an interval in "every", such as 1h')
+    throw invalidArgument('Give "fields", such as temp,hum, or an interval in "every", such as 1h')
   if (every !== undefined && (limit !== undefined || order === 'newest'))
-    throw invalid('"limit" and "order" do not apply to intervals: select them with "from" and "to"')
+    throw invalidArgument('"limit" and "order" do not apply to intervals: select them with "from" and "to"')
   if (every === undefined && (steps || convert))
-    throw invalid('"steps" and "convert" apply to statistics: give an interval in "every", such as 1h')
+    throw invalidArgument('"steps" and "convert" apply to statistics: give an interval in "every", such as 1h')
   return {
     steps,
     converts: convert,
@@ -164,12 +164,9 @@ function parseShape({ fields, every, steps = false, convert = steps, order, limi
 function narrow(filter: string | null, given: FieldSelection['topic']): (string | null)[] {
   if (given === undefined) return [filter]
   const topics = [...new Set([given].flat())]
-  if (topics.length > TOPICS_MAX) throw invalid(`Too many topics: give at most ${TOPICS_MAX}, or use a filter`)
+  if (topics.length > TOPICS_MAX) throw invalidArgument(`Too many topics: give at most ${TOPICS_MAX}, or use a filter`)
   const wrong = topics.find((topic) => !isValidTopicName(topic))
-  if (wrong !== undefined) throw invalid(`Invalid topic ${quote(wrong)}: give a topic name, and wildcards in "filter"`)
+  if (wrong !== undefined) throw invalidArgument(`Invalid topic ${quote(wrong)}: give a topic name, and wildcards in "filter"`)
   return topics.filter((topic) => filter === null || topicMatches(filter, topic))
 }
 
-function invalid(message: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', message)
-}

@@ -1,6 +1,6 @@
 /**
  * The alerts of deploy/observability/alerts.yml that no health reason or probe covers, as rules on one node's metrics.
- * test/admin/doctor/alerts.test.ts fails if an alert has no counterpart.
+ * A test fails if an alert has no counterpart.
  */
 import type { MetricLabels } from '../../../base/metrics.ts'
 import {

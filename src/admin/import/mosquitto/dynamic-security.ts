@@ -1,3 +1,4 @@
+import { isMapping } from '../../../base/options/mapping.ts'
 import { TopicTemplate } from '../../../auth/acl-template.ts'
 import { DEFAULT_ROLE, encodeRole, encodeUser, USER_LIMITS, type User } from '../../../auth/builtin/records.ts'
 import { BrokerError } from '../../../base/errors.ts'
@@ -39,7 +40,7 @@ class Entry implements Subject {
   constructor(where: string, name: string, value: unknown) {
     this.where = where
     this.name = name
-    if (typeof value !== 'object' || !value || Array.isArray(value)) throw invalidSource(this, 'expected a JSON object')
+    if (!isMapping(value)) throw invalidSource(this, 'expected a JSON object')
     this.#fields = value as Record<string, unknown>
   }
 

@@ -1,3 +1,4 @@
+import { isMapping } from '../../../base/options/mapping.ts'
 import { EMQX_ACL, isEmqxAcl } from '../../../auth/emqx-acl.ts'
 import { splitUserName, validateTenant } from '../../../auth/identity.ts'
 import { isMosquittoAcl } from '../../../auth/mosquitto-acl.ts'
@@ -191,7 +192,7 @@ function* readArray(text: string, options: ReadOptions): Generator<UserRow[]> {
 }
 
 function readObject(value: unknown, { ignoreUnknown }: ReadOptions): Fields {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) refuse('expected a JSON object')
+  if (!isMapping(value)) refuse('expected a JSON object')
   const values = Object.values(value)
   return Object.fromEntries(
     fieldsOf(Object.keys(value), 'field', ignoreUnknown).map((field, index) => [field, values[index]]),

@@ -1,6 +1,6 @@
 /** Runs one asynchronous job in a new thread while the caller blocks. It serves reads, which are synchronous. */
 import { MessageChannel, type MessagePort, parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
-import { startWorker } from './start-worker.ts'
+import { startWorker } from '../../../base/io/start-worker.ts'
 
 const WAIT_MS_MAX = 60_000
 

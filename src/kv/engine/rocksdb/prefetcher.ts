@@ -1,6 +1,6 @@
 import type { Worker } from 'node:worker_threads'
 import { Fifo } from '../../../base/collections/fifo.ts'
-import { startWorker } from '../disk/start-worker.ts'
+import { startWorker } from '../../../base/io/start-worker.ts'
 import type { Family, Scan } from '../engine.ts'
 
 /**
