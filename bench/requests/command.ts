@@ -100,19 +100,24 @@ async function run(selected: Case, site: Site, given: Given): Promise<Counts> {
   const { requests = selected.requests, atOnce = selected.atOnce, gapMs = selected.gapMs } = given
   const load = { requests, atOnce: selected.atOnce === 1 ? 1 : atOnce, gapMs }
   await untilServing(site)
+  // The first scrape loads code.
+  await site.scrape()
   process.stderr.write('  warming up\n')
   const request = await selected.prepare(site, load, given.qos === '0' ? 0 : 1)
   await delay(2 * SETTLE_MS)
   process.stderr.write('  measuring\n')
   const idle = await countDuring(site, () => delay(given.idleSeconds * 1_000))
+  let allMs = 0
   let waits: number[] = []
   const busy = await countDuring(site, async () => {
+    const beganMs = performance.now()
     waits = await runRequests(load, request)
+    allMs = performance.now() - beganMs
     await delay(SETTLE_MS)
   })
   return {
     ...perRequest(busy, idle, requests),
     'wait p50 ms': medianOf(waits),
-    'seconds for all': (busy.ms - SETTLE_MS) / 1_000,
+    'seconds for all': allMs / 1_000,
   }
 }

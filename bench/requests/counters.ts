@@ -8,10 +8,8 @@ import type { Site } from './sites.ts'
 /** Amounts by their name in the results. One that cannot be measured is NaN. */
 export type Counts = Record<string, number>
 
-export interface Period {
-  ms: number
-  counts: Counts
-}
+/** How much each total grew, and in how many ms. */
+export type Period = Record<string, { amount: number; ms: number }>
 
 const ANY_CALL = 'raw_syscalls:sys_enter'
 const SYNC_CALLS = ['syscalls:sys_enter_fdatasync', 'syscalls:sys_enter_fsync']
@@ -23,25 +21,36 @@ export async function countDuring(site: Site, work: () => Promise<unknown>): Pro
     'CPU ms': sum(servers.map((pid) => cpuMicros(pid) ?? NaN)) / 1_000,
     'wake-ups': sum(pids.map(wakeUpsOf)),
   })
+  // A scrape costs as much as dozens of requests, so the kernel counts only between the two scrapes.
+  const endScrapes = await startPeriod(() => site.scrape())
   const stopPerf = await startPerf(pids)
   try {
-    // A scrape takes as much CPU time as dozens of requests, so the kernel's counters are read between the two scrapes.
-    const before: Counts = { ...(await site.scrape()), ...readKernel() }
-    const beganMs = performance.now()
+    const endKernel = await startPeriod(readKernel)
     await work()
-    const ms = performance.now() - beganMs
-    const after = { ...readKernel(), ...(await site.scrape()) }
-    const changes = Object.entries(after).map(([name, value]) => [name, value - before[name]!])
-    return { ms, counts: { ...Object.fromEntries(changes), ...parsePerf(await stopPerf()) } }
+    const kernel = await endKernel(async () => ({ ...readKernel(), ...parsePerf(await stopPerf()) }))
+    return { ...kernel, ...(await endScrapes()) }
   } finally {
     await stopPerf()
   }
 }
 
+type ReadTotals = () => Counts | Promise<Counts>
+
+/** Returns the function that ends the period. A total that only its last reading has began at zero. */
+async function startPeriod(read: ReadTotals): Promise<(readLast?: ReadTotals) => Promise<Period>> {
+  const beganMs = performance.now()
+  const before = await read()
+  return async (readLast = read) => {
+    const ms = performance.now() - beganMs
+    const after = Object.entries(await readLast())
+    return Object.fromEntries(after.map(([name, total]) => [name, { amount: total - (before[name] ?? 0), ms }]))
+  }
+}
+
 /** Subtracts what idling for the same time would have cost, and divides the rest among the requests. */
 export function perRequest(busy: Period, idle: Period, requests: number): Counts {
-  const net = (name: string) => busy.counts[name]! - (idle.counts[name]! * busy.ms) / idle.ms
-  return Object.fromEntries(Object.keys(busy.counts).map((name) => [name, net(name) / requests]))
+  const net = (name: string) => busy[name]!.amount - (idle[name]!.amount * busy[name]!.ms) / idle[name]!.ms
+  return Object.fromEntries(Object.keys(busy).map((name) => [name, net(name) / requests]))
 }
 
 /** Reads the output of `perf stat -x,`, whose lines begin with the count, the unit and the event. */

@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { parsePerf, perRequest } from '../../bench/requests/counters.ts'
 
 test('the cost of a request leaves out idling for the same time', () => {
-  const idle = { ms: 2_000, counts: { hops: 20, syncs: NaN } }
-  const busy = { ms: 6_000, counts: { hops: 130, syncs: NaN } }
+  const idle = { hops: { amount: 20, ms: 2_000 }, syncs: { amount: NaN, ms: 1_000 } }
+  const busy = { hops: { amount: 130, ms: 6_000 }, syncs: { amount: NaN, ms: 5_000 } }
   expect(perRequest(busy, idle, 10)).toEqual({ hops: 7, syncs: NaN })
 })
 
