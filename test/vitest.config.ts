@@ -28,7 +28,9 @@ function projectOf(stage: Stage, files: readonly string[], skipsLong: boolean): 
     // The mode is part of the module cache's key, and all stages should share that cache.
     mode: 'test',
     plugins: [plainExports],
-    resolve: { alias: [{ find: /^.*\/start-worker\.ts$/, replacement: resolve('test/support/start-source-worker.ts') }] },
+    resolve: {
+      alias: [{ find: /^.*\/start-worker\.ts$/, replacement: resolve('test/support/start-source-worker.ts') }],
+    },
     test: {
       name: stage,
       include: files.filter((path) => stageOf(path) === stage),

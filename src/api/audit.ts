@@ -1,5 +1,5 @@
-import { isMapping } from '../base/options/mapping.ts'
 import type { FastifyRequest, RouteShorthandOptions } from 'fastify'
+import { isMapping } from '../base/options/mapping.ts'
 import type { AuditSink } from '../rpc/access/audit.ts'
 import { type ProblemCode, problemOfError } from './problems.ts'
 import type { ApiCaller, ApiRoute } from './routes.ts'

@@ -13,6 +13,7 @@ import {
 import { readBounded } from '../base/io/bounded-read.ts'
 import { jsonSizeProblem } from '../base/io/heap-limits.ts'
 import { explainedMessage } from '../base/io/permissions.ts'
+import { jsonOrNull } from '../base/text/json.ts'
 import type { Health } from '../cluster/health.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { openHttp } from './http.ts'
@@ -39,7 +40,7 @@ export async function getReadiness({ api, cert }: Pick<Target, 'api' | 'cert'>, 
   const signal = AbortSignal.timeout(HTTP_MS_MAX)
   const request = { method: 'GET', headers: {}, body: null, signal, cert, unverified: isLocal }
   const response = await openHttp(`${api}/readyz`, request)
-  const health = parsed(await readText(response)) as Partial<Health> | null
+  const health = jsonOrNull(await readText(response)) as Partial<Health> | null
   if (response.statusCode !== 200 && response.statusCode !== 503) throw new Error(`HTTP ${response.statusCode}`)
   if (typeof health?.ready !== 'boolean' || !Array.isArray(health.reasons)) throw new Error('it is not a FlockMQ node')
   return health as Health
@@ -73,7 +74,7 @@ export async function apiRequestTo<Name extends Operation>(
   request: CliApiRequest<Name>,
 ): Promise<Result<Name>> {
   const response = await openApiStream(target, name, request, AbortSignal.timeout(request.msMax ?? RESPONSE_MS_MAX))
-  const result = parsed(await readText(response).catch((error) => failed(target, request, error)))
+  const result = jsonOrNull(await readText(response).catch((error) => failed(target, request, error)))
   return (result as Result<Name> | null) ?? failed(target, request, new Error('the response is not JSON'))
 }
 
@@ -93,7 +94,7 @@ export async function openApiStream<Name extends Operation>(
   const response = await send(target, call, signal).catch((error) => failed(target, request, error))
   const { statusCode } = response
   if (statusCode === 200) return response
-  const problem = (parsed(await readText(response).catch(() => '')) ?? {}) as Partial<Problem>
+  const problem = (jsonOrNull(await readText(response).catch(() => '')) ?? {}) as Partial<Problem>
   const { detail } = problem
   if (statusCode === 401) {
     const which =
@@ -185,13 +186,4 @@ async function readText(response: IncomingMessage): Promise<string> {
   const problem = jsonSizeProblem(text)
   if (problem !== null) throw new Error(problem)
   return text
-}
-
-/** Parses JSON. Returns null if the text is not JSON. */
-function parsed(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return null
-  }
 }

@@ -39,6 +39,7 @@ function holdsData(directory: string): boolean {
   return ['flockmq.json', 'store'].some((name) => existsSync(join(directory, name)))
 }
 
+/** Resolves symbolic links. Returns the absolute path if that fails, as it does for a missing file or a pipe. */
 export function realPathOf(path: string): string {
   try {
     return realpathSync(path)

@@ -1,4 +1,4 @@
-import { type Clock, within } from '../base/time/clock.ts'
+import { type Clock, sleep, within } from '../base/time/clock.ts'
 import { liveMembers } from '../cluster/member-metadata.ts'
 import { LISTEN_MS } from '../cluster/underlay/core/bootstrap.ts'
 import type { UnderlayPort } from '../cluster/underlay/index.ts'
@@ -45,6 +45,6 @@ export async function waitForAdmission(
   while (underlay.cluster !== null && (underlay.cluster.lonely ? ranges.metadata.missing : !ranges.registered)) {
     const joinMsMax = liveMembers(underlay).length > 1 ? REGISTRATION_MS_MAX : CONTACT_MS_MAX
     if (clock.monotonic() - startedMs >= (underlay.cluster.lonely ? FOUNDING_MS_MAX : joinMsMax)) return
-    await new Promise<void>((resolve) => clock.after(POLL_MS, resolve))
+    await sleep(clock, POLL_MS)
   }
 }

@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
-import type { Clock } from '../base/time/clock.ts'
+import { type Clock, sleep } from '../base/time/clock.ts'
 import type { DistService } from '../dist/index.ts'
 import { firstRouteOf, type LocalTable } from '../mqtt/index.ts'
 
@@ -79,7 +79,7 @@ export class NodeRouteGc {
           "Cannot restore this node's subscriptions in the routing table after its lease expired: retrying",
         )
       }
-      await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve))
+      await sleep(clock, RETRY_MS)
     }
   }
 }

@@ -4,7 +4,7 @@
  */
 
 import { AWAITED, extendRest } from '../base/scheduling/rest.ts'
-import { type Clock, within } from '../base/time/clock.ts'
+import { type Clock, sleep, within } from '../base/time/clock.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { PresenceState } from '../model/presence.ts'
 import type { Retain, RetainStats } from '../retain/index.ts'
@@ -181,7 +181,7 @@ export class SharedScans {
     const isWhole = entry.scope.prefix === '' && entry.scope.from === null
     for (let isComplete = false; !isComplete; ) {
       const pauseMs = run.failure === null ? this.#reservedUntilMs - clock.monotonic() : RETRY_MS
-      await new Promise<void>((resolve) => clock.after(Math.max(0, pauseMs), resolve))
+      await sleep(clock, Math.max(0, pauseMs))
       if (entry.run !== run) return
       const beganMs = clock.monotonic()
       if (beganMs - entry.requestedMs > ABANDON_MS && (!isWhole || run.failure !== null)) return this.#end(entry)

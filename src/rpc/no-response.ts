@@ -5,7 +5,7 @@
 
 import { BrokerError } from '../base/errors.ts'
 import { backoffMs } from '../base/scheduling/backoff.ts'
-import type { Clock } from '../base/time/clock.ts'
+import { type Clock, sleep } from '../base/time/clock.ts'
 
 /** How long a listing waits for each node before it names the node as silent. */
 export const LISTING_MS = 1_500
@@ -47,6 +47,6 @@ export async function untilKnown<Result>(
         `Cannot ${action}: no response from ${outcome.nodes.join(', ')}; retry later`,
       )
     }
-    await new Promise<void>((resolve) => void clock.after(pauseMs, resolve))
+    await sleep(clock, pauseMs)
   }
 }

@@ -4,7 +4,9 @@
  * Hot path: a rule that only rewrites the topic allocates the pass, the message and the result, and touches neither the
  * payload nor the properties. Benchmark: `rules`.
  */
+
 import { errorMessage } from '../base/errors.ts'
+import { shortened } from '../base/text/phrases.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../model/message.ts'
 import { topicMatches } from '../model/topic.ts'
 import { attempt, type CompiledMemory, comparisonOf } from './changed.ts'
@@ -257,7 +259,7 @@ class Pass extends Scope {
   #describe(value: Value): string {
     try {
       this.#traceWork ??= new Work()
-      return shorten(toJson(value, this.#traceWork), TRACED_LENGTH_MAX)
+      return shortened(toJson(value, this.#traceWork), TRACED_LENGTH_MAX)
     } catch {
       return '"(too large to show)"'
     }
@@ -401,7 +403,7 @@ class Pass extends Scope {
       ruleIndex: rule.index,
       field: this.field,
       position: offset === null ? null : offset + 1,
-      message: quoted === null ? problem : `${problem}: ${JSON.stringify(shorten(quoted, QUOTED_LENGTH_MAX))}`,
+      message: quoted === null ? problem : `${problem}: ${JSON.stringify(shortened(quoted, QUOTED_LENGTH_MAX))}`,
       redacted: problem,
     }
     this.spent += COST.fault
@@ -420,8 +422,4 @@ const MOVED_ITEM = RULE_LIMITS.outputsPerMessage - 1
 
 function isDeletion({ message }: RuleOutput): boolean {
   return message.retain && message.payload.length === 0
-}
-
-function shorten(text: string, lengthMax: number): string {
-  return text.length > lengthMax ? `${text.slice(0, lengthMax)}...` : text
 }

@@ -1,7 +1,9 @@
 /** Runs a sample message through compiled rules, and describes the result as JSON. The API and the CLI share it. */
+
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/bytes/binary.ts'
 import { BrokerError } from '../base/errors.ts'
+import { shortened } from '../base/text/phrases.ts'
 import type { CivilMs } from '../base/time/civil-time.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../model/message.ts'
 import { isValidTopicName } from '../model/topic.ts'
@@ -90,7 +92,7 @@ export function testRules(set: RuleSet, sample: Sample, time: CivilMs, check: Sa
       result: outcome,
       values: values.map(({ field, value }) => ({
         field,
-        value: value.length > VALUE_LENGTH_MAX ? `${value.slice(0, VALUE_LENGTH_MAX)}...` : value,
+        value: shortened(value, VALUE_LENGTH_MAX),
       })),
       error: failure && { field: failure.field, position: failure.position, message: failure.message },
       warnings,

@@ -2,7 +2,7 @@
  * Templates for text that a connector or rule derives from a message, such as `site-{topic[1]}`. The syntax has no `$`,
  * because the configuration file expands `${NAME}` to an environment variable. `{{` and `}}` are literal braces.
  */
-import { invalidArgument, BrokerError } from '../base/errors.ts'
+import { BrokerError, invalidArgument } from '../base/errors.ts'
 import type { Message } from '../model/message.ts'
 
 /** Renders a compiled template. Rendering runs once per message, so all parsing is done at compile time. */
@@ -60,7 +60,8 @@ export function compileTemplate<Input>(
   placeholders: Placeholders<Input>,
   encode: (value: string) => string = (value) => value,
 ): Template<Input> {
-  if (text.length > TEMPLATE_LENGTH_MAX) throw invalidArgument(`the template is longer than ${TEMPLATE_LENGTH_MAX} characters`)
+  if (text.length > TEMPLATE_LENGTH_MAX)
+    throw invalidArgument(`the template is longer than ${TEMPLATE_LENGTH_MAX} characters`)
   const parts: (string | Template<Input>)[] = []
   for (const { kind, text: token, index } of templateTokens(text)) {
     if (kind === 'placeholder') {
@@ -107,4 +108,3 @@ function resolve<Input>(placeholder: string, index: number, placeholders: Placeh
   const shown = name === undefined ? `at position ${index + 1}` : `{${placeholder}}`
   throw invalidArgument(`the template has an unknown placeholder ${shown}: use ${known.join(', ')}`)
 }
-

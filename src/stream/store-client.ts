@@ -1,4 +1,4 @@
-import { invalidArgument, BrokerError } from '../base/errors.ts'
+import { BrokerError, invalidArgument } from '../base/errors.ts'
 import type { Done } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import { isShared, isValidTopicFilter, isValidTopicName } from '../model/topic.ts'
@@ -193,7 +193,8 @@ export class StreamStoreClient implements StreamStore {
 
   async restore(stream: StreamRef, partition: number, records: readonly StreamRecord[], nextOffset?: number) {
     const packed = records.map(({ offset, timeMs, message }) => {
-      if (!isValidTopicName(message.topic)) throw invalidArgument(`Cannot restore record ${offset}: its topic is invalid`)
+      if (!isValidTopicName(message.topic))
+        throw invalidArgument(`Cannot restore record ${offset}: its topic is invalid`)
       const position = {
         offset: checkInteger('offset', offset, RESTORED_OFFSET_MAX),
         timeMs: checkInteger('time', timeMs),
@@ -321,7 +322,8 @@ export class StreamStoreClient implements StreamStore {
 }
 
 function nameOf(stream: StreamRef, partition: number): PartitionName {
-  if (!/^[a-z0-9]{12}$/.test(stream.id)) throw invalidArgument('The id of a stream must be 12 lowercase letters and digits')
+  if (!/^[a-z0-9]{12}$/.test(stream.id))
+    throw invalidArgument('The id of a stream must be 12 lowercase letters and digits')
   return partitionName(stream, checkInteger('partition', partition, Math.min(stream.partitions - 1, 127)))
 }
 
@@ -362,4 +364,3 @@ function parseSpans(cursor: string, partitions: number): Span[] {
   const offsetOf = (text: string | undefined) => checkInteger('offset', Number(text), OFFSET_MAX)
   return spans.map((span) => ({ start: offsetOf(span![1]), end: offsetOf(span![2]) }))
 }
-

@@ -9,6 +9,7 @@
  * Each entry is an {@link AuditEntry}, kept as JSON in the record store.
  */
 
+import { shortened } from '../../base/text/phrases.ts'
 import { isTenantName } from '../../model/ids.ts'
 import type { AuditedCall } from '../../rpc/access/audit.ts'
 import { maskTokens } from '../../rpc/access/token-masking.ts'
@@ -63,5 +64,5 @@ export function logsOf({ caller, operation, tenant, outcome }: AuditedCall): str
 
 function cut(given: string): string {
   const text = maskTokens(given)
-  return text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX)}...` : text
+  return shortened(text, TEXT_CHARS_MAX)
 }

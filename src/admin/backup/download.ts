@@ -1,7 +1,7 @@
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
 import type { BackupExport } from './export.ts'
 import { assembleBackup, type BackupPage } from './pages.ts'
 import type { BackupFormat, BackupScope } from './stage.ts'
@@ -36,7 +36,7 @@ export function downloadBackup(parts: BackupDownloadParts, scope: BackupScope, b
       } catch (error) {
         if (cursor === null || !isRetryable(error) || clock.monotonic() >= untilMs) throw error
       }
-      await new Promise<void>((resolve) => void clock.after(RETRY_DELAY_MS, resolve))
+      await sleep(clock, RETRY_DELAY_MS)
     }
   }
   return assembleBackup({

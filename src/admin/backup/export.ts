@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import { requireCivilSettled } from '../../base/time/civil-time.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
 import { gateClosed } from '../../cluster/feature-gates.ts'
 import type { ExportPosition } from '../../inbox/index.ts'
 import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
@@ -84,7 +84,7 @@ export class BackupExport {
       if (clock.monotonic() >= untilMs) {
         throw new BrokerError('UNAVAILABLE', "Cannot back up: this node's copy of the cluster metadata is out of date")
       }
-      await new Promise<void>((resolve) => void clock.after(CATCH_UP_POLL_MS, resolve))
+      await sleep(clock, CATCH_UP_POLL_MS)
     }
   }
 

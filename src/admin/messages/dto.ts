@@ -1,4 +1,5 @@
 import { asBuffer } from '../../base/bytes/binary.ts'
+import { shortened } from '../../base/text/phrases.ts'
 import { civilOfTimestamp, formatCivil } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../model/message.ts'
@@ -62,7 +63,7 @@ function checkText(name: string, value: string): string {
 
 /** Quotes caller input for an error message, truncated to 100 characters. */
 export function quote(value: string): string {
-  return JSON.stringify(value.length > 100 ? `${value.slice(0, 100)}...` : value)
+  return JSON.stringify(shortened(value, 100))
 }
 
 /** A message in the JSON form that the API returns. It has the same field names as {@link MessageInput}. */

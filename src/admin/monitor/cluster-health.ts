@@ -1,3 +1,4 @@
+import { listed } from '../../base/text/phrases.ts'
 import type { FailureTolerance } from '../../kv/controller/availability.ts'
 
 export const HEALTH_LEVELS = ['healthy', 'degraded', 'unavailable'] as const
@@ -112,5 +113,5 @@ function subjectOf(nodes: readonly NodeCondition[]): string {
 function namesOf(nodes: readonly NodeCondition[]): string {
   const names = nodes.slice(0, NAMED_MAX).map(({ name }) => name)
   if (nodes.length > NAMED_MAX) names.push(`${nodes.length - NAMED_MAX} more`)
-  return names.length === 1 ? names[0]! : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
+  return listed(names)
 }

@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { atNextPeriod } from '../../base/time/aligned-timer.ts'
-import { type Clock, within } from '../../base/time/clock.ts'
+import { type Clock, sleep, within } from '../../base/time/clock.ts'
 import {
   type ClusterState,
   type DecommissionPlan,
@@ -211,7 +211,7 @@ export class Decommissioner {
     const { clock } = this.#options
     const untilMs = clock.monotonic() + WAIT_MS_MAX
     while (condition() && clock.monotonic() < untilMs) {
-      await new Promise<void>((resolve) => void clock.after(WAIT_POLL_MS, resolve))
+      await sleep(clock, WAIT_POLL_MS)
     }
   }
 

@@ -1,6 +1,6 @@
-import { invalidArgument, BrokerError } from '../../base/errors.ts'
+import { BrokerError, invalidArgument } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep, within as withinMs } from '../../base/time/clock.ts'
 import { compareBytes, within } from '../../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
@@ -186,15 +186,14 @@ export class RangeAdmin {
     if (known === undefined) await store.change(id, [{ store: to, role: 'learner' }])
     const finished = this.#finishMove(id, from, to, leaves.role)
     const moved = { done: true, message: `Moved the replica of range "${id}" from ${fromName} to ${toName}` }
-    let stop = () => {}
-    const late = new Promise<null>((resolve) => {
-      stop = clock.after(MOVE_WAIT_MS_MAX, () => resolve(null))
-    })
     finished.catch((error: unknown) =>
       log.warn({ range: id, err: error }, 'Manual replica move failed: check the range with `flockmq ranges explain`'),
     )
-    const ended = await Promise.race([finished.then(() => true), late])
-    stop()
+    const ended = await withinMs(
+      clock,
+      MOVE_WAIT_MS_MAX,
+      finished.then(() => true),
+    )
     if (ended !== null) return moved
     return {
       done: false,
@@ -218,7 +217,7 @@ export class RangeAdmin {
       if (clock.monotonic() > untilMs)
         throw new BrokerError('TIMEOUT', `The new replica of range "${id}" did not catch up in time`)
       hold(id)
-      await new Promise<void>((resolve) => void clock.after(POLL_MS, resolve))
+      await sleep(clock, POLL_MS)
     }
     hold(id)
     const keeps = role === 'voter' && needsCopy(this.#leaderStats(id).descriptor, from)
@@ -240,7 +239,6 @@ function successorOf({ descriptor, lag, leads }: RangeStats): string | null {
   const voters = descriptor.replicas.filter(({ role }) => role === 'voter').map(({ store }) => store)
   return leads ? (voters.find((store) => (lag[store] ?? Number.POSITIVE_INFINITY) <= CAUGHT_UP) ?? null) : null
 }
-
 
 function hexOf(key: Uint8Array): string {
   return Buffer.from(key).toString('hex')

@@ -1,5 +1,5 @@
 import { formatEventTime } from '../../base/time/civil-time.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
 import type { InboxClient, InboxHead } from '../../inbox/index.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import { fromClient } from '../../mqtt/conversions.ts'
@@ -283,7 +283,7 @@ class Search {
       after = next
       // Yield to the event loop explicitly between pages. Reading a local range involves no I/O, so the scan would
       // otherwise block other work.
-      if (after !== null) await new Promise<void>((resolve) => clock.after(0, resolve))
+      if (after !== null) await sleep(clock, 0)
     }
     return after
   }

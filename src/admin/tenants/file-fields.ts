@@ -5,6 +5,7 @@
  * therefore raise the first and lower the second, so such a limit is stored as two fields that change independently.
  */
 
+import { jsonOrNull } from '../../base/text/json.ts'
 import type { Field, Fields, FileRecord } from '../../kv/files/decide.ts'
 import { fileRecord } from '../../kv/files/records.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
@@ -64,10 +65,6 @@ export function filesOf(state: MetaState, { files }: FileRecord): Map<string, Fi
 
 function decodeField(name: StoredSetting, field: Field): unknown {
   if (SETTINGS[name].type !== 'list' || field === undefined) return field
-  try {
-    const list: unknown = JSON.parse(String(field))
-    return Array.isArray(list) ? list : undefined
-  } catch {
-    return undefined
-  }
+  const list = jsonOrNull(String(field))
+  return Array.isArray(list) ? list : undefined
 }

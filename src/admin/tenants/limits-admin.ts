@@ -1,4 +1,4 @@
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, invalidArgument } from '../../base/errors.ts'
 import { quoted } from '../../base/options/option-mapping.ts'
 import { ambiguityOf, parseOption } from '../../base/options/option-value.ts'
 import {
@@ -64,15 +64,11 @@ export class LimitsAdmin {
 function parseLimit(given: string, raw: unknown): { name: ClusterLimitName; value: number | null } {
   const name = CLUSTER_LIMIT_NAMES.find((each) => each === given)
   if (name === undefined)
-    throw invalid(`Unknown limit ${quoted(given)}: expected one of ${CLUSTER_LIMIT_NAMES.join(', ')}`)
+    throw invalidArgument(`Unknown limit ${quoted(given)}: expected one of ${CLUSTER_LIMIT_NAMES.join(', ')}`)
   if (raw === null) return { name, value: null }
   const parsed = parseOption(CLUSTER_LIMITS[name], raw)
-  if (!parsed.ok) throw invalid(`Limit "${name}" must be ${parsed.allowed}, not ${quoted(String(raw))}`)
+  if (!parsed.ok) throw invalidArgument(`Limit "${name}" must be ${parsed.allowed}, not ${quoted(String(raw))}`)
   const ambiguity = ambiguityOf(CLUSTER_LIMITS[name], raw)
-  if (ambiguity !== null) throw invalid(`Limit "${name}": ${ambiguity}`)
+  if (ambiguity !== null) throw invalidArgument(`Limit "${name}": ${ambiguity}`)
   return { name, value: Number(parsed.value) }
-}
-
-function invalid(message: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', message)
 }

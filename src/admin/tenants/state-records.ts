@@ -4,8 +4,7 @@
  *     tenant-states   <tenant>   {"state":"suspended","reason":"unpaid","by":"ops","sinceMs":0}
  */
 
-import { asBuffer } from '../../base/bytes/binary.ts'
-import { isMapping } from '../../base/options/mapping.ts'
+import { jsonFields } from '../../base/text/json.ts'
 import type { MetaObserver } from '../../kv/meta/index.ts'
 import { NOTICES_SECTION, noticeOf, parseNoticeName } from '../../kv/meta/tenant-deletions.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -30,13 +29,7 @@ export function encodeState({ state, reason, by, sinceMs }: StateRecord): Uint8A
 
 /** An unreadable record counts as a suspension, which admits no client, deletes nothing, and can be lifted. */
 export function decodeState(value: Uint8Array): StateRecord {
-  let fields: unknown
-  try {
-    fields = JSON.parse(asBuffer(value).toString())
-  } catch {
-    fields = null
-  }
-  const { state, reason, by, sinceMs } = isMapping(fields) ? fields : ({} as Record<string, unknown>)
+  const { state, reason, by, sinceMs } = jsonFields(value)
   return {
     state: state === 'deleting' ? state : 'suspended',
     reason: typeof reason === 'string' ? reason : '',

@@ -1,4 +1,5 @@
 import type { Logger } from '../../base/logging.ts'
+import { jsonFields } from '../../base/text/json.ts'
 import { isRuleTag } from '../../cluster/tags.ts'
 import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
 import type { ServiceDirectory, TrafficRule } from '../../rpc/index.ts'
@@ -15,13 +16,9 @@ export function encodeRule({ tag, otherwise }: TrafficRule): Uint8Array {
 
 /** Decodes a stored traffic rule. Returns null if this version cannot parse it. */
 export function decodeRule({ name, value }: Setting): TrafficRule | null {
-  try {
-    const { tag, otherwise } = JSON.parse(new TextDecoder().decode(value)) as Partial<TrafficRule>
-    const isKnown = typeof tag === 'string' && isRuleTag(tag) && (otherwise === 'any' || otherwise === 'none')
-    return isKnown ? { prefix: name, tag, otherwise } : null
-  } catch {
-    return null
-  }
+  const { tag, otherwise } = jsonFields(value)
+  const isKnown = typeof tag === 'string' && isRuleTag(tag) && (otherwise === 'any' || otherwise === 'none')
+  return isKnown ? { prefix: name, tag, otherwise } : null
 }
 
 /** Applies stored traffic rules as soon as they reach this node's copy of the cluster metadata. */

@@ -1,4 +1,3 @@
-import { digestOf } from '../../rpc/access/token-table.ts'
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import { decodeToken, encodeToken, type Token, validateName } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -16,6 +15,7 @@ import {
   STORED_TOKEN_RANDOM_BYTES,
   type StoredTokens,
 } from '../../rpc/access/api-access.ts'
+import { digestOf } from '../../rpc/access/token-table.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 
 export type TokenInfo = Omit<Token, 'secretHash'>
@@ -145,7 +145,6 @@ function parsePosition(text: string): RecordPosition | null {
 function scopeOf(tenant: string | null): string {
   return tenant === null ? 'for the whole cluster' : `in tenant "${tenant}"`
 }
-
 
 function infoOf({ secretHash: _, ...token }: Token): TokenInfo {
   return token

@@ -1,7 +1,7 @@
 import { setBounded } from '../../base/collections/bounded-map.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink } from '../../base/metrics.ts'
-import { type Clock, within } from '../../base/time/clock.ts'
+import { type Clock, sleep, within } from '../../base/time/clock.ts'
 import type { AuthRequest, AuthResult } from '../../plugin/contract.ts'
 import type { LoginWait } from '../../plugin/login-wait.ts'
 import { isGeneratedSecret } from '../generated-secret.ts'
@@ -293,7 +293,7 @@ export class PasswordChecker {
 
   async #sleepUntil(dueMs: number): Promise<void> {
     const leftMs = Math.ceil(dueMs - this.#clock.monotonic())
-    if (leftMs > 0) await new Promise<void>((resolve) => this.#clock.after(leftMs, resolve))
+    if (leftMs > 0) await sleep(this.#clock, leftMs)
   }
 }
 

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
 import { createSecureContext, type SecureContext } from 'node:tls'
+import { setBounded } from '../collections/bounded-map.ts'
 import { BrokerError, errorMessage } from '../errors.ts'
 import { PEM_BYTES_MAX, readRegularFile } from '../io/bounded-read.ts'
 import { explainedMessage } from '../io/permissions.ts'
@@ -89,8 +90,6 @@ function contextOf(pems: Pems): SecureContext {
   } catch (error) {
     throw new BrokerError('UNAVAILABLE', `Cannot use tls.cert with tls.key: ${errorMessage(error)}`)
   }
-  contexts.delete(hash)
-  contexts.set(hash, context)
-  if (contexts.size > CONTEXTS_MAX) contexts.delete(contexts.keys().next().value!)
+  setBounded(contexts, hash, context, CONTEXTS_MAX)
   return context
 }

@@ -147,6 +147,6 @@ export function seededRandom(seed: number): Random {
   return { float, below: (boundExclusive) => Math.floor(float() * boundExclusive) }
 }
 
-export function sleep(clock: Clock, ms: number): Promise<void> {
+export function sleep(clock: Pick<Clock, 'after'>, ms: number): Promise<void> {
   return new Promise((resolve) => void clock.after(ms, resolve))
 }

@@ -1,5 +1,5 @@
-import { counted } from '../../kv/balance/format.ts'
 import { type DoctorReport, type Finding, groupsOf, listed } from '../../admin/doctor/report.ts'
+import { counted } from '../../base/text/phrases.ts'
 import { formatLine } from '../table.ts'
 
 const RELATED_MAX = 4
@@ -27,4 +27,3 @@ function linesOf({ severity, check, message, related }: Finding): string[] {
   const indented = [...related.slice(0, RELATED_MAX), ...more].map((line) => `         - ${line}`)
   return [`${severity.padEnd(8)} ${check}: ${message}`, ...indented]
 }
-

@@ -1,4 +1,3 @@
-import { realPathOf } from '../../config/data-path.ts'
 import { randomUUID } from 'node:crypto'
 import { existsSync, mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
@@ -14,6 +13,7 @@ import { encodeRole, encodeUser } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { shellQuote } from '../../base/text/shell-quote.ts'
+import { realPathOf } from '../../config/data-path.ts'
 import { DEFAULT_TENANT } from '../../model/ids.ts'
 import { checkFiles } from '../../node/check-files.ts'
 import { version } from '../../node/version.ts'
@@ -109,7 +109,6 @@ function assertReplaceable(path: string, inputs: ReadonlySet<string>, { force }:
   }
   if (!force) throw new CommandError(EXIT.usage, `"${path}" already exists; use --force to overwrite it`)
 }
-
 
 /** Returns the text of `flockmq.yml`. */
 export function formatConfig(origin: Origin, { config }: Conversion): string {

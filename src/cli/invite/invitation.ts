@@ -2,9 +2,11 @@
  * The file that `flockmq invite` writes: a comment, then the base64 of a SHA-256 checksum and JSON. It is text, so that
  * it can be pasted into a terminal. The checksum detects accidents, and is no signature.
  */
+
 import { createHash } from 'node:crypto'
 import { canonicalHost } from '../../admin/pki/hosts.ts'
 import { isMapping } from '../../base/options/mapping.ts'
+import { jsonFields } from '../../base/text/json.ts'
 import type { SeedName } from './seed-names.ts'
 
 export interface Invitation {
@@ -60,7 +62,7 @@ export function decodeInvitation(text: string): { id: string; invitation: Invita
   const bytes = Buffer.from(body.slice(0, body.indexOf(END)), 'base64')
   const [checksum, json] = [bytes.subarray(0, CHECKSUM_BYTES), bytes.subarray(CHECKSUM_BYTES)]
   if (!checksum.equals(checksumOf(json))) throw new Error('it was edited or damaged; copy it again')
-  const { format, ...content } = parseObject(json.toString())
+  const { format, ...content } = jsonFields(json.toString())
   if (Number(format) > FORMAT) throw new Error('a later release wrote it; upgrade FlockMQ on this machine')
   if (!isInvitation(content)) throw new Error('its content is invalid; create it again with `flockmq invite`')
   for (const { name } of content.files) checkedName(name)
@@ -70,15 +72,6 @@ export function decodeInvitation(text: string): { id: string; invitation: Invita
 
 function checksumOf(bytes: Buffer): Buffer {
   return createHash('sha256').update(bytes).digest()
-}
-
-/** Drops the parser's error, which quotes the text and so may show a secret. */
-function parseObject(json: string): Record<string, unknown> {
-  try {
-    return Object(JSON.parse(json))
-  } catch {
-    return {}
-  }
 }
 
 function isInvitation(content: object): content is Invitation {

@@ -1,4 +1,5 @@
 import type { Result } from '../../api-client/client.ts'
+import { shortened } from '../../base/text/phrases.ts'
 import { markStray } from '../../base/text/stray-characters.ts'
 import { formatNumber, formatUnreachableNodes } from '../session-tables.ts'
 import { formatAge, formatBytes, formatLine, formatTable } from '../table.ts'
@@ -85,7 +86,7 @@ export function formatMessages({ messages, next }: MessagePage, nowMs: number): 
 
 export function formatPreview({ payload, payloadBase64 }: { payload?: string; payloadBase64?: string }): string {
   const text = payload ?? (payloadBase64 === undefined ? '-' : `base64:${payloadBase64}`)
-  return text.length > PREVIEW_CHARACTERS ? `${text.slice(0, PREVIEW_CHARACTERS)}...` : text
+  return shortened(text, PREVIEW_CHARACTERS)
 }
 
 export function formatMessageCount(count: number): string {

@@ -1,4 +1,5 @@
 /** Formats the result of `flockmq rules test`: one block for each rule, and then what would be published. */
+import { shortened } from '../../base/text/phrases.ts'
 import type { RuleWarning, StepOutcome } from '../../rules/contract.ts'
 import type { Sample, ShownMessage, ShownStep, TestResult } from '../../rules/sample.ts'
 import { formatLine } from '../table.ts'
@@ -90,5 +91,5 @@ function payloadOf({ payload, encoding, omitted }: ShownMessage): string {
   if (omitted) return '(too large to show)'
   if (payload === '') return '(empty)'
   const text = encoding === 'text' ? payload : `(hex) ${Buffer.from(payload, 'base64').toString('hex')}`
-  return text.length > PAYLOAD_LENGTH_MAX ? `${text.slice(0, PAYLOAD_LENGTH_MAX)}...` : text
+  return shortened(text, PAYLOAD_LENGTH_MAX)
 }

@@ -2,7 +2,9 @@
  * Keeps the rules that an update removes. A queued message does not record which rule selected it, and some drivers
  * need a rule to find its destination.
  */
+
 import { isMapping } from '../../base/options/mapping.ts'
+import { jsonOrNull } from '../../base/text/json.ts'
 import type { ConnectorDefinition, FormerRules } from '../contract.ts'
 import { redactDefinition, restoreDefinition } from '../definition.ts'
 import { kindOf } from '../kinds.ts'
@@ -38,12 +40,7 @@ export function redactRules(rules: FormerRules, definition: ConnectorDefinition)
 
 /** Reads the former rules in a backup. Returns null if they are not valid for `definition`. */
 export function parseFormerRules(json: string, definition: ConnectorDefinition): FormerRules[] | null {
-  let list: unknown
-  try {
-    list = JSON.parse(json)
-  } catch {
-    return null
-  }
+  const list = jsonOrNull(json)
   if (!Array.isArray(list) || list.length > UPDATES_MAX) return null
   const parsed: FormerRules[] = []
   for (const item of list) {

@@ -6,6 +6,7 @@
  */
 
 import { isMapping } from '../../base/options/mapping.ts'
+import { jsonOrNull } from '../../base/text/json.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { CatalogEntry, CatalogKind } from '../../kv/catalog/kind.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -69,12 +70,7 @@ export function gatesOfRecord({
 
 /** Decodes a stored connector record. Returns null if this release cannot read it. */
 export function decodeRecord(value: Uint8Array): ConnectorRecord | null {
-  let record: unknown
-  try {
-    record = JSON.parse(new TextDecoder().decode(value))
-  } catch {
-    return null
-  }
+  const record = jsonOrNull(value)
   if (!isMapping(record)) return null
   const { id, name, version, paused, applied, declaredBy, originCluster, remoteSession } = record
   const definition = restoreDefinition(record.definition)

@@ -10,6 +10,7 @@
  */
 
 import { hashText } from '../../base/bytes/hash.ts'
+import { setBounded } from '../../base/collections/bounded-map.ts'
 import { Fifo } from '../../base/collections/fifo.ts'
 import { civilOfTimestamp } from '../../base/time/civil-time.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
@@ -175,9 +176,7 @@ class ResendingQueue implements PartitionQueue {
       if (!message.retain) continue
       for (const page of this.#pages) page.messages.delete(message.topic)
       this.#superseded?.add(message.topic)
-      this.#recent.delete(message.topic)
-      this.#recent.set(message.topic, message.timestamp)
-      if (this.#recent.size > RECENT_TOPICS_MAX) this.#recent.delete(this.#recent.keys().next().value!)
+      setBounded(this.#recent, message.topic, message.timestamp, RECENT_TOPICS_MAX)
     }
     this.#unacknowledged.push({ count: queued.length, isQueued: true })
     return queued

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
 import {
@@ -158,7 +158,7 @@ export class Sender {
       const error = await this.#barrier()
       if (error !== null) this.#retry.pingFailed(clock.monotonic())
       if (error !== null || clock.monotonic() >= untilMs) return error
-      await new Promise<void>((resolve) => clock.after(PING_INTERVAL_MS, resolve))
+      await sleep(clock, PING_INTERVAL_MS)
     }
   }
 

@@ -1,3 +1,4 @@
+import { setBounded } from '../../base/collections/bounded-map.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
@@ -56,9 +57,7 @@ export async function synchronizeSubscriptions(
   }
   // Record the obsolete filters as removed before sending UNSUBSCRIBE, so that it is tried only once. The remote broker
   // may answer it by disconnecting. Repeating it on every reconnect would then block the bridge permanently.
-  subscribed.delete(id)
-  subscribed.set(id, [...rules.keys()])
-  if (subscribed.size > CONNECTORS_REMEMBERED_MAX) subscribed.delete(subscribed.keys().next().value!)
+  setBounded(subscribed, id, [...rules.keys()], CONNECTORS_REMEMBERED_MAX)
   for (const filters of split(obsolete, bytesMax)) await client.unsubscribe(filters)
 }
 

@@ -1,5 +1,5 @@
 /** Appends this node's client events to the queues of the connectors that ask for them. */
-import { randomName } from '../../base/time/clock.ts'
+import { randomName, sleep } from '../../base/time/clock.ts'
 import type { EventType } from '../../events/index.ts'
 import { type InboxKey, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
 import { partitionOf } from '../../model/connector-inbox.ts'
@@ -110,7 +110,7 @@ export class ClientEventFeed {
       this.#forget(waiting.splice(0, failedAt < 0 ? batch.length : failedAt))
       if (failedAt < 0) continue
       if (this.#isStopped) break
-      await new Promise<void>((resolve) => void this.#parts.clock.after(RETRY_MS, resolve))
+      await sleep(this.#parts.clock, RETRY_MS)
     }
     for (const { message } of waiting) this.#drop('unavailable', key, message.topic)
     this.#forget(waiting)

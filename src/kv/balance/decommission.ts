@@ -1,7 +1,7 @@
+import { counted } from '../../base/text/phrases.ts'
 import { roleOf } from '../key-spaces.ts'
 import { ClusterView } from './cluster-view.ts'
 import type { ClusterState, RangeView } from './contract.ts'
-import { counted } from './format.ts'
 import { isMajority, waitsFor } from './replica-balancer.ts'
 import { holds, storesOf } from './replica-counts.ts'
 import type { Rules } from './rules.ts'

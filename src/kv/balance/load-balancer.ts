@@ -4,9 +4,10 @@
  * Only splits depend on CPU pressure. Moves and leadership transfers depend on the write loads alone, so they continue
  * when the pressure is gone, and the relief that they bring cannot reverse them.
  */
+
+import { listed } from '../../base/text/phrases.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { RangeView } from './contract.ts'
-import { listed } from './format.ts'
 import { leaderSuccessorOf } from './leader-balancer.ts'
 import { ADDED_VOTERS_MAX, crowding, least, swapped } from './placement.ts'
 import type { Step } from './replica-balancer.ts'

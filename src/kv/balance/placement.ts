@@ -1,5 +1,5 @@
+import { counted } from '../../base/text/phrases.ts'
 import type { RangeView, StoreView } from './contract.ts'
-import { counted } from './format.ts'
 import { holds, type ReplicaCounts, storesOf } from './replica-counts.ts'
 import type { Rules } from './rules.ts'
 

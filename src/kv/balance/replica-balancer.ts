@@ -1,6 +1,6 @@
+import { counted, listed } from '../../base/text/phrases.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { Action, BalancerName, RangeView, ReplicaChange } from './contract.ts'
-import { counted, listed } from './format.ts'
 import { holds, storesOf } from './replica-counts.ts'
 
 /** The next action for a range, with an explanation for operators. */

@@ -1,6 +1,6 @@
+import { listed } from '../../base/text/phrases.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { RangeView, ReplicaChange } from './contract.ts'
-import { listed } from './format.ts'
 import { ADDED_VOTERS_MAX, crowding, least, leastCrowding, swapped } from './placement.ts'
 import { exchangeVoters, type Step } from './replica-balancer.ts'
 import { holds, storesOf } from './replica-counts.ts'

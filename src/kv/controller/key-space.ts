@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
 import { gateClosed } from '../../cluster/feature-gates.ts'
 import { type ClusterState, firstVoters, type Rules } from '../balance/index.ts'
 import type { KeySpace } from '../client/key-space.ts'
@@ -138,7 +138,7 @@ export class MetaKeySpace implements KeySpace {
     const untilMs = clock.monotonic() + CATCH_UP_MS_MAX
     while (!condition()) {
       if (clock.monotonic() >= untilMs) return false
-      await new Promise<void>((resolve) => void clock.after(POLL_MS, resolve))
+      await sleep(clock, POLL_MS)
     }
     return true
   }

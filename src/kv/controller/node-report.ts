@@ -1,3 +1,5 @@
+import { jsonFields } from '../../base/text/json.ts'
+
 /** What a node gossips about its own faults. A node without faults, or of an older release, publishes no report. */
 export interface NodeReport {
   /**
@@ -25,12 +27,8 @@ export function encodeReport({ blocked, failedLinks, halted }: NodeReport): stri
 /** Decodes a node's fault report. A missing or malformed report is treated as reporting no faults. */
 export function decodeReport(bytes: Uint8Array | null): NodeReport {
   if (bytes === null) return NO_FAULTS
-  try {
-    const { blocked, failedLinks, halted } = JSON.parse(Buffer.from(bytes).toString())
-    return { blocked: blocked === true, failedLinks: stringsOf(failedLinks), halted: stringsOf(halted) }
-  } catch {
-    return NO_FAULTS
-  }
+  const { blocked, failedLinks, halted } = jsonFields(bytes)
+  return { blocked: blocked === true, failedLinks: stringsOf(failedLinks), halted: stringsOf(halted) }
 }
 
 function stringsOf(value: unknown): string[] {

@@ -1,5 +1,5 @@
 import { AWAITED, type Pace, restMs, SCAN_STEP_MS, STEADY } from '../../base/scheduling/rest.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
 import { compareBytes, compareStarts } from '../engine/bytes.ts'
 import type { Engine } from '../engine/engine.ts'
 import { rowsOf } from '../engine/scan.ts'
@@ -147,7 +147,7 @@ export class SizeEstimator {
     while (!this.#stopped) {
       const beganMs = clock.monotonic()
       if (this.#step(scan)) return this.#partOf(scan, descriptor)
-      await new Promise<void>((resolve) => clock.after(restMs(AWAITED, clock.monotonic() - beganMs), resolve))
+      await sleep(clock, restMs(AWAITED, clock.monotonic() - beganMs))
     }
     return UNMEASURED
   }

@@ -4,6 +4,7 @@
  * limit of 1. Concurrent CONNECTs are ordered by a Lamport clock, as in Ricart and Agrawala's mutual exclusion, and each
  * counts only the earlier ones. A user without that limit costs nothing.
  */
+import { jsonOrNull } from '../../base/text/json.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { NodeId, TenantId } from '../../model/ids.ts'
 import { bytesCodec, CHANNEL, type Peers, type RequestChannel } from '../../rpc/index.ts'
@@ -53,7 +54,7 @@ export class UserConnections {
   constructor(others?: OtherServers) {
     this.#others = others
     others?.peers.handleRequests(COUNT, (bytes, call) => {
-      const request = parseJson(bytes)
+      const request = jsonOrNull(bytes)
       if (!isCountRequest(request)) return call.answer(Buffer.from('0'))
       const [userKey, clientId, time] = request
       this.#time = Math.max(this.#time, time)
@@ -136,14 +137,6 @@ export class UserConnections {
         })
       })
     return untilKnown(clock, "count the user's connections", attempt)
-  }
-}
-
-function parseJson(bytes: Uint8Array): unknown {
-  try {
-    return JSON.parse(Buffer.from(bytes).toString())
-  } catch {
-    return null
   }
 }
 

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net'
+import { shortened } from '../../base/text/phrases.ts'
 import type { CertificateInfo, RejectedCertificate, Transport } from './contract.ts'
 import type { SocketTransport } from './socket-transport.ts'
 
@@ -115,7 +116,7 @@ const QUOTED_CHARS_MAX = 100
 
 /** Quotes text that a client chose, shortened for the log. */
 export function quoted(text: string): string {
-  return `"${text.length > QUOTED_CHARS_MAX ? `${text.slice(0, QUOTED_CHARS_MAX)}...` : text}"`
+  return `"${shortened(text, QUOTED_CHARS_MAX)}"`
 }
 
 /** Whether the listener option `origins` names a browser's origin, or has `*`. */

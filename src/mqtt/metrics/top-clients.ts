@@ -1,3 +1,4 @@
+import { sleep } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type * as proto from '../../rpc/generated/mqtt.ts'
 import type { Services } from '../services.ts'
@@ -63,7 +64,7 @@ export async function findBusy(
     const { readBytes: read, lostMessages: lost, writtenBytes: written } = connection
     samples.push({ connection, read, lost, written })
   })
-  await new Promise<void>((resolve) => services.clock.after(ms, resolve))
+  await sleep(services.clock, ms)
   const seconds = (services.clock.monotonic() - beganMs) / 1_000
   const busy: BusyClient[] = []
   await services.scheduler.forEach(tenant ?? '', samples, (before) => {

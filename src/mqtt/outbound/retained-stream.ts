@@ -1,4 +1,5 @@
 import { BrokerError, ERRORS, errorMessage, isTemporary, QueueFull } from '../../base/errors.ts'
+import { sleep } from '../../base/time/clock.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { type Feed, type FeedEntry, StorageWindow } from '../../inbox/index.ts'
 import type { Message, QoS } from '../../model/message.ts'
@@ -323,7 +324,7 @@ export class RetainedStream {
         if (!(error instanceof BrokerError && isTemporary(error))) throw error
         if (failures === 1) this.#report(job.filter, error)
       }
-      await new Promise<void>((resolve) => void clock.after(retryDelayMs(failures), resolve))
+      await sleep(clock, retryDelayMs(failures))
     }
     return { messages: [], next: null }
   }

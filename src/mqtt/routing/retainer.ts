@@ -1,5 +1,5 @@
 import { BrokerError, isTemporary } from '../../base/errors.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Message, messageBytes } from '../../model/message.ts'
@@ -91,7 +91,7 @@ export class Retainer {
         const isClosed = error instanceof BrokerError && error.code === 'CLOSED'
         if (attempt === ATTEMPTS_MAX || isClosed || !isTemporary(error)) throw error
       }
-      await new Promise<void>((resolve) => this.#parts.clock.after(RETRY_MS, resolve))
+      await sleep(this.#parts.clock, RETRY_MS)
     }
   }
 

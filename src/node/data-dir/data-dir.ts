@@ -14,6 +14,7 @@ import { dirname, join, resolve } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import { makePrivate } from '../../base/io/private-files.ts'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
+import { jsonFields } from '../../base/text/json.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { requireAccess, whyHidden } from './access.ts'
 import { dataDirectoryError } from './errors.ts'
@@ -135,12 +136,8 @@ function makeDirectory(path: string): void {
 
 /** Returns the node id in the text of a `flockmq.json`, or null. */
 export function idIn(text: string): string | null {
-  try {
-    const { hostId } = JSON.parse(text)
-    return typeof hostId === 'string' && hostId !== '' ? hostId : null
-  } catch {
-    return null
-  }
+  const { hostId } = jsonFields(text)
+  return typeof hostId === 'string' && hostId !== '' ? hostId : null
 }
 
 /** Whether `id` is a valid id of its own, and not a damaged copy of `known`. Two random ids differ almost everywhere. */
@@ -164,19 +161,14 @@ export function readFormat(path: string): NodeId | null {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
     throw error instanceof BrokerError ? error : dataDirectoryError(path, error)
   }
-  let content: { format?: unknown; hostId?: unknown } | null = null
-  try {
-    content = JSON.parse(text)
-  } catch {
-    // Ignore the JSON parse error. The checks below then report the file as damaged.
-  }
-  if (typeof content?.format === 'number' && content.format > FORMAT) {
+  const content = jsonFields(text)
+  if (typeof content.format === 'number' && content.format > FORMAT) {
     throw new BrokerError(
       'STORAGE_FAILED',
       `Cannot use the data directory "${path}": its format ${content.format} is newer than ${FORMAT}, which this version supports; upgrade flockmq`,
     )
   }
-  if (content?.format !== FORMAT || typeof content.hostId !== 'string' || content.hostId === '') {
+  if (content.format !== FORMAT || typeof content.hostId !== 'string' || content.hostId === '') {
     throw new BrokerError(
       'STORAGE_FAILED',
       `Cannot use the data directory "${path}": its ${FORMAT_FILE} is damaged or not from FlockMQ; restore it or choose another directory`,

@@ -4,12 +4,13 @@
  * A digest leaves a node only by gossip, whose readers can already join the cluster. Reports number the versions
  * instead. A digest of secrets is also stretched with scrypt, salted with the cluster id, and cut to 32 bits.
  */
-import { isMapping } from '../../base/options/mapping.ts'
+
 import { createHash, scrypt } from 'node:crypto'
 import { promisify } from 'node:util'
 import type { NodeStatus } from '../../admin/node-service/status.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { isMapping } from '../../base/options/mapping.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { identityOf, parentOf } from '../../cluster/member-metadata.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'

@@ -1,5 +1,5 @@
 import { NODES_MS_MAX } from '../../admin/rules-rpc.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, invalidArgument } from '../../base/errors.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -128,11 +128,11 @@ export class RuleAdmin {
     place: Placement,
   ): Promise<Saved & { created: boolean }> {
     const { before, after, version } = place
-    if ((given.name ?? name) !== name) throw invalid(`The name in the body must be "${name}", as in the path`)
-    if (before !== undefined && after !== undefined) throw invalid('Give either "before" or "after", not both')
+    if ((given.name ?? name) !== name) throw invalidArgument(`The name in the body must be "${name}", as in the path`)
+    if (before !== undefined && after !== undefined) throw invalidArgument('Give either "before" or "after", not both')
     const rule = (await this.#parse(tenant, [{ ...given, name }]))[0]!
     const anchor = before ?? after
-    if (anchor === name) throw invalid(`Cannot place rule "${name}" before or after itself`)
+    if (anchor === name) throw invalidArgument(`Cannot place rule "${name}" before or after itself`)
     let created = false
     const saved = await this.#edit(tenant, version, (read) => {
       this.#refuseReadOnly(tenant, name)
@@ -144,7 +144,7 @@ export class RuleAdmin {
         index = rules.findIndex((other) => other.name === anchor)
         if (index < 0) {
           const note = "the configuration file's rules always run first"
-          throw invalid(`Cannot place rule "${name}": the API has defined no rule "${anchor}" (${note})`)
+          throw invalidArgument(`Cannot place rule "${name}": the API has defined no rule "${anchor}" (${note})`)
         }
         if (after !== undefined) index++
       }
@@ -168,7 +168,7 @@ export class RuleAdmin {
   async test(tenant: TenantId, sample: Sample, draft: unknown, checkpoint: () => Promise<void>): Promise<TestResult> {
     const { catalog, clock, hostOf, check } = this.#parts
     const problem = isValidTopicName(sample.topic) ? hostOf(tenant).topicProblem(sample.topic, '') : null
-    if (problem !== null) throw invalid(`Cannot test the sample message: ${problem}`)
+    if (problem !== null) throw invalidArgument(`Cannot test the sample message: ${problem}`)
     let compiled: Pick<TenantRules, 'set'> | null
     if (draft === undefined) compiled = catalog.of(tenant)
     else {
@@ -265,10 +265,6 @@ function showError({ timeMs, topic, field, message, redacted }: LastRuleError, s
 
 function namesOf(silent: readonly UnreachableNode[]): string[] {
   return [...new Set(silent.map(({ node }) => node))].sort()
-}
-
-function invalid(message: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', message)
 }
 
 function notFound(tenant: TenantId, name: string): BrokerError {

@@ -1,5 +1,5 @@
 import { type Pace, restMs } from '../../base/scheduling/rest.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
 
 /** The share of a node's time that one tenant's requests may spend on compiling and testing rules. */
 const PACE: Pace = { share: 0.1, msMin: 0, msMax: 10_000 }
@@ -38,7 +38,7 @@ export class CompileTime {
   }
 
   async #rest(tenant: string, ms: number): Promise<void> {
-    await new Promise<void>((resolve) => this.#clock.after(ms, resolve))
+    await sleep(this.#clock, ms)
     this.#waits.delete(tenant)
   }
 }

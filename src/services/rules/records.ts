@@ -5,10 +5,11 @@
  *     rules             TENANT/list   {"language":1,"rules":[...]}
  *     configured-rules  TENANT/list   {"language":1,"rules":[...],"declaredBy":{"NODE":"DIGEST"}}
  */
+
 import { createHash } from 'node:crypto'
-import { asBuffer } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isMapping } from '../../base/options/mapping.ts'
+import { jsonOrNull } from '../../base/text/json.ts'
 import { RULE_LANGUAGE_VERSION } from '../../rules/contract.ts'
 
 /** The rules that were written through the API. */
@@ -48,12 +49,7 @@ export function encodeList({ language, rules, declaredBy }: RuleList): Uint8Arra
 
 /** Returns null if the value is damaged. */
 export function decodeList(value: Uint8Array): RuleList | null {
-  let list: unknown
-  try {
-    list = JSON.parse(asBuffer(value).toString())
-  } catch {
-    return null
-  }
+  const list = jsonOrNull(value)
   if (!isMapping(list) || !Number.isSafeInteger(list.language) || !Array.isArray(list.rules)) return null
   const isRule = (rule: unknown) => isMapping(rule) && typeof rule.name === 'string' && typeof rule.filter === 'string'
   if (!list.rules.every(isRule) || !(list.declaredBy === undefined || isMapping(list.declaredBy))) return null

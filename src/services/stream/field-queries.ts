@@ -3,7 +3,7 @@
 import { getHeapStatistics } from 'node:v8'
 import { quote } from '../../admin/messages/dto.ts'
 import type { ApiRequest } from '../../api/routes.ts'
-import { invalidArgument, BrokerError } from '../../base/errors.ts'
+import { BrokerError, invalidArgument } from '../../base/errors.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -166,7 +166,7 @@ function narrow(filter: string | null, given: FieldSelection['topic']): (string 
   const topics = [...new Set([given].flat())]
   if (topics.length > TOPICS_MAX) throw invalidArgument(`Too many topics: give at most ${TOPICS_MAX}, or use a filter`)
   const wrong = topics.find((topic) => !isValidTopicName(topic))
-  if (wrong !== undefined) throw invalidArgument(`Invalid topic ${quote(wrong)}: give a topic name, and wildcards in "filter"`)
+  if (wrong !== undefined)
+    throw invalidArgument(`Invalid topic ${quote(wrong)}: give a topic name, and wildcards in "filter"`)
   return topics.filter((topic) => filter === null || topicMatches(filter, topic))
 }
-

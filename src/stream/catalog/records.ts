@@ -6,6 +6,7 @@
  */
 
 import { isMapping } from '../../base/options/mapping.ts'
+import { jsonOrNull } from '../../base/text/json.ts'
 import type { CatalogKind } from '../../kv/catalog/kind.ts'
 import type { Stream } from '../contract.ts'
 
@@ -41,12 +42,7 @@ export function encodeRecord(record: CatalogRecord): Uint8Array {
 
 /** Returns null if this release cannot read the record. */
 export function decodeRecord(value: Uint8Array): CatalogRecord | null {
-  let record: unknown
-  try {
-    record = JSON.parse(new TextDecoder().decode(value))
-  } catch {
-    return null
-  }
+  const record = jsonOrNull(value)
   if (!isMapping(record) || !STATES.includes(record.state)) return null
   const { tenant, name, id, version, createdMs, retentionMs, retentionBytes, partitions } = record
   const isValid =

@@ -8,8 +8,7 @@
  * Until the restore writes its first batch, its record is a lease with the field `untilMs`, which each request renews.
  * Afterwards it never expires, because admitting devices to half restored data loses messages without anyone noticing.
  */
-import { asBuffer } from '../../../base/bytes/binary.ts'
-import { isMapping } from '../../../base/options/mapping.ts'
+import { jsonFields } from '../../../base/text/json.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import { DeadlineTimer } from '../../../base/time/deadline-timer.ts'
 import type { MetaAccess } from '../../../kv/controller/meta-settings.ts'
@@ -43,13 +42,7 @@ export function encodeRestore({ phase, tenants, sinceMs, untilMs }: RestoreRecor
 
 /** An unreadable record counts as a restore of all tenants, which an operator can cancel. */
 export function decodeRestore(value: Uint8Array): RestoreRecord {
-  let fields: unknown
-  try {
-    fields = JSON.parse(asBuffer(value).toString())
-  } catch {
-    fields = null
-  }
-  const { phase, tenants, sinceMs, untilMs } = isMapping(fields) ? fields : ({} as Record<string, unknown>)
+  const { phase, tenants, sinceMs, untilMs } = jsonFields(value)
   return {
     phase: phase === 'checking' ? phase : 'writing',
     tenants: Array.isArray(tenants) ? tenants.map(String) : null,

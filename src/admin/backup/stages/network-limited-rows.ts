@@ -2,7 +2,10 @@
  * A backup names the table of a user or role that has the limit `networks` differently. An older release would restore
  * such a row without its limit, but it refuses a table that it does not know.
  */
+
 import { asBuffer } from '../../../base/bytes/binary.ts'
+import { isMapping } from '../../../base/options/mapping.ts'
+import { jsonFields } from '../../../base/text/json.ts'
 import type { RowRecord } from '../format/index.ts'
 
 const PREFIX = 'network-limited-'
@@ -20,9 +23,6 @@ export function toStoredRow(row: RowRecord): RowRecord {
 
 /** False for a malformed value, which the restore refuses when it validates the row. */
 export function isNetworkLimited({ value }: RowRecord): boolean {
-  try {
-    return JSON.parse(asBuffer(value).toString()).limits?.networks !== undefined
-  } catch {
-    return false
-  }
+  const { limits } = jsonFields(value)
+  return isMapping(limits) && limits.networks !== undefined
 }

@@ -4,6 +4,7 @@
  */
 
 import { isMapping } from '../../../base/options/mapping.ts'
+import { jsonFields } from '../../../base/text/json.ts'
 import type { TenantId } from '../../../model/ids.ts'
 import { parseSharedFilter } from '../../../model/topic.ts'
 import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS } from '../../../tenant/index.ts'
@@ -58,10 +59,7 @@ function topicsOf(record: BackupRecord): string[] {
 
 /** A malformed definition has no filters here. The restore of the connector reports it. */
 function connectorFilters(definition: string): string[] {
-  try {
-    const { out } = JSON.parse(definition) as { out: unknown[] }
-    return out.flatMap((rule) => (isMapping(rule) && typeof rule.filter === 'string' ? [rule.filter] : []))
-  } catch {
-    return []
-  }
+  const { out } = jsonFields(definition)
+  if (!Array.isArray(out)) return []
+  return out.flatMap((rule) => (isMapping(rule) && typeof rule.filter === 'string' ? [rule.filter] : []))
 }

@@ -1,5 +1,5 @@
 import type { MetricSink } from '../../../base/metrics.ts'
-import type { Clock } from '../../../base/time/clock.ts'
+import { type Clock, sleep } from '../../../base/time/clock.ts'
 import type { Notice } from '../../../rpc/generated/doctor.ts'
 import type { Match, Observation } from './conditions.ts'
 import { Reading } from './reading.ts'
@@ -47,7 +47,7 @@ export class AlertCheck {
   async notices(): Promise<Notice[]> {
     const { clock } = this.#sources
     const before = await this.#read()
-    await new Promise<void>((resolve) => void clock.after(SAMPLE_MS, resolve))
+    await sleep(clock, SAMPLE_MS)
     const now = await this.#read()
     this.#nextBaseline ??= now
     if (now.atMs - this.#nextBaseline.atMs >= EVENTS_MS)

@@ -1,6 +1,7 @@
 import { DIGEST_BYTES, hexPbkdf2Hash, saltedDigestHash } from '../../../auth/password-formats.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { isMapping } from '../../../base/options/mapping.ts'
+import { jsonOrNull } from '../../../base/text/json.ts'
 import { splitLimitPairs, USER_LIMIT_NAMES, type UserLimitsInput } from '../../../tenant/user-limits.ts'
 import type { UserInput } from '../user-input.ts'
 import { PBKDF2_FORM, PBKDF2_PATTERN, type SaltPosition } from './formats.ts'
@@ -111,11 +112,7 @@ function limitsOf(value: unknown): UserLimitsInput | null {
   if (typeof value !== 'string') return value as UserLimitsInput
   const text = value.trim()
   if (!text.startsWith('{')) return splitLimitPairs(text.split(/[;|]|[,\s](?=\w+=)/), refuse)
-  try {
-    return JSON.parse(text)
-  } catch {
-    return refuse('"limits" must be NAME=VALUE pairs separated by |, or a JSON object')
-  }
+  return jsonOrNull(text) ?? refuse('"limits" must be NAME=VALUE pairs separated by |, or a JSON object')
 }
 
 /**

@@ -1,9 +1,9 @@
-import { isMapping } from '../../../base/options/mapping.ts'
 import { EMQX_ACL, isEmqxAcl } from '../../../auth/emqx-acl.ts'
 import { splitUserName, validateTenant } from '../../../auth/identity.ts'
 import { isMosquittoAcl } from '../../../auth/mosquitto-acl.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { jsonSizeProblem } from '../../../base/io/heap-limits.ts'
+import { isMapping } from '../../../base/options/mapping.ts'
 import { validateUserInput } from '../user-input.ts'
 import { CsvTable } from './csv.ts'
 import {

@@ -3,6 +3,7 @@ import { open } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { BrokerError } from '../../../base/errors.ts'
 import { syncDirectory } from '../../../base/io/sync-directory.ts'
+import { jsonFields } from '../../../base/text/json.ts'
 import { type Address, type ClusterId, type ClusterIdentity, isAddress, type Persistent } from '../core/index.ts'
 
 const FORMAT = 1
@@ -105,13 +106,8 @@ function textOf(state: SavedState): string {
 }
 
 function parseState(text: string): SavedState | null {
-  let content: { [key: string]: unknown }
-  try {
-    content = JSON.parse(text)
-  } catch {
-    return null
-  }
-  if (content === null || typeof content !== 'object' || content.format !== FORMAT) return null
+  const content = jsonFields(text)
+  if (content.format !== FORMAT) return null
   const { clusterName, incarnation, peers, left, reachedIp } = content
   const cluster = parseCluster(content.cluster)
   if (typeof clusterName !== 'string' || clusterName === '' || cluster === undefined) return null

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import type { Worker } from 'node:worker_threads'
-import { FAMILIES } from '../engine.ts'
 import { startWorker } from '../../../base/io/start-worker.ts'
+import { FAMILIES } from '../engine.ts'
 import type { GroupWriteResult, Opened, Reply } from './storage-worker.ts'
 import type { WriteGroup } from './write-group.ts'
 

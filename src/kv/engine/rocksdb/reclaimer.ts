@@ -1,7 +1,7 @@
+import { startWorker } from '../../../base/io/start-worker.ts'
 import { restMs, STEADY } from '../../../base/scheduling/rest.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import { isBulk } from '../../key-spaces.ts'
-import { startWorker } from '../../../base/io/start-worker.ts'
 import type { Erasures, FamilySpan } from './erasures.ts'
 import type { DatabaseFiles } from './files.ts'
 import { INTERNAL_FAMILY } from './layout.ts'
