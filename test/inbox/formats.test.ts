@@ -40,7 +40,7 @@ import { decodeSubscription, encodeSubscription } from '../../src/inbox/sessions
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import { open } from '../../src/inbox/store/records.ts'
 import * as schema from '../../src/inbox/store/schema.ts'
-import type { Command, InboxQueryResult, Query, Response } from '../../src/inbox/store/tables.ts'
+import { COMMAND_TABLE, type Command, type InboxQueryResult, type Query, type Response } from '../../src/inbox/store/tables.ts'
 import { decodeHead, encodeHead } from '../../src/inbox/timers/store/timer-head.ts'
 import { decodeWill, encodeWill, type StoredWill } from '../../src/inbox/wills/store/will-record.ts'
 import { connectorInbox, partitionOf } from '../../src/model/connector-inbox.ts'
@@ -304,6 +304,11 @@ const commands: EachType<Command> = {
     },
     '0100011e0574006331000262310f0175033a3a31053c81d095ffbc31ac02a01f030901ac020103612f2b06011e0000000501ac02ad020263320112',
   ],
+  'set-limits': [{ type: 'set-limits', ...owner, limits }, '01000124057400633100ac02027831ac02a01f0309'],
+  'confirm-refusal': [{ type: 'confirm-refusal', key, incarnation: 300 }, '01000126057400633100ac02'],
+  'review-limits': [{ type: 'review-limits', key, incarnation: 300, attachment: 2, tail: 3, limitsAtMs: 4, limits }, '0100012f057400633100ac02020304ac02a01f0309'],
+  'drop-expired': [{ type: 'drop-expired', key }, '01000130057400633100'],
+  'member-timeout': [{ type: 'member-timeout', ...member }, '0100012b057400633100026332027832'],
   'finish-restore': [{ type: 'finish-restore', key, incarnation: 300 }, '0100011f057400633100ac02'],
 }
 frozen<Command>(
@@ -311,6 +316,10 @@ frozen<Command>(
   { encode: (command) => encodeCommands([command]), decode: (entry) => decodeCommands(entry)[0] },
   commands,
 )
+
+test('every command has golden bytes', () => {
+  expect(new Set(Object.values(commands).map(([{ type }]) => type))).toEqual(new Set(COMMAND_TABLE.keys()))
+})
 
 test('every release assigns a publisher to the same member', () => {
   const members = ['c1', 'c2', 'c3', 'c4'].map((inbox) => ({ inbox }))

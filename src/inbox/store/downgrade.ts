@@ -6,6 +6,7 @@
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { InboxLimits } from '../contract.ts'
 import type { AttachCommand } from '../sessions/store/types.ts'
+import type { Keyed } from './command.ts'
 import type { Command } from './tables.ts'
 
 export interface OpenGates {
@@ -13,7 +14,8 @@ export interface OpenGates {
 }
 
 /** Changes the command in place. An `insert` does not come here: it gains its fields only if their gates are open. */
-export function downgrade(command: Command | Omit<AttachCommand, 'nodeIncarnation'>, gates: OpenGates): void {
+export function downgrade(command: Command | (Keyed & Omit<AttachCommand, 'nodeIncarnation'>), gates: OpenGates): void {
+  if (command.extension !== undefined && !gates.isOpen('job-rules')) delete command.extension
   switch (command.type) {
     case 'attach':
       command.limits = storable(command.limits, gates)
@@ -34,7 +36,6 @@ export function downgrade(command: Command | Omit<AttachCommand, 'nodeIncarnatio
     case 'member-timeout':
       if (!gates.isOpen('key-handover')) Object.assign(command, { type: 'member-close' })
   }
-  if (command.extension !== undefined && !gates.isOpen('job-rules')) delete command.extension
 }
 
 function storable(limits: InboxLimits, gates: OpenGates): InboxLimits {

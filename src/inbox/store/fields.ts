@@ -1,4 +1,4 @@
-/** Describes a binary layout once, for both writing and reading. The layouts of every message are written out instead. */
+/** Describes a binary layout once, for both writing and reading. Inserts and trims, which are hot, do without it. */
 
 import type { BinaryWriter } from '../../base/bytes/binary.ts'
 import { damaged, type RecordReader } from './wire.ts'

@@ -21,6 +21,9 @@
  *                                     2^51: `handover` follows                     key-handover
  *     member-decline  sequence        2^52: `isTooLarge`                           key-handover
  *
+ * Three stored records give a number a second meaning too. These are states, which their handlers interpret: `REVOKED`
+ * in `discard.ts`, `OPENING` in `group.ts`, and `FIRST_BLOCK` in `assignments.ts`.
+ *
  * The tests have golden bytes for each row. Hot path: `insert` and the two trims (benchmark: `insert`).
  */
 
