@@ -9,7 +9,7 @@ import { BrokerError } from '../base/errors.ts'
 import { invalidOptions, quoted } from '../base/options/option-mapping.ts'
 import { type Clock, type Random, randomName } from '../base/time/clock.ts'
 import type { Dist } from '../dist/index.ts'
-import { type DeclaredQueues, groupInbox, groupRoute, JOB_RULES, type QueueClient } from '../inbox/index.ts'
+import { type DeclaredQueues, groupInbox, groupRoute, type QueueClient } from '../inbox/index.ts'
 import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH } from '../kv/catalog/changes.ts'
 import type { CatalogCopy } from '../kv/catalog/copy.ts'
 import { keyOf, type Named } from '../kv/catalog/kind.ts'
@@ -45,7 +45,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     const before = stored ?? this.#inheritedBy(group)
     const definition = parseGroupDefinition(group.tenant, group.name, input, before)
     if (stored !== null) checkSameFilter(definition, stored)
-    if (definition.requireAcks) await this.#meta.requireGate(JOB_RULES, 'A group cannot require acknowledgements yet')
+    if (definition.requireAcks) await this.#meta.requireGate('job-rules', 'A group cannot require acknowledgements yet')
     await this.#checkBacklogFits(definition, before)
     if (stored === null) {
       const id = randomName(this.#parts.random, ID_LENGTH)

@@ -5,7 +5,6 @@
  *     groups-deleted   <id>              the same for a deleted group whose queue and route may still exist
  *     groups-retired   <tenant>/<name>   the filter of a deleted group that a configuration file once defined
  */
-import { DECLARED_GROUPS } from '../inbox/index.ts'
 import type { CatalogKind } from '../kv/catalog/kind.ts'
 import type { DeclaredGroup, GroupDefinition } from './contract.ts'
 import { GROUP_OPTIONS, parseGroupDefinition } from './definition.ts'
@@ -19,7 +18,7 @@ export interface GroupRecord extends DeclaredGroup {
 
 export const GROUP_KIND: CatalogKind<GroupRecord> = {
   noun: 'group',
-  gate: DECLARED_GROUPS,
+  gate: 'declared-groups',
   section: 'groups',
   tombstones: 'groups-deleted',
   limit: 'declaredGroupsMax',

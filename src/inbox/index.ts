@@ -9,7 +9,6 @@ import { InboxExporter } from './backup/export.ts'
 import { InboxRestorer } from './backup/restore.ts'
 import type { Inbox, InboxUsageByTenant } from './contract.ts'
 import { DeadLetterClient } from './dead-letters/dead-letter-client.ts'
-import { INDEXED_SWEEP } from './features.ts'
 import { withIndexedSweep } from './fencing/indexed-sweep.ts'
 import { FillingQueues } from './filling/client.ts'
 import { withFillingQuery } from './filling/query.ts'
@@ -51,7 +50,6 @@ export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
 export type { DeadLetterClient } from './dead-letters/dead-letter-client.ts'
 export { FAILURE_REASONS, type FailureReason } from './dead-letters/store/failure-record.ts'
-export { BACKUP_GATE, DECLARED_GROUPS, GROUP_PARTITIONS, JOB_RULES, QUEUE_ADMIN, SESSION_OWNERS } from './features.ts'
 export { ClientWindow } from './feed/core/client-window.ts'
 export { Isolation } from './feed/core/isolation.ts'
 export { StorageWindow } from './feed/core/storage-window.ts'
@@ -126,7 +124,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   loadExtensions()
   if (options.isActive) observer.backlogs.isActive = options.isActive
   const listing = withBacklogQueries(withFillingQuery(inboxCoprocessor, observer.backlogs), observer, scheduleScan)
-  const sweeping = withIndexedSweep(listing, observer, () => options.isOpen(INDEXED_SWEEP))
+  const sweeping = withIndexedSweep(listing, observer, () => options.isOpen('indexed-sweep'))
   const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)
   const watch = withUsageHandover(withOrphanedWills(leases.leaders.watch, ports, clock), observer.stored, clock)
   const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })

@@ -10,7 +10,6 @@ import type {
   TransientQueues,
   WillPublisher,
 } from './contract.ts'
-import { KEY_HANDOVER, QUEUE_UPKEEP, SUBSCRIPTION_SETTINGS, TRANSIENT_MEMBERS } from './features.ts'
 import type { FeedScheduler } from './feed/feed-scheduler.ts'
 import { LocalFeeds, type LocalFeedsOptions } from './feed/local-feeds.ts'
 import { Qos0Forwarder } from './feed/remote/qos0-forwarder.ts'
@@ -133,19 +132,19 @@ export class InboxNode {
   }
 
   get acceptsQueueUpkeep(): boolean {
-    return this.#options.isOpen(QUEUE_UPKEEP)
+    return this.#options.isOpen('queue-upkeep')
   }
 
   get acceptsSubscriptionSettings(): boolean {
-    return this.#options.isOpen(SUBSCRIPTION_SETTINGS)
+    return this.#options.isOpen('subscription-settings')
   }
 
   get acceptsTransientMembers(): boolean {
-    return this.#options.isOpen(TRANSIENT_MEMBERS)
+    return this.#options.isOpen('transient-members')
   }
 
   get transientQueues(): TransientQueues | undefined {
-    return this.#options.isOpen(KEY_HANDOVER) ? transientQueuesIn(this.#options.ranges) : undefined
+    return this.#options.isOpen('key-handover') ? transientQueuesIn(this.#options.ranges) : undefined
   }
 
   /**

@@ -17,7 +17,6 @@ import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
   createInbox,
   type DeadLetterClient,
-  GROUP_PARTITIONS,
   type GroupDivider,
   type InboxExporter,
   type InboxRestorer,
@@ -252,7 +251,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     others: { peers, fences: ranges.fences, led: () => ranges.led('inbox') },
     isOpen: (gate) => ranges.isOpen(gate),
     division: {
-      copysets: () => (ranges.isOpen(GROUP_PARTITIONS) ? (ranges.copysets?.('inbox') ?? 1) : 1),
+      copysets: () => (ranges.isOpen('group-partitions') ? (ranges.copysets?.('inbox') ?? 1) : 1),
       busyLoad: () => ranges.rules?.().spreadLoad ?? 0,
       partitionsMax: (tenant) => plugins.settings.of(tenant).groupPartitionsMax,
     },

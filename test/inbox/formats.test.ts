@@ -40,7 +40,13 @@ import { decodeSubscription, encodeSubscription } from '../../src/inbox/sessions
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import { open } from '../../src/inbox/store/records.ts'
 import * as schema from '../../src/inbox/store/schema.ts'
-import { COMMAND_TABLE, type Command, type InboxQueryResult, type Query, type Response } from '../../src/inbox/store/tables.ts'
+import {
+  COMMAND_TABLE,
+  type Command,
+  type InboxQueryResult,
+  type Query,
+  type Response,
+} from '../../src/inbox/store/tables.ts'
 import { decodeHead, encodeHead } from '../../src/inbox/timers/store/timer-head.ts'
 import { decodeWill, encodeWill, type StoredWill } from '../../src/inbox/wills/store/will-record.ts'
 import { connectorInbox, partitionOf } from '../../src/model/connector-inbox.ts'
@@ -306,7 +312,10 @@ const commands: EachType<Command> = {
   ],
   'set-limits': [{ type: 'set-limits', ...owner, limits }, '01000124057400633100ac02027831ac02a01f0309'],
   'confirm-refusal': [{ type: 'confirm-refusal', key, incarnation: 300 }, '01000126057400633100ac02'],
-  'review-limits': [{ type: 'review-limits', key, incarnation: 300, attachment: 2, tail: 3, limitsAtMs: 4, limits }, '0100012f057400633100ac02020304ac02a01f0309'],
+  'review-limits': [
+    { type: 'review-limits', key, incarnation: 300, attachment: 2, tail: 3, limitsAtMs: 4, limits },
+    '0100012f057400633100ac02020304ac02a01f0309',
+  ],
   'drop-expired': [{ type: 'drop-expired', key }, '01000130057400633100'],
   'member-timeout': [{ type: 'member-timeout', ...member }, '0100012b057400633100026332027832'],
   'finish-restore': [{ type: 'finish-restore', key, incarnation: 300 }, '0100011f057400633100ac02'],

@@ -1,10 +1,9 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
+import { type Gate, gateClosed } from '../../cluster/feature-gates.ts'
 import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
 import type { InboxKey } from '../contract.ts'
-import { JOB_RULES, QUEUE_ADMIN, QUEUE_UPKEEP } from '../features.ts'
 import { readPartitions, wholeQueue } from '../partitions/reports.ts'
 import type { InboxRanges } from '../ranges.ts'
 import { groupInbox, inboxStart, pageBounds } from '../store/schema.ts'
@@ -67,7 +66,7 @@ export class QueueClient {
    * that does not respond only makes the list `incomplete`.
    */
   async problems(only: TenantId | null): Promise<{ queues: TenantQueue[]; more: boolean; incomplete: boolean }> {
-    if (!this.#isOpen(QUEUE_UPKEEP)) return { queues: [], more: false, incomplete: true }
+    if (!this.#isOpen('queue-upkeep')) return { queues: [], more: false, incomplete: true }
     const ranges: Pick<InboxRanges, 'query'> = {
       query: (key, query) => this.#ranges.query(key, query, { deadlineMs: PROBLEMS_DEADLINE_MS }),
     }
@@ -100,7 +99,7 @@ export class QueueClient {
   async discard(queue: InboxKey & { incarnation: number }, sequence: number | null): Promise<number> {
     this.#checkGate()
     const key = inboxStart(queue.tenant, queue.inbox)
-    const reset = sequence === null && this.#isOpen(JOB_RULES) && { extension: { resetsRestore: true } }
+    const reset = sequence === null && this.#isOpen('job-rules') && { extension: { resetsRestore: true } }
     const command = { type: 'discard', key, incarnation: queue.incarnation, sequence, ...reset } as const
     let messages = 0
     for (let steps = 0; steps < PURGE_STEPS_MAX; steps++) {
@@ -125,11 +124,7 @@ export class QueueClient {
   }
 
   #checkGate(): void {
-    if (this.#isOpen(QUEUE_ADMIN)) return
-    throw new BrokerError(
-      'CONFLICT',
-      `Cannot manage queues until the feature "${QUEUE_ADMIN}" is enabled in the cluster: upgrade all nodes and release the feature gates (see \`flockmq gates\`)`,
-    )
+    if (!this.#isOpen('queue-admin')) throw gateClosed('queue-admin', 'Cannot manage queues yet', 'CONFLICT')
   }
 }
 

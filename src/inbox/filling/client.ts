@@ -3,7 +3,6 @@ import type { Clock } from '../../base/time/clock.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import { rangeStarts } from '../backlog/client.ts'
 import type { InboxHead } from '../contract.ts'
-import { FILLING_QUEUES } from '../features.ts'
 import type { InboxRanges } from '../ranges.ts'
 import { inboxStart, nameOf } from '../store/schema.ts'
 import { CONSUMERS_MAX, type FillingConsumer, type FillingResult, mostUrgent } from './ranking.ts'
@@ -32,7 +31,7 @@ export class FillingQueues {
 
   /** Leaves out the ranges that do not respond. Rejects if none does, or if this node does not know the ranges yet. */
   async consumers(): Promise<FillingConsumer[]> {
-    if (!this.#isOpen(FILLING_QUEUES)) return []
+    if (!this.#isOpen('filling-queues')) return []
     const starts = rangeStarts(this.#ranges, null)
     const queries = starts.map((key) => this.#ranges.query(key, { type: 'filling' }, QUERY_OPTIONS))
     await Promise.any(queries)

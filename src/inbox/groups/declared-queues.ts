@@ -4,7 +4,6 @@ import type { GroupSettings } from '../../model/group-settings.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { SharedFilter } from '../../model/topic.ts'
 import type { DeclaredGroups, GroupKey, InboxLimits } from '../contract.ts'
-import { JOB_RULES } from '../features.ts'
 import { throughPartitions } from '../partitions/tree.ts'
 import { type InboxRanges, propose } from '../ranges.ts'
 import { groupInbox, inboxStart, nameOf } from '../store/schema.ts'
@@ -50,7 +49,7 @@ export class DeclaredQueues implements DeclaredGroups {
   /** Creates or updates all partitions. The caller then adds the route. */
   async declare(group: GroupKey, settings: GroupSettings, version: number): Promise<DeclareResponse> {
     const partitions = await throughPartitions(rootOf(group), (key) =>
-      propose(this.#ranges, declareCommand(key, settings, version, this.#isOpen(JOB_RULES))),
+      propose(this.#ranges, declareCommand(key, settings, version, this.#isOpen('job-rules'))),
     )
     const responses = partitions.map(({ result }) => result)
     return responses.find(({ type }) => type === 'outdated') ?? responses[0]!

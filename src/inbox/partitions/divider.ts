@@ -164,7 +164,7 @@ export class GroupDivider {
     return backlogs.length === 0 || backlogs.at(-1)! <= 4 * backlogs[(backlogs.length - 1) >> 1]! + BACKLOG_SLACK
   }
 
-  /** Divides a partition that has this depth. `store/group-division.ts` describes the steps. */
+  /** Divides a partition that has this depth. `group-division.ts` describes the steps. */
   async divide(name: string, depth: number): Promise<void> {
     const { ranges, log } = this.#options
     const key = keyOf(name)

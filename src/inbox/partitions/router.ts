@@ -134,7 +134,7 @@ export class PartitionRouter {
     insert.done(error, response, insert.tag)
     const { incarnation, allowance } = insert.command
     if (response !== 'full' || allowance !== undefined) return
-    // See `store/refusal.ts`. If this fails, the partition stops waiting at its deadline.
+    // See `refusal.ts`. If this fails, the partition stops waiting at its deadline.
     this.#ranges.mutateWith(key, { type: 'confirm-refusal', key, incarnation }, () => {})
   }
 

@@ -1,7 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import type { QueueCalls, QueueSize } from '../contract.ts'
-import { RECENT_PUBLISHERS } from '../features.ts'
 import { mutatePartitions, throughPartitions } from '../partitions/tree.ts'
 import { fenceOf, type InboxRanges, inboxKey, queryAt } from '../ranges.ts'
 import type { OpenGates } from '../store/downgrade.ts'
@@ -34,7 +33,7 @@ export function queueCalls(
     whenSent: (done) => qos0.whenSent(done),
 
     insert(tenant, given, done) {
-      const keepsRecent = given.dedup !== null && isOpen(RECENT_PUBLISHERS)
+      const keepsRecent = given.dedup !== null && isOpen('recent-publishers')
       const insert: UpkeptInsert = keepsRecent ? { ...given, dedup: { keepsRecent, ...given.dedup! } } : given
       const hasUpkeep = insert.isAdmitted === true && acceptsUpkeep()
       if (hasUpkeep) insert.limitsAtMs = insert.limits?.changedAtMs(tenant) ?? 0

@@ -146,7 +146,7 @@ export interface Dedup {
    * publisher.
    */
   floor?: number
-  /** Set by the inbox client once the feature gate `recent-publishers` is open. See `store/dedup.ts`. */
+  /** Set by the inbox client once the feature gate `recent-publishers` is open. See `dedup.ts`. */
   keepsRecent?: true
   /** True if this number has certainly not been routed before. It is not stored. */
   isFirstAttempt?: boolean

@@ -32,7 +32,7 @@ export interface InsertLog {
    * failure.
    */
   failed?(tenant: TenantId, message: Message, error: Error): void
-  /** Confirms a refusal to the queue, after the publisher has been notified of it. See `store/refusal.ts`. */
+  /** Confirms a refusal to the queue, after the publisher has been notified of it. See `refusal.ts`. */
   confirmRefusal?(tenant: TenantId, command: InsertCommand): void
 }
 

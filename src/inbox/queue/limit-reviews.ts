@@ -13,7 +13,7 @@ interface Review {
 }
 
 /**
- * Gives offline sessions their current limits: see `store/limit-review.ts`. A review that fails or is skipped needs no
+ * Gives offline sessions their current limits: see `limit-review.ts`. A review that fails or is skipped needs no
  * retry, because the queue requests it again with its next message.
  */
 export class LimitReviews {

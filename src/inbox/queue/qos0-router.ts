@@ -22,7 +22,6 @@ import { BY_PUBLISHER, orderingKey } from '../../model/group-order.ts'
 import type { InboxId, NodeId, TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import type { InboxKey, Insert, InsertResult, InsertTarget } from '../contract.ts'
-import { QOS0_ORDER, QUEUE_ADMIN } from '../features.ts'
 import type { FeedScheduler } from '../feed/feed-scheduler.ts'
 import type { GroupFeed } from '../feed/group-feed.ts'
 import type { ForwardedQos0 } from '../feed/remote/codec.ts'
@@ -180,7 +179,7 @@ export class Qos0Router implements InsertLog {
 
   #store(command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag = 0): void {
     const { ranges, partitions, isOpen } = this.#options
-    if (command.limitsAtMs !== undefined || isOpen(QUEUE_ADMIN)) command.countsDrops = true
+    if (command.limitsAtMs !== undefined || isOpen('queue-admin')) command.countsDrops = true
     if (isGroupStart(command.key)) partitions.insert(command, done, options, tag)
     else ranges.mutateWith(command.key, command, done, options, tag)
   }
@@ -373,7 +372,7 @@ export class Qos0Router implements InsertLog {
       retain,
       subscriptionIds,
     }
-    if (position !== undefined && isOpen(QOS0_ORDER)) forwarded.position = position
+    if (position !== undefined && isOpen('qos0-order')) forwarded.position = position
     forwarder.send(receiver.node as NodeId, forwarded)
     sentTo?.(receiver.node)
     return 'ok'

@@ -13,7 +13,6 @@ import type {
   Will,
 } from '../contract.ts'
 import { conflict } from '../errors.ts'
-import { SESSION_LOOKUPS } from '../features.ts'
 import type { NodeLeases } from '../leases/node-leases.ts'
 import { groupsOf, type InboxObserver } from '../observer.ts'
 import { fenceOf, type InboxRanges, inboxKey, propose, proposeAs, queryAt } from '../ranges.ts'
@@ -50,7 +49,7 @@ export function sessionCalls(
       const start = inboxKey(key)
       const options: { deadlineMs?: number } = msMax === undefined ? {} : { deadlineMs: msMax }
       if (willPending !== undefined) {
-        if (msMax !== undefined && isOpen(SESSION_LOOKUPS)) {
+        if (msMax !== undefined && isOpen('session-lookups')) {
           const untilMs = clock.monotonic() + msMax
           if (!(await lookups.mayExist(start, untilMs, msMax))) return null
           options.deadlineMs = Math.max(1, untilMs - clock.monotonic())

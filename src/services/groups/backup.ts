@@ -8,7 +8,7 @@ import { BrokerError, nullIfNotFound } from '../../base/errors.ts'
 import type { GroupCatalog } from '../../groups/catalog.ts'
 import { type DeclaredGroup, groupKeyOf } from '../../groups/contract.ts'
 import { GROUP_KIND, optionsOf } from '../../groups/records.ts'
-import { groupInbox, JOB_RULES } from '../../inbox/index.ts'
+import { groupInbox } from '../../inbox/index.ts'
 
 export type DeclaredGroupRecord = SectionRecord<'declaredGroup'>
 
@@ -57,7 +57,7 @@ export const GROUP_BACKUP: BackupStage<{ groups: GroupCatalog }> = {
   },
   requiredGates(records) {
     const groups = ofType(records, 'declaredGroup')
-    if (groups.some(({ value }) => decode(value)?.requireAcks)) return [gate, JOB_RULES]
+    if (groups.some(({ value }) => decode(value)?.requireAcks)) return [gate, 'job-rules']
     return groups.length > 0 ? [gate] : []
   },
   async restore(step, { groups }) {

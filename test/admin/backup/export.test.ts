@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest'
 import { BackupExport } from '../../../src/admin/backup/export.ts'
 import { type BackupRecord, decodeRecords } from '../../../src/admin/backup/format/index.ts'
-import { BACKUP_GATE } from '../../../src/inbox/index.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
 import type { NodeId, TenantId } from '../../../src/model/ids.ts'
 import { TestClock } from '../../inbox/harness.ts'
@@ -12,7 +11,7 @@ import { DELAYED, FORMAT } from './sample.ts'
 function createCluster(id = 'one') {
   const state = new MetaState()
   state.cluster = { id, name: id, founder: 'n1' as NodeId, foundedMs: 0 }
-  state.gates.add(BACKUP_GATE)
+  state.gates.add('backup')
   const leader = { revision: 0 }
   const clock = new TestClock()
   const records = new MemoryRecords()

@@ -1,11 +1,10 @@
 /**
  * Proposes a member's failures and successes, so that they follow the pause between dead letters
- * (`store/dead-letter-pause.ts`). Only the root partition stores that pause. A job's last attempt in another partition
+ * (`dead-letter-pause.ts`). Only the root partition stores that pause. A job's last attempt in another partition
  * therefore takes two steps: `begin-pause` in the root, and then `member-fail` with the root's decision.
  */
 
 import type { MemberFailCommand } from '../../dead-letters/store/types.ts'
-import { JOB_RULES } from '../../features.ts'
 import type { CommandExtension } from '../../store/extensions.ts'
 import type { Outbox, Proposal } from './effects.ts'
 import type { FeedEnvironment, Outcome } from './machine.ts'
@@ -34,7 +33,7 @@ export class FailureReports {
 
   fail(command: MemberFailCommand, isLastAttempt: boolean): void {
     const outbox = this.#outbox
-    if (!this.#environment.isOpen(JOB_RULES) || command.reason === 'rejected') outbox.propose(command)
+    if (!this.#environment.isOpen('job-rules') || command.reason === 'rejected') outbox.propose(command)
     else if (this.#root === this) outbox.propose(extended(command, { checksPause: true }))
     else if (!isLastAttempt) outbox.propose(extended(command, { isPaused: true }))
     else {
@@ -62,7 +61,7 @@ export class FailureReports {
     this.hasSucceeded = false
     const root = this.#root
     const isDue = root === this ? hasPause : nowMs - root.#successReportedMs >= SUCCESS_INTERVAL_MS
-    if (!isDue || !this.#environment.isOpen(JOB_RULES)) return
+    if (!isDue || !this.#environment.isOpen('job-rules')) return
     root.#successReportedMs = nowMs
     this.#outbox.propose({ type: 'end-pause', key: root.#key })
   }

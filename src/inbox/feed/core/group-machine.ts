@@ -20,10 +20,9 @@ import type { DeclineReason, FeedEntry, SessionHandle } from '../../contract.ts'
 import type { FailureReason } from '../../dead-letters/store/failure-record.ts'
 import type { FailedDelivery, MemberFailCommand } from '../../dead-letters/store/types.ts'
 import { conflict } from '../../errors.ts'
-import { GROUP_SELECTION, JOB_RULES, KEY_HANDOVER } from '../../features.ts'
-import { forMember, } from '../../groups/store/group-entries.ts'
+import { forMember } from '../../groups/store/group-entries.ts'
 import type { Member, MemberOpenCommand, MemberTrimCommand, OpenedResponse } from '../../groups/store/types.ts'
-import { isOrderedGroup, isTransientMember, nameOf, } from '../../store/schema.ts'
+import { isOrderedGroup, isTransientMember, nameOf } from '../../store/schema.ts'
 import type { Response } from '../../store/tables.ts'
 import { NO_TIMEOUT } from './ack-timeout.ts'
 import { Bindings } from './bindings.ts'
@@ -31,7 +30,15 @@ import type { Consumer } from './consumer.ts'
 import { type LossReason, Outbox, type Proposal, type Timer } from './effects.ts'
 import { FailureReports } from './failure-reports.ts'
 import { Listing } from './listing.ts'
-import { type FeedEnvironment, type FeedMachine, type FeedSettings, hasExpired, type Outcome, type Transitions, transition } from './machine.ts'
+import {
+  type FeedEnvironment,
+  type FeedMachine,
+  type FeedSettings,
+  hasExpired,
+  type Outcome,
+  type Transitions,
+  transition,
+} from './machine.ts'
 import { Attempts, HANDOVER_TIMEOUTS, type Overdue } from './member-attempts.ts'
 import { MemberBatch } from './member-batch.ts'
 import { Demand } from './member-demand.ts'
@@ -162,12 +169,12 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const { orderBy = BY_PUBLISHER, isListedOrdered } = this.#options
     if (isListedOrdered !== true && !isOrderedGroup(this.#config.key)) return undefined
     // A configuration file can have the setting before its gate is open.
-    return orderBy === BY_PUBLISHER || this.#config.environment.isOpen(GROUP_SELECTION) ? orderBy : BY_PUBLISHER
+    return orderBy === BY_PUBLISHER || this.#config.environment.isOpen('group-selection') ? orderBy : BY_PUBLISHER
   }
 
   /** How long an ordering key waits for a member, or undefined if the group does not hand over keys. */
   get #handoverTimeoutMs(): number | undefined {
-    if (this.orderBy === undefined || !this.#config.environment.isOpen(KEY_HANDOVER)) return undefined
+    if (this.orderBy === undefined || !this.#config.environment.isOpen('key-handover')) return undefined
     return this.#timeoutMs * (this.#options.declared === undefined ? 1 : HANDOVER_TIMEOUTS)
   }
 
@@ -476,7 +483,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const reason = message === null ? null : this.declineReason(message, qos)
     if (reason === null) return false
     const isTooLarge = reason === 'too-large'
-    if (!this.#config.environment.isOpen(isTooLarge ? KEY_HANDOVER : GROUP_SELECTION)) return false
+    if (!this.#config.environment.isOpen(isTooLarge ? 'key-handover' : 'group-selection')) return false
     this.#assigned.delete(sequence)
     const command = { type: 'member-decline', ...this.#member, sequence, ...(isTooLarge && { isTooLarge }) } as const
     this.outbox.push({ type: 'propose', command, entry })
@@ -697,7 +704,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (overdue.action === 'disconnect') return this.#expel()
     this.tick(nowMs)
     if (overdue.action === 'keep') {
-      if (this.#config.environment.isOpen(JOB_RULES)) return this.#fail('ack-timeout', overdue.deliveries, true)
+      if (this.#config.environment.isOpen('job-rules')) return this.#fail('ack-timeout', overdue.deliveries, true)
       return this.#repeat(overdue.deliveries[0].sequence, false, nowMs)
     }
     this.outbox.push({ type: 'timed-out', count: overdue.deliveries.length })

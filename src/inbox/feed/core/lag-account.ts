@@ -23,7 +23,7 @@ export interface LagSample {
 }
 
 /**
- * Decides whether a session's backlog is due to its client or to the broker: see `store/queue-grace.ts`.
+ * Decides whether a session's backlog is due to its client or to the broker: see `queue-grace.ts`.
  *
  * A client gets one window per turn of the event loop, so a busy node can starve the fastest client. The client's own
  * time is that in which the node is idle and waits for it. If the client runs out of work and its own time is the smaller

@@ -1,5 +1,5 @@
 /**
- * Finds the failed deliveries of one partition of a declared group. `store/group-attempts.ts` counts them.
+ * Finds the failed deliveries of one partition of a declared group. `group-attempts.ts` counts them.
  *
  * An entry times out if the client acknowledges nothing for the timeout, or has skipped the entry for that long. One that
  * waits behind others at a working client never does. MQTT cannot recall a delivery, so in an ordered group a timeout

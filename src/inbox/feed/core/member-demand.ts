@@ -1,4 +1,3 @@
-import { DELIVERY_WINDOWS } from '../../features.ts'
 import { ASSIGN_MAX } from '../../groups/store/group-entries.ts'
 import type { MemberDemand } from '../../groups/store/types.ts'
 import { AckTimeout } from './ack-timeout.ts'
@@ -53,7 +52,7 @@ export class Demand {
 
   /** Without the feature gate, the credit is fixed, and every assigned entry is sent immediately. */
   get isReported(): boolean {
-    return this.#options.isClient === true && this.#environment.isOpen(DELIVERY_WINDOWS)
+    return this.#options.isClient === true && this.#environment.isOpen('delivery-windows')
   }
 
   /** Maximum entries in flight to the client. */

@@ -16,7 +16,6 @@
 import { assert } from '../../../base/assert.ts'
 import type { FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
-import { DELIVERY_WINDOWS } from '../../features.ts'
 import type { TrimCommand } from '../../queue/store/types.ts'
 import { FIRST_WINDOW, reservableOf } from '../../sessions/store/session.ts'
 import type { Fenced } from '../../store/command.ts'
@@ -283,7 +282,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     if (this.#state !== 'open' || !isResult(response, 'entries')) return
     const dropped = this.#cursor.load(response)
     // Without the feature gate, the window crosses dropped entries in steps. Counting them makes the steps grow.
-    if (!this.#environment.isOpen(DELIVERY_WINDOWS)) this.#sent.consumer.storage.consumed(dropped, nowMs)
+    if (!this.#environment.isOpen('delivery-windows')) this.#sent.consumer.storage.consumed(dropped, nowMs)
     this.outbox.push({ type: 'run' })
   }
 

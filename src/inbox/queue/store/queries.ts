@@ -43,7 +43,7 @@ export const QUEUE_QUERIES = {
 }
 
 /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
-interface EntriesQuery extends InboxRef {
+export interface EntriesQuery extends InboxRef {
   from: number
   to: number
   limit: number

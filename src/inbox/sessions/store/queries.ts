@@ -37,7 +37,7 @@ export const SESSION_QUERIES = {
 }
 
 /** Older releases ignore both options. */
-interface HeadQuery {
+export interface HeadQuery {
   key: Uint8Array
   /** Responds `will-pending` for as long as the client's will is being published. */
   wills?: true
