@@ -4,6 +4,8 @@ import { Link } from '../../src/loadgen/link.ts'
 /** A subscriber that counts and acknowledges QoS 1 messages. */
 export class BackEnd extends Link {
   received = 0
+  /** Called after each read from the socket. */
+  onReceived = (): void => {}
 
   override onPublish(_head: number, packetId: number): void {
     this.received++
@@ -12,5 +14,6 @@ export class BackEnd extends Link {
 
   protected override onChunkEnd(): void {
     this.flush()
+    this.onReceived()
   }
 }

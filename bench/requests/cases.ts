@@ -27,6 +27,11 @@ export interface Case extends Load {
 const FILTERS_PER_APP = 5
 const LONE = { requests: 45, atOnce: 1, gapMs: 200, hasSecret: true }
 const LONE_WARMUP: Load = { requests: 150, atOnce: 1, gapMs: 0 }
+/** A busy server may refuse a device, which then tries again. */
+const ATTEMPTS_MAX = 5
+const RETRY_MS = 1_000
+const QUEUED = 6_000
+const WARMUP_DRAINS = 3
 const REQUEST_MS_MAX = 60_000
 
 export const CASES: Record<string, Case> = {
@@ -48,6 +53,14 @@ export const CASES: Record<string, Case> = {
   },
   publish: { ...LONE, about: 'a lone QoS 1 publish to a connected persistent session', prepare: preparePublishes },
   subscribe: { ...LONE, about: 'a lone SUBSCRIBE of a clean session', prepare: prepareSubscribes },
+  drain: {
+    about: 'a session resumes, and receives 6,000 queued messages with a Receive Maximum of 20; NATS lacks MQTT 5',
+    requests: 6,
+    atOnce: 1,
+    gapMs: 0,
+    hasSecret: true,
+    prepare: prepareQueues,
+  },
 }
 
 /** Makes all requests, and returns how many ms each one took. */
@@ -104,10 +117,18 @@ async function prepareApps(site: Site, load: Load, qos: 0 | 1): Promise<Request>
 }
 
 async function prepareDevices(site: Site, load: Load): Promise<Request> {
-  const arrive = async (index: number) => {
+  const arrive = async (index: number, attempt = 1): Promise<TimedClient> => {
     const device = new TimedClient({ ...clientOf(site, 'device', index), clean: false, will: true })
-    await device.open()
-    await device.subscribe([`cmd/${index}/#`], 1)
+    try {
+      await device.open()
+      await device.subscribe([`cmd/${index}/#`], 1)
+    } catch (error) {
+      if (attempt === ATTEMPTS_MAX) throw error
+      process.stderr.write(`  retrying: ${(error as Error).message}\n`)
+      await device.close()
+      await delay(RETRY_MS)
+      return await arrive(index, attempt + 1)
+    }
     await device.publish(`status/${index}`, true)
     return device
   }
@@ -139,6 +160,30 @@ async function prepareSubscribes(site: Site, _load: Load, qos: 0 | 1): Promise<R
   const subscribe = (index: number) => subscribers[index % subscribers.length]!.subscribe([`lone/${filters++}`], qos)
   await runRequests(LONE_WARMUP, subscribe)
   return subscribe
+}
+
+async function prepareQueues(site: Site, load: Load): Promise<Request> {
+  const [publisher] = await connectToEach(site, 'publisher')
+  const consumers: BackEnd[] = []
+  for (let i = 0; i < WARMUP_DRAINS + load.requests; i++) {
+    const session = { version: 5, clean: false, sessionExpirySeconds: 3_600, window: 20 } as const
+    const consumer = new BackEnd({ ...clientOf(site, 'consumer', i), ...session })
+    await consumer.open()
+    await consumer.subscribe([`jobs/${i}`], 1)
+    await consumer.close(disconnectPacket)
+    await runRequests({ requests: QUEUED, atOnce: 500, gapMs: 0 }, () => publisher!.publish(`jobs/${i}`))
+    consumers.push(consumer)
+  }
+  const drain = async () => {
+    const consumer = consumers.shift()!
+    await new Promise<void>((resolve, reject) => {
+      consumer.onReceived = () => consumer.received >= QUEUED && resolve()
+      consumer.open().catch(reject)
+    })
+    await consumer.close(disconnectPacket)
+  }
+  await runRequests({ ...load, requests: WARMUP_DRAINS }, drain)
+  return drain
 }
 
 async function connectToEach(site: Site, name: string): Promise<TimedClient[]> {

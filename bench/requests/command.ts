@@ -36,7 +36,7 @@ export function requestsCommand(program: Command): void {
   program
     .command('requests')
     .description('CPU, waiting time, Raft entries, hops, wake-ups, system calls and syncs per request, on three nodes')
-    .addArgument(new Argument('[case...]').choices(names).default(names, 'all'))
+    .addArgument(new Argument('[case...]').choices(names).default(['app', 'return', 'publish', 'subscribe']))
     .addOption(new Option('--brokers <names...>', 'brokers to measure (default: the FlockMQ builds)').choices(BROKERS))
     .option('--baseline <directory>', 'also measure the FlockMQ built in this checkout, in alternation')
     .option('--requests <n>', 'measured requests', integerFrom(1))
