@@ -3,9 +3,6 @@ import { asBuffer } from '../base/bytes/binary.ts'
 import type { Message } from './message.ts'
 import { cutToFit, encodeDisallowed } from './topic.ts'
 
-/** Feature gate for presence. It adds a record, a timer and a command to `inbox`, and extends `attach` and `detach`. */
-export const PRESENCE_GATE = 'presence'
-
 export const PRESENCE_PREFIX = '$presence/'
 
 /** Why a client is offline. A reason's index is its stored code, so add new ones at the end. */

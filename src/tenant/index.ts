@@ -15,7 +15,6 @@ export {
   SETTINGS,
   sameSetting,
 } from './settings.ts'
-export { QUEUE_LIMITS_GATE } from './settings-client.ts'
 export {
   type ConfiguredSettings,
   SETTING_SOURCES,

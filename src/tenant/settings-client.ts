@@ -4,12 +4,6 @@ const KIB = 1024
 const MIB = 1024 * KIB
 const GIB = 1024 * MIB
 
-/**
- * Feature gate for the limits of users, roles and groups, and for the drop policy `refuse`. It extends their records, a
- * queue's state and the command `insert`, and adds the commands `set-limits` and `confirm-refusal`.
- */
-export const QUEUE_LIMITS_GATE = 'queue-limits'
-
 /** Tenant settings that limit each client: its connection, session and queue. */
 export const CLIENT_SETTINGS = {
   topicAliasMax: {
@@ -233,7 +227,7 @@ export const CLIENT_SETTINGS = {
     type: 'choice',
     default: 'oldest',
     choices: ['oldest', 'newest', 'refuse'],
-    choiceGates: { refuse: QUEUE_LIMITS_GATE },
+    choiceGates: { refuse: 'queue-limits' },
     live: true,
     sentence:
       "What a session's full queue does: drop its 'oldest' or 'newest' message that is not in flight, or 'refuse' QoS 1 and 2 publishes (0x97) until it has space.",
@@ -242,7 +236,7 @@ export const CLIENT_SETTINGS = {
     type: 'boolean',
     default: false,
     live: true,
-    gate: QUEUE_LIMITS_GATE,
+    gate: 'queue-limits',
     sentence:
       'Lets users and roles only lower queueMessagesMax, queueBytesMax and publishesPerSecondMax, not raise them.',
   },

@@ -1,7 +1,6 @@
 import { KEY_SPACES } from '../kv/key-spaces.ts'
 import { ORDER_KEY_PATTERN } from '../model/group-order.ts'
-import { PRESENCE_GATE } from '../model/presence.ts'
-import { CLIENT_SETTINGS, QUEUE_LIMITS_GATE } from './settings-client.ts'
+import { CLIENT_SETTINGS } from './settings-client.ts'
 import type { SettingTable } from './settings-table.ts'
 
 const GIB = 1024 ** 3
@@ -125,18 +124,18 @@ export const TENANT_SETTINGS = {
   groupQueueMessagesMax: {
     ...CLIENT_SETTINGS.queueMessagesMax,
     default: 1_000_000,
-    gate: QUEUE_LIMITS_GATE,
+    gate: 'queue-limits',
     sentence: 'Maximum messages queued for one shared subscription. If only queueMessagesMax is set, that applies.',
   },
   groupQueueBytesMax: {
     ...CLIENT_SETTINGS.queueBytesMax,
     default: GIB,
-    gate: QUEUE_LIMITS_GATE,
+    gate: 'queue-limits',
     sentence: 'Maximum bytes queued for one shared subscription. If only queueBytesMax is set, that applies.',
   },
   groupQueueDropPolicy: {
     ...CLIENT_SETTINGS.queueDropPolicy,
-    gate: QUEUE_LIMITS_GATE,
+    gate: 'queue-limits',
     sentence: "What a shared subscription's full queue does. If only queueDropPolicy is set, that applies.",
   },
   groupSilenceSecondsMax: {
@@ -247,7 +246,7 @@ export const TENANT_SETTINGS = {
     type: 'boolean',
     default: false,
     live: true,
-    gate: PRESENCE_GATE,
+    gate: 'presence',
     sentence:
       "Keeps each client's online state in a retained message at $presence/CLIENT_ID. A change applies to a client from its next CONNECT.",
   },
@@ -270,7 +269,7 @@ export const TENANT_SETTINGS = {
     unit: 'seconds',
     retains: true,
     live: true,
-    gate: PRESENCE_GATE,
+    gate: 'presence',
     sentence:
       'How long the presence state of an offline client is kept. A change applies to a client from its next CONNECT.',
   },

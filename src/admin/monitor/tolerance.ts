@@ -56,7 +56,7 @@ export function clusterTolerance(
   if (isAlone || state.ranges.length === 0 || (state.gaps ?? []).length > 0) return tolerance
   tolerance.networkSplits = describeSplits(splitTolerance(state, rules), votersOf(state, names))
   const services = state.ranges.map(({ descriptor }) => descriptor.service)
-  if (!rules.upgrading && hasNodesForTwoFailures(state))
+  if (rules.hasHome && hasNodesForTwoFailures(state))
     tolerance.twoFailuresCommand = twoFailuresCommand(services, rules, textsOf(sources.meta.state))
   return tolerance
 }

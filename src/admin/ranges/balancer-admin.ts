@@ -5,6 +5,7 @@ import {
   BALANCERS,
   type BalancerName,
   balance,
+  besideOlderReleases,
   type ClusterState,
   canonicalRuleText,
   isEnabled,
@@ -126,7 +127,8 @@ export class BalancerAdmin {
     const keySpaces = KEY_SPACE_NAMES.filter((name) => state().isOpen(KEY_SPACES[name].gate))
     const inherited = { ...rules(), services: { ...rules().services } }
     for (const name of keySpaces) inherited.services[name] = {}
-    const built = new Map([...textsFrom(inherited, keySpaces), ...textsFrom(rulesFromTexts(null, []), SERVICES)])
+    const defaults = besideOlderReleases(rulesFromTexts(null, []), state())
+    const built = new Map([...textsFrom(inherited, keySpaces), ...textsFrom(defaults, SERVICES)])
     // A default voter count depends on the other rules in effect.
     for (const service of SERVICES) {
       const services = Object.assign({}, rules().services, { [service]: {} })

@@ -28,8 +28,7 @@ export class ClusterView implements MergeView, HomeView {
   readonly ranges: readonly RangeView[]
   /** The ranges that are placed by their write load. */
   readonly weighted: readonly RangeView[]
-  /** The totals leave out the meta range, which has hardly any work. Otherwise the node that lacks it would get more. */
-  readonly voters = new ReplicaCounts('cluster')
+  readonly voters: ReplicaCounts
   readonly leaders = new ReplicaCounts('cluster')
   /**
    * For each store, the total writes per second of the ranges in which it is a voter. Only the ranges that the balancer
@@ -84,6 +83,7 @@ export class ClusterView implements MergeView, HomeView {
     this.rules = rules
     this.nowMs = nowMs
     this.#supplied = state.supplied
+    this.voters = new ReplicaCounts(rules.countsMetaRange ? null : 'cluster')
     this.stores = [...state.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
     this.ranges = [...state.ranges].sort((a, b) => (a.descriptor.id < b.descriptor.id ? -1 : 1))
     this.loads = new ServiceLoads(this.ranges, rules)
@@ -105,7 +105,7 @@ export class ClusterView implements MergeView, HomeView {
       }
     }
     const [meta] = this.rangesOf('cluster')
-    this.#homes = rules.upgrading || meta === undefined ? new Map() : chooseHomes(this, meta)
+    this.#homes = rules.hasHome && meta !== undefined ? chooseHomes(this, meta) : new Map()
     this.#spreadCauses = spreadCauses(this, [...this.#byService.keys()])
     this.#mergeTargets = mergePairs(this)
     for (const [right, left] of this.#mergeTargets) this.#merging.add(right).add(left.descriptor.id)
@@ -151,7 +151,7 @@ export class ClusterView implements MergeView, HomeView {
 
   /** True if the voters of the range's service are spread evenly by their number. */
   spreadsByCount({ descriptor: { service } }: RangeView): boolean {
-    return this.spreadCause(service)?.byCount === true
+    return !this.rules.hasHome || this.spreadCause(service)?.byCount === true
   }
 
   /** True if the load and size of all ranges of the service are known. */

@@ -3,6 +3,7 @@ export * from './contract.ts'
 export { type DecommissionPlan, decommissionPlan } from './decommission.ts'
 export { explain, isWanted } from './explain.ts'
 export { firstVoters } from './first-voters.ts'
+export { besideOlderReleases } from './older-releases.ts'
 export { type BalancingProgress, balancingProgress } from './progress.ts'
 export { canonicalRuleText, type RuleText, rulesFrom, textsFrom } from './rule-parser.ts'
 export {

@@ -43,7 +43,7 @@ export function isMergeable(view: MergeView, left: RangeView, right: RangeView):
 
 /** True if two neighbours have so small a part of their service's writes that one range balances as well as two. */
 function isSurplus(view: MergeView, left: RangeView, right: RangeView): boolean {
-  if (!view.splitsForRelief(left)) return false
+  if (!view.rules.mergesBusyRanges || !view.splitsForRelief(left)) return false
   const { peak, now } = view.evenShare(left)
   if (left.writeLoad + right.writeLoad >= now * SURPLUS_SHARE) return false
   return peakWrites(left) + peakWrites(right) < peak * SURPLUS_PEAK_SHARE

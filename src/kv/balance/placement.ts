@@ -165,16 +165,12 @@ function exchange(view: PlacementView, range: RangeView, kept: readonly string[]
   const { service } = range.descriptor
   const now = storesOf(range, 'voter')
   const home = view.belongsHome(range) ? view.homeOf(service) : null
-  // An older node may disagree on which voter gives way. If each chose itself, they would pass the leadership forever.
-  const pinned = view.rules.upgrading ? range.leaderStore : null
   let chosen = kept
   for (const learner of storesOf(range, 'learner')) {
     if (chosen.filter((id) => !now.includes(id)).length >= ADDED_VOTERS_MAX) break
     if (chosen.includes(learner) || view.wanted(range, learner)) continue
     if (!view.hasRole(learner, service) || !view.usable(learner)) continue
-    const leaving = chosen.filter((id) =>
-      home === null ? id !== pinned : home.includes(learner) && !home.includes(id),
-    )
+    const leaving = chosen.filter((id) => home === null || (home.includes(learner) && !home.includes(id)))
     if (leaving.length === 0) continue
     const swaps = leaving.map((voter) => ({ voter, voters: swapped(chosen, voter, learner) }))
     const { voter, voters } = least(swaps, (swap) => [

@@ -7,9 +7,6 @@ import { BALANCERS, type BalancerName } from './contract.ts'
 /** The meta range's default number of voters before the home copyset. Older nodes would restore it. */
 const OLDER_META_VOTERS = 5
 
-/** The balancers that wait during an upgrade, because older nodes have other goals for them and would undo their moves. */
-const POSTPONED: readonly BalancerName[] = ['load-split', 'range-spread', 'leader-spread', 'merge']
-
 /** The rules that older nodes cannot parse, each with the feature gate that must be open before it can be set. */
 export const RULE_GATES: ReadonlyMap<string, Gate> = new Map([
   ['spreadLoad', 'load-balancing'],
@@ -25,11 +22,6 @@ export interface Rules {
    * completes the changes that other balancers began.
    */
   enabled: Partial<Record<BalancerName, boolean>>
-  /**
-   * True until the feature gate `home-copyset` opens, so while other nodes may run an older balancer. Unlike the other
-   * rules, it cannot be set by operators.
-   */
-  upgrading: boolean
   /** The number of voters of every service that has no rule of its own. With 0, the nodes' configuration decides. */
   voters: number
   /**
@@ -75,6 +67,16 @@ export interface Rules {
    * mean. A difference of one replica or leader is always tolerated.
    */
   slackPercent: number
+
+  // Operators cannot set the remaining rules. Only `older-releases.ts` changes them.
+
+  /** The balancers that wait, even if they are enabled. */
+  postponed: readonly BalancerName[]
+  /** Without a home copyset, all cold ranges are spread by their number. */
+  hasHome: boolean
+  /** Whether the meta range counts among a store's ranges, although it has hardly any work. */
+  countsMetaRange: boolean
+  mergesBusyRanges: boolean
 }
 
 export interface ServiceRules {
@@ -118,7 +120,6 @@ export const SERVICE_RULES: ServiceRules = {
 
 export const RULES: Rules = {
   enabled: {},
-  upgrading: false,
   voters: 0,
   spreadLoad: 1_000,
   spreadsWithoutPressure: false,
@@ -133,6 +134,10 @@ export const RULES: Rules = {
   caughtUpEntries: 1_000,
   freeBytesMin: 2 * 2 ** 30,
   slackPercent: 10,
+  postponed: [],
+  hasHome: true,
+  countsMetaRange: false,
+  mergesBusyRanges: true,
 }
 
 export function isEnabled(rules: Rules, name: BalancerName): boolean {
@@ -141,7 +146,7 @@ export function isEnabled(rules: Rules, name: BalancerName): boolean {
 
 /** True if the balancer is enabled, and does not wait for the end of an upgrade. */
 export function isActive(rules: Rules, name: BalancerName): boolean {
-  return isEnabled(rules, name) && !(rules.upgrading && POSTPONED.includes(name))
+  return isEnabled(rules, name) && !rules.postponed.includes(name)
 }
 
 /** Returns a service's rules. A key space inherits those of its role, except the split keys, which it cannot share. */
@@ -152,7 +157,7 @@ export function serviceRules(rules: Rules, service: string): ServiceRules {
 
 /** Returns the meta range's default number of voters. Unreplicated data does not make the users and settings so too. */
 function metaVoters(rules: Rules): number {
-  if (rules.upgrading) return OLDER_META_VOTERS
+  if (!rules.hasHome) return OLDER_META_VOTERS
   const counts = STATEFUL_ROLES.map((service) => serviceRules(rules, service).voters)
   return Math.max(rules.voters || SERVICE_RULES.voters, ...counts)
 }

@@ -38,7 +38,7 @@ export function splitTolerance(state: ClusterState, rules: Rules): SplitToleranc
 
 function causeOf(view: ClusterView, range: RangeView, anchor: RangeView): Cause {
   const { service } = range.descriptor
-  if (view.rules.upgrading) return 'upgrade'
+  if (!view.rules.hasHome) return 'upgrade'
   const countsDiffer = view.voterCount(range) !== view.voterCount(anchor)
   if (countsDiffer && view.service(range).voters !== view.service(anchor).voters) return 'replica-counts'
   if (view.homeOf('cluster').some((id) => view.alive(id) && !view.hasRole(id, service))) return 'roles'

@@ -1,5 +1,12 @@
 import { MATCHING, ROLES } from '../../cluster/roles.ts'
-import { checkRules, type RangeView, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
+import {
+  besideOlderReleases,
+  checkRules,
+  type RangeView,
+  type Rules,
+  type RuleText,
+  rulesFrom,
+} from '../balance/index.ts'
 import { serviceRules } from '../balance/rules.ts'
 import { roleOf } from '../key-spaces.ts'
 import type { MetaState } from '../meta/index.ts'
@@ -23,7 +30,7 @@ const decoder = new TextDecoder()
  * CONFIG_INVALID if they conflict.
  */
 export function rulesOf(replication: Replication, state: MetaState): Rules {
-  return { ...rulesFromTexts(replication, textsOf(state)), upgrading: !state.isOpen('home-copyset') }
+  return besideOlderReleases(rulesFromTexts(replication, textsOf(state)), state)
 }
 
 /**

@@ -39,13 +39,11 @@ describe.each(ZONES)('with the zones "%s", all ranges get the same voters', (zon
 
   test.each([4, 5, 9, 32])('after an upgrade of %i nodes', (nodes) => {
     const world = new QuietWorld(nodes, zones)
-    world.rules.upgrading = true
-    // An older release has spread the ranges.
-    world.cluster.addRange('retain', 'retain', ['n2', 'n3', 'n4'])
+    world.rules.hasHome = false
     world.settle()
     expect(world.votersOf('cluster')).toHaveLength(nodes < 5 ? 3 : 5)
     expect(world.tolerance.cause).toBe('upgrade')
-    world.rules.upgrading = false
+    world.rules.hasHome = true
     expect(world.tolerance.cause).toBe('moving')
     world.settle()
     world.expectTogether(3)

@@ -1,6 +1,8 @@
+import { ALL_GATES, type GateRelease, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import {
   balance,
   balancingProgress,
+  besideOlderReleases,
   checkRules,
   decommissionPlan,
   explain,
@@ -19,7 +21,12 @@ type Options = Record<string, string | number | true>
 export class ScriptedCluster {
   readonly #cluster = new Cluster()
   #rules: Rules = { ...RULES, services: {} }
+  #gates = ALL_GATES
   #last: Proposal[] = []
+
+  get #inForce(): Rules {
+    return besideOlderReleases(this.#rules, { isOpen: (gate) => this.#gates.includes(gate) })
+  }
 
   run(command: string): string[] {
     const { name, options } = parseCommand(command)
@@ -58,17 +65,17 @@ export class ScriptedCluster {
       case 'show':
         return [...this.#cluster.ranges.values()].sort(byId).map(show)
       case 'explain':
-        return explain(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules, id)
-      case 'gate':
-        this.#rules = { ...this.#rules, upgrading: options.closed === true }
+        return explain(this.#cluster.clusterState(), this.#cluster.nowMs, this.#inForce, id)
+      case 'gates':
+        this.#gates = gatesOfRelease(id as GateRelease)
         return []
       case 'spread-by-count':
-        // A service with a split key is spread by count, and the empty key splits no range.
-        return ['dist', 'inbox', 'retain'].flatMap((service) => this.#rule({ service, preSplit: '' }))
+        this.#rules = { ...this.#rules, hasHome: false }
+        return []
       case 'splits':
-        return [JSON.stringify(splitTolerance(this.#cluster.clusterState(), this.#rules))]
+        return [JSON.stringify(splitTolerance(this.#cluster.clusterState(), this.#inForce))]
       case 'progress':
-        return [JSON.stringify(balancingProgress(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules))]
+        return [JSON.stringify(balancingProgress(this.#cluster.clusterState(), this.#cluster.nowMs, this.#inForce))]
       case 'decommission-plan':
         return this.#decommission(id)
       default:
@@ -150,7 +157,7 @@ export class ScriptedCluster {
   }
 
   #plan(self: string | null): string[] {
-    this.#last = balance(this.#cluster.clusterState(self), this.#cluster.nowMs, this.#rules)
+    this.#last = balance(this.#cluster.clusterState(self), this.#cluster.nowMs, this.#inForce)
     return this.#last.length === 0 ? ['nothing to do'] : this.#last.map(formatProposal)
   }
 
@@ -173,7 +180,7 @@ export class ScriptedCluster {
   }
 
   #decommission(id: string): string[] {
-    const plan = decommissionPlan(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules, id)
+    const plan = decommissionPlan(this.#cluster.clusterState(), this.#cluster.nowMs, this.#inForce, id)
     const lines = [`${plan.replicas} replicas and ${plan.leaders} leaders left`]
     if (plan.done) lines.push('done')
     lines.push(...plan.refused.map((why) => `refused: ${why}`))

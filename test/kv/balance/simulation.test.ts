@@ -50,7 +50,7 @@ class BalancedWorld {
     const voters = () => [1, 3, 3, 5][this.random.below(4)]!
     this.rules = {
       ...RULES,
-      upgrading: seed % 3 === 0,
+      hasHome: seed % 3 !== 0,
       copiesMax: 1 + this.random.below(8),
       proposalsMax: 4 + this.random.below(16),
       services: {

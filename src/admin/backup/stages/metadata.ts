@@ -25,7 +25,7 @@ import {
 import { ANY_KEY } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
-import { DEFAULT_PREFIXES, gateOfSetting, QUEUE_LIMITS_GATE } from '../../../tenant/index.ts'
+import { DEFAULT_PREFIXES, gateOfSetting } from '../../../tenant/index.ts'
 import { decodeSettings, encodeSettings, TENANT_SECTION } from '../../tenants/records.ts'
 import { STATE_SECTION } from '../../tenants/state-records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
@@ -126,7 +126,7 @@ export const ROW_STAGES: readonly BackupStage[] = [
 /** Other limits are skipped while their gate is closed. Skipping `networks` or a revocation would grant access, so it refuses the batch. */
 function gatesOfRows(records: RestoreStep['records']): Gate[] {
   const rows = ofType(records, 'row')
-  const gates: Gate[] = rows.some(isNetworkLimited) ? [QUEUE_LIMITS_GATE, 'user-networks'] : []
+  const gates: Gate[] = rows.some(isNetworkLimited) ? ['queue-limits', 'user-networks'] : []
   return rows.some(isRevocation) ? [...gates, 'revocations'] : gates
 }
 
