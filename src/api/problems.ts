@@ -1,6 +1,7 @@
 import { InterruptedImport } from '../admin/users/secrets.ts'
 import type { DeviceSecret } from '../admin/users/secrets-csv.ts'
-import { BrokerError, type ErrorCode, TenantInactive } from '../base/errors.ts'
+import { BrokerError, type ErrorCode } from '../base/errors.ts'
+import { TenantInactive } from '../model/refusals.ts'
 import { InvalidRule, type RuleProblem } from '../rules/contract.ts'
 
 /** Error codes that only the HTTP layer produces. */

@@ -1,6 +1,7 @@
-import { BrokerError, isTemporary, MessageBarred, MessageRefused } from '../base/errors.ts'
+import { BrokerError, isTemporary } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
+import { MessageBarred, MessageRefused } from '../model/refusals.ts'
 import type { DelayedMessage } from './contract.ts'
 
 /** The one publisher that inboxes record for all delayed messages. No client id can begin with U+0001. */

@@ -1,4 +1,4 @@
-import { BrokerError, MessageRefused } from '../base/errors.ts'
+import { BrokerError } from '../base/errors.ts'
 import { TaskTracker } from '../base/scheduling/task-tracker.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { HybridClock } from '../base/time/hlc.ts'
@@ -6,6 +6,7 @@ import { type EventBus, eventFailureReason } from '../events/index.ts'
 import { type Dedup, type InboxKey, ownerNameOf, type WillOwner, type WillPublisher } from '../inbox/index.ts'
 import { isConnectorInbox } from '../model/connector-inbox.ts'
 import type { Message } from '../model/message.ts'
+import { MessageRefused } from '../model/refusals.ts'
 import type { Router, SessionRoutes } from '../mqtt/index.ts'
 import type { NodeRouteGc } from './route-gc.ts'
 

@@ -1,5 +1,5 @@
-import { MessageOverQuota } from '../base/errors.ts'
 import type { TenantId } from '../model/ids.ts'
+import { MessageOverQuota } from '../model/refusals.ts'
 
 /** The tenant has reached its quota of retained messages. */
 export class RetainFull extends MessageOverQuota {

@@ -1,7 +1,8 @@
 import { Fifo } from '../../base/collections/fifo.ts'
-import { BrokerError, MessageOverQuota } from '../../base/errors.ts'
+import { BrokerError } from '../../base/errors.ts'
 import { connectorClientId, connectorInboxPrefix } from '../../model/connector-inbox.ts'
 import type { Message } from '../../model/message.ts'
+import { MessageOverQuota } from '../../model/refusals.ts'
 import type { Connector, InboundMessage } from '../contract.ts'
 import type { QueueParts } from './parts.ts'
 

@@ -9,9 +9,9 @@
  */
 
 import { hashText, murmurFinish } from '../../base/bytes/hash.ts'
-import { QueueFull } from '../../base/errors.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
 import { orderingKey } from '../../model/group-order.ts'
+import { QueueFull } from '../../model/refusals.ts'
 import type { InsertCommand } from '../queue/store/types.ts'
 import type { InboxRanges } from '../ranges.ts'
 import { nameOf, ownerNameOf, parseStart } from '../store/schema.ts'

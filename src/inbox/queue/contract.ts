@@ -1,7 +1,7 @@
-import type { QueueFull } from '../../base/errors.ts'
 import type { OrderBy } from '../../model/group-order.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { Message, QoS } from '../../model/message.ts'
+import type { QueueFull } from '../../model/refusals.ts'
 import type { FeedEntry } from '../feed/contract.ts'
 import type { InboxKey, SessionHandle } from '../keys.ts'
 

@@ -15,12 +15,12 @@
  */
 
 import { Fifo } from '../../base/collections/fifo.ts'
-import { QueueFull } from '../../base/errors.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
 import { BY_PUBLISHER, orderingKey } from '../../model/group-order.ts'
 import type { InboxId, NodeId, TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
+import { QueueFull } from '../../model/refusals.ts'
 import type { InboxKey, Insert, InsertResult, InsertTarget } from '../contract.ts'
 import type { FeedScheduler } from '../feed/feed-scheduler.ts'
 import type { GroupFeed } from '../feed/group-feed.ts'

@@ -1,6 +1,6 @@
 import { Fifo } from '../../base/collections/fifo.ts'
-import { QueueFull } from '../../base/errors.ts'
 import { type Message, messageBytes } from '../../model/message.ts'
+import { QueueFull } from '../../model/refusals.ts'
 import type { BackpressureReason } from '../connection/backpressure.ts'
 import type { PublishContext, Published, Source } from '../routing/publish-completion.ts'
 import type { Services } from '../services.ts'

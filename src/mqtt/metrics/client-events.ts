@@ -1,6 +1,7 @@
 import { type UserNameReader, userNameReader } from '../../auth/index.ts'
-import { BrokerError, MessageRefused } from '../../base/errors.ts'
+import { BrokerError } from '../../base/errors.ts'
 import { type EventDetail, eventFailureReason } from '../../events/index.ts'
+import { MessageRefused } from '../../model/refusals.ts'
 import { withoutToken } from '../../rpc/access/token-masking.ts'
 import { type Connect, REASON, reasonName } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'

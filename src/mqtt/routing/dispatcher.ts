@@ -1,10 +1,11 @@
 /** The last steps of the publish stage: quotas and receivers. Hot path (benchmarks: `pairs`, `shared`). */
 
-import { type BrokerError, QueueFull } from '../../base/errors.ts'
+import type { BrokerError } from '../../base/errors.ts'
 import type { MatchedGroup, MatchedPlugin, TopicEntry } from '../../dist/index.ts'
 import type { WriteWindow } from '../../kv/flow/write-window.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Message, messageBytes } from '../../model/message.ts'
+import { QueueFull } from '../../model/refusals.ts'
 import type { SubBrokerDispatcher } from '../../plugin/index.ts'
 import type { CurrentLimits } from './current-limits.ts'
 import { deliverLocal } from './deliver.ts'

@@ -1,6 +1,7 @@
-import { BrokerError, MessageOverQuota } from '../../base/errors.ts'
+import { BrokerError } from '../../base/errors.ts'
 import { countQueues, type TopicEntry } from '../../dist/index.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { MessageOverQuota } from '../../model/refusals.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
 import { copiesOf } from './copies.ts'

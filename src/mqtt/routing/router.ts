@@ -12,7 +12,7 @@
  */
 
 import type { ClientAuth } from '../../auth/index.ts'
-import { BrokerError, MessageBarred } from '../../base/errors.ts'
+import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink } from '../../base/metrics.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -21,6 +21,7 @@ import { countStored, type TopicEntry } from '../../dist/index.ts'
 import { WriteWindow } from '../../kv/flow/write-window.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
+import { MessageBarred } from '../../model/refusals.ts'
 import type { PublishDecision } from '../../plugin/index.ts'
 import type { Retain, RetainResult } from '../../retain/index.ts'
 import { publishRates, storageRates } from '../../tenant/index.ts'

@@ -1,8 +1,9 @@
 /** Routes the results of the rules step. Hot path for topics that have a rule (benchmark: `rules`). */
-import { QueueFull } from '../../base/errors.ts'
+
 import { eventFailureReason } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
+import { QueueFull } from '../../model/refusals.ts'
 import type { RetainReservation, RetainResult } from '../../retain/index.ts'
 import type { Dispatcher, Keyed } from './dispatcher.ts'
 import type { Origin } from './origins.ts'

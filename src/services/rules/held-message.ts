@@ -1,4 +1,5 @@
-import { BrokerError, isTemporary, MessageOverQuota } from '../../base/errors.ts'
+import { BrokerError, isTemporary } from '../../base/errors.ts'
+import { MessageOverQuota } from '../../model/refusals.ts'
 import type { HeldOutputs, Output } from '../../mqtt/index.ts'
 import type { Delivery, Reading } from './record-batch.ts'
 

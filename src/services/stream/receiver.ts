@@ -2,11 +2,12 @@
  * Records messages in streams. A stream stores every QoS, and the publisher's acknowledgement waits for the commit, even
  * if the tenant's durability is `quorum-mem`.
  */
-import { type BrokerError, MessageOverQuota } from '../../base/errors.ts'
+import type { BrokerError } from '../../base/errors.ts'
 import type { MatchedStream, TopicEntry } from '../../dist/index.ts'
 import type { Dedup } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Message, messageBytes } from '../../model/message.ts'
+import { MessageOverQuota } from '../../model/refusals.ts'
 import { type Publication, type PublishCompletion, type Receiver, reportUndelivered } from '../../mqtt/index.ts'
 import type { StreamRecorder } from '../../stream/index.ts'
 import type { GaugeQuota } from '../../tenant/index.ts'

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, test, vi } from 'vitest'
-import { QueueFull } from '../../../src/base/errors.ts'
+import { QueueFull } from '../../../src/model/refusals.ts'
 import { BACKPRESSURE_REASONS, type BackpressureReason } from '../../../src/mqtt/connection/backpressure.ts'
 import { identityOf } from '../session/values.ts'
 import { Gate } from './fake-services.ts'
