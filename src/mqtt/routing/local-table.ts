@@ -1,4 +1,4 @@
-import type { Dist, RouteChange, SharedGroup, SubscriptionOptions } from '../../dist/index.ts'
+import type { Dist, Receiver, SharedGroup, SubscriptionOptions } from '../../dist/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { QoS } from '../../model/message.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
@@ -226,8 +226,7 @@ export class LocalTable {
       this.#count(key.tenant, table, 1, 1)
       known.route.begin()
     }
-    const count = activeMemberCount(known)
-    known.route.wait(done, (finished) => this.#change('add', groupRoute(key, count), finished))
+    known.route.wait(done, (finished) => this.#change('add', groupRoute(key), finished))
   }
 
   leave(key: SharedGroup, client: Subscriber): void {
@@ -240,7 +239,7 @@ export class LocalTable {
     known.suspended.delete(client)
     this.#count(key.tenant, table, -1, -1)
     if (known.members.length === 0) table.groups.delete(name)
-    this.#updateInBackground(groupRoute(key, activeMemberCount(known)))
+    this.#updateInBackground(groupRoute(key))
     if (table.subscriptions === 0) this.#tenants.delete(key.tenant)
   }
 
@@ -253,7 +252,7 @@ export class LocalTable {
     if (group === undefined || group.suspended.has(client) === isSuspended) return
     if (isSuspended) group.suspended.add(client)
     else group.suspended.delete(client)
-    this.#updateInBackground(groupRoute(key, activeMemberCount(group)))
+    this.#updateInBackground(groupRoute(key))
   }
 
   /**
@@ -279,34 +278,13 @@ export class LocalTable {
    */
   async renew(first: number): Promise<void> {
     this.#incarnation = Math.max(this.#incarnation, first)
-    const again: ((done: RouteDone) => void)[] = []
-    for (const [tenant, table] of this.#tenants) {
-      for (const [filter, known] of table.filters) {
-        again.push((done) => {
-          if (this.#tenants.get(tenant)?.filters.get(filter) !== known) return done(null)
-          known.route.begin()
-          known.route.wait(done, (finished) => this.#change('add', { tenant, filter, kind: 'node' }, finished))
-        })
-      }
-      for (const [name, known] of table.groups) {
-        again.push((done) => {
-          if (this.#tenants.get(tenant)?.groups.get(name) !== known) return done(null)
-          const route = groupRoute(nameOfGroup(tenant, name), activeMemberCount(known))
-          known.route.begin()
-          known.route.wait(done, (finished) => this.#change('add', route, finished))
-        })
-      }
+    const routes: NodeRouteName[] = []
+    for (const [tenant, { filters, groups }] of this.#tenants) {
+      for (const filter of filters.keys()) routes.push({ tenant, filter, kind: 'node' })
+      for (const name of groups.keys()) routes.push(groupRoute(nameOfGroup(tenant, name)))
     }
-    for (let i = 0; i < again.length; i += RENEW_SLICE) {
-      const slice = again.slice(i, i + RENEW_SLICE)
-      await Promise.all(
-        slice.map(
-          (each) =>
-            new Promise<void>((resolve, reject) => {
-              each((error) => (error === null ? resolve() : reject(error)))
-            }),
-        ),
-      )
+    for (let i = 0; i < routes.length; i += RENEW_SLICE) {
+      await Promise.all(routes.slice(i, i + RENEW_SLICE).map((route) => this.#addAgain(route)))
     }
     this.oldestRoute = Math.max(this.oldestRoute, first)
   }
@@ -324,12 +302,24 @@ export class LocalTable {
       }
       const route = next.value
       this.#deferred.delete(routeName(route))
-      if (route.kind === 'group') {
-        const group = this.group(route.tenant, route.group, route.filter, route.ordered)
-        return this.#updateInBackground({ ...route, count: group === undefined ? 0 : activeMemberCount(group) })
-      }
-      if (this.subscribers(route.tenant, route.filter) === undefined) return this.#updateInBackground(route)
+      if (route.kind === 'group' || this.#stateOf(route) === undefined) return this.#updateInBackground(route)
     }
+  }
+
+  /** Returns undefined if the route has no subscriber on this node any more. */
+  #stateOf(route: NodeRouteName): RouteState | undefined {
+    if (route.kind === 'group') return this.group(route.tenant, route.group, route.filter, route.ordered)?.route
+    return this.#tenants.get(route.tenant)?.filters.get(route.filter)?.route
+  }
+
+  #addAgain(route: NodeRouteName): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const state = this.#stateOf(route)
+      if (state === undefined) return resolve()
+      const done: RouteDone = (error) => (error === null ? resolve() : reject(error))
+      state.begin()
+      state.wait(done, (finished) => this.#change('add', route, finished))
+    })
   }
 
   #count(tenant: TenantId, table: TenantTable, subscriptions: number, members: number): void {
@@ -360,30 +350,23 @@ export class LocalTable {
       return
     }
     this.#removalsInFlight++
-    const stays =
-      route.kind === 'group' && this.group(route.tenant, route.group, route.filter, route.ordered) !== undefined
-    this.#change(stays ? 'add' : 'remove', route, (error) => {
+    this.#change(this.#stateOf(route) === undefined ? 'remove' : 'add', route, (error) => {
       this.#removalsInFlight--
       if (error !== null) this.#deferred.set(routeName(route), route)
     })
   }
 
+  #receiverOf(route: NodeRouteName): Receiver {
+    if (route.kind === 'node') return { kind: 'node', node: this.#node }
+    const { tenant, group, filter, ordered } = route
+    const local = this.group(tenant, group, filter, ordered)
+    const count = local === undefined ? 0 : activeMemberCount(local)
+    return { kind: 'group', group, ordered, member: { kind: 'node', node: this.#node, count } }
+  }
+
   #change(op: 'add' | 'remove', route: NodeRouteName, done: RouteDone): void {
-    const change: RouteChange = {
-      op,
-      tenant: route.tenant,
-      filter: route.filter,
-      incarnation: ++this.#incarnation,
-      receiver:
-        route.kind === 'node'
-          ? { kind: 'node', node: this.#node }
-          : {
-              kind: 'group',
-              group: route.group,
-              ordered: route.ordered,
-              member: { kind: 'node', node: this.#node, count: route.count },
-            },
-    }
+    const { tenant, filter } = route
+    const change = { op, tenant, filter, incarnation: ++this.#incarnation, receiver: this.#receiverOf(route) }
     this.#dist.changeWith(change, (error) => {
       done(error)
       if (error === null && this.#deferred.size > 0) this.retryDeferred()
@@ -400,9 +383,7 @@ export function activeMemberCount({ members, suspended }: LocalGroup): number {
   return members.length - suspended.size
 }
 
-type NodeRouteName =
-  | { kind: 'node'; tenant: TenantId; filter: string }
-  | ({ kind: 'group'; count: number } & SharedGroup)
+type NodeRouteName = { kind: 'node'; tenant: TenantId; filter: string } | ({ kind: 'group' } & SharedGroup)
 
 /**
  * Tracks whether a subscription has been added to the cluster's routing table, and holds the callbacks that wait for
@@ -462,6 +443,6 @@ function routeName(route: NodeRouteName): string {
   return `${route.tenant}\0${groupKey(route.group, route.filter, route.ordered)}\0`
 }
 
-function groupRoute({ tenant, group, filter, ordered }: SharedGroup, count: number): NodeRouteName {
-  return { tenant, group, filter, ordered, kind: 'group', count }
+function groupRoute({ tenant, group, filter, ordered }: SharedGroup): NodeRouteName {
+  return { tenant, group, filter, ordered, kind: 'group' }
 }
