@@ -155,6 +155,32 @@ describe('mutations', () => {
     expect(range.keys()).toEqual([])
   })
 
+  test('only a route to a node that does not exist yet is marked as short-lived', async () => {
+    const range = new Range()
+    const at = (incarnation: number, op: 'add' | 'remove' = 'add') => routeCommand(op, { ...NODE, incarnation })
+    const kinds = (...commands: RouteCommand[]) =>
+      routeCoprocessor
+        .mutate(commands, range.reader, { nowMs: 0, index: 1, boundary: {} })
+        .writes.map((write) => ('shortLived' in write ? 'new' : write.type))
+    expect(kinds(routeCommand('add', INBOX))).toEqual(['put'])
+    expect(kinds(at(1), at(2), at(3, 'remove'), at(4))).toEqual(['new', 'put', 'delete', 'new'])
+    await range.run([at(1)])
+    expect(kinds(at(2), at(3, 'remove'), at(4), at(5, 'remove'), at(6, 'remove'))).toEqual([
+      'put',
+      'delete',
+      'new',
+      'delete',
+    ])
+  })
+
+  test("a session's route is never deferred, even beside a route to a node", () => {
+    const isUrgent = (...added: Route[]) => {
+      const commands = added.map((route) => routeCommand('add', route))
+      return routeCoprocessor.mutate(commands, new Range().reader, { nowMs: 0, index: 1, boundary: {} }).urgent
+    }
+    expect([isUrgent(NODE), isUrgent(NODE, INBOX)]).toEqual([false, true])
+  })
+
   test('the same incarnation replaces the options, and the effect carries the new ones', async () => {
     const range = new Range()
     await range.run([routeCommand('add', INBOX)])

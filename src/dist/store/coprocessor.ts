@@ -3,7 +3,7 @@ import type { Write } from '../../kv/engine/engine.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import { getMany } from '../../kv/range/boundary.ts'
 import type { Coprocessor, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
-import { type KeyWrite, WriteSet } from '../../kv/range/write-set.ts'
+import { type KeyWrite, valueAfter, WriteSet } from '../../kv/range/write-set.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Route, RouteChange } from '../contract.ts'
 import { decodeCommands, encodeCommands, type RouteCommand } from './codec.ts'
@@ -73,21 +73,25 @@ function mutate(commands: readonly RouteCommand[], reader: Reader): Mutation<Rou
   for (let i = 0; i < commands.length; i++) {
     const command = commands[i]!
     const earlier = written.get(command.key)
-    const outcome = decide(command, earlier === undefined ? stored[i] : valueAfter(earlier))
+    const current = earlier === undefined ? stored[i] : valueAfter(earlier)
+    const outcome = decide(command, current)
     responses.push(outcome)
     if (outcome !== 'applied') continue
-    const { key, value, route } = command
-    const write: KeyWrite = command.op === 'add' ? { type: 'put', key, value } : { type: 'delete', key }
+    const write = writeOf(command, current === undefined)
     writes.push(write)
     written.add(write)
-    const { tenant, filter, receiver, incarnation } = route
+    const { tenant, filter, receiver, incarnation } = command.route
     effects.push({ tenant, filter, receiver, incarnation, op: command.op })
   }
-  return { writes, responses, effects }
+  // An offline check compares the other routes with their sessions, and does not read this range's log.
+  return { writes, responses, effects, urgent: effects.some(({ receiver }) => receiver.kind !== 'node') }
 }
 
-function valueAfter(write: KeyWrite): Uint8Array | undefined {
-  return write.type === 'put' ? write.value : undefined
+/** A route to a node ends with its clean sessions' connections, often before it would have to be stored. */
+function writeOf({ op, key, value, route }: RouteCommand, isNew: boolean): KeyWrite {
+  if (op === 'remove') return { type: 'delete', key }
+  if (isNew && route.receiver.kind === 'node') return { type: 'put', key, value, shortLived: true }
+  return { type: 'put', key, value }
 }
 
 function decide(command: RouteCommand, stored: Uint8Array | undefined): RouteOutcome {

@@ -4,7 +4,7 @@ import { getMany } from './boundary.ts'
 import type { Reader } from './coprocessor.ts'
 import { OverlayCursor } from './overlay-cursor.ts'
 import type { PendingWritesReader } from './pending-writes-reader.ts'
-import { type KeyWrite, WriteSet } from './write-set.ts'
+import { type KeyWrite, valueAfter, WriteSet } from './write-set.ts'
 
 /** The net effect of consecutive log entries, up to the one at `index`. It must be stored atomically. */
 export interface Checkpoint {
@@ -122,8 +122,4 @@ export class DeferredWrites implements Reader {
 
 function isKeyWrite(write: Write): write is KeyWrite {
   return write.type !== 'deleteRange'
-}
-
-function valueAfter(write: KeyWrite): Uint8Array | undefined {
-  return write.type === 'put' ? write.value : undefined
 }

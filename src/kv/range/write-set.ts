@@ -5,6 +5,10 @@ import type { Write } from '../engine/engine.ts'
 
 export type KeyWrite = Exclude<Write, { type: 'deleteRange' }>
 
+export function valueAfter(write: KeyWrite): Uint8Array | undefined {
+  return write.type === 'put' ? write.value : undefined
+}
+
 interface Slot {
   readonly hash: number
   write: KeyWrite

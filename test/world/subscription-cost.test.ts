@@ -1,0 +1,75 @@
+/** The work that a clean session's subscriptions cost a cluster, and the guarantee that deferring their writes must keep. */
+import { beforeAll, describe, expect, test } from 'vitest'
+import { slowedBy } from './budget.ts'
+import { ScaleCounts } from './scale-counts.ts'
+import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
+import { settle } from './settled-cluster.ts'
+import { BrokerWorld } from './world.ts'
+
+describe('on three nodes', () => {
+  let it: BrokerWorld
+  let counts: ScaleCounts
+
+  beforeAll(async () => {
+    it = await settle(new BrokerWorld({ seed: 1, nodes: 3, costs: slowedBy(0) }))
+    counts = new ScaleCounts(it)
+  })
+
+  /** Counts the work of all nodes during `act` and the following `thenMs`. */
+  async function costOf(act: () => Promise<unknown>, thenMs: number) {
+    const total = (work: 'batch' | 'key') => it.up.reduce((sum, { budget }) => sum + budget!.units[work], 0)
+    const [work, batches, keys] = [counts.begin(), total('batch'), total('key')]
+    await it.world.resolve(act())
+    await it.world.run(thenMs)
+    return { ...work(), batches: total('batch') - batches, keys: total('key') - keys }
+  }
+
+  test.each([0, 1, 2])('a SUBSCRIBE at node %i costs one entry, and each node one write', async (index) => {
+    const machine = it.machines[index]!
+    const client = await connected(it, machine, { id: `lone-${index}` })
+    const costs: Awaited<ReturnType<typeof costOf>>[] = []
+    for (let i = 0; i < 20; i++) costs.push(await costOf(() => client.subscribe(`lone/${i}/#`), 50))
+    // The lowest count is the one without periodic work.
+    const least = (name: keyof (typeof costs)[number]) => Math.min(...costs.map((cost) => cost[name]))
+    const leads = (service: 'dist' | 'retain') => machine.node!.ranges.led(service).length > 0
+    expect([least('entries'), least('syncs'), least('batches')]).toEqual([1, 3, 3])
+    expect(least('frames')).toBeLessThanOrEqual((leads('dist') ? 8 : 10) + (leads('retain') ? 8 : 6))
+  })
+
+  test('apps that subscribe to five filters and leave share entries, and few of their routes are stored', async () => {
+    const apps = 100
+    let started = 0
+    const visit = async () => {
+      while (started < apps) {
+        const app = started++
+        const client = new ScriptedClient(it, it.machines[app % 3]!)
+        await client.connect(`app-${app}`)
+        for (let i = 0; i < 5; i++) expect((await client.subscribe(`app/${app}/${i}/#`)).code).toBe(1)
+        client.leave('disconnect')
+      }
+    }
+    const cost = await costOf(() => Promise.all(Array.from({ length: 20 }, visit)), 1_100)
+    expect(cost.entries / apps).toBeLessThan(1.2)
+    expect(cost.frames / apps).toBeLessThan(38)
+    expect(cost.keys / apps).toBeLessThan(40)
+  })
+})
+
+test("a crash with deferred routes keeps a persistent session's route, and leaves none of a clean one", async () => {
+  const it = new BrokerWorld({ seed: 1, nodes: 1 })
+  const machine = it.machines[0]!
+  it.start(machine)
+  await it.untilReady()
+  await connected(it, machine, { id: 'app', filters: ['a', 'b'] })
+  await connected(it, machine, { id: 'device', filters: ['c'], ...PERSISTENT_SESSION })
+  await connected(it, machine, { id: 'later-app', filters: ['d', 'e'] })
+  it.kill(machine)
+  it.start(machine)
+  await it.untilReady()
+  const publisher = await connected(it, machine, { id: 'publisher' })
+  await it.world.resolve(publisher.publish('c', 'queued'))
+  const device = await connected(it, machine, { id: 'device', ...PERSISTENT_SESSION })
+  await it.world.run(21_000)
+  expect(device.got).toEqual(['queued'])
+  expect(machine.node!.services.parts.dist.stats().routes).toBe(1)
+})
