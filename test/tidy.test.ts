@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs'
+import { posix } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { TABLE } from './telemetry/table.ts'
 import {
@@ -46,13 +47,24 @@ describe('the source tree', () => {
 
   test("the feeds' machines reach no clock, scheduler or range client", () => {
     const allowed =
-      /^\.\/|\/store\/|\/model\/|\/read-budget|\/feature-gates|\/base\/(?!time\/clock|scheduling\/scheduler|logging|io\/|net\/)|^\.\.\/\.\.\/(contract|errors|features)\.ts$/
+      /^\.\/|\/store\/|\/model\/|\/read-budget|\/feature-gates|\/base\/(?!time\/clock|scheduling\/scheduler|logging|io\/|net\/)|^\.\.\/\.\.\/(contract|errors)\.ts$/
     const imports = filesOf('src/inbox/feed/core').flatMap((path) => importsOf(readFileSync(path, 'utf8')))
     expect(imports.filter((specifier) => !allowed.test(specifier))).toEqual([])
   })
 
   test('src does not refer to test/', () => {
     expect(sources.flatMap((path) => checkTestReferences(path, readFileSync(path, 'utf8')))).toEqual([])
+  })
+
+  test('the purity rules cover every file of inbox that its state machine loads', () => {
+    const loaded = new Set(['src/inbox/store/coprocessor.ts'])
+    for (const path of loaded) {
+      const code = readFileSync(path, 'utf8').replaceAll(/^import type [^']*'.*'$/gm, '')
+      const targets = importsOf(code).flatMap((each) => (each.startsWith('.') ? posix.join(path, '..', each) : []))
+      for (const target of targets) if (target.startsWith('src/inbox/')) loaded.add(target)
+    }
+    expect(loaded.size).toBeGreaterThan(60)
+    expect([...loaded].filter((path) => checkPurity(path, 'await 0').length === 0)).toEqual([])
   })
 
   test('src has no JavaScript files', () => {
