@@ -7,7 +7,7 @@ import { setOnLost } from '../../src/loadgen/link.ts'
 import { integerFrom } from '../arguments.ts'
 import { formatNumber, medianOf, table } from '../report.ts'
 import { CASES, type Case, runRequests, untilServing } from './cases.ts'
-import { type Counts, countDuring, perRequest } from './counters.ts'
+import { type Counts, countDuring, perRequest, quieterOf } from './counters.ts'
 import { type Site, startFlockmq, startNats } from './sites.ts'
 
 const BROKERS = ['flockmq', 'baseline', 'nats'] as const
@@ -43,7 +43,7 @@ export function requestsCommand(program: Command): void {
     .option('--at-once <n>', 'concurrent requests in "app" and "return"', integerFrom(1))
     .option('--gap-ms <n>', 'pause after each request', integerFrom(0))
     .addOption(new Option('--qos <n>', 'QoS of the subscriptions of clean sessions').choices(['0', '1']).default('0'))
-    .option('--idle-seconds <n>', 'time for which idling is measured', integerFrom(1), 5)
+    .option('--idle-seconds <n>', 'time for which idling is measured, before and after', integerFrom(1), 3)
     .option('--rounds <n>', 'runs per case and broker; the median is reported', integerFrom(1), 1)
     .option('--set <key=value...>', 'FlockMQ settings', [])
     .option('--node-option <option...>', 'options for Node.js, as in --node-option=--cpu-prof', [])
@@ -106,7 +106,8 @@ async function run(selected: Case, site: Site, given: Given): Promise<Counts> {
   const request = await selected.prepare(site, load, given.qos === '0' ? 0 : 1)
   await delay(2 * SETTLE_MS)
   process.stderr.write('  measuring\n')
-  const idle = await countDuring(site, () => delay(given.idleSeconds * 1_000))
+  const idle = () => countDuring(site, () => delay(given.idleSeconds * 1_000))
+  const idleBefore = await idle()
   let allMs = 0
   let waits: number[] = []
   const busy = await countDuring(site, async () => {
@@ -116,7 +117,7 @@ async function run(selected: Case, site: Site, given: Given): Promise<Counts> {
     await delay(SETTLE_MS)
   })
   return {
-    ...perRequest(busy, idle, requests),
+    ...perRequest(busy, quieterOf(idleBefore, await idle()), requests),
     'wait p50 ms': medianOf(waits),
     'seconds for all': allMs / 1_000,
   }

@@ -47,6 +47,14 @@ async function startPeriod(read: ReadTotals): Promise<(readLast?: ReadTotals) =>
   }
 }
 
+/** Takes the lower rate of each total from two periods of idling, because either may include work that was left over. */
+export function quieterOf(a: Period, b: Period): Period {
+  const rateOf = ({ amount, ms }: Period[string]) => amount / ms
+  return Object.fromEntries(
+    Object.entries(a).map(([name, own]) => [name, rateOf(own) <= rateOf(b[name]!) ? own : b[name]!]),
+  )
+}
+
 /** Subtracts what idling for the same time would have cost, and divides the rest among the requests. */
 export function perRequest(busy: Period, idle: Period, requests: number): Counts {
   const net = (name: string) => busy[name]!.amount - (idle[name]!.amount * busy[name]!.ms) / idle[name]!.ms

@@ -1,10 +1,18 @@
 import { expect, test } from 'vitest'
-import { parsePerf, perRequest } from '../../bench/requests/counters.ts'
+import { parsePerf, perRequest, quieterOf } from '../../bench/requests/counters.ts'
 
 test('the cost of a request leaves out idling for the same time', () => {
   const idle = { hops: { amount: 20, ms: 2_000 }, syncs: { amount: NaN, ms: 1_000 } }
   const busy = { hops: { amount: 130, ms: 6_000 }, syncs: { amount: NaN, ms: 5_000 } }
   expect(perRequest(busy, idle, 10)).toEqual({ hops: 7, syncs: NaN })
+})
+
+test('a burst in one period of idling is ignored', () => {
+  const [quiet, burst] = [
+    { amount: 30, ms: 3_000 },
+    { amount: 20, ms: 1_000 },
+  ]
+  expect(quieterOf({ hops: quiet, syncs: burst }, { hops: burst, syncs: quiet })).toEqual({ hops: quiet, syncs: quiet })
 })
 
 test('both kinds of sync are counted', () => {
