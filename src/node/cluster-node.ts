@@ -3,10 +3,9 @@ import { NodeNames } from '../admin/node-names.ts'
 import { NodeClient } from '../admin/node-service/client.ts'
 import { legacyNodeAdapter } from '../admin/node-service/legacy.ts'
 import type { ClusterSummary } from '../admin/node-service/status.ts'
-import type { Logger } from '../base/logging.ts'
+import { BrokerError } from '../base/errors.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { civilClock } from '../base/time/civil-time.ts'
-import type { Random } from '../base/time/clock.ts'
 import { type HealthReason, NETWORK_PART } from '../cluster/health.ts'
 import { type Member, MemberDirectory } from '../cluster/member-list.ts'
 import {
@@ -22,8 +21,7 @@ import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
 import { StorageNodes } from '../cluster/storage-nodes.ts'
 import { tagsOf } from '../cluster/tags.ts'
-import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
-import { UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
+import type { UnderlayNotice } from '../cluster/underlay/index.ts'
 import { addressOf, isWildcard, parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
 import { describeForeignNode, STORAGE_DOWN, STORAGE_LOST } from '../cluster/underlay/shell/event-log.ts'
 import type { Config } from '../config/index.ts'
@@ -40,19 +38,17 @@ import { memberNameLogger } from '../telemetry/member-name-logger.ts'
 import { waitWhileListening } from './cluster-admission.ts'
 import { CLUSTER_FILE, type NodeContext } from './contract.ts'
 import { announcedBy, encryptionStatus, isLocalConnection } from './link-encryption.ts'
-import { disconnectLostMembers, type NodeRpc, openRpc, syncPeersWithMembership } from './links.ts'
+import { disconnectLostMembers, type NodeRpc, syncPeersWithMembership } from './links.ts'
+import type { Gossip, MachinePorts } from './ports.ts'
 
 export interface ClusterSetup {
   config: Config
   context: NodeContext
-  clock: ClusterClock
-  random: Random
+  ports: MachinePorts
   /** Whether this node has any connections or stored user data. */
   hasUserData: () => boolean
   /** Whether the range with the cluster's metadata has a quorum. */
   hasQuorum: () => boolean
-  /** Called when this node joins a cluster for the first time. */
-  joined: () => void
   /**
    * Called when this node has founded a cluster, and then discovers an older one with the same name. Discards the new
    * cluster, so that the node can join the older one.
@@ -67,6 +63,7 @@ type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
 
 /** Wires this node's cluster membership: SWIM, the state gossiped on top of it, RPC and the member list. */
 export class ClusterNode {
+  #onLeave = () => {}
   /** The nodes of the cluster, without their workers. */
   readonly members = (): readonly Member[] => this.memberList.list().members
   readonly nameOf = (id: string): string | null => this.memberList.nameOf(id)
@@ -81,10 +78,14 @@ export class ClusterNode {
   readonly control: LegacyControl
   /** Serves this node's gRPC services and creates clients for those of the cluster. */
   readonly services: ServiceHub
-  readonly underlay: UnderlayDriver
+  readonly underlay: Gossip
   readonly overlay: Overlay
-  readonly #rpc: NodeRpc
-  readonly #incarnation: number
+  readonly rpc: NodeRpc
+  /** The number that identifies this run of the node. It is higher than that of any earlier run. */
+  readonly incarnation: number
+  readonly peers: Peers
+  /** Resolves when {@link leave} has been called. */
+  readonly left = new Promise<void>((resolve) => (this.#onLeave = resolve))
   readonly #setup: ClusterSetup
   readonly #stopPeerSync: (() => void)[]
   readonly #waiting: () => Waiting | null
@@ -93,15 +94,17 @@ export class ClusterNode {
   #isLeaving = false
 
   private constructor(
-    parts: { underlay: UnderlayDriver; rpc: NodeRpc; incarnation: number; waiting: () => Waiting | null },
+    parts: { underlay: Gossip; rpc: NodeRpc; incarnation: number; waiting: () => Waiting | null },
     setup: ClusterSetup,
   ) {
-    const { clock, random, config } = setup
+    const { config, ports } = setup
+    const { clock, random } = ports
     const { underlay, rpc, incarnation, waiting } = parts
-    this.#incarnation = incarnation
+    this.incarnation = incarnation
     this.#waiting = waiting
     this.underlay = underlay
-    this.#rpc = rpc
+    this.rpc = rpc
+    this.peers = rpc.peers
     this.#setup = setup
     this.control = new LegacyControl(rpc.peers)
     this.#stopPeerSync = [syncPeersWithMembership(underlay, rpc.peers), disconnectLostMembers(underlay, rpc)]
@@ -131,7 +134,8 @@ export class ClusterNode {
    * Opens the gossip and RPC ports and contacts the seeds. It does not wait for other nodes: see {@link health}.
    */
   static async start(setup: ClusterSetup): Promise<ClusterNode> {
-    const { config, context, clock: clusterClock, random, hasUserData } = setup
+    const { config, context, hasUserData } = setup
+    const { clock: clusterClock, random, network, disk } = setup.ports
     const clock = clusterClock.system
     const { cluster, node, rpc } = config
     const { worker } = context
@@ -144,7 +148,7 @@ export class ClusterNode {
     }
     const log = memberNameLogger(context.log, nameOf)
     let started: ClusterNode | undefined
-    const underlay: UnderlayDriver = new UnderlayDriver({
+    const underlay: Gossip = network.gossip({
       clusterName: cluster.name,
       host: cluster.host,
       port: cluster.port,
@@ -182,7 +186,7 @@ export class ClusterNode {
     let waiting: Waiting | null = null
     underlay.on((notice) => {
       if (notice.type === 'waiting') waiting = notice
-      if (notice.type === 'adopted') setup.joined()
+      if (notice.type === 'adopted' && worker === undefined) disk.succession.save({ twins: [], requested: null })
     })
     let opened: { rpc: NodeRpc; incarnation: number } | undefined
     try {
@@ -190,7 +194,7 @@ export class ClusterNode {
       // identifies this run of the node to its RPC peers. That number increases with every start, even if the clock
       // goes back.
       await underlay.start(async (incarnation) => {
-        const rpc = await openRpc(config, {
+        const rpc = await network.rpc(config, {
           node: context.hostId,
           incarnation,
           clock,
@@ -215,16 +219,6 @@ export class ClusterNode {
     }
   }
 
-  /**
-   * Gives access to the running RPC server, for its API tokens, audit log and certificates.
-   */
-  get rpcAccess(): Pick<
-    NodeRpc,
-    'setTokens' | 'useStoredTokens' | 'useTenants' | 'useAudit' | 'refreshCertificates' | 'health'
-  > {
-    return this.#rpc
-  }
-
   /** The gossip and RPC addresses that this node advertises. */
   get addresses(): { gossip: string; rpc: string } {
     const { self } = this.underlay
@@ -234,11 +228,6 @@ export class ClusterNode {
   /** The node's tags, by which traffic rules select the nodes that clients are redirected to. */
   get tags(): readonly string[] {
     return tagsOf(this.#setup.config.node)
-  }
-
-  /** The number that identifies this run of the node. It is higher than that of any earlier run. */
-  get incarnation(): number {
-    return this.#incarnation
   }
 
   /**
@@ -263,18 +252,9 @@ export class ClusterNode {
     return record !== null && isSameNode(record, self)
   }
 
-  get peers(): Peers {
-    return this.#rpc.peers
-  }
-
-  /** Wraps a logger so that it prints node names instead of ids. */
-  withNodeNames(log: Logger): Logger {
-    return memberNameLogger(log, this.nameOf)
-  }
-
   /** The metric sources of gossip and RPC. */
   get sources(): MetricSource[] {
-    return [this.memberList, this.underlay, this.overlay, this.#rpc, this.#rpc.peers]
+    return [this.memberList, this.underlay, this.overlay, this.rpc, this.rpc.peers]
   }
 
   /**
@@ -282,7 +262,7 @@ export class ClusterNode {
    * worker process advertises nothing.
    */
   announce(draining: boolean): void {
-    this.#rpc.setServing(!draining)
+    this.rpc.setServing(!draining)
     const { config, context } = this.#setup
     if (context.worker !== undefined) return
     const { id: node, generation } = this.underlay.self
@@ -302,11 +282,6 @@ export class ClusterNode {
     }
   }
 
-  /** Refuses further gRPC service calls from outside this process, and ends their streams. */
-  stopServices(): void {
-    this.#rpc.stopServices()
-  }
-
   /** The cluster section of this node's status. */
   summary(): ClusterSummary {
     const { cluster, members: listed } = this.memberList.list()
@@ -317,13 +292,13 @@ export class ClusterNode {
 
   /** How the links to the other nodes are protected. */
   encryption(): EncryptionStatus {
-    return encryptionStatus(this.underlay, this.#rpc.protections, this.#setup.config.cluster.secret.length > 0)
+    return encryptionStatus(this.underlay, this.rpc.protections, this.#setup.config.cluster.secret.length > 0)
   }
 
   /** Tests an RPC address with this node's credentials. `id` is the member that is expected there. */
   probeRpc(address: string, id?: NodeId): Promise<ProbeResult> {
     const member = id === undefined ? undefined : { id, announced: announcedBy(this.underlay, id) }
-    return this.#rpc.probe({ address, member })
+    return this.rpc.probe({ address, member })
   }
 
   health(): HealthReason[] {
@@ -380,16 +355,17 @@ export class ClusterNode {
    */
   leave(): void {
     this.#isLeaving = true
+    this.#onLeave()
   }
 
   /**
    * Flushes pending RPC messages and stops. Unless {@link leave} was called, the other nodes expect this one to return.
+   * @param drainMsMax how long to wait for RPC messages in flight
    */
-  /** @param drainMsMax how long to wait for RPC messages in flight */
   async stop(drainMsMax: number): Promise<void> {
-    await this.#rpc.drain(drainMsMax)
+    await this.rpc.drain(drainMsMax)
     for (const stop of this.#stopPeerSync) stop()
-    this.#rpc.close()
+    this.rpc.close()
     this.#storageNodes.stop()
     this.registry.stop()
     this.overlay.stop()
@@ -446,4 +422,18 @@ export function exitOnClusterRejection(error: Error, { log, refuse }: NodeContex
   if (refuse !== undefined) return refuse(error)
   log.error({ err: error }, 'The cluster rejected this node: exiting')
   process.exit(1)
+}
+
+/** Adds the likely cause and the remedy to the cluster's refusal of a decommissioned node. Returns any other error as it is. */
+export function explainRemoval(error: Error, { members }: ClusterNode, dataPath: string): Error {
+  if (!(error instanceof BrokerError) || error.code !== 'NOT_AUTHORIZED') return error
+  const self = members().find((member) => member.self)
+  const seed = members().find((member) => !member.self && member.state === 'alive')
+  const isReplaced = members().some(({ id, name, state }) => id !== self?.id && name === self?.name && state !== 'left')
+  if (!isReplaced || seed === undefined) return error
+  return new BrokerError(
+    error.code,
+    `Cannot join the cluster: this node was decommissioned when "${self?.name}" started with an empty data directory, as it does without its volume. ` +
+      `The cluster has rebuilt its data elsewhere. Empty "${dataPath}", and start the node again with --seed ${seed.address}`,
+  )
 }

@@ -1,17 +1,15 @@
 import { type Clock, systemClock } from '../base/time/clock.ts'
-import { authProviders } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
 import { renewalsDirectory } from '../mqtt/listener/stored-renewals.ts'
-import { eventLevel } from '../telemetry/logging.ts'
 import type { NodeRun, RunningNode, ServingContext } from './contract.ts'
 import { AuthenticationFile } from './data-dir/authentication-file.ts'
-import { httpEnvironment } from './http-environment.ts'
 import { maskConfiguredSecrets } from './options.ts'
-import { startPlugins } from './plugins.ts'
+import { loadPlugins, type PluginSources } from './plugins.ts'
 import { openStore } from './repair/open-store.ts'
 import { claimStore } from './repair/store-identity.ts'
 import { NodeSupervisor } from './repair/supervisor.ts'
 import { shutdownBudget } from './shutdown-budget.ts'
+import { type Stops, stopInReverse } from './stops.ts'
 import { nodePathOf } from './workers/directories.ts'
 
 /**
@@ -33,8 +31,6 @@ export async function startNode(
   return node
 }
 
-type PluginSources = Pick<Parameters<typeof startPlugins>[0], 'objects' | 'kept'>
-
 /**
  * Starts the modules of a node: the plugins, the storage engine, then everything that depends on them. They stop in
  * reverse order, so that no module outlives its dependencies.
@@ -48,14 +44,9 @@ async function startModules(
   const { repair } = supervisor
   const { clock, stopped, end } = clockOfRun(outer.clock ?? systemClock)
   const context = { ...outer, clock }
-  const stops: (() => Promise<void>)[] = [async () => end()]
+  const stops: Stops = [end]
   const budget = shutdownBudget(clock, config.node.stopSecondsMax, context.worker !== undefined)
-  const stop = async () => {
-    // Stop every module, even if stopping an earlier one fails.
-    const errors: unknown[] = []
-    for (const stopOne of stops.splice(0).reverse()) await stopOne().catch((error: unknown) => errors.push(error))
-    if (errors.length > 0) throw errors[0]
-  }
+  const stop = () => stopInReverse(stops)
   let failure: unknown
   // A worker serves what its main process has checked.
   const loaded = context.worker === undefined ? context.configSource?.initial : undefined
@@ -68,17 +59,16 @@ async function startModules(
     const opening = openStore({ ...config.store, processBytesMax }, context, repair)
     await threadStarts(opening)
     // Import the rest of the node while the storage thread starts, because both are slow.
-    const [served, { assemble }] = await Promise.all([opening, import('./node.ts')])
+    const [served, { serveNode }] = await Promise.all([opening, import('./node.ts')])
     stops.push(() => served.close())
     // Releases before 0.6.0 kept no record of authentication, except for the first user in the store.
     if (loaded !== undefined && !authentication.exists && (await import('./has-data.ts')).hasFirstUser(served.engine)) {
       authentication.assumeProvider()
       authentication.require(loaded)
     }
-    const assembly = { config, context, plugins, served, stops, stop, budget, repair, restarts: supervisor }
-    const run = await assemble(assembly)
+    const run = await serveNode({ config, context, plugins, served, stops, budget, repair, restarts: supervisor })
     if (loaded !== undefined) authentication.record(loaded, context.log)
-    return { ...run, stopped }
+    return { ...run, stop, stopped }
   } catch (error) {
     failure = error
     await stop().catch((cause: unknown) => context.log.debug({ err: cause }, 'Cannot stop after a failed start'))
@@ -111,40 +101,4 @@ async function threadStarts(opening: Promise<unknown>): Promise<void> {
   })
   process.once('worker', onWorker)
   await Promise.race([opening, thread]).finally(() => process.off('worker', onWorker))
-}
-
-function loadPlugins(
-  config: Config,
-  { log, clock = systemClock }: ServingContext,
-  sources: PluginSources,
-): ReturnType<typeof startPlugins> {
-  const certificates = (name: string) => config.mqtt.listeners[name]!.tls
-  return startPlugins({
-    ...config.plugins,
-    listeners: authProviders(config),
-    ...sources,
-    tenants: config.tenants,
-    folder: process.cwd(),
-    certificates: (name) => ({
-      tenantFrom: certificates(name).tenantFromCert,
-      userFrom: certificates(name).userFromCert,
-      roleFrom: certificates(name).roleFromCert,
-      role: certificates(name).certRole,
-    }),
-    certificateRoles: Object.values(config.mqtt.listeners).some(
-      ({ tls }) => tls.roleFromCert !== 'none' || tls.certRole !== null,
-    ),
-    certificateClientIds: Object.values(config.mqtt.listeners).some(({ tls }) => tls.clientIdFromCert !== 'none'),
-    // Whether users can log in with a client certificate, without being in the users file. A node without the mqtt role
-    // has no listeners that would show this, so it assumes that other nodes allow it.
-    certificateUsers:
-      !config.node.roles.includes('mqtt') ||
-      Object.values(config.mqtt.listeners).some(({ tls }) => tls.userFromCert !== 'none'),
-    hashesMax: config.mqtt.limits.passwordHashesMax,
-    http: httpEnvironment(),
-    labelsMax: config.metrics.tenantsMax,
-    logLevel: eventLevel(config.log.level),
-    clock,
-    logger: log,
-  })
 }

@@ -18,8 +18,17 @@ export const workerProgram = fileURLToPath(new URL('./workers/main.js', import.m
 /** Path of the program that tries a store after repeated crashes. */
 export const probeProgram = fileURLToPath(new URL('./repair/probe-main.js', import.meta.url))
 
+export interface ProcessLimits {
+  filesMax: number
+  heapBytesMax: number
+}
+
+export function processLimits(): ProcessLimits {
+  return { filesMax: openFilesMax(), heapBytesMax: heapBytesMax() }
+}
+
 /** Derives the options of the MQTT server from the configuration. */
-export function mqttOptions(config: Config): MqttOptions {
+export function mqttOptions(config: Config, own = processLimits()): MqttOptions {
   const { limits, flapping, listeners } = config.mqtt
   return {
     listeners: Object.entries(listeners)
@@ -27,14 +36,14 @@ export function mqttOptions(config: Config): MqttOptions {
       .map(([name, listener]) => ({ name, ...listener })),
     packetBytesMax: limits.packetBytesMax,
     connectTimeoutMs: limits.connectTimeoutSeconds * 1000,
-    connectionsMax: connectionsWithin(openFilesMax(), limits.connectionsMax, config.node.workers),
-    processConnectionsMax: connectionsWithin(openFilesMax(), limits.connectionsMax, 1),
+    connectionsMax: connectionsWithin(own.filesMax, limits.connectionsMax, config.node.workers),
+    processConnectionsMax: connectionsWithin(own.filesMax, limits.connectionsMax, 1),
     connectionRatePerSecond: limits.connectionRatePerSecond,
     handshakesMax: limits.handshakesMax,
     tlsProcesses: { program: tlsProgram, processesMax: limits.tlsProcessesMax },
     outputBytesPerConnectionMax: limits.outputBytesPerConnectionMax,
     processBytesMax: limits.processBytesMax,
-    heapBytesMax: heapBytesMax(),
+    heapBytesMax: own.heapBytesMax,
     heldBytesMax: limits.heldBytesMax,
     inFlight3Max: limits.inFlight3Max,
     inFlightBytesMax: limits.inFlightBytesMax,

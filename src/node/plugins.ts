@@ -1,6 +1,8 @@
 import { BrokerError } from '../base/errors.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { Clock } from '../base/time/clock.ts'
+import { type Clock, systemClock } from '../base/time/clock.ts'
+import { authProviders } from '../config/auth-providers.ts'
+import type { Config } from '../config/index.ts'
 import type { EventLevel } from '../events/catalogue.ts'
 import { EventBus } from '../events/event-bus.ts'
 import { EventLog } from '../events/event-log.ts'
@@ -25,10 +27,13 @@ import { type GuardOptions, PluginGuard } from '../plugin/guard.ts'
 import { adoptPlugin, loadPlugin, type PluginKind } from '../plugin/loader.ts'
 import { SubBrokerDispatcher } from '../plugin/sub-broker.ts'
 import { guardUserProperties } from '../plugin/user-properties.ts'
+import { eventLevel } from '../telemetry/logging.ts'
 import { unlimited } from '../tenant/plugins.ts'
 import { Quotas } from '../tenant/quota/quotas.ts'
 import { type ConfiguredSettings, SettingsSource } from '../tenant/settings-source.ts'
 import { type AuthProviders, type AuthProvidersOptions, startAuthProviders } from './auth-providers.ts'
+import type { ServingContext } from './contract.ts'
+import { httpEnvironment } from './http-environment.ts'
 import type { GuardedSplitPoints } from './split-points.ts'
 
 export interface PluginHostOptions extends AuthProvidersOptions {
@@ -121,6 +126,45 @@ export async function startPlugins(options: PluginHostOptions): Promise<Plugins>
     await stopAll(created, clock)
     throw error
   }
+}
+
+export type PluginSources = Pick<PluginHostOptions, 'objects' | 'kept'>
+
+/** Starts the plugins that a node's configuration selects. */
+export function loadPlugins(
+  config: Config,
+  { log, clock = systemClock }: ServingContext,
+  sources: PluginSources,
+): Promise<Plugins> {
+  const certificates = (name: string) => config.mqtt.listeners[name]!.tls
+  return startPlugins({
+    ...config.plugins,
+    listeners: authProviders(config),
+    ...sources,
+    tenants: config.tenants,
+    folder: process.cwd(),
+    certificates: (name) => ({
+      tenantFrom: certificates(name).tenantFromCert,
+      userFrom: certificates(name).userFromCert,
+      roleFrom: certificates(name).roleFromCert,
+      role: certificates(name).certRole,
+    }),
+    certificateRoles: Object.values(config.mqtt.listeners).some(
+      ({ tls }) => tls.roleFromCert !== 'none' || tls.certRole !== null,
+    ),
+    certificateClientIds: Object.values(config.mqtt.listeners).some(({ tls }) => tls.clientIdFromCert !== 'none'),
+    // Whether users can log in with a client certificate, without being in the users file. A node without the mqtt role
+    // has no listeners that would show this, so it assumes that other nodes allow it.
+    certificateUsers:
+      !config.node.roles.includes('mqtt') ||
+      Object.values(config.mqtt.listeners).some(({ tls }) => tls.userFromCert !== 'none'),
+    hashesMax: config.mqtt.limits.passwordHashesMax,
+    http: httpEnvironment(),
+    labelsMax: config.metrics.tenantsMax,
+    logLevel: eventLevel(config.log.level),
+    clock,
+    logger: log,
+  })
 }
 
 type Load = <Plugin>(kind: PluginKind, specifier: string) => Promise<Plugin>

@@ -1,13 +1,11 @@
 import { recordChecks } from '../admin/tenants/prefix-gates.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { Random } from '../base/time/clock.ts'
-import { ALL_GATES, type Gate } from '../cluster/feature-gates.ts'
+import type { Gate } from '../cluster/feature-gates.ts'
 import { identityOf, parentOf } from '../cluster/member-metadata.ts'
-import type { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
-import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
-import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
+import type { MemberRecord, MemberState } from '../cluster/underlay/index.ts'
+import type { Config } from '../config/index.ts'
 import type { LeasePorts } from '../inbox/index.ts'
 import { isEnabled, type Rules } from '../kv/balance/index.ts'
 import { serviceRules } from '../kv/balance/rules.ts'
@@ -26,10 +24,9 @@ import { Readiness } from '../kv/controller/readiness.ts'
 import { MetaRecordStore } from '../kv/controller/record-store.ts'
 import { keepingVoters, type Replication, rulesOf } from '../kv/controller/rules.ts'
 import { SizeEstimator } from '../kv/controller/size-estimator.ts'
-import { type NodeCapacity, SlowNodes } from '../kv/controller/slow-nodes.ts'
+import { SlowNodes } from '../kv/controller/slow-nodes.ts'
 import { SplitPoints } from '../kv/controller/split-points.ts'
 import { StoreReports } from '../kv/controller/store-reports.ts'
-import type { Engine } from '../kv/engine/engine.ts'
 import { isKeySpace, KEY_SPACE_NAMES, type KeySpaceName } from '../kv/key-spaces.ts'
 import { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import { checkCommand, type MetaChange, MetaObserver, metaCommandBytes, metaCoprocessor } from '../kv/meta/index.ts'
@@ -40,64 +37,27 @@ import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { StoreLinks } from '../kv/remote/store-links.ts'
 import { TenantFences, tenantsOfRequest } from '../kv/remote/tenant-fence.ts'
-import type { RepairPort } from '../kv/store/lifecycle/repair-port.ts'
-import type { StoreLimits } from '../kv/store/limits.ts'
-import { SCRUB_INTERVAL_MS } from '../kv/store/scrub/contract.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import type { NodeId } from '../model/ids.ts'
-import type { Peers } from '../rpc/index.ts'
+import { type ClusterNode, exitOnClusterRejection, explainRemoval } from './cluster-node.ts'
+import type { ServingContext } from './contract.ts'
+import { exitOnDiskFailure } from './engine.ts'
+import { connectionsWithin, storeFilesWithin } from './fd-limit.ts'
+import type { MachinePorts } from './ports.ts'
 import { damageReportOf } from './repair/plan.ts'
 import { ClusterSettings } from './settings/cluster-settings.ts'
-import type { SettingsReport } from './settings/report.ts'
+import { reportOf } from './settings/report.ts'
 import { StoredTenantIndex } from './settings/stored-index.ts'
 import { TimelineKeeper } from './timeline-keeper.ts'
 
-/** The part of `ClusterNode` that the range layer uses. */
-export interface RangeCluster {
-  readonly underlay: Pick<UnderlayDriver, keyof UnderlayPort | 'stateAgeMs' | 'founded'>
-  readonly overlay: Pick<Overlay, 'keys'>
-  readonly peers: Peers
-  /** The incarnation of this process, higher than that of any earlier process of this node. */
-  readonly incarnation: number
-  /** Returns a node's name, also if gossip does not know the node. */
-  readonly nameOf?: (id: string) => string | null
-}
-
-export interface RangeNodeOptions {
-  cluster: RangeCluster
-  clusterName: string
-  /** The settings of this node that its peers compare with theirs, including the replica counts. */
-  settings: SettingsReport
-  engine: Engine
-  /** True if this node's disk has lost writes that the node had already acknowledged. */
-  lossy: boolean
-  repair?: RepairPort | undefined
-  /** While a disk write has been in flight for longer than this many ms, the node reports that its disk is stalled. */
-  hangMs: number
-  storeLimits?: Partial<StoreLimits>
-  /** The bandwidth limit for outgoing snapshots. Default 256 MiB/s. */
-  copyBytesPerSecond?: number
-  /** The time between the starts of two passes of the scrub. Default one minute. */
-  scrubIntervalMs?: number
-  /** Returns how many data files the engine may keep open. Default: no limit. */
-  filesMax?: () => number
-  /** Returns how busy the node has been, for the balancers. */
-  usage: () => NodeUsage
-  capacity: () => NodeCapacity
-  /** The value of `node.demoteWhenSlow`. */
-  demoteWhenSlow: boolean
-  /** The feature gates that the node declares. Default: all. The simulator passes those of earlier releases. */
-  gates?: readonly Gate[]
-  clock: ClusterClock
-  random: Random
+export interface RangeNodeOptions extends MachinePorts {
+  config: Config
+  context: ServingContext
+  cluster: ClusterNode
   log: Logger
-  /** Called when the disk fails. The process must exit. */
-  fatal: (error: Error) => void
-  /** Called when the cluster rejects this node. The process must exit. */
-  banned: (error: Error) => void
-  /** Schedules a callback for the next event loop iteration. Default setImmediate. */
-  defer?: (callback: () => void) => void
+  /** Returns the load of the node's clients. `ownConnections` leaves out those of its workers. */
+  clients(): Pick<NodeUsage, 'connections' | 'isOverloaded'> & { ownConnections: number }
 }
 
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */
@@ -115,6 +75,7 @@ export class RangeNode implements MetricSource {
   readonly fences = new TenantFences(this.meta)
   readonly storedTenants = new StoredTenantIndex(this.meta)
   readonly metaRanges: MetaRanges
+  readonly metaSettings: MetaSettings
   /** The users, roles, API tokens, bans and audit entries of the cluster. */
   readonly records: RecordStore
   readonly balanceController: BalanceController
@@ -146,10 +107,9 @@ export class RangeNode implements MetricSource {
   #keptRules: { base: Rules; reports: number; rules: Rules } | null = null
 
   constructor(options: RangeNodeOptions) {
-    const { cluster, engine, clock, random, log } = options
+    const { cluster, disk, clock, random, defer, log } = options
     const { underlay, peers } = cluster
     const { id } = underlay.self
-    const { defer = (callback) => void setImmediate(callback) } = options
     this.#options = options
     this.#links = new StoreLinks(peers, {
       clock,
@@ -172,11 +132,12 @@ export class RangeNode implements MetricSource {
     this.storeReports = new StoreReports(cluster.overlay.keys, clock)
     this.clusterSettings = this.#createClusterSettings()
     this.splitPoints = new SplitPoints(cluster.overlay.keys)
-    this.#sizes = new SizeEstimator(engine, clock, (service, key) => this.splitKeyNear(service, key))
+    this.#sizes = new SizeEstimator(disk.engine, clock, (service, key) => this.splitKeyNear(service, key))
     this.#mayBootstrap = mayBootstrap(cluster)
     this.metadata = new MetadataCopy(this.meta, id, clock)
     this.currentMetadata = new MetadataCopy(this.meta, id, clock, cluster.incarnation, () => this.#hasPeerSettings())
     this.metaRanges = this.#serveMeta()
+    this.metaSettings = new MetaSettings({ meta: this.metaRanges, local: this.meta }, clock)
     this.timeline = this.#createTimelineKeeper()
     this.records = new MetaRecordStore({
       meta: this.metaRanges,
@@ -244,8 +205,8 @@ export class RangeNode implements MetricSource {
    * {@link serve}.
    */
   start(): void {
-    this.#options.engine.rewriteOnlyIf?.(() => isErasureRequired(this.meta.state))
-    this.#options.engine.useGates?.((gate) => this.isOpen(gate))
+    this.#options.disk.engine.rewriteOnlyIf?.(() => isErasureRequired(this.meta.state))
+    this.#options.disk.engine.useGates?.((gate) => this.isOpen(gate))
     this.balanceController.start()
     this.readiness.start()
     this.slowNodes.start()
@@ -460,27 +421,27 @@ export class RangeNode implements MetricSource {
   }
 
   #createStore(defer: (callback: () => void) => void): Store {
-    const { cluster, engine, lossy, clock, random, log, fatal, hangMs, filesMax } = this.#options
-    const pressureLimits = { writeMsMax: hangMs, ...(filesMax && { filesMax }) }
+    const { config, context, cluster, disk, resources, clients, clock, random, log } = this.#options
+    const filesMax = () => storeFilesWithin(resources.filesMax, clients().ownConnections)
     return new Store({
-      engine,
+      engine: disk.engine,
       random,
       storeId: cluster.underlay.self.id,
       log,
       defer,
-      fatal,
-      pressureLimits,
-      limits: this.#options.storeLimits ?? {},
-      lossy,
-      repair: this.#options.repair,
+      fatal: (error) => exitOnDiskFailure(error, context),
+      pressureLimits: { writeMsMax: config.store.hangMs, filesMax },
+      limits: { deferredBytesMax: resources.memory.deferredBytesMax },
+      lossy: disk.lossy,
+      repair: disk.repair,
       clock,
       observeTime: (timeMs) => clock.observeEntry(timeMs),
       elected: (range) => this.#establishClock(range),
       send: this.#links.send,
-      scrubIntervalMs: this.#options.scrubIntervalMs ?? SCRUB_INTERVAL_MS,
+      scrubIntervalMs: config.store.scrubIntervalMs,
       isCache: (store) =>
         isCache(store === cluster.underlay.self.id ? cluster.underlay.self : cluster.underlay.member(store as NodeId)),
-      snapshotBytesPerSecond: this.#options.copyBytesPerSecond,
+      snapshotBytesPerSecond: config.store.copyBytesPerSecond,
       isOpen: (gate) => this.meta.state.isOpen(gate),
       stores: () => this.storeReports.stores(),
     })
@@ -552,7 +513,8 @@ export class RangeNode implements MetricSource {
     settings.watch(() => {
       if (this.#rules !== null) this.#rules.revision = null
     })
-    settings.publish(this.#options.settings)
+    const { config, context } = this.#options
+    settings.publish(reportOf({ config, hidden: context.configSource?.initial.hidden ?? new Set() }))
     return settings
   }
 
@@ -575,14 +537,22 @@ export class RangeNode implements MetricSource {
     })
   }
 
+  #usage(): NodeUsage {
+    const { resources, clients } = this.#options
+    const { connections, isOverloaded } = clients()
+    return { busyMs: resources.busyMs(), cpuMs: resources.cpuMs(), connections, isOverloaded }
+  }
+
   #createSlowNodes(): SlowNodes {
-    const { cluster, usage, capacity, demoteWhenSlow, clock, log } = this.#options
+    const { config, cluster, resources, clock, log } = this.#options
+    const { demoteWhenSlow, workers } = config.node
+    const connections = connectionsWithin(resources.filesMax, config.mqtt.limits.connectionsMax, workers)
     return new SlowNodes({
       underlay: cluster.underlay,
       keys: cluster.overlay.keys,
       clocks: cluster.peers.clocks,
-      usage,
-      capacity,
+      usage: () => this.#usage(),
+      capacity: () => ({ cores: resources.cores(), connections }),
       takeSyncMs: () => this.store.takeShortestSyncMs(),
       linksDown: (forMs) => this.readiness.linksDown(forMs),
       isServing: () => !this.balanceController.draining && this.readiness.health().ready,
@@ -616,7 +586,8 @@ export class RangeNode implements MetricSource {
   }
 
   #createBalanceController(catalog: RangeCatalog): BalanceController {
-    const { cluster, engine, clock, log } = this.#options
+    const { cluster, disk, clock, log } = this.#options
+    const { engine } = disk
     const { underlay, peers } = cluster
     return new BalanceController({
       store: this.store,
@@ -633,7 +604,7 @@ export class RangeNode implements MetricSource {
       meta: () => this.meta.state,
       zoneOf: (host) => identityOf(host).zone ?? '',
       rolesOf,
-      usage: this.#options.usage,
+      usage: () => this.#usage(),
       sizeOf: ({ descriptor, index }, splitBytes) => this.#sizes.upperBoundOf(descriptor, index, splitBytes),
       batches: () => engine.stats().batches,
       storeReport: () => ({
@@ -646,7 +617,9 @@ export class RangeNode implements MetricSource {
   }
 
   #createMetaBootstrap(): MetaBootstrap {
-    const { cluster, clusterName, clock, log, banned } = this.#options
+    const { config, context, cluster, gates, clock, log } = this.#options
+    const clusterName = config.cluster.name
+    const banned = (error: Error) => exitOnClusterRejection(explainRemoval(error, cluster, context.dataPath), context)
     const { underlay, incarnation } = cluster
     return new MetaBootstrap(
       {
@@ -657,10 +630,10 @@ export class RangeNode implements MetricSource {
         clock,
         log,
         services: CORE_SERVICES,
-        features: this.#options.gates ?? ALL_GATES,
+        features: gates,
         state: () => this.meta.state,
         banned,
-        beforeRegister: () => recordChecks(new MetaSettings({ meta: this.metaRanges, local: this.meta }, clock)),
+        beforeRegister: () => recordChecks(this.metaSettings),
         founded: () => underlay.founded(),
       },
       () => this.#mayBootstrap,
@@ -714,7 +687,7 @@ function rolesOf(host: MemberRecord): readonly string[] {
  * Whether this node may create the cluster's first ranges. It must be certain that no other node has already created
  * them. That holds only while this node is founding the cluster, or if it has always been the only member.
  */
-function mayBootstrap({ underlay }: RangeCluster): boolean {
+function mayBootstrap({ underlay }: ClusterNode): boolean {
   return underlay.cluster?.founding === true || underlay.cluster?.lonely === true
 }
 

@@ -84,7 +84,13 @@ export const BASE_SERVICES: ReadonlyMap<string, string> = new Map([
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024
 const DRAIN_STEP_MS = 10
 
-function createPeers(options: RpcOptions, authenticator: Authenticator, transport: LinkTransport): LinkedPeers {
+type OwnPeersOptions = Partial<PeersOptions> & Pick<RpcOptions, keyof RpcOptions & keyof PeersOptions>
+
+export function createPeers(
+  options: OwnPeersOptions,
+  authenticator: Authenticator,
+  transport: LinkTransport,
+): LinkedPeers {
   return new LinkedPeers({
     authenticator,
     transport,

@@ -1,6 +1,6 @@
+import type { ClientAuth } from '../../src/auth/index.ts'
 import type { Batch, Engine } from '../../src/kv/engine/engine.ts'
 import type { RangeLayer } from '../../src/node/services.ts'
-import type { AuthPlugin } from '../../src/plugin/index.ts'
 import type { SimulatedProcess, World } from '../sim/world.ts'
 import { splitPackets } from './packets.ts'
 
@@ -112,13 +112,12 @@ export class Budget {
     return { ...wire, write }
   }
 
-  auth(provider: AuthPlugin): AuthPlugin {
-    return overriding(provider, {
-      authenticate: (...args) => {
-        this.charge('login')
-        return provider.authenticate(...args)
-      },
-    })
+  chargeLogins(auth: ClientAuth): void {
+    const authenticate = auth.authenticate.bind(auth)
+    auth.authenticate = (...args) => {
+      this.charge('login')
+      return authenticate(...args)
+    }
   }
 
   /** Charges for the commands and queries of each service. */

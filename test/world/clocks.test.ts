@@ -21,7 +21,6 @@ async function cluster(skewsMs: readonly number[]): Promise<BrokerWorld> {
   }
   await until(it, () => led(it).length === 3 && led(it).every((range) => votersOf(range).length === skewsMs.length))
   await it.untilReady()
-  it.hasUserData = true
   return it
 }
 

@@ -1,35 +1,11 @@
 import { expect, test } from 'vitest'
-import { NodeNames } from '../../src/admin/node-names.ts'
-import { Decommissioner } from '../../src/admin/ranges/decommission.ts'
-import { silentLogger } from '../../src/base/logging.ts'
-import type { Member } from '../../src/cluster/member-list.ts'
+import type { Decommissioner } from '../../src/admin/ranges/decommission.ts'
 import type { Machine } from './node.ts'
 import { FIVE_META_VOTERS, settledCluster, votersFor } from './settled-cluster.ts'
 import { led, until, votersOf } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
-/** Starts the node's decommission service, which the simulated node leaves out. */
-function departureOf(it: BrokerWorld, machine: Machine, depart = () => {}): Decommissioner {
-  const { ranges } = machine.node!
-  const members = it.machines.map(({ name, hostId }) => ({ name, id: hostId, state: 'alive' }) as Member)
-  const departure = new Decommissioner({
-    meta: ranges.metaRanges,
-    state: () => ranges.meta.state,
-    hasMetaReplica: () => ranges.meta.records.loaded,
-    self: machine.hostId,
-    names: new NodeNames(() => members),
-    clusterState: () => ranges.balanceController.clusterState(null),
-    rules: () => ranges.rules(),
-    held: () => ranges.store.ranges().length,
-    leadsMeta: () => ranges.led('cluster').length > 0,
-    isRegistered: () => ranges.registered,
-    depart,
-    clock: machine.process.clock(),
-    log: silentLogger,
-  })
-  departure.start()
-  return departure
-}
+const departureOf = ({ node }: Machine): Decommissioner => node!.admin.rangeAdmin.decommissioner
 
 /** Returns the resulting state, or the message of the refusal. */
 const attempt = (departure: Decommissioner, { name }: Machine, yes: boolean) =>
@@ -47,7 +23,7 @@ test('dead nodes that a range needs are not decommissioned, and restarting one h
   const [first, second] = votersFor(it, 'retain') as [Machine, Machine]
   for (const machine of [first, second]) it.kill(machine)
   await untilDead(it, [first, second])
-  const departures = it.up.map((machine) => departureOf(it, machine))
+  const departures = it.up.map(departureOf)
   for (const departure of departures) {
     for (const machine of [first, second]) {
       const refusal = await it.world.resolve(attempt(departure, machine, true))
@@ -57,7 +33,6 @@ test('dead nodes that a range needs are not decommissioned, and restarting one h
   }
 
   it.start(first)
-  departureOf(it, first)
   await until(it, () => led(it).length === 3 && departures[0]!.info(second.name).plan!.refused.length === 0)
   expect(await it.world.resolve(attempt(departures[0]!, second, true))).toBe('leaving')
   await until(it, () => metaOf(it).gone.has(second.hostId))
@@ -68,7 +43,7 @@ test('a decommission that has begun does not ban a node while a range needs it',
   const it = await settledCluster(2, 5, FIVE_META_VOTERS)
   const down = votersFor(it, 'retain').slice(0, 2)
   for (const machine of down) it.kill(machine)
-  const [departure] = it.up.map((machine) => departureOf(it, machine))
+  const [departure] = it.up.map(departureOf)
   // Both requests passed the check just before the crashes.
   const begun = down.map(({ hostId: host }) =>
     it.up[0]!.node!.ranges.metaRanges.mutate(new Uint8Array(1), { type: 'leave', host, leaving: true }),
@@ -102,9 +77,9 @@ test.each(['is down', 'restarts'])(
     if (fault === 'restarts') {
       it.kill(leaving)
       it.start(leaving)
+      await it.world.run(0)
     }
     expect(leaving.node!.ranges.meta.state.members.get(host)?.leaving).not.toBe(true)
-    departureOf(it, leaving)
     await until(it, () => other.meta.state.gone.has(host))
   },
 )
@@ -116,18 +91,15 @@ test.each(['voter', 'learner'])(
     const descriptor = it.up.flatMap(({ node }) => node!.ranges.led('cluster'))[0]!
     const removed = it.machines.findLast(({ hostId }) => votersOf(descriptor).includes(hostId) === (role === 'voter'))!
     const others = it.machines.filter((machine) => machine !== removed)
-    let departures = 0
-    departureOf(it, removed, () => departures++)
-    const [departure] = others.map((machine) => departureOf(it, machine))
+    const [departure] = others.map(departureOf)
     it.isolate(removed)
     await it.world.run(20_000)
     expect(await it.world.resolve(attempt(departure!, removed, true))).toBe('leaving')
     await until(it, () => others[0]!.node!.ranges.meta.state.gone.has(removed.hostId))
-    expect(departures).toBe(0)
+    expect(it.departed).toEqual([])
     it.heal()
-    await until(it, () => departures > 0)
-    await it.world.run(3_000)
-    expect(departures).toBe(1)
+    await until(it, () => removed.node === null)
+    expect(it.departed).toEqual([removed.hostId])
   },
 )
 
@@ -147,8 +119,9 @@ test('no dead node is decommissioned while a range has no reachable replica', as
   const asked = it.up[0]!
   it.kill(asked)
   it.start(asked)
+  await it.untilListening(asked)
   await until(it, () => asked.node!.gossip.members().filter(({ state }) => state === 'alive').length === 3)
-  const refusal = await it.world.resolve(attempt(departureOf(it, asked), down[0]!, true))
+  const refusal = await it.world.resolve(attempt(departureOf(asked), down[0]!, true))
   expect(refusal).toContain('a range of the retain service has no reachable replica')
 })
 
@@ -156,7 +129,7 @@ test('of two concurrent decommissions that together need --yes, at most one proc
   const it = await settledCluster(1, 4)
   const [a, b, c, d] = it.machines as [Machine, Machine, Machine, Machine]
   const results = await it.world.resolve(
-    Promise.all([attempt(departureOf(it, a), c, false), attempt(departureOf(it, b), d, false)]),
+    Promise.all([attempt(departureOf(a), c, false), attempt(departureOf(b), d, false)]),
   )
   expect(results.join()).toContain('requires --yes')
   await it.world.run(1_000)

@@ -121,7 +121,7 @@ test("a backlog or a failing queue of one tenant does not hold up another's mess
   const [oldest] = (await world.resolve(parts.delayed.list(acme, ALL))).messages
   expect(await world.resolve(parts.delayed.cancel(acme, oldest!.id))).toBe('publishing')
   insert.mockRestore()
-  await world.runUntil(() => stored.got.length >= 3_000, 30_000)
+  await world.runUntil(() => clean.got.length >= 3_000 && stored.got.length >= 3_000, 30_000)
   expect([clean.got, stored.got]).toEqual([numbers(3_000), numbers(3_000)])
 })
 

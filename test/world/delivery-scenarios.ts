@@ -118,8 +118,10 @@ export class Scenario {
   }
 
   async connect(id: string, fields: Partial<IConnectPacket> = {}, machine?: Machine): Promise<ScriptedClient> {
-    if (this.#it.up.length === 0) this.#fail('no node is up')
-    const node = machine ?? oneOf(this.#it.world.random, this.#it.up)
+    const listening = this.#it.up.filter(({ node }) => node!.isListening)
+    if (listening.length === 0) this.#fail('no node is up')
+    const node = machine ?? oneOf(this.#it.world.random, listening)
+    if (!listening.includes(node)) this.#fail(`${node.name} is not listening`)
     this.#choices.push(`${id} on ${node.name}`)
     const caller = new ScriptedClient(this.#it, node)
     this.#callers.push(caller)

@@ -64,6 +64,7 @@ test('a QoS 0 message that a starting node accepts reaches the existing subscrib
   await it.stop(restarts)
   const subscriber = await connected(it, a, { id: 'sub', filters: ['t'], ...PERSISTENT_SESSION })
   it.start(restarts)
+  await it.untilListening(restarts)
   const publisher = new ScriptedClient(it, restarts)
   void publisher.connect('pub')
   for (const payload of numbers(3)) {

@@ -1,28 +1,28 @@
 /** One node's configuration file never weakens the cluster. */
+
 import { expect, test } from 'vitest'
-import { loadConfig } from '../../src/config/index.ts'
+import { ALL_GATES } from '../../src/cluster/feature-gates.ts'
 import type { TenantId } from '../../src/model/ids.ts'
-import { reportOf } from '../../src/node/settings/report.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION } from './scripted-client.ts'
-import { settledCluster, votersFor } from './settled-cluster.ts'
+import { settle, settledCluster, votersFor } from './settled-cluster.ts'
+import { configOf } from './setup.ts'
 import { setRule, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 const QUIET_MS = 15_000
 
+/** Until the gate opens, the nodes go by the files that they report in gossip. */
+function withoutStoredSettings(seed: number, nodes: number): Promise<BrokerWorld> {
+  return settle(new BrokerWorld({ seed, nodes, gates: ALL_GATES.filter((gate) => gate !== 'stored-settings') }))
+}
+
 function writeFile(machine: Machine, ...settings: string[]) {
-  const host = { hostName: machine.name, memoryBytes: 2 ** 33, cores: 2 }
-  const loaded = loadConfig({ file: null, settings, environment: {}, machine: host })
-  machine.settings = reportOf(loaded)
-  return loaded.config
+  machine.config = configOf(settings)
 }
 
 function reload(machine: Machine, ...settings: string[]): void {
-  const { tenants, streams, groups } = writeFile(machine, ...settings)
-  machine.node!.configure(tenants)
-  machine.node!.services.parts.streams.catalog.configure(streams)
-  machine.node!.services.parts.groups.configure(groups)
+  machine.node!.reload(configOf(settings))
 }
 
 async function restart(it: BrokerWorld, machine: Machine, ...settings: string[]): Promise<void> {
@@ -37,7 +37,7 @@ const hasVoters = (it: BrokerWorld, count: number) => () =>
   leaderOf(it) !== undefined && votersOf(leaderOf(it)!.node!.ranges.led('retain')[0]!).length === count
 
 test('replicas are reduced only once every storage node is up and has the lower count', async () => {
-  const it = await settledCluster(1, 4)
+  const it = await withoutStoredSettings(1, 4)
   await setRule(it, 'enabled.leader-spread', 'false')
   const [odd, ...others] = votersFor(it, 'retain') as [Machine, ...Machine[]]
   const spare = it.machines.find((machine) => machine !== odd && !others.includes(machine))!
@@ -60,6 +60,7 @@ test('replicas are reduced only once every storage node is up and has the lower 
   // A node of an older release is up, but has no report.
   writeFile(spare, 'retain.replicas=1')
   it.start(spare)
+  await it.world.run(0)
   spare.node!.overlay.keys.delete('settings/0')
   await it.world.run(QUIET_MS)
   expect(votersFor(it, 'retain')).toHaveLength(3)
@@ -87,7 +88,7 @@ test('while a node is down, a count of 1 stays, and a command changes it both wa
 })
 
 test("a node's smaller queue limit drops nothing from a session or a group, from its first moment", async () => {
-  const it = await settledCluster(3, 3)
+  const it = await withoutStoredSettings(3, 3)
   const [usual, , odd] = it.machines as [Machine, Machine, Machine]
   const filters = { session: 't', member: '$share/g/t' }
   for (const [id, filter] of Object.entries(filters))

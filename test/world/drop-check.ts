@@ -9,6 +9,7 @@ import { Violation } from './history.ts'
 import { oneOf, type Plan, planOf } from './plan.ts'
 import type { Counts } from './run.ts'
 import { settle } from './settled-cluster.ts'
+import { STORING_MS } from './setup.ts'
 import { costsOf } from './slowness.ts'
 import { clusterOf, type StreamRunOptions } from './stream-check.ts'
 import { BrokerWorld } from './world.ts'
@@ -93,13 +94,13 @@ async function prepare(it: BrokerWorld, scenario: Scenario): Promise<void> {
     groupOrderKeys,
     queueOrderedGroups: true,
   }
-  it.onStart = (node) => node.configure({ [TENANT]: settings })
   it.wires.delayMs = scenario.apartMs
   const writeMsMax = oneOf(it.world.random, [5, 20])
   for (const { node, process } of it.machines) {
-    it.onStart(node!)
+    node!.configure({ [TENANT]: settings })
     process.writeMsMax = writeMsMax
   }
+  await it.world.run(STORING_MS)
   for (const queue of queues) {
     const { declared, orderKey = 'none' } = queue
     it.count(`queues: ${declared ? 'declared' : isStored(queue) ? 'stored' : 'in memory'}`)

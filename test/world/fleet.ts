@@ -183,7 +183,7 @@ abstract class RetryingClient {
     const machine = it.machines[this.#nextMachine++ % it.machines.length]!
     const { node } = machine
     counts.attempts++
-    if (node === null || node.stopping) return this.after(REFUSED_MS, () => this.#retry('refused'))
+    if (!node?.isListening || node.stopping) return this.after(REFUSED_MS, () => this.#retry('refused'))
     let unread: Buffer = Buffer.alloc(0)
     this.#line = it.dial(machine, {
       leaving: (bytes) => () => {

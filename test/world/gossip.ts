@@ -1,13 +1,58 @@
-import type { Address, Datagram, Exchange, ExchangeResponse } from '../../src/cluster/underlay/core/index.ts'
+import type { Address, ClusterId, Datagram, Exchange, ExchangeResponse } from '../../src/cluster/underlay/core/index.ts'
+import type { Metadata, UnderlayDriverOptions } from '../../src/cluster/underlay/index.ts'
+import type { SavedState } from '../../src/cluster/underlay/shell/state-file.ts'
 import type { TransportHandlers } from '../../src/cluster/underlay/shell/transport.ts'
-import type { GossipTransport } from '../../src/cluster/underlay/underlay-loop.ts'
+import { type GossipTransport, UnderlayLoop } from '../../src/cluster/underlay/underlay-loop.ts'
+import type { Gossip } from '../../src/node/ports.ts'
 import type { Machine } from './node.ts'
+import { notSimulated } from './setup.ts'
 import type { BrokerWorld } from './world.ts'
 
 type Respond = (bytes: Uint8Array | null) => void
 
+const SEED_LOOKUP_MS = 2
+
+/** Runs the membership protocol on a simulated machine, as `UnderlayDriver` does on sockets and a file. */
+export class SimGossip extends UnderlayLoop implements Gossip {
+  transport: SimGossipTransport | undefined
+  readonly networkFaults = []
+  readonly probe = notSimulated
+  readonly setSeeds = notSimulated
+  readonly collect = notSimulated
+  readonly #it: BrokerWorld
+  readonly #machine: Machine
+  readonly #options: UnderlayDriverOptions
+
+  constructor(it: BrokerWorld, machine: Machine, options: UnderlayDriverOptions) {
+    const save = (state: SavedState) => {
+      machine.gossipState = state
+    }
+    super(options, { writeNow: save, writeInBackground: save, settled: async () => {} })
+    this.#it = it
+    this.#machine = machine
+    this.#options = options
+  }
+
+  async start(prepare?: (incarnation: number) => Promise<Metadata>): Promise<void> {
+    const { clock, random, seeds } = this.#options
+    this.run({
+      address: this.#machine.gossipAddress,
+      ephemeralPort: false,
+      metadata: await prepare!(this.nextIncarnation(this.#machine.gossipState)),
+      connect: (handlers) => (this.transport = new SimGossipTransport(this.#it, this.#machine, handlers)),
+      lookup: (done) =>
+        clock.after(SEED_LOOKUP_MS, () => done({ seeds: [...seeds] as Address[], missing: [], own: null })),
+      freshClusterId: () => `cluster-${random.below(2 ** 31)}` as ClusterId,
+    })
+  }
+
+  async addressesOf({ host, port }: { host: string; port: number }): Promise<Address[]> {
+    return [`${host}:${port}` as Address]
+  }
+}
+
 /** Carries one process's gossip over the simulated network, in place of UDP and TCP sockets. */
-export class SimGossipTransport implements GossipTransport {
+class SimGossipTransport implements GossipTransport {
   readonly #it: BrokerWorld
   readonly #machine: Machine
   readonly #handlers: TransportHandlers
@@ -43,7 +88,7 @@ export class SimGossipTransport implements GossipTransport {
     process.clock().after(timeoutMs + graceMs, () => finish(null))
     clock.after(this.#delayMs() + this.#delayMs() + this.#delayMs(), () => {
       if (over || !reaches()) return
-      const target = this.#it.nodeAt(to)?.gossipTransport
+      const target = this.#it.nodeAt(to)?.gossip?.transport
       if (target === undefined) return finish(null)
       isConnected = true
       if (graceMs > 0) process.guard(() => this.#handlers.connected?.(exchange))()

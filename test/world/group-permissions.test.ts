@@ -1,7 +1,6 @@
 /** A declared group whose members may read only some of its jobs, on three simulated nodes. */
 
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { GuardedAuth } from '../../src/auth/guard.ts'
 import { groupInbox } from '../../src/inbox/index.ts'
 import { CatalogCopy } from '../../src/kv/catalog/copy.ts'
 import type { TenantId } from '../../src/model/ids.ts'
@@ -37,7 +36,7 @@ function authenticate({ clientId }: { clientId: string }) {
 }
 
 beforeAll(async () => {
-  it.authOf = (options) => new GuardedAuth({ name: 'test', generation: 0, authenticate }, { ...options, trusted: true })
+  it.auth = { name: 'test', generation: 0, authenticate }
   await settle(it)
   publisher = await connected(it, it.up[0]!, { id: 'publisher' })
 })

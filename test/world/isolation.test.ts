@@ -3,6 +3,7 @@
  * costs are only a model, so this tests scheduling order. `npm run bench -- isolation` measures the same on a real
  * core.
  */
+
 import { describe, expect, test } from 'vitest'
 import type { TenantId } from '../../src/model/ids.ts'
 import { encodePacket, PACKET, type Packet } from '../../src/mqtt/codec/index.ts'
@@ -67,7 +68,6 @@ class BusyNode extends BrokerWorld {
     this.start(machine)
     await this.untilReady()
     machine.node!.settings.set('noisy' as TenantId, noisy)
-    machine.node!.quotas.start()
     const disk = machine.process.disk(machine.disk)
     const write = disk.write.bind(disk)
     disk.write = (batch) => {

@@ -36,6 +36,7 @@ test.each([1, 2, 3])('clients that connect while a node joins all have presence,
   const { it, world, founder, joiner } = await beforeJoin(seed)
   const watcher = await connected(it, founder, { id: 'watcher', filters: ['$presence/+'] })
   it.start(joiner)
+  await it.untilListening(joiner)
   const ids = Array.from({ length: 20 }, (_, i) => `device-${i}`)
   const answers = []
   for (const id of ids) {
@@ -74,5 +75,6 @@ test('a restarted node has the metadata without any other node', async () => {
   await it.stop(joiner)
   it.isolate(joiner)
   it.start(joiner)
+  await it.world.run(0)
   expect(joiner.node!.ranges.metadata.missing).toBe(false)
 })

@@ -101,6 +101,7 @@ test('the first use fails while the feature gate is closed', async () => {
   const it = new BrokerWorld({ seed: 3, nodes: 1 })
   const only = it.machines[0]!
   it.start(only)
+  await it.untilListening(only)
   const { state } = only.node!.ranges.meta
   const closed = vi.spyOn(Object.getPrototypeOf(state) as typeof state, 'isOpen').mockReturnValue(false)
   const refusal = await it.world.resolve(
@@ -142,6 +143,7 @@ test.each(Array.from({ length: SEEDS }, (_, i) => i + 1))(
       else if (fault === 1) it.heal()
       else if (fault === 2) for (const each of it.machines) it.start(each)
       else it.crash(machine, { powerLoss: fault === 3 })
+      await it.world.run(0)
     }
     it.heal()
     for (const machine of it.machines) it.start(machine)

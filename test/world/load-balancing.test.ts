@@ -22,7 +22,6 @@ for (const seed of seeds(1)) {
     for (const machine of machines.slice(0, 3)) it.start(machine)
     await it.untilReady()
     await until(it, () => led(it).every((range) => votersOf(range).length === 3))
-    it.hasUserData = true
     const pairs = await world.resolve(Promise.all(Array.from({ length: PAIRS }, (_, i) => connectPair(it, i))))
     const ranges = () => led(it).filter(({ service }) => service === 'inbox').length
     const isFinished = () => it.up.every(({ node }) => node!.ranges.balanceController.progress().finished)

@@ -1,8 +1,6 @@
 import { expect, test } from 'vitest'
 import { clusterTolerance } from '../../src/admin/monitor/tolerance.ts'
-import { BuiltinAuth } from '../../src/auth/builtin/auth.ts'
 import { encodeUser } from '../../src/auth/builtin/records.ts'
-import { GuardedAuth } from '../../src/auth/guard.ts'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { fewerInCi } from '../suite/long.ts'
 import { moveVoter } from './move-voter.ts'
@@ -25,9 +23,7 @@ const loginOf = (user: string) => ({ username: `${TENANT}/${user}`, password: Bu
 async function securedCluster(seed: number, zones: string): Promise<BrokerWorld> {
   const it = new BrokerWorld({ seed, nodes: zones.length })
   for (const machine of it.machines) machine.zone = zones[machine.index] === '-' ? null : zones[machine.index]!
-  let auth: BuiltinAuth
-  it.authOf = (options) => new GuardedAuth((auth = new BuiltinAuth(options)), options)
-  it.onStart = ({ ranges }) => void auth.attach(ranges.records)
+  it.auth = 'builtin'
   await settle(it)
   await until(it, () => it.up.every((machine) => splitsOf(machine)?.tolerates === 'any-split'))
   await addUser(it, it.machines, 'old')

@@ -1,55 +1,33 @@
-import { Eviction } from '../../src/admin/maintenance/eviction.ts'
-import { followRecords } from '../../src/admin/tenants/records.ts'
-import { GuardedAuth } from '../../src/auth/index.ts'
-import { NoAuth } from '../../src/auth/none.ts'
-import { silentLogger } from '../../src/base/logging.ts'
+import type { SuccessionStore } from '../../src/admin/members/replacement.ts'
 import { ALL_GATES } from '../../src/cluster/feature-gates.ts'
-import { metadataOf } from '../../src/cluster/member-metadata.ts'
-import { Overlay } from '../../src/cluster/overlay/index.ts'
 import type { ClusterClock } from '../../src/cluster/time/cluster-clock.ts'
-import type { Address, ClusterId } from '../../src/cluster/underlay/core/index.ts'
+import type { Address } from '../../src/cluster/underlay/core/index.ts'
 import type { SavedState } from '../../src/cluster/underlay/shell/state-file.ts'
-import { UnderlayLoop } from '../../src/cluster/underlay/underlay-loop.ts'
-import { type Config, loadConfig } from '../../src/config/index.ts'
-import { EventBus, ReservedTopics } from '../../src/events/index.ts'
+import type { Config } from '../../src/config/index.ts'
+import { AMPLE_PLAN } from '../../src/config/memory-plan.ts'
 import type { Engine } from '../../src/kv/engine/engine.ts'
 import type { NodeId } from '../../src/model/ids.ts'
-import { MqttServer } from '../../src/mqtt/index.ts'
-import { syncPeersWithMembership } from '../../src/node/links.ts'
-import { RangeNode, type RangeNodeOptions } from '../../src/node/range-node.ts'
-import { type Services, startServices } from '../../src/node/services.ts'
-import type { SettingsReport } from '../../src/node/settings/report.ts'
-import type { StoredSettings } from '../../src/node/settings/stored-settings.ts'
-import { ShutdownBudget } from '../../src/node/shutdown-budget.ts'
-import { followSettings, mqttMetadata } from '../../src/node/wiring/settings.ts'
-import { noRedirect } from '../../src/plugin/index.ts'
-import { LINK_OPTIONS } from '../../src/rpc/link/core/index.ts'
-import type { LinkTransport, WireEvents } from '../../src/rpc/link/transport.ts'
-import { watchAlive } from '../../src/rpc/live-members.ts'
-import { LinkedPeers } from '../../src/rpc/peers/peers.ts'
-import { Quotas, SettingsSource } from '../../src/tenant/index.ts'
+import { BrokerNode, type NodePorts, type NodeSetup, type WatchedDisk } from '../../src/node/broker-node.ts'
+import type { ServingContext } from '../../src/node/contract.ts'
+import { loadPlugins } from '../../src/node/plugins.ts'
+import type { DiskPort } from '../../src/node/ports.ts'
+import { type ShutdownBudget, shutdownBudget } from '../../src/node/shutdown-budget.ts'
+import { type Stops, stopInReverse } from '../../src/node/stops.ts'
+import type { NodeAdmin } from '../../src/node/wiring/admin.ts'
+import { reloadSettings } from '../../src/node/wiring/configuration.ts'
 import type { ConfiguredSettings } from '../../src/tenant/settings-source.ts'
-import { secretOf } from '../rpc/link/sim-links.ts'
 import type { SimulatedProcess } from '../sim/world.ts'
 import { Budget, type Costs } from './budget.ts'
-import { SimGossipTransport } from './gossip.ts'
+import { SimGossip } from './gossip.ts'
 import { MachineClock } from './machine-clock.ts'
-import { MQTT_OPTIONS, PRESENCE_TENANT, SETTINGS, watchLog } from './setup.ts'
+import { openSimRpc, type SimRpc } from './rpc.ts'
+import { DEFAULT_CONFIG, watchLog } from './setup.ts'
 import type { BrokerWorld } from './world.ts'
 
-const SERVICES = ['mqtt', 'dist', 'inbox', 'retain'] as const
-const RPC_PORT = 7947
 const NO_GOSSIP_STATE: SavedState = { clusterName: 'sim', incarnation: 0, cluster: null, peers: [], left: false }
-const SEED_LOOKUP_MS = 2
-/** The default of `store.hangMs`. */
-const HANG_MS = 5_000
-/** The default of `node.stopSecondsMax`. */
-export const STOP_SECONDS_MAX = 10
-/** The default of `mqtt.rebalance.perSecond`. */
-const EVICTIONS_PER_SECOND = 50
-const LINKS_LOOK_MS = 10
+export const STOP_SECONDS_MAX = DEFAULT_CONFIG.node.stopSecondsMax
 
-export type Storage = Pick<RangeNodeOptions, 'engine' | 'lossy' | 'repair' | 'scrubIntervalMs'>
+export type Storage = Pick<WatchedDisk, 'engine' | 'lossy' | 'isRebuilding' | 'repair' | 'watch'>
 
 /** One simulated machine, with the state that survives the end of its process. */
 export class Machine {
@@ -67,14 +45,10 @@ export class Machine {
   zone: string | null = null
   /** Takes effect at the next start. */
   demoteWhenSlow = true
-  /** What its configuration file sets. Takes effect at the next start. */
-  settings: SettingsReport = {
-    values: { 'dist.replicas': 3, 'inbox.replicas': 3, 'retain.replicas': 3 },
-    defaults: {},
-    tenants: { default: SETTINGS, [PRESENCE_TENANT]: { presence: true } },
-  }
-  /** If set, its node stores the settings of this file in the cluster when it starts. */
-  config: Config | null = null
+  /** The value of `node.name`, if it is not the machine's name. Takes effect at the next start. */
+  nodeName: string | null = null
+  /** Its configuration file, without the keys above and the seeds. Takes effect at the next start or reload. */
+  config = DEFAULT_CONFIG
   /** The feature gates that its node declares. Takes effect at the next start. */
   gates = ALL_GATES
   /** The CPU quota that the node can read. What it really gets is `EventLoop.cores`. */
@@ -82,17 +56,24 @@ export class Machine {
   gossipState = NO_GOSSIP_STATE
   /** The node's incarnation counter: see `StoredIncarnations`. */
   lives = 0
+  files = emptyFiles()
   /** Null while its process is down. */
   node: Node | null = null
   /** Opens the disk at each start. */
-  storage = (engine: Engine): Storage => ({ engine, lossy: false })
+  storage = (engine: Engine): Storage => ({
+    engine,
+    lossy: false,
+    isRebuilding: false,
+    repair: undefined,
+    watch: () => {},
+  })
   #disks = 1
 
   constructor(world: BrokerWorld, index: number, costs?: Costs) {
     this.index = index
     this.ip = `10.0.0.${index + 1}`
     this.gossipAddress = `${this.ip}:7946` as Address
-    this.rpcAddress = `${this.ip}:${RPC_PORT}`
+    this.rpcAddress = `${this.ip}:${this.config.rpc.port}`
     this.process = world.world.process(this.gossipAddress, { finiteCpu: costs !== undefined })
     this.budget = costs === undefined ? null : new Budget(world.world, this.process, costs)
     this.time = new MachineClock(this.process)
@@ -115,267 +96,192 @@ export class Machine {
   wipe(): void {
     this.#disks++
     this.lives = 0
+    this.files = emptyFiles()
     this.time.checkpoint = null
     this.hostId = `${this.name}-${this.#disks}` as NodeId
     this.gossipState = NO_GOSSIP_STATE
   }
+}
 
-  /** Gives it a file with the tenants of {@link settings}. Takes effect at the next start. */
-  storeSettings(): void {
-    const machine = { hostName: this.name, memoryBytes: 2 ** 33, cores: 2 }
-    const { config } = loadConfig({ file: null, settings: [], environment: {}, machine })
-    this.config = { ...config, tenants: this.settings.tenants as Config['tenants'] }
+/** Returns the small files of a new data directory. */
+function emptyFiles(): Pick<DiskPort, 'succession' | 'usage'> {
+  let usage: string | null = null
+  const succession = {
+    current: null as SuccessionStore['current'],
+    save: (next: SuccessionStore['current']) => void (succession.current = next),
+  }
+  return {
+    succession,
+    usage: { read: () => usage, write: (text) => void (usage = text), remove: () => void (usage = null) },
   }
 }
 
-/**
- * One incarnation of a node's process: the components that `startNode` assembles, on a simulated machine. HTTP, plugin
- * modules and sockets are left out.
- */
+/** One incarnation of a node's process. It runs the production assembly, `BrokerNode`, on the ports of its machine. */
 export class Node {
   readonly machine: Machine
   readonly clock: ClusterClock
-  readonly gossip: UnderlayLoop
-  gossipTransport: SimGossipTransport | undefined
-  readonly peers: LinkedPeers
-  readonly ranges: RangeNode
-  readonly services: Services
-  readonly settings: SettingsSource
-  readonly storedSettings: StoredSettings
-  readonly events: EventBus
-  /** No quota is enforced until a test starts them. */
-  readonly quotas: Quotas
-  readonly mqtt: MqttServer
+  /** Resolves when the node accepts clients. */
+  readonly started: Promise<void>
+  gossip!: SimGossip
+  rpc: SimRpc | undefined
+  /** Exists from the next event on. Only a node that founds a cluster first listens for an existing one. */
+  broker!: BrokerNode
+  /** Exists once the node accepts clients. */
+  admin!: NodeAdmin
   /** Whether {@link stop} has been called. */
   stopping = false
-  readonly overlay: Overlay
-  readonly #wires: BrokerWorld['wires']
-  readonly #endListening: () => void
-  readonly #endJoining: () => void
+  readonly #it: BrokerWorld
+  readonly #seeds: Address[]
+  readonly #stops: Stops = []
+  #budget: ShutdownBudget | null = null
 
-  constructor(it: BrokerWorld, machine: Machine, seeds: readonly Address[]) {
-    const { world, wires } = it
-    const { process, budget, hostId: node, gossipAddress: address } = machine
-    const { random } = world
+  constructor(it: BrokerWorld, machine: Machine, seeds: Address[]) {
+    this.#it = it
     this.machine = machine
-    this.#wires = wires
-    process.restart()
-    const [clock, defer, log] = [machine.time.start(), process.defer(), watchLog(it, machine.name)]
-    this.clock = clock
-    const disk = process.disk(machine.disk)
-    const engine = budget?.engine(disk) ?? disk
-    const identity = { name: machine.name, version: '0', zone: machine.zone, roles: SERVICES, rpc: String(RPC_PORT) }
-    const fatal = (error: Error) => it.nodeFailed(this, error)
-    const save = (state: SavedState) => {
-      machine.gossipState = state
-    }
-    this.gossip = new UnderlayLoop(
-      {
-        clusterName: 'sim',
-        hostId: node,
-        seeds,
-        expect: 0,
-        userData: it.hasUserData,
-        statePath: machine.disk,
-        dissolve: async () => {
-          if (it.hasUserData) return false
-          await this.ranges.dissolve()
-          return true
-        },
-        fatal,
-        log,
-        clock: process.clock(),
-        random,
-      },
-      { writeNow: save, writeInBackground: save, settled: async () => {} },
-    )
-    const incarnation = this.gossip.nextIncarnation(machine.gossipState)
-    this.gossip.run({
-      address,
-      ephemeralPort: false,
-      metadata: metadataOf(identity),
-      connect: (handlers) => {
-        this.gossipTransport = new SimGossipTransport(it, machine, handlers)
-        return this.gossipTransport
-      },
-      lookup: (done) =>
-        process.clock().after(SEED_LOOKUP_MS, () => done({ seeds: [...seeds], missing: [], own: null })),
-      freshClusterId: () => `cluster-${random.below(2 ** 31)}` as ClusterId,
-    })
-    this.peers = new LinkedPeers({
-      cluster: 'sim',
-      node,
-      incarnation,
-      authenticator: secretOf(world, 'secret'),
-      random,
-      log,
-      defer,
-      busyMs: () => process.loop?.busyMs ?? 0,
-      clock: clock.system,
-      clusterClock: clock,
-      transport: guardedTransport(wires.transport(machine.rpcAddress), machine),
-      links: LINK_OPTIONS,
-      pendingMax: 100_000,
-      streamsMax: 64,
-      unauthenticatedMax: 256,
-      sessionsMax: 1_024,
-    })
-    this.#endListening = wires.listen(machine.rpcAddress, (wire) =>
-      guarded(this.peers.accept(budget?.wire(wire) ?? wire), machine),
-    )
-    this.#endJoining = syncPeersWithMembership(this.gossip, this.peers)
-    const overlay = new Overlay({ underlay: this.gossip, clock, random })
-    this.overlay = overlay
-    this.ranges = new RangeNode({
-      cluster: { underlay: this.gossip, overlay, peers: this.peers, incarnation },
-      clusterName: 'sim',
-      settings: machine.settings,
-      ...machine.storage(engine),
-      hangMs: HANG_MS,
-      // The balancers start before the MQTT server exists.
-      usage: () => ({
-        busyMs: process.loop?.busyMs ?? 0,
-        cpuMs: process.loop?.cpuMs ?? 0,
-        connections: this.mqtt?.connections ?? 0,
-        isOverloaded: (this.mqtt?.health().length ?? 0) > 0,
-      }),
-      capacity: () => ({ cores: machine.quotaCores, connections: MQTT_OPTIONS.connectionsMax }),
-      demoteWhenSlow: machine.demoteWhenSlow,
-      gates: machine.gates,
-      clock,
-      random,
-      log,
-      fatal,
-      banned: fatal,
-      defer,
-    })
-    const events = new EventBus({ clock: clock.system, logger: silentLogger })
-    this.events = events
-    events.add({ name: 'sim', types: null, report: (event) => it.heard(machine.name, event) })
-    const settings = new SettingsSource({
-      configured: machine.settings.tenants,
-      plugin: null,
-      logger: log,
-    })
-    this.settings = settings
-    followRecords(this.ranges.meta, settings, log)
-    this.ranges.clusterSettings.shareTenantsWith(settings)
-    this.storedSettings = followSettings(this.ranges, { settings, self: node, clock, log })
-    this.quotas = new Quotas({ clock, settings, events })
-    const plugins = { settings, events, quotas: this.quotas, reservedTopics: new ReservedTopics() }
-    this.services = startServices({
-      clock,
-      random,
-      log,
-      node,
-      plugins,
-      ranges: budget?.ranges(this.ranges) ?? this.ranges,
-      defer,
-      hlc: clock.hlc,
-      incarnations: { next: () => ++machine.lives },
-      leases: this.ranges.leasePorts('inbox'),
-      others: {
-        peers: this.peers,
-        incarnation,
-        watchAlive: (listener) => watchAlive(this.gossip, this.peers.clocks, 'mqtt', listener),
-        hasClients: true,
-        isSibling: () => false,
-        isWorker: () => false,
-        ownsClientIds: () => true,
-      },
-    })
-    watchAlive(this.gossip, this.peers.clocks, 'mqtt', (alive) => it.nodeLosses.sees(machine, alive))
-    this.ranges.start()
-    if (machine.config !== null) void this.storedSettings.apply(machine.config)
-    const provider = new NoAuth()
-    const guard = { clock, logger: log, events, trusted: true }
-    const auth = it.authOf?.(guard) ?? new GuardedAuth(budget?.auth(provider) ?? provider, guard)
-    this.mqtt = new MqttServer(
-      {
-        ...this.services.parts,
-        clients: this.services.parts.clients!,
-        auth,
-        balancer: noRedirect,
-        ...(machine.config && { metadata: mqttMetadata(this.ranges) }),
-        settings,
-        events,
-        clock,
-        log,
-        node,
-        defer,
-        run: `${node}.${incarnation}`,
-      },
-      MQTT_OPTIONS,
-    )
-    void this.mqtt.start()
-    this.ranges.slowNodes.evictWith(
-      new Eviction({
-        redirector: this.mqtt.redirector,
-        connections: () => this.mqtt.connections,
-        references: () => [],
-        announce: () => {},
-        isDraining: () => this.ranges.balanceController.draining,
-        perSecond: EVICTIONS_PER_SECOND,
-      }),
-    )
+    this.#seeds = seeds
+    machine.process.restart()
+    this.clock = machine.time.start()
+    this.started = this.#start()
   }
 
-  /** Reloads the section `tenants` of the configuration. */
-  configure(tenants: ConfiguredSettings): void {
-    this.settings.configure(tenants)
-    this.ranges.clusterSettings.publish({ ...this.machine.settings, tenants })
+  get peers() {
+    return this.rpc!.peers
+  }
+
+  get overlay() {
+    return this.broker.cluster.overlay
+  }
+
+  get ranges() {
+    return this.broker.ranges
+  }
+
+  get services() {
+    return this.broker.services
+  }
+
+  get settings() {
+    return this.broker.plugins.settings
+  }
+
+  get events() {
+    return this.broker.plugins.events
+  }
+
+  get quotas() {
+    return this.broker.plugins.quotas
+  }
+
+  get mqtt() {
+    return this.broker.mqtt!
+  }
+
+  get isListening(): boolean {
+    return this.admin !== undefined
   }
 
   get ready(): boolean {
-    return this.gossip.cluster !== null && this.services.health().ready
+    return this.isListening && this.gossip.cluster !== null && this.services.health().ready
   }
 
-  /** Shuts down as on SIGTERM, in the same order as `assemble`. */
+  /** Replaces the section `tenants` of the machine's configuration, and reloads it. */
+  configure(tenants: ConfiguredSettings): void {
+    this.reload({ ...this.machine.config, tenants: { default: {}, ...tenants } as Config['tenants'] })
+  }
+
+  /** Replaces the machine's configuration. Settings that the cluster stores take effect once they are committed. */
+  reload(config: Config): void {
+    this.machine.config = config
+    void reloadSettings(this.broker, { config: this.#config(), hidden: new Set() })
+  }
+
+  /** Shuts down as on SIGTERM. */
   async stop(secondsMax = STOP_SECONDS_MAX): Promise<void> {
     this.stopping = true
-    this.storedSettings.stop()
-    const clock = this.machine.process.clock()
-    const budget = new ShutdownBudget(clock, secondsMax * 1_000)
-    await this.ranges.drain(budget.msFor('leaders'))
-    await this.mqtt.stop(budget.msFor('clients'))
-    await this.services.stop(budget.msFor('services'))
-    const endMs = clock.monotonic() + budget.msFor('links')
-    while (!this.peers.drain() && clock.monotonic() < endMs) {
-      await new Promise<void>((resolve) => void clock.after(LINKS_LOOK_MS, resolve))
-    }
-    this.#endJoining()
-    this.peers.close()
-    // The machine stays up, so every peer learns that its connection has closed.
-    this.#wires.reset(this.machine.rpcAddress)
-    this.#endListening()
-    this.overlay.stop()
-    await this.gossip.stop()
+    this.#budget = shutdownBudget(this.clock, secondsMax, false)
+    if (!this.isListening) await this.started
+    await stopInReverse(this.#stops)
   }
 
   /** Ends the process, so that none of its callbacks runs again. */
   end(): void {
-    this.#endListening()
-    this.ranges.store.abandon()
+    this.rpc?.endListening()
+    this.broker?.ranges.store.abandon()
   }
-}
 
-/** Delivers network events only while the process that they were meant for is alive. */
-function guarded(events: WireEvents, { process, budget }: Machine): WireEvents {
-  return {
-    packet: process.guard((bytes) => {
-      budget?.chargeFrame(bytes)
-      events.packet(bytes)
-    }),
-    closed: process.guard((reason) => events.closed(reason)),
+  async #start(): Promise<void> {
+    const [it, stops, config] = [this.#it, this.#stops, this.#config()]
+    const { machine } = this
+    const fatal = (error: Error) => it.nodeFailed(this, error)
+    const context: ServingContext = {
+      hostId: machine.hostId,
+      dataPath: machine.disk,
+      version: '0',
+      log: watchLog(it, machine.name),
+      clock: this.clock.system,
+      refuse: fatal,
+      onDiskFailure: fatal,
+    }
+    const budget: NodeSetup['budget'] = { msFor: (wait) => this.#budget!.msFor(wait) }
+    const plugins = await loadPlugins(config, context, { objects: new Map([['object', it.auth]]) })
+    // The process was killed before its first event.
+    if (machine.node !== this) return await plugins.stop()
+    stops.push(() => plugins.stop(budget.msFor('plugins')))
+    plugins.events.add({ name: 'sim', types: null, report: (event) => it.heard(machine.name, event) })
+    machine.budget?.chargeLogins(plugins.auth)
+    this.broker = await BrokerNode.open({ config, context, plugins, stops, budget }, this.#ports())
+    this.broker.cluster.watchAlive('mqtt', (alive) => it.nodeLosses.sees(machine, alive))
+    void this.broker.cluster.left.then(() => it.nodeLeft(this))
+    it.onStart(this)
+    this.admin = await this.broker.start({
+      open: async (admin) => admin,
+      close: async () => {},
+      health: () => [],
+      completeStatus: (status) => ({ ...status, listeners: [] }),
+    })
   }
-}
 
-function guardedTransport(transport: LinkTransport, machine: Machine): LinkTransport {
-  return {
-    dial: (target, events) => {
-      const connected = machine.process.guard(() => events.connected())
-      const wire = transport.dial(target, { ...guarded(events, machine), connected })
-      return machine.budget?.wire(wire) ?? wire
-    },
+  #config(): Config {
+    const { config, name, nodeName, zone, demoteWhenSlow } = this.machine
+    const { auth } = this.#it
+    return {
+      ...config,
+      node: { ...config.node, name: nodeName ?? name, zone, demoteWhenSlow },
+      cluster: { ...config.cluster, seeds: this.#seeds },
+      plugins: { ...config.plugins, auth: typeof auth === 'string' ? auth : 'object' },
+    }
+  }
+
+  #ports(): NodePorts {
+    const [it, machine] = [this.#it, this.machine]
+    const { process, budget } = machine
+    const disk = process.disk(machine.disk)
+    return {
+      clock: this.clock,
+      random: it.world.random,
+      defer: process.defer(),
+      network: {
+        gossip: (options) => (this.gossip = new SimGossip(it, machine, options)),
+        rpc: async (config, parts) => (this.rpc = openSimRpc(it, machine, config, parts)),
+        mqtt: { run: `${machine.hostId}.${machine.gossipState.incarnation + 1}` },
+      },
+      disk: {
+        ...machine.storage(budget?.engine(disk) ?? disk),
+        ...machine.files,
+        incarnations: { next: () => ++machine.lives },
+        addressBook: [],
+      },
+      resources: {
+        filesMax: Number.POSITIVE_INFINITY,
+        heapBytesMax: Number.POSITIVE_INFINITY,
+        memory: AMPLE_PLAN,
+        cores: () => machine.quotaCores,
+        busyMs: () => process.loop?.busyMs ?? 0,
+        cpuMs: () => process.loop?.cpuMs ?? 0,
+        meter: (ranges) => budget?.ranges(ranges) ?? ranges,
+      },
+      workers: () => ({ pool: null, handoff: undefined, retired: () => [] }),
+      gates: machine.gates,
+    }
   }
 }

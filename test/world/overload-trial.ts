@@ -118,9 +118,4 @@ function secondsOf(ms: number): string {
 function turnPresenceOn(it: BrokerWorld): void {
   const configured = { default: { presence: true } }
   for (const { node } of it.up) node!.configure(configured)
-  const { onStart } = it
-  it.onStart = (node) => {
-    onStart(node)
-    node.configure(configured)
-  }
 }

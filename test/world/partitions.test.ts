@@ -40,7 +40,7 @@ class Group {
 
   configure(settings: Partial<TenantSettings>): void {
     tenants[this.tenant] = settings
-    for (const { node } of it.up) node!.configure({ ...tenants })
+    for (const { node } of it.up) node!.settings.set(this.tenant, settings)
   }
 
   connect(id: string, fields: Partial<IConnectPacket> = {}): Promise<ScriptedClient> {

@@ -4,7 +4,6 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { FeatureGateAdmin } from '../../src/admin/ranges/feature-gates.ts'
 import { PrefixCheck } from '../../src/admin/tenants/prefix-check.ts'
 import { recordChecks } from '../../src/admin/tenants/prefix-gates.ts'
-import { silentLogger } from '../../src/base/logging.ts'
 import { ALL_GATES } from '../../src/cluster/feature-gates.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { MetaState } from '../../src/kv/meta/state.ts'
@@ -13,6 +12,7 @@ import { REASON } from '../../src/mqtt/codec/index.ts'
 import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
+import { STORING_MS } from './setup.ts'
 import { BrokerWorld } from './world.ts'
 
 const accessOf = ({ node }: Machine) => ({
@@ -25,13 +25,6 @@ const gatesOf = (machine: Machine) => new FeatureGateAdmin({ ...accessOf(machine
 function featuresOf({ node }: Machine, tenant: string): boolean[] {
   const { delayedPublish, streamReplay } = node!.settings.of(tenant as TenantId)
   return [delayedPublish, streamReplay]
-}
-
-function startCheck(machine: Machine, warn = silentLogger.warn): void {
-  const { services, settings } = machine.node!
-  const { dist, retain } = services.parts
-  const log = { ...silentLogger, warn }
-  new PrefixCheck({ ...accessOf(machine), dist, retain: retain.exporter, settings, log }).start()
 }
 
 /** A cluster that was founded without these features, and whose nodes all have them now. */
@@ -58,9 +51,10 @@ const hold = (it: BrokerWorld) => it.world.resolve(gatesOf(it.machines[0]!).hold
 test('with the gates held, the prefixes are ordinary whatever the settings say', async () => {
   const it = await upgraded(1, 1, hold)
   const { world, machines } = it
-  machines[0]!.node!.settings.configure({
+  machines[0]!.node!.configure({
     [TENANT]: { presence: true, delayedPublish: true, streamReplay: true, sparkplugAware: true },
   })
+  await world.run(STORING_MS)
   for (const topic of ['$delayed/orders', '$delayed/60/orders', '$stream/cam1', '$presence/door', '$sparkplug/a']) {
     const reader = await connected(it, machines[0]!, { id: 'reader', filters: [topic] })
     const writer = new ScriptedClient(it, machines[0]!, 4)
@@ -80,10 +74,9 @@ test.each(fewerInCi([1, 2]))(
     const it = await upgraded(seed, 3, hold)
     const { world, machines } = it
     const [first, second, third] = machines as [Machine, Machine, Machine]
-    const warn = vi.fn()
+    const log = vi.spyOn(it, 'recordLog')
     for (const machine of machines) {
       machine.node!.settings.configure({ explicit: { delayedPublish: true } })
-      startCheck(machine, warn)
     }
     const use = async (tenant: string, filter: string) => {
       const client = new ScriptedClient(it, second)
@@ -131,24 +124,32 @@ test.each(fewerInCi([1, 2]))(
         expected,
       )
     }
-    const turnedOff = warn.mock.calls.filter(([, text]) => text.startsWith('Turned a feature off'))
-    expect(turnedOff.map(([{ tenant }]) => tenant).sort()).toEqual([TENANT, 'offline', 'retained', 'shared'])
+    const turnedOff = log.mock.calls.filter(([, , , text]) => text.startsWith('Turned a feature off'))
+    expect(turnedOff.map(([, , fields]) => (fields as { tenant: string }).tenant).sort()).toEqual([
+      TENANT,
+      'offline',
+      'retained',
+      'shared',
+    ])
   },
 )
 
 test('without a hold, the prefixes stay ordinary until the check is done, which happens only once', async () => {
+  const postponed = vi.spyOn(PrefixCheck.prototype, 'start').mockReturnValue()
+  onTestFinished(() => postponed.mockRestore())
   const it = await upgraded(1, 1, async () => {})
   const only = it.machines[0]!
   await it.world.run(5_000)
   expect(gatesOf(only).list().gates).toContainEqual({ feature: 'delayed', open: false, opening: true, lacking: [] })
   expect(featuresOf(only, TENANT)).toEqual([false, false])
-  startCheck(only)
+  const check = postponed.mock.contexts.at(-1) as PrefixCheck
+  postponed.mockRestore()
+  check.start()
   await it.world.run(2_000)
   const client = await connected(it, only, { id: 'late' })
   await it.world.resolve(client.publish('$stream/cam1', 'x', { retain: true }))
   await it.stop(only)
   it.start(only)
-  startCheck(only)
   await it.world.run(5_000)
   expect(featuresOf(only, TENANT)).toEqual([true, true])
 })
@@ -157,6 +158,7 @@ test('a new cluster has the features at every moment, and a node without metadat
   const it = new BrokerWorld({ seed: 1, nodes: 2 })
   const [founder, joiner] = it.machines as [Machine, Machine]
   it.start(founder)
+  await it.world.runUntil(() => founder.node!.broker !== undefined)
   const seen = new Set([featuresOf(founder, TENANT).join()])
   founder.node!.ranges.meta.follow(() => seen.add(featuresOf(founder, TENANT).join()))
   await it.untilReady()

@@ -12,6 +12,7 @@ import { checkDisk } from './disks.ts'
 import { run } from './run.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
+import { STORING_MS } from './setup.ts'
 import { BrokerWorld } from './world.ts'
 
 const tenant = TENANT as TenantId
@@ -19,8 +20,9 @@ const ALL = '$presence/+'
 
 afterEach(() => void vi.restoreAllMocks())
 
-function configure(it: BrokerWorld, settings: Partial<TenantSettings>): void {
+async function configure(it: BrokerWorld, settings: Partial<TenantSettings>): Promise<void> {
   for (const { node } of it.up) node!.configure({ [TENANT]: settings })
+  await it.world.run(STORING_MS)
 }
 
 async function single(settings: Partial<TenantSettings> = {}) {
@@ -29,7 +31,7 @@ async function single(settings: Partial<TenantSettings> = {}) {
   it.start(machine)
   await it.untilReady()
   await it.world.run(10_000)
-  configure(it, { presence: true, ...settings })
+  await configure(it, { presence: true, ...settings })
   const watcher = await connected(it, machine, { id: 'watcher', filters: [ALL] })
   const retained = async (id: string): Promise<PresenceState | null> => {
     await it.world.run(500)
@@ -90,7 +92,7 @@ test('versions rise through every way of leaving, and after the offline state ha
 
 test('a move shows no offline state, and the clean clients of a dead node go offline', async () => {
   const it = await settledCluster(1, 3)
-  configure(it, { presence: true })
+  await configure(it, { presence: true })
   const leader = it.machines.find(({ node }) => node!.ranges.led('inbox').length > 0)!
   const other = it.machines.find((machine) => machine !== leader)!
   const watcher = await connected(it, other, { id: 'watcher', filters: [ALL] })
@@ -211,7 +213,7 @@ test('the prefix is ordinary while presence is off, and turning it on also stops
   expect(watcher.got).toEqual(['will', 'live', 'older', 'soon'])
   expect(await world.resolve(retain.expire(tenant, 0))).toBe(1)
 
-  configure(it, { presence: true })
+  await configure(it, { presence: true })
   expect((await world.resolve(client.publish(topic, 'cached'))).code).toBe(REASON.NOT_AUTHORIZED)
   router.pass('client', tenant, stored, {}, () => {})
   client.leave('cut')
@@ -235,7 +237,7 @@ test('an ordinary retained message is never listed as a state, and a state repla
   const device = await connected(it, machine, { id: 'd' })
   await world.run(500)
   const online = (await world.resolve(retain.get(tenant, '$presence/d')))!
-  configure(it, {})
+  await configure(it, {})
   announce.mockImplementation(() => {})
   device.leave('cut')
   await world.run(1_000)
@@ -244,15 +246,15 @@ test('an ordinary retained message is never listed as a state, and a state repla
   await world.resolve(router.publish('plugin', tenant, { ...online, payload, timestamp: version }))
   const ordinary = (await world.resolve(retain.get(tenant, '$presence/d')))!
   expect([String(ordinary.payload), isPresenceState(ordinary)]).toEqual([String(payload), false])
-  configure(it, { presence: true })
+  await configure(it, { presence: true })
   expect(await listed()).toEqual([])
 
-  configure(it, {})
+  await configure(it, {})
   announce.mockRestore()
   const late = await connected(it, machine, { id: 'late', filters: ['$presence/d'] })
   await world.run(60_000)
   expect([seen(watcher, 'd').at(-1), seen(late, 'd')]).toEqual(['connection-lost', ['online', 'connection-lost']])
-  configure(it, { presence: true })
+  await configure(it, { presence: true })
   expect(await listed()).toEqual([false])
 })
 
@@ -275,7 +277,7 @@ test("the tenant's limits on retained messages and topics do not apply, but the 
 test('a client that was online when presence was turned off still goes offline, and later ones have no state', async () => {
   const { it, machine, retained } = await single()
   const device = await connected(it, machine, { id: 'd' })
-  configure(it, {})
+  await configure(it, {})
   await connected(it, machine, { id: 'later', ...PERSISTENT_SESSION })
   device.leave('cut')
   expect([(await retained('d'))?.online, await retained('later')]).toEqual([false, null])
@@ -285,7 +287,7 @@ test('a narrower pattern deletes the offline states of other clients after the g
   const { it, world, machine, watcher, retained } = await single()
   const staying = await connected(it, machine, { id: 'staying' })
   for (const id of ['script', 'meter-1']) (await connected(it, machine, { id })).leave('disconnect')
-  configure(it, { presence: true, presenceClientIds: ['meter-*'] })
+  await configure(it, { presence: true, presenceClientIds: ['meter-*'] })
   await world.run(PRESENCE_GRACE_MS + 600_000)
   const before = seen(watcher, 'script')
   await connected(it, machine, { id: 'script' })
@@ -307,13 +309,13 @@ test('wrong patterns that are corrected within the grace period lose nothing', a
   for (const id of ['meter-off', 'meter-back']) (await connect(id)).leave('disconnect')
   const off = await retained('meter-off')
   for (const pattern of ['metre-*', 'meter-.*']) {
-    configure(it, { presence: true, presenceClientIds: [pattern] })
+    await configure(it, { presence: true, presenceClientIds: [pattern] })
     await world.run(PRESENCE_GRACE_MS / 2 - 10_000)
   }
   leaving.leave('cut')
   for (const id of ['meter-back', 'meter-new', 'script']) await connect(id)
   await world.run(1_000)
-  configure(it, { presence: true, presenceClientIds: ['meter-*'] })
+  await configure(it, { presence: true, presenceClientIds: ['meter-*'] })
   await world.run(PRESENCE_GRACE_MS + 600_000)
   expect([off?.online, await retained('meter-off'), await retained('script')]).toEqual([false, off, null])
   expect((await retained('meter-leaving'))?.reason).toBe('connection-lost')
@@ -323,7 +325,7 @@ test('wrong patterns that are corrected within the grace period lose nothing', a
 test('after a wider pattern, a connected client has no state until it connects again', async () => {
   const { it, world, machine, watcher, retained } = await single({ presenceClientIds: ['meter-*'] })
   await connected(it, machine, { id: 'pump' })
-  configure(it, { presence: true, presenceClientIds: ['meter-*', 'pump'] })
+  await configure(it, { presence: true, presenceClientIds: ['meter-*', 'pump'] })
   await world.run(60_000)
   expect(await retained('pump')).toBeNull()
   await connected(it, machine, { id: 'pump' })
@@ -333,7 +335,7 @@ test('after a wider pattern, a connected client has no state until it connects a
 
 test('an excluded clean client writes nothing, and connects without a quorum', async () => {
   const it = await settledCluster(1, 3)
-  configure(it, { presence: true, presenceClientIds: ['meter-*'] })
+  await configure(it, { presence: true, presenceClientIds: ['meter-*'] })
   const machine = it.machines[0]!
   const attach = vi.spyOn(machine.node!.services.parts.inbox, 'attach')
   await connected(it, machine, { id: 'script' })
@@ -352,7 +354,7 @@ test('a state is published even if its leader has not learned a wider pattern ye
   const other = it.machines.find((machine) => machine !== leader)!
   const narrow = { presence: true, presenceClientIds: ['meter-*'] }
   const stored = () => it.world.resolve(other.node!.services.parts.retain.get(tenant, '$presence/pump'))
-  configure(it, { presence: true })
+  await configure(it, { presence: true })
   leader.node!.settings.set(tenant, narrow)
   await connected(it, other, { id: 'pump' })
   await it.world.run(3_000)

@@ -1,7 +1,6 @@
 /** Totals at their limit, while clients and leaders move between nodes. Each test has its own tenant. */
+
 import { beforeAll, describe, expect, test } from 'vitest'
-import { GuardedAuth } from '../../src/auth/guard.ts'
-import { ListenerAuth } from '../../src/auth/listener-auth.ts'
 import { ALL_PERMISSIONS } from '../../src/auth/none.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import type { AuthPlugin, Identity, TenantSettings } from '../../src/plugin/index.ts'
@@ -28,15 +27,8 @@ const range = (length: number) => Array.from({ length }, (_, i) => i)
 let tenants = 0
 
 beforeAll(async () => {
-  it.authOf = (options) =>
-    new ListenerAuth({
-      fallback: new GuardedAuth(AUTH, options),
-      own: new Map(),
-      passwords: null,
-      tenantFromUser: true,
-    })
+  it.auth = AUTH
   await settle(it)
-  for (const { node } of it.up) node!.quotas.start()
   await it.world.run(500)
 })
 

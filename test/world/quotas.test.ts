@@ -1,4 +1,5 @@
 /** Quotas and limits on a simulated cluster, for every origin of a message. Each test has its own tenant. */
+
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { FIRING_MS } from '../../src/inbox/wills/store/will.ts'
 import { WILLS_IN_FLIGHT_MAX } from '../../src/inbox/wills/timer-pacing.ts'
@@ -15,7 +16,6 @@ let it: BrokerWorld
 
 beforeAll(async () => {
   it = await settledCluster(5, 3)
-  for (const { node } of it.up) node!.quotas.start()
 })
 
 const range = (length: number) => Array.from({ length }, (_, i) => i)

@@ -1,76 +1,14 @@
 import { expect, test } from 'vitest'
-import { ProfileWriter, storedProfile } from '../../src/admin/members/profiles.ts'
-import { Replacement, type Succession, type SuccessionStore } from '../../src/admin/members/replacement.ts'
-import { NodeNames } from '../../src/admin/node-names.ts'
-import { Decommissioner } from '../../src/admin/ranges/decommission.ts'
-import { silentLogger as log } from '../../src/base/logging.ts'
-import { MemberDirectory } from '../../src/cluster/member-list.ts'
 import type { NodeId } from '../../src/model/ids.ts'
-import type { Machine, Node } from './node.ts'
+import type { Machine } from './node.ts'
 import { settle } from './settled-cluster.ts'
 import { led, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
-/** A settled cluster whose nodes also run the admin services that the simulated node leaves out. */
+/** A settled cluster whose nodes have these names. */
 async function cluster(names: readonly string[], started = names.length) {
   const it = new BrokerWorld({ seed: 1, nodes: names.length })
-  const stores = new Map<NodeId, SuccessionStore>()
-  const services = new Map<Machine, { replacement: Replacement; decommissioner: Decommissioner }>()
-  const departed: NodeId[] = []
-  const nameOf = (id: string) => names[Number(/^n(\d+)/.exec(id)![1]) - 1]!
-  const onStart = it.onStart
-  it.onStart = (node: Node) => {
-    onStart(node)
-    const { machine, ranges, gossip } = node
-    const { hostId: self } = machine
-    const clock = machine.process.clock()
-    const state = () => ranges.meta.state
-    const directory = new MemberDirectory(gossip, clock, 'sim')
-    directory.registry = {
-      ids: () => state().members.keys() as Iterable<NodeId>,
-      profileOf: (id) => storedProfile(state(), id),
-      isRemoved: (id) => state().gone.has(id),
-    }
-    const members = () => directory.list().members.map((member) => ({ ...member, name: nameOf(member.id) }))
-    const profile = () => members().find((member) => member.self)!
-    new ProfileWriter({ self, profile, meta: ranges.metaRanges, local: ranges.meta, clock, log })
-    const decommissioner = new Decommissioner({
-      meta: ranges.metaRanges,
-      state,
-      hasMetaReplica: () => ranges.meta.records.loaded,
-      self,
-      names: new NodeNames(members),
-      clusterState: () => ranges.balanceController.clusterState(null),
-      rules: () => ranges.rules(),
-      held: () => ranges.store.ranges().length,
-      leadsMeta: () => ranges.led('cluster').length > 0,
-      isRegistered: () => ranges.registered,
-      depart: () => departed.push(self),
-      clock,
-      log,
-    })
-    const store = stores.get(self) ?? memoryStore()
-    stores.set(self, store)
-    const replacement = new Replacement({
-      store,
-      members,
-      state,
-      isCurrent: () => ranges.registered && state().members.has(self),
-      responds: async (id) => it.up.some((other) => other.hostId === id && !it.isCut(machine, other)),
-      decommissioner,
-      keys: node.overlay.keys,
-      clock,
-      log,
-    })
-    gossip.on(({ type }) => {
-      if (type !== 'adopted') return
-      store.save({ twins: [], requested: null })
-      replacement.start()
-    })
-    decommissioner.start()
-    replacement.start()
-    services.set(machine, { replacement, decommissioner })
-  }
+  for (const machine of it.machines) machine.nodeName = names[machine.index]!
   const spare = it.machines.splice(started)
   await settle(it)
   it.machines.push(...spare)
@@ -78,15 +16,9 @@ async function cluster(names: readonly string[], started = names.length) {
   return {
     it,
     meta,
-    departed,
-    services,
-    reasons: (machine: Machine) =>
-      services
-        .get(machine)!
-        .replacement.health()
-        .map(({ message }) => message),
+    reasons: ({ node }: Machine) => node!.admin?.replacement.health().map(({ message }) => message) ?? [],
     isLeaving: (id: NodeId) => meta().members.get(id)?.leaving === true,
-    isSettled: (machine: Machine) => meta().members.has(machine.hostId) && stores.get(machine.hostId)!.current === null,
+    isSettled: (machine: Machine) => meta().members.has(machine.hostId) && machine.files.succession.current === null,
     /** Restarts a node on an empty disk, and returns its former id. */
     empty: (machine: Machine) => {
       const old = machine.hostId
@@ -96,16 +28,6 @@ async function cluster(names: readonly string[], started = names.length) {
       return old
     },
   }
-}
-
-function memoryStore(): SuccessionStore {
-  const store = {
-    current: null as Succession | null,
-    save: (succession: Succession | null) => {
-      store.current = succession
-    },
-  }
-  return store
 }
 
 const machinesOf = (it: BrokerWorld) => it.machines as [Machine, Machine, Machine, Machine]
@@ -163,26 +85,26 @@ test.each([
 })
 
 test.each(['the namesake returns', 'an operator cancels it'])('a replacement ends if %s', async (event) => {
-  const { it, meta, reasons, services, isSettled, isLeaving } = await cluster(['a', 'b', 'c', 'c'], 3)
+  const { it, meta, reasons, isSettled, isLeaving } = await cluster(['a', 'b', 'c', 'c'], 3)
   const [first, , namesake, added] = machinesOf(it)
   it.kill(namesake)
   it.start(added)
   await until(it, () => isLeaving(namesake.hostId))
   if (event === 'the namesake returns') it.start(namesake)
-  else await it.world.resolve(services.get(first)!.decommissioner.cancel(namesake.hostId))
+  else await it.world.resolve(first.node!.admin.rangeAdmin.decommissioner.cancel(namesake.hostId))
   await until(it, () => isSettled(added))
   await it.world.run(30_000)
   expect([isLeaving(namesake.hostId), meta().gone.size, reasons(first)]).toEqual([false, 0, []])
 })
 
 test('a namesake that was only cut off loses its votes, and stops when it is back', async () => {
-  const { it, meta, departed } = await cluster(['a', 'b', 'c', 'c'], 3)
+  const { it, meta } = await cluster(['a', 'b', 'c', 'c'], 3)
   const [, , namesake, added] = machinesOf(it)
   it.isolate(namesake)
   it.start(added)
   await until(it, () => meta().gone.has(namesake.hostId))
   it.heal()
-  await until(it, () => departed.length > 0)
-  expect(departed).toEqual([namesake.hostId])
+  await until(it, () => it.departed.length > 0)
+  expect(it.departed).toEqual([namesake.hostId])
   expect(led(it).flatMap(votersOf)).not.toContain(namesake.hostId)
 })

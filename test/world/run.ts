@@ -21,8 +21,6 @@ const RETAINED_MS = 500
 export interface RunOptions extends Partial<Plan> {
   /** Opens only the feature gates of this release, as in a cluster that was upgraded from it with its gates held. */
   release?: GateRelease
-  /** Lets the nodes store their settings, as real ones do. It changes the course of a seed, so pinned seeds run without it. */
-  storesSettings?: boolean
   /** See {@link SETTLE_MS_MAX}. */
   settleMsMax?: number
   /** Receives each log line of the nodes and clients. */
@@ -41,11 +39,10 @@ export interface Outcome {
 
 /** Runs one seed: clients under faults, then a period without faults. Throws at the first violated guarantee. */
 export async function run(seed: number, options: RunOptions = {}): Promise<Outcome> {
-  const { tell, release, storesSettings, settleMsMax = SETTLE_MS_MAX, ...given } = options
+  const { tell, release, settleMsMax = SETTLE_MS_MAX, ...given } = options
   const gates = release === undefined ? ALL_GATES : gatesOfRelease(release)
   const plan = planOf(seed, given)
   const it = new BrokerWorld({ seed, nodes: plan.nodes, gates, ...costsOf(plan) })
-  if (storesSettings) for (const machine of it.machines) machine.storeSettings()
   if (tell !== undefined) it.onLogLine = tell
   const others = process.listeners('unhandledRejection')
   process.removeAllListeners('unhandledRejection')
@@ -69,7 +66,6 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
   const faults = new Faults(plan, it)
   const devices = all.map(({ device }) => device)
   const checks = new Checks(it, ledger, faults, devices)
-  it.hasUserData = true
   const time = new TimeCheck(it)
   const probes = plan.probes ? new Probes(it, ledger, faults) : null
   await world.run(plan.durationMs)

@@ -20,7 +20,15 @@ interface Bounds extends Partial<ScaleOptions> {
 /** Each bound is about a third above the count of seed 1. `npm run sim -- scale` prints the counts. */
 const BOUNDS: readonly Bounds[] = [
   { nodes: 3, idleFrames: 29, message: [1.4, 0.046, 0.14], arrival: [14, 0.8, 2.0], rangesMax: 1, carries: 45 },
-  { nodes: 6, idleFrames: 38, message: [3.2, 0.09, 0.28], arrival: [32, 0.7, 2.1], rangesMax: 3, carries: 100 },
+  {
+    nodes: 6,
+    idleFrames: 38,
+    message: [3.2, 0.09, 0.28],
+    arrival: [32, 0.7, 2.1],
+    rangesMax: 3,
+    carries: 100,
+    devices: 200,
+  },
   {
     nodes: 12,
     idleFrames: 55,

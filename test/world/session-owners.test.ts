@@ -1,10 +1,12 @@
 /** A cluster from before 0.4.0 keeps its sessions with their client ids, and a later one with their users. */
+
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { GuardedAuth } from '../../src/auth/guard.ts'
 import { NoAuth } from '../../src/auth/none.ts'
 import { ALL_GATES, gatesOfRelease } from '../../src/cluster/feature-gates.ts'
 import type { TenantId } from '../../src/model/ids.ts'
+import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
+import { STORING_MS } from './setup.ts'
 import { BrokerWorld } from './world.ts'
 
 async function started(release: Parameters<typeof gatesOfRelease>[0], nodes: number): Promise<BrokerWorld> {
@@ -12,7 +14,7 @@ async function started(release: Parameters<typeof gatesOfRelease>[0], nodes: num
   const record = vi.spyOn(await import('../../src/admin/tenants/prefix-gates.ts'), 'recordChecks').mockResolvedValue()
   onTestFinished(() => record.mockRestore())
   const it = new BrokerWorld({ seed: 1, nodes, gates: gatesOfRelease(release) })
-  it.authOf = (options) => Object.assign(new GuardedAuth(new NoAuth(), options), { verifiesUsers: true })
+  it.auth = { name: 'test', generation: 0, authenticate: (request) => new NoAuth().authenticate(request) }
   for (const machine of it.machines) it.start(machine)
   await it.untilReady()
   await it.world.run(5_000)
@@ -48,12 +50,12 @@ test.each([1, 2])('%i nodes of 0.3.0: a device whose user name changes keeps its
   const it = await started('0.3.0', nodes)
   expect(await renamedAfterUpgrade(it)).toEqual({ code: 0, present: true, got: ['queued'] })
   await restartEach(it)
-  for (const { node } of it.machines) {
-    const ownerOf = (tenant: string) => node!.settings.of(tenant as TenantId).sessionOwner
-    expect([TENANT, 'default'].map(ownerOf)).toEqual(['client-id', 'client-id'])
-    node!.settings.configure({ default: { sessionOwner: 'user' } })
-    expect([TENANT, 'default'].map(ownerOf)).toEqual(['user', 'user'])
-  }
+  const ownersOn = ({ node }: Machine) =>
+    [TENANT, 'default'].map((each) => node!.settings.of(each as TenantId).sessionOwner)
+  for (const machine of it.machines) expect(ownersOn(machine)).toEqual(['client-id', 'client-id'])
+  for (const { node } of it.machines) node!.configure({ default: { sessionOwner: 'user' } })
+  await it.world.run(STORING_MS)
+  for (const machine of it.machines) expect(ownersOn(machine)).toEqual(['user', 'user'])
 })
 
 test('a cluster that began on 0.4.0 still refuses the other user', async () => {

@@ -36,7 +36,6 @@ export async function settle(it: BrokerWorld, rules: readonly RuleText[] = []): 
     )
   }
   await until(it, isSettled)
-  it.hasUserData = true
   return it
 }
 

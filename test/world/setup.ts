@@ -1,34 +1,38 @@
-import { type Logger, silentLogger } from '../../src/base/logging.ts'
-import type { MqttOptions } from '../../src/mqtt/index.ts'
-import type { TenantSettings } from '../../src/plugin/index.ts'
+import { silentLogger } from '../../src/base/logging.ts'
+import { type Config, loadConfig } from '../../src/config/index.ts'
+import type { LeveledLogger } from '../../src/telemetry/logging.ts'
 import type { BrokerWorld } from './world.ts'
-
-/** The production defaults, except that the simulation has no sockets and no per-process memory limit. */
-export const MQTT_OPTIONS: MqttOptions = {
-  listeners: [],
-  packetBytesMax: 1 << 20,
-  connectTimeoutMs: 10_000,
-  connectionsMax: 100_000,
-  connectionRatePerSecond: 100_000,
-  handshakesMax: 256,
-  outputBytesPerConnectionMax: 1 << 20,
-  processBytesMax: Number.POSITIVE_INFINITY,
-  heldBytesMax: 1 << 28,
-  flapping: { enabled: false, disconnectsMax: 3, windowSeconds: 60, banSeconds: 300, clientsMax: 100 },
-  inFlight3Max: 4_096,
-  inFlightBytesMax: 1_048_576,
-}
-
-export const SETTINGS: Partial<TenantSettings> = {}
 
 /** The tenant that has presence turned on. */
 export const PRESENCE_TENANT = 'seen'
 
+/**
+ * Loads a configuration with these `--set` arguments. The defaults are those of production, except that a simulated
+ * node has no sockets and no per-process memory limit.
+ */
+export function configOf(settings: readonly string[]): Config {
+  const machine = { hostName: 'sim', memoryBytes: 2 ** 33, cores: 2 }
+  const { config } = loadConfig({ file: null, settings: ['cluster.name=sim', ...settings], environment: {}, machine })
+  const listeners = { tcp: { ...config.mqtt.listeners.tcp!, enabled: false } }
+  const limits = { ...config.mqtt.limits, processBytesMax: Number.POSITIVE_INFINITY }
+  return { ...config, mqtt: { ...config.mqtt, listeners, limits } }
+}
+
+/** A healthy cluster has stored reloaded settings within this time. */
+export const STORING_MS = 1_000
+
+export const DEFAULT_CONFIG = configOf([`tenants.${PRESENCE_TENANT}.presence=true`])
+
+export function notSimulated(): never {
+  throw new Error('The simulator does not support this operation')
+}
+
 /** Returns a logger whose lines go to the world. */
-export function watchLog(it: BrokerWorld, node: string): Logger {
+export function watchLog(it: BrokerWorld, node: string): LeveledLogger {
   const say = (level: string) => (fields: object, message: string) => it.recordLog(level, node, fields, message)
   return {
     ...silentLogger,
+    level: 'info',
     info: say('info'),
     warn: say('warn'),
     error: (fields, message) => {

@@ -1,7 +1,6 @@
 /** A frozen node decides no login: its silence neither frees a reserved client id nor lifts a user's limit. */
+
 import { expect, test } from 'vitest'
-import { GuardedAuth, type GuardedAuthOptions } from '../../src/auth/guard.ts'
-import { ListenerAuth } from '../../src/auth/listener-auth.ts'
 import { ALL_PERMISSIONS } from '../../src/auth/none.ts'
 import { ConnectionLogin, type LoginServices } from '../../src/mqtt/http/login.ts'
 import type { RequestRefused } from '../../src/mqtt/http/responses.ts'
@@ -10,6 +9,7 @@ import type { AuthPlugin, Identity } from '../../src/plugin/index.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
+import { setRule } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 /** Responds as a webhook would: the user `owner` owns its client id, and `single` may have one connection. */
@@ -25,11 +25,7 @@ const WEBHOOK: AuthPlugin = {
 
 async function cluster() {
   const it = new BrokerWorld({ seed: 1, nodes: 3 })
-  let auth!: ListenerAuth
-  it.authOf = (options: GuardedAuthOptions) => {
-    const fallback = new GuardedAuth(WEBHOOK, options)
-    return (auth = new ListenerAuth({ fallback, own: new Map(), passwords: null, tenantFromUser: true }))
-  }
+  it.auth = WEBHOOK
   await settle(it)
   const leader = it.machines.find(({ node }) => node!.ranges.store.led('inbox').length > 0)!
   const [first, second] = it.machines.filter((each) => each !== leader) as [Machine, Machine]
@@ -40,7 +36,7 @@ async function cluster() {
   const logInOverHttp = ({ node }: Machine, clientId: string, user: string): Promise<number> => {
     const none = () => null
     const services = {
-      auth,
+      auth: node!.broker.plugins.auth,
       clock: node!.clock,
       inbox: node!.services.parts.inbox,
       table: node!.services.parts.table,
@@ -106,6 +102,8 @@ test('a node that cannot read the session refuses temporarily, unless the id can
 
 test("a user's connection counts while its node stalls, and no longer once that node has failed", async () => {
   const { it, world, first, second, logIn } = await cluster()
+  // Otherwise the node may lead the sessions' range by its second stall, and the login would also wait for an election.
+  await setRule(it, 'enabled.leader-spread', 'false')
   await connected(it, first, { id: 'a', username: 'single' })
   first.process.pause()
   world.clock.after(2_000, () => first.process.resume())

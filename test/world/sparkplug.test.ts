@@ -3,6 +3,7 @@ import { expect, test } from 'vitest'
 import type { TenantId } from '../../src/model/ids.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient, TENANT } from './scripted-client.ts'
+import { STORING_MS } from './setup.ts'
 import { BrokerWorld } from './world.ts'
 
 const NBIRTH = 'spBv1.0/plant/NBIRTH/edge'
@@ -13,7 +14,8 @@ async function awareCluster(seed: number): Promise<BrokerWorld> {
   for (const machine of it.machines) it.start(machine)
   await it.untilReady()
   await it.world.run(20_000)
-  for (const { node } of it.machines) node!.settings.configure({ [TENANT]: { sparkplugAware: true } })
+  for (const { node } of it.machines) node!.configure({ [TENANT]: { sparkplugAware: true } })
+  await it.world.run(STORING_MS)
   return it
 }
 

@@ -44,7 +44,6 @@ export async function spreadCluster(seed: number, spare = 0): Promise<BrokerWorl
   await until(it, () => it.up.every(leadsOneEach) && led(it).every((range) => votersOf(range).length === 3))
   // New leaders wait until their predecessors' leases have expired.
   await it.world.run(3_000)
-  it.hasUserData = true
   return it
 }
 
@@ -61,10 +60,11 @@ export function votersOf({ replicas }: RangeDescriptor): string[] {
   return replicas.flatMap(({ store, role }) => (role === 'voter' ? [store] : [])).sort()
 }
 
-/** Polls a condition that is too expensive to check after every event. */
-export async function until({ world }: BrokerWorld, condition: () => boolean, msMax = 60_000): Promise<void> {
+/** Polls a condition that is too expensive to check after every event. It skips the moments in which a node is being built. */
+export async function until(it: BrokerWorld, condition: () => boolean, msMax = 60_000): Promise<void> {
+  const { world } = it
   const endMs = world.elapsedMs + msMax
-  while (!condition()) {
+  while (it.up.some(({ node }) => node!.broker === undefined) || !condition()) {
     if (world.elapsedMs > endMs) throw new Error(`Not within ${msMax} simulated ms: ${condition}`)
     await world.run(LOOK_MS)
   }

@@ -1,15 +1,15 @@
 /** The cluster stores the settings that decide about stored data, and the nodes' files change them. */
+
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { ALL_GATES } from '../../src/cluster/feature-gates.ts'
-import { loadConfig } from '../../src/config/index.ts'
 import { RAISED_META_LIMITS } from '../../src/kv/meta/limits.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { storedValues } from '../../src/node/settings/in-force.ts'
-import { reportOf } from '../../src/node/settings/report.ts'
 import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { settle, votersFor } from './settled-cluster.ts'
+import { configOf } from './setup.ts'
 import { until } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
@@ -25,10 +25,7 @@ const limits = (messages: number, seconds: number) =>
   )
 
 function writeFile(machine: Machine, settings: string[]): void {
-  const host = { hostName: machine.name, memoryBytes: 2 ** 33, cores: 2 }
-  const loaded = loadConfig({ file: null, settings, environment: {}, machine: host })
-  machine.settings = reportOf(loaded)
-  machine.config = loaded.config
+  machine.config = configOf(settings)
 }
 
 async function cluster(files: string[][], gates = ALL_GATES) {
@@ -36,9 +33,7 @@ async function cluster(files: string[][], gates = ALL_GATES) {
   for (const [at, machine] of it.machines.entries()) writeFile(machine, files[at] ?? files[0]!)
   await settle(it)
   const reload = async (machine: Machine, settings: string[]) => {
-    writeFile(machine, settings)
-    machine.node!.configure(machine.config!.tenants)
-    void machine.node!.storedSettings.apply(machine.config!)
+    machine.node!.reload(configOf(settings))
     await it.world.run(1_000)
   }
   const restart = async (machine: Machine) => {
@@ -160,6 +155,7 @@ test('a node that missed an edit stores no session with its outdated values', as
   it.isolate(c)
   it.start(c)
   await it.world.run(4_000)
+  await it.untilListening(c)
   const early = new ScriptedClient(it, c).connect('device', PERSISTENT_SESSION)
   await it.world.run(100)
   it.heal()
@@ -171,7 +167,8 @@ test('a node that missed an edit stores no session with its outdated values', as
 
 test('settings that do not fit follow the file, are reported, and are stored once they fit', async () => {
   const { it, machines, reload, expectInForce } = await cluster([[]])
-  const { ranges, settings, storedSettings } = machines[0].node!
+  const { ranges, settings, broker } = machines[0].node!
+  const { storedSettings } = broker
   const limits = { ...RAISED_META_LIMITS }
   const free = () => void Object.assign(RAISED_META_LIMITS, limits)
   onTestFinished(free)

@@ -1,4 +1,5 @@
 /** The stream catalog and recording, on one simulated cluster. Each test uses its own streams and topics. */
+
 import { afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
 import type { MetaChange } from '../../src/kv/meta/index.ts'
@@ -172,7 +173,6 @@ describe('recording', () => {
     const username = `${tenant}/u`
     for (const { node } of it.up) {
       node!.settings.set(tenant, { streamBytesMax: 1_000 })
-      node!.quotas.start()
     }
     const stream = await create('tight', ['t'], {}, tenant)
     const subscriber = await connected(it, at(2), { id: 'subscriber', username, filters: ['#'] })
@@ -196,7 +196,6 @@ describe('recording', () => {
     await it.world.run(2_000)
     await publish('t', 'fits', tenant)
     expect(await payloadsOf(fresh)).toEqual(['fits'])
-    for (const { node } of it.up) node!.quotas.stop()
   })
 })
 

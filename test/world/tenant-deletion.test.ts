@@ -1,14 +1,8 @@
 /** Deletes a tenant while a node that has its clients is cut off. */
+
 import { expect, test } from 'vitest'
-import { NoticeAcknowledger } from '../../src/admin/tenants/deletion/acknowledger.ts'
-import { DeletionAdmin } from '../../src/admin/tenants/deletion/admin.ts'
-import { DeletionDriver } from '../../src/admin/tenants/deletion/driver.ts'
-import { TenantWork } from '../../src/admin/tenants/deletion/tenant-work.ts'
-import { StateAdmin } from '../../src/admin/tenants/state-admin.ts'
-import { silentLogger as log } from '../../src/base/logging.ts'
-import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { DELETIONS_SECTION, NOTICES_SECTION } from '../../src/kv/meta/tenant-deletions.ts'
-import type { NodeId, TenantId } from '../../src/model/ids.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'
@@ -17,27 +11,6 @@ import { until } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
 const TENANT = 'acme' as TenantId
-
-/** A simulated node has no admin layer, so this starts its part in deletions. */
-function startDeletions({ node, hostId: self }: Machine): DeletionAdmin {
-  const { ranges, services, gossip, mqtt, clock } = node!
-  const meta = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
-  const parts = { meta, clock, log, data: services.running.map(({ tenantData }) => tenantData) }
-  const isDown = (id: NodeId) => id !== self && (gossip.member(id)?.state ?? 'dead') === 'dead'
-  const isLeader = () => ranges.led('cluster').length > 0
-  new DeletionDriver({ ...parts, work: new TenantWork(), isLeader, isDown }, ranges.meta)
-  const isBusy = (tenant: TenantId) =>
-    ranges.writingTenants().has(tenant) ||
-    services.parts.dist.isAwaitingLease(tenant) ||
-    mqtt.sessions.hasClients(tenant)
-  const forget = (tenant: TenantId) => {
-    for (const each of parts.data) each.forget?.(tenant)
-  }
-  new NoticeAcknowledger({ ...parts, self, busyTenants: () => isBusy, forget }, ranges.meta)
-  const states = new StateAdmin(meta, clock, log)
-  const names = { of: String, replaceIds: String }
-  return new DeletionAdmin({ ...parts, records: ranges.records, states, comesBack: () => [], names })
-}
 
 /** Keeps a node's copy of the metadata from catching up. Returns a function that ends this. */
 function withholdMetadata({ node }: Machine): () => void {
@@ -74,7 +47,7 @@ test.each(fewerInCi(['leads', 'follows']))(
     const it = await settledCluster(1, 3)
     const { world } = it
     const [first, , cutOff] = it.machines as [Machine, Machine, Machine]
-    const [admin] = it.machines.map(startDeletions)
+    const { admin } = first.node!.admin.deletion
     const has = (section: string) => it.up.some(({ node }) => node!.ranges.meta.state.settings.has(section))
     const filters = ['t/#', '$share/g/t/#']
     await connected(it, first, { id: 'remote', filters })
@@ -90,7 +63,7 @@ test.each(fewerInCi(['leads', 'follows']))(
     it.isolate(cutOff)
     publish(early, 'former')
     await until(it, () => first.node!.gossip.member(cutOff.hostId)?.state === 'dead')
-    await world.resolve(admin!.start(TENANT, 'ops'))
+    await world.resolve(admin.start(TENANT, 'ops'))
     await until(it, () => !has(DELETIONS_SECTION))
     const next = [
       await connected(it, first, { id: 'clean', filters }),

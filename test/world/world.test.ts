@@ -8,7 +8,7 @@ const MOSTLY_DOWN = 3
 test.each(seeds(7, 1).filter((seed) => seed !== MOSTLY_DOWN))(
   'the guarantees hold under faults, and the cluster recovers afterwards, seed %i',
   async (seed) => {
-    const { counts } = await run(seed, { durationMs: 12_000, storesSettings: true })
+    const { counts } = await run(seed, { durationMs: 12_000 })
     // Guard against a run that passes because nothing happened.
     expect(counts['published 1 accepted'], 'QoS 1').toBeGreaterThan(10)
     expect(counts['published 2 accepted'], 'QoS 2').toBeGreaterThan(10)

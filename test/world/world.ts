@@ -1,8 +1,8 @@
-import type { ClientAuth, GuardedAuthOptions } from '../../src/auth/guard.ts'
 import { ALL_GATES, type Gate } from '../../src/cluster/feature-gates.ts'
 import type { Address } from '../../src/cluster/underlay/core/index.ts'
+import type { NodeId } from '../../src/model/ids.ts'
 import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
-import type { BrokerEvent } from '../../src/plugin/index.ts'
+import type { AuthPlugin, BrokerEvent } from '../../src/plugin/index.ts'
 import type { SlowPath } from '../sim/network.ts'
 import { Wires } from '../sim/wires.ts'
 import { World } from '../sim/world.ts'
@@ -25,13 +25,13 @@ export class BrokerWorld {
   readonly world: World
   readonly wires: Wires
   readonly machines: Machine[]
-  /** A cluster that has user data never dissolves to join another one. */
-  hasUserData = false
-  /** Returns the authentication of a starting node, if it is not `none`. */
-  authOf: ((options: GuardedAuthOptions) => ClientAuth) | null = null
+  /** The auth provider of the nodes that start from now on. */
+  auth: 'none' | 'builtin' | AuthPlugin = 'none'
+  /** The nodes that have stopped because they were decommissioned. */
+  readonly departed: NodeId[] = []
   /** Events of all nodes. */
   onEvent: (node: string, event: BrokerEvent) => void = () => {}
-  /** Called for each new incarnation of a node. */
+  /** Called for each new incarnation of a node, once its components exist. */
   onStart: (node: Node) => void = () => {}
   /** Receives each node log line and each packet that clients send or receive. */
   onLogLine: (line: string) => void = () => {}
@@ -78,14 +78,16 @@ export class BrokerWorld {
     const seeds = this.machines.filter((other) => other !== machine).map(({ gossipAddress }) => gossipAddress)
     // Only the first node bootstraps the cluster, and only on its original disk.
     const founds = machine.index === 0 && machine.disk === 'disk-1'
-    try {
-      machine.node = new Node(this, machine, founds ? [] : seeds)
-    } catch (error) {
-      machine.process.crash()
-      if (this.onStartError(machine, error)) return
-      throw error
-    }
-    this.onStart(machine.node)
+    machine.node = new Node(this, machine, founds ? [] : seeds)
+    machine.node.started.catch((error: unknown) => {
+      this.kill(machine)
+      if (!this.onStartError(machine, error)) this.world.fail(error)
+    })
+  }
+
+  /** Runs until the machine's node accepts clients, which may be before it is ready. */
+  async untilListening({ node }: Machine): Promise<void> {
+    await this.world.runUntil(() => node!.isListening)
   }
 
   /** Stops the process as with SIGTERM, and runs the simulation until it has exited. */
@@ -164,7 +166,7 @@ export class BrokerWorld {
   /** Opens a client connection. Returns null if the node is not listening. */
   dial(machine: Machine, events: FakeSocketEvents): FakeSocket | null {
     const { node, process } = machine
-    if (node === null) return null
+    if (!node?.isListening) return null
     const line = new FakeSocket(this.world, machine, events)
     this.#lines.add(line)
     line.onGone = () => this.#lines.delete(line)
@@ -221,6 +223,12 @@ export class BrokerWorld {
     const cause = err instanceof Error ? `: ${err.message}` : ''
     if (message.startsWith('Slow node')) this.count(message)
     this.note(`${level} ${node} ${message}${cause}`)
+  }
+
+  async nodeLeft(node: Node): Promise<void> {
+    this.departed.push(node.machine.hostId)
+    await node.stop()
+    if (node.machine.node === node) this.kill(node.machine)
   }
 
   nodeFailed(node: Node, error: Error): void {

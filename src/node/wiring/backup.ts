@@ -1,7 +1,7 @@
 import { BackupExport } from '../../admin/backup/export.ts'
 import { BackupFreshness } from '../../admin/backup/freshness.ts'
 import { RestoreControl } from '../../admin/backup/restore/control.ts'
-import { type ExportParts, metaSettingsOf } from '../../admin/backup/stage.ts'
+import type { ExportParts } from '../../admin/backup/stage.ts'
 import { NODES_MS_MAX, RULES_SERVICE } from '../../admin/rules-rpc.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { backupRoutes, backupTimeRoutes } from '../../api/v1/backup.ts'
@@ -10,15 +10,12 @@ import { firstUserKeys } from '../../auth/builtin/first-user.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
-import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { backupFormat } from '../../services/backup.ts'
 import { version } from '../version.ts'
 import type { NodeParts } from './parts.ts'
 import { foundForRestore } from './restore-founding.ts'
 
-type BackupWiring = Omit<NodeParts, 'mqtt'>
-
-export function wireBackup(node: BackupWiring): ApiRoute[] {
+export function wireBackup(node: NodeParts): ApiRoute[] {
   const parts = exportParts(node)
   const { format, clock } = parts
   return [
@@ -27,11 +24,11 @@ export function wireBackup(node: BackupWiring): ApiRoute[] {
   ]
 }
 
-export function backupFreshness({ ranges, clock }: BackupWiring): BackupFreshness {
-  return new BackupFreshness(new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock), clock)
+export function backupFreshness({ ranges, clock }: NodeParts): BackupFreshness {
+  return new BackupFreshness(ranges.metaSettings, clock)
 }
 
-export function wireRestore(node: BackupWiring, connectors: ConnectorControl): ApiRoute[] {
+export function wireRestore(node: NodeParts, connectors: ConnectorControl): ApiRoute[] {
   const { inbox, retain, routes, barriers } = node.services.parts
   const parts = exportParts(node)
   const nodes = node.cluster.services.client(RULES_SERVICE)
@@ -40,7 +37,7 @@ export function wireRestore(node: BackupWiring, connectors: ConnectorControl): A
     return [...new Set(silent.map((each) => each.node))]
   }
   const control = new RestoreControl({
-    meta: metaSettingsOf(parts),
+    meta: node.ranges.metaSettings,
     barriers,
     awaitRevision,
     clock: node.clock,
@@ -66,7 +63,7 @@ export function wireRestore(node: BackupWiring, connectors: ConnectorControl): A
   return [batches, ...restorePhaseRoutes(control)]
 }
 
-function exportParts({ ranges, services: { parts }, clock }: BackupWiring): ExportParts {
+function exportParts({ ranges, services: { parts }, clock }: NodeParts): ExportParts {
   const { meta, metaRanges, records } = ranges
   const exporters = { inbox: parts.inbox.exporter, retain: parts.retain.exporter }
   const verifyMeta = async (ageMsMax: number) => {

@@ -6,16 +6,13 @@ import { CertificateHolders } from '../certificates/holders.ts'
 import { CertificateMonitor } from '../certificates/monitor.ts'
 import { CertificateRenewer } from '../certificates/renewer.ts'
 import { CERTIFICATES_SERVICE, CertificateSigner } from '../certificates/signer.ts'
-import type { ServingContext } from '../contract.ts'
 import type { NodeConnectors } from './connectors.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Starts renewing and monitoring the node's certificates. Returns null in a worker, which only reloads them. */
 export async function startCertificates(
-  { config, cluster, ranges, clock, log }: NodeParts,
-  { worker, certificatesInUse, dataPath }: ServingContext,
+  { config, context: { worker, certificatesInUse, dataPath }, cluster, ranges, clock, log, stops }: NodeParts,
   connectors: Pick<NodeConnectors, 'outgoingTls'>,
-  stops: (() => Promise<void>)[],
 ): Promise<CertificateMonitor | null> {
   if (worker !== undefined) return null
   const { services, members, peers } = cluster

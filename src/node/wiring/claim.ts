@@ -1,7 +1,6 @@
 import { describeClaim } from '../../cluster/underlay/shell/event-log.ts'
 import type { Barrier } from '../../mqtt/index.ts'
-import type { NodeParts } from './parts.ts'
-import { hasCurrentMetadata } from './workers.ts'
+import { hasCurrentMetadata, type NodeParts } from './parts.ts'
 
 const CHECK_MS = 1_000
 const REJOINING = 'Refusing clients until this node has the metadata of the cluster that it has joined'
@@ -9,9 +8,9 @@ const REJOINING = 'Refusing clients until this node has the metadata of the clus
 /**
  * Disconnects and refuses all clients while an older cluster claims this node: see `ClusterIdentity.claimed`. If they
  * leave no data behind, the node then joins that cluster. Any node that has dissolved its own cluster refuses clients
- * until it has the metadata of the other. Returns a stop function.
+ * until it has the metadata of the other.
  */
-export function followClaim({ cluster, ranges, services, workers, clock }: Omit<NodeParts, 'mqtt'>): () => void {
+export function followClaim({ cluster, ranges, services, workers, clock, stops }: NodeParts): void {
   let cancel = () => {}
   const check = () => {
     cancel()
@@ -28,10 +27,7 @@ export function followClaim({ cluster, ranges, services, workers, clock }: Omit<
   const unwatch = cluster.underlay.on(({ type }) => {
     if (type === 'claimed' || (type === 'adopted' && ranges.hasAbandonedMetadata)) check()
   })
-  return () => {
-    unwatch()
-    cancel()
-  }
+  stops.push(() => cancel(), unwatch)
 }
 
 function barrierOf(notice: string): Barrier {

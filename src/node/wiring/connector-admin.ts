@@ -12,7 +12,7 @@ import type { NodeParts } from './parts.ts'
  */
 export function startConnectorAdmin(
   control: ConnectorControl,
-  { config, cluster, clock, log }: Omit<NodeParts, 'mqtt'>,
+  { config, cluster, clock, log }: NodeParts,
 ): {
   routes: ApiRoute[]
   metrics: ConnectorMetrics

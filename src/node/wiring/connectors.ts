@@ -1,7 +1,6 @@
 import { ApiPublisher } from '../../admin/messages/publisher.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import type { MetricSource } from '../../base/metrics.ts'
-import { systemRandom } from '../../base/time/clock.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import { kindOf } from '../../connectors/kinds.ts'
 import { type ConnectorManager, createConnectors } from '../../connectors/manager/index.ts'
@@ -28,20 +27,14 @@ export interface NodeConnectors {
   metrics: MetricSource
   /** The TLS options of the connectors that are not paused. A tenant's token cannot define or resume one. */
   outgoingTls(): OutgoingTls[]
-  /**
-   * Stops the connectors. Call it after the clients have disconnected, so that their last events are queued, but before
-   * the node's services stop.
-   */
-  close(msMax: number): Promise<void>
 }
 
 /** Wires the connectors' queues, runners and manager. No connector runs until the manager is started. */
-export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
-  const { config, cluster, ranges, services, plugins, clock, log } = parts
+export function openConnectors(parts: NodeParts): NodeConnectors {
+  const { config, cluster, ranges, services, plugins, clock, random, log } = parts
   const { inbox, dist, retain, router, hlc } = services.parts
   const { settings, events } = plugins
   const { packetBytesMax } = config.mqtt.limits
-  const random = systemRandom
   const publisher = new ApiPublisher({ router, settings, hlc, clock, packetBytesMax })
   const queues = new InboxConnectorQueues({ inbox, dist, retain, router, hlc, publisher, events, clock, random })
 
@@ -78,20 +71,22 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
   })
   manager.follow()
   const { routes, metrics } = startConnectorAdmin(control, parts)
-  const close = async (msMax: number) => {
+  // This step runs after the clients have disconnected, so that their last events are queued.
+  parts.stops.push(async () => {
+    const msMax = parts.budget.msFor('records')
     metrics.stop()
     await manager.stop()
     manager.unfollow()
     unwatch()
     await queues.close(msMax)
-  }
+  })
   const configuration = configurationOf(manager)
   const outgoingTls = (): OutgoingTls[] =>
     control.known().flatMap(({ tenant, name, paused, isSuspended, definition }) => {
       const endpoint = `connectors.${tenant === DEFAULT_TENANT ? name : `${tenant}/${name}`}`
       return paused || isSuspended ? [] : { endpoint, tls: definition.tls as OutgoingTls['tls'] }
     })
-  return { manager, configuration, outgoingTls, routes: [...routes, ...wireRestore(parts, control)], metrics, close }
+  return { manager, configuration, outgoingTls, routes: [...routes, ...wireRestore(parts, control)], metrics }
 }
 
 function configurationOf(manager: ConnectorManager): ServiceConfiguration {

@@ -16,7 +16,6 @@ import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { Notice } from '../../rpc/generated/doctor.ts'
 import type { CertificateMonitor } from '../certificates/monitor.ts'
 import { tlsEndpoints } from '../check-files.ts'
-import type { ServingContext } from '../contract.ts'
 import { readAddresses } from '../data-dir/address-book.ts'
 import { addressRuleWarnings } from '../doctor/address-rules.ts'
 import { openAlerts } from '../doctor/alerts.ts'
@@ -30,7 +29,6 @@ import { isTrustError } from '../trust/trust-digests.ts'
 import { connectionsOf, type NodeParts } from './parts.ts'
 
 interface Sources {
-  context: ServingContext
   /** Null in a worker. */
   certificates: CertificateMonitor | null
   rangeAdmin: RangeAdminServices
@@ -45,9 +43,9 @@ interface Sources {
 }
 
 /** Serves the `Doctor` gRPC service, and returns the HTTP API routes that collect its results from all nodes. */
-export function wireDoctor(parts: NodeParts, sources: Sources, stops: (() => Promise<void>)[]): ApiRoute[] {
-  const { cluster, clock, log } = parts
-  const { context, rangeAdmin, reloader, status, usage, engine, api } = sources
+export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
+  const { context, cluster, clock, log, stops } = parts
+  const { rangeAdmin, reloader, status, usage, engine, api } = sources
   const machine = async () => {
     const { config } = reloader.current
     const { compactionBytes = 0 } = engine.stats()

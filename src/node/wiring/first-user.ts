@@ -2,7 +2,6 @@ import { FirstUser, type FirstUserOptions } from '../../auth/builtin/first-user.
 import { civilClock } from '../../base/time/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import type { Config } from '../../config/index.ts'
-import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { CONFIGURED_MS_MAX } from '../pending-definitions.ts'
 import { FirstUserFile } from '../settings/first-user-file.ts'
 import type { NodeParts } from './parts.ts'
@@ -14,19 +13,22 @@ export interface ConfiguredFirstUser {
 }
 
 /** Creates the first user in a new cluster, and follows the edits of its options. Returns null without built-in users. */
-export async function startFirstUser(
-  { config, cluster, ranges, clock, log }: Omit<NodeParts, 'mqtt'>,
-  stops: (() => Promise<void>)[],
-): Promise<ConfiguredFirstUser | null> {
+export async function startFirstUser({
+  config,
+  cluster,
+  ranges,
+  clock,
+  log,
+  stops,
+}: NodeParts): Promise<ConfiguredFirstUser | null> {
   if (!usesAuth(config, 'builtin')) return null
-  const { records, metaRanges, meta: local } = ranges
+  const { records, metaSettings: meta, meta: local } = ranges
   const optionsOf = ({ plugins }: Config): FirstUserOptions => ({
     ...plugins.authBuiltin.firstUser,
     tenantFromUser: plugins.tenantFromUser,
-    requireLimitsGate: limitsGateOf({ ranges, clock }),
+    requireLimitsGate: limitsGateOf({ ranges }),
   })
   const creator = new FirstUser(optionsOf(config), records, civilClock(clock), log)
-  const meta = new MetaSettings({ meta: metaRanges, local }, clock)
   const file = new FirstUserFile({ records, meta, local, self: cluster.underlay.self.id, clock, log })
   stops.push(async () => {
     creator.stop()

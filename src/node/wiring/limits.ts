@@ -24,15 +24,8 @@ export function wireLimits(meta: MetaSettings, { parts }: NodeParts['services'])
 }
 
 /** Returns a tenant's use of its quotas on definitions, from this node's copy of the cluster metadata. */
-export function countsOf(
-  {
-    config,
-    ranges: { meta, records },
-    services,
-    plugins,
-  }: Pick<NodeParts, 'config' | 'ranges' | 'services' | 'plugins'>,
-  tenant: TenantId,
-): CountInfo[] {
+export function countsOf({ config, ranges, services, plugins }: NodeParts, tenant: TenantId): CountInfo[] {
+  const { meta, records } = ranges
   const streams = services.parts.streams.catalog.list(tenant)
   const connectors = [...(meta.state.settings.get(CONNECTOR_KIND.section)?.keys() ?? [])]
   const rows = (table: RecordTable): number | null => (records.loaded ? records.count(table, tenant) : null)

@@ -3,7 +3,6 @@ import { Eviction } from '../../admin/maintenance/eviction.ts'
 import { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import { StopPermission } from '../../admin/maintenance/stop-permission.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
-import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { eventLevel } from '../../telemetry/logging.ts'
 import { connectionsOf, type NodeParts, redirectorOf } from './parts.ts'
 
@@ -64,7 +63,7 @@ export function createStopPermission(
   return new StopPermission({
     self: cluster.underlay.self.id,
     incarnation: cluster.incarnation,
-    settings: new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock),
+    settings: ranges.metaSettings,
     collector,
     readiness: ranges.readiness,
     draining: () => stores().flatMap(({ id, draining }) => (draining ? [id] : [])),

@@ -16,9 +16,8 @@ import { settingsStatus } from './settings.ts'
 export function startMonitor(
   parts: NodeParts,
   { stores }: RangeAdminServices,
-  stops: (() => Promise<void>)[],
 ): { routes: ApiRoute[]; usage: MonitorServer['usage'] } {
-  const { cluster, ranges, services, plugins, clock } = parts
+  const { cluster, ranges, services, plugins, clock, stops } = parts
   const { readiness, storeReports, balanceController } = ranges
   const history = new History({
     traffic: services.parts.traffic,

@@ -1,17 +1,23 @@
-import type { Clock } from '../../base/time/clock.ts'
+import type { Random } from '../../base/time/clock.ts'
+import type { ClusterClock } from '../../cluster/time/cluster-clock.ts'
 import type { Config } from '../../config/index.ts'
+import type { NodeId } from '../../model/ids.ts'
 import type { MqttServer, RedirectControl } from '../../mqtt/index.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
 import type { ClusterNode } from '../cluster-node.ts'
+import type { ServingContext } from '../contract.ts'
 import type { Plugins } from '../plugins.ts'
 import type { RangeNode } from '../range-node.ts'
 import type { Services } from '../services.ts'
+import type { ShutdownBudget } from '../shutdown-budget.ts'
+import type { Stops } from '../stops.ts'
 import type { WorkerPool } from '../workers/pool.ts'
 import { NodeRedirector } from '../workers/redirector.ts'
 
 /** The running components of a node. The wiring code builds the node's services and HTTP routes from them. */
 export interface NodeParts {
   config: Config
+  context: ServingContext
   cluster: ClusterNode
   ranges: RangeNode
   services: Services
@@ -20,8 +26,21 @@ export interface NodeParts {
   mqtt: MqttServer | null
   /** The workers of this node, or null if this process has none. */
   workers: WorkerPool | null
-  clock: Clock
+  retiredWorkers(): NodeId[]
+  clock: ClusterClock
+  random: Random
   log: LeveledLogger
+  stops: Stops
+  budget: Pick<ShutdownBudget, 'msFor'>
+}
+
+/** The components that exist once the ranges have started. */
+export type StorageParts = Omit<NodeParts, 'mqtt' | 'workers' | 'retiredWorkers'>
+
+/** Whether the local copy of the cluster's metadata has every change from before this process started. */
+export function hasCurrentMetadata({ cluster, ranges }: Pick<NodeParts, 'cluster' | 'ranges'>): boolean {
+  const { underlay, incarnation } = cluster
+  return !ranges.hasAbandonedMetadata && ranges.meta.state.members.get(underlay.self.id)?.incarnation === incarnation
 }
 
 /** Whether admission control reports an overload in any process of this node. */

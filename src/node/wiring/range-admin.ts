@@ -6,15 +6,16 @@ import { RangeCollector } from '../../admin/ranges/range-collector.ts'
 import { storesOf } from '../../admin/ranges/stores.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
 import { isWanted } from '../../kv/balance/index.ts'
-import type { NodeId } from '../../model/ids.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Creates the services with which operators manage ranges, balancers, the removal of nodes, and feature gates. */
-export function createRangeAdminServices(
-  { cluster, ranges, clock, log }: NodeParts,
-  depart: () => void,
-  retiredWorkers: () => readonly NodeId[],
-): RangeAdminServices {
+export function createRangeAdminServices({
+  cluster,
+  ranges,
+  retiredWorkers,
+  clock,
+  log,
+}: NodeParts): RangeAdminServices {
   const { members, names, nodes } = cluster
   const isWorker = (id: string) => cluster.isWorker(id)
   const collector = new RangeCollector({
@@ -63,7 +64,7 @@ export function createRangeAdminServices(
     names,
     clock,
     log,
-    depart,
+    depart: () => cluster.leave(),
     retiredWorkers,
     isWorker,
     state: () => ranges.meta.state,

@@ -2,50 +2,22 @@ import { isDeepStrictEqual } from 'node:util'
 import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import type { Api } from '../../api/index.ts'
 import type { Config, LoadedConfig } from '../../config/index.ts'
-import type { MqttServer } from '../../mqtt/index.ts'
-import type { Listener } from '../../mqtt/listener/contract.ts'
-import type { ServiceConfiguration } from '../../services/descriptor.ts'
+import type { BrokerNode } from '../broker-node.ts'
 import { checkReloadedFiles } from '../check-files.ts'
-import type { ClusterNode } from '../cluster-node.ts'
-import type { ConfigSource, ServingContext } from '../contract.ts'
+import type { ConfigSource } from '../contract.ts'
 import { AuthenticationFile } from '../data-dir/authentication-file.ts'
 import { apiTokens, maskConfiguredSecrets, mqttOptions } from '../options.ts'
-import { PendingDefinitions } from '../pending-definitions.ts'
-import type { Plugins } from '../plugins.ts'
 import { ConfigReloader } from '../reloader.ts'
-import { reportOf } from '../settings/report.ts'
-import type { StoredSettings } from '../settings/stored-settings.ts'
-import type { WorkerPool } from '../workers/pool.ts'
-import type { NodeConnectors } from './connectors.ts'
-import type { ConfiguredFirstUser } from './first-user.ts'
+import { reloadSettings } from './configuration.ts'
 import type { NodeParts } from './parts.ts'
 
-/** The parts of a node that store the definitions of its configuration file in the cluster. */
-export interface FollowedConfiguration {
-  configurations: readonly ServiceConfiguration[]
-  pending: PendingDefinitions
-  settings: StoredSettings
-  firstUser: ConfiguredFirstUser | null
-}
-
-export interface ReloadParts {
-  config: Config
-  context: ServingContext
-  cluster: ClusterNode
-  ranges: NodeParts['ranges']
-  plugins: Plugins
-  /** Null in a worker. */
-  configured: FollowedConfiguration | null
+export interface ReloadParts extends NodeParts, Pick<BrokerNode, 'configured' | 'listening'> {
   logLevels: LogLevels
-  /** The MQTT server, or null if this node has no mqtt role. */
-  mqtt: MqttServer | null
-  listening: readonly Listener[]
   /**
    * Resolves with the HTTP server once it has started, or with null in a worker process. The server does not exist yet
    * when the configuration reloader is created, because the server needs the reloader for its reload endpoint.
    */
   api(): Promise<Api | null>
-  workers: WorkerPool | null
 }
 
 /**
@@ -75,22 +47,6 @@ export function createReloader(parts: ReloadParts): ConfigReloader {
   )
 }
 
-export function followConfiguration(
-  { services, ranges, workers, clock }: Omit<NodeParts, 'mqtt'>,
-  connectors: NodeConnectors,
-  settings: StoredSettings,
-): Omit<FollowedConfiguration, 'firstUser'> {
-  const configurations = [connectors, ...services.running].flatMap(({ configuration }) => configuration ?? [])
-  const pending = new PendingDefinitions({
-    configurations,
-    local: ranges.meta,
-    barriers: services.parts.barriers,
-    changed: (update) => workers?.setBarriers(update),
-    clock,
-  })
-  return { configurations, pending, settings }
-}
-
 function fixedSource(config: Config): ConfigSource {
   const initial = { config, origins: new Map(), hidden: new Set<string>(), warnings: [] }
   return { initial, load: () => initial }
@@ -100,7 +56,7 @@ async function apply(
   parts: ReloadParts,
   config: Config,
   previous: Config,
-  { ambiguous, hidden, origins }: Pick<LoadedConfig, 'ambiguous' | 'hidden' | 'origins'>,
+  keys: Pick<LoadedConfig, 'ambiguous' | 'hidden' | 'origins'>,
 ): Promise<string[]> {
   const { context, cluster, plugins, configured, logLevels, mqtt, listening } = parts
   const api = await parts.api()
@@ -110,14 +66,11 @@ async function apply(
   const tokens = apiTokens(config)
   if (!isDeepStrictEqual(tokens, apiTokens(previous))) {
     api?.setTokens(tokens)
-    cluster.rpcAccess.setTokens(tokens)
+    cluster.rpc.setTokens(tokens)
   }
-  if (context.worker === undefined) new AuthenticationFile(context).record({ config, origins }, context.log)
-  plugins.settings.configure(config.tenants)
-  parts.ranges.clusterSettings.publish(reportOf({ config, hidden }))
+  if (context.worker === undefined) new AuthenticationFile(context).record({ ...keys, config }, context.log)
   mqtt?.setLimits(mqttOptions(config))
-  await Promise.all([configured?.settings.apply(config), configured?.firstUser?.apply(config)])
-  for (const each of configured?.configurations ?? []) each.apply(config, ambiguous)
+  await reloadSettings(parts, { ...keys, config })
 
   const files: string[] = []
   for (const listener of listening) {
@@ -125,7 +78,7 @@ async function apply(
     if (await listener.refreshCertificates(config.mqtt.listeners[name]!.tls)) files.push(`mqtt.listeners.${name}.tls`)
   }
   if (await api?.refreshCertificates(config.api.tls)) files.push('api.tls')
-  if (await cluster.rpcAccess.refreshCertificates(config.rpc.tls)) files.push('rpc.tls')
+  if (await cluster.rpc.refreshCertificates(config.rpc.tls)) files.push('rpc.tls')
   if (await plugins.refreshAuthFiles(config.plugins.authFile)) files.push('plugins.authFile')
   for (const [name, { authFile }] of Object.entries(config.mqtt.listeners)) {
     if (await plugins.refreshAuthFiles(authFile, name)) files.push(`mqtt.listeners.${name}.authFile`)

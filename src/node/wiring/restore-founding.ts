@@ -8,7 +8,7 @@ import type { NodeParts } from './parts.ts'
  * Returns the check that precedes each batch of a restore. A restore into a node without a cluster founds one. The check
  * fails with a retriable error until that cluster is as complete as after a first start.
  */
-export function foundForRestore({ config, cluster, ranges, services }: Omit<NodeParts, 'mqtt'>) {
+export function foundForRestore({ config, cluster, ranges, services }: NodeParts) {
   const { underlay } = cluster
   const hasFirstUser = usesAuth(config, 'builtin') && config.plugins.authBuiltin.firstUser.name !== null
   let isFounding = false

@@ -27,7 +27,6 @@ import { eventRoutes } from '../../api/v1/events.ts'
 import { queueRoutes } from '../../api/v1/queues.ts'
 import { clientRoutes, tenantsRoute } from '../../api/v1/sessions.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
-import { systemRandom } from '../../base/time/clock.ts'
 import {
   groupQosProblem,
   MQTT_SERVICE,
@@ -69,7 +68,7 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
     gossiped: () => ranges.storeReports.ranges().filter(({ descriptor }) => descriptor.service === 'inbox'),
   })
   const nodes = startDiagnostics(parts)
-  const traces = new Traces({ nodes, clock: civilClock(clock), random: systemRandom })
+  const traces = new Traces({ nodes, clock: civilClock(clock), random: parts.random })
   const top = new TopClients(mqtt)
   const tenants = new TenantLister(mqtt, nodes)
   const store = parts.services.parts.inbox

@@ -1,23 +1,9 @@
-import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { MqttParts } from '../../mqtt/index.ts'
 import type { SettingsComparison } from '../../rpc/generated/node.ts'
 import { type InForceParts, storedValues } from '../settings/in-force.ts'
-import { StoredSettings, type StoredSettingsParts } from '../settings/stored-settings.ts'
 import type { NodeParts } from './parts.ts'
 
 type Parts = Pick<NodeParts, 'cluster' | 'ranges' | 'plugins'>
-
-export function followSettings(
-  { metaRanges, meta: local, clusterSettings: nodes }: Parts['ranges'],
-  parts: Omit<StoredSettingsParts, 'meta' | 'local' | 'nodes'>,
-): StoredSettings {
-  return new StoredSettings({
-    meta: new MetaSettings({ meta: metaRanges, local }, parts.clock),
-    local,
-    nodes,
-    ...parts,
-  })
-}
 
 /** Returns the MQTT server's view of whether this node has the cluster's settings yet. */
 export function mqttMetadata(ranges: Parts['ranges']): NonNullable<MqttParts['metadata']> {

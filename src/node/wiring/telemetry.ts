@@ -8,15 +8,15 @@ import { httpEnvironment } from '../http-environment.ts'
 import type { NodeParts } from './parts.ts'
 
 export interface MetricsParts extends NodeParts {
-  version: string
   health(): Health
   /** The metric sources of /metrics. */
   sources: readonly MetricSource[]
 }
 
 /** Starts publishing to `$SYS` and InfluxDB. Returns the source of the node-level metrics. */
-export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void } {
-  const { config, version, cluster, services, clock, log } = parts
+export function startMetrics(parts: MetricsParts): MetricSource {
+  const { config, cluster, services, clock, log } = parts
+  const { version } = parts.context
   const { router, hlc } = services.parts
   const sys = new SysPublisher({
     options: config.mqtt.sys,
@@ -29,6 +29,7 @@ export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void
     members: cluster.members,
   })
   sys.start()
+  parts.stops.push(() => sys.stop())
   const own = { collect: (sink: MetricSink) => collectNode(sink, version, parts.health()) }
   const influx = startInflux(parts, own)
   return {
@@ -36,14 +37,10 @@ export function startMetrics(parts: MetricsParts): MetricSource & { stop(): void
       own.collect(sink)
       influx?.collect(sink)
     },
-    stop: () => {
-      sys.stop()
-      influx?.stop()
-    },
   }
 }
 
-function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { stop(): void }) | null {
+function startInflux(parts: MetricsParts, own: MetricSource): MetricSource | null {
   const { config, clock, log } = parts
   const { url, ...options } = config.metrics.influx
   if (url === null) return null
@@ -51,6 +48,7 @@ function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { 
   // the previous read.
   const delay = new EventLoopDelay()
   delay.start()
+  parts.stops.push(() => delay.stop())
   const reader = new MetricReader([delay, own, ...parts.sources], log, parts.services.parts.scheduler)
   const push = new InfluxPush({
     options: { url, ...options },
@@ -61,13 +59,8 @@ function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { 
     http: httpEnvironment(),
   })
   push.start()
-  return {
-    collect: (sink) => push.collect(sink),
-    stop: () => {
-      push.stop()
-      delay.stop()
-    },
-  }
+  parts.stops.push(() => push.stop())
+  return push
 }
 
 function collectNode(sink: MetricSink, version: string, { ready, degraded, draining }: Health): void {

@@ -10,7 +10,7 @@ import type { ApiRoute } from '../../api/index.ts'
 import { tenantDeletionRoutes } from '../../api/v1/tenant-deletion.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { CONNECTOR_KIND } from '../../connectors/manager/records.ts'
-import { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { NodeId, TenantId } from '../../model/ids.ts'
 import { MqttServiceClient } from '../../mqtt/index.ts'
 import { SERVICES } from '../../services/index.ts'
@@ -19,15 +19,15 @@ import type { NodeParts } from './parts.ts'
 
 const CATALOGS = [CONNECTOR_KIND, ...SERVICES.flatMap(({ catalog }) => catalog ?? [])]
 
-/** Starts this process's part in deleting tenants. Returns `routes`, whose requests a deletion now waits for, and its own. */
-export function startTenantDeletion(
-  parts: NodeParts,
-  routes: readonly ApiRoute[],
-  stops: (() => Promise<void>)[],
-): ApiRoute[] {
-  const { cluster, ranges, clock, log } = parts
-  const { records } = ranges
-  const meta = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
+export interface TenantDeletion {
+  admin: DeletionAdmin
+  work: TenantWork
+}
+
+/** Starts this process's part in deleting tenants. */
+export function startTenantDeletion(parts: NodeParts): TenantDeletion {
+  const { cluster, ranges, clock, log, stops } = parts
+  const { records, metaSettings: meta } = ranges
   const configuredHere = (tenant: TenantId): string[] =>
     Object.keys(parts.plugins.settings.layers(tenant).configured ?? {})
   const data = [
@@ -65,6 +65,11 @@ export function startTenantDeletion(
     names: cluster.names,
     clock,
   })
+  return { admin, work }
+}
+
+/** Returns `routes`, whose requests a deletion now waits for, and the routes of deletions. */
+export function withDeletionRoutes(routes: readonly ApiRoute[], { admin, work }: TenantDeletion): ApiRoute[] {
   return [...routes.map((route) => tracked(route, work)), ...tenantDeletionRoutes(admin)]
 }
 

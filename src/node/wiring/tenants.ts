@@ -7,27 +7,17 @@ import { tenantStateRoutes } from '../../api/v1/tenant-states.ts'
 import { quotaRoute, settingsRoutes } from '../../api/v1/tenants.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { hasMatchingRole } from '../../cluster/roles.ts'
-import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { storedTenantValues } from '../settings/in-force.ts'
 import { countsOf, wireLimits } from './limits.ts'
 import type { NodeParts } from './parts.ts'
 import { inForceParts } from './settings.ts'
 
 /** Wires the admin services for tenant settings, states and quotas, and returns their API routes. */
-export function tenantRoutes({
-  config,
-  cluster,
-  ranges,
-  services,
-  plugins,
-  workers,
-  clock,
-  log,
-}: NodeParts): ApiRoute[] {
+export function tenantRoutes(parts: NodeParts): ApiRoute[] {
+  const { config, cluster, ranges, services, plugins, workers, clock, log } = parts
   const { settings, quotas } = plugins
-  const { metaRanges: meta, meta: observer } = ranges
-  const gates = new MetaSettings({ meta, local: observer }, clock)
-  const stored = (entry: string) => storedTenantValues(entry, inForceParts({ cluster, ranges, plugins }))
+  const { metaRanges: meta, meta: observer, metaSettings: gates } = ranges
+  const stored = (entry: string) => storedTenantValues(entry, inForceParts(parts))
   return [
     ...settingsRoutes(
       new SettingsAdmin({
@@ -43,7 +33,7 @@ export function tenantRoutes({
     ),
     ...tenantStateRoutes(new StateAdmin(gates, civilClock(clock), log)),
     quotaRoute(new QuotaAdmin({ nodes: cluster.nodes, quotas, settings, retain: services.parts.retain }), (tenant) =>
-      countsOf({ config, ranges, services, plugins }, tenant),
+      countsOf(parts, tenant),
     ),
     ...wireLimits(gates, services),
   ]
@@ -54,8 +44,7 @@ export function tenantRoutes({
  * prefix's gate, it waits for the check, for at most `msMax`, so that the node's first client can use the feature.
  */
 export async function startPrefixCheck(
-  { config, cluster, ranges, services, plugins, clock, log }: Omit<NodeParts, 'mqtt'>,
-  stops: (() => Promise<void>)[],
+  { config, cluster, ranges, services, plugins, clock, log, stops }: NodeParts,
   msMax: number,
 ): Promise<void> {
   if (!hasMatchingRole(config.node.roles)) return

@@ -4,7 +4,6 @@ import { TOPICS_SERVICE, topicsServer } from '../../admin/topics/service.ts'
 import { TopicTree } from '../../admin/topics/tree.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { topicRoutes } from '../../api/v1/topics.ts'
-import { systemRandom } from '../../base/time/clock.ts'
 import { MessageSampler } from '../../mqtt/sampling/sampler.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -12,17 +11,17 @@ import type { NodeParts } from './parts.ts'
  * Returns the HTTP API routes for browsing topics, which every node offers. On a node that accepts MQTT clients, it
  * also starts the Topics gRPC service.
  */
-export function wireTopics({ cluster, services, mqtt, plugins, clock }: NodeParts): ApiRoute[] {
+export function wireTopics({ cluster, services, mqtt, plugins, clock, random }: NodeParts): ApiRoute[] {
   const { router, table, dist, inbox, retain } = services.parts
   if (mqtt !== null) {
-    const sampler = new MessageSampler(router, clock, systemRandom)
+    const sampler = new MessageSampler(router, clock, random)
     services.parts.states.onDeleted((tenant) => sampler.forget(tenant))
     cluster.services.serve(TOPICS_SERVICE, topicsServer({ sampler, table, queues: dist.groupQueues, clock }))
   }
   const nodes = cluster.services.client(TOPICS_SERVICE)
   return topicRoutes({
     tree: new TopicTree(nodes, retain.tree, clock),
-    samples: new MessageSamples(nodes, clock, systemRandom),
+    samples: new MessageSamples(nodes, clock, random),
     groups: new SharedGroups({ nodes, inbox, names: cluster.names, settings: plugins.settings }),
     clock,
   })

@@ -11,7 +11,7 @@ import type { NodeParts } from './parts.ts'
  * Sets up the traffic rules, which direct tenants to particular nodes. The returned `balancer` applies them to
  * connecting clients.
  */
-export function openTraffic({ cluster, ranges, plugins, log }: Omit<NodeParts, 'mqtt'>): {
+export function openTraffic({ cluster, ranges, plugins, log }: NodeParts): {
   balancer: BalancerPlugin
   routes: ApiRoute[]
 } {

@@ -1,5 +1,4 @@
 import type { Listener } from '../../mqtt/listener/contract.ts'
-import type { ServingContext } from '../contract.ts'
 import type { ConfigReloader } from '../reloader.ts'
 import { loadedTrust } from '../trust/loaded-trust.ts'
 import { TrustDigests } from '../trust/trust-digests.ts'
@@ -7,13 +6,9 @@ import type { NodeParts } from './parts.ts'
 
 /** Starts comparing this node's trust with that of the others. A worker has its node's files, and publishes nothing. */
 export function startTrustDigests(
-  { cluster, plugins, clock, log }: NodeParts,
-  {
-    context,
-    reloader,
-    listening,
-  }: { context: ServingContext; reloader: ConfigReloader; listening: readonly Listener[] },
-  stops: (() => Promise<void>)[],
+  { context, cluster, plugins, clock, log, stops }: NodeParts,
+  reloader: ConfigReloader,
+  listening: readonly Listener[],
 ): TrustDigests {
   const { certificatesInUse, worker } = context
   const digests = new TrustDigests({ underlay: cluster.underlay, keys: cluster.overlay.keys, clock, log })

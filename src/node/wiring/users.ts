@@ -6,7 +6,6 @@ import type { ApiRoute } from '../../api/index.ts'
 import { userRoutes } from '../../api/v1/users.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
-import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { HiddenAddresses } from '../hidden-addresses.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -16,7 +15,7 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
   const requireLimitsGate = limitsGateOf(parts)
   const clock = civilClock(parts.clock)
   const tokens = new Tokens(records, clock, plugins.settings)
-  cluster.rpcAccess.useStoredTokens(tokens)
+  cluster.rpc.useStoredTokens(tokens)
   const hidden = new HiddenAddresses({ config, cluster, log: parts.log })
   const listeners = hidden.listeners('builtin')
   const networkWarnings = (networks: readonly string[]): string[] => hidden.warnings(networks, listeners)
@@ -41,10 +40,9 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
   })
 }
 
-export function limitsGateOf({ ranges, clock }: Pick<NodeParts, 'ranges' | 'clock'>): LimitsGate {
-  const gates = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
+export function limitsGateOf({ ranges }: Pick<NodeParts, 'ranges'>): LimitsGate {
   return async (inputs = []) => {
     for (const gate of gatesOfLimits(inputs))
-      await gates.requireGate(gate, 'Cannot set these limits of a user or role yet')
+      await ranges.metaSettings.requireGate(gate, 'Cannot set these limits of a user or role yet')
   }
 }

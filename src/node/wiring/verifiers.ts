@@ -1,16 +1,16 @@
 import { StoredVerifiers } from '../../auth/passwords/stored-verifiers.ts'
-import type { ServingContext } from '../contract.ts'
-import type { ShutdownBudget } from '../shutdown-budget.ts'
 import type { NodeParts } from './parts.ts'
 
-type Parts = Pick<NodeParts, 'config' | 'plugins' | 'ranges' | 'clock'> & { context: ServingContext }
-
 /** Gives the password checker the cluster's verifiers. Await it before the listeners open, so that the first login finds them. */
-export async function startVerifiers(
-  { config, context, plugins, ranges, clock }: Parts,
-  stops: (() => Promise<void>)[],
-  budget: ShutdownBudget,
-): Promise<void> {
+export async function startVerifiers({
+  config,
+  context,
+  plugins,
+  ranges,
+  clock,
+  stops,
+  budget,
+}: NodeParts): Promise<void> {
   const verifiers = await StoredVerifiers.start({
     records: ranges.records,
     secrets: config.cluster.secret,

@@ -7,11 +7,10 @@ import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
 import type { Health } from '../../cluster/health.ts'
 import type { Config } from '../../config/index.ts'
-import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
-import type { ServingContext, WorkerControl } from '../contract.ts'
+import type { WorkerControl } from '../contract.ts'
 import { isExchanged } from '../data-dir/pinned-directory.ts'
 import { connectionsWithin, openFilesMax } from '../fd-limit.ts'
 import { mqttOptions, workerProgram } from '../options.ts'
@@ -20,7 +19,7 @@ import type { Repair } from '../repair/repair.ts'
 import { forgetWorker, retiredWorkers, retireWorker, retireWorkers } from '../workers/directories.ts'
 import type { WorkerReport } from '../workers/messages.ts'
 import { WorkerPool } from '../workers/pool.ts'
-import type { NodeParts } from './parts.ts'
+import { hasCurrentMetadata, type NodeParts, type StorageParts } from './parts.ts'
 
 export interface NodeWorkers {
   /** The node's worker processes. Null if none are configured, or if this process is itself a worker. */
@@ -40,12 +39,11 @@ export interface NodeWorkers {
  * be newer than the node's own.
  */
 export function openWorkers(
-  parts: Omit<NodeParts, 'mqtt' | 'workers'>,
-  context: ServingContext,
+  parts: StorageParts,
   lossy: boolean,
   repair: Pick<Repair, 'report' | 'isStandby'>,
 ): NodeWorkers {
-  const { config, cluster, ranges, clock, log } = parts
+  const { config, context, cluster, ranges, clock, log } = parts
   const { dataPath, worker, hostId, version } = context
   if (worker !== undefined) return { pool: null, handoff: worker.handoff, retired: () => [] }
   const count = config.node.workers > 1 && !repair.isStandby ? config.node.workers : 0
@@ -107,7 +105,7 @@ export function workerControl(parts: WorkerParts): WorkerControl {
   const { mqtt, listening, logLevels, services } = parts
   let started = false
   let limits: { config: Config; options: MqttOptions } | null = null
-  const metadata = new MetaSettings({ meta: parts.ranges.metaRanges, local: parts.ranges.meta }, parts.clock)
+  const metadata = parts.ranges.metaSettings
   return {
     redirector: mqtt.redirector,
     adopt: (listener, handle, received) => listening.find(({ name }) => name === listener)!.adopt(handle, received),
@@ -136,10 +134,4 @@ export function workerControl(parts: WorkerParts): WorkerControl {
       }
     },
   }
-}
-
-/** Whether the local copy of the cluster's metadata has every change from before this process started. */
-export function hasCurrentMetadata({ cluster, ranges }: Pick<NodeParts, 'cluster' | 'ranges'>): boolean {
-  const { underlay, incarnation } = cluster
-  return !ranges.hasAbandonedMetadata && ranges.meta.state.members.get(underlay.self.id)?.incarnation === incarnation
 }

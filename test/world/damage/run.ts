@@ -76,7 +76,6 @@ class DamageRun {
     this.#plan = plan
     this.#workload = new Workload(it)
     this.#supervisors = it.machines.map((machine) => new Supervisor(it, machine))
-    it.onStart = (node) => this.#supervisors[node.machine.index]!.started(node)
     it.onErrorLine = (name, error) => {
       if (this.#victims.some((victim) => victim.name === name) || !error.message.includes('Damage found')) return
       it.world.fail(new Violation(`M17: the good copy on ${name} was taken for damaged`))

@@ -3,12 +3,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DamageError, describeDamage } from '../../../src/kv/engine/damage.ts'
 import type { Engine } from '../../../src/kv/engine/engine.ts'
-import type { ClusterNode } from '../../../src/node/cluster-node.ts'
 import type { NodeContext } from '../../../src/node/contract.ts'
 import { RepairDriver } from '../../../src/node/repair/driver.ts'
 import { Repair } from '../../../src/node/repair/repair.ts'
-import type { Machine, Node, Storage } from '../node.ts'
-import { watchLog } from '../setup.ts'
+import type { StorageParts } from '../../../src/node/wiring/parts.ts'
+import type { Machine, Storage } from '../node.ts'
+import { configOf, watchLog } from '../setup.ts'
 import type { BrokerWorld } from '../world.ts'
 import { DamagedEngine } from './damaged-engine.ts'
 
@@ -44,17 +44,18 @@ export class Supervisor {
     this.#machine = machine
     this.#context = { log: watchLog(it, machine.name), hostId: machine.hostId, dataPath: NO_DIRECTORY, version: '0' }
     this.repair = new UnsavedRepair(this.#context, it.world.clock)
+    machine.config = configOf([`store.scrubIntervalMs=${SCRUB_INTERVAL_MS}`])
     machine.storage = (disk) => this.#open(disk)
   }
 
-  started({ gossip, overlay, ranges, clock }: Node): void {
+  #watch({ cluster, ranges, clock }: StorageParts): void {
     const { repair } = this
     const replaceStore = () => this.#it.world.defer(() => this.#restartEmpty())
     const driver = new RepairDriver({
       repair,
       restarts: { replaceStore, rolledBack: replaceStore, resumeStore: unexpected, exchanged: unexpected },
       context: this.#context,
-      cluster: { underlay: gossip, overlay } as unknown as ClusterNode,
+      cluster,
       ranges,
       engine: this.#engine!,
       clock: clock.system,
@@ -85,7 +86,13 @@ export class Supervisor {
     this.#driver?.stop()
     this.#engine = new DamagedEngine(disk)
     this.#engine.damage.subscribe((damage) => repair.report({ kind: 'record', detail: describeDamage(damage) }))
-    return { engine: this.#engine, lossy: this.#isLossy, repair, scrubIntervalMs: SCRUB_INTERVAL_MS }
+    return {
+      engine: this.#engine,
+      lossy: this.#isLossy,
+      repair,
+      isRebuilding: repair.record.phase === 'rebuilding',
+      watch: (parts) => this.#watch(parts),
+    }
   }
 
   #restartEmpty(): void {

@@ -1,8 +1,5 @@
 import type { ReplicaId } from '../../raft/index.ts'
 
-/** The default time between the starts of two passes over a range. */
-export const SCRUB_INTERVAL_MS = 60_000
-
 /** A span of keys. A replica limits it to its range's boundary. */
 export interface KeySpan {
   start: Uint8Array

@@ -1,0 +1,162 @@
+import type { NodeStatus } from '../admin/node-service/status.ts'
+import { Tokens } from '../admin/users/tokens.ts'
+import { type Api, type ApiRoute, startApi } from '../api/index.ts'
+import { withGateChecks, withNodeNamesInErrors } from '../api/route-wrappers.ts'
+import { clusterRoutes } from '../api/v1/cluster.ts'
+import { configRoutes } from '../api/v1/config.ts'
+import { rebalanceRoutes } from '../api/v1/rebalance.ts'
+import type { MetricSource } from '../base/metrics.ts'
+import { civilClock } from '../base/time/civil-time.ts'
+import type { HealthReason } from '../cluster/health.ts'
+import type { BrokerNode, EndpointsPort } from './broker-node.ts'
+import type { CertificateMonitor } from './certificates/monitor.ts'
+import { waitForAdmission } from './cluster-admission.ts'
+import type { ListenerInfo, NodeRun } from './contract.ts'
+import { apiTokens } from './options.ts'
+import type { Repair } from './repair/repair.ts'
+import type { TrustDigests } from './trust/trust-digests.ts'
+import type { NodeAdmin } from './wiring/admin.ts'
+import { backupFreshness } from './wiring/backup.ts'
+import { wireBans } from './wiring/bans.ts'
+import { startCertificates } from './wiring/certificates.ts'
+import { wireDoctor } from './wiring/doctor.ts'
+import { startMonitor } from './wiring/monitor.ts'
+import { createReloader } from './wiring/reload.ts'
+import { nodeRoutes } from './wiring/routes.ts'
+import { startMetrics } from './wiring/telemetry.ts'
+import { withDeletionRoutes } from './wiring/tenant-deletion.ts'
+import { startTrustDigests } from './wiring/trust.ts'
+import { workerControl } from './wiring/workers.ts'
+import { NodeMetrics } from './workers/metrics.ts'
+
+export type ServedNode = Omit<NodeRun, 'stop' | 'stopped'>
+
+/** What a real process serves on top of its node: certificates, workers, reloads, metrics and the HTTP API. */
+export class Endpoints implements EndpointsPort<ServedNode> {
+  readonly #node: BrokerNode
+  readonly #repair: Repair
+  readonly #backups: ReturnType<typeof backupFreshness>
+  #certificates: CertificateMonitor | null = null
+  #trust: TrustDigests | null = null
+  #api: Api | null = null
+
+  constructor(node: BrokerNode, repair: Repair) {
+    this.#node = node
+    this.#repair = repair
+    this.#backups = backupFreshness(node)
+  }
+
+  async open(admin: NodeAdmin): Promise<ServedNode> {
+    const node = this.#node
+    const { cluster, services, plugins, connectors, listening, clock } = node
+    const isWorker = node.context.worker !== undefined
+    const certificates = await startCertificates(node, connectors)
+    this.#certificates = certificates
+    node.workers?.start()
+    const metrics = this.#metricSources()
+    const api = () => starting
+    const reloader = createReloader({ ...node, logLevels: admin.logLevels, api })
+    this.#trust = startTrustDigests(node, reloader, listening)
+    const { routes: monitorRoutes, usage } = startMonitor(node, admin.rangeAdmin)
+    const { engine } = node.ports.disk
+    // A worker needs this too, because the wiring of these routes also serves their gRPC services.
+    const routes = [
+      ...clusterRoutes(cluster, admin.status),
+      ...nodeRoutes(node, admin.rangeAdmin),
+      ...configRoutes(reloader),
+      ...rebalanceRoutes(admin.rebalance),
+      ...[node.traffic, admin, connectors].flatMap((each) => each.routes),
+      ...wireBans(node, node.bans, listening),
+      ...node.audit.routes,
+      ...monitorRoutes,
+      ...wireDoctor(node, { ...admin, certificates, reloader, listening, usage, engine, metrics, api }),
+    ]
+    const starting: Promise<Api | null> = isWorker ? Promise.resolve(null) : this.#startHttp(admin, routes, metrics)
+    this.#api = await starting
+    return {
+      listeners: this.#listeners(),
+      health: admin.health,
+      metrics,
+      messagePath: { ...services.parts, settings: plugins.settings, clock },
+      admitted: () => this.#admitted(),
+      left: cluster.left,
+      worker: isWorker ? workerControl({ ...node, ...admin, mqtt: node.mqtt!, usage }) : null,
+      reload: () => reloader.reload(),
+      configuration: () => reloader.current,
+    }
+  }
+
+  async close(): Promise<void> {
+    await this.#api?.stop()
+  }
+
+  health(): HealthReason[] {
+    return [...this.#repair.health(), ...(this.#certificates?.health() ?? [])]
+  }
+
+  completeStatus(base: Omit<NodeStatus, 'listeners'>): NodeStatus {
+    const status = {
+      ...base,
+      listeners: this.#listeners(),
+      damage: this.#repair.status(),
+      backup: this.#backups.status(),
+    }
+    return this.#trust?.addTo(status) ?? status
+  }
+
+  #listeners(): ListenerInfo[] {
+    const { listening, cluster } = this.#node
+    return [
+      ...listening.map(({ name, type, address }) => ({ name, type, address })),
+      { name: 'cluster', type: 'udp+tcp', address: cluster.addresses.gossip },
+      { name: 'rpc', type: 'grpc', address: cluster.addresses.rpc },
+      ...(this.#api === null ? [] : [{ name: 'api', type: 'http', address: this.#api.address }]),
+    ]
+  }
+
+  #metricSources(): MetricSource[] {
+    const { context, cluster, services, plugins, connectors, mqtt, workers } = this.#node
+    const traffic = [...(mqtt === null ? [] : [mqtt]), services, plugins]
+    return [
+      ...(workers === null ? traffic : [new NodeMetrics(traffic, workers)]),
+      ...cluster.sources,
+      ...(context.worker === undefined ? [this.#repair, services.parts.barriers, this.#backups] : []),
+      connectors.metrics,
+      { collect: (sink) => this.#api?.metrics?.collect(sink) },
+    ]
+  }
+
+  /** Starts collecting node-level metrics, adds their source to `metrics`, and then starts the HTTP server. */
+  #startHttp({ health, deletion }: NodeAdmin, routes: ApiRoute[], metrics: MetricSource[]): Promise<Api> {
+    const { config, context, cluster, ranges, services, audit, ports, clock, log, clientsLog } = this.#node
+    metrics.push(startMetrics({ ...this.#node, health, sources: [...metrics] }))
+    const checked = withGateChecks(withDeletionRoutes(routes, deletion), ranges.metaSettings)
+    return startApi({
+      host: config.api.host,
+      port: config.api.port,
+      tls: config.api.tls,
+      tokens: apiTokens(config),
+      probesOnly: !config.node.roles.includes('api'),
+      certificatesInUse: context.certificatesInUse,
+      filesMax: ports.resources.filesMax,
+      storedTokens: new Tokens(ranges.records, civilClock(clock)),
+      tenants: services.parts.states,
+      clock: clock.system,
+      scheduler: services.parts.scheduler,
+      log,
+      health,
+      routes: withNodeNamesInErrors(checked, cluster.names),
+      audit: audit.record,
+      metrics,
+      handshakeLog: clientsLog,
+    })
+  }
+
+  async #admitted(): Promise<void> {
+    const { cluster, ranges, workers, clock } = this.#node
+    // A node in standby restarts as soon as the cluster has accepted it.
+    const progress = this.#repair.isStandby ? { registered: false, metadata: ranges.metadata } : ranges
+    await waitForAdmission(cluster.underlay, progress, clock)
+    if (cluster.underlay.cluster !== null) await workers?.started
+  }
+}

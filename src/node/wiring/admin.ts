@@ -1,0 +1,88 @@
+import type { Replacement } from '../../admin/members/replacement.ts'
+import { clusterTolerance } from '../../admin/monitor/tolerance.ts'
+import type { NodeStatus } from '../../admin/node-service/status.ts'
+import { Rebalance } from '../../admin/rebalance/rebalance.ts'
+import type { RangeAdminServices } from '../../api/v1/ranges.ts'
+import { type Health, type HealthReason, healthFrom, STANDBY_PART } from '../../cluster/health.ts'
+import type { DiskPort, StatusPort } from '../ports.ts'
+import { openReplacement } from './members.ts'
+import { serveNodeService } from './node-service.ts'
+import { connectionsOf, type NodeParts, redirectorOf } from './parts.ts'
+import { createRangeAdminServices } from './range-admin.ts'
+import { settingsStatus } from './settings.ts'
+import { startTenantDeletion, type TenantDeletion } from './tenant-deletion.ts'
+
+/** The services with which operators and other nodes manage this node. */
+export interface NodeAdmin extends ReturnType<typeof serveNodeService> {
+  rangeAdmin: RangeAdminServices
+  replacement: Replacement
+  rebalance: Rebalance
+  deletion: TenantDeletion
+  health(): Health
+  status(): NodeStatus
+}
+
+export function startAdmin(node: NodeParts, disk: DiskPort, endpoints: StatusPort): NodeAdmin {
+  const { config, cluster, clock, log, stops } = node
+  const rangeAdmin = createRangeAdminServices(node)
+  const replacement = openReplacement(node, disk.succession, rangeAdmin.decommissioner)
+  stops.push(() => replacement.stop())
+  const health = () => healthOf(node, [...endpoints.health(), ...replacement.health()])
+  const status = () => endpoints.completeStatus(statusOf(node, health()))
+  const rebalance = new Rebalance({
+    nodes: cluster.nodes,
+    members: cluster.members,
+    redirector: redirectorOf(node),
+    connections: () => connectionsOf(node),
+    settings: config.mqtt.rebalance,
+    health,
+    clock,
+    log,
+  })
+  rebalance.start()
+  stops.push(() => rebalance.stop())
+  const nodeService = serveNodeService({ ...node, rangeAdmin, rebalance, status })
+  return { ...nodeService, rangeAdmin, replacement, rebalance, deletion: startTenantDeletion(node), health, status }
+}
+
+function statusOf(parts: NodeParts, health: Health): Omit<NodeStatus, 'listeners'> {
+  const { config, context, cluster, ranges } = parts
+  const notAlive = cluster.memberList.list().members.flatMap(({ id, state }) => (state === 'alive' ? [] : id))
+  return {
+    name: config.node.name,
+    hostId: context.hostId,
+    version: context.version,
+    connections: connectionsOf(parts),
+    tags: config.node.tags,
+    cluster: cluster.summary(),
+    health,
+    tolerance: clusterTolerance(ranges, cluster.names, notAlive),
+    balancing: ranges.balanceController.progress(),
+    slowNodes: ranges.slowNodes.list(),
+    encryption: cluster.encryption(),
+    settings: settingsStatus(parts),
+  }
+}
+
+function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repairs: HealthReason[]): Health {
+  const { ready, reasons } = services.health()
+  const waiting = [...repairs.filter(({ part }) => part === STANDBY_PART), ...cluster.health()]
+  const all = [
+    ...repairs.filter(({ part }) => part !== STANDBY_PART),
+    ...cluster.clocks(),
+    ...cluster.strays(),
+    ...waiting,
+    ...cluster.networkFaults(),
+    ...reasons,
+    ...(workers?.health() ?? []),
+  ]
+  const barriers = services.parts.barriers.health()
+  all.push(...barriers)
+  // The main process waits for its workers to be ready, and reports this for the whole node.
+  const isSeparated = barriers.some(({ part }) => part === 'cluster') && !cluster.isWorker(cluster.underlay.self.id)
+  all.push(...cluster.rpc.health(), ...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
+  if (!ranges.balanceController.draining)
+    return healthFrom(ready && waiting.length === 0 && !isSeparated && !workers?.starting, all)
+  const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }
+  return { ...healthFrom(false, [drained, ...all]), draining: true }
+}

@@ -1,0 +1,56 @@
+import type { LoadedConfig } from '../../config/index.ts'
+import type { ServiceConfiguration } from '../../services/descriptor.ts'
+import { CONFIGURED_MS_MAX, PendingDefinitions } from '../pending-definitions.ts'
+import { reportOf } from '../settings/report.ts'
+import type { StoredSettings } from '../settings/stored-settings.ts'
+import type { NodeConnectors } from './connectors.ts'
+import { type ConfiguredFirstUser, startFirstUser } from './first-user.ts'
+import type { NodeParts } from './parts.ts'
+import { startPrefixCheck } from './tenants.ts'
+
+/** The parts of a node that store the definitions of its configuration file in the cluster. */
+export interface FollowedConfiguration {
+  configurations: readonly ServiceConfiguration[]
+  pending: PendingDefinitions
+  settings: StoredSettings
+  firstUser: ConfiguredFirstUser | null
+}
+
+/** Stores what the configuration file defines in the cluster, and starts the connectors. */
+export async function applyConfiguration(
+  node: NodeParts,
+  connectors: NodeConnectors,
+  settings: StoredSettings,
+): Promise<FollowedConfiguration> {
+  const { config, context, services, ranges, workers, clock, stops } = node
+  const configurations = [connectors, ...services.running].flatMap(({ configuration }) => configuration ?? [])
+  const pending = new PendingDefinitions({
+    configurations,
+    local: ranges.meta,
+    barriers: services.parts.barriers,
+    changed: (update) => workers?.setBarriers(update),
+    clock,
+  })
+  stops.push(() => pending.stop())
+  connectors.manager.start()
+  await settings.apply(config)
+  for (const each of configurations) each.apply(config, context.configSource?.initial.ambiguous)
+  const [firstUser] = await Promise.all([
+    startFirstUser(node),
+    ...configurations.map((each) => each.applied(CONFIGURED_MS_MAX)),
+    startPrefixCheck(node, CONFIGURED_MS_MAX),
+  ])
+  pending.enforce()
+  return { configurations, pending, settings, firstUser }
+}
+
+/** Applies the settings and definitions of a reloaded file. */
+export async function reloadSettings(
+  { plugins, ranges, configured }: NodeParts & { configured: FollowedConfiguration | null },
+  { config, hidden, ambiguous }: Pick<LoadedConfig, 'config' | 'hidden' | 'ambiguous'>,
+): Promise<void> {
+  plugins.settings.configure(config.tenants)
+  ranges.clusterSettings.publish(reportOf({ config, hidden }))
+  await Promise.all([configured?.settings.apply(config), configured?.firstUser?.apply(config)])
+  for (const each of configured?.configurations ?? []) each.apply(config, ambiguous)
+}
