@@ -204,14 +204,8 @@ export class BrokerNode implements NodeParts {
       ownConnections: this.mqtt?.connections ?? 0,
       isOverloaded: hasOverload(this),
     })
-    return new RangeNode({
-      ...ports,
-      config,
-      context,
-      cluster,
-      clients,
-      log: memberNameLogger(this.log, cluster.nameOf),
-    })
+    const log = memberNameLogger(this.log, cluster.nameOf)
+    return new RangeNode({ ...ports, config, context, cluster, clients, log })
   }
 
   /** Gives the plugins the tenant settings, users and roles that are stored in the cluster. */
