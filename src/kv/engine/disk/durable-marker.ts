@@ -59,6 +59,11 @@ export class DurableMarker {
   /** Records the sequence number of the last durable batch in the file, and blocks until the file is synced. */
   write(number: number): void {
     this.writeUnsynced(number)
+    this.sync()
+  }
+
+  /** Blocks until the number from the preceding {@link writeUnsynced} is on disk. */
+  sync(): void {
     fdatasyncSync(this.#file)
     this.#nextSlot = 1 - this.#nextSlot
   }

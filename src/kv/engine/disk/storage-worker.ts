@@ -89,8 +89,8 @@ export type Reply =
   | { type: 'closed' }
 
 /**
- * A marker file records the sequence number of the last write batch that is durable. This is the minimum time in ms
- * between two syncs of that file.
+ * A marker file records the sequence number of the last write batch that is durable. This is the time in ms from a
+ * change of that file until its sync, which also covers the changes in between.
  */
 const MARKER_SYNC_MS = 100
 /**
@@ -106,7 +106,8 @@ export class StorageWorker {
   #marker: DurableMarker | null = null
   #written = 0
   #durable = 0
-  #markerSyncedMs = 0
+  /** When the oldest change of the marker that is not synced was made. */
+  #markerChangedMs = 0
   /** How long the latest synced group took to write, in ms. */
   #syncMs = 0
   #markerTimer: NodeJS.Timeout | null = null
@@ -161,37 +162,39 @@ export class StorageWorker {
     if (sync) {
       this.#syncMs = performance.now() - startedMs
       this.#markDurable()
-      this.#marker?.writeUnsynced(this.#durable)
     }
     this.#post({ type: 'written', durable: this.#durable, syncs: this.#writer.syncs })
-    if (sync) this.#scheduleMarkerSync()
+    if (!sync) return
+    if (this.#markerTimer === null) this.#markerChangedMs = performance.now()
+    this.#scheduleMarkerSync()
   }
 
   /** Records that all written batches are durable. Must be called only after the database has been synced. */
   #markDurable(): void {
     if (this.#writer.leavesDriveCache) this.#marker?.flushDriveCache()
     this.#durable = this.#written
+    this.#marker?.writeUnsynced(this.#durable)
   }
 
   #scheduleMarkerSync(): void {
     const intervalMs = Math.max(MARKER_SYNC_MS, SYNCS_PER_MARKER_SYNC * this.#syncMs)
-    const waitMs = this.#markerSyncedMs + intervalMs - performance.now()
-    if (waitMs <= 0) return this.#syncMarker()
+    const waitMs = this.#markerChangedMs + intervalMs - performance.now()
+    // A timer can fire up to a millisecond early.
+    if (waitMs <= 1) return this.#syncMarker()
     // The interval changes with each sync, so the timer checks again.
     this.#markerTimer ??= setTimeout(
       () => {
         this.#markerTimer = null
         this.#try(() => this.#scheduleMarkerSync())
       },
-      Math.min(waitMs, MARKER_SYNC_MS),
+      Math.min(Math.ceil(waitMs), MARKER_SYNC_MS),
     )
   }
 
   #syncMarker(): void {
     if (this.#markerTimer !== null) clearTimeout(this.#markerTimer)
     this.#markerTimer = null
-    this.#markerSyncedMs = performance.now()
-    this.#marker?.write(this.#durable)
+    this.#marker?.sync()
   }
 
   #close(): void {
