@@ -1,5 +1,5 @@
 import { readdir, stat } from 'node:fs/promises'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import type { FamilyFiles, Manifest } from './manifest.ts'
 import { isUniversal } from './tuning.ts'
 
@@ -21,14 +21,18 @@ export const NO_FILES: DatabaseFiles = { families: {}, files: 0, logBytes: 0, co
 
 export async function readDatabaseFiles(directory: string, manifest: Manifest): Promise<DatabaseFiles> {
   const names = await readdir(directory)
-  await manifest.refresh()
-  const families = manifest.families() ?? {}
   const sizeOf = async (files: string[]): Promise<number> => {
     let bytes = 0
     // RocksDB may have deleted a file since it was listed.
     for (const name of files) bytes += (await stat(join(directory, name)).catch(() => null))?.size ?? 0
     return bytes
   }
+  // A refresh takes seven file operations, and each wakes two threads.
+  const manifests = names.filter((name) => name.startsWith('MANIFEST-'))
+  const isUnchanged =
+    manifests.join() === basename(manifest.path) && (await sizeOf(manifests)) === manifest.end()?.offset
+  if (!isUnchanged) await manifest.refresh()
+  const families = manifest.families() ?? {}
   const logBytes = await sizeOf(names.filter((name) => name.endsWith('.log')))
   const largest = Math.max(0, ...Object.entries(families).map(([name, { bytes }]) => (isUniversal(name) ? bytes : 0)))
   const tables = names.filter((name) => name.endsWith('.sst'))
