@@ -122,7 +122,10 @@ export class Leader {
   }
 
   handleAppendResponse(answer: AppendResponse): void {
-    if (this.#replication.handleAppendResponse(answer)) this.stored()
+    if (!this.#replication.handleAppendResponse(answer)) return
+    this.stored()
+    // An append that all followers have acknowledged replaces a heartbeat, except for confirming reads.
+    if (this.#reads.count === 0 && this.#replication.isReplicated()) this.#heartbeatTicks = 0
   }
 
   handleReceived({ from, index }: ReceivedMessage): void {

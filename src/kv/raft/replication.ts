@@ -137,10 +137,16 @@ export class Replication {
    */
   isSettled(): boolean {
     const { log } = this.#replica
+    return this.isReplicated() && log.persisted === log.lastIndex && log.applied === log.lastIndex
+  }
+
+  /** Whether all followers are active and have persisted the whole log. */
+  isReplicated(): boolean {
+    const { log } = this.#replica
     for (const peer of this.peers.values()) {
       if (!this.#isActive(peer) || peer.state !== 'replicate' || peer.match < log.lastIndex) return false
     }
-    return log.persisted === log.lastIndex && log.applied === log.lastIndex
+    return true
   }
 
   /**
