@@ -27,9 +27,9 @@ export interface BatchPacerOptions {
  * Makes a busy node send larger batches instead of more of them. A frame or a sync costs as much CPU as dozens of the
  * commands in it, so a node that flushes after every event loop turn spends an overload on those fixed costs.
  *
- * While the node is busy and its writes queue, it works in rounds: the store's loop runs once, and then each link sends
- * at most one frame. The interval between rounds is a small share of the queueing delay. Otherwise callbacks run at the
- * end of the current turn.
+ * The node works in rounds: the store's loop runs once, and then each link sends at most one frame. A round normally runs
+ * at the end of the current turn. While the node is busy and its writes queue, the interval between rounds is a small
+ * share of the queueing delay.
  */
 export class BatchPacer {
   /** The queueing delay of this node's writes. The range clients report to it. */
@@ -70,7 +70,6 @@ export class BatchPacer {
   }
 
   #hold(queue: (() => void)[], callback: () => void): void {
-    if (!this.#isRoundScheduled && this.#roundMs() < 1) return this.#options.defer(callback)
     queue.push(callback)
     if (!this.#isRoundScheduled) this.#scheduleRound()
   }
