@@ -49,6 +49,7 @@ const ANSWER_BYTES_MAX = 256 * 1024
  */
 export const routeCoprocessor: RouteCoprocessor = {
   service: 'dist',
+  lazyResults: true,
   version: 1,
   lazyLearners: true,
   encode: encodeCommands,

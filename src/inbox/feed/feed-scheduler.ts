@@ -1,5 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
 import { coalesce } from '../../base/scheduling/coalesce.ts'
+import { atNextPeriod } from '../../base/time/aligned-timer.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { ReadBudget } from '../../kv/flow/read-budget.ts'
@@ -51,7 +52,10 @@ export interface FeedSchedulerOptions {
   isOpen: (gate: Gate) => boolean
 }
 
-/** Time in ms for which a client's acknowledgements are collected before one command deletes their queue entries. */
+/**
+ * The longest time in ms for which a client's acknowledgements are collected before one command deletes their queue
+ * entries. The timer is aligned with Raft's tick, so that it needs no wake-up of its own.
+ */
 const TRIM_MS = 100
 /** Delay in ms before a failed request is retried. */
 const RETRY_MS = 500
@@ -134,7 +138,7 @@ export class FeedScheduler {
 
   tickLater(lazy: DelayedWriter): void {
     this.#ticking.add(lazy)
-    this.#stopTick ??= this.options.clock.after(TRIM_MS, () => {
+    this.#stopTick ??= atNextPeriod(this.options.clock, TRIM_MS, () => {
       this.#stopTick = null
       this.tickAll()
     })

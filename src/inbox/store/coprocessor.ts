@@ -16,6 +16,7 @@ export type InboxCoprocessor = Coprocessor<Command, Response, Query, InboxQueryR
  */
 export const inboxCoprocessor: InboxCoprocessor = {
   service: 'inbox',
+  lazyResults: true,
   version: 1,
   encode: encodeCommands,
   decode: decodeCommands,

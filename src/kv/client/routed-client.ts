@@ -2,6 +2,7 @@ import { BrokerError, ERRORS, type ErrorCode } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { coalesce } from '../../base/scheduling/coalesce.ts'
 import type { QueueingDelay } from '../../base/scheduling/queueing-delay.ts'
+import { atNextPeriod } from '../../base/time/aligned-timer.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
@@ -181,13 +182,13 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     }
     if (stream === null) this.#unrouted.push(call)
     else this.#push(stream, call, options?.mayLinger)
-    this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
+    this.#startTick()
   }
 
   query(key: Uint8Array, query: Query, options?: QueryOptions): Promise<QueryResult> {
     if (this.#closed) return Promise.reject(this.#closedError())
     const answer = this.#queries.submit(key, query, options)
-    this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
+    this.#startTick()
     return answer
   }
 
@@ -374,7 +375,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       stream.sentMs = sentMs
       transport.propose(target, batch, (error, responses) => {
         if (this.#closed) return
-        if (error === null && responses !== null) delay?.record(id, this.#now() - sentMs, this.#now())
+        const nowMs = clock.monotonic()
+        if (error === null && responses !== null) delay?.record(id, nowMs - sentMs, nowMs)
         if (error === null) this.#answered(stream, run, responses)
         else if (attempt === stream.attempt && run.stream === stream.stream) this.#failed(stream, run, answered, error)
       })
@@ -388,7 +390,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   ): void {
     if (run.stream !== stream.stream) return
     if (responses === null) return stream.receive(run, (call) => this.#received(call))
-    stream.progressMs = this.#now()
+    stream.progressMs = this.#options.clock.monotonic()
     stream.answeredMs = stream.progressMs
     stream.failures = 0
     stream.timeoutFactor = 1
@@ -514,9 +516,14 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
   }
 
+  /** The timer is aligned with Raft's tick, so that it needs no wake-up of its own. */
+  #startTick(): void {
+    this.#stopTick ??= atNextPeriod(this.#options.clock, TICK_MS, () => this.#tick())
+  }
+
   #tick(): void {
     this.#stopTick = null
-    const nowMs = this.#now()
+    const nowMs = this.#options.clock.monotonic()
     this.#routeUnrouted(nowMs)
     let busy = this.#queries.tick(nowMs) || this.#unrouted.length > 0
     for (const stream of [...this.#proposalStreams.all()]) {
@@ -527,9 +534,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     // Keep the timeout timer running while any range has pending commands. This is checked in a separate, final loop
     // because the code above may have moved commands between ranges.
     for (const stream of this.#proposalStreams.all()) if (stream.length > 0) busy = true
-    // A caller's callback, run above, may have submitted a new request and thereby started the timer. Do not start a
-    // second one.
-    if (busy && !this.#closed) this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
+    if (busy && !this.#closed) this.#startTick()
   }
 
   #checkDeadlines(stream: ProposalStream<Command, Response>, nowMs: number): void {

@@ -34,6 +34,8 @@ export interface ApplyResult<Response, Effect> {
   metaWrites: Write[]
   /** True if the range keeps both lists of writes in memory. The caller must then not store them: see `DeferredWrites`. */
   deferred: boolean
+  /** True if the writes may wait long for a batch: see `Coprocessor.lazyResults`. */
+  lazy: boolean
   /**
    * The side effects of applying the log entry. The service that owns the range is notified of them once the entry's
    * writes are readable.

@@ -24,6 +24,11 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
    * and persist them a few times a second.
    */
   readonly lazyLearners?: boolean
+  /**
+   * True if a restarted replica need not have its latest writes before it reaches a leader. Writes that are not `urgent`
+   * then wait longer for a batch to share.
+   */
+  readonly lazyResults?: boolean
   /** Encodes a batch of commands for the log. Data that several commands share, such as a payload, is written once. */
   encode(commands: readonly Command[]): Uint8Array
   /** Decodes a batch of commands. Throws a BrokerError if the bytes are corrupt. */

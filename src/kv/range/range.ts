@@ -543,6 +543,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     outcome.nowMs = nowMs
     outcome.descriptor = this.#descriptor
     outcome.metaWrites.push({ type: 'put', key: this.#appliedKey, value: encodeApplied(this.#applied) })
+    outcome.lazy = mayDefer && this.#coprocessor.lazyResults === true
     outcome.deferred = mayDefer && this.deferred.add(index, outcome.writes, outcome.metaWrites)
     if (outcome.deferred) return outcome
     this.deferred.stop()
@@ -561,6 +562,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
       writes: [],
       metaWrites: [],
       deferred: false,
+      lazy: false,
       effects: [],
       child: null,
       merge: null,

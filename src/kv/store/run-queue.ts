@@ -27,10 +27,6 @@ export class RunQueue {
     return !this.#scheduled && this.#replicas.size === 0 && this.#callbacks.length === 0
   }
 
-  get hasCallbacks(): boolean {
-    return this.#callbacks.length > 0
-  }
-
   get replicas(): ReadonlySet<ReplicaHandle> {
     return this.#replicas
   }
@@ -75,13 +71,15 @@ export class RunQueue {
   }
 
   readonly #run = (): void => {
-    this.#scheduled = false
     this.busyMs = 0
     // Run the callbacks that were queued for this loop iteration, even if a disk write is still in flight. They only
     // serve reads and flush output to clients, so they do not depend on that write.
     const callbacks = this.#callbacks
     this.#callbacks = []
     for (const callback of callbacks) callback()
+    // This iteration serves the replicas that the callbacks have woken, so only a new callback needs another one.
+    this.#scheduled = false
+    if (this.#callbacks.length > 0) this.schedule()
     this.#iterate()
   }
 }

@@ -124,6 +124,7 @@ export class StoreLoop implements BatchListener {
     // A disk write has just completed. Process the replicas' Raft output now instead of in the next loop iteration, to
     // lower the latency of requests that waited for the write. New commands are proposed later.
     this.#advance(this.#options.clock.now(), false)
+    if (this.#runQueue.replicas.size > 0 || this.context.snapshots.busy) this.#runQueue.schedule()
     this.#afterIteration()
   }
 
@@ -216,7 +217,7 @@ export class StoreLoop implements BatchListener {
 
   #afterIteration(): void {
     if (!this.#batches.writing && !this.#dueFired) this.#setDueTimer()
-    if (this.#runQueue.hasCallbacks || this.#hasFullBatch()) this.#runQueue.schedule()
+    if (this.#hasFullBatch()) this.#runQueue.schedule()
     else this.#batches.plan(this.#runQueue.replicas.size > 0 || this.#dueFired)
     if (!this.#busy()) for (const resolve of this.#idle.splice(0)) resolve()
   }

@@ -62,7 +62,9 @@ export class RaftTicker {
       group.step({ type: 'tick' })
       if (group.leaderStore === null && this.#ticks % FIND_LEADER_TICKS === 0) this.#findLeader(replica)
       this.#announceReplicatedIndex(replica)
-      this.#context.runQueue.wake(replica)
+      // A tick gives a follower that keeps its leader nothing to write or send.
+      if (!group.leads && group.leaderStore !== null && group.status().role === 'follower') this.start(replica)
+      else this.#context.runQueue.wake(replica)
     }
   }
 

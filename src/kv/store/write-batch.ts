@@ -11,7 +11,7 @@ const LAZY_WRITES_MAX = 4_096
  * in memory. They can wait this many ms to share a disk write with more urgent data.
  */
 const LAZY_MS = 20
-/** A lazy learner's log entries and their results can wait this many ms. It is well below Raft's limit for a slow disk. */
+/** Lazy results and a lazy learner's log entries can wait this many ms. It is well below Raft's limit for a slow disk. */
 export const LAZY_SYNC_MS = 500
 
 /** The writes collected for the storage engine's next batch, and the callbacks that wait for that batch. */
@@ -33,6 +33,8 @@ export interface WriteBatch {
    * their log entries. A lazy learner makes such writes.
    */
   lazySyncs: number
+  /** The number of `onPersisted` callbacks for results that may wait as long: see `Coprocessor.lazyResults`. */
+  lazyResults: number
   /**
    * Whether the batch must be written without delay, because something waits to read its writes from the storage
    * engine.
@@ -63,6 +65,7 @@ export function emptyWriteBatch(): WriteBatch {
     last: [],
     sync: false,
     lazySyncs: 0,
+    lazyResults: 0,
     urgent: false,
     batchFull: false,
     onPersisted: [],
@@ -83,8 +86,8 @@ export function mayWait({ sync, urgent, last, data }: WriteBatch): boolean {
 }
 
 /** Returns for how many ms a batch that {@link mayWait} can be deferred. */
-export function waitMsMax({ lazySyncs, onPersisted }: WriteBatch): number {
-  return lazySyncs > 0 && lazySyncs === onPersisted.length ? LAZY_SYNC_MS : LAZY_MS
+export function waitMsMax({ lazySyncs, lazyResults, onPersisted }: WriteBatch): number {
+  return onPersisted.length > 0 && lazySyncs + lazyResults === onPersisted.length ? LAZY_SYNC_MS : LAZY_MS
 }
 
 /** Flattens the batch into engine writes, with the Raft log first. */

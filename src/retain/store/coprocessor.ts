@@ -110,6 +110,7 @@ const PURGE_SLOTS_MAX = 250
  */
 export const retainCoprocessor: RetainCoprocessor = {
   service: 'retain',
+  lazyResults: true,
   version: 1,
   encode: encodeCommands,
   decode: decodeCommands,

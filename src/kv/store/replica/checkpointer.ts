@@ -13,6 +13,8 @@ import type { ReplicaHandle } from './replica-handle.ts'
 export class Checkpointer {
   /** The highest log index whose writes are in a write batch or in the storage engine. */
   batchedIndex: number
+  /** The highest log index whose writes are not lazy. */
+  promptIndex = 0
   readonly #replica: ReplicaHandle
   readonly #deferred: DeferredWrites
   readonly #context: StoreContext
@@ -34,6 +36,7 @@ export class Checkpointer {
   /** Takes the writes of an applied log entry of `entryBytes` bytes. Must be called for each entry, in order. */
   add(outcome: ErasedResult, entryBytes: number, writeBatch: WriteBatch): void {
     const { limits, state, clock } = this.#context
+    if (!outcome.lazy) this.promptIndex = outcome.index
     if (outcome.deferred) {
       this.#bytes += entryBytes
       for (const write of outcome.writes) if (write.type === 'put') this.#bytes += write.value.length

@@ -55,7 +55,8 @@ export class PendingPersists {
    * Records that a write batch stores the results of applying the Raft log up to `applied`. Use it only if the batch
    * has no log entries or hard state of this replica, which would require an fsync.
    */
-  appliedOnly(writeBatch: WriteBatch, applied: number): void {
+  appliedOnly(writeBatch: WriteBatch, applied: number, isLazy: boolean): void {
+    if (isLazy) writeBatch.lazyResults++
     this.#register(writeBatch, { persisted: null, messages: [], applied })
   }
 

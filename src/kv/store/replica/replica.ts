@@ -259,7 +259,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   onPersisted(persisted: Persisted | null, applied: number): void {
     if (persisted !== null) this.group.step(persisted)
     this.applier.persisted(applied)
-    this.#context.runQueue.wake(this)
+    this.#context.runQueue.add(this)
   }
 
   abort(error: BrokerError): void {
@@ -376,7 +376,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     if (persisted !== null && isUnawaited) return this.#pendingPersists.writeLazily(writeBatch, persisted, applied)
     if (persisted !== null) return this.#pendingPersists.write(writeBatch, persisted, afterPersist, applied)
     this.#pendingPersists.sendWhenDurable(afterPersist)
-    if (applied > before) this.#pendingPersists.appliedOnly(writeBatch, applied)
+    if (applied > before)
+      this.#pendingPersists.appliedOnly(writeBatch, applied, this.checkpointer.promptIndex <= before)
   }
 
   #onLeaderChange(nowMs: number): void {
