@@ -180,7 +180,7 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
   }
 
   /** Creates a client on the network, which learns the ranges from any running store. */
-  client(deadlineMs = 60_000): RangeClient<Command, Response, Query, Answer> {
+  client(deadlineMs = 59_000): RangeClient<Command, Response, Query, Answer> {
     const { world } = this
     const name = `client-${++this.#clients}`
     world.network.attach(name, (_from, message) => (message as { deliver: () => void }).deliver())
