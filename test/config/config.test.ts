@@ -75,6 +75,7 @@ test('without any input, every option has its default', () => {
     port: 8091,
     token: null,
     tokens: {},
+    insecure: false,
     usersPerTenantMax: 5_000_000,
     tls: { cert: null, key: null },
   })
@@ -212,7 +213,7 @@ const mistakes: [string, Given, string][] = [
   [
     'a wrong key',
     { yaml: 'api:\n  prot: 1' },
-    'api.prot (my.yml:2): unknown key; did you mean api.port? (keys of api: host, port, token, tokens, usersPerTenantMax, tls)',
+    'api.prot (my.yml:2): unknown key; did you mean api.port? (keys of api: host, port, token, tokens, insecure, usersPerTenantMax, tls)',
   ],
   [
     'a wrong group',
@@ -244,7 +245,7 @@ const mistakes: [string, Given, string][] = [
   [
     'a value for a group',
     { set: ['api=1'] },
-    'api (--set): is a section, not a value (keys of api: host, port, token, tokens, usersPerTenantMax, tls)',
+    'api (--set): is a section, not a value (keys of api: host, port, token, tokens, insecure, usersPerTenantMax, tls)',
   ],
   [
     'keys under a value',
@@ -254,7 +255,7 @@ const mistakes: [string, Given, string][] = [
   [
     'a value in the file for a group',
     { yaml: 'api: 5' },
-    'api (my.yml:1): must be a mapping with these keys: host, port, token, tokens, usersPerTenantMax, tls',
+    'api (my.yml:1): must be a mapping with these keys: host, port, token, tokens, insecure, usersPerTenantMax, tls',
   ],
   [
     'a list for a map',

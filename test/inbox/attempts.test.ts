@@ -5,15 +5,15 @@ import type { FailureReason } from '../../src/inbox/dead-letters/store/failure-r
 import type { DeadLettersCommand, MemberFailCommand } from '../../src/inbox/dead-letters/store/types.ts'
 import { declareCommand, rootOf } from '../../src/inbox/groups/declared-queues.ts'
 import { failureOf } from '../../src/inbox/queue/store/queue-entry-codec.ts'
+import { QUEUE_RECORD } from '../../src/inbox/queue/store/queue-record.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
+import { readRecord } from '../../src/inbox/store/records.ts'
 import { inboxEnd, transientConnection, transientMember } from '../../src/inbox/store/schema.ts'
 import type { Command, InboxQueryResult } from '../../src/inbox/store/tables.ts'
 import { dueCommands } from '../../src/inbox/timers/store/timers.ts'
 import type { GroupSettings } from '../../src/model/group-settings.ts'
 import { message, TENANT, text } from './harness.ts'
 import { Lone } from './lone.ts'
-import { readRecord, } from '../../src/inbox/store/records.ts'
-import { QUEUE_RECORD } from '../../src/inbox/queue/store/queue-record.ts'
 
 const key = rootOf({ tenant: TENANT, group: 'g', filter: 't', ordered: false })
 const SETTINGS: GroupSettings = {

@@ -2,16 +2,37 @@ import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { under } from '../../kv/range/reconcile.ts'
 import { orderingKeyIn } from '../groups/store/group-entries.ts'
-import { type GroupMember, type SharedGroupRecord, unclaimedBacklog, WHOLE_SHARE } from '../groups/store/group-record.ts'
+import {
+  type GroupMember,
+  type SharedGroupRecord,
+  unclaimedBacklog,
+  WHOLE_SHARE,
+} from '../groups/store/group-record.ts'
 import { newDivision } from '../partitions/store/group-division.ts'
-import { childrenOf, firstDepth, PARTITIONS_MAX, partitionIn, partitionInbox, rootInbox } from '../partitions/store/partitions.ts'
+import {
+  childrenOf,
+  firstDepth,
+  PARTITIONS_MAX,
+  partitionIn,
+  partitionInbox,
+  rootInbox,
+} from '../partitions/store/partitions.ts'
 import type { QueueState } from '../queue/store/queue-record.ts'
 import { FIRST_WINDOW } from '../sessions/store/session.ts'
-import { inboxStart, ownerNameOf, PART_ENTRY, PART_RETURNED, parseStart, partStart, sequenceKey, sequenceOf } from '../store/schema.ts'
-import type { Inbox } from './records.ts'
-import { storedIncarnation, storedSubscriptions } from './routes.ts'
 import { SESSION_RECORD } from '../sessions/store/session-record.ts'
 import { readRecord } from '../store/records.ts'
+import {
+  inboxStart,
+  ownerNameOf,
+  PART_ENTRY,
+  PART_RETURNED,
+  parseStart,
+  partStart,
+  sequenceKey,
+  sequenceOf,
+} from '../store/schema.ts'
+import type { Inbox } from './records.ts'
+import { storedIncarnation, storedSubscriptions } from './routes.ts'
 
 const OFFLINE = { connection: '', node: '', nodeIncarnation: 0 }
 

@@ -11,8 +11,21 @@ import type { QueryContext, Reader } from '../../../kv/range/coprocessor.ts'
 import { isShared } from '../../../model/topic.ts'
 import { putDeadLetter } from '../../dead-letters/store/dead-letters.ts'
 import { assignAll } from '../../groups/store/group-assign.ts'
-import { assignedTo, assignmentsOf, type GroupContext, orderingKeyIn, putReturned } from '../../groups/store/group-entries.ts'
-import { decodeEntry, failureOf, isReleased, packetIdOf, qosOf, SEQUENCES_MAX } from '../../queue/store/queue-entry-codec.ts'
+import {
+  assignedTo,
+  assignmentsOf,
+  type GroupContext,
+  orderingKeyIn,
+  putReturned,
+} from '../../groups/store/group-entries.ts'
+import {
+  decodeEntry,
+  failureOf,
+  isReleased,
+  packetIdOf,
+  qosOf,
+  SEQUENCES_MAX,
+} from '../../queue/store/queue-entry-codec.ts'
 import { trackStored } from '../../queue/store/queue-expiry.ts'
 import type { QueueState } from '../../queue/store/queue-record.ts'
 import { armExpiry, create, remove, subscriptionsOf } from '../../sessions/store/session.ts'
