@@ -342,6 +342,7 @@ describe('problems', () => {
     await world.advance(60_000)
     expect(await troubled()).toEqual([GROUP])
     world.openGroup(group, owner)
+    await world.settle()
     await world.advance(59_000)
     expect(await troubled()).toEqual([])
     await world.advance(1_000)
