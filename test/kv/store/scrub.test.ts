@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { MetricSink } from '../../../src/base/metrics.ts'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
-import { appliedKey, markKey } from '../../../src/kv/range/schema.ts'
+import { appliedKey, descriptorKey, markKey } from '../../../src/kv/range/schema.ts'
 import { entryKey } from '../../../src/kv/store/replica/raft-schema.ts'
 import type { StoreOptions } from '../../../src/kv/store/store.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
@@ -20,8 +20,9 @@ const DAMAGE = {
 async function setup({
   voters = 3,
   values = 12,
+  lazyResults = false,
   ...store
-}: Partial<StoreOptions> & { voters?: number; values?: number } = {}) {
+}: Partial<StoreOptions> & { voters?: number; values?: number; lazyResults?: boolean } = {}) {
   const world = new World({ seed: 3, network: { lossPercent: 0, delayMsMin: 1, delayMsMax: 1 } })
   const sent: { from: string; to: string; packet: Packet }[] = []
   const cluster = new SimulatedCluster({
@@ -29,7 +30,7 @@ async function setup({
     stores: ['s1', 's2', 's3', 's4'],
     voters,
     codec: true,
-    coprocessor: () => Object.assign(new Toy(), { isExport: ({ key }: ToyQuery) => key === 'z' }),
+    coprocessor: () => Object.assign(new Toy(), { lazyResults, isExport: ({ key }: ToyQuery) => key === 'z' }),
     makeObserver: () => new ToyObserver(),
     store: {
       scrubIntervalMs: 60_000,
@@ -163,6 +164,17 @@ describe('the periodic pass', () => {
     await it.damage(it.follower, key === null ? { type: 'deleteRange', ...marks } : { type: 'delete', key }, family)
     await it.untilRemoved(it.follower, 70_000)
     expect(it.members()).toHaveLength(2)
+  })
+
+  test('finds a changed descriptor although lazy results are always waiting', async () => {
+    const it = await setup({ values: 0, lazyResults: true, scrubIntervalMs: 5_000 })
+    await it.append('b')
+    await it.damage(it.follower, { type: 'put', key: descriptorKey('inbox', RANGE), value: bytes('x') }, 'meta')
+    for (let i = 0; i < 30; i++) {
+      await it.append('b')
+      await it.world.run(210)
+    }
+    expect(it.members()?.sort()).toEqual([it.leader, it.third].sort())
   })
 
   test('leaves the last good copy to win if two replicas find their own damage', async () => {

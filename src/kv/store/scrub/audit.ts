@@ -21,6 +21,7 @@ export class Audit {
   readonly #damaged: (reason: string) => void
   readonly #openedIndex: number
   #running: { beganMs: number; next: number; last: number } | null = null
+  #closed = false
 
   constructor(replica: ScrubbedReplica, context: ScrubContext, damaged: (reason: string) => void) {
     this.#replica = replica
@@ -46,7 +47,14 @@ export class Audit {
   }
 
   checkMetadata(): void {
-    this.#guard(() => this.#readMetadata())
+    const { batches } = this.#context
+    const check = () => !this.#closed && this.#guard(() => this.#readMetadata())
+    // Values can be compared only while all results are stored. With lazy results, that may be only right after a batch.
+    if (check() && batches.pending) batches.writeBatch.onPersisted.push(check)
+  }
+
+  close(): void {
+    this.#closed = true
   }
 
   #guard(read: () => void): boolean {

@@ -133,6 +133,7 @@ export class ReplicaScrub {
 
   close(): void {
     this.#closed = true
+    this.audit.close()
     for (const comparison of this.#comparisons) comparison.cancel()
     this.#notify()
   }

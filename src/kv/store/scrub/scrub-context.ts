@@ -6,6 +6,7 @@ import type { ErasedRange } from '../erased-types.ts'
 import type { RepairPort } from '../lifecycle/repair-port.ts'
 import type { RaftGroup } from '../replica/raft-group.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
+import type { WriteBatch } from '../write-batch.ts'
 import type { ScrubBudget } from './budget.ts'
 
 /** The parts of a store that the scrub and the checksum vote use. */
@@ -15,7 +16,7 @@ export interface ScrubContext {
   readonly clock: Clock
   readonly log: Logger
   readonly outbox: PacketOutbox
-  readonly batches: { readonly writing: boolean; readonly pending: boolean }
+  readonly batches: { readonly writing: boolean; readonly pending: boolean; readonly writeBatch: WriteBatch }
   readonly scrubBudget: ScrubBudget
   readonly repair: RepairPort | undefined
   isOpen(gate: Gate): boolean
