@@ -67,6 +67,7 @@ export const SCENARIOS = {
       for (const machine of it.machines) it.kill(machine)
       await disconnected(trial)
       for (const machine of it.machines) it.start(machine)
+      await it.world.runUntil(() => it.up.every(({ node }) => node!.broker !== undefined))
       await trial.reach('leaders elected', () => led(it).length === SERVICES.length, READY_MS_MAX)
       await allOnline(trial, msMax)
     },

@@ -149,7 +149,8 @@ export async function connected(
   machine: Machine,
   { id, filters = [], ...fields }: Partial<IConnectPacket> & { id: string; filters?: readonly string[] },
 ): Promise<ScriptedClient> {
-  if (!machine.node!.isListening) await it.untilListening(machine)
+  // test/compat/consumers also passes the nodes of older releases, which listen at once and lack this property.
+  if (machine.node!.isListening === false) await it.untilListening(machine)
   const caller = new ScriptedClient(it, machine, fields.protocolVersion === 4 ? 4 : 5)
   const codes = [(await it.world.resolve(caller.connect(id, fields))).code]
   for (const filter of filters) codes.push((await it.world.resolve(caller.subscribe(filter))).code)

@@ -34,7 +34,7 @@ async function buildOfNextVersion(): Promise<string> {
   writeFileSync(join(directory, 'build/build-id'), id!)
   const file = join(directory, 'build/node/node.js')
   const code = readFileSync(file, 'utf8')
-  const changed = code.replace('?? ALL_GATES', `?? ['${FEATURE}', ...ALL_GATES]`)
+  const changed = code.replace('gates: ALL_GATES', `gates: ['${FEATURE}', ...ALL_GATES]`)
   expect(changed).not.toBe(code)
   writeFileSync(file, changed)
   return join(directory, 'build/main.js')
