@@ -130,7 +130,7 @@ const START_SEEDS: Record<string, number> = {
   'reads are granted before the term has committed anything': 9,
   'an entry of an older term is committed by count': 1,
   'several voters change at once': 3,
-  'a cleared replica forgets its vote': 3_493,
+  'a cleared replica forgets its vote': 1_423,
   'a replica with a longer log is cleared for a snapshot': 3_377,
   'vote messages omit the commit index': 3,
   'the commit index is not written': 3,
