@@ -95,12 +95,11 @@ export class Endpoints implements EndpointsPort<ServedNode> {
   }
 
   completeStatus(base: Omit<NodeStatus, 'listeners'>): NodeStatus {
-    const status = {
-      ...base,
-      listeners: this.#listeners(),
-      damage: this.#repair.status(),
-      backup: this.#backups.status(),
-    }
+    // The fields have the order in which they arrive through another node.
+    const { health, tolerance, balancing, slowNodes, encryption, settings, ...identity } = base
+    const own = { damage: this.#repair.status(), backup: this.#backups.status() }
+    const listeners = this.#listeners()
+    const status = { ...identity, listeners, health, tolerance, balancing, ...own, slowNodes, encryption, settings }
     return this.#trust?.addTo(status) ?? status
   }
 
