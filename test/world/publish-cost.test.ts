@@ -47,7 +47,7 @@ test('the Raft entries, syncs, frames, write batches and store iterations of lon
   const publisher = await connected(it, follower, { id: 'publisher' })
   const publish = () => world.resolve(publisher.publish('data', 'reading', { qos: 1 }))
 
-  await expectCost(it, publish, { entries: 2.1, syncs: 6.3, frames: 17.5, batches: 6.5, iterations: 21 })
+  await expectCost(it, publish, { entries: 2.1, syncs: 6.3, frames: 17.5, batches: 6.8, iterations: 21 })
   expect(backEnd.got).toHaveLength(REQUESTS)
 
   backEnd.line.cut()

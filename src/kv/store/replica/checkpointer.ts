@@ -55,7 +55,10 @@ export class Checkpointer {
     if (this.#deferred.active || this.#cancelTimer === null) return
     this.close()
     const checkpoint = this.#deferred.takeCheckpoint()
-    if (checkpoint !== null) this.#batch(checkpoint, writeBatch)
+    if (checkpoint === null) return
+    // Its writes have waited already.
+    this.promptIndex = Math.max(this.promptIndex, checkpoint.index)
+    this.#batch(checkpoint, writeBatch)
   }
 
   /** Has the deferred writes stored without further delay. */
