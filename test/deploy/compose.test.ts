@@ -47,7 +47,7 @@ test("every volume belongs to the image's user, and `down --volumes` deletes onl
   expect(Object.keys(volumes).filter((name) => !volumes[name]?.external)).toEqual(nodes)
 })
 
-test.skipIf(lacks('haproxy'))('HAProxy accepts its file (skipped without haproxy)', () => {
+test.skipIf(lacks('haproxy'))('HAProxy accepts its file (skipped without haproxy)', { tags: 'long' }, () => {
   const local = proxyConfig
     .replaceAll(/node-\d:/g, '127.0.0.1:')
     .replace('parse-resolv-conf', 'nameserver a 127.0.0.1:53')
@@ -85,9 +85,13 @@ test.skipIf(lacks('haproxy'))(
   },
 )
 
-test.skipIf(lacks('docker-compose'))('Compose accepts its file (skipped without docker-compose)', () => {
-  // Debian's docker-compose is too old to support the top-level `name` key.
-  const file = writtenAs('compose.yml', compose.replace(/^name: .*$/m, ''))
-  const result = spawnSync('docker-compose', ['-f', file, 'config', '-q'], { encoding: 'utf8' })
-  expect(result.status, result.stderr).toBe(0)
-})
+test.skipIf(lacks('docker-compose'))(
+  'Compose accepts its file (skipped without docker-compose)',
+  { tags: 'long' },
+  () => {
+    // Debian's docker-compose is too old to support the top-level `name` key.
+    const file = writtenAs('compose.yml', compose.replace(/^name: .*$/m, ''))
+    const result = spawnSync('docker-compose', ['-f', file, 'config', '-q'], { encoding: 'utf8' })
+    expect(result.status, result.stderr).toBe(0)
+  },
+)
