@@ -159,7 +159,7 @@ describe.concurrent('a faulty broker', () => {
     ['drop', 'never arrived', LONG],
     ['close', 'Client "bench', LONG],
   ] as const) {
-    test(`capacity: no rate holds if the broker is told to ${fate} at every message`, options, async (context) => {
+    test(`capacity: no rate holds if the broker is set to ${fate} for every message`, options, async (context) => {
       const result = await bench<CapacityResult>(
         context,
         `capacity ${STEADY} --mqtt-version 5`,

@@ -1,4 +1,4 @@
-/** The budget of a node with ample memory. */
+/** The budget of a node that has enough memory. */
 export const READ_MIB_MAX = 96
 
 /**
