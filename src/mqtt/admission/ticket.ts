@@ -54,6 +54,8 @@ export class Ticket implements Queued<Ticket> {
   #client: ArrivingClient | null = null
   #writtenBytes = 0
   #responses = 0
+  /** When the client got its last response. Only the time since then is the client's delay. */
+  #respondedAtMs = 0
 
   constructor(key: LaneKey, bytes: number, nowMs: number) {
     this.key = key
@@ -63,7 +65,7 @@ export class Ticket implements Queued<Ticket> {
 
   open(client: ArrivingClient, nowMs: number): void {
     this.phase = 'open'
-    this.sinceMs = nowMs
+    this.sinceMs = this.#respondedAtMs = nowMs
     this.#client = client
   }
 
@@ -77,11 +79,14 @@ export class Ticket implements Queued<Ticket> {
     if (this.phase === 'handshake') return ms < CLIENT_MS_MAX ? 'pending' : 'slow-client'
     if (client === null) return ms < BROKER_MS_MAX ? 'pending' : 'stalled'
     const { writtenBytes, hasPendingRequests } = client
-    if (writtenBytes !== this.#writtenBytes) this.#responses++
-    this.#writtenBytes = writtenBytes
-    if (this.#responses >= FIRST_RESPONSES || ms >= (hasPendingRequests ? BROKER_MS_MAX : CLIENT_MS_MAX))
-      return 'arrived'
-    return hasPendingRequests ? 'pending' : 'idle'
+    if (writtenBytes !== this.#writtenBytes) {
+      this.#writtenBytes = writtenBytes
+      this.#responses++
+      this.#respondedAtMs = nowMs
+    }
+    if (this.#responses >= FIRST_RESPONSES || ms >= BROKER_MS_MAX) return 'arrived'
+    if (hasPendingRequests) return 'pending'
+    return nowMs - this.#respondedAtMs < CLIENT_MS_MAX ? 'idle' : 'arrived'
   }
 
   /** Drops the references to the connection, so that it can be collected while it is young. */
