@@ -30,6 +30,7 @@ export {
 export { ACK_LATENCY_BOUNDS, type TrafficCounters } from './metrics/traffic-counters.ts'
 export { type MeteredInterval, TrafficMeter } from './metrics/traffic-meter.ts'
 export type { TrafficTotals } from './metrics/traffic-totals.ts'
+export { LiveTopics } from './outbound/live-topics.ts'
 export { type Barrier, Barriers } from './routing/barriers.ts'
 export { InternalSubscriber } from './routing/internal-subscriber.ts'
 export { firstRouteOf, LocalTable } from './routing/local-table.ts'

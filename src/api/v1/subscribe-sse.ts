@@ -5,7 +5,7 @@ import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { isShared, isValidTopicFilter, topicMatches } from '../../model/topic.ts'
 import type { TrafficMeter } from '../../mqtt/index.ts'
-import { InternalSubscriber, type LocalTable } from '../../mqtt/index.ts'
+import { InternalSubscriber, LiveTopics, type LocalTable } from '../../mqtt/index.ts'
 import type { Retain, RetainPage } from '../../retain/index.ts'
 import { type Holder, tenantHolder } from '../../rpc/access/fair-pool.ts'
 import { STREAM_PREFIX } from '../../stream/index.ts'
@@ -28,11 +28,6 @@ const HOLDER_PER_SECOND_MAX = 4 * PER_SECOND_MAX
 const COST_UNIT_BYTES = 4096
 /** Page size for retained messages. The next page is read only after the client has consumed this one. */
 const PAGE = { messagesMax: 256, bytesMax: 256 * 1024 }
-/**
- * Maximum number of topics for which an HTTP subscription remembers the latest newly published message. It remembers
- * them only while it sends retained messages, to skip outdated ones.
- */
-const LIVE_TOPICS_MAX = 10_000
 
 const OPTIONS = { qos: 0, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
@@ -183,11 +178,8 @@ class Allowance {
 class Reader {
   readonly watcher = new InternalSubscriber((message) => this.#onMessage(message))
   gone = false
-  /**
-   * For each topic, the timestamp of the latest newly published message. While retained messages are being sent, this
-   * keeps an older retained message from following a newer message.
-   */
-  live: Map<string, number> | null
+  /** Null unless retained messages are being sent. */
+  live: LiveTopics | null
   readonly #clock: Clock
   readonly #sink: LiveSink
   readonly #own = new Allowance(PER_SECOND_MAX)
@@ -200,7 +192,7 @@ class Reader {
     this.#shared = shared
     this.#clock = clock
     this.#sink = sink
-    this.live = retained ? new Map() : null
+    this.live = retained ? new LiveTopics() : null
   }
 
   /**
@@ -213,7 +205,6 @@ class Reader {
   }
 
   #onMessage(message: Message): void {
-    if (this.live !== null && this.live.size < LIVE_TOPICS_MAX) this.live.set(message.topic, message.timestamp)
     const nowMs = this.#clock.monotonic()
     if (this.#own.isSpent(nowMs) || this.#shared.isSpent(nowMs)) {
       if (this.#dropped++ === 0) this.#clock.after(this.#own.endsMs - nowMs, () => void this.#reportDropped())
@@ -222,6 +213,7 @@ class Reader {
     const cost = Math.max(1, message.payload.length / COST_UNIT_BYTES)
     this.#own.left -= cost
     this.#shared.left -= cost
+    this.live?.note(message.topic, message.timestamp)
     this.#send('message', message)
   }
 

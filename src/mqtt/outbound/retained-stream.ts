@@ -13,16 +13,12 @@ import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { Services } from '../services.ts'
 import type { Outbound } from '../session/outbound.ts'
 import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
+import { LIVE_TOPICS_MAX, LiveTopics } from './live-topics.ts'
 import { QueuedRetained } from './queued-retained.ts'
 import { FIRST_PAGE, RetainedScan } from './retained-scan.ts'
 
 /** Maximum waiting filters whose first page is read ahead. */
 const FILTERS_AHEAD_MAX = 32
-/**
- * Maximum number of topics on which newly published messages are tracked while a client receives retained messages. The
- * tracking keeps an older retained message from following a newer message on its topic.
- */
-const LIVE_TOPICS_MAX = 10_000
 /**
  * Longest pause between retries of reading or queueing retained messages. The retries end when the subscription or the
  * connection does.
@@ -98,7 +94,7 @@ export class RetainedStream {
    * served once.
    */
   readonly #jobs = new Map<string, Job>()
-  readonly #live = new Map<string, number>()
+  readonly #live = new LiveTopics()
   /** Counts the updates of {@link #live}. */
   #liveUpdates = 0
   /** With `copy-each`: the subscription identifiers under which the client got each message in {@link #live}. */
@@ -181,14 +177,8 @@ export class RetainedStream {
     if (timestamp < known) return
     if (timestamp > known) {
       this.#liveUpdates++
-      // The topic moves to the end, so that the least recently updated one is evicted.
-      this.#live.delete(topic)
-      if (this.#live.size >= LIVE_TOPICS_MAX) {
-        const oldest = this.#live.keys().next().value!
-        this.#live.delete(oldest)
-        this.#liveIds?.delete(oldest)
-      }
-      this.#live.set(topic, timestamp)
+      const evicted = this.#live.note(topic, timestamp)
+      if (evicted !== null) this.#liveIds?.delete(evicted)
       this.#liveIds?.delete(topic)
     }
     if (!subscriptionIds?.length || !this.#copiesEach) return

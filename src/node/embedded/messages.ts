@@ -7,7 +7,7 @@ import { DEFAULT_TENANT, isTenantName, type TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { isShared, isValidTopicFilter } from '../../model/topic.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
-import { InternalSubscriber } from '../../mqtt/index.ts'
+import { InternalSubscriber, LiveTopics } from '../../mqtt/index.ts'
 import { fromMessageJson } from '../../mqtt/message-json.ts'
 import type { RetainPage } from '../../retain/index.ts'
 import type { MessagePath } from '../contract.ts'
@@ -16,11 +16,6 @@ import type { PublishOptions, ReceivedMessage, SubscribeOptions } from './types.
 const SUBSCRIPTION = { qos: 0, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 /** Page size for reading retained messages. */
 const PAGE = { messagesMax: 256, bytesMax: 256 * 1024 }
-/**
- * Maximum number of topics that a new subscription tracks while it reads its retained messages. For each topic it
- * remembers the latest live message, so that it does not deliver an older retained message afterwards.
- */
-const LIVE_TOPICS_MAX = 10_000
 const RESUBSCRIBE_MS = 1_000
 const EXPIRY_SECONDS_MAX = 0xffff_fffe
 
@@ -158,14 +153,10 @@ export class EmbeddedMessages {
         .then((received) => isActive && !this.#isClosed && handler(received))
         .catch((error: unknown) => this.#log.error({ err: error, filter }, 'Handler passed to subscribe() failed'))
     }
-    // Record the timestamp of the latest live message on each topic, so that an older retained message is not delivered
-    // after it.
-    let liveTimestamps: Map<string, number> | null = new Map()
+    let liveTimestamps: LiveTopics | null = new LiveTopics()
     const subscriber = new InternalSubscriber((message) => {
       if (!this.#path.router.topics.states.isActive(tenant)) return
-      if (liveTimestamps !== null && liveTimestamps.size < LIVE_TOPICS_MAX) {
-        liveTimestamps.set(message.topic, message.timestamp)
-      }
+      liveTimestamps?.note(message.topic, message.timestamp)
       void deliver(message)
     })
     const unsubscribe = () => {
