@@ -5,6 +5,7 @@ import type { LinkTransport, WireEvents } from '../../src/rpc/link/transport.ts'
 import { createPeers } from '../../src/rpc/node.ts'
 import type { LinkedPeers } from '../../src/rpc/peers/peers.ts'
 import type { Handler } from '../../src/rpc/services/method.ts'
+import { typesOf, withDefaults } from '../../src/rpc/services/schema.ts'
 import { type ServiceTransport, UnreachableError } from '../../src/rpc/services/transport.ts'
 import { secretOf } from '../rpc/link/sim-links.ts'
 import type { Machine } from './node.ts'
@@ -73,21 +74,23 @@ export function openSimRpc(
   }
 }
 
-/** Carries gRPC calls without encoding them. A call across a cut runs into its deadline. */
+/** Carries gRPC calls unencoded, but with the defaults of omitted fields. A call across a cut runs into its deadline. */
 function unaryCalls(it: BrokerWorld, from: Machine): ServiceTransport['unary'] {
-  return (member, { path }, request, { deadlineMs }) =>
+  return (member, method, sent, { deadlineMs }) =>
     new Promise((resolve, reject) => {
       const [respond, fail] = [from.process.guard(resolve), from.process.guard(reject)]
       const to = it.up.find(({ hostId }) => hostId === member.id)
-      const handler = to?.node?.rpc?.handlers.get(path)
+      const handler = to?.node?.rpc?.handlers.get(method.path)
       if (to === undefined || handler === undefined) return reject(new UnreachableError(member, 'connection refused'))
       const carry = (arrive: () => void) =>
         it.world.clock.after(CALL_DELAY_MS, () => it.reach(from.gossipAddress, to.gossipAddress) && arrive())
+      const types = typesOf(method)
+      const request = withDefaults(types.request, sent)
       const serve = async () =>
         handler(request, { caller: null, from: from.hostId, deadlineMs, signal: new AbortController().signal })
       const arrived = () =>
         serve().then(
-          (response) => carry(() => respond(response as object)),
+          (response) => carry(() => respond(withDefaults(types.response, response as object))),
           (error) => carry(() => fail(error)),
         )
       carry(to.process.guard(arrived))
