@@ -145,7 +145,7 @@ describe('calls between nodes', () => {
     expect(seen).toEqual(Array(2).fill([{ tenant: '', topic: 't', limit: 0 }, null]))
   })
 
-  test("a fenced node's calls and streams are refused, and nobody else's", async () => {
+  test("a fenced node's calls and streams are refused, and no other node's", async () => {
     const [a, b, c] = [await start('a', null), await start('b', {}), await start('c', null)]
     b.hub.fence = {
       callRefusal: (from) => (from === c.id ? null : new BrokerError('NOT_AUTHORIZED', `fenced ${from}`)),
