@@ -96,18 +96,24 @@ test("when only the inbox leader's disk is slow, no publish waits for it", async
   expect(scene.backEnd.got).not.toContain('offline')
 })
 
-test.each([1_000, 2_500])('when every node runs for a tenth of each %i ms, no client is disconnected', async (ms) => {
+test.each<[number, string, number[]]>([
+  [1_000, 'at random times', []],
+  [2_500, 'at random times', []],
+  [1_000, 'two of them together', [0, 0, 500]],
+  [500, 'two of them together', [300, 100, 100]],
+  [2_500, 'two of them together', [0, 1_000, 0]],
+])('when every node runs for a tenth of each %i ms, %s, no client is disconnected', async (ms, _, startsMs) => {
   const scene = await setUp(3)
   const { world, machines } = scene.it
   const endMs = world.elapsedMs + 22_000
-  for (const { process } of machines) {
+  for (const { process, index } of machines) {
     const cycle = () => {
       if (world.elapsedMs >= endMs) return
       process.pause()
       world.clock.after(0.9 * ms, () => process.resume())
       world.clock.after(ms, cycle)
     }
-    world.clock.after(world.random.below(ms), cycle)
+    world.clock.after(startsMs[index] ?? world.random.below(ms), cycle)
   }
   await expectAllServed(scene, await publishFor(scene, 24_000))
   expect(scene.backEnd.got).not.toContain('offline')

@@ -1,7 +1,8 @@
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import { atMonotonic } from '../../base/time/aligned-timer.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import { nextMultiple } from '../../base/time/next-multiple.ts'
 import type { HealthReason } from '../../cluster/health.ts'
 import { identityOf, liveMembers, parentOf } from '../../cluster/member-metadata.ts'
 import type { KeyEvent, Keys } from '../../cluster/overlay/index.ts'
@@ -125,7 +126,7 @@ export class SlowNodes implements MetricSource {
       if (this.#nodeOf(peer) === peer) this.#meter.addRoundTrip(peer, ms, idleMs, clock.monotonic())
     })
     this.#unwatchers.push(unwatch)
-    this.#tick()
+    this.#tick(clock.monotonic())
   }
 
   stop(): void {
@@ -209,13 +210,15 @@ export class SlowNodes implements MetricSource {
     if (isWithdrawn !== this.#isWithdrawn) this.#options.withdrawalChanged((this.#isWithdrawn = isWithdrawn))
   }
 
-  #tick(): void {
+  #tick(dueMs: number): void {
     const { clock, clocks } = this.#options
     const nowMs = clock.monotonic()
+    this.#meter.addPause(nowMs - dueMs, nowMs)
     if (Math.floor(nowMs / STEP_MS) > Math.floor(this.#steppedMs / STEP_MS)) this.#step(nowMs)
-    else void clocks.propagate()
-    const probes = needsProbes([...this.#reports.values()])
-    this.#stopTimer = atNextPeriod(clock, probes ? PROBE_MS : STEP_MS, () => this.#tick())
+    else if (needsProbes([...this.#reports.values()])) void clocks.propagate()
+    const periodMs = [...this.#reports.values()].some(({ symptom }) => symptom !== null) ? PROBE_MS : STEP_MS
+    const nextMs = nextMultiple(clock.monotonic(), periodMs)
+    this.#stopTimer = atMonotonic(clock, nextMs, () => this.#tick(nextMs))
   }
 
   #step(nowMs: number): void {

@@ -53,6 +53,7 @@ const SYNC_SAMPLES_MIN = 3
 export class SpeedMeter {
   readonly #roundTrips = new Map<string, RoundTrip[]>()
   #syncs: { atMs: number; ms: number }[] = []
+  #pauses: { atMs: number; ms: number }[] = []
   #intervals: { busy: number; cores: number }[] = []
   #last: { busyMs: number; cpuMs: number; atMs: number } | null = null
 
@@ -61,6 +62,14 @@ export class SpeedMeter {
     const roundTrips = this.#roundTrips.get(peer) ?? []
     roundTrips.push({ atMs: nowMs, ms, networkMs: idleMs >= IDLE_WAIT_MS ? ms : 0 })
     this.#roundTrips.set(peer, roundTrips)
+  }
+
+  /**
+   * Records a time in which this node could not start a round trip. Its links count as at least that slow. Otherwise two
+   * nodes that pause together would report a fast link, and a third that pauses at other times would seem slow.
+   */
+  addPause(ms: number, nowMs: number): void {
+    this.#pauses = [...this.#recent(this.#pauses), { atMs: nowMs, ms }]
   }
 
   addUsage({ busyMs, cpuMs, syncMs }: UsageSample, nowMs: number): void {
@@ -96,8 +105,9 @@ export class SpeedMeter {
     // A few late links point to the peers at their other ends, and must not make a large cluster probe.
     const lateLinks = recent.filter(({ own }) => hasLateRoundTrip(own)).length
     const isLate = lateLinks > 0 && 3 * lateLinks >= recent.length
+    const pauseMs = rated(this.#recent(this.#pauses), 'ms')
     const roundTrips = recent.flatMap(({ peer, own }) =>
-      own.length > ROUND_TRIP_RANK ? [[peer, rated(own, 'ms')]] : [],
+      own.length > ROUND_TRIP_RANK ? [[peer, Math.max(pauseMs, rated(own, 'ms'))]] : [],
     )
     return {
       symptom: hasFewCores && busy >= BUSY_MIN ? 'cpu' : isLate ? 'network' : hasSlowSyncs ? 'disk' : null,
@@ -127,8 +137,8 @@ function hasLateRoundTrip(roundTrips: readonly RoundTrip[]): boolean {
 }
 
 /** Returns the value at {@link ROUND_TRIP_RANK}, or 0 if there are too few. */
-function rated(roundTrips: readonly RoundTrip[], field: 'ms' | 'networkMs'): number {
-  return rounded(roundTrips.map((each) => each[field]).sort((a, b) => b - a)[ROUND_TRIP_RANK] ?? 0)
+function rated<Field extends string>(samples: readonly Record<Field, number>[], field: Field): number {
+  return rounded(samples.map((each) => each[field]).sort((a, b) => b - a)[ROUND_TRIP_RANK] ?? 0)
 }
 
 /** Rounds a duration to two digits, so that a report changes less often. */

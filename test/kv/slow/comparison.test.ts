@@ -113,6 +113,18 @@ test('one late response is a symptom, but the timeouts before a link breaks are 
   expect(symptomAfter(1_000, 1_000, 1_000, 1_000)).toBe('network')
 })
 
+test.each([
+  [[700, 700, 700, 700], 700],
+  [[0, 700, 0, 0], 2],
+])('a node with the pauses %j reports a link of 2 ms as %i ms', (pausesMs, reportedMs) => {
+  const meter = new SpeedMeter()
+  for (const [second, ms] of pausesMs.entries()) {
+    meter.addPause(ms, 1_000 * second)
+    meter.addRoundTrip('b', 2, 2, 1_000 * second)
+  }
+  expect(meter.read(NO_QUOTA)).toMatchObject({ roundTripMs: { b: reportedMs }, symptom: null })
+})
+
 test('of two nodes that demote themselves at once, one stays demoted', () => {
   const peers = [peer({ stage: 'demoted' }), peer()]
   expect(compareWith(FAR, peers).isInMinority).toBe(true)
