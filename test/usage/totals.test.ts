@@ -4,6 +4,7 @@ import type { BackupRecord } from '../../src/admin/backup/format/index.ts'
 import { RestoreReport } from '../../src/admin/backup/restore/report.ts'
 import { BrokerError } from '../../src/base/errors.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import { seededRandom, sleep } from '../../src/base/time/clock.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import type { RecordWrite } from '../../src/kv/records/index.ts'
 import type { TenantId } from '../../src/model/ids.ts'
@@ -29,9 +30,10 @@ class FaultyRecords extends MemoryRecords {
   fault: 'no-quorum' | 'lost-response' | null = null
   written: string[] = []
   conflicts = 0
+  delay = nothing
 
   override async write(writes: readonly RecordWrite[]) {
-    await nothing()
+    await this.delay()
     if (this.fault === 'no-quorum') throw new BrokerError('UNAVAILABLE', 'No quorum')
     const result = await super.write(writes)
     if (result.conflicts.length > 0) this.conflicts++
@@ -46,8 +48,11 @@ class Cluster {
   readonly records = new FaultyRecords()
   readonly reader = new UsageReader(this.records, this.clock, () => 1_000)
   readonly spools = new Map<string, string>()
+  readonly random = seededRandom(1)
+  readonly nodes = new Set<string>()
 
   start(node: string, pause = nothing) {
+    this.nodes.add(node)
     const { clock, records, spools } = this
     const meter = new TrafficMeter(() => clock.now())
     const led = new Map<RangeDescriptor, number>()
@@ -72,6 +77,8 @@ class Cluster {
       spool,
       pause,
       expire: nothing,
+      random: this.random,
+      processes: () => this.nodes.size,
       ...fixed,
     })
     writer.start()
@@ -342,4 +349,34 @@ test('processes that meet the same known tenants in different orders rarely conf
   await it.run(30)
   for (let i = 0; i < 1_000; i++) expect(it.rows(`t${i}`)).toMatchObject([{ messagesIn: 4 }])
   expect(it.records.conflicts).toBeLessThan(9)
+})
+
+/** Returns a cluster whose 64 processes have just begun to store one message each of the same tenant. */
+async function contendedFlush() {
+  const it = new Cluster()
+  it.records.delay = () => sleep(it.clock, 20)
+  const processes = Array.from({ length: 64 }, (_, i) => it.start(`n${i}`))
+  for (const { meter } of processes) meter.received(acme, 1, 10)
+  await it.run(30)
+  const pass = async (ms: number) => {
+    for (let left = ms; left > 0; left -= 5) await it.run(0.005)
+  }
+  return { it, processes, pass }
+}
+
+test('processes that serve the same tenant need only a few attempts each', async () => {
+  const { it, processes, pass } = await contendedFlush()
+  await pass(10_000)
+  expect(it.rows()).toMatchObject([{ messagesIn: processes.length }])
+  expect(it.records.conflicts).toBeLessThan(5 * processes.length)
+})
+
+test('a stop does not wait for a backoff', async () => {
+  const { it, processes, pass } = await contendedFlush()
+  it.random.float = () => 0.99
+  await pass(100)
+  expect(it.rows()).toMatchObject([{ messagesIn: 3 }])
+  void processes.at(-1)!.writer.drain(1_000)
+  await pass(100)
+  expect(it.rows()).toMatchObject([{ messagesIn: 4 }])
 })

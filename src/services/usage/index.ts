@@ -34,6 +34,8 @@ export const usageService = {
     const writer = new UsageWriter({
       ...options,
       node: context.node,
+      random: context.random,
+      processes: () => ranges.meta.state.members.size,
       log: context.log,
       meter: context.meter,
       clock,

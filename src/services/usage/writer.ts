@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import { type Clock, within } from '../../base/time/clock.ts'
+import { type Clock, type Random, within } from '../../base/time/clock.ts'
 import { nextMultiple } from '../../base/time/next-multiple.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -16,6 +16,9 @@ import type { StoredBytes } from './stored-bytes.ts'
 const STOP_MS_MAX = 1_000
 /** Each conflict means that another process has stored a batch. After this many in a row, the next interval retries. */
 const CONFLICTS_MAX = 200
+/** This many conflicts in a row are retried immediately, which is enough for three processes. */
+const IMMEDIATE_RETRIES = 2
+const BACKOFF_MS_MAX = 10_000
 /** The number of tenants that one step moves from an interval to the pending counts. Each takes a read. */
 const COLLECT_STEP = 256
 
@@ -23,10 +26,13 @@ export interface WriterParts extends Pick<UsageOptions, 'flushSeconds' | 'spool'
   node: string
   /** Shows civil time. */
   clock: Clock
+  random: Random
   log: Logger
   records: RecordStore
   meter: TrafficMeter
   stored: StoredBytes
+  /** Returns the number of processes in the cluster. */
+  processes(): number
   isOpen(): boolean
   isDeleting(tenant: TenantId): boolean
   /** Lets other work run. */
@@ -50,8 +56,10 @@ export class UsageWriter {
   #flushing: Promise<void> | null = null
   #hasSpool = false
   #isDropping = false
+  #isDraining = false
   #isStopped = false
   #cancel: () => void = () => {}
+  #endBackoff: () => void = () => {}
 
   constructor(parts: WriterParts) {
     this.#parts = parts
@@ -80,6 +88,8 @@ export class UsageWriter {
 
   async drain(msMax: number): Promise<void> {
     this.#cancel()
+    this.#isDraining = true
+    this.#endBackoff()
     this.#endInterval()
     if (!this.#hasCounts()) return
     const flushed = Promise.resolve(this.#flushing).then(() => this.#flush())
@@ -200,12 +210,13 @@ export class UsageWriter {
   }
 
   async #writeRounds(): Promise<void> {
-    const { records, stored, isDeleting, pause } = this.#parts
+    const { records, stored, isDeleting, pause, clock } = this.#parts
     if (this.#rounds.length > 0) await records.sync()
     for (let conflicts = 0; this.#rounds.length > 0 && !this.#isStopped; ) {
       const round = this.#rounds[0]!
       const transaction = new Transaction(records)
       const written = planBatch(round, { transaction, measure: stored.measureIn(transaction), isDeleting })
+      const beganMs = clock.monotonic()
       if (await transaction.commit()) {
         conflicts = 0
         this.#batches++
@@ -214,8 +225,19 @@ export class UsageWriter {
         else await pause()
       } else if (++conflicts === CONFLICTS_MAX) {
         throw new BrokerError('UNAVAILABLE', 'Other processes keep changing the same usage records')
-      }
+      } else if (conflicts > IMMEDIATE_RETRIES) await this.#backOff(clock.monotonic() - beganMs)
     }
     if (this.#isStopped) throw new BrokerError('CANCELLED', 'The node has stopped')
+  }
+
+  /**
+   * Waits for a random part of the time that all processes need to write in turn. Every attempt is replicated to all of
+   * them, and without this wait the attempts would grow with the square of their number.
+   */
+  async #backOff(attemptMs: number): Promise<void> {
+    const { clock, random, processes } = this.#parts
+    const ms = random.float() * Math.min(BACKOFF_MS_MAX, processes() * attemptMs)
+    if (ms === 0 || this.#isDraining) return
+    await within(clock, ms, new Promise<void>((resolve) => (this.#endBackoff = resolve)))
   }
 }
