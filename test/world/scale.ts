@@ -101,6 +101,7 @@ async function measure(options: ScaleOptions, log: Log): Promise<ScaleResult> {
   pairs.start(options.rate)
   const messages = await measureMessages(it, counts, pairs, options, log)
   const messageFaults = await pairs.stop()
+  await untilUsageIsStored(it)
   const { faults: arrivalFaults, ...arrivals } = await measureArrivals(it, counts, options.devices)
   return { idle, ...messages, ...arrivals, faults: [...messageFaults, ...arrivalFaults, ...liveness.incidents] }
 }
@@ -136,6 +137,12 @@ function beginWindow(it: BrokerWorld, counts: ScaleCounts, pairs: Pairs): () => 
       lateActions: counts.actions.slice(before.actions),
     }
   }
+}
+
+/** The nodes store the tenants' usage every 30 s. That work would distort the counts of arrivals that take a few seconds. */
+async function untilUsageIsStored({ machines, world }: BrokerWorld): Promise<void> {
+  const { records } = machines[0]!.node!.ranges.meta
+  for (let revision = -1; revision !== records.revision; await world.run(IDLE_MS)) revision = records.revision
 }
 
 async function measureArrivals(it: BrokerWorld, counts: ScaleCounts, devices: number) {
