@@ -100,7 +100,7 @@ describe('commands under chaos', () => {
     },
   )
 
-  test.each([...seeds(10, 2), 64])(
+  test.each([...seeds(10, 2), 19, 64, 95, 125])(
     'a call that times out neither blocks nor duplicates other calls, seed %i',
     async (seed) => {
       await run(seed, { deadlineMs: 400 })

@@ -58,8 +58,8 @@ export interface ProposalStreamLimits {
  * After an error or timeout, all pending commands are resent in order (go-back-N). The range drops duplicates by stream
  * id and sequence number. The amount in flight is limited, because more would only queue elsewhere and make each retry
  * larger.
- * After a range split or merge, commands that belong to another range move to a separate queue, which accepts no new
- * commands. They keep their stream id and sequence numbers, so duplicates are still recognized.
+ * After a range split or merge, commands that belong to another range move to a separate queue, which then only
+ * drains. They keep their stream id and sequence numbers, so duplicates are still recognized.
  */
 export class ProposalStream<Command, Response> {
   descriptor: RangeDescriptor
@@ -113,12 +113,15 @@ export class ProposalStream<Command, Response> {
    */
   age = 0
   closed = false
+  /** True if this queue is draining, and its commands have timed out. See `ProposalStreams.takeUnfenced`. */
+  needsFence = false
   /**
    * The queues over which a range split or merge has spread this queue's pending commands, including this queue. They
    * share one stream id and command numbering. Null if there are no others.
    */
   #forks: Set<ProposalStream<Command, Response>> | null = null
-  #next = 1
+  /** The next sequence number. Forks share it, so that none of them uses a number twice. */
+  #numbering = { next: 1 }
   #answered = 0
   /**
    * The queue of pending commands, which starts at index `#head`. Earlier elements are set to null, so that completed
@@ -144,6 +147,7 @@ export class ProposalStream<Command, Response> {
   fork(descriptor: RangeDescriptor, age: number): ProposalStream<Command, Response> {
     const fork = new ProposalStream<Command, Response>(descriptor, this.stream)
     fork.#answered = this.#answered
+    fork.#numbering = this.#numbering
     fork.age = age
     this.#forks ??= new Set([this])
     this.#forks.add(fork)
@@ -192,7 +196,7 @@ export class ProposalStream<Command, Response> {
   }
 
   push(call: Call<Command, Response>): void {
-    call.number = this.#next++
+    call.number = this.#numbering.next++
     this.adopt(call)
   }
 
@@ -206,7 +210,6 @@ export class ProposalStream<Command, Response> {
     this.#calls.push(call)
     this.bytes += call.bytes
     this.#shares?.count(call, 1)
-    if (call.number >= this.#next) this.#next = call.number + 1
   }
 
   /**
@@ -259,8 +262,8 @@ export class ProposalStream<Command, Response> {
     this.#detachFromForks()
     this.stream = stream
     this.#answered = 0
-    this.#next = 1
-    for (let at = this.#head; at < this.#calls.length; at++) this.#calls[at]!.number = this.#next++
+    this.#numbering = { next: 1 }
+    for (let at = this.#head; at < this.#calls.length; at++) this.#calls[at]!.number = this.#numbering.next++
     this.rewind()
   }
 

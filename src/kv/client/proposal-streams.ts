@@ -12,7 +12,7 @@ export class ProposalStreams<Command, Response> {
   readonly #open = new Map<string, ProposalStream<Command, Response>>()
   /**
    * The queues of commands that were pending when a range split or merged, oldest first. They finish sending those
-   * commands, and accept no new ones.
+   * commands, and accept a new one only as a fence.
    */
   #draining: ProposalStream<Command, Response>[] = []
   #ages = 0
@@ -61,10 +61,25 @@ export class ProposalStreams<Command, Response> {
    * which means that newer queues may start sending.
    */
   settle(): boolean {
-    if (!this.#draining.some((stream) => stream.length === 0)) return false
-    for (const stream of this.#draining) if (stream.length === 0) stream.close()
-    this.#draining = this.#draining.filter((stream) => stream.length > 0)
-    return true
+    const finished = this.#draining.filter((stream) => stream.length === 0 && !stream.needsFence)
+    for (const stream of finished) stream.close()
+    this.#draining = this.#draining.filter((stream) => !stream.closed)
+    return finished.length > 0
+  }
+
+  /**
+   * Returns the draining queue that must carry a range's next command, if there is one. A command that has timed out may
+   * still be on its way, and the range drops it only after a later command with the same stream id. Without that fence,
+   * it could be applied after the commands of the open queue.
+   */
+  takeUnfenced(range: string): ProposalStream<Command, Response> | undefined {
+    if (this.#draining.length === 0) return undefined
+    const unfenced = this.#draining.find(({ descriptor, needsFence }) => needsFence && descriptor.id === range)
+    if (unfenced === undefined) return undefined
+    // A draining queue goes first, so the new command would overtake any that are pending.
+    for (const each of this.all()) if (each.descriptor.id === range && each.length > 0) return undefined
+    unfenced.needsFence = false
+    return unfenced
   }
 
   clear(): void {
@@ -82,7 +97,11 @@ export class ProposalStreams<Command, Response> {
     const arrived: ProposalStream<Command, Response>[] = []
     for (const stream of [...this.all()]) {
       const own = current.get(stream.descriptor.id)
-      if (own === undefined || own.epoch.version !== stream.descriptor.epoch.version) stream.rewind()
+      if (own === undefined || own.epoch.version !== stream.descriptor.epoch.version) {
+        stream.rewind()
+        // The range rejects whatever was sent for its earlier epoch.
+        stream.needsFence = false
+      }
       if (own !== undefined) stream.descriptor = own
       arrived.push(...this.#moved(stream, rangeCache, age))
       if (own === undefined && stream.length === 0 && stream.age === 0) this.#close(stream)

@@ -254,7 +254,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     return held.commands >= commandsMax * RESERVE_SHARE || held.bytes >= bytesMax * RESERVE_SHARE
   }
 
-  #push(stream: ProposalStream<Command, Response>, call: Call<Command, Response>, mayLinger = false): void {
+  #push(open: ProposalStream<Command, Response>, call: Call<Command, Response>, mayLinger = false): void {
+    const stream = this.#proposalStreams.takeUnfenced(open.descriptor.id) ?? open
     if (stream.length === 0) {
       stream.progressMs = this.#now()
       stream.answeredMs = stream.progressMs
@@ -579,6 +580,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     const error = timeoutError(stream, code)
     const streams = [stream, ...this.#proposalStreams.behind(stream)]
     const calls = streams.flatMap((each) => each.extract(({ answered }) => !answered))
+    stream.needsFence = stream.age > 0
     this.#options.transport.abandon?.(stream.descriptor)
     for (const call of calls) this.#finish(call, error, null)
     for (const each of streams) {
