@@ -42,6 +42,8 @@ export class Isolation {
   abandoned = 0
   /** Until this time, a suspect is in its grace period, and no timeout closes the connection. */
   graceUntilMs = Number.NEGATIVE_INFINITY
+  /** True once that suspect is a dead letter. It then gets no more copies that the client could acknowledge. */
+  isGraceForDeadLetter = false
   /** True once a timeout is closing the connection. */
   isExpelled = false
   #state = NORMAL

@@ -167,7 +167,9 @@ export class Attempts implements Participant {
     const overdue = this.#overdue(nowMs)
     isolation.liftIfDue(nowMs)
     const alone = this.#alone !== null && overdue.includes(this.#alone.entry.sequence) ? this.#alone : null
-    if (nowMs < isolation.graceUntilMs)
+    // A client that skips other entries too has omitted their PUBACKs, and they must not wait for a dead letter.
+    const endsGrace = isolation.isGraceForDeadLetter && overdue.some((sequence) => this.#skippedMs.has(sequence))
+    if (nowMs < isolation.graceUntilMs && !endsGrace)
       return alone !== null && nowMs - (alone.timedOutMs ?? nowMs) >= this.timeoutMs ? this.#keep(nowMs) : null
     const isSilent = overdue.some((sequence) => !this.#skippedMs.has(sequence))
     if (isSilent) isolation.fellSilent()
@@ -175,6 +177,7 @@ export class Attempts implements Participant {
     if (lacksPlaces || (isOrdered && overdue.length > 0) || this.#futileTimeouts >= FUTILE_TIMEOUTS_MAX) {
       if (alone?.timedOutMs !== null || !this.#isToBlame(alone.entry.sequence)) return { action: 'disconnect' }
       isolation.graceUntilMs = nowMs + GRACE_TIMEOUTS * this.timeoutMs
+      isolation.isGraceForDeadLetter = false
       return this.#keep(nowMs)
     }
     if (overdue.length === 0) return null
@@ -213,6 +216,8 @@ export class Attempts implements Participant {
 
   /** Removes an entry from the window, although the client may still acknowledge it. */
   abandon(sequence: number): void {
+    if (this.#alone?.entry.sequence === sequence && this.#alone.timedOutMs !== null)
+      this.#isolation.isGraceForDeadLetter = true
     this.#addCopy(sequence)
     this.inFlight.delete(sequence)
     this.#forget(sequence)
