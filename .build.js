@@ -248,11 +248,17 @@ function emitPublicTypes() {
   }
 }
 
-/** Writes the declarations of these sources, and of the sources that they import, to build/types. */
+/** Writes the declarations of these sources, and of the sources that they import, to build/types. Those tagged as internal are left out. */
 function compileDeclarations(sources, options = {}) {
   const project = 'build/tsconfig.json'
   // `npm run check` does the type check, which would slow down every install from git.
-  const compilerOptions = { declaration: true, emitDeclarationOnly: true, noCheck: true, ...options }
+  const compilerOptions = {
+    declaration: true,
+    emitDeclarationOnly: true,
+    stripInternal: true,
+    noCheck: true,
+    ...options,
+  }
   const files = sources.map((path) => `../${path}`)
   writeFileSync(project, JSON.stringify({ extends: '../tsconfig.json', compilerOptions, files, include: [] }))
   // Each thread of the compiler infers the same types again, so one thread halves the CPU time.

@@ -41,7 +41,10 @@ export interface ConnectorKind<Definition extends ConnectorDefinition = Connecto
   check(definition: Definition): DefinitionProblem[]
   /** Imports the driver on first use, so that a node loads only the libraries of the connectors that it runs. */
   loadDriver(): Promise<ConnectorDriver<Definition>>
-  /** The feature gate that must be open to store such a connector. A kind that a release lacks needs one. */
+  /**
+   * The feature gate that must be open to store such a connector. A kind that a release lacks needs one.
+   * @internal
+   */
   gate?: Gate
   /** Whether the driver needs the matching rule to find the destination of a message or event. */
   sendsByRule: boolean

@@ -9,9 +9,13 @@ export interface SettingTable {
     /**
      * The feature gate that must be open before the setting is stored in the cluster. Every setting that a release does
      * not know needs a gate which that release lacks, because it cannot restore a backup that has the setting.
+     * @internal
      */
     readonly gate?: Gate
-    /** The feature gates of the choices that are newer than the setting itself. */
+    /**
+     * The feature gates of the choices that are newer than the setting itself.
+     * @internal
+     */
     readonly choiceGates?: Readonly<Record<string, Gate>>
   }
 }

@@ -42,7 +42,10 @@ export function defaultSettings(): TenantSettings {
   return Object.fromEntries(entries) as unknown as TenantSettings
 }
 
-/** Returns the feature gate that must be open before a value is stored, or null if every release can read it. */
+/**
+ * Returns the feature gate that must be open before a value is stored, or null if every release can read it.
+ * @internal
+ */
 export function gateOfSetting(name: keyof TenantSettings, value?: unknown): Gate | null {
   const { gate, choiceGates } = (SETTINGS as SettingTable)[name]!
   return choiceGates?.[String(value)] ?? gate ?? null

@@ -74,9 +74,10 @@ export function limitOf(settings: QuotaLimits, resource: Resource): number {
   return limit === 0 && !ZERO_ALLOWS_NOTHING.has(resource) ? Number.POSITIVE_INFINITY : limit
 }
 
-type QuotaOption = Omit<IntegerOption, 'keywords' | 'reload' | 'equalOn'> & {
+export interface QuotaOption extends Omit<IntegerOption, 'keywords' | 'reload' | 'equalOn'> {
   readonly default: number
   readonly live: true
+  /** @internal */
   readonly gate?: Gate
 }
 
