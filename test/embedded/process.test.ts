@@ -92,7 +92,8 @@ test('a default start loads only the libraries that it needs', async () => {
     const libraries = ['fastify', '@grpc/grpc-js/build/src/index.js', 'https-proxy-agent', 'pg', 'prom-client', 'protobufjs', 'ws', 'yaml']
     await report({ loaded: libraries.filter((name) => Object.keys(cache).some((path) => path.includes('node_modules/' + name))) })
   `)
-  expect(report).toMatchObject({ loaded: ['fastify'] })
+  // An inbox replica needs protobufjs for some commands, and must not have to read a file when it applies one.
+  expect(report).toMatchObject({ loaded: ['fastify', 'protobufjs'] })
 })
 
 test('a second worker of node:cluster is refused each port of the first', async () => {
