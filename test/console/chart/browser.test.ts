@@ -386,9 +386,9 @@ test('all time stays complete while the status of the stream cannot be read', { 
   const { page } = chart
   await chart.loaded(10)
   await page.route(/\/streams$/, async (route) => {
-    const { streams } = await cluster.api<{ streams: object[] }>('GET', '/tenants/odd/streams')
+    const { streams, ...rest } = await cluster.api<{ streams: object[] }>('GET', '/tenants/odd/streams')
     const unread = { messages: null, bytes: null, oldestAt: null, newestAt: null, error: 'No quorum' }
-    await route.fulfill({ json: { streams: streams.map((stream) => ({ ...stream, ...unread })) } })
+    await route.fulfill({ json: { ...rest, streams: streams.map((stream) => ({ ...stream, ...unread })) } })
   })
   await page.reload()
   await chart.loaded(10)
