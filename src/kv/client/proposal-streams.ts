@@ -69,7 +69,7 @@ export class ProposalStreams<Command, Response> {
 
   /**
    * Returns the draining queue that must carry a range's next command, if there is one. A command that has timed out may
-   * still be on its way, and the range drops it only after a later command with the same stream id. Without that fence,
+   * still be in flight, and the range drops it only after a later command with the same stream id. Without that fence,
    * it could be applied after the commands of the open queue.
    */
   takeUnfenced(range: string): ProposalStream<Command, Response> | undefined {

@@ -5,7 +5,7 @@ export const LIVE_TOPICS_MAX = 10_000
  * The timestamp of the latest live message on each topic, while a subscriber receives retained messages. It keeps an
  * older retained message from following a newer message.
  *
- * The least recently updated topic is evicted, because a page that is read later has its current retained message.
+ * The least recently updated topic is evicted, because subsequent pages contain that topic's current retained message.
  */
 export class LiveTopics extends Map<string, number> {
   /** Records a live message. Returns the topic that was evicted for it, or null. */
