@@ -1,7 +1,16 @@
 import { BrokerError } from '../base/errors.ts'
 
 /** The releases, oldest first. Two of them call themselves 0.2.0. The last one is not released yet. */
-export const GATE_RELEASES = ['0.1.0', '0.2.0-early', '0.2.0-late', '0.3.0', '0.4.0', '0.5.0', '0.6.0'] as const
+export const GATE_RELEASES = [
+  '0.1.0',
+  '0.2.0-early',
+  '0.2.0-late',
+  '0.3.0',
+  '0.4.0',
+  '0.5.0',
+  '0.6.0',
+  '0.7.0',
+] as const
 export type GateRelease = (typeof GATE_RELEASES)[number]
 
 /**
