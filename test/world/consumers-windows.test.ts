@@ -212,11 +212,33 @@ test.each(
   },
 )
 
-test('a member that states no window soon gets a batch that fills half of a small queue', async () => {
+test.each(fewerInCi([2_000, 1_000_000]))(
+  'the first worker leaves most of 1,000 jobs of 40 s to a second one, with a limit of %i',
+  async (limit) => {
+    const trial = await ConsumerTrial.start(1, { groupQueueMessagesMax: limit })
+    const habits = { filter: GROUP, workMs: 40_000 }
+    await trial.register('first', habits)
+    await trial.publish(1_000)
+    const first = await trial.connect('first', habits)
+    const held = []
+    for (const ms of [5_000, 10_000, 10_000, 10_000, 10_000]) {
+      await trial.wait(ms)
+      held.push(first.heldMax)
+    }
+    expect(held).toEqual([32, 64, 128, 256, 256])
+    const second = await trial.connect('second', habits)
+    await trial.wait(1_000)
+    expect(second.worker.held).toBe(32)
+  },
+)
+
+test('a member that states no window gets its batches before a small queue overflows', async () => {
   const trial = await ConsumerTrial.start(1, { queueMessagesMax: 500 })
   await trial.connect('c', { filter: GROUP, batch: 250 })
   await trial.publish(250)
+  await publishBursts(trial, 500, 100)
   expect(await trial.msUntil()).toBeLessThan(3_500)
+  expect(trial.done.size).toBe(750)
 })
 
 test.each(fewerInCi([GROUP, 'data']))('a surge on %s fills batches that a timer has ended so far', async (filter) => {

@@ -15,18 +15,22 @@ export const BATCH_LIMIT = 1_024
 const JOB_MS_MAX = 30_000
 
 /**
- * How fast a window opens. A new client that is silent for `batchMs` gets {@link BATCH_LIMIT}. Any other silence doubles
- * the limit after `probeMs`. One measurement of long jobs raises it by at most the factor `growth`.
+ * How fast a window opens. A new client that is silent for `batchMs` has its limit raised by the factor `step` every
+ * `stepMs`, up to {@link BATCH_LIMIT}. Any other silence doubles the limit after `probeMs`. One measurement of long jobs
+ * raises it by at most the factor `growth`.
+ *
+ * A member with a long job is as silent as one that collects a batch. Jobs that were sent cannot be taken back, so a
+ * group's windows open in steps, and a member that needs a large batch states its window.
  */
 export const OPENING = {
   /** No other client could take the messages. */
-  alone: { batchMs: STALL_MS, probeMs: 4_000, growth: 2 },
+  alone: { batchMs: STALL_MS, stepMs: 0, step: BATCH_LIMIT, probeMs: 4_000, growth: 2 },
   /** A group's queue is filling, and could overflow during a longer wait. */
-  filling: { batchMs: 1_500, probeMs: 4_000, growth: 2 },
-  /** A group has so many messages that a whole batch leaves enough for other members, or a quarter of its limit. */
-  deep: { batchMs: 2_800, probeMs: 4_000, growth: 2 },
+  filling: { batchMs: 1_500, stepMs: 0, step: BATCH_LIMIT, probeMs: 4_000, growth: 2 },
+  /** A group has so many messages that a whole batch leaves enough for other members. */
+  deep: { batchMs: 2_100, stepMs: 250, step: 2, probeMs: 4_000, growth: 2 },
   /** A group has few messages, and members that join later should get some. */
-  shallow: { batchMs: 30_000, probeMs: 10_000, growth: 1.25 },
+  shallow: { batchMs: 10_000, stepMs: 10_000, step: 2, probeMs: 10_000, growth: 1.25 },
 }
 
 /** A message that filled the window, with the counts at that time. */
@@ -99,15 +103,15 @@ export class ClientWindow {
   /** Raises the limit if the window is full and the client has been silent for long enough. */
   probe(inFlight: number, nowMs: number): void {
     if (inFlight < this.limit) return
-    const { batchMs, probeMs } = this.opening
+    const { batchMs, stepMs, step, probeMs } = this.opening
     const silenceMs = this.activity.silenceMs(nowMs)
     const usualMs = Math.max(probeMs, 2 * Math.min(Math.max(this.activity.stallMs, this.#jobMs ?? 0), JOB_MS_MAX))
     const isBatchUnknown = this.#jobMs === null || (this.pressedMs > 0 && this.activity.hasFlushed)
     const mayBatch = isBatchUnknown && silenceMs >= batchMs
     const mayDouble = silenceMs >= usualMs || (mayBatch && this.#jobMs === null)
-    if (mayBatch && this.limit < BATCH_LIMIT) this.#probed = BATCH_LIMIT
-    else if (mayDouble && nowMs - this.#probedMs >= silenceMs / 2) this.#probed = 2 * this.limit
-    else return
+    const isOpening = mayBatch && this.limit < BATCH_LIMIT
+    if (!(isOpening || mayDouble) || nowMs - this.#probedMs < (isOpening ? stepMs : silenceMs / 2)) return
+    this.#probed = isOpening ? Math.min(step * this.limit, BATCH_LIMIT) : 2 * this.limit
     this.#probedMs = nowMs
   }
 

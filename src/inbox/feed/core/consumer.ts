@@ -2,7 +2,7 @@ import type { FeedOptions } from '../../contract.ts'
 import type { QueueLoad } from '../../queue/store/queue-load.ts'
 import type { ClientActivity } from './client-activity.ts'
 import { BATCH_LIMIT, ClientWindow, OPENING } from './client-window.ts'
-import { PRESSED_FILL, QueuePressure } from './queue-pressure.ts'
+import { QueuePressure } from './queue-pressure.ts'
 import { StorageWindow } from './storage-window.ts'
 
 /** The client window of a group's member, which the feeds of all partitions share. */
@@ -100,7 +100,7 @@ export class Consumer {
     this.#estimate.pressedMs = isFilling ? this.#pressure.periodMs : 0
     if (this.#sharers === undefined) return
     const messages = this.#sharers.reduce((sum, sharer) => sum + (sharer.load?.messages ?? 0), 0)
-    const isDeep = messages >= 2 * BATCH_LIMIT || load.fill >= PRESSED_FILL
+    const isDeep = messages >= 2 * BATCH_LIMIT
     this.#estimate.opening = isFilling ? OPENING.filling : isDeep ? OPENING.deep : OPENING.shallow
   }
 

@@ -1,7 +1,7 @@
 import type { QueueLoad } from '../../queue/store/queue-load.ts'
 
 /** Above this fill, a queue opens its consumer's window. */
-export const PRESSED_FILL = 0.25
+const PRESSED_FILL = 0.25
 /** Acknowledgements count for at most this many ms. */
 const PERIOD_MS_MAX = 30_000
 /** They count for at most this part of the keep-alive interval. mqtt.js waits for a PINGRESP for only half of it. */
