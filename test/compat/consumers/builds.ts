@@ -13,7 +13,8 @@ const CACHE = resolve('build/dev/compare-consumers')
 const ENTRY = 'test/compat/consumers/simulate.ts'
 const SIMULATOR_IMPORT = /^\.\.\/\.\.\/world\/(world|settled-cluster)\.ts$/
 
-export type Simulator = (scenario: Scenario) => Promise<Outcome>
+/** The outcome is null if the build lacks a feature that the scenario needs. */
+export type Simulator = (scenario: Scenario) => Promise<Outcome | null>
 
 /** `source` is a commit, or the directory of a checkout. Outcomes are cached by the bundled code and the scenario. */
 export async function simulatorOf(source: string, { cache }: { cache: boolean }): Promise<Simulator> {

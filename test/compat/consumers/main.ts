@@ -4,7 +4,12 @@ import { type Simulator, simulatorOf } from './builds.ts'
 import { findLosses } from './losses.ts'
 import { KNOWN_SCENARIOS, randomScenario } from './scenario.ts'
 
-const BASELINES = ['d8d05977', 'ed383d02']
+const BASELINES = ['d8d05977', 'ed383d02', 'b25156fe']
+/** Losses that docs/upgrading.md announces. Each is still compared with the other releases. */
+const ANNOUNCED = [
+  // A silent member that runs long jobs in parallel looks like one that would hold the backlog, and must state its window.
+  { name: '69', release: 'b25156fe', measure: 'c1 timely' },
+]
 const KNOWN_NAMES = Object.keys(KNOWN_SCENARIOS)
 
 const command: Command = new Command('npm run compare-consumers --')
@@ -33,14 +38,23 @@ async function compare(name: string, simulators: Map<string, Simulator>): Promis
       throw new Error(`Scenario ${name} failed on "${source}"`, { cause })
     })
   const outcome = await run(options.build)
+  if (outcome === null) {
+    console.log(`skipped ${name}: ${options.build} has no declared groups`)
+    return false
+  }
   const details = [`scenario ${JSON.stringify(scenario)}`, `build    ${JSON.stringify(outcome)}`]
   let hasLost = false
   for (const release of options.against) {
     const released = await run(release)
+    if (released === null) continue
     details.push(`${release} ${JSON.stringify(released)}`)
     for (const { measure, got, baseline, isShifted } of findLosses(outcome, released)) {
-      console.log(`${isShifted ? 'shifted' : 'LOSS'} ${name}: ${measure} is ${got}, but ${baseline} on ${release}`)
-      hasLost ||= !isShifted
+      const isAnnounced = ANNOUNCED.some(
+        (each) => each.name === name && each.release === release && each.measure === measure,
+      )
+      const verdict = isShifted ? 'shifted' : isAnnounced ? 'announced' : 'LOSS'
+      console.log(`${verdict} ${name}: ${measure} is ${got}, but ${baseline} on ${release}`)
+      hasLost ||= verdict === 'LOSS'
     }
   }
   details.push(`replay   ${command.name()} ${name} --build ${options.build} --against ${options.against.join(' ')}`)

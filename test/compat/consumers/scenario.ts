@@ -16,6 +16,12 @@ export interface ConsumerPlan extends Pick<WorkHabits<number>, 'workMs' | 'paral
 export interface Scenario {
   nodes: 1 | 3
   queue: 'session' | 'group' | 'ordered group'
+  /** Declares the group, with default settings. Its members then have clean sessions. */
+  isDeclared?: true
+  /** The jobs with these numbers, counted from 0, crash every consumer. Each has an ordering key of its own. */
+  badJobs?: [first: number, last: number]
+  /** Every job crashes its consumer during this time, counted from the start of the load. */
+  outageMs?: [from: number, to: number]
   qos: 1 | 2
   limit: number
   policy: 'oldest' | 'newest' | 'refuse'
@@ -28,6 +34,9 @@ export interface Scenario {
 
 const DEFAULTS = { nodes: 1, queue: 'session', qos: 1, limit: 10_000, policy: 'oldest', backlog: 0 } as const
 const UNBOUNDED = 100_000
+const WORKER: ConsumerPlan = { version: 5, workMs: 50 }
+const THREE_WORKERS = [WORKER, WORKER, WORKER]
+const WORK_QUEUE = { ...DEFAULTS, isDeclared: true, load: [[540, 270]] } satisfies Partial<Scenario>
 
 /** Consumers that some release served badly. Every comparison includes them. */
 export const KNOWN_SCENARIOS: Record<string, Scenario> = {
@@ -63,6 +72,20 @@ export const KNOWN_SCENARIOS: Record<string, Scenario> = {
     ],
     consumers: [{ version: 4, workMs: [1_000, 10_000], parallel: UNBOUNDED }],
   },
+  'long-jobs': {
+    ...DEFAULTS,
+    queue: 'group',
+    backlog: 1_000,
+    load: [],
+    consumers: [
+      { version: 4, workMs: 40_000 },
+      { version: 4, workMs: 10, joinsMs: 45_000 },
+    ],
+  },
+  'bad-jobs': { ...WORK_QUEUE, queue: 'group', badJobs: [10, 14], consumers: [WORKER] },
+  'bad-jobs-ordered': { ...WORK_QUEUE, queue: 'ordered group', badJobs: [10, 19], consumers: THREE_WORKERS },
+  outage: { ...WORK_QUEUE, queue: 'group', outageMs: [10_000, 210_000], consumers: THREE_WORKERS },
+  'outage-ordered': { ...WORK_QUEUE, queue: 'ordered group', outageMs: [10_000, 210_000], consumers: THREE_WORKERS },
 }
 
 /** Most queues are smaller than the default, because the cost of a simulation grows with its messages. */

@@ -9,6 +9,9 @@ import type { Outcome } from './losses.ts'
 import type { ConsumerPlan, Scenario } from './scenario.ts'
 
 const FILTERS = { session: 'data', group: '$share/g/data', 'ordered group': '$oshare/g/data' }
+const DECLARED_FILTER = 'data/#'
+/** The good jobs of a declared group have this many topics, which are its ordering keys. */
+const KEYS = 20
 const PUBLISHERS = 10
 const PUBLISH_STEP_MS = 250
 const RECONNECT_MS = 1_000
@@ -18,20 +21,28 @@ const TIMELY_MS = 20_000
 const QUIET_MS = 40_000
 const DRAIN_MS_MAX = 1_000_000
 
-export async function simulate(scenario: Scenario): Promise<Outcome> {
+export async function simulate(scenario: Scenario): Promise<Outcome | null> {
   const it = await startCluster(scenario)
   const { world } = it
+  if (scenario.isDeclared && !(await declareGroup(it, scenario))) return null
   const handled = new Set<number>()
-  const consumers = scenario.consumers.map((_, index) => new Consumer(it, scenario, index, handled))
+  let loadStartMs = NEVER
+  const crashesOn = (number: number) =>
+    isWithin(scenario.badJobs, number) || isWithin(scenario.outageMs, world.elapsedMs - loadStartMs)
+  const consumers = scenario.consumers.map((_, index) => new Consumer(it, scenario, index, handled, crashesOn))
   const publishers: ScriptedClient[] = []
   for (let i = 0; i < PUBLISHERS; i++) publishers.push(await connected(it, it.up[0]!, { id: `p${i}`, keepalive: 0 }))
   let published = 0
+  let good = 0
   const publish = async (messages: number, seconds: number) => {
     const first = published
     const steps = (seconds * 1_000) / PUBLISH_STEP_MS
     for (let step = 1; step <= steps; step++) {
-      for (; published < first + (messages * step) / steps; published++)
-        void publishers[published % PUBLISHERS]!.publish('data', String(published), { qos: scenario.qos })
+      for (; published < first + (messages * step) / steps; published++) {
+        const topic = topicOf(scenario, published)
+        void publishers[published % PUBLISHERS]!.publish(topic, String(published), { qos: scenario.qos })
+        if (!isWithin(scenario.badJobs, published)) good++
+      }
       await world.run(PUBLISH_STEP_MS)
     }
   }
@@ -50,13 +61,14 @@ export async function simulate(scenario: Scenario): Promise<Outcome> {
     else consumer.connectAfter(joinsMs)
   }
   const joinedMs = world.elapsedMs + Math.max(...scenario.consumers.map(({ joinsMs = 0 }) => joinsMs))
+  loadStartMs = world.elapsedMs
   for (const [messages, seconds] of scenario.load) await publish(messages, seconds)
 
   /** Returns whether any new message was handled. */
   const drain = async (ms: number) => {
     const before = handled.size
     const endMs = world.elapsedMs + ms
-    await world.runUntil(() => handled.size === published || world.elapsedMs >= endMs, ms)
+    await world.runUntil(() => handled.size === good || world.elapsedMs >= endMs, ms)
     return handled.size > before
   }
   await drain(Math.max(0, joinedMs - world.elapsedMs) + TIMELY_MS)
@@ -67,8 +79,27 @@ export async function simulate(scenario: Scenario): Promise<Outcome> {
   return {
     total: handled.size,
     newest: scenario.policy === 'oldest' ? [...handled].filter((number) => number >= newestFrom).length : 0,
+    ...((scenario.badJobs ?? scenario.outageMs) && { unfinished: good - handled.size }),
     consumers: consumers.map(({ disconnects, heldMax }, index) => ({ timely: timely[index]!, disconnects, heldMax })),
   }
+}
+
+function isWithin(bounds: [number, number] | undefined, value: number): boolean {
+  return bounds !== undefined && bounds[0] <= value && value <= bounds[1]
+}
+
+function topicOf({ isDeclared, badJobs }: Scenario, number: number): string {
+  if (!isDeclared) return 'data'
+  return isWithin(badJobs, number) ? `data/bad-${number}` : `data/${number % KEYS}`
+}
+
+/** Returns false for a release without declared groups. */
+async function declareGroup({ world, up }: BrokerWorld, { queue }: Scenario): Promise<boolean> {
+  const groups = up[0]!.node!.services.parts?.groups
+  if (groups === undefined) return false
+  const orderKey = queue === 'ordered group' ? 'topic' : 'none'
+  await world.resolve(groups.create(TENANT as TenantId, 'g', { filter: DECLARED_FILTER, orderKey }))
+  return true
 }
 
 async function startCluster({ nodes, limit, policy }: Scenario): Promise<BrokerWorld> {
@@ -92,7 +123,7 @@ async function startCluster({ nodes, limit, policy }: Scenario): Promise<BrokerW
   return it
 }
 
-/** A client with a persistent session, which reconnects whenever its connection ends. */
+/** A client that reconnects whenever its connection ends. Its session is persistent, unless its group is declared. */
 class Consumer {
   readonly plan: ConsumerPlan
   /** The number of messages that it was the first to acknowledge. */
@@ -103,13 +134,21 @@ class Consumer {
   readonly #scenario: Scenario
   readonly #index: number
   readonly #handled: Set<number>
+  readonly #crashesOn: (number: number) => boolean
 
-  constructor(it: BrokerWorld, scenario: Scenario, index: number, handled: Set<number>) {
+  constructor(
+    it: BrokerWorld,
+    scenario: Scenario,
+    index: number,
+    handled: Set<number>,
+    crashesOn: (number: number) => boolean,
+  ) {
     this.plan = scenario.consumers[index]!
     this.#it = it
     this.#scenario = scenario
     this.#index = index
     this.#handled = handled
+    this.#crashesOn = crashesOn
   }
 
   connectAfter(ms: number): void {
@@ -125,7 +164,11 @@ class Consumer {
     const attempts: Attempt<number>[] = []
     // Each build draws differently from the world's randomness, so the job times have their own.
     const around = { now: () => world.elapsedMs, later: world.clock.after, random: seededRandom(this.#index + 1) }
-    const worker = new Worker({ name, habits: this.plan, around, attempts, crash: () => client.leave('cut') })
+    const crash = () => {
+      client.leave('cut')
+      this.connectAfter(RECONNECT_MS)
+    }
+    const worker = new Worker({ name, habits: { ...this.plan, crashesOn: this.#crashesOn }, around, attempts, crash })
     client.acknowledges = false
     client.onPublish = ({ qos, messageId, payload }) => {
       const number = Number(String(payload))
@@ -142,13 +185,14 @@ class Consumer {
       this.disconnects++
       this.connectAfter(RECONNECT_MS)
     }
-    const properties = { ...PERSISTENT_SESSION.properties, ...(window && { receiveMaximum: window }) }
-    const connack = await client.connect(name, { clean: false, keepalive, ...(version === 5 && { properties }) })
+    const { isDeclared: clean = false, queue, qos } = this.#scenario
+    const properties = { ...(!clean && PERSISTENT_SESSION.properties), ...(window && { receiveMaximum: window }) }
+    const connack = await client.connect(name, { clean, keepalive, ...(version === 5 && { properties }) })
     if (connack.code !== 0) throw new Error(`The CONNECT of ${name} was refused with ${connack.code}`)
     if (keepalive > 0) this.#keepAlive(client, keepalive * 1_000, attempts)
     if (connack.present) return client
-    const { code } = await client.subscribe(FILTERS[this.#scenario.queue], this.#scenario.qos)
-    if (code !== this.#scenario.qos) throw new Error(`The SUBSCRIBE of ${name} was refused with ${code}`)
+    const { code } = await client.subscribe(clean ? `$share/g/${DECLARED_FILTER}` : FILTERS[queue], qos)
+    if (code !== qos) throw new Error(`The SUBSCRIBE of ${name} was refused with ${code}`)
     return client
   }
 
