@@ -20,6 +20,7 @@ import {
   BACKUP_ENGINE,
   BINARY,
   backupOf,
+  clockSetTo,
   ENGINES,
   FAN_OUT,
   GROUPS,
@@ -34,10 +35,11 @@ import {
   UNRELEASED,
 } from './data-directory.ts'
 import { DEPOT_USER, deadLettersOf, PACKERS, PARCELS } from './depot.ts'
+import { CONFIGURED, CUSTOMERS, customerUser, PRINTERS, REVOKED, SUSPENSION_REASON } from './hosting.ts'
 import { Installation } from './installation.ts'
 import { door, MILL_SETTINGS, millUser, OWNER_LIMITS } from './mill.ts'
 import { LINE_MEMBERS, ORDERS, PLANT_SETTINGS, plantUser } from './plant.ts'
-import { hasDeclaredGroups, hasOwners, hasRules, hasStreams, isFirst, RELEASES } from './release.ts'
+import { hasDeclaredGroups, hasHosting, hasOwners, hasRules, hasStreams, isFirst, RELEASES } from './release.ts'
 
 const text = ({ payload }: IPublishPacket) => payload.toString()
 
@@ -311,6 +313,45 @@ describe.each(CASES)('the %s of release %s', (kind, release, engine) => {
     },
   )
 
+  describe.runIf(hasHosting(release))('customers', () => {
+    const retained = (tenant: string) =>
+      node.fetch('GET', `/api/v1/tenants/${tenant}/retained/message?topic=invoices/1`)
+
+    test('a suspended tenant is refused, and has its data when it is resumed', async () => {
+      expect(await node.call('GET', '/tenants/unpaid/state')).toMatchObject({
+        state: 'suspended',
+        reason: SUSPENSION_REASON,
+      })
+      expect((await new Client(node.mqttPort, 'app', customerUser('unpaid')).next('connack')).reasonCode).toBe(0x8a)
+      await current.output(['tenants', 'resume', 'unpaid', '--data', data])
+      const client = await Client.connect(node.mqttPort, 'app', customerUser('unpaid'))
+      await client.subscribe('invoices/#', 1)
+      expect(text(await client.next('publish'))).toBe('of unpaid')
+    })
+
+    test('the name of a deleted tenant is free, and has no data', async () => {
+      expect((await retained('former')).status).toBe(404)
+      const client = await Client.connect(node.mqttPort, 'app', customerUser('former'))
+      await client.publish('invoices/1', 'of the next customer', { retain: true })
+      expect(await (await retained('former')).json()).toMatchObject({ payload: 'of the next customer' })
+    })
+
+    test('a group still requires acknowledgements, and has its job', async () => {
+      expect(await node.call('GET', PRINTERS.route)).toMatchObject({ requireAcks: true })
+      const worker = await Client.connect(node.mqttPort, 'printer', customerUser('billed'))
+      worker.send({ cmd: 'subscribe', messageId: 100, subscriptions: [{ topic: PRINTERS.filter, qos: 0 }] })
+      expect((await worker.next('suback')).granted).toEqual([0x83])
+      await worker.subscribe(PRINTERS.filter, 1)
+      expect(text(await worker.next('publish'))).toBe('of billed')
+    })
+
+    test('a revocation is kept', async () => {
+      expect(await node.call('GET', '/revocations')).toMatchObject({
+        revocations: [{ kind: 'key', reason: REVOKED.reason, certificates: [{ commonName: REVOKED.commonName }] }],
+      })
+    })
+  })
+
   describe.skipIf(isFirst(release))('administration', () => {
     const reasonCode = async (clientId: string, options?: ConnectOptions) =>
       (await new Client(node.mqttPort, clientId, { clean: true, ...options }).next('connack')).reasonCode
@@ -366,3 +407,35 @@ describe.each(CASES)('the %s of release %s', (kind, release, engine) => {
     expect(await current.run(['check', data])).toMatchObject({ code: 0 })
   })
 })
+
+// Usage expires, so this node runs on the day after the recording. It also has the configuration that the release had.
+test.for(CASES.filter(([, release]) => hasHosting(release)))(
+  'the %s of release %s keeps the usage and the stored settings',
+  async ([kind, release, engine]) => {
+    await builtMain()
+    const current = new Installation('.')
+    const data = mkdtempSync(join(tmpdir(), 'flockmq-compat-'))
+    onTestFinished(async () => {
+      await killNodes()
+      rmSync(data, { recursive: true, force: true })
+    })
+    if (kind !== 'backup') execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', data])
+    const env = clockSetTo(Date.UTC(2020, 0, 2))
+    const node = await current.start(data, [`${CONFIGURED.key}=${CONFIGURED.value}`], { env })
+    await node.ready()
+    if (kind === 'backup') await current.output(['restore', backupOf(release), '--data', data], { env })
+
+    const { days } = await node.call<{ days: { tenant: string }[] }>('GET', '/usage?from=2020-01-01&to=2020-01-01')
+    expect(CUSTOMERS.map((name) => days.filter(({ tenant }) => tenant === name))).toMatchObject([
+      [{ messagesIn: 1, deletedAtMs: null }],
+      [{ messagesIn: 1, deletedAtMs: null }],
+      [{ messagesIn: 1, deletedAtMs: expect.any(Number) }],
+    ])
+    // A backup has no settings from the configuration, unless the files of its nodes differed.
+    if (kind === 'backup') return
+    const status = JSON.parse((await current.run(['status', '--json', '--data', data], { env })).stdout)
+    expect(status.details.settings.stored).toMatchObject([
+      { key: CONFIGURED.key, value: String(CONFIGURED.value), source: 'file', waitsFor: [] },
+    ])
+  },
+)

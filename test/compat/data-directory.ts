@@ -7,10 +7,20 @@ import { until } from '../support/wait.ts'
 import { type Command, writeAdministration } from './administration.ts'
 import { Client, type ConnectOptions, NEVER } from './client.ts'
 import { writeDepot } from './depot.ts'
+import { CONFIGURED, writeCustomers, writeRevocation } from './hosting.ts'
 import type { Installation } from './installation.ts'
 import { writeMill } from './mill.ts'
 import { connectPlant, writePlant } from './plant.ts'
-import { fixtureOf, hasDeclaredGroups, hasOwners, hasRules, hasStreams, isFirst, type Release } from './release.ts'
+import {
+  fixtureOf,
+  hasDeclaredGroups,
+  hasHosting,
+  hasOwners,
+  hasRules,
+  hasStreams,
+  isFirst,
+  type Release,
+} from './release.ts'
 
 export const ENGINES = ['rocksdb', 'lmdb'] as const
 export const archiveOf = (release: Release, engine: string): string => fixtureOf(release, `${engine}.tar.gz`)
@@ -43,15 +53,21 @@ export const UNRELEASED = 7
 export const HISTORY = { payloads: numbered('reading-', 6), read: 3 }
 const CENTURY_SECONDS = 100 * 365 * 86_400
 
+/** Returns the environment of a process whose clock shows `timeMs` now. */
+export function clockSetTo(timeMs: number): { NODE_OPTIONS: string } {
+  const script = `const now = Date.now; Date.now = () => now() - ${Date.now() - timeMs}`
+  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(script)}` }
+}
+
 /**
  * The release writes with its clock set back to 2020. So the data is in the past on every machine, and anything in it
  * that could expire fails the test from the first day.
  */
-const OLD_CLOCK = `const now = Date.now; Date.now = () => now() - ${Date.now() - Date.UTC(2020, 0)}`
+const OLD_CLOCK = clockSetTo(Date.UTC(2020, 0))
 /** RocksDB writes the host name into its table files, so the release runs under a made-up one. */
 const ANONYMOUS = {
   prefix: ['unshare', '--user', '--map-root-user', '--uts', 'sh', '-c', 'hostname fixture && exec "$@"', 'sh'],
-  env: { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(OLD_CLOCK)}` },
+  env: OLD_CLOCK,
 }
 
 /** The first run ends with a clean stop and the second with SIGKILL, so the data is in both tables and the log. */
@@ -61,8 +77,9 @@ export async function recordDataDirectory(
   { engine, data }: { engine: string; data: string },
 ): Promise<void> {
   const flockmq: Command = (args, options) => release.output([...args, '--data', data], { ...ANONYMOUS, ...options })
+  const configured = hasHosting(name) ? [`${CONFIGURED.key}=${CONFIGURED.value}`] : []
   const start = async () => {
-    const node = await release.start(data, [`store.engine=${engine}`, 'node.name=fixture'], ANONYMOUS)
+    const node = await release.start(data, [`store.engine=${engine}`, 'node.name=fixture', ...configured], ANONYMOUS)
     await node.ready()
     return node
   }
@@ -72,6 +89,10 @@ export async function recordDataDirectory(
   if (hasStreams(name)) await writeStreamAndDelayed(first, flockmq)
   if (hasRules(name)) await writePlant(first, flockmq)
   if (hasOwners(name)) await writeMill(first, flockmq)
+  if (hasHosting(name)) {
+    await writeCustomers(first, flockmq)
+    await writeRevocation(release, flockmq)
+  }
   await first.kill('SIGTERM')
   const second = await start()
   if (hasDeclaredGroups(name)) await writeDepot(second, flockmq)

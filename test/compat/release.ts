@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path'
 import { Installation } from './installation.ts'
 
 /** The released commits, oldest first. */
-export const RELEASES = ['a8d99db', '50485092', 'fa4c17ad', '68417114', 'd8d05977', 'ed383d02'] as const
+export const RELEASES = ['a8d99db', '50485092', 'fa4c17ad', '68417114', 'd8d05977', 'ed383d02', 'b25156fe'] as const
 export type Release = (typeof RELEASES)[number]
 
 /** The first release has no stored users, tokens or bans, no connectors, no backups and no library entry. */
@@ -21,6 +21,9 @@ export const hasOwners = (release: Release): boolean => RELEASES.indexOf(release
 
 /** Declared groups came with the sixth release. */
 export const hasDeclaredGroups = (release: Release): boolean => RELEASES.indexOf(release) >= 5
+
+/** The lifecycle and usage of tenants, revocations, stored settings and required acknowledgements came with the seventh release. */
+export const hasHosting = (release: Release): boolean => RELEASES.indexOf(release) >= 6
 
 /** The path of a file that was recorded from a release. */
 export const fixtureOf = (release: Release, name: string): string => `test/compat/released/${release}/${name}`

@@ -1,19 +1,21 @@
-/** Follows the upgrade guide with one node of the last release. `test/compat/upgrade` upgrades clusters under load. */
+/** Follows the upgrade guide with one node. `test/compat/upgrade` upgrades clusters under load. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
+import { GATE_RELEASES } from '../../src/cluster/feature-gates.ts'
 import { isInHistory, obtainRelease, RELEASES } from '../compat/release.ts'
 import { Terminal } from './run-page.ts'
 
-const LATEST = RELEASES.at(-1)!
+const page = readFileSync('docs/upgrading.md', 'utf8')
+/** The guide shows the gates of the release in its title, which are shut only on a node of an earlier release. */
+const PREVIOUS = RELEASES[GATE_RELEASES.findIndex((name) => page.startsWith(`# Upgrading to ${name}\n`)) - 1]!
 
-test.runIf(isInHistory(LATEST))(
+test.runIf(isInHistory(PREVIOUS))(
   'the steps of the upgrade guide print what it shows (skipped without the git history)',
   { tags: 'long', timeout: 300_000 },
   async () => {
-    const page = readFileSync('docs/upgrading.md', 'utf8')
     const between = (from: string, to: string): string => page.slice(page.indexOf(from), page.indexOf(to))
     const terminal = await Terminal.open()
-    const old = `node '${obtainRelease(LATEST, process.env.RELEASE_DIR, terminal.home).program}'`
+    const old = `node '${obtainRelease(PREVIOUS, process.env.RELEASE_DIR, terminal.home).program}'`
 
     await terminal.run(`${old} start --daemon\n${old} pub -t lamp -m on -q 1 --retain`)
     expect(await terminal.runPage(between('**1. ', '**3. '))).toContain('Gates are held')
