@@ -27,6 +27,11 @@ export function authenticationKeys({ plugins, mqtt, api, cluster, rpc }: Config)
   return Object.keys(isOn).filter((key) => isOn[key])
 }
 
+/** Whether any listener authenticates its clients. */
+export function authenticatesClients(config: Config): boolean {
+  return authenticationKeys(config).some((key) => key === PROVIDER_KEY || LISTENER_KEY.test(key))
+}
+
 /** Returns those of the `earlier` keys that the configuration has neither kept, replaced nor turned off explicitly. */
 export function findOmissions(earlier: readonly string[], { config, origins }: LoadedConfig): Omission[] {
   const { node, mqtt, plugins, api, cluster } = config

@@ -13,7 +13,7 @@ import { proxyFor } from '../base/net/http-proxy.ts'
 import { systemClock } from '../base/time/clock.ts'
 import { authProviders } from '../config/auth-providers.ts'
 import { outgoingUrls } from '../config/cross-validation.ts'
-import type { Config, LoadedConfig } from '../config/index.ts'
+import type { Config } from '../config/index.ts'
 import { EventBus } from '../events/event-bus.ts'
 import { makeSinks } from '../events/sinks/index.ts'
 import { findFault } from '../mqtt/listener/certificate-check.ts'
@@ -22,8 +22,6 @@ import { renewalsDirectory } from '../mqtt/listener/stored-renewals.ts'
 import { usesTls } from '../mqtt/listener/types.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
 import { loadPlugin, type PluginKind } from '../plugin/loader.ts'
-import type { Launch } from './contract.ts'
-import { AuthenticationFile } from './data-dir/authentication-file.ts'
 import { prepareDataDirectory } from './data-dir/data-dir.ts'
 import { dataDirectoryError } from './data-dir/errors.ts'
 import { httpEnvironment } from './http-environment.ts'
@@ -105,11 +103,6 @@ async function checkConnectors({ node, connectors }: Config): Promise<string[]> 
     problems.push(...(await attempt(`connectors.${name}`, () => loadTls(tls))))
   }
   return problems
-}
-
-/** Checks that a valid configuration leaves out no authentication with which its data directory was served. */
-export function checkAuthenticationKept(loaded: LoadedConfig, launch: Launch): string[] {
-  return new AuthenticationFile({ dataPath: loaded.config.node.data, launch }).problems(loaded)
 }
 
 /** Checks that the data directory can be used or created, without creating it. */

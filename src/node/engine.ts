@@ -53,6 +53,16 @@ export function engineIn(path: string): DiskEngine | undefined {
   return written[0]
 }
 
+/** Like {@link engineIn}, but throws if another engine is configured. */
+export function requireEngine(wanted: 'auto' | DiskEngine, path: string): DiskEngine | undefined {
+  const found = engineIn(path)
+  if (found === undefined || wanted === 'auto' || wanted === found) return found
+  throw refusal(
+    path,
+    `it was written by ${NAMES[found]}, but store.engine is "${wanted}"; set it to "${found}", or use another directory`,
+  )
+}
+
 /**
  * Opens the configured storage engine. Rejects with a one-line error if its data is not safe to use. With `shrink`, LMDB
  * may first replace its file by a compact copy.
@@ -102,14 +112,7 @@ async function openLmdb<Shared extends { path: string }>(shared: Shared) {
  * on this platform, and otherwise LMDB.
  */
 async function chooseEngine(wanted: 'auto' | DiskEngine, path: string, context: NodeContext): Promise<DiskEngine> {
-  const found = engineIn(path)
-  if (found !== undefined && wanted !== 'auto' && wanted !== found) {
-    const name = NAMES[found]
-    throw refusal(
-      path,
-      `it was written by ${name}, but store.engine is "${wanted}"; set it to "${found}", or use another directory`,
-    )
-  }
+  const found = requireEngine(wanted, path)
   if (found !== undefined) return found
   if (wanted !== 'auto') return wanted
   const { whyUnsupported } = await import('../kv/engine/rocksdb/platform.ts')

@@ -61,9 +61,8 @@ async function startModules(
     // Import the rest of the node while the storage thread starts, because both are slow.
     const [served, { serveNode }] = await Promise.all([opening, import('./node.ts')])
     stops.push(() => served.close())
-    // Releases before 0.6.0 kept no record of authentication, except for the first user in the store.
-    if (loaded !== undefined && !authentication.exists && (await import('./has-data.ts')).hasFirstUser(served.engine)) {
-      authentication.assumeProvider()
+    if (loaded !== undefined) {
+      await authentication.consultStore(loaded, async () => (await import('./has-data.ts')).hasFirstUser(served.engine))
       authentication.require(loaded)
     }
     const run = await serveNode({ config, context, plugins, served, stops, budget, repair, restarts: supervisor })

@@ -2,11 +2,14 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { generateSecret } from '../../src/auth/generated-secret.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { inspectConfig } from '../../src/config/index.ts'
 import { startBroker } from '../../src/index.ts'
+import { checkStored } from '../../src/node/check-stored.ts'
 import { AuthenticationFile } from '../../src/node/data-dir/authentication-file.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
+import { fewerInCi } from '../suite/long.ts'
 
 let directory: string
 beforeEach(() => {
@@ -105,6 +108,48 @@ test('neither a reload nor a plain start drops the authentication that init wrot
   }
   // An earlier release leaves no such file, but its store has the first user.
   rmSync(join(directory, 'data', 'authentication.json'))
-  const refused = await runCli(['start', ...flags], options)
-  expect(refused).toMatchObject({ code: 2, stderr: expect.stringContaining('flockmq start -c FILE') })
+  for (const command of [['start'], ['config', 'check']]) {
+    const refused = await runCli([...command, ...flags], options)
+    expect(refused).toMatchObject({ code: 2, stderr: expect.stringContaining('flockmq start -c FILE') })
+  }
 })
+
+test.each(fewerInCi(['rocksdb', 'lmdb'] as const))(
+  'an earlier release may have had its first user on one listener only (%s)',
+  async (engine) => {
+    const firstUser = { name: 'admin', passwordHash: generateSecret().passwordHash }
+    const config = {
+      node: { data: directory },
+      store: { engine },
+      mqtt: { listeners: { lan: { host: '127.0.0.1', port: 0, auth: 'builtin' } } },
+      plugins: { authBuiltin: { firstUser } },
+    }
+    const check = async (...settings: string[]) => {
+      const machine = { hostName: 'test', memoryBytes: 2 ** 30, cores: 1 }
+      const loaded = inspectConfig({
+        file: null,
+        settings: [`node.data=${directory}`, ...settings],
+        environment: {},
+        machine,
+      })
+      const warnings: string[] = []
+      return [...(await checkStored(loaded, { command: 'flockmq start', file: null }, warnings)), ...warnings].join(
+        '\n',
+      )
+    }
+    const running = await startBroker(config)
+    try {
+      rmSync(join(directory, 'authentication.json'))
+      const lan = ['mqtt.listeners.lan.port=0', 'mqtt.listeners.lan.auth=builtin']
+      expect(await check()).toContain('leaves out plugins.auth')
+      expect(await check(...lan)).toBe('')
+      expect(await check(...lan, 'cluster.name=other')).toContain('cluster.name is "other"')
+      expect(await check(...lan, `store.engine=${engine === 'lmdb' ? 'rocksdb' : 'lmdb'}`)).toContain('was written by')
+    } finally {
+      await running.stop()
+    }
+    await expect(startBroker({ node: config.node })).rejects.toThrow('leaves out plugins.auth')
+    // The second start shows that the first has not recorded `plugins.auth`.
+    for (let start = 0; start < 2; start++) await (await startBroker(config)).stop()
+  },
+)

@@ -8,9 +8,10 @@ export async function configCheck(flags: ConfigFlags & { files: boolean }): Prom
   const loaded = inspectFlags(flags)
   const { config, problems, warnings, knowsDataDirectory } = loaded
   if (flags.files) {
-    const { checkAuthenticationKept, checkDataDirectory, checkFiles } = await import('../../node/check-files.ts')
-    if (problems.length === 0) problems.push(...checkAuthenticationKept(loaded, launchOf(flags)))
+    const { checkDataDirectory, checkFiles } = await import('../../node/check-files.ts')
+    const { checkStored } = await import('../../node/check-stored.ts')
     if (knowsDataDirectory) problems.push(...(await checkDataDirectory(config.node.data)))
+    if (problems.length === 0) problems.push(...(await checkStored(loaded, launchOf(flags), warnings)))
     problems.push(...(await checkFiles(config, warnings)))
   }
   printWarnings(warnings)

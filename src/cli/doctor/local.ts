@@ -12,7 +12,8 @@ import { probeGossip } from '../../cluster/underlay/shell/probe.ts'
 import { type Config, maskConfig } from '../../config/index.ts'
 import { loadCredentials } from '../../mqtt/listener/certificates.ts'
 import { renewalsDirectory } from '../../mqtt/listener/stored-renewals.ts'
-import { checkAuthenticationKept, checkDataDirectory, checkFiles, tlsEndpoints } from '../../node/check-files.ts'
+import { checkDataDirectory, checkFiles, tlsEndpoints } from '../../node/check-files.ts'
+import { checkStored } from '../../node/check-stored.ts'
 import { readAddresses } from '../../node/data-dir/address-book.ts'
 import { findHolder } from '../../node/data-dir/lock.ts'
 import { readRecord } from '../../node/data-dir/node-record.ts'
@@ -50,11 +51,13 @@ export async function examineLocally(
   const data = resolve(config.node.data)
   const isStopped = !knowsDataDirectory || findHolder(data) === null
   const warnings = [...loaded.warnings]
-  const omitted = isStopped && isValid ? checkAuthenticationKept(loaded, launchOf(flags)) : []
+  const unusable = knowsDataDirectory ? await checkDataDirectory(data) : []
+  const refused =
+    isStopped && isValid && unusable.length === 0 ? await checkStored(loaded, launchOf(flags), warnings) : []
   const problems = [
     ...loaded.problems,
-    ...(knowsDataDirectory ? await checkDataDirectory(data) : []),
-    ...(omitted.length > 0 ? [omitted.join('. ')] : []),
+    ...unusable,
+    ...(refused.length > 0 ? [refused.join('. ')] : []),
     ...(await checkFiles(config, warnings)),
     ...(isStopped && isValid ? await checkListening(config) : []),
   ]

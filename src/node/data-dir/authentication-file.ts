@@ -10,7 +10,12 @@ import { withTemporary } from '../../base/io/atomic-file.ts'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
 import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
 import { shellQuote } from '../../base/text/shell-quote.ts'
-import { authenticationKeys, findOmissions, PROVIDER_KEY } from '../../config/authentication-keys.ts'
+import {
+  authenticatesClients,
+  authenticationKeys,
+  findOmissions,
+  PROVIDER_KEY,
+} from '../../config/authentication-keys.ts'
 import type { LoadedConfig } from '../../config/index.ts'
 import type { ServingContext } from '../contract.ts'
 import { checksumOf, readChecked } from './node-record.ts'
@@ -55,13 +60,14 @@ export class AuthenticationFile {
     this.#uses = this.#stored ?? {}
   }
 
-  get exists(): boolean {
-    return this.#stored !== null
-  }
-
-  /** Adds that clients were authenticated, for a directory whose store shows this. */
-  assumeProvider(): void {
-    this.#uses = { [PROVIDER_KEY]: { source: 'unknown', file: null, data: null }, ...this.#uses }
+  /**
+   * Releases before 0.6.0 wrote no file. A first user in their store shows that some listener authenticated its clients,
+   * but not which. It therefore counts only against a configuration in which none does.
+   * @param hasFirstUser reads the store, and is called only if the result matters
+   */
+  async consultStore(loaded: LoadedConfig, hasFirstUser: () => Promise<boolean>): Promise<void> {
+    if (this.#stored !== null || authenticatesClients(loaded.config) || !(await hasFirstUser())) return
+    this.#uses = { [PROVIDER_KEY]: { source: 'unknown', file: null, data: null } }
   }
 
   /** Throws if the configuration leaves out authentication. */

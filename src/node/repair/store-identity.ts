@@ -53,16 +53,29 @@ const LEFTOVERS = [RECORD_FILE, 'durable', 'succession.json', 'store/mend.json',
 export async function claimStore(options: StoreOptions, context: NodeContext): Promise<void> {
   const { dataPath, log } = context
   if (options.engine === 'memory') return
-  const claims = readClaims(context)
-  if (claims.store !== null && disagreement(claims, null) === null) return
-  const stored = hasDatabase(storePath(dataPath)) ? await inspectIds(options, context) : null
-  const reason = disagreement(claims, stored)
-  if (reason !== null) throw foreignStoreError(dataPath, reason)
+  const claims = await requireOwnStore(options, context)
+  if (areSettled(claims)) return
   const former = [claims.recorded, claims.store?.node].find((id) => id && id !== claims.node)
   if (former === undefined) return
   log.warn({ former }, "The data directory was copied over that of another node: deleting that node's small files")
   if (claims.store?.node !== claims.node) rmSync(join(storePath(dataPath), FILE), { force: true })
   if (claims.recorded !== claims.node) for (const name of LEFTOVERS) rmSync(join(dataPath, name), { force: true })
+}
+
+/** The part of {@link claimStore} that only reads. */
+export async function requireOwnStore(options: StoreOptions, context: NodeContext): Promise<Claims> {
+  const { dataPath } = context
+  const claims = readClaims(context)
+  if (areSettled(claims)) return claims
+  const stored = hasDatabase(storePath(dataPath)) ? await inspectIds(options, context) : null
+  const reason = disagreement(claims, stored)
+  if (reason !== null) throw foreignStoreError(dataPath, reason)
+  return claims
+}
+
+/** Whether the small files agree, so that the database need not be read. */
+function areSettled(claims: Claims): boolean {
+  return claims.store !== null && disagreement(claims, null) === null
 }
 
 /** Returns why the store may not be this node's, or null. */
@@ -123,11 +136,23 @@ function readClaims({ dataPath, hostId }: NodeContext): Claims {
   return { node: hostId, cluster, recorded, store: readStoreIdentity(dataPath) }
 }
 
-/** Reads the ids from a scratch copy. Returns null if the database cannot be read. */
+/** Returns null if the database cannot be read. */
 async function inspectIds(options: StoreOptions, context: NodeContext): Promise<StoredIds | null> {
+  return await readCopy(options, context, idsIn).catch((error: unknown) => {
+    context.log.debug({ err: error }, "Cannot read the store's identity")
+    return null
+  })
+}
+
+/** Reads from a scratch copy of the database, even if that lacks its latest writes. */
+export async function readCopy<Result>(
+  options: StoreOptions,
+  context: NodeContext,
+  read: (engine: Engine) => Result,
+): Promise<Result> {
   const { inspectStore } = await import('../inspect-store.ts')
   const quiet = { ...context, log: silentLogger, onDiskFailure: () => {} }
-  let ids: StoredIds | null = null
+  let result!: Result
   await inspectStore(
     context.dataPath,
     (scratch) => {
@@ -135,10 +160,10 @@ async function inspectIds(options: StoreOptions, context: NodeContext): Promise<
       return openEngine({ ...options, engine: 'auto', acceptLoss: true }, { ...quiet, dataPath: scratch })
     },
     async (engine) => {
-      ids = idsIn(engine)
+      result = read(engine)
     },
-  ).catch((error: unknown) => context.log.debug({ err: error }, "Cannot read the store's identity"))
-  return ids
+  )
+  return result
 }
 
 /** Returns null if a record cannot be read, because the missing one could name this node. */

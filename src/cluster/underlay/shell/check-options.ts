@@ -56,7 +56,10 @@ function invalid(message: string): BrokerError {
  * Returns the membership state with which the node starts. Throws if the saved state forbids a start, for example
  * because the node has left its cluster permanently. `saved` is null on the first start.
  */
-export function checkState(saved: SavedState | null, { clusterName, statePath }: UnderlayDriverOptions): SavedState {
+export function checkState(
+  saved: SavedState | null,
+  { clusterName, statePath }: Pick<UnderlayDriverOptions, 'clusterName' | 'statePath'>,
+): SavedState {
   if (saved === null) return { clusterName, incarnation: 0, cluster: null, peers: [], left: false }
   if (saved.left)
     throw new BrokerError(
