@@ -52,7 +52,7 @@ export const PLUGIN_OPTIONS = {
         type: 'group',
         reload: 'always',
         sentence:
-          'A user that is created at the first start of a cluster. An edited hash sets its password, and an edited name creates another user. An unchanged file undoes no command.',
+          'A user that is created at the first start of a cluster. An edited hash sets its password, and an edited name creates another user. It never revives a deleted user, or replaces a password that a command set.',
         options: {
           name: {
             type: 'string',

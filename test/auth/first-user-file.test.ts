@@ -1,5 +1,11 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { FirstUser, type FirstUserOptions } from '../../src/auth/builtin/first-user.ts'
+import { entryOf } from '../../src/admin/audit/entries.ts'
+import {
+  FIRST_USER_MARKER,
+  FirstUser,
+  type FirstUserChange,
+  type FirstUserOptions,
+} from '../../src/auth/builtin/first-user.ts'
 import { decodeUser, encodeUser, type User } from '../../src/auth/builtin/records.ts'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { silentLogger as log } from '../../src/base/logging.ts'
@@ -64,7 +70,7 @@ test('an edit sets the password once, and neither an old file nor the same edit 
   expect([user(), shown()]).toMatchObject([OTHER, []])
 })
 
-test('a deleted user returns only by an edit of its name', async () => {
+test('no edit brings a deleted user back', async () => {
   const { cluster, records, start, user, remove } = setUp()
   await start('a', OLD)
   await remove()
@@ -79,7 +85,7 @@ test('a deleted user returns only by an edit of its name', async () => {
   expect(node.warnings(NEW)).toEqual([expect.stringContaining('does not delete the user "admin"')])
   await start('a', NEW)
   await start('a', NONE)
-  expect([user(), records.count('users')]).toMatchObject([NEW, 2])
+  expect([user(), records.count('users')]).toEqual([null, 1])
 })
 
 test('an upgrade changes nothing, but a reload is an edit while the feature gate is closed', async () => {
@@ -105,4 +111,73 @@ test('a user that a reload adds waits for a quorum, and then stays deleted', asy
   await remove()
   await start('a', NEW)
   expect(user()).toBeNull()
+})
+
+/** Leaves the records as a release without marks wrote them: the marker has the version of the first user. */
+async function asEarlierRelease(records: MemoryRecords): Promise<void> {
+  const marks = records.scan({ table: 'markers', prefix: 'first-user/', tenant: '', limit: 10 }).records
+  await records.write([
+    ...marks.map((mark) => ({ ...mark, value: null })),
+    { ...FIRST_USER_MARKER, value: Buffer.from('{}') },
+    { ...KEY, value: records.get(KEY)!.value },
+  ])
+}
+
+test.each([false, true])('a block that returns undoes no command (earlier release: %s)', async (isEarlier) => {
+  const { records, start, user, change, remove } = setUp()
+  const reported: string[] = []
+  const report = ({ key, action, isApplied }: FirstUserChange) => reported.push(`${action} ${key.name} ${isApplied}`)
+  const file = { ...OLD, backendRole: 'backend', report }
+  const node = await start('a', file)
+  if (isEarlier) await asEarlierRelease(records)
+  const revert = async () => {
+    await node.apply(NONE, WAIT_MS)
+    await node.apply(file, WAIT_MS)
+  }
+  await change(OTHER)
+  await revert()
+  expect([user(), node.warnings(NONE)]).toMatchObject([OTHER, [expect.stringContaining('keeps the password')]])
+  await node.apply({ ...file, ...NEW }, WAIT_MS)
+  expect(user()).toMatchObject(OTHER)
+  await remove()
+  await records.write([{ table: 'roles', tenant: 'default', name: 'backend', value: null }])
+  await revert()
+  expect([user(), records.count('roles')]).toEqual([null, 0])
+  expect(reported).toEqual([
+    ...['create backend true', 'create admin true'],
+    ...['set password admin false', 'set password admin false'],
+    ...['create backend false', 'create admin false'],
+  ])
+})
+
+test.each([false, true])(
+  'the password stays that of the file while commands change other fields (earlier release: %s)',
+  async (isEarlier) => {
+    const { records, start, user, change } = setUp()
+    await start('a', OLD)
+    if (isEarlier) await asEarlierRelease(records)
+    await change({ roles: ['reader'] })
+    for (const file of [NEW, NONE, OTHER]) await start('a', file)
+    expect(user()).toMatchObject({ ...OTHER, roles: ['reader'] })
+  },
+)
+
+test('a user that was deleted under an earlier release returns neither with its block nor with its name', async () => {
+  for (const between of [NONE, { ...OTHER, name: 'root' }]) {
+    const { records, start, user, remove } = setUp()
+    await start('a', OLD)
+    await asEarlierRelease(records)
+    await remove()
+    const call = { caller: null, address: '', protocol: 'http', tenant: 'default', outcome: 'ok', error: null } as const
+    const entry = entryOf(
+      { ...call, operation: 'DELETE /tenants/:tenant/users/:name', target: { name: 'admin' } },
+      0,
+      'a',
+    )
+    if (between !== NONE)
+      await records.append([{ table: 'audit', tenant: '', value: Buffer.from(JSON.stringify(entry)) }], 10)
+    await start('a', between)
+    await start('a', OLD)
+    expect([user(), records.count('users')]).toEqual([null, between === NONE ? 0 : 1])
+  }
 })

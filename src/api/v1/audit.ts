@@ -9,8 +9,8 @@ const ENTRY = object({
   node: field('string', 'The node that received the call.'),
   caller: orNull('string', 'The name of the token, or null if the call failed authentication.'),
   callerTenant: orNull('string', 'The tenant that the token is restricted to, if any.'),
-  address: field('string', 'The IP address that the call came from.'),
-  protocol: choice(['http', 'grpc'], { type: 'string' }),
+  address: field('string', 'The IP address that the call came from. Empty for a change by a configuration file.'),
+  protocol: choice(['http', 'grpc', 'file'], { type: 'string' }),
   operation: field('string', 'The HTTP method and route, or the gRPC service and method.'),
   tenant: orNull('string', 'The tenant that the call names, or null for a cluster-wide operation.'),
   target: record(TEXT, {

@@ -4,12 +4,20 @@
  * configuration changes it again: see {@link editFirstUser}.
  */
 
-import { errorMessage } from '../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
 import { userNameReader } from '../identity.ts'
+import {
+  FIRST_USER_MARKER,
+  isMarked,
+  isMarkedPassword,
+  listsAllNames,
+  MARKER_WRITE,
+  markWrite,
+} from './first-user-marks.ts'
 import { decodeUser, encodeRole, encodeUser } from './records.ts'
 
 export interface FirstUserOptions {
@@ -22,10 +30,29 @@ export interface FirstUserOptions {
   backendRole?: string | null
   /** Resolves once limits may be stored. */
   requireLimitsGate?: () => Promise<void>
+  report?: (change: FirstUserChange) => void
 }
 
-export const FIRST_USER_MARKER: RecordKey = { table: 'markers', tenant: '', name: 'first-user' }
-const MARKER_WRITE: RecordWrite = { ...FIRST_USER_MARKER, value: Buffer.from('{}'), expected: 0 }
+/** What the file did to a user or role, or what it left undone so as not to undo a command. */
+export interface FirstUserChange {
+  key: RecordKey
+  action: 'create' | 'set password'
+  isApplied: boolean
+}
+
+/** An edit of the options. */
+export interface FirstUserEdit {
+  name: boolean
+  password: boolean
+  role: boolean
+  /** Whether the file had this hash before the edit. */
+  hadPassword(passwordHash: string): Promise<boolean>
+  /** Whether a command may have deleted a record that a release without marks created. */
+  mayHaveBeenDeleted(key: RecordKey): Promise<boolean>
+}
+
+export { FIRST_USER_MARKER }
+
 const RETRY_MS = 100
 /** At 500 messages a second, this queue holds half an hour. */
 const BACKEND_LIMITS = { queueMessagesMax: 1_000_000, queueBytesMax: 1024 ** 3 }
@@ -131,44 +158,86 @@ export class FirstUser {
   }
 
   async #create(name: string): Promise<void> {
-    const user = userWrite(name, this.#options, Math.floor(this.#clock.now()))
-    const roles = roleWrites(user.tenant, this.#options).filter((role) => this.#records.get(role) === null)
-    if (roles.length > 0) await this.#options.requireLimitsGate?.()
-    const { conflicts } = await this.#records.write([MARKER_WRITE, { ...user, expected: 0 }, ...roles])
-    if (conflicts.length === 0) this.#log.info({ user: user.name, tenant: user.tenant }, 'Created the first user')
-    // The configured initial user already exists, so leave it unchanged. Store only the marker that records its
-    // creation. The marker keeps the user from being created again after an operator deletes it.
-    else if (!conflicts.includes(0)) await this.#records.write([MARKER_WRITE])
+    const nowMs = Math.floor(this.#clock.now())
+    // A conflict means that another node or a command was faster.
+    if (
+      !(await editFirstUser(this.#records, this.#options, CREATION, nowMs)) &&
+      this.#records.get(FIRST_USER_MARKER) === null
+    )
+      throw new BrokerError('CONFLICT', `The user "${name}" is being changed concurrently`)
   }
 }
 
+/** Edits nothing, so it acts only in a cluster that has not created its first user. */
+const CREATION: FirstUserEdit = {
+  name: false,
+  password: false,
+  role: false,
+  hadPassword: async () => false,
+  mayHaveBeenDeleted: async () => true,
+}
+
 /**
- * Applies edited options. An existing user gets the password and keeps everything else. A missing user or role is
- * created only if its name was edited, so that a new hash revives no deleted user.
+ * Applies edited options without undoing a command. A missing user or role is created only the first time that the file
+ * names it. An existing user gets the password only while it has the file's previous one, and keeps everything else.
  * Returns false after a conflict with another write.
  */
 export async function editFirstUser(
   records: RecordStore,
   options: FirstUserOptions,
-  edited: { name: boolean; password: boolean; role: boolean },
+  edit: FirstUserEdit,
   nowMs: number,
 ): Promise<boolean> {
   const { name, passwordHash } = options
   if (name === null) return true
   await records.sync()
   const isFirst = records.get(FIRST_USER_MARKER) === null
-  const created = userWrite(name, options, nowMs)
-  const roles = edited.role || isFirst ? roleWrites(created.tenant, options) : []
-  const writes: RecordWrite[] = roles.flatMap((role) => (records.get(role) === null ? { ...role, expected: 0 } : []))
-  if (writes.length > 0) await options.requireLimitsGate?.()
-  if (isFirst) writes.push(MARKER_WRITE)
-  const stored = records.get(created)
-  if (stored === null) {
-    if (edited.name || isFirst) writes.push({ ...created, expected: 0 })
-  } else if (edited.password && decodeUser(stored).passwordHash !== passwordHash) {
-    writes.push({ ...encodeUser({ ...decodeUser(stored), passwordHash }), expected: stored.version })
+  const writes: RecordWrite[] = isFirst ? [MARKER_WRITE] : []
+  const changes: FirstUserChange[] = []
+  const isNew = async (key: RecordKey): Promise<boolean> =>
+    isFirst || (!isMarked(records, key) && (listsAllNames(records) || !(await edit.mayHaveBeenDeleted(key))))
+  /** Adds the mark of a record, and its write unless that is null. */
+  const add = async (key: RecordKey, write: RecordWrite | null): Promise<void> => {
+    if (write !== null) writes.push(write, await markWrite(key, key.table === 'users' ? passwordHash : null))
+    else if (!isMarked(records, key)) writes.push({ ...(await markWrite(key)), expected: 0 })
   }
-  return writes.length === 0 || (await records.write(writes)).conflicts.length === 0
+  const create = async (write: RecordWrite, isNamed: boolean): Promise<void> => {
+    const isApplied = isNamed && (await isNew(write))
+    if (isApplied && write.table === 'roles') await options.requireLimitsGate?.()
+    await add(write, isApplied ? { ...write, expected: 0 } : null)
+    changes.push({ key: write, action: 'create', isApplied })
+  }
+
+  const user = userWrite(name, options, nowMs)
+  for (const role of edit.role || isFirst ? roleWrites(user.tenant, options) : [])
+    await (records.get(role) === null ? create(role, true) : add(role, null))
+  const stored = records.get(user)
+  if (stored === null) {
+    if (isFirst || edit.name || edit.password) await create(user, isFirst || edit.name)
+  } else if (edit.password && decodeUser(stored).passwordHash !== passwordHash) {
+    const isApplied = await hasPasswordOfFile(records, stored, edit)
+    await add(
+      user,
+      isApplied ? { ...encodeUser({ ...decodeUser(stored), passwordHash }), expected: stored.version } : null,
+    )
+    changes.push({ key: user, action: 'set password', isApplied })
+  } else if (isFirst || edit.name) {
+    await add(user, null)
+  }
+  if (writes.length > 0 && (await records.write(writes)).conflicts.length > 0) return false
+  for (const change of changes) options.report?.(change)
+  return true
+}
+
+/** The first and last conditions cover the users that a release without marks has written. */
+async function hasPasswordOfFile(records: RecordStore, user: StoredRecord, edit: FirstUserEdit): Promise<boolean> {
+  const { passwordHash } = decodeUser(user)
+  if (passwordHash === null) return false
+  return (
+    isUnchangedFirstUser(records, user) ||
+    (await isMarkedPassword(records, user, passwordHash)) ||
+    (await edit.hadPassword(passwordHash))
+  )
 }
 
 function userWrite(login: string, { passwordHash, tenantFromUser }: FirstUserOptions, createdMs: number): RecordWrite {

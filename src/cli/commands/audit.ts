@@ -53,7 +53,7 @@ function rowOf({
   return [
     new Date(timeMs).toISOString(),
     callerTenant === null ? (caller ?? '-') : `${callerTenant}/${caller}`,
-    address,
+    address || '-',
     tenant ?? '-',
     error === null ? outcome : `${outcome} (${error})`,
     operation,

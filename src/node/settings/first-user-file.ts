@@ -2,9 +2,15 @@
  * Connects `plugins.authBuiltin.firstUser` to the rules of `kv/files`. Commands change the same user, so the stored value
  * is not the user but the version of the file that was applied last. Only an edit replaces it, even if all files agree.
  */
-import { scrypt } from 'node:crypto'
-import { promisify } from 'node:util'
-import { editFirstUser, type FirstUserOptions, firstUserKeys } from '../../auth/builtin/first-user.ts'
+import { mayHaveBeenDeleted } from '../../admin/audit/deletions.ts'
+import {
+  editFirstUser,
+  type FirstUserEdit,
+  type FirstUserOptions,
+  firstUserKeys,
+} from '../../auth/builtin/first-user.ts'
+import { digestOfHash } from '../../auth/builtin/first-user-marks.ts'
+import { decodeUser } from '../../auth/builtin/records.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { defined, type Fields } from '../../kv/files/decide.ts'
@@ -14,9 +20,6 @@ import type { SettingChange } from '../../kv/meta/index.ts'
 
 export const FIRST_USER_KIND = 'first-user'
 const KEY = 'plugins.authBuiltin.firstUser'
-const DIGEST_BYTES = 16
-
-const stretch = promisify<string, string, number, Buffer>(scrypt)
 
 export interface FirstUserFileParts extends FollowerParts {
   records: RecordStore
@@ -68,8 +71,8 @@ export class FirstUserFile {
     if (this.#follower.unstored(KEY) !== null) {
       const reason = this.#follower.refusalOf(KEY) ?? 'that needs a quorum, and the node keeps trying'
       warnings.push(`${KEY}: the change is not stored: ${reason}`)
-    } else if (before.passwordHash !== this.#options.passwordHash && this.#isDeleted()) {
-      warnings.push(`${KEY}: the user "${this.#options.name}" stays deleted; create it with \`flockmq users\``)
+    } else if (before.passwordHash !== this.#options.passwordHash || before.name !== this.#options.name) {
+      warnings.push(...this.#keptCommands())
     }
     return warnings
   }
@@ -78,9 +81,14 @@ export class FirstUserFile {
     this.#follower.stop()
   }
 
-  #isDeleted(): boolean {
-    const user = firstUserKeys(this.#options).at(-1)
-    return user !== undefined && this.#parts.records.get(user) === null
+  #keptCommands(): string[] {
+    const { name, passwordHash } = this.#options
+    const key = firstUserKeys(this.#options).at(-1)
+    if (key === undefined) return []
+    const user = this.#parts.records.get(key)
+    if (user === null) return [`${KEY}: the user "${name}" stays deleted; create it with \`flockmq users\``]
+    if (decodeUser(user).passwordHash === passwordHash) return []
+    return [`${KEY}: the user "${name}" keeps the password that a command set; change it with \`flockmq users passwd\``]
   }
 
   #inForce(): Fields {
@@ -96,14 +104,19 @@ export class FirstUserFile {
 
   /** Users and settings cannot share a write. The user comes first, so that a crash repeats the edit and loses none. */
   async #store(value: Fields, changes: readonly SettingChange[]): Promise<boolean> {
-    const { records, meta, clock, log } = this.#parts
+    const { records, meta, clock } = this.#parts
     const [file, options, inForce] = [this.#file, this.#options, this.#inForce()]
     const isNew = (field: string): boolean => value[field] !== inForce[field] && this.#isEdited(field)
     const edited = { name: isNew('name'), password: isNew('passwordHash'), role: isNew('backendRole') }
     if (Object.values(edited).includes(true)) {
-      if (!(await editFirstUser(records, options, edited, Math.floor(civilNow(clock))))) return false
-      if (this.#isDeleted()) log.warn({ user: options.name }, 'The first user was edited, but stays deleted')
-      else log.info({ user: options.name }, 'Applied the edited configuration of the first user')
+      const edit: FirstUserEdit = {
+        ...edited,
+        hadPassword: async (passwordHash) =>
+          (await fieldsOf({ ...options, passwordHash })).passwordHash === inForce.passwordHash,
+        // A block that returns to the file most likely names what it named before.
+        mayHaveBeenDeleted: async (key) => inForce.name === undefined || (await mayHaveBeenDeleted(records, key)),
+      }
+      if (!(await editFirstUser(records, options, edit, Math.floor(civilNow(clock))))) return false
     }
     if (changes.length > 0 && !(await meta.write('setting', changes))) return false
     this.#last = file
@@ -111,12 +124,9 @@ export class FirstUserFile {
   }
 }
 
-/**
- * The digest of the hash covers the name too, so that a renamed user also gets the password. It is
- * stretched, because the configured hash may be a fast one.
- */
+/** The digest of the hash covers the name too, so that a renamed user also gets the password. */
 async function fieldsOf({ name, passwordHash, backendRole }: FirstUserOptions): Promise<Fields> {
   if (name === null || passwordHash === null) return {}
-  const stretched = await stretch(passwordHash, `${KEY} ${name}`, DIGEST_BYTES)
-  return defined({ name, passwordHash: digestField(stretched.toString('hex')), backendRole: backendRole ?? undefined })
+  const stretched = await digestOfHash(passwordHash, `${KEY} ${name}`)
+  return defined({ name, passwordHash: digestField(stretched), backendRole: backendRole ?? undefined })
 }

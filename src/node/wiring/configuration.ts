@@ -3,6 +3,7 @@ import type { ServiceConfiguration } from '../../services/descriptor.ts'
 import { CONFIGURED_MS_MAX, PendingDefinitions } from '../pending-definitions.ts'
 import { reportOf } from '../settings/report.ts'
 import type { StoredSettings } from '../settings/stored-settings.ts'
+import type { NodeAudit } from './audit.ts'
 import type { NodeConnectors } from './connectors.ts'
 import { type ConfiguredFirstUser, startFirstUser } from './first-user.ts'
 import type { NodeParts } from './parts.ts'
@@ -18,7 +19,7 @@ export interface FollowedConfiguration {
 
 /** Stores what the configuration file defines in the cluster, and starts the connectors. */
 export async function applyConfiguration(
-  node: NodeParts,
+  node: NodeParts & { audit: NodeAudit },
   connectors: NodeConnectors,
   settings: StoredSettings,
 ): Promise<FollowedConfiguration> {

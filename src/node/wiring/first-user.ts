@@ -1,11 +1,17 @@
-import { FirstUser, type FirstUserOptions } from '../../auth/builtin/first-user.ts'
+import { FirstUser, type FirstUserChange, type FirstUserOptions } from '../../auth/builtin/first-user.ts'
+import type { Logger } from '../../base/logging.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import type { Config } from '../../config/index.ts'
+import type { ApiCaller } from '../../rpc/access/api-access.ts'
+import type { AuditedCall } from '../../rpc/access/audit.ts'
 import { CONFIGURED_MS_MAX } from '../pending-definitions.ts'
 import { FirstUserFile } from '../settings/first-user-file.ts'
+import type { NodeAudit } from './audit.ts'
 import type { NodeParts } from './parts.ts'
 import { limitsGateOf } from './users.ts'
+
+const FILE_CALLER: ApiCaller = { name: 'configuration file', role: 'admin', tenant: null }
 
 export interface ConfiguredFirstUser {
   apply(config: Config): Promise<void>
@@ -20,13 +26,18 @@ export async function startFirstUser({
   clock,
   log,
   stops,
-}: NodeParts): Promise<ConfiguredFirstUser | null> {
+  audit,
+}: NodeParts & { audit: NodeAudit }): Promise<ConfiguredFirstUser | null> {
   if (!usesAuth(config, 'builtin')) return null
   const { records, metaSettings: meta, meta: local } = ranges
   const optionsOf = ({ plugins }: Config): FirstUserOptions => ({
     ...plugins.authBuiltin.firstUser,
     tenantFromUser: plugins.tenantFromUser,
     requireLimitsGate: limitsGateOf({ ranges }),
+    report(change) {
+      logChange(change, log)
+      audit.record(auditedCall(change))
+    },
   })
   const creator = new FirstUser(optionsOf(config), records, civilClock(clock), log)
   const file = new FirstUserFile({ records, meta, local, self: cluster.underlay.self.id, clock, log })
@@ -38,4 +49,33 @@ export async function startFirstUser({
   await creator.start(CONFIGURED_MS_MAX)
   await apply(config)
   return { apply, warnings: (before) => file.warnings(optionsOf(before)) }
+}
+
+function logChange({ key: { table, tenant, name }, action, isApplied }: FirstUserChange, log: Logger): void {
+  if (table === 'roles') {
+    if (!isApplied)
+      log.warn({ role: name, tenant }, 'The role for back ends stays deleted: create it with `flockmq roles`')
+    return
+  }
+  const fields = { user: name, tenant }
+  if (isApplied)
+    log.info(
+      fields,
+      action === 'create' ? 'Created the first user' : 'Applied the edited configuration of the first user',
+    )
+  else if (action === 'create') log.warn(fields, 'The first user was edited, but stays deleted')
+  else log.warn(fields, 'The first user was edited, but keeps the password that a command set')
+}
+
+function auditedCall({ key: { table, tenant, name }, action, isApplied }: FirstUserChange): AuditedCall {
+  return {
+    caller: FILE_CALLER,
+    address: '',
+    protocol: 'file',
+    operation: `firstUser: ${action === 'create' ? `create ${table === 'users' ? 'user' : 'role'}` : action}`,
+    tenant,
+    target: { name },
+    outcome: isApplied ? 'ok' : 'failed',
+    error: isApplied ? null : 'CONFLICT',
+  }
 }

@@ -8,7 +8,8 @@ export interface AuditedCall {
   /** Who made the API call, or null if authentication failed. */
   caller: ApiCaller | null
   address: string
-  protocol: 'http' | 'grpc'
+  /** `file` stands for a change by the node's configuration file, which has no address. */
+  protocol: 'http' | 'grpc' | 'file'
   /** The HTTP method and route pattern, or the gRPC service and method. */
   operation: string
   /** The tenant that the call names, which may be invalid, or null for a cluster-wide operation. */
