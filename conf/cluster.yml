@@ -386,7 +386,7 @@ plugins:
   # Options of `auth: 'builtin'`.
   authBuiltin:
     # A user that is created at the first start of a cluster. An edited hash sets its password, and an edited
-    # name creates another user. An unchanged file undoes no command.
+    # name creates another user. It never revives a deleted user, or replaces a password that a command set.
     firstUser:
       # Login name: NAME or TENANT/NAME. If unset: no user is created.
       #name:
