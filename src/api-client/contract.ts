@@ -19,7 +19,7 @@ import type { queueRoutes } from '../api/v1/queues.ts'
 import type { rangeRoutes } from '../api/v1/ranges.ts'
 import type { rebalanceRoutes } from '../api/v1/rebalance.ts'
 import type { requestRoutes } from '../api/v1/requests.ts'
-import type { restorePhaseRoutes, restoreRoute } from '../api/v1/restore.ts'
+import type { restorePhaseRoutes, restoreRoute, restoreTenantsRoute } from '../api/v1/restore.ts'
 import type { retainedRoutes } from '../api/v1/retained.ts'
 import type { revocationRoutes } from '../api/v1/revocations.ts'
 import type { clientRoutes, tenantsRoute } from '../api/v1/sessions.ts'
@@ -64,6 +64,7 @@ type Route =
         | typeof rebalanceRoutes
         | typeof restorePhaseRoutes
         | typeof restoreRoute
+        | typeof restoreTenantsRoute
         | typeof retainedRoutes
         | typeof clientRoutes
         | typeof tenantsRoute

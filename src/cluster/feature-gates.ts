@@ -111,6 +111,7 @@ export const FEATURE_GATES = {
   revocations: '0.6.0',
   'stored-settings': '0.6.0',
   'tenant-lifecycle': '0.6.0',
+  'tenant-history': '0.7.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -62,6 +62,7 @@ test('changing the cluster, connectors or tenant settings requires the role admi
     ...['post /decommission/{node}', 'delete /decommission/{node}'],
     ...['put /traffic/{prefix}', 'delete /traffic/{prefix}', 'put /gates/hold', 'delete /gates/hold'],
     ...['put /limits', 'get /config', 'get /doctor/bundle', 'post /config/reload', 'post /restore/{backup}'],
+    'post /restores/{backup}/tenants',
     ...['put /restores/{backup}', 'delete /restores', 'post /backup/attempt', 'post /backup/success'],
   ]
   expect(await operationsWith('x-role', 'admin')).toEqual(

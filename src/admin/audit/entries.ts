@@ -16,6 +16,8 @@ import { maskTokens } from '../../rpc/access/token-masking.ts'
 
 export const OPERATORS_LOG = ''
 export const OTHERS_LOG = '*'
+/** The operation that deletes a tenant. */
+export const TENANT_DELETION = 'DELETE /tenants/:tenant'
 
 /** Maximum characters of each text field in an audit log entry. Longer text is truncated. */
 const TEXT_CHARS_MAX = 200
@@ -58,7 +60,7 @@ export function logsOf({ caller, operation, tenant, outcome }: AuditedCall): str
   if (caller?.tenant) return [OTHERS_LOG, caller.tenant]
   if (outcome === 'refused' || caller === null) return [OTHERS_LOG]
   // A repeated request can end after the deletion, when the log already belongs to the next customer.
-  if (operation === 'DELETE /tenants/:tenant') return [OPERATORS_LOG]
+  if (operation === TENANT_DELETION) return [OPERATORS_LOG]
   return tenant !== null && isTenantName(tenant) ? [OPERATORS_LOG, tenant] : [OPERATORS_LOG]
 }
 

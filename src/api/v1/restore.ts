@@ -1,6 +1,7 @@
 import type { TProperties } from '@sinclair/typebox'
 import { BLOCK_BYTES_MAX, type RecordFormat } from '../../admin/backup/format/index.ts'
 import { RESTORE_PHASES, RESTORE_TENANTS_MAX, type RestoreControl } from '../../admin/backup/restore/control.ts'
+import { OWNER_TENANTS_MAX, OWNERS, type TenantOwners } from '../../admin/backup/restore/owners.ts'
 import { OUTCOMES } from '../../admin/backup/restore/report.ts'
 import { BATCH_RECORDS_MAX, restoreBatch } from '../../admin/backup/restore/restore.ts'
 import type { RestoreParts } from '../../admin/backup/stage.ts'
@@ -89,6 +90,44 @@ export function restoreRoute(
   })
 }
 
+export function restoreTenantsRoute(owners: TenantOwners) {
+  const tenant = object({
+    tenant: field('string'),
+    atMs: field('number', 'When the backup began, or the deletion that it shows, in milliseconds since 1970.'),
+    accounts: texts("The accounts in the tenant's usage records."),
+    deletedAccounts: texts('The accounts in the usage records of deleted tenants of that name.'),
+  })
+  return route('POST /restores/{backup}/tenants', {
+    tag: 'backup',
+    summary: "Check whether a backup's tenants still own their names, and prepare the deleted ones for their restore.",
+    params: { backup: field('string', "The id in the backup's header.") },
+    body: object(
+      {
+        cluster: nullable(field('string'), "The cluster id in the backup's header."),
+        tenants: refine(list(tenant), { maxItems: OWNER_TENANTS_MAX }),
+        isNamed: field('boolean', 'Also prepare a tenant whose name has another owner.'),
+        dryRun: field('boolean', 'Only check.'),
+      },
+      { additionalProperties: false },
+    ),
+    result: object({
+      isSameCluster: field('boolean', 'Whether the backup was made of this cluster.'),
+      tenants: list(
+        object({
+          tenant: field('string'),
+          owner: choice(OWNERS, {
+            type: 'string',
+            description:
+              '`deleted` if the tenant was deleted and its name is unused. `other` if the name was deleted and is in use again: do not send its records.',
+          }),
+          isActive: field('boolean', 'False if the name is suspended or being deleted.'),
+        }),
+      ),
+    }),
+    handle: ({ params, body }) => owners.resolve({ backup: params.backup, ...body }),
+  })
+}
+
 const RESTORE_STATE = object({
   isEnabled: field(
     'boolean',
@@ -109,7 +148,7 @@ export function restorePhaseRoutes(control: RestoreControl) {
           phase: choice(RESTORE_PHASES, {
             type: 'string',
             description:
-              '`checking` refuses new clients, and `writing` also publishes. `abandoned` ends a restore that has not been `writing`. `finished` ends any, and the wait of `node.awaitRestore`. Until a batch is written, a phase lapses 15 s after the last request for the backup.',
+              '`checking` refuses new clients, and `writing` also publishes. `abandoned` ends a restore that has not been `writing`. `finished` ends any for the given tenants, and the wait of `node.awaitRestore`. Until a batch is written, a phase lapses 15 s after the last request for the backup.',
           }),
           tenants: nullable(
             refine(list(field('string')), { maxItems: RESTORE_TENANTS_MAX }),

@@ -24,7 +24,11 @@ export class AbsentFirstUser {
   readonly #isDryRun: boolean
 
   /** @param probe the node's report for an empty batch */
-  constructor(probe: RestoreReport, header: BackupHeader, { onConflict, dryRun, tenant }: Flags) {
+  constructor(
+    probe: Pick<RestoreReport, 'configuredRows' | 'hasOnlyFirstUser'>,
+    header: BackupHeader,
+    { onConflict, dryRun, tenant }: Flags,
+  ) {
     const covered = tenant ?? header.tenant
     const rows = CONVERTED_SOURCE.test(header.source) ? [] : probe.configuredRows
     this.#rows = rows.filter((row) => covered === null || row.tenant === covered)

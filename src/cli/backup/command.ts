@@ -74,7 +74,7 @@ export function addRestore(program: Command, finish: (exitCode: number) => void)
         .default('fail'),
     )
     .option('--dry-run', 'show what would be restored, with its tenants and API tokens, and change nothing')
-    .option('--tenant <tenant>', 'refuse a backup that has cluster-wide records or records of another tenant')
+    .option('--tenant <tenant>', 'restore only this tenant, even if its name was deleted and is in use again')
     .addOption(
       new Option(
         '--redirect-backlog <[tenant/]connector>',
@@ -95,7 +95,7 @@ export function addRestore(program: Command, finish: (exitCode: number) => void)
       'after',
       examples(
         'flockmq restore cluster.backup --dry-run',
-        'flockmq restore acme.backup --tenant acme',
+        'flockmq restore cluster.backup --tenant acme',
         'flockmq restore cluster.backup --on-conflict skip',
         'gunzip < cluster.backup.gz | flockmq restore -',
         'flockmq restore --cancel',

@@ -1,7 +1,7 @@
 import { type RecordCounts, type RecordType, readBackup } from '../../admin/backup/format/index.ts'
 import { RestoreBatcher } from '../../admin/backup/restore/batches.ts'
 import { OUTCOMES, type RestoreReport } from '../../admin/backup/restore/report.ts'
-import { type BackupContents, ContentsCollector, checkScope } from '../../admin/backup/scope.ts'
+import type { BackupContents } from '../../admin/backup/scope.ts'
 import type { BackupFormat } from '../../admin/backup/stage.ts'
 import { withEarlyOwnership } from '../../admin/backup/stages/session-owners.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
@@ -20,7 +20,9 @@ import { BacklogFilter } from './backlog-filter.ts'
 import { BatchSender } from './batch-sender.ts'
 import { openVerified, type VerifiedBackup } from './input.ts'
 import { BARRIER_ADVICE, cancelRestores, RestorePhases } from './restore-phases.ts'
+import { onlyTenant, recordFilter, Selection } from './selection.ts'
 import { formatContents, formatProgress, listedTypes } from './summary.ts'
+import { TenantPlan } from './tenant-plan.ts'
 
 export interface RestoreFlags extends ShowFlags {
   onConflict: 'fail' | 'skip' | 'replace'
@@ -35,18 +37,21 @@ export interface RestoreFlags extends ShowFlags {
   quiet?: boolean
 }
 
-interface Run {
-  /** A tenant that has users in the backup, if any has. */
-  usersTenant: string | null
+interface Sending {
   format: BackupFormat
   backup: VerifiedBackup
   target: Target
   flags: RestoreFlags
   progress: Progress
-  contents: BackupContents
   /** The connectors of `--redirect-backlog`, as `TENANT/NAME`. */
   redirectBacklog: string[]
   replaceFirstUser: boolean
+}
+
+interface Run extends Sending {
+  selection: Selection
+  plan: TenantPlan
+  contents: BackupContents
   phases: RestorePhases
 }
 
@@ -84,15 +89,12 @@ export async function restore(file: string | undefined, flags: RestoreFlags): Pr
   const progress = new Progress(flags.quiet)
   const name = file === '-' ? 'standard input' : `"${file}"`
   const format = (await import('../../services/backup.ts')).backupFormat()
-  const collector = new ContentsCollector(format)
-  const unmatched = new Set(redirectBacklog)
-  let usersTenant: string | null = null
+  const plan = new TenantPlan(format, flags)
+  const ofTenant = onlyTenant(tenant)
+  let selection = new Selection(format, ofTenant)
   const backup = await openVerified(format, file, (done, records) => {
-    // The node checks the scope too, but one batch at a time. This check refuses the file before the first batch.
-    if (tenant !== undefined) checkScope(format, records, tenant)
-    collector.add(records)
-    for (const each of records) if (each.type === 'row' && each.table === 'users') usersTenant = each.tenant
-    for (const each of records) if (each.type === 'connector') unmatched.delete(recordKey(each.tenant, each.name))
+    selection.add(records)
+    plan.add(records)
     progress.update(() => `Verified ${formatProgress(format, done)}`)
   })
     .catch((error) => {
@@ -101,42 +103,53 @@ export async function restore(file: string | undefined, flags: RestoreFlags): Pr
     })
     .finally(() => progress.end())
   try {
-    for (const type of format.types) {
-      if (backup.summary.counts[type.name] <= (type.countMax ?? Infinity)) continue
-      throw new CommandError(EXIT.failed, `${name}: The backup has more than ${type.countMax} ${type.label}`)
-    }
-    const [unknown] = unmatched
-    if (unknown !== undefined) {
-      throw new CommandError(EXIT.usage, `--redirect-backlog: the backup has no connector "${unknown}"`)
-    }
-    const contents = collector.result()
     const { header } = backup.summary
+    checkSelection(format, selection, { name, tenant, redirectBacklog })
+    const base = { format, backup, target, flags, progress, redirectBacklog, replaceFirstUser: false }
+    const probe = await sendProbe(base)
+    await plan.check(target, header)
+    if (header.tenant !== null && plan.isLeftOut(header.tenant))
+      throw new CommandError(EXIT.failed, ['Nothing was restored.', ...plan.lines()].join('\n'))
+    if (plan.omitsRecords) {
+      selection = new Selection(format, (record, own) => ofTenant(record, own) && plan.selects(record, own))
+      for await (const part of readBackup(format, backup.read()))
+        if (part.type === 'records') selection.add(part.records)
+    }
+    const contents = selection.contents.result()
+    const covered = header.tenant ?? (selection.isWholeFile ? undefined : tenant)
     const phases = new RestorePhases({
       target,
       backup: header.id,
-      refused: flags.keepServing ? [] : refusedTenants(backup.summary.counts, contents),
-      covered: header.tenant === null ? null : [header.tenant],
+      refused: flags.keepServing ? [] : refusedTenants(selection.counts, contents),
+      covered: covered === undefined ? null : [covered],
       retryMsMax: flags.timeout * 1000,
     })
-    const run = {
-      format,
-      backup,
-      target,
-      flags,
-      progress,
-      contents,
-      phases,
-      redirectBacklog,
-      usersTenant,
-      replaceFirstUser: false,
-    }
-    const probe = await send(run, 'probe')
     const replaceFirstUser = probe.hasOnlyFirstUser && flags.onConflict === 'fail'
-    const proceed = () => checkAndWrite({ ...run, replaceFirstUser }, new AbsentFirstUser(probe, header, flags))
+    const run = { ...base, selection, plan, contents, phases, replaceFirstUser }
+    const configuredRows = probe.configuredRows.filter((row) => !plan.isLeftOut(row.tenant))
+    const proceed = () => checkAndWrite(run, new AbsentFirstUser({ ...probe, configuredRows }, header, flags))
     return await (flags.dryRun ? proceed() : phases.around(proceed))
   } finally {
     await backup.close()
   }
+}
+
+function checkSelection(
+  format: BackupFormat,
+  selection: Selection,
+  { name, tenant, redirectBacklog }: { name: string; tenant: string | undefined; redirectBacklog: string[] },
+): void {
+  if (selection.isEmpty && !selection.isWholeFile) {
+    const problem = `The restore is restricted to tenant "${tenant}", but the backup has nothing of it`
+    throw new CommandError(EXIT.failed, `${name}: ${problem}. \`flockmq backup verify\` lists its tenants`)
+  }
+  for (const type of format.types) {
+    if (selection.counts[type.name] <= (type.countMax ?? Infinity)) continue
+    throw new CommandError(EXIT.failed, `${name}: The backup has more than ${type.countMax} ${type.label}`)
+  }
+  const unknown = redirectBacklog.find((each) => !selection.connectors.has(each))
+  if (unknown !== undefined)
+    throw new CommandError(EXIT.usage, `--redirect-backlog: the backup has no connector "${unknown}"`)
 }
 
 /** Returns the tenants whose clients must wait, or null for all. Settings, users and usage alone are no reason to wait. */
@@ -149,7 +162,7 @@ function refusedTenants(counts: RecordCounts, { tenants, hasMoreTenants }: Backu
 }
 
 async function checkAndWrite(run: Run, absent: AbsentFirstUser): Promise<number> {
-  const { flags, backup, contents, phases } = run
+  const { flags, backup, contents, phases, plan } = run
   const mustNotConflict = flags.onConflict === 'fail'
   let report = await send(run, flags.dryRun || mustNotConflict ? 'dry-run' : 'validate', absent)
   absent.addTo(report)
@@ -158,17 +171,25 @@ async function checkAndWrite(run: Run, absent: AbsentFirstUser): Promise<number>
       const lines = [`Nothing was restored. ${CONFLICT_ADVICE}.`, ...conflictLines(report)]
       throw new CommandError(EXIT.failed, lines.join('\n'))
     }
+    await plan.claim(run.target, backup.summary.header)
     await absent.delete(run.target)
     report = await send(run, 'write').catch((error) => {
-      const lines = [errorMessage(error), 'The restore is incomplete. Run it again to continue']
+      const lines = [errorMessage(error), 'The restore is incomplete. Run it again to continue', ...plan.lines()]
       throw new CommandError(EXIT.failed, [...lines, ...(phases.leavesBarrier ? [BARRIER_ADVICE] : [])].join('\n'))
     })
     absent.addTo(report)
     report.warnings.push(...phases.refusals)
   }
   report.warnings.push(...(await ignoredUsersWarning(run)))
-  const result = { header: backup.summary.header, dryRun: flags.dryRun === true, contents, ...report }
+  const result = {
+    header: backup.summary.header,
+    dryRun: flags.dryRun === true,
+    contents,
+    tenants: plan.result(),
+    ...report,
+  }
   if (flags.json || !flags.quiet) show(flags, result, () => formatReport(report, run))
+  else for (const line of plan.lines()) printFailure(line)
   if (!mustNotConflict || report.conflicts === 0) return EXIT.ok
   const what = flags.dryRun
     ? 'The restore would fail with conflicts'
@@ -177,7 +198,7 @@ async function checkAndWrite(run: Run, absent: AbsentFirstUser): Promise<number>
 }
 
 /** A backup holds no configuration, so a node that was started without one would serve the data to every client. */
-async function ignoredUsersWarning({ target, usersTenant: tenant }: Run): Promise<string[]> {
+async function ignoredUsersWarning({ target, selection: { usersTenant: tenant } }: Run): Promise<string[]> {
   if (tenant === null) return []
   const request = { to: 'list users', params: { tenant } }
   const users = await apiRequestTo(target, 'GET /tenants/{tenant}/users', request).catch(() => null)
@@ -187,13 +208,11 @@ async function ignoredUsersWarning({ target, usersTenant: tenant }: Run): Promis
   ]
 }
 
-async function send(run: Run, pass: Pass, absent?: AbsentFirstUser): Promise<RestoreReport> {
+function senderOf(run: Sending, pass: Pass, total: number): BatchSender {
   const { format, backup, target, flags, progress, redirectBacklog, replaceFirstUser } = run
-  const { header, counts } = backup.summary
-  const types = typesOf(run, pass)
-  const total = types.reduce((sum, type) => sum + counts[type], 0)
+  const { header } = backup.summary
   let done = 0
-  const sender = new BatchSender({
+  return new BatchSender({
     format,
     target,
     backup: header.id,
@@ -217,12 +236,24 @@ async function send(run: Run, pass: Pass, absent?: AbsentFirstUser): Promise<Res
       progress.update(() => `${verb} ${done} of ${total} records (${Math.floor((100 * done) / total)}%)`)
     },
   })
+}
+
+async function sendProbe(run: Sending): Promise<RestoreReport> {
+  const sender = senderOf(run, 'probe', 0)
+  await sender.send({ stage: 'setting', block: new Uint8Array(0), records: 0, continued: false, unfinished: false })
+  await sender.flush()
+  return sender.report
+}
+
+async function send(run: Run, pass: Exclude<Pass, 'probe'>, absent?: AbsentFirstUser): Promise<RestoreReport> {
+  const { format, backup, progress, selection, plan } = run
+  const { header } = backup.summary
+  const types = typesOf(run, pass)
+  const total = types.reduce((sum, type) => sum + selection.counts[type], 0)
+  const sender = senderOf(run, pass, total)
+  // A name can get another owner during the check, so the plan has the last word.
+  const isSelected = recordFilter(format, (record, own) => selection.selects(record, own) && plan.selects(record, own))
   try {
-    if (pass === 'probe') {
-      await sender.send({ stage: 'setting', block: new Uint8Array(0), records: 0, continued: false, unfinished: false })
-      await sender.flush()
-      return sender.report
-    }
     if (pass === 'write') await run.phases.enter('writing')
     const backlogs = new BacklogFilter(format, sender.report)
     const batcher = new RestoreBatcher(format)
@@ -232,6 +263,7 @@ async function send(run: Run, pass: Pass, absent?: AbsentFirstUser): Promise<Res
       if (left === 0) break
       if (part.type !== 'records') continue
       const records = part.records
+        .filter(isSelected)
         .filter(({ type }) => types.includes(type))
         .map((record) => withEarlyOwnership(record, header))
       left -= records.length
@@ -269,14 +301,14 @@ function typesOf({ format, flags }: Run, pass: Pass): (keyof RecordCounts)[] {
   return format.types.filter(isSent).map(({ name }) => name)
 }
 
-function formatReport(report: RestoreReport, { format, flags, backup, contents }: Run): string {
+function formatReport(report: RestoreReport, { format, flags, backup, contents, plan }: Run): string {
   const { dryRun, startConnectors } = flags
   const { counts, warnings } = report
   const rows = listedTypes(format).map(({ name, label }) => [
     label,
     ...OUTCOMES.map((outcome) => String(counts[outcome][name])),
   ])
-  const notes = [...conflictLines(report), ...warnings]
+  const notes = [...conflictLines(report), ...warnings, ...plan.lines()]
   if (!dryRun && !startConnectors && counts.restored.connector + counts.replaced.connector > 0) {
     notes.push('The restored connectors are paused. Start each with `flockmq connectors resume NAME`.')
   }

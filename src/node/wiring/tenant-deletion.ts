@@ -1,12 +1,15 @@
+import { TenantOwners } from '../../admin/backup/restore/owners.ts'
 import { countConnections } from '../../admin/sessions/tenant-list.ts'
 import { NoticeAcknowledger } from '../../admin/tenants/deletion/acknowledger.ts'
 import { DeletionAdmin } from '../../admin/tenants/deletion/admin.ts'
 import { DeletionDriver } from '../../admin/tenants/deletion/driver.ts'
+import { DeletionHistory } from '../../admin/tenants/deletion/history.ts'
 import { definitionData, recordData, settingsData } from '../../admin/tenants/deletion/metadata.ts'
 import type { TenantData } from '../../admin/tenants/deletion/tenant-data.ts'
 import { TenantWork } from '../../admin/tenants/deletion/tenant-work.ts'
 import { StateAdmin } from '../../admin/tenants/state-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
+import { restoreTenantsRoute } from '../../api/v1/restore.ts'
 import { tenantDeletionRoutes } from '../../api/v1/tenant-deletion.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { CONNECTOR_KIND } from '../../connectors/manager/records.ts'
@@ -14,6 +17,7 @@ import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { NodeId, TenantId } from '../../model/ids.ts'
 import { MqttServiceClient } from '../../mqtt/index.ts'
 import { SERVICES } from '../../services/index.ts'
+import { tenantAccounts } from '../../services/usage/accounts.ts'
 import { outsideSources } from '../outside-sources.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -22,6 +26,7 @@ const CATALOGS = [CONNECTOR_KIND, ...SERVICES.flatMap(({ catalog }) => catalog ?
 export interface TenantDeletion {
   admin: DeletionAdmin
   work: TenantWork
+  owners: TenantOwners
 }
 
 /** Starts this process's part in deleting tenants. */
@@ -43,7 +48,8 @@ export function startTenantDeletion(parts: NodeParts): TenantDeletion {
     const member = cluster.underlay.member(id)
     return member === null || member.stopped || member.state === 'dead' || member.state === 'left'
   }
-  const driver = new DeletionDriver({ meta, data, work, isLeader, isDown, clock, log }, ranges.meta)
+  const history = new DeletionHistory(records, meta)
+  const driver = new DeletionDriver({ meta, data, work, history, isLeader, isDown, clock, log }, ranges.meta)
   const acknowledger = startAcknowledger(parts, meta, data, work)
   stops.push(async () => {
     driver.stop()
@@ -65,12 +71,13 @@ export function startTenantDeletion(parts: NodeParts): TenantDeletion {
     names: cluster.names,
     clock,
   })
-  return { admin, work }
+  const owners = new TenantOwners({ meta, records, history, accounts: tenantAccounts(records), deletions: admin })
+  return { admin, work, owners }
 }
 
-/** Returns `routes`, whose requests a deletion now waits for, and the routes of deletions. */
-export function withDeletionRoutes(routes: readonly ApiRoute[], { admin, work }: TenantDeletion): ApiRoute[] {
-  return [...routes.map((route) => tracked(route, work)), ...tenantDeletionRoutes(admin)]
+/** Returns `routes`, whose requests a deletion now waits for, and the routes that start and undo deletions. */
+export function withDeletionRoutes(routes: readonly ApiRoute[], { admin, work, owners }: TenantDeletion): ApiRoute[] {
+  return [...routes.map((route) => tracked(route, work)), ...tenantDeletionRoutes(admin), restoreTenantsRoute(owners)]
 }
 
 /** The sessions come first, because they would store their routes and presence again. */

@@ -62,6 +62,7 @@ export const ROLE_OF = {
   'POST /restore/{backup}': 'admin',
   'DELETE /restores': 'admin',
   'PUT /restores/{backup}': 'admin',
+  'POST /restores/{backup}/tenants': 'admin',
   'GET /revocations': 'read',
   'PUT /revocations/{key}': 'operate',
   'DELETE /revocations/{key}': 'operate',

@@ -212,15 +212,16 @@ describe('the scope of a backup', () => {
     expect(contents).toMatchObject({ moreTokens: 501, hasMoreTenants: true })
   })
 
-  test('the command and the node refuse every kind of record outside --tenant before they write', async () => {
+  test('the command leaves out every kind of record outside --tenant, and the node refuses it', async () => {
     for (const record of foreign) {
       const refusal = 'The restore is restricted to tenant'
-      expect(await run(await fileOf([own, record]), { tenant, onConflict: 'skip' })).toContain(refusal)
+      expect(await run(await fileOf([record]), { tenant, onConflict: 'skip' })).toContain(refusal)
       const response = await api('POST', '/restore/x?tenant=default', encodeRecords(FORMAT, [own, record]))
       expect([response.status, await response.text()]).toEqual([400, expect.stringContaining(refusal)])
     }
     expect(await stored()).toEqual([])
-    expect(await run(await fileOf([own]), { tenant })).toContain('The restore is complete')
+    for (const records of [[own], [...foreign.slice(0, 6), ...RECORDS, own]])
+      expect(await run(await fileOf(records), { tenant, onConflict: 'skip' })).toContain('The restore is complete')
     expect(await stored()).toHaveLength(1)
   })
 })

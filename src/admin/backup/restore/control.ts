@@ -72,17 +72,26 @@ export class RestoreControl {
     return await this.#change({ backup, phase }, async () => {
       const { record, set } = await this.#read(backup)
       const removal = record === null ? [] : [set(null)]
-      if (phase === 'finished') return [...removal, ...this.#done(tenants)]
       const before = record !== null && !hasLapsed(record, meta.state, clock.now()) ? record : null
       // An earlier run has written a part of this backup, so only its end or a cancellation lifts the barrier.
       const hasWritten = before?.phase === 'writing' && before.untilMs === undefined
+      // That run may have selected other tenants of the backup, which are still half restored.
+      const others =
+        hasWritten && tenants?.length ? (before.tenants?.filter((each) => !tenants.includes(each)) ?? []) : []
+      if (phase === 'finished')
+        return [...(others.length > 0 ? [set({ ...before!, tenants: others })] : removal), ...this.#done(tenants)]
       if (before?.phase === 'writing' && phase !== 'writing')
         return hasWritten || phase === 'abandoned' ? [] : [set({ ...before, untilMs: this.#leaseEnd() })]
       if (phase === 'abandoned') return removal
       // A node of an earlier release would write batches without ending the lease.
       const isLease = !hasWritten && (await mayUse(meta, 'restore-lease'))
       const sinceMs = before?.sinceMs ?? Math.floor(civilNow(clock))
-      const change = set({ phase, tenants, sinceMs, untilMs: isLease ? this.#leaseEnd() : undefined })
+      const change = set({
+        phase,
+        tenants: tenants && [...others, ...tenants],
+        sinceMs,
+        untilMs: isLease ? this.#leaseEnd() : undefined,
+      })
       return record === null ? [...this.#makeRoom(), change] : [change]
     })
   }

@@ -1,5 +1,6 @@
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/logging.ts'
+import { civilNow } from '../../../base/time/civil-time.ts'
 import { type Clock, sleep } from '../../../base/time/clock.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { META_LIMITS, type Setting, type SettingChange } from '../../../kv/meta/index.ts'
@@ -12,6 +13,7 @@ import {
 } from '../../../kv/meta/tenant-deletions.ts'
 import type { NodeId, TenantId } from '../../../model/ids.ts'
 import { STATE_SECTION } from '../state-records.ts'
+import type { DeletionHistory } from './history.ts'
 import { awaitedMembers, type DeletionProgress, encodeProgress, QUEUED } from './progress.ts'
 import type { TenantData } from './tenant-data.ts'
 import type { TenantWork } from './tenant-work.ts'
@@ -21,6 +23,7 @@ export interface DeletionParts {
   /** Everything that a tenant can have, in the order of removal. */
   data: readonly TenantData[]
   work: TenantWork
+  history: Pick<DeletionHistory, 'add'>
   /** Whether this process leads the meta range. */
   isLeader(): boolean
   /** Whether gossip reports a process as stopped or dead. */
@@ -62,6 +65,8 @@ export class Deletion {
     await this.#notifyAll('finishing')
     // A removal can cause writes of its own, such as the presence of an ended session.
     await this.#removeAll()
+    this.#checkOwned()
+    await this.#parts.history.add(this.#tenant, Math.ceil(civilNow(this.#parts.clock)))
     await this.#store(null, [{ section: STATE_SECTION, name: this.#tenant, value: null, expected: null }])
   }
 
