@@ -89,7 +89,7 @@ test('one tenant comes back with its usage, and a former owner only if it is nam
   await Promise.all([publish('oops'), signUp('late')])
   await json('POST', '/tenants/late/suspend', {})
   const file = await backUp(['acme', 'oops', 'late'])
-  await json('POST', '/tenants/late/resume', {})
+  await json('POST', '/tenants/late/resume')
   await publish('oops')
   await Promise.all([remove('acme'), remove('oops')])
   await signUp('acme', 'second')
