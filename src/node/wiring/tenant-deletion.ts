@@ -17,7 +17,6 @@ import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { NodeId, TenantId } from '../../model/ids.ts'
 import { MqttServiceClient } from '../../mqtt/index.ts'
 import { SERVICES } from '../../services/index.ts'
-import { tenantAccounts } from '../../services/usage/accounts.ts'
 import { outsideSources } from '../outside-sources.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -71,7 +70,8 @@ export function startTenantDeletion(parts: NodeParts): TenantDeletion {
     names: cluster.names,
     clock,
   })
-  const owners = new TenantOwners({ meta, records, history, accounts: tenantAccounts(records), deletions: admin })
+  const accounts = parts.services.parts.usageAccounts
+  const owners = new TenantOwners({ meta, records, history, accounts, deletions: admin })
   return { admin, work, owners }
 }
 

@@ -4,6 +4,7 @@ import { MetaRecordStore } from '../../kv/controller/record-store.ts'
 import { fileRecord } from '../../kv/files/records.ts'
 import { USAGE_DAYS_DEFAULT, USAGE_KIND } from '../../tenant/usage/usage-retention.ts'
 import type { RunningService, ServiceDescriptor } from '../descriptor.ts'
+import { tenantAccounts } from './accounts.ts'
 import { USAGE_BACKUP } from './backup.ts'
 import { expire } from './expiry.ts'
 import { Ledger } from './ledger.ts'
@@ -51,7 +52,7 @@ export const usageService = {
       },
     })
     return {
-      parts: { usage: reader },
+      parts: { usage: reader, usageAccounts: tenantAccounts(records) },
       tenantData: {
         // A deletion removes no usage. It only hides it from the next tenant of that name.
         count: async () => ({}),
