@@ -7,7 +7,7 @@ import { type BackupRecord, encodeRecords, verifyBackup } from '../../../src/adm
 import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
 import { until } from '../../support/wait.ts'
-import { bytesOf, FORMAT, recordsOf } from './sample.ts'
+import { bytesOf, FORMAT } from './sample.ts'
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-tenant-owners-'))
 const tokenFile = join(directory, 'token')
@@ -68,10 +68,11 @@ async function remove(tenant: string): Promise<void> {
 /** Backs up the cluster, and keeps only the given tenants, so that the tests do not see each other's. */
 async function backUp(tenants: string[], claimed: { createdAtMs?: number; tenant?: string } = {}): Promise<string> {
   const bytes = Buffer.from(await (await api('GET', '/backup')).arrayBuffer())
-  const { header } = await verifyBackup(FORMAT, [bytes])
   const isKept = (record: BackupRecord) => tenants.includes(FORMAT.tenantOf(record) ?? '')
   const file = join(directory, `backup-${++files}`)
-  writeFileSync(file, await bytesOf((await recordsOf([bytes])).filter(isKept), { ...header, ...claimed }))
+  const records: BackupRecord[] = []
+  const { header } = await verifyBackup(FORMAT, [bytes], (_, block) => records.push(...block))
+  writeFileSync(file, await bytesOf(records.filter(isKept), { ...header, ...claimed }))
   return file
 }
 
