@@ -10,7 +10,7 @@ import { check } from './commands/check.ts'
 import { addClients } from './commands/clients.ts'
 import { addClusterCommands } from './commands/cluster.ts'
 import { configCheck } from './commands/config-check.ts'
-import { configReload, printRunningConfig } from './commands/config-running.ts'
+import { configApply, configReload, printRunningConfig } from './commands/config-running.ts'
 import { addConnectors } from './commands/connectors.ts'
 import { addLimits } from './commands/limits.ts'
 import { members, showMember } from './commands/members.ts'
@@ -286,6 +286,11 @@ function addConfig(program: Command, finish: (exitCode: number) => void): void {
       ),
     )
     .action(async (flags) => finish(await configReload(flags)))
+  withNode(config.command('apply'))
+    .description("Apply the values that all nodes' files have, but that are not in force. This can delete data.")
+    .option('--json', 'print JSON')
+    .addHelpText('after', examples('flockmq config apply'))
+    .action(async (flags) => finish(await configApply(flags)))
   withConfig(config.command('check'))
     .description('Validate the configuration and the files that it refers to, without starting a node.')
     .option(

@@ -42,7 +42,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
 
   /** Validates a new or changed definition. Returns the record to store, or `stored` itself if nothing changes. */
   async recordOf(group: Named, input: unknown, stored: GroupRecord | null): Promise<GroupRecord> {
-    const before = stored ?? this.#inheritedBy(group)
+    const before = stored ?? this.inheritedBy(group)
     const definition = parseGroupDefinition(group.tenant, group.name, input, before)
     if (stored !== null) checkSameFilter(definition, stored)
     if (definition.requireAcks) await this.#meta.requireGate('job-rules', 'A group cannot require acknowledgements yet')
@@ -91,7 +91,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
   protected async deleteData(tombstone: GroupRecord): Promise<void> {
     const { inbox, dist, settings } = this.#parts
     const group = groupKeyOf(tombstone)
-    const { messagesMax, bytesMax, dropPolicy } = this.#inheritedBy(tombstone)
+    const { messagesMax, bytesMax, dropPolicy } = this.inheritedBy(tombstone)
     const limits = { messagesMax, bytesMax, dropPolicy, queueQos0: settings.of(group.tenant).queueQos0, filtersMax: 0 }
     const response = await inbox.declared.undeclare(group, tombstone.version + 1, limits)
     if (response === null) return
@@ -111,7 +111,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     }
   }
 
-  #inheritedBy({ tenant, name }: Named): InheritedSettings {
+  inheritedBy({ tenant, name }: Named): InheritedSettings {
     const settings = this.#parts.settings.of(tenant)
     return {
       messagesMax: settings.groupQueueMessagesMax,

@@ -23,9 +23,11 @@ export function configuredGroups(groups: Readonly<Record<string, GroupOptions>>)
 export function groupFileRules(changes: GroupChanges, meta: MetaSettings): FileRules<GroupRecord, ConfiguredGroup> {
   return {
     fieldsOf,
+    inherited: (group) => ({ ...changes.inheritedBy(group) }),
     async recordOf(group, stored, value) {
       if (stored === null) await checkNotRetired(meta, group)
-      const record = await changes.recordOf(group, { ...group.options, ...value }, stored)
+      const input = { ...group.options, ...changes.inheritedBy(group), ...value }
+      const record = await changes.recordOf(group, input, stored)
       return record.wasConfigured ? record : { ...record, wasConfigured: true }
     },
     checkCompatible: ({ options }, stored) => checkSameFilter(options, stored),

@@ -216,7 +216,16 @@ export class BrokerNode implements NodeParts {
     followRecords(local, plugins.settings, log)
     nodes.shareTenantsWith(plugins.settings)
     plugins.attachRecords(records)
-    return new StoredSettings({ meta, local, nodes, settings: plugins.settings, self: context.hostId, clock, log })
+    return new StoredSettings({
+      meta,
+      local,
+      nodes,
+      peers: nodes,
+      settings: plugins.settings,
+      self: context.hostId,
+      clock,
+      log,
+    })
   }
 
   #startServices(): Services {

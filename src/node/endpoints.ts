@@ -14,6 +14,7 @@ import { waitForAdmission } from './cluster-admission.ts'
 import type { ListenerInfo, NodeRun } from './contract.ts'
 import { apiTokens } from './options.ts'
 import type { Repair } from './repair/repair.ts'
+import { applyAgreedValues } from './settings/agreed-values.ts'
 import type { TrustDigests } from './trust/trust-digests.ts'
 import type { NodeAdmin } from './wiring/admin.ts'
 import { backupFreshness } from './wiring/backup.ts'
@@ -63,7 +64,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
     const routes = [
       ...clusterRoutes(cluster, admin.status),
       ...nodeRoutes(node, admin.rangeAdmin),
-      ...configRoutes(reloader),
+      ...configRoutes(reloader, () => applyAgreedValues(node.ranges.metaSettings)),
       ...rebalanceRoutes(admin.rebalance),
       ...[node.traffic, admin, connectors].flatMap((each) => each.routes),
       ...wireBans(node, node.bans, listening),

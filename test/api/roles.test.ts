@@ -61,7 +61,14 @@ test('changing the cluster, connectors or tenant settings requires the role admi
     ...['put /balancers/rules/{name}', 'delete /balancers/rules/{name}', 'post /ranges/{id}/{act}'],
     ...['post /decommission/{node}', 'delete /decommission/{node}'],
     ...['put /traffic/{prefix}', 'delete /traffic/{prefix}', 'put /gates/hold', 'delete /gates/hold'],
-    ...['put /limits', 'get /config', 'get /doctor/bundle', 'post /config/reload', 'post /restore/{backup}'],
+    ...[
+      'put /limits',
+      'get /config',
+      'get /doctor/bundle',
+      'post /config/apply',
+      'post /config/reload',
+      'post /restore/{backup}',
+    ],
     'post /restores/{backup}/tenants',
     ...['put /restores/{backup}', 'delete /restores', 'post /backup/attempt', 'post /backup/success'],
   ]

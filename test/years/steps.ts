@@ -45,8 +45,7 @@ export const STEPS: Record<Kind, (context: StepContext) => Promise<unknown>> = {
     await renumber([host])
   },
 
-  async reinvite({ site, order: [host, inviter, other] }) {
-    await keepEdits(site, [other, inviter])
+  async reinvite({ site, order: [host, inviter] }) {
     await host.wipe('everything')
     host.renumber()
     // `invite` refuses the name of a node that is only suspect.
@@ -55,7 +54,6 @@ export const STEPS: Record<Kind, (context: StepContext) => Promise<unknown>> = {
   },
 
   async retire({ site, order: [host, inviter, other], spare }) {
-    await keepEdits(site, [other, inviter])
     await invite(site, spare, inviter)
     await spare.ready()
     await command(other, 'decommission', host.name)
@@ -195,10 +193,10 @@ async function edit(host: Host, key: string, value: unknown): Promise<void> {
   await command(host, 'config', 'reload')
 }
 
-/** Copies an edit to the first of `hosts` if none has it. Their files could otherwise agree on an older value. */
-async function keepEdits(site: Site, hosts: readonly Host[]): Promise<void> {
+/** Copies the latest edits into a host's file, because a restored cluster follows its own files. */
+async function keepEdits(site: Site, host: Host): Promise<void> {
   for (const [key, value] of Object.entries(site.settings)) {
-    if (!hosts.some((host) => isDeepStrictEqual(host.setting(key), value))) await edit(hosts[0]!, key, value)
+    if (!isDeepStrictEqual(host.setting(key), value)) await edit(host, key, value)
   }
 }
 
@@ -210,7 +208,7 @@ function invite({ office }: Site, host: Host, inviter: Host): Promise<void> {
 /** Makes a backup, powers all members off, and restores it onto the emptied `host`. */
 async function restoreOnto(site: Site, host: Host): Promise<void> {
   const backup = site.office.path(`${randomBytes(4).toString('hex')}.backup`)
-  await keepEdits(site, [host])
+  await keepEdits(site, host)
   await command(host, 'backup', backup)
   await powerOff(site.members)
   await host.wipe()

@@ -47,6 +47,8 @@ export interface DecommissionerOptions {
    */
   retiredWorkers?(): readonly NodeId[]
   isWorker?(host: NodeId): boolean
+  /** Describes the stored values that only this node's configuration file has. */
+  soleValues?(host: NodeId): string[]
   /** Called once this node has been removed from the cluster, to stop it permanently. */
   depart(): void
   clock: Clock
@@ -62,6 +64,8 @@ export interface DecommissionInfo {
    * been removed.
    */
   plan: DecommissionPlan | null
+  /** The stored values that only the node's file has, which stay. A report of progress omits them. */
+  values?: string[]
 }
 
 const CHECK_MS = 1_000
@@ -160,6 +164,7 @@ export class Decommissioner {
   async progress(nameOrId: string): Promise<DecommissionInfo> {
     const { self, clock } = this.#options
     const info = this.info(nameOrId)
+    if (info.state === 'member') return this.#withValues(info)
     if (info.id !== self || info.state !== 'leaving' || !info.plan?.done) return info
     let wake = () => {}
     await within(clock, REMOVAL_MS_MAX, new Promise<void>((resolve) => this.#awaitingRemoval.add((wake = resolve))))
@@ -171,7 +176,7 @@ export class Decommissioner {
   async begin(nameOrId: string, yes: boolean): Promise<DecommissionInfo> {
     const { id } = this.info(nameOrId)
     const unreachable = (await this.#options.unreachable?.()) ?? []
-    const info = await this.#afterElections(nameOrId, unreachable)
+    const info = this.#withValues(await this.#afterElections(nameOrId, unreachable))
     if (info.plan === null) return info
     const refusal = refusalOf(info, yes || info.state === 'leaving')
     if (refusal !== null) throw new BrokerError('CONFLICT', refusal)
@@ -184,6 +189,11 @@ export class Decommissioner {
     if (conflict === null) return { ...info, state: 'leaving' }
     await this.#write({ type: 'leave', host: id, leaving: false }, info.node)
     throw new BrokerError('CONFLICT', conflict)
+  }
+
+  #withValues(info: DecommissionInfo): DecommissionInfo {
+    const values = this.#options.soleValues?.(info.id) ?? []
+    return values.length === 0 ? info : { ...info, values }
   }
 
   async cancel(nameOrId: string): Promise<DecommissionInfo> {

@@ -301,6 +301,12 @@ export const DECOMMISSION = object({
     }),
     'null once the node has been removed.',
   ),
+  ...optional({
+    values: list(
+      TEXT,
+      "The stored values that only this node's file has, which stay. A report of progress omits them.",
+    ),
+  }),
 })
 
 const SOURCE = choice(['default', 'configuration', 'set'])

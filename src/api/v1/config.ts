@@ -40,13 +40,19 @@ const RELOADED = object({
 export type RunningConfig = Static<typeof RUNNING>
 export type ReloadResult = Static<typeof RELOADED>
 
-export function configRoutes(configuration: NodeConfiguration) {
+export function configRoutes(configuration: NodeConfiguration, applyAgreed: () => Promise<number>) {
   return [
     route('GET /config', {
       tag: 'cluster',
       summary: 'Show the configuration that this node uses, with secrets masked.',
       result: RUNNING,
       handle: () => configuration.describe(),
+    }),
+    route('POST /config/apply', {
+      tag: 'cluster',
+      summary: "Apply the values that all nodes' files have, but that are not in force. This can delete data.",
+      result: object({ subjects: field('integer', 'The number of streams, tenants and so on that change.') }),
+      handle: async () => ({ subjects: await applyAgreed() }),
     }),
     route('POST /config/reload', {
       tag: 'cluster',

@@ -16,6 +16,15 @@ export async function configReload(flags: ShowFlags): Promise<number> {
   return show(flags, result, formatReload)
 }
 
+export async function configApply(flags: ShowFlags): Promise<number> {
+  const result = await apiRequest(flags, 'POST /config/apply', { to: 'apply the configuration' })
+  return show(flags, result, ({ subjects }) =>
+    subjects === 0
+      ? 'Nothing to apply: every value on which all files agree is in force\n'
+      : 'The nodes now apply the values on which all files agree: check the result with `flockmq status`\n',
+  )
+}
+
 export async function printRunningConfig(flags: ShowFlags): Promise<number> {
   const { yaml, ...running } = await apiRequest(flags, 'GET /config', { to: 'read the configuration' })
   const pending = running.restartRequired.map((key) => `# Changed, but needs a restart: ${key}\n`)

@@ -4,6 +4,7 @@ import type { Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import type { ConfigFlags } from '../load-config.ts'
+import { formatLine } from '../table.ts'
 
 type DecommissionInfo = Result<'GET /decommission/{node}'>
 
@@ -26,6 +27,10 @@ export async function decommission(node: string, flags: Flags): Promise<number> 
   const request = { to: 'decommission a node', params: { node }, msMax: WRITE_MS_MAX }
   if (flags.cancel) return print(flags, await apiRequest(flags, 'DELETE /decommission/{node}', request))
   let info = await apiRequest(flags, 'POST /decommission/{node}', { ...request, body: { yes: flags.yes === true } })
+  if (info.values !== undefined && !flags.json) {
+    const values = info.values.map((each) => `  ${formatLine(each).trimEnd()}\n`).join('')
+    process.stdout.write(`Only the file of ${info.node} has these values. Copy them into the other files:\n${values}`)
+  }
   let blockedPolls = 0
   for (let printed = ''; ; ) {
     const now = flags.json ? JSON.stringify(info) : formatProgress(info)

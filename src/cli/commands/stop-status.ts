@@ -117,10 +117,13 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
   const { differing = 0, differences = [], stored = [], storedCount = 0 } = details.settings ?? {}
   for (const { message } of differences) lines.push(`  differs    ${formatLine(message).trimEnd()}`)
   if (differing > differences.length) lines.push(`             and ${differing - differences.length} more settings`)
-  const shown = stored.slice(0, STORED_SHOWN_MAX)
-  for (const { message, waitsFor } of shown)
-    lines.push(`  ${waitsFor.length > 0 ? 'waiting ' : 'in force'}   ${formatLine(message).trimEnd()}`)
-  if (storedCount > shown.length) lines.push(`             and ${storedCount - shown.length} more stored values`)
+  const disputed = stored.filter((each) => each.differing.length > 0 || each.waitsFor.length > 0)
+  for (const { message, waitsFor } of disputed.slice(0, STORED_SHOWN_MAX))
+    lines.push(`  ${waitsFor.length > 0 ? 'waiting ' : 'disputed'}   ${formatLine(message).trimEnd()}`)
+  // The response has the disputed values first, but may not have all of them.
+  const atLeast = disputed.length === stored.length && storedCount > stored.length ? 'at least ' : ''
+  if (disputed.length > STORED_SHOWN_MAX)
+    lines.push(`             and ${atLeast}${disputed.length - STORED_SHOWN_MAX} more disputed values`)
   if (details.backup !== undefined && cluster?.id !== null) lines.push(`  backup     ${formatBackup(details.backup)}`)
   for (const text of details.encryption?.warnings ?? []) lines.push(`  encryption ${formatLine(text).trimEnd()}`)
   if (damage !== undefined) {

@@ -13,8 +13,10 @@ import type { Limit, PeerConfigurations } from './peer-configurations.ts'
 
 /** How the definitions of a configuration file become records of their kind. */
 export interface FileRules<Entry, Definition> {
-  /** Returns the parts that change independently, by their configuration keys. An undefined one keeps its stored value. */
+  /** Returns the parts that change independently, by their configuration keys. */
   fieldsOf(source: Definition | Entry): Fields
+  /** Returns the values of the fields that a definition may omit. Removing such a field from a file is an edit. */
+  inherited?(definition: Definition): Fields
   /**
    * Returns the record to store, or `stored` itself if it matches. Throws if the definition is refused.
    * @param value the fields to store, each of which is the definition's or the stored record's
@@ -65,7 +67,8 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
     this.follower = new FileFollower(parts, {
       name: section,
       nodes: (key) => copy.records.get(key)?.declaredBy ?? [],
-      deletes: (_, field, from, to) => rules.limits.includes(field) && keepsLess(from, to),
+      deletes: (key, field, from, to) =>
+        rules.limits.includes(field) && keepsLess(from, to ?? this.#inherited(key, field)),
       target: {
         section,
         noun,
@@ -79,8 +82,10 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
             { ...this.#logFields(key), reason },
             `Cannot apply a ${noun} definition from the configuration file`,
           ),
-        keeps: (key, field, from, to) =>
-          to === undefined || (this.#definitions.get(key)?.guesses?.includes(field) === true && keepsLess(from, to)),
+        keeps: (key, field, from, to) => {
+          if (to === undefined) return from === (this.#inherited(key, field) ?? from)
+          return this.#definitions.get(key)?.guesses?.includes(field) === true && keepsLess(from, to)
+        },
         accepts: (key, node, field) =>
           this.#usesGossip && this.#accepts(this.#definitions.get(key)!, node as NodeId, field),
       },
@@ -113,7 +118,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
     return [...this.#definitions].flatMap(([key, { name }]) => {
       const fields = this.follower.overruled(key).join(', ')
       if (fields === '') return []
-      return `${this.#parts.copy.kind.section}.${name}: the cluster keeps its stored ${fields} until the files of all nodes agree`
+      return `${this.#parts.copy.kind.section}.${name}: the cluster keeps its stored ${fields}; see \`flockmq status\``
     })
   }
 
@@ -142,6 +147,11 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
       return errorMessage(error)
     }
     return undefined
+  }
+
+  #inherited(key: string, field: string): Field {
+    const definition = this.#definitions.get(key)
+    return definition && this.#rules.inherited?.(definition)[field]
   }
 
   #isStored(key: string): boolean {

@@ -12,7 +12,7 @@ export interface FileRecord {
   origins: Readonly<Record<string, string>>
   /** By node, what its file last said. A file without the subject has no entry. */
   files: Readonly<Record<string, Fields>>
-  /** By node and field, the nodes for which an edit waits because it would delete data. */
+  /** By node and field, the nodes for which an edit waits. Only such an edit can change a value later. */
   waiting: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>>
 }
 
@@ -20,10 +20,15 @@ export interface Situation {
   self: string
   /** What this node's file says, or undefined if it lacks the subject. */
   file: Fields | undefined
-  /** What the file said before. A node's first file is its own predecessor, and so edits nothing. */
+  /** What the file said before. A file without a record is its own predecessor. */
   before: Fields
+  /** Whether this is the first file of a node that has joined since the cluster began to record files. */
+  isNew: boolean
+  /** Whether edits cannot explain the value in force, because it predates the records or comes from a backup. */
+  isUntracked(field: string): boolean
   /** The files of the other nodes that count. Null stands for one that is not known. */
   others: ReadonlyMap<string, Fields | null>
+  isStopped(node: string): boolean
   deletes(field: string, from: Field, to: Field): boolean
   /** Whether the file leaves a field as it is, although it has another value. */
   keeps(field: string, from: Field, to: Field): boolean
@@ -34,7 +39,7 @@ export interface Situation {
 export const NO_RECORD: FileRecord = { value: null, origins: {}, files: {}, waiting: {} }
 
 export function decide(stored: FileRecord, situation: Situation): FileRecord {
-  const { self, file, before, others, deletes, keeps, accepts } = situation
+  const { self, file, before, others, deletes, keeps } = situation
   const files = defined({ ...stored.files, [self]: file })
   if (stored.value === null) return { ...NO_RECORD, ...firstValue(situation), files }
   const [value, origins] = [{ ...stored.value }, { ...stored.origins }]
@@ -47,20 +52,46 @@ export function decide(stored: FileRecord, situation: Situation): FileRecord {
       origins[field] = self
     if (from === to || keeps(field, from, to)) continue
     const isEdit = before[field] !== to
-    const isDeleting = deletes(field, from, to)
-    const opposed = [...others].filter(([node, theirs]) => {
-      if (theirs === null) return !accepts(node, field)
-      return theirs[field] !== to && (!isDeleting || deletes(field, theirs[field], to))
-    })
-    if (opposed.length === 0 || (isEdit && !isDeleting)) {
-      value[field] = to
-      origins[field] = self
-    } else if (isDeleting && (isEdit || stored.waiting[self]?.[field])) {
-      waits[field] = opposed.map(([node]) => node).sort()
+    const isPending = stored.waiting[self]?.[field] !== undefined || isNewValue(stored, situation, field)
+    if (isEdit || isPending) {
+      const isDeleting = deletes(field, from, to)
+      const opposed = dissenters(situation, field).filter((node) => {
+        const theirs = others.get(node)
+        if (isDeleting && (!theirs || deletes(field, theirs[field], to))) return true
+        // Of two waiting edits that delete data, the one that keeps more applies.
+        if (isEdit || (isDeleting && stored.waiting[node]?.[field])) return false
+        return !situation.isStopped(node)
+      })
+      if (opposed.length > 0) waits[field] = opposed.sort()
+      if (opposed.length > 0) continue
+    } else if (!situation.isUntracked(field) || to === undefined || dissenters(situation, field).length > 0) {
+      continue
     }
+    value[field] = to
+    origins[field] = self
   }
   const waiting = defined({ ...stored.waiting, [self]: isEmpty(waits) ? undefined : waits })
   return { value: defined(value), origins, files, waiting }
+}
+
+/** Returns the other nodes that are not known to have this node's value of a field. */
+function dissenters({ file, others, accepts }: Situation, field: string): string[] {
+  return [...others].flatMap(([node, theirs]) => {
+    const agrees = theirs === null ? accepts(node, field) : theirs[field] === file?.[field]
+    return agrees ? [] : node
+  })
+}
+
+/** Whether a new node's file has a value that no other file has, except as an edit that still waits. */
+function isNewValue(stored: FileRecord, { file, others, isNew }: Situation, field: string): boolean {
+  const to = file?.[field]
+  if (!isNew || to === undefined) return false
+  return isWaiting(stored, field, to) || [...others.values()].every((theirs) => theirs?.[field] !== to)
+}
+
+/** Whether an edit of a field to this value waits for other nodes. */
+export function isWaiting({ files, waiting }: FileRecord, field: string, value: Field): boolean {
+  return Object.keys(waiting).some((node) => field in waiting[node]! && files[node]?.[field] === value)
 }
 
 /** Once all files are known, takes each field from the one that keeps the most data. */

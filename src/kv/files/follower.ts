@@ -37,6 +37,8 @@ export interface FileTarget {
   store(key: string, value: Fields, changes: readonly SettingChange[]): Promise<boolean>
   /** Whether a subject's tenant is being deleted. The file then waits, and creates the subject again afterwards. */
   isDeleting?(key: string): boolean
+  /** Whether the value stays in the {@link FileRecord} when no file has it, so that a command can remove it. */
+  recordsOrphans?: boolean
   /** Whether a refused value is tried again without a change. */
   retriesRefused?: boolean
   refused(key: string, reason: string): void
@@ -48,7 +50,15 @@ export interface FileTarget {
   accepts?(key: string, node: string, field: string): boolean
 }
 
+export interface Liveness {
+  isStopped(node: string): boolean
+  /** Calls `listener` whenever a node's state or configuration may have changed. */
+  watch(listener: () => void): void
+}
+
 export interface FollowerParts {
+  /** Without it, all nodes count as running. */
+  peers?: Liveness | undefined
   meta: MetaSettings
   local: MetaAccess['local']
   self: string
@@ -85,6 +95,8 @@ export class FileFollower {
   readonly #dueKeys = new DueKeys((key) => this.#plan(key).isDue)
   /** The target's keys that a file may define. The others, such as 50,000 streams from the API, are never visited again. */
   readonly #targetKeys = new Set<string>()
+  /** The nodes that were stopped at the last change of {@link Liveness}. */
+  #stopped = new Set<string>()
   #failure: string | null = null
   #unwatch: (() => void) | null = null
 
@@ -103,6 +115,16 @@ export class FileFollower {
       },
       attempted: () => this.#schedule(0),
     })
+    parts.peers?.watch(() => this.#followLiveness())
+  }
+
+  /** An edit may wait for a node that has just stopped. */
+  #followLiveness(): void {
+    const { meta, peers } = this.#parts
+    const stopped = new Set([...meta.state.members.keys()].filter((node) => peers!.isStopped(node)))
+    if (isDeepStrictEqual(stopped, this.#stopped)) return
+    this.#stopped = stopped
+    this.recheck()
   }
 
   /** Sets what the file says, by key. It is stored in the background. */
@@ -200,7 +222,7 @@ export class FileFollower {
   }
 
   #plan(key: string): Plan {
-    const { self, meta } = this.#parts
+    const { self, meta, peers } = this.#parts
     const [{ state }, kind] = [meta, this.#kind]
     const { name, target } = kind
     const [file, last] = [this.#file?.get(key), this.#last.get(key)]
@@ -215,12 +237,18 @@ export class FileFollower {
     const inForce = target ? target.inForce(key) : isUnset ? {} : value
     // A first file also creates a setting that no file has had, because that undoes nothing.
     const first = Object.fromEntries(Object.entries(last?.file ?? {}).filter(([field]) => target || field in origins))
+    const isUpgraded = !this.#storesRecords || (target !== undefined && [...kind.nodes(key)].includes(self))
+    const isRecorded = this.#storesRecords && (stored?.files[self] !== undefined || hasReported(state, name, self))
     const next = decide(
       { value: inForce, origins, files: current(files), waiting: current(waiting) },
       {
         self,
         file,
         before: fileOf(self) ?? first,
+        isNew: !isRecorded && !isUpgraded,
+        isUntracked: (field) =>
+          isRecorded ? value?.[field] !== inForce?.[field] : isUpgraded && !state.gone.has(origins[field] ?? ''),
+        isStopped: (node) => peers?.isStopped(node) ?? false,
         others: new Map(nodes.map((node) => [node, fileOf(node)])),
         deletes: (field, from, to) => kind.deletes(key, field, from, to),
         keeps: (field, from, to) => target?.keeps?.(key, field, from, to) ?? false,
@@ -229,7 +257,7 @@ export class FileFollower {
           last?.value?.[field] !== file?.[field] && (target?.accepts?.(key, node, field) ?? false),
       },
     )
-    const record = target ? withinFiles(next) : next
+    const record = target && !target.recordsOrphans ? withinFiles(next) : next
     const kept = isEmpty(record.files) && isEmpty(record.value) ? null : record
     const isChanged = target !== undefined && !isDeepStrictEqual(inForce ?? {}, next.value ?? {})
     const changes: SettingChange[] = []

@@ -25,7 +25,7 @@ export interface ValueInForce {
   origin: string | null
   /** The nodes whose file has the subject with another value. */
   differing: string[]
-  /** An edit that would delete data, and the nodes for which it waits. */
+  /** An edit, and the nodes for which it waits. */
   waiting: { value: NonNullable<Field> | null; nodes: readonly string[] } | null
 }
 
@@ -88,9 +88,16 @@ export function filesVersion(state: MetaState): string {
   return sections.map((section) => `${section}=${state.changeCount(section)}`).join()
 }
 
-/** Whether a file has this value for a field, and waits for other nodes because it would delete data. */
-export function isWaiting({ files, waiting }: FileRecord, field: string, value: Field): boolean {
-  return Object.keys(waiting).some((node) => field in waiting[node]! && files[node]?.[field] === value)
+/** Yields every record, of all kinds. */
+export function* allRecords(state: MetaState): Generator<{ kind: string; key: string; record: FileRecord }> {
+  for (const [section, settings] of state.settings) {
+    if (!section.startsWith(SECTION_PREFIX)) continue
+    const kind = section.slice(SECTION_PREFIX.length)
+    for (const key of settings.keysFrom('')) {
+      const record = fileRecord(state, kind, key)
+      if (record !== null) yield { kind, key, record }
+    }
+  }
 }
 
 export function valuesOfRecord(kind: string, key: string, record: FileRecord | null): ValueInForce[] {
@@ -111,6 +118,6 @@ export function valuesOfRecord(kind: string, key: string, record: FileRecord | n
   })
 }
 
-function shown(field: Field): ValueInForce['value'] {
+export function shown(field: Field): ValueInForce['value'] {
   return String(field).startsWith(DIGEST_PREFIX) ? null : (field ?? null)
 }

@@ -128,6 +128,13 @@ export class ClusterSettings implements MetricSource, PeerConfigurations {
     })
   }
 
+  /** Gossip forgets a node that has been dead for long. */
+  isStopped(node: string): boolean {
+    const { underlay } = this.#options
+    const state = node === underlay.self.id ? 'alive' : underlay.member(node as NodeId)?.state
+    return state !== 'alive' && state !== 'suspect'
+  }
+
   allows(node: NodeId, key: string, limit: Limit): boolean {
     if (node === this.#options.underlay.self.id || this.#isRemoved(node)) return true
     const reporter = this.#nodes.get(node)

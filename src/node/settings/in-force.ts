@@ -1,14 +1,23 @@
 /** Describes the stored values for `flockmq status`: which one is in force, where it came from, and what waits. */
 
-import { FOR_GROUPS, filesOf, settingOf, TENANTS_KIND } from '../../admin/tenants/file-fields.ts'
+import { FOR_GROUPS, settingOf, TENANTS_KIND } from '../../admin/tenants/file-fields.ts'
 import { SERVICE_RULES } from '../../kv/balance/rules.ts'
 import { textsOf } from '../../kv/controller/rules.ts'
-import { fileRecord, filesVersion, type ValueInForce, valuesInForce, valuesOfRecord } from '../../kv/files/records.ts'
+import {
+  allRecords,
+  fileRecord,
+  filesVersion,
+  shown,
+  type ValueInForce,
+  valuesInForce,
+  valuesOfRecord,
+} from '../../kv/files/records.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
 import { DEFAULT_TENANT, type TenantId } from '../../model/ids.ts'
 import type { SettingsComparison, StoredValue } from '../../rpc/generated/node.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { USAGE_DAYS_DEFAULT, USAGE_KIND } from '../../tenant/usage/usage-retention.ts'
+import { agreedFields, countingFiles } from './agreed-values.ts'
 import { REPLICAS_KIND } from './cluster-settings.ts'
 import { listed, shortened } from './compare.ts'
 import { FIRST_USER_KIND } from './first-user-file.ts'
@@ -16,6 +25,7 @@ import { isListed, type StoredTenantIndex } from './stored-index.ts'
 
 /** Maximum values that are described. Further ones are only counted. */
 const VALUES_MAX = 100
+const SOLE_VALUES_MAX = 20
 
 export interface InForceParts {
   state: MetaState
@@ -28,8 +38,10 @@ interface Subject {
   value: unknown
   /** What has replaced the value of the files, if anything. */
   override?: 'command' | 'plugin' | undefined
+  /** What a command has set for the tenant `default`, whose entry in the files also serves all other tenants. */
+  setForDefault?: unknown
   /** The command that applies the waiting change. */
-  command?: string
+  command?: string | undefined
 }
 
 /** By a definition's limit, the option of its `update` command. A connector's command takes a whole definition. */
@@ -55,9 +67,30 @@ export function storedValues(
 /** Returns the values of the entry of `tenants` with this name, by setting. */
 export function storedTenantValues(entry: string, parts: InForceParts): Map<string, StoredValue> {
   const values = valuesOfRecord(TENANTS_KIND, entry, fileRecord(parts.state, TENANTS_KIND, entry)).flatMap((each) =>
-    ofTenant(each, parts.state),
+    asListed(each, parts.state),
   )
   return new Map(values.map((each) => [settingOf(each.field)!, describe(each, parts)]))
+}
+
+/** Returns a sentence for each value in force that only this node's file has. */
+export function soleValues(node: string, parts: InForceParts): string[] {
+  const { state } = parts
+  const values = [...allRecords(state)].flatMap(({ kind, key, record }) => {
+    if (kind === FIRST_USER_KIND) return []
+    const files = countingFiles(state, kind, record)
+    const isSole = (field: string): boolean =>
+      files.has(node) && [...files].every(([each, file]) => (file[field] === record.value![field]) === (each === node))
+    return valuesOfRecord(kind, key, record).flatMap((each) => (isSole(each.field) ? asListed(each, state) : []))
+  })
+  const sentences = values.slice(0, SOLE_VALUES_MAX).map((each) => {
+    const { key, value, override } = subjectOf(each, parts)
+    const stays = `${key} stays ${textOf(value) || 'as it is'}`
+    if (override) return `${stays}, set by ${override === 'command' ? 'a command' : 'the plugin'}`
+    if (each.waiting === null) return stays
+    return `${stays}, until the waiting change${toText(each.waiting.value)} applies, which this removal may allow`
+  })
+  const more = values.length - sentences.length
+  return more === 0 ? sentences : [...sentences, `${more} more values stay`]
 }
 
 function firstValues(state: MetaState, tenants: StoredTenantIndex): { values: ValueInForce[]; count: number } {
@@ -66,8 +99,7 @@ function firstValues(state: MetaState, tenants: StoredTenantIndex): { values: Va
   const rank = ({ waiting, differing, kind }: ValueInForce): number =>
     waiting ? 0 : differing.length > 0 ? 1 : kind === REPLICAS_KIND ? 2 : kind === TENANTS_KIND ? 3 : 4
   const values = valuesInForce(state, { [TENANTS_KIND]: tenants.first(VALUES_MAX) })
-    .flatMap((each) => (each.kind === TENANTS_KIND ? ofTenant(each, state) : each))
-    .flatMap((each) => (each.kind === FIRST_USER_KIND ? ofFirstUser(each, state) : each))
+    .flatMap((each) => asListed(each, state))
     .sort((a, b) => rank(a) - rank(b))
   const count = tenants.count + values.filter(({ kind }) => kind !== TENANTS_KIND).length
   const first = { version, values: values.slice(0, VALUES_MAX), count }
@@ -75,14 +107,15 @@ function firstValues(state: MetaState, tenants: StoredTenantIndex): { values: Va
   return first
 }
 
-/** A file without the tenant differs too. */
-function ofTenant(stored: ValueInForce, state: MetaState): ValueInForce[] {
-  const { field } = stored
-  const record = fileRecord(state, TENANTS_KIND, stored.key)!
+/** A file without the subject differs too, if it counts. */
+function asListed(stored: ValueInForce, state: MetaState): ValueInForce[] {
+  const { kind, key, field } = stored
+  if (kind === FIRST_USER_KIND) return ofFirstUser(stored, state)
+  const record = fileRecord(state, kind, key)!
   const value = record.value!
-  if (!isListed(field, value)) return []
-  const differing = [...filesOf(state, record)].flatMap(([node, file]) => (file[field] === value[field] ? [] : node))
-  return [{ ...stored, differing }]
+  if (kind === TENANTS_KIND && !isListed(field, value)) return []
+  const files = [...countingFiles(state, kind, record)]
+  return [{ ...stored, differing: files.flatMap(([node, file]) => (file[field] === value[field] ? [] : node)) }]
 }
 
 /** A command may have changed the user since, so it is listed only while the files that have it differ. */
@@ -93,25 +126,39 @@ function ofFirstUser(stored: ValueInForce, state: MetaState): ValueInForce[] {
 }
 
 function describe(stored: ValueInForce, parts: InForceParts): StoredValue {
-  const { key, value, override, command } = subjectOf(stored, parts)
+  const { key, value, override, setForDefault, command } = subjectOf(stored, parts)
+  const record = fileRecord(parts.state, stored.kind, stored.key)!
   const names = (nodes: readonly string[]): string[] => nodes.map((node) => parts.nameOf(node)).sort()
   const source = override ?? (stored.value === null && value !== null ? 'default' : 'file')
   const origin = source === 'file' && stored.origin !== null ? parts.nameOf(stored.origin) : ''
   const differing = names(stored.differing)
   const waitsFor = override ? [] : names(stored.waiting?.nodes ?? [])
-  const text = value === null ? '' : shortened(typeof value === 'object' ? JSON.stringify(value) : String(value))
+  const text = textOf(value)
   const file = origin === '' ? 'from the stored definition' : `from the file of ${origin}`
   const from = { file, default: 'by default', command: 'set by a command', plugin: 'set by the plugin' }[source]
   let message = text === '' ? `${key} is ${from}` : `${key} is ${text}, ${from}`
+  if (setForDefault !== undefined && !override)
+    message += `, but a command has set it to ${textOf(setForDefault)} for the tenant "default"`
   if (waitsFor.length > 0) {
-    const wanted = stored.waiting!.value
-    message += `. A change${wanted === null ? '' : ` to ${shortened(String(wanted))}`} could delete data, and waits for ${listed(waitsFor, ', ')}`
+    message += `. A change${toText(stored.waiting!.value)} waits for ${listed(waitsFor, ', ')}`
     message += `: make the same edit there and ${[REPLICAS_KIND, USAGE_KIND].includes(stored.kind) ? 'restart' : 'reload'}`
     message += command ? `, or run \`flockmq ${command}\`` : ', or decommission a node that is gone'
+  } else if (!override && agreedFields(parts.state, stored.kind, record).includes(stored.field)) {
+    const wanted = Object.values(record.files)[0]?.[stored.field]
+    message += `. All files ${wanted === undefined ? 'omit it' : `have ${textOf(shown(wanted)) || 'another value'}`}`
+    message += ': copy the value in force into them, or apply them with `flockmq config apply`'
   } else if (differing.length > 0 && !override) {
     message += `. The file differs on ${listed(differing, ', ')}: configure the same value on every node`
   }
   return { key, value: text, source, origin, differing, waitsFor, message }
+}
+
+function textOf(value: unknown): string {
+  return value === null ? '' : shortened(typeof value === 'object' ? JSON.stringify(value) : String(value))
+}
+
+function toText(wanted: unknown): string {
+  return wanted === null ? '' : ` to ${textOf(wanted)}`
 }
 
 function subjectOf({ kind, key, field, value, waiting }: ValueInForce, { state, settings }: InForceParts): Subject {
@@ -131,9 +178,10 @@ function subjectOf({ kind, key, field, value, waiting }: ValueInForce, { state, 
     const [tenant, name] = key.split('/')
     // A tenant's rules are stored as one value.
     if (field === kind) return { key: `the list of ${kind} of tenant "${tenant}"`, value }
-    const change = UPDATE_OPTIONS[field]?.(waiting?.value) ?? 'DEFINITION_FILE'
+    const option = waiting?.value == null ? undefined : UPDATE_OPTIONS[field]?.(waiting.value)
+    const change = kind === 'connectors' ? 'DEFINITION_FILE' : option
     const command = `${kind} update ${name} ${change}${tenant === DEFAULT_TENANT ? '' : ` --tenant ${tenant}`}`
-    return { key: `${kind}.${name}.${field}`, value, command }
+    return { key: `${kind}.${name}.${field}`, value, command: change && command }
   }
   const [name, tenant] = [settingOf(field)!, key === DEFAULT_TENANT ? null : (key as TenantId)]
   const layers = settings.layers(tenant)
@@ -146,6 +194,7 @@ function subjectOf({ kind, key, field, value, waiting }: ValueInForce, { state, 
     key: `tenants.${key}.${name}`,
     value: settings.resolve(tenant, layers)[name],
     override: layers.plugin?.[name] !== undefined ? 'plugin' : isSet ? 'command' : undefined,
+    setForDefault: tenant === null ? settings.layers(DEFAULT_TENANT).set?.[name] : undefined,
     command: `settings set ${tenant ?? '--all-tenants'} ${name}=${argument}`,
   }
 }

@@ -107,7 +107,7 @@ export class StoredSettings {
     })
     if (overruled.length === 0) return []
     const more = overruled.length > 1 ? ` and ${overruled.length - 1} more` : ''
-    return [`${overruled[0]}${more}: not in force while the files of other nodes differ; see \`flockmq status\``]
+    return [`${overruled[0]}${more}: the cluster keeps another value; see \`flockmq status\``]
   }
 
   stop(): void {

@@ -6,12 +6,15 @@ import { RangeCollector } from '../../admin/ranges/range-collector.ts'
 import { storesOf } from '../../admin/ranges/stores.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
 import { isWanted } from '../../kv/balance/index.ts'
+import { soleValues } from '../settings/in-force.ts'
 import type { NodeParts } from './parts.ts'
+import { inForceParts } from './settings.ts'
 
 /** Creates the services with which operators manage ranges, balancers, the removal of nodes, and feature gates. */
 export function createRangeAdminServices({
   cluster,
   ranges,
+  plugins,
   retiredWorkers,
   clock,
   log,
@@ -67,6 +70,7 @@ export function createRangeAdminServices({
     depart: () => cluster.leave(),
     retiredWorkers,
     isWorker,
+    soleValues: (host) => soleValues(host, inForceParts({ cluster, ranges, plugins })),
     state: () => ranges.meta.state,
     isRegistered: () => ranges.registered,
     hasMetaReplica: () => ranges.meta.records.loaded,

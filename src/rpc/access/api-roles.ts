@@ -28,6 +28,7 @@ export const ROLE_OF = {
   'PUT /bans/{kind}/{value}': 'operate',
   'DELETE /bans/{kind}/{value}': 'operate',
   'GET /config': 'admin',
+  'POST /config/apply': 'admin',
   'POST /config/reload': 'admin',
   'GET /connector-types': 'read',
   'GET /connectors': 'read',

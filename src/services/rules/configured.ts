@@ -6,7 +6,7 @@ import type { Config } from '../../config/index.ts'
 import { rulesByTenant } from '../../config/schema-rules.ts'
 import type { MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Fields } from '../../kv/files/decide.ts'
-import { FileFollower, type FileTarget } from '../../kv/files/follower.ts'
+import { FileFollower, type FileTarget, type Liveness } from '../../kv/files/follower.ts'
 import { DIGEST_PREFIX } from '../../kv/files/records.ts'
 import type { Setting, SettingChange } from '../../kv/meta/index.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -33,6 +33,7 @@ export interface ConfiguredParts {
   local: MetaAccess['local']
   catalog: RuleCatalog
   node: string
+  peers: Liveness | undefined
   clock: Clock
   log: Logger
   hostOf(tenant: TenantId): RuleHost
@@ -63,6 +64,7 @@ export class ConfiguredRules implements ServiceConfiguration {
       fileOf: (key, id) => (id in this.#declared(key) ? fieldsOf(this.#declared(key)[id]!) : undefined),
       isStored: (key) => (this.#declared(key)[node] ?? NONE) === digestOf(this.#own(key)),
       store: (key, value, changes) => this.#store(key, value, changes),
+      recordsOrphans: true,
       retriesRefused: true,
       refused: (key, reason) =>
         log.warn({ tenant: tenantOf(key), reason }, 'Cannot apply the rules of the configuration file yet: retrying'),
@@ -141,7 +143,7 @@ export class ConfiguredRules implements ServiceConfiguration {
   #differences(): string[] {
     return [...this.#files.keys()].flatMap((tenant) => {
       if (this.#follower.overruled(keyOf(tenant)).length === 0) return []
-      return `rules: tenant "${tenant}" runs the rules of another node's file; give all nodes the same rules`
+      return `rules: tenant "${tenant}" runs the rules of another node's file; give all nodes the same rules, and see \`flockmq status\``
     })
   }
 
@@ -173,7 +175,8 @@ export class ConfiguredRules implements ServiceConfiguration {
     if (heldBack !== null) throw new BrokerError('UNAVAILABLE', heldBack)
     const list = fieldsOf(digestOf(stored.rules)).rules === value.rules ? stored : listOf(own)
     const declaredBy = this.#declaredWith(key, own)
-    const next = Object.values(declaredBy).every((digest) => digest === NONE) ? null : { ...list, declaredBy }
+    const isUnused = list.rules.length === 0 && Object.values(declaredBy).every((digest) => digest === NONE)
+    const next = isUnused ? null : { ...list, declaredBy }
     const expected = meta.state.setting(CONFIGURED_SECTION, key)?.version ?? 0
     if ((await writeList(meta, { section: CONFIGURED_SECTION, tenant, expected }, next, changes)) === null) return false
     if (list !== stored) log.info({ tenant, rules: own.length }, "Rules updated from this node's configuration")

@@ -34,7 +34,16 @@ export const rulesService = {
     const settingsOf = (tenant: TenantId) => settings.of(tenant)
     const changed = () => router?.topics.invalidate()
     const catalog = new RuleCatalog({ local, log, statistics, hostOf, settingsOf, changed })
-    const configured = new ConfiguredRules({ meta, local, catalog, node, clock, log, hostOf })
+    const configured = new ConfiguredRules({
+      meta,
+      local,
+      catalog,
+      node,
+      peers: ranges.clusterSettings,
+      clock,
+      log,
+      hostOf,
+    })
     const access = besideOlderReleases(ranges, meta, (tenant, key, step) =>
       retain.lastValues.step(tenant, key, step, settings.of(tenant).changedTopicsMax),
     )

@@ -49,7 +49,7 @@ test(
         await Promise.all([second, third].map((node) => node.start().then(() => node.ready())))
         await publish(second, 15_000, 15_100)
         const { stdout } = await third.run('status')
-        expect(stdout).toContain('in force   tenants.default.queueMessagesMax is 20000, from the file of n1')
+        expect(stdout).toContain('disputed   tenants.default.queueMessagesMax is 20000, from the file of n1')
         expect(stdout).toMatch(/waiting +tenants.default.groupQueueMessagesMax is 1000000.* waits for n2, n3/)
         expect((await third.run('settings', 'default')).stdout).toMatch(/queueMessagesMax .* configured for all on n1/)
         const backup = join(fleet.directory, 'cluster.backup')
@@ -68,4 +68,56 @@ test(
       },
       { engine: 'auto' },
     ),
+)
+
+test('a retention that one file has raised stays when its node is decommissioned', { tags: 'long' }, () =>
+  using(async (fleet) => {
+    const files = [1, 2, 3].map((n) => join(fleet.directory, `n${n}.yml`))
+    const write = (file: string, retention: string) =>
+      writeFileSync(file, `streams: { log: { filters: [t], retentionMs: ${retention} } }`)
+    for (const file of files) write(file, '1h')
+    const nodes = await fleet.addPeers(3, (i) => ({ args: ['-c', files[i]!] }))
+    const [first, , edited] = nodes as [NodeProcess, NodeProcess, NodeProcess]
+    await fleet.startAll()
+    await fleet.replicated(3)
+    await fleet.gatesOpen()
+    const status = async () => (await first.run('status')).stdout
+    write(files[2]!, '2h')
+    await edited.runUntilOk('config', 'reload')
+    await until(async () => (await status()).includes('is 7200000'))
+
+    const { stdout } = await first.runUntilOk('decommission', 'n3', '--yes')
+    expect(stdout).toContain('streams.log.retentionMs stays 7200000')
+    await until(async () => /is 7200000.* All files have 3600000.*`flockmq config apply`/.test(await status()))
+    await first.runUntilOk('config', 'apply')
+    await until(async () => !(await status()).includes('retentionMs'))
+    expect((await first.run('streams', 'show', 'log', '--json')).stdout).toMatch(/"retentionMs": ?3600000/)
+  }),
+)
+
+test('the higher limit of a new front end applies while the one that it replaces is stopped', { tags: 'long' }, () =>
+  using(async (fleet) => {
+    const nodes = await fleet.addPeers(3, (i) => ({
+      args: [
+        ...['--set', `node.roles=${i === 0 ? 'dist,inbox,retain' : 'mqtt'}`],
+        ...['--set', `tenants.default.queueMessagesMax=${i === 1 ? 100 : 5_000}`],
+      ],
+    }))
+    const [storage, old, replacement] = nodes as [NodeProcess, NodeProcess, NodeProcess]
+    const inForce = async () => (await storage.run('status', '--json')).stdout
+    await Promise.all([storage, old].map((node) => node.start().then(() => node.ready())))
+    await until(async () => (await inForce()).includes('queueMessagesMax is 100,'))
+    await old.stop()
+    await replacement.start()
+    await replacement.ready()
+    await until(async () => (await inForce()).includes('queueMessagesMax is 5000,'))
+    const meter = await connectAsync(urlOf(replacement), SESSION)
+    await meter.subscribeAsync('t', { qos: 1 })
+    await meter.endAsync()
+    await publish(replacement, 0, 500)
+    await expectQueued(replacement, 500)
+
+    await storage.runUntilOk('settings', 'set', 'default', 'queueMessagesMax=7000')
+    await until(async () => (await inForce()).includes('but a command has set it to 7000'))
+  }),
 )

@@ -29,6 +29,8 @@ export class FakeCluster {
   hasInboxQuorum = true
   /** Whether gossip reports that the other nodes' files accept a value. */
   filesAgree = true
+  /** The nodes that gossip reports as down. */
+  readonly stopped = new Set<string>()
   readonly onFilesChanged: (() => void)[] = []
   readonly #listeners = new Set<MetaListener>()
   readonly #random = seededRandom(1)
@@ -87,6 +89,7 @@ export class FakeCluster {
 
   readonly peers: NonNullable<ConnectorsOptions['peers']> = {
     allows: () => this.filesAgree,
+    isStopped: (node) => this.stopped.has(node),
     watch: (listener) => this.onFilesChanged.push(listener),
   }
 

@@ -1,9 +1,11 @@
 import { describe, expect, test } from 'vitest'
-import type { Gate } from '../../../src/cluster/feature-gates.ts'
+import { ALL_GATES, type Gate } from '../../../src/cluster/feature-gates.ts'
+import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
 import { decodeFileRecord, encodeFileRecord, valuesInForce } from '../../../src/kv/files/records.ts'
 import { GATE_HOLD } from '../../../src/kv/meta/index.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
-import { storedValues } from '../../../src/node/settings/in-force.ts'
+import { applyAgreedValues } from '../../../src/node/settings/agreed-values.ts'
+import { soleValues, storedValues } from '../../../src/node/settings/in-force.ts'
 import { StoredTenantIndex } from '../../../src/node/settings/stored-index.ts'
 import { FakeCluster } from '../../connectors/manager/cluster.ts'
 import { type File, type FileNode, KINDS, type Kind } from './kinds.ts'
@@ -15,7 +17,12 @@ const NEW: File = { ...OLD, edition: 2 }
 async function threeNodes(kind: Kind, closed: Gate[] = []) {
   const cluster = new FakeCluster(closed)
   const nodes: Record<string, FileNode> = {}
-  for (const name of 'abc') nodes[name] = kind.start(cluster, name, OLD)
+  const register = (name: string) => cluster.state.members.set(name as NodeId, { host: name, features: ALL_GATES } as never)
+  const parts = { state: cluster.state, nameOf: String } as never
+  for (const name of 'abc') {
+    register(name)
+    nodes[name] = kind.start(cluster, name, OLD)
+  }
   await cluster.run()
   return {
     cluster,
@@ -24,7 +31,25 @@ async function threeNodes(kind: Kind, closed: Gate[] = []) {
       const [setting] = cluster.state.settings.get(kind.section)!.values()
       return Number(kind[part]!.exec(Buffer.from(setting!.value).toString())![1])
     },
+    sole: (name: string) => soleValues(name, parts),
+    disputed() {
+      const { stored } = storedValues(parts, new StoredTenantIndex({ watch: () => () => {} }))
+      return stored.flatMap(({ differing, message }) => (differing.length > 0 ? message : []))
+    },
+    async applyAgreed() {
+      const count = applyAgreedValues(new MetaSettings(cluster, cluster.clock))
+      await cluster.run()
+      return count
+    },
+    async stop(name: string) {
+      await nodes[name]!.stop()
+      nodes[name]!.stop = () => {}
+      cluster.stopped.add(name)
+      for (const listener of cluster.onFilesChanged) listener()
+      await cluster.run()
+    },
     async start(name: string, file: File) {
+      register(name)
       await nodes[name]?.stop()
       nodes[name] = kind.start(cluster, name, file)
       await cluster.run()
@@ -67,16 +92,46 @@ describe.each(KINDS)('$section', (kind) => {
     }
   })
 
-  test("a new node's file is no edit, but is in force once the other nodes are removed", async () => {
-    const { cluster, start, remove, stored } = await threeNodes(kind)
+  test('the removal of the only node with an edit changes nothing, until a command applies the other files', async () => {
+    const { reload, start, remove, stored, sole, disputed, applyAgreed } = await threeNodes(kind)
+    await reload('a', NEW)
+    await start('d', OLD)
+    expect([sole('a'), sole('b'), await applyAgreed()]).toEqual([[expect.stringContaining(' stays ')], [], 0])
+    await remove('a')
+    for (const name of 'be') await start(name, OLD)
+    expect([stored(), disputed()]).toEqual([2, [expect.stringMatching(/All files have .*`flockmq config apply`/)]])
+    expect([await applyAgreed(), stored(), disputed()]).toEqual([1, 1, []])
+  })
+
+  test("a new node's new value applies once the running nodes agree", async () => {
+    const { cluster, start, stop, remove, stored } = await threeNodes(kind)
     await start('d', NEW)
     await start('d', NEW)
-    for (const name of 'abc') {
-      expect(stored()).toBe(1)
-      await remove(name)
-    }
+    await remove('a')
+    await start('e', NEW)
+    await remove('d')
+    await stop('b')
+    expect(stored()).toBe(1)
+    await stop('c')
     expect(stored()).toBe(2)
-    expect([...cluster.state.settings.get('files-reported')!.keys()]).toEqual([expect.stringMatching(/\/d$/)])
+    expect([...cluster.state.settings.get('files-reported')!.keys()].map((key) => key.at(-1))).toEqual([...'bce'])
+  })
+
+  test('a replacement with the old file undoes nothing while another node runs', async () => {
+    const { reload, start, remove, stored } = await threeNodes(kind)
+    for (const name of 'abc') await reload(name, NEW)
+    await remove('a')
+    await start('d', OLD)
+    expect(stored()).toBe(2)
+  })
+
+  test('a file that differed before the upgrade is no edit', async () => {
+    const { cluster, reload, start, remove, stored } = await threeNodes(kind, ['stored-settings'])
+    await reload('a', NEW)
+    cluster.apply({ type: 'gate', gate: 'stored-settings' })
+    for (const name of 'bc') await start(name, OLD)
+    await remove('a')
+    expect(stored()).toBe(2)
   })
 
   test('concurrent edits settle on one of them', async () => {
@@ -121,6 +176,26 @@ describe.each(KINDS.filter(({ limit }) => limit !== null))('limits of $section',
     expect([stored('limit'), waiting()]).toEqual([10, []])
   })
 
+  test('a higher one stays when its node is removed', async () => {
+    const { reload, remove, stored } = await threeNodes(kind)
+    await reload('a', { ...OLD, limit: 2_000 })
+    await remove('a')
+    expect(stored('limit')).toBe(2_000)
+  })
+
+  test("a new node's lower one waits for stopped nodes, and for running ones that keep even less", async () => {
+    const { reload, start, stop, remove, stored, sole } = await threeNodes(kind)
+    await reload('a', { ...OLD, limit: 2_000 })
+    await start('d', { ...OLD, limit: 1_500 })
+    await stop('a')
+    expect(sole('a')).toEqual([expect.stringContaining('stays 2000, until the waiting change to 1500')])
+    await remove('a')
+    await stop('b')
+    expect(stored('limit')).toBe(2_000)
+    await stop('c')
+    expect(stored('limit')).toBe(1_500)
+  })
+
   test('a command applies a waiting one and nothing else, and the returning node does not undo it', async () => {
     const { cluster, nodes, reload, start, stored } = await threeNodes(kind)
     const [high, low] = [
@@ -160,6 +235,30 @@ describe.each(KINDS.filter(({ limit }) => limit !== null))('limits of $section',
     await cluster.run(5_000)
     expect([stored(), stored('limit')]).toEqual([2, 10])
   })
+})
+
+test("an option that is removed from a group returns to the tenant's setting", async () => {
+  const { reload, start, stored, disputed } = await threeNodes(KINDS.find(({ section }) => section === 'groups')!)
+  const omitted = { edition: 1, limit: null as never }
+  await reload('a', omitted)
+  expect(stored('limit')).toBe(1_000_000)
+  for (const name of 'bc') await reload(name, omitted)
+  for (const name of 'ab') await reload(name, { ...OLD, limit: 2_000_000 })
+  await reload('a', omitted)
+  await start('c', omitted)
+  expect(stored('limit')).toBe(2_000_000)
+  await reload('b', omitted)
+  expect([stored('limit'), disputed()]).toEqual([1_000_000, []])
+})
+
+test('rules that no file has any more stay, until a command removes them', async () => {
+  const kind = KINDS.find(({ section }) => section === 'configured-rules')!
+  const { cluster, start, remove, stored, disputed, applyAgreed } = await threeNodes(kind)
+  await start('d', { ...OLD, edition: 0 })
+  for (const name of 'abc') await remove(name)
+  expect([stored(), disputed()]).toEqual([1, [expect.stringContaining('All files omit it')]])
+  await applyAgreed()
+  expect([kind.section, 'files:rules'].map((section) => cluster.state.settings.get(section)?.size ?? 0)).toEqual([0, 0])
 })
 
 test('the stored bytes are frozen, and a damaged record counts as missing', () => {

@@ -41,7 +41,7 @@ const done = async () => ({})
 
 function partsOf({ local, meta, peers, clock }: FakeCluster, node: string) {
   const ranges = { meta: local, metaRanges: meta, clusterSettings: peers, led: () => [] }
-  return { ranges, local, node, clock, random, log: silentLogger, dist: { change: done } }
+  return { ranges, local, node, peers, clock, random, log: silentLogger, dist: { change: done } }
 }
 
 export const KINDS: Kind[] = [
@@ -118,7 +118,7 @@ export const KINDS: Kind[] = [
         meta: new MetaSettings(cluster, cluster.clock),
       } as never)
       const reload = ({ edition }: File) =>
-        it.apply({ rules: [{ name: 'one', filter: `topic${edition}`, drop: true }] } as never)
+        it.apply({ rules: edition === 0 ? [] : [{ name: 'one', filter: `topic${edition}`, drop: true }] } as never)
       reload(file)
       return { reload, pending: () => it.pending(), warnings: () => it.warnings(), stop: () => it.stop() }
     },

@@ -151,6 +151,8 @@ function DecommissionDialog({ node, onClose }: DialogProps): VNode {
             </p>
             {notices('bad', plan?.refused)}
             {notices('warn', plan?.warnings)}
+            {preview.data?.values && <p>Only this node's configuration file has these values:</p>}
+            {notices('warn', preview.data?.values)}
           </>
         )}
       </Loaded>
