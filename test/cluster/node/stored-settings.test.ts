@@ -97,15 +97,15 @@ test('a retention that one file has raised stays when its node is decommissioned
 
 test('the higher limit of a new front end applies while the one that it replaces is stopped', { tags: 'long' }, () =>
   using(async (fleet) => {
-    const nodes = await fleet.addPeers(3, (i) => ({
-      args: [
-        ...['--set', `node.roles=${i === 0 ? 'dist,inbox,retain' : 'mqtt'}`],
-        ...['--set', `tenants.default.queueMessagesMax=${i === 1 ? 100 : 5_000}`],
-      ],
-    }))
-    const [storage, old, replacement] = nodes as [NodeProcess, NodeProcess, NodeProcess]
+    const argsOf = (roles: string, limit: number) =>
+      [`node.roles=${roles}`, `tenants.default.queueMessagesMax=${limit}`].flatMap((each) => ['--set', each])
+    const storage = fleet.add(argsOf('dist,inbox,retain', 5_000))
+    await storage.start()
+    const frontEnd = (limit: number) =>
+      fleet.add([...argsOf('mqtt', limit), '--set', `cluster.seeds=${storage.address}`])
+    const [old, replacement] = [frontEnd(100), frontEnd(5_000)]
     const inForce = async () => (await storage.run('status', '--json')).stdout
-    await Promise.all([storage, old].map((node) => node.start().then(() => node.ready())))
+    await old.start()
     await until(async () => (await inForce()).includes('queueMessagesMax is 100,'))
     await old.stop()
     await replacement.start()

@@ -17,7 +17,8 @@ const NEW: File = { ...OLD, edition: 2 }
 async function threeNodes(kind: Kind, closed: Gate[] = []) {
   const cluster = new FakeCluster(closed)
   const nodes: Record<string, FileNode> = {}
-  const register = (name: string) => cluster.state.members.set(name as NodeId, { host: name, features: ALL_GATES } as never)
+  const register = (name: string) =>
+    cluster.state.members.set(name as NodeId, { host: name, features: ALL_GATES } as never)
   const parts = { state: cluster.state, nameOf: String } as never
   for (const name of 'abc') {
     register(name)
