@@ -99,7 +99,7 @@ test('the higher limit of a new front end applies while the one that it replaces
   using(async (fleet) => {
     const argsOf = (roles: string, limit: number) =>
       [`node.roles=${roles}`, `tenants.default.queueMessagesMax=${limit}`].flatMap((each) => ['--set', each])
-    const storage = fleet.add(argsOf('dist,inbox,retain', 5_000))
+    const storage = fleet.add(argsOf('api,dist,inbox,retain', 5_000))
     await storage.start()
     const frontEnd = (limit: number) =>
       fleet.add([...argsOf('mqtt', limit), '--set', `cluster.seeds=${storage.address}`])
