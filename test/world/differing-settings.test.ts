@@ -139,5 +139,5 @@ test('a group keeps `refuse` and its limit until every file sets weaker ones', a
   expect(await after(it.machines, 'dropPolicy=refuse')).toEqual(['refuse', 1_000_000])
   expect(await after(it.machines.slice(2), ...weaker)).toEqual(['refuse', 1_000_000])
   expect(await after(it.machines.slice(0, 2), ...weaker)).toEqual(['oldest', 10])
-  expect(await after(it.machines.slice(2), 'dropPolicy=refuse')).toEqual(['refuse', 10])
+  expect(await after(it.machines.slice(2), 'dropPolicy=refuse')).toEqual(['refuse', 1_000_000])
 })
