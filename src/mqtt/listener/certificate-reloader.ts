@@ -18,6 +18,8 @@ const CHECK_MS = 10_000
 export interface CertificatesInUse extends Map<string, PemContents> {
   /** See {@link PemFiles.renewals}. */
   renewals?: string
+  /** Updates `renewals` for a certificate's file that is about to be loaded. Only the main process has it. */
+  beforeLoad?: (path: string) => Promise<unknown>
   /** The endpoints of this process that are open. */
   reloaders?: Map<string, CertificateReloader>
 }
@@ -291,6 +293,7 @@ export class CertificateReloader implements MetricSource {
 /** @param known contents to use instead of the files of these options */
 async function load(options: ReloaderOptions, known: Iterable<[string, Buffer]> = []): Promise<Loaded> {
   const contents = new Map(known)
+  if (!contents.has('cert') && options.files.cert !== null) await options.inUse?.beforeLoad?.(options.files.cert)
   return { credentials: await loadCredentials(options.endpoint, filesOf(options), contents), contents }
 }
 

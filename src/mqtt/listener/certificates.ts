@@ -20,7 +20,7 @@ const CRL_BYTES_MAX = 8 * 1024 * 1024
 
 /** Paths of an endpoint's PEM files, and its ciphers, whose security level decides which keys are usable. */
 export type PemFiles = Pick<TlsOptions, 'ciphers' | 'cert' | 'key' | 'chain' | 'ca' | 'tenantCas' | 'crl'> & {
-  /** The directory with the renewals of certificates whose files are read-only. */
+  /** The directory with the certificates to serve in place of those in the files: see `stored-renewals.ts`. */
   renewals?: string | undefined
 }
 

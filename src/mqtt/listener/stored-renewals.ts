@@ -1,6 +1,6 @@
 /**
- * A node that cannot replace its certificate's file keeps the renewal in its data directory. The renewal is named after
- * the certificate that it replaces, so a file that the operator changes takes effect again.
+ * A node stores the certificate to serve in its data directory if that is not the one in the configured file. It is
+ * named after the certificate that it replaces, so a new file takes effect. The node's main process makes the choice.
  */
 import { join } from 'node:path'
 import { PEM_BYTES_MAX, readRegularFile } from '../../base/io/bounded-read.ts'
@@ -31,7 +31,11 @@ export function renewalsDirectory(dataPath: string): string {
 }
 
 export function renewalPath(directory: string, { leaf }: OwnCertificate): string {
-  return join(directory, `${leaf.x509.fingerprint256.replaceAll(':', '').toLowerCase()}.pem`)
+  return join(directory, `${idOf(leaf)}.pem`)
+}
+
+export function idOf({ x509 }: PemCertificate): string {
+  return x509.fingerprint256.replaceAll(':', '').toLowerCase()
 }
 
 /** Returns a certificate's file with its stored renewal, if there is one. */
@@ -42,7 +46,7 @@ export async function withStoredRenewal(file: Buffer, directory: string): Promis
     const [renewal] = parseCertificates(await readRegularFile(renewalPath(directory, own), PEM_BYTES_MAX))
     return renewal !== undefined && isRenewalOf(renewal, own) ? withRenewal(file, own, renewal) : file
   } catch {
-    // A missing or damaged renewal is requested again. A damaged `file` is reported when it is loaded.
+    // A missing or damaged renewal is stored again. A damaged `file` is reported when it is loaded.
     return file
   }
 }

@@ -7,9 +7,11 @@ import type { CertificateReloader } from '../../mqtt/listener/certificate-reload
 import type { Credentials } from '../../mqtt/listener/certificates.ts'
 import { type OwnCertificate, ownCertificateIn } from '../../mqtt/listener/stored-renewals.ts'
 import type { Notice } from '../../rpc/generated/doctor.ts'
+import { isDue } from './choice.ts'
+import type { ClockWitnesses } from './clock-witnesses.ts'
 import type { CertificateHolders } from './holders.ts'
 import { OutgoingCertificates, type OutgoingExpiry, type OutgoingTls } from './outgoing.ts'
-import { type CertificateRenewer, isDue, NO_CA_KEY } from './renewer.ts'
+import { type CertificateRenewer, NO_CA_KEY } from './renewer.ts'
 
 const CHECK_MS = 10_000
 const CATCH_UP_MS_MAX = 4_000
@@ -21,6 +23,7 @@ export interface MonitorParts {
   /** The outgoing connections that the operator has defined. Their certificates are reported, but not renewed. */
   outgoing(): readonly OutgoingTls[]
   holders: Pick<CertificateHolders, 'publish'>
+  witnesses: Pick<ClockWitnesses, 'publish'>
   renewer: CertificateRenewer
   /** The machine's own clock. */
   wall: Clock
@@ -101,11 +104,22 @@ export class CertificateMonitor {
   }
 
   async #checkAll(): Promise<void> {
-    const { reloaders, holders, outgoing } = this.#parts
+    const { reloaders, holders, witnesses, outgoing } = this.#parts
     if (this.#isStopped) return
+    witnesses.publish()
+    await this.#serveChosen()
     holders.publish([...reloaders.values()].flatMap((each) => this.#ownOf(each) ?? []))
     await this.#renewDue()
     this.#outgoingExpiries = await this.#outgoing.read(outgoing())
+  }
+
+  async #serveChosen(): Promise<void> {
+    const { reloaders, renewer } = this.#parts
+    let isChanged = false
+    for (const path of new Set(Array.from(reloaders.values(), ({ files }) => files.cert!))) {
+      if (await renewer.choose(path)) isChanged = true
+    }
+    if (isChanged) for (const reloader of reloaders.values()) await reloader.refresh(reloader.files)
   }
 
   async #renewDue(): Promise<void> {
@@ -131,7 +145,8 @@ export class CertificateMonitor {
       return `the CA "${caName}" ${state}: replace it and the certificates that it has issued, or remove it from the file if it is unused`
     }
     if (failure !== undefined) return `the certificate ${state}, and cannot be renewed: ${failure}`
-    if (isEarly) return `the certificate ${state}: correct the clock, or replace the certificate`
+    if (isEarly)
+      return `the certificate ${state}: correct the clock, or if it is right, run \`flockmq certs renew\` or replace the certificate`
     return `the certificate ${state}: put a new one into "${path}"; see docs/certificates.md#renewing-certificates`
   }
 

@@ -1,9 +1,6 @@
-import { mkdirSync, renameSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { replaceAtomically, withTemporary } from '../../base/io/atomic-file.ts'
+import { replaceAtomically } from '../../base/io/atomic-file.ts'
 import { PEM_BYTES_MAX, readRegularFile } from '../../base/io/bounded-read.ts'
-import { syncDirectory } from '../../base/io/sync-directory.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -15,14 +12,14 @@ import {
   isRenewalOf,
   type OwnCertificate,
   ownCertificateIn,
-  renewalPath,
   withRenewal,
   withStoredRenewal,
 } from '../../mqtt/listener/stored-renewals.ts'
 import type { CertificatesRpc } from '../../rpc/generated/certificates.ts'
 import type { ServiceClient } from '../../rpc/index.ts'
+import { isDue } from './choice.ts'
+import type { CertificateHistory } from './history.ts'
 
-const RENEWAL_SHARE = 2 / 3
 const NAMES_SHOWN_MAX = 10
 
 const KEY_REMEDY =
@@ -32,16 +29,11 @@ export const NO_CA_KEY = `no node has the key of its CA. ${KEY_REMEDY}`
 export interface RenewerParts {
   signers: Pick<ServiceClient<CertificatesRpc>, 'self' | 'on'>
   members(): readonly Pick<Member, 'id' | 'name' | 'state' | 'self'>[]
-  /** Where a renewal is kept if the certificate's file cannot be replaced. */
+  /** See `stored-renewals.ts`. */
   directory: string
+  history: Pick<CertificateHistory, 'choose'>
   wall: Pick<Clock, 'now'>
   log: Logger
-}
-
-/** A certificate that is not valid yet was signed under a wrong clock. One that ends with its CA cannot be extended. */
-export function isDue({ leaf, ca }: OwnCertificate, nowMs: number): boolean {
-  const { startMs, endMs } = periodOf(leaf)
-  return nowMs < startMs || (nowMs >= startMs + RENEWAL_SHARE * (endMs - startMs) && endMs < periodOf(ca).endMs)
 }
 
 /** Obtains the renewal of one of this node's certificates from a node with the CA's key, and writes it to disk. */
@@ -50,6 +42,17 @@ export class CertificateRenewer {
 
   constructor(parts: RenewerParts) {
     this.#parts = parts
+  }
+
+  /** Chooses what to serve in place of the certificate in a file. Resolves with whether that has changed. */
+  async choose(path: string): Promise<boolean> {
+    try {
+      const configured = ownCertificateIn(await readRegularFile(path, PEM_BYTES_MAX))
+      return configured !== null && (await this.#parts.history.choose(configured))
+    } catch {
+      // The earlier choice stays. An endpoint reports a file that it cannot load, and the store a disk that fails.
+      return false
+    }
   }
 
   /** Renews the certificate in a file if it is due. Rejects with the cause and its remedy. */
@@ -100,8 +103,7 @@ export class CertificateRenewer {
       try {
         const request = { chain: chainOf(own), node: signers.self, nowMs: wall.now() }
         const [renewal] = parseCertificates(Buffer.from((await signers.on(id).renewCertificate(request)).certificate))
-        if (renewal && isRenewalOf(renewal, own) && !isDue({ leaf: renewal, ca: own.ca }, wall.now()))
-          return { renewal, signer: name }
+        if (renewal && extendsLife(renewal, own, wall.now())) return { renewal, signer: name }
         failure = `node ${name} returned an unusable certificate; check the clocks`
       } catch (error) {
         failure = `node ${name} did not sign: ${errorMessage(error)}`
@@ -112,26 +114,28 @@ export class CertificateRenewer {
 
   /** Returns where the renewal was stored. */
   async #write(path: string, file: Buffer, renewal: PemCertificate): Promise<'file' | 'data-directory'> {
-    const { directory } = this.#parts
+    const { history } = this.#parts
     const configured = ownCertificateIn(file)!
-    const stored = renewalPath(directory, configured)
     try {
       replaceAtomically(path, withRenewal(file, configured, renewal))
-      await rm(stored, { force: true }).catch(() => {})
       return 'file'
     } catch {
       // The configuration is usually read-only under systemd and in containers.
     }
     try {
-      mkdirSync(directory, { recursive: true, mode: 0o700 })
-      withTemporary(directory, joinPem([renewal]), 0o600, (temporary) => renameSync(temporary, stored))
-      syncDirectory(directory)
+      await history.choose(configured, renewal)
       return 'data-directory'
     } catch (cause) {
       const message = `neither "${path}" nor the data directory can be written (${describeFileError(cause)}); make one of them writable`
       throw new BrokerError('STORAGE_FAILED', message, { cause })
     }
   }
+}
+
+function extendsLife(renewal: PemCertificate, own: OwnCertificate, nowMs: number): boolean {
+  const { startMs, endMs } = periodOf(renewal)
+  const isUsable = isRenewalOf(renewal, own) && startMs <= nowMs && !isDue({ leaf: renewal, ca: own.ca }, nowMs)
+  return isUsable && endMs > periodOf(own.leaf).endMs
 }
 
 function chainOf({ leaf, ca }: OwnCertificate): string {

@@ -12,6 +12,7 @@ import type { NodeId } from '../../model/ids.ts'
 import { type OwnCertificate, ownCertificateIn } from '../../mqtt/listener/stored-renewals.ts'
 import * as rpc from '../../rpc/generated/certificates.ts'
 import type { ServiceDefinition } from '../../rpc/index.ts'
+import { CLOCKS_DIFFER, type ClockWitnesses } from './clock-witnesses.ts'
 import type { CertificateHolders } from './holders.ts'
 
 export const CERTIFICATES_SERVICE: ServiceDefinition<rpc.CertificatesRpc> = {
@@ -26,8 +27,6 @@ export const CERTIFICATES_SERVICE: ServiceDefinition<rpc.CertificatesRpc> = {
 const BYTES_MAX = 1024 * 1024
 /** Maximum number of key files that are tried in one directory. */
 const KEY_FILES_MAX = 64
-/** Within this difference, even a certificate for one day is valid for both nodes, and due for neither. */
-const CLOCK_HOURS_MAX = 6
 
 export interface SignerParts {
   /** The paths of this node's certificates. A CA's key is beside one of them, in a file `*ca-key.pem`. */
@@ -36,8 +35,7 @@ export interface SignerParts {
   /** Whether a node is decommissioned. Gossip may still show it as alive. */
   isRemoved(node: NodeId): boolean
   holders: Pick<CertificateHolders, 'isServedBy'>
-  /** How far a node's wall clock is known to be ahead of this one's. */
-  clockAheadMs(node: NodeId): number
+  witnesses: Pick<ClockWitnesses, 'verdict'>
   wall: Pick<Clock, 'now'>
   log: Logger
 }
@@ -59,7 +57,7 @@ export class CertificateSigner implements rpc.CertificatesRpc {
     const member = members().find(({ id, state }) => id === node && state !== 'left')
     if (member === undefined || isRemoved(member.id))
       throw new BrokerError('NOT_AUTHORIZED', 'it signs only for current members of its cluster')
-    this.#checkClock(nowMs)
+    this.#checkClock(member.id, nowMs)
     const own = parseChain(chain)
     const key = await this.#findKey(own)
     if (key === null) throw new BrokerError('NOT_FOUND', "it does not have the CA's key")
@@ -77,16 +75,12 @@ export class CertificateSigner implements rpc.CertificatesRpc {
   }
 
   /** A wrong clock would replace a valid certificate with one that clients reject. */
-  #checkClock(callerMs: number): void {
-    const { members, clockAheadMs, wall } = this.#parts
-    const agrees = (aheadMs: number) => Math.abs(aheadMs) <= CLOCK_HOURS_MAX * 3_600_000
-    const others = members().filter(({ self, state }) => !self && state === 'alive')
-    const isOutvoted = others.filter(({ id }) => !agrees(clockAheadMs(id))).length > others.length / 2
-    if (isOutvoted || !agrees(callerMs - wall.now())) {
-      throw new BrokerError(
-        'CONFLICT',
-        `the clocks of the nodes differ by more than ${CLOCK_HOURS_MAX} hours; check NTP`,
-      )
+  #checkClock(node: NodeId, nowMs: number): void {
+    const verdict = this.#parts.witnesses.verdict({ node, nowMs })
+    if (verdict === 'disputed') throw new BrokerError('CONFLICT', CLOCKS_DIFFER)
+    if (verdict === 'unconfirmed') {
+      const message = 'no other node confirms its clock; start another node, or decommission those that are gone'
+      throw new BrokerError('CONFLICT', message)
     }
   }
 

@@ -1,11 +1,15 @@
+import { join } from 'node:path'
 import { wallClock } from '../../base/time/clock.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import type { CertificateReloader } from '../../mqtt/listener/certificate-reloader.ts'
 import { renewalsDirectory } from '../../mqtt/listener/stored-renewals.ts'
+import { ClockWitnesses } from '../certificates/clock-witnesses.ts'
+import { CertificateHistory } from '../certificates/history.ts'
 import { CertificateHolders } from '../certificates/holders.ts'
 import { CertificateMonitor } from '../certificates/monitor.ts'
 import { CertificateRenewer } from '../certificates/renewer.ts'
 import { CERTIFICATES_SERVICE, CertificateSigner } from '../certificates/signer.ts'
+import { readAddresses } from '../data-dir/address-book.ts'
 import type { NodeConnectors } from './connectors.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -19,9 +23,21 @@ export async function startCertificates(
   const reloaders = certificatesInUse?.reloaders ?? new Map<string, CertificateReloader>()
   const wall = wallClock(clock)
   const holders = new CertificateHolders(cluster.overlay.keys, clock)
+  const { clocks } = peers
+  const witnesses = new ClockWitnesses({
+    keys: cluster.overlay.keys,
+    members,
+    // A node without a replica of the member registry knows its peers only by their addresses until one responds.
+    awaitsMembers: () =>
+      [...cluster.memberList.registry.ids()].length === 0 &&
+      readAddresses(dataPath).some(({ name, isRemoved }) => !isRemoved && !/\/\d+$/.test(name)),
+    measuredAheadMs: (node) =>
+      clocks.skewed.get(node) ?? clocks.apart.get(node) ?? (clocks.wallOffsetOf(node) === null ? null : 0),
+    wall,
+  })
   const signer = new CertificateSigner({
     certificateFiles: () => Array.from(reloaders.values(), ({ files }) => files.cert!),
-    clockAheadMs: (node) => peers.clocks.skewed.get(node) ?? peers.clocks.apart.get(node) ?? 0,
+    witnesses,
     isRemoved: (node) => ranges.meta.state.gone.has(node),
     holders,
     members,
@@ -30,13 +46,20 @@ export async function startCertificates(
   })
   services.serve(CERTIFICATES_SERVICE, signer)
   const signers = services.client(CERTIFICATES_SERVICE)
-  const renewer = new CertificateRenewer({ signers, members, directory: renewalsDirectory(dataPath), wall, log })
+  const renewals = renewalsDirectory(dataPath)
+  const directory = join(dataPath, 'certificate-history')
+  const history = new CertificateHistory({ directory, renewals, witnesses, wall, log })
+  const renewer = new CertificateRenewer({ signers, members, directory: renewals, history, wall, log })
+  if (certificatesInUse !== undefined) certificatesInUse.beforeLoad = (path) => renewer.choose(path)
   const logins = usesAuth(config, 'postgres')
     ? [{ endpoint: 'plugins.authPostgres', tls: config.plugins.authPostgres.tls }]
     : []
   const outgoing = () => (config.node.roles.includes('mqtt') ? [...logins, ...connectors.outgoingTls()] : [])
-  const monitor = new CertificateMonitor({ reloaders, outgoing, holders, renewer, wall, log })
-  stops.push(async () => monitor.stop())
+  const monitor = new CertificateMonitor({ reloaders, outgoing, holders, witnesses, renewer, wall, log })
+  stops.push(async () => {
+    monitor.stop()
+    delete certificatesInUse?.beforeLoad
+  })
   await monitor.catchUp()
   return monitor
 }

@@ -64,8 +64,52 @@ describe.skipIf(Hosts.unavailableReason(OPTIONS))('invited nodes', { tags: 'long
 
       // The clocks were wrong all along.
       hosts.setClocks(0)
-      for (const host of nodes) await host.logged(/Renewed the TLS certificate.*Renewed the TLS certificate/s)
+      for (const host of nodes) await host.logged(/serving an earlier TLS certificate/)
       await serveFrom(0, nodes)
     }, OPTIONS),
   )
+})
+
+describe.skipIf(Hosts.unavailableReason(OPTIONS))('a good certificate stays', { tags: 'long' }, () => {
+  test("if the host with the CA's key boots first, 600 days ahead", () =>
+    usingHosts(async (hosts) => {
+      const { nodes } = await tutorialCluster(hosts)
+      const [alpha] = nodes
+      const original = alpha.read('tls-cert.pem')
+      await Promise.all(nodes.map((host) => host.powerOff()))
+      alpha.setClock(600 * DAY_MS)
+      await alpha.boot()
+      await alpha.logged(/no other node confirms its clock/)
+      await serveFrom(0, [alpha])
+      expect(alpha.read('tls-cert.pem')).toBe(original)
+    }, OPTIONS))
+
+  test('if a lone node with workers has a wrong clock, or gets its original file back', () =>
+    usingHosts(async (hosts) => {
+      const alpha = hosts.named('alpha')
+      const bootOn = async (day: number) => {
+        await alpha.stop()
+        alpha.setClock(day * DAY_MS)
+        await alpha.boot()
+      }
+      await alpha.ok('init', '--tls')
+      alpha.configure('node.workers', 2)
+      const original = alpha.read('tls-cert.pem')
+      await bootOn(600)
+      await serveFrom(600, [alpha])
+      await bootOn(0)
+      await serveFrom(0, [alpha])
+
+      await bootOn(900)
+      await alpha.ready()
+      alpha.write('tls-cert.pem', original)
+      await alpha.ok('config', 'reload')
+      expect((await alpha.run('doctor')).stdout).not.toMatch(/expired|not in use/)
+      expect(alpha.output).not.toMatch(/Cannot reload TLS/)
+      await serveFrom(600, [alpha])
+
+      await bootOn(10)
+      await alpha.logged(/is not valid before/)
+      await serveFrom(600, [alpha])
+    }, OPTIONS))
 })

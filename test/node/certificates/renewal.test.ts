@@ -10,6 +10,9 @@ import { systemClock } from '../../../src/base/time/clock.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { CertificateReloader } from '../../../src/mqtt/listener/certificate-reloader.ts'
+import { loadCredentials } from '../../../src/mqtt/listener/certificates.ts'
+import { ClockWitnesses } from '../../../src/node/certificates/clock-witnesses.ts'
+import { CertificateHistory } from '../../../src/node/certificates/history.ts'
 import { CertificateHolders } from '../../../src/node/certificates/holders.ts'
 import { CertificateMonitor } from '../../../src/node/certificates/monitor.ts'
 import type { OutgoingTls } from '../../../src/node/certificates/outgoing.ts'
@@ -19,6 +22,7 @@ import { recordingLogger, temporaryFolder } from '../../plugin/helpers.ts'
 
 const DAY_MS = 86_400_000
 const START_MS = Date.now()
+const dayOf = (unixMs: number) => Math.round((unixMs - START_MS) / DAY_MS)
 const authority = await createAuthority('servers', { nowMs: START_MS })
 const foreign = await createAuthority('devices', { nowMs: START_MS })
 
@@ -28,6 +32,7 @@ interface Peer extends Pick<Member, 'id' | 'name' | 'state'> {
   signer: CertificateSigner
   gossip: Map<string, Uint8Array>
   isRemoved?: boolean
+  witnesses: ClockWitnesses
 }
 
 /** The first node of `cluster` gets the CA's key. Each trusts a copy of its own file, as with `rpc.tls` of 0.5.0. */
@@ -40,64 +45,87 @@ async function addNode(cluster: Peer[], { ca = authority, days = 823 } = {}) {
   for (const file of [files.cert, files.ca]) writeFileSync(file, issued.cert)
   writeFileSync(files.key, issued.key)
   if (cluster.length === 0) writeFileSync(path('tls-ca-key.pem'), ca.key)
-  const wall = { ...systemClock, now: () => START_MS + peer.day * DAY_MS, after: () => () => {} }
+  const uptime = { ms: 0 }
+  const wall = {
+    ...systemClock,
+    now: () => START_MS + peer.day * DAY_MS,
+    monotonic: () => uptime.ms,
+    after: () => () => {},
+  }
   const log = recordingLogger()
   const peerOf = (id: NodeId) => cluster.find((each) => each.id === id)!
   const members = () => cluster.map((each) => ({ self: each === peer, ...each }))
-  const clockAheadMs = (id: NodeId) => (peerOf(id).day - peer.day) * DAY_MS
-  const holders = new CertificateHolders(
-    {
-      set: (key, value) => void peer.gossip.set(key, value),
-      delete: (key) => void peer.gossip.delete(key),
-      get: (id, key) => peerOf(id).gossip.get(key) ?? null,
-      watch: () => () => {},
-    },
-    { ...systemClock, after: (_ms, callback) => systemClock.after(0, callback) },
-  )
+  const keys = {
+    set: (key: string, value: Uint8Array) => void peer.gossip.set(key, value),
+    delete: (key: string) => void peer.gossip.delete(key),
+    get: (id: NodeId, key: string) => peerOf(id).gossip.get(key) ?? null,
+    watch: () => () => {},
+  }
+  const holders = new CertificateHolders(keys, { ...systemClock, after: (_ms, run) => systemClock.after(0, run) })
+  const witnesses = new ClockWitnesses({ keys, members, awaitsMembers: () => false, measuredAheadMs: () => null, wall })
   const isRemoved = (id: NodeId) => peerOf(id).isRemoved === true
   const signer = new CertificateSigner({
     certificateFiles: () => [files.cert],
     holders,
     isRemoved,
     members,
-    clockAheadMs,
+    witnesses,
     wall,
     log,
   })
-  const peer: Peer = { id: name as NodeId, name, state: 'alive', day: 0, signer, gossip: new Map() }
+  const peer: Peer = { id: name as NodeId, name, state: 'alive', day: 0, signer, witnesses, gossip: new Map() }
   cluster.push(peer)
   const down = { checkCaKey: () => Promise.reject(new Error('it is dead')) }
   const on = (id: NodeId) => (peerOf(id).state === 'dead' ? down : peerOf(id).signer)
   const signers = { self: peer.id, on } as RenewerParts['signers']
   const renewals = path('renewals')
   const reloaders = new Map<string, CertificateReloader>()
+  const outgoing: OutgoingTls[] = []
+  let monitor!: CertificateMonitor
   const restart = async () => {
-    const inUse = Object.assign(new Map(), { renewals, reloaders })
+    const history = new CertificateHistory({ directory: path('history'), renewals, witnesses, wall, log })
+    const renewer = new CertificateRenewer({ signers, members, directory: renewals, history, wall, log })
+    const inUse = Object.assign(new Map(), { renewals, reloaders, beforeLoad: (file: string) => renewer.choose(file) })
     const reloader = await CertificateReloader.open({ endpoint: 'api', files, clock: wall, logger: log, inUse })
     reloader.watch(() => {})
+    monitor = new CertificateMonitor({ reloaders, holders, witnesses, outgoing: () => outgoing, renewer, wall, log })
   }
   await restart()
-  const renewer = new CertificateRenewer({ signers, members, directory: renewals, wall, log })
-  const outgoing: OutgoingTls[] = []
-  const monitor = new CertificateMonitor({ reloaders, holders, outgoing: () => outgoing, renewer, wall, log })
+  /** Writes the certificate's file and reloads it. Returns why the node is not safe to stop. */
+  const put = async (pem: string) => {
+    writeFileSync(files.cert, pem)
+    await reloaders.get('api')!.refresh(files)
+    return reloaders.get('api')!.problem
+  }
+  /** Returns the end of what a worker or 0.6.0 would load, which make no choice of their own. */
+  const loadedEnd = async () => dayOf((await loadCredentials('api', { renewals, ...files })).expiresAtMs)
   const served = () => new X509Certificate(reloaders.get('api')!.current.cert)
   /** Sets all clocks, or only this one, and checks. Returns the day on which the certificate in use ends. */
   const checkOn = async (day: number, clocks = cluster) => {
     for (const each of clocks) each.day = day
+    for (const each of cluster) each.witnesses.publish()
     await monitor.check()
-    return Math.round((Date.parse(served().validTo) - START_MS) / DAY_MS)
+    return dayOf(Date.parse(served().validTo))
   }
   const problems = () =>
     monitor
       .health()
       .map(({ message }) => message)
       .join('\n')
-  return { peer, outgoing, path, issued, log, monitor, restart, served, checkOn, problems }
+  const notices = () => monitor.notices()
+  return { peer, outgoing, path, issued, log, notices, uptime, put, loadedEnd, restart, served, checkOn, problems }
 }
 
 async function twoNodes() {
   const cluster: Peer[] = []
   return [await addNode(cluster), await addNode(cluster)] as const
+}
+
+function makeReadOnly(): void {
+  const spy = vi.spyOn(atomicFile, 'replaceAtomically').mockImplementation(() => {
+    throw new Error('EROFS')
+  })
+  onTestFinished(() => spy.mockRestore())
 }
 
 const notice = (isError: boolean, text: RegExp) => [
@@ -113,28 +141,26 @@ test('a certificate is renewed after two thirds of its life, or after its end, w
     expect(node.served().publicKey.equals(before.publicKey)).toBe(true)
     expect(node.served().subjectAltName).toBe(before.subjectAltName)
     expect(readFileSync(node.path('tls-cert.pem'), 'utf8')).toBe(node.served().toString() + authority.cert)
-    expect(readdirSync(node.path(''))).toEqual(files)
-    expect([node.problems(), await node.monitor.notices()]).toEqual(['', []])
+    expect(readdirSync(node.path(''))).toEqual([...files, 'renewals'].sort())
+    expect([node.problems(), await node.notices()]).toEqual(['', []])
   }
 })
 
 test('the renewal of a read-only file survives restarts and damage, and yields to a new file', async () => {
-  const spy = vi.spyOn(atomicFile, 'replaceAtomically').mockImplementation(() => {
-    throw new Error('EROFS')
-  })
-  onTestFinished(() => spy.mockRestore())
+  makeReadOnly()
   const node = await addNode([])
   writeFileSync(node.path('renewals'), '')
   expect(await node.checkOn(600)).toBe(823)
-  expect(await node.monitor.notices()).toEqual(notice(true, /make one of them writable/))
+  expect(await node.notices()).toEqual(notice(true, /make one of them writable/))
   rmSync(node.path('renewals'))
   expect([await node.checkOn(600), await node.checkOn(1_200)]).toEqual([1_423, 2_023])
   await node.restart()
   expect(await node.checkOn(1_201)).toBe(2_023)
   expect(readFileSync(node.path('tls-cert.pem'), 'utf8')).toBe(node.issued.cert)
-  writeFileSync(node.path(`renewals/${readdirSync(node.path('renewals'))[0]}`), '-----BEGIN CERTIFICATE-----')
+  for (const name of readdirSync(node.path('renewals')))
+    writeFileSync(node.path(`renewals/${name}`), '-----BEGIN CERTIFICATE-----')
   await node.restart()
-  expect(await node.checkOn(1_202)).toBe(2_025)
+  expect(await node.checkOn(1_202)).toBe(2_023)
   writeFileSync(
     node.path('tls-cert.pem'),
     await renew(authority, node.issued.cert, { days: 30, nowMs: START_MS + 1_202 * DAY_MS }),
@@ -152,6 +178,82 @@ test.each([-20_000, 600, 10_950, 20_000])(
   },
 )
 
+test.each([false, true])('a lone node goes back to its earlier certificate (read-only: %s)', async (isReadOnly) => {
+  if (isReadOnly) makeReadOnly()
+  const node = await addNode([])
+  expect(await node.checkOn(600)).toBe(1_423)
+  node.peer.day = 1
+  await node.restart()
+  expect([await node.checkOn(1), await node.loadedEnd(), node.problems()]).toEqual([823, 823, ''])
+  expect([await node.checkOn(549), await node.loadedEnd()]).toEqual([1_372, 1_372])
+})
+
+test.each([false, true])('a lone node that boots in the past keeps its renewal (read-only: %s)', async (isReadOnly) => {
+  if (isReadOnly) makeReadOnly()
+  const node = await addNode([])
+  expect([await node.checkOn(549), await node.checkOn(900)]).toEqual([1_372, 1_372])
+  const file = readFileSync(node.path('tls-cert.pem'))
+  node.peer.day = 10
+  await node.restart()
+  expect(await node.checkOn(10)).toBe(1_372)
+  expect(node.problems()).toMatch(/is not valid before .* correct the clock/)
+  // A clock that stays may be the corrected one.
+  node.uptime.ms += 3_600_000
+  expect(await node.checkOn(10)).toBe(823)
+  expect([await node.checkOn(900), node.problems()]).toEqual([1_372, ''])
+  expect(readFileSync(node.path('tls-cert.pem'))).toEqual(file)
+})
+
+test('a certificate that is not valid yet is not replaced with a shorter one', async () => {
+  const node = await addNode([])
+  await node.put(await renew(authority, node.issued.cert, { nowMs: START_MS + 900 * DAY_MS }))
+  rmSync(node.path('history'), { recursive: true })
+  rmSync(node.path('renewals'), { recursive: true })
+  await node.restart()
+  node.uptime.ms += DAY_MS
+  expect(await node.checkOn(10)).toBe(1_723)
+})
+
+test('peers that are down, or have not reported their time, confirm no clock', async () => {
+  const [first, second] = await twoNodes()
+  first.peer.day = 600
+  const request = { chain: first.issued.cert, node: 'n1', nowMs: START_MS + 600 * DAY_MS }
+  await expect(first.peer.signer.renewCertificate(request)).rejects.toThrow('no other node confirms its clock')
+  second.peer.state = 'dead'
+  expect(await first.checkOn(600)).toBe(823)
+  expect(await first.notices()).toEqual(notice(true, /no other node confirms its clock/))
+  second.peer.state = 'alive'
+  expect(await first.checkOn(600)).toBe(1_423)
+})
+
+test('in a cluster, an expired certificate is served again only by a confirmed clock', async () => {
+  const [first] = await twoNodes()
+  expect(await first.checkOn(900)).toBe(1_723)
+  await first.restart()
+  first.uptime.ms += DAY_MS
+  expect(await first.checkOn(10, [first.peer])).toBe(1_723)
+  expect(await first.checkOn(10)).toBe(823)
+})
+
+test.each([false, true])('the original file does not displace its renewal (by 0.6.0: %s)', async (isByOldRelease) => {
+  const node = await addNode([])
+  expect([await node.checkOn(600), await node.checkOn(1_200)]).toEqual([1_423, 2_023])
+  if (isByOldRelease) {
+    for (const name of ['history', 'renewals']) rmSync(node.path(name), { recursive: true })
+    await node.restart()
+  }
+  const { serialNumber } = node.served()
+  rmSync(node.path('tls-ca-key.pem'))
+  expect(await node.put(node.issued.cert)).toBeNull()
+  expect([await node.checkOn(1_201), await node.loadedEnd(), node.problems()]).toEqual([2_023, 2_023, ''])
+  await node.restart()
+  expect(node.served().serialNumber).toBe(serialNumber)
+
+  // Other names win even if the certificate is older, and due.
+  await node.put(await renew(authority, node.issued.cert, { addHosts: ['other'], nowMs: START_MS + 500 * DAY_MS }))
+  expect(await node.checkOn(1_201)).toBe(1_323)
+})
+
 test('a node whose clock alone is wrong keeps its certificate', async () => {
   for (const node of await twoNodes()) {
     await node.checkOn(0)
@@ -163,16 +265,17 @@ test('a node whose clock alone is wrong keeps its certificate', async () => {
 test("a missing CA's key is reported from the first day, and any node can take it", async () => {
   const [first, second] = await twoNodes()
   first.peer.state = 'dead'
-  expect(await second.monitor.notices()).toEqual([])
+  expect(await second.notices()).toEqual([])
   first.peer.state = 'left'
-  expect(await second.monitor.notices()).toEqual(notice(false, /no node has the key of its CA. Put tls-ca-key.pem/))
+  expect(await second.notices()).toEqual(notice(false, /no node has the key of its CA. Put tls-ca-key.pem/))
   first.peer.state = 'dead'
   await second.checkOn(600)
-  expect([second.problems(), await second.monitor.notices()]).toEqual(['', notice(true, /not upgraded: n1/)])
+  expect([second.problems(), await second.notices()]).toEqual(['', notice(true, /not upgraded: n1/)])
   for (const day of [800, 800.5, 801, 801.5]) await second.checkOn(day)
   expect(second.problems()).toMatch(/^api.tls.cert: the certificate expires at .* Put tls-ca-key.pem/)
   expect(second.log.lines.filter(({ message }) => message.includes('expires soon'))).toHaveLength(2)
   writeFileSync(second.path('tls-ca-key.pem'), authority.key)
+  first.peer.state = 'left'
   expect([await second.checkOn(802), second.problems()]).toEqual([1_625, ''])
 })
 
@@ -229,7 +332,7 @@ test.each([
   const days = lifetime - 1
   const node = await addNode([], { ca: foreign, days })
   await node.checkOn(days - left - 0.1)
-  expect([node.problems(), node.log.lines, await node.monitor.notices()]).toEqual(['', [], []])
+  expect([node.problems(), node.log.lines, await node.notices()]).toEqual(['', [], []])
   expect(await node.checkOn(days - left + 0.1)).toBe(days)
   expect(node.problems()).toMatch(/^api.tls.cert: the certificate expires at .*: put a new one into/)
 })
