@@ -112,6 +112,8 @@ export const FEATURE_GATES = {
   'stored-settings': '0.6.0',
   'tenant-lifecycle': '0.6.0',
   'tenant-history': '0.7.0',
+  /** Adds fields to `member-fail`, `declare`, a group's record and its definition. */
+  'aside-jobs': '0.7.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -46,6 +46,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     const definition = parseGroupDefinition(group.tenant, group.name, input, before)
     if (stored !== null) checkSameFilter(definition, stored)
     if (definition.requireAcks) await this.#meta.requireGate('job-rules', 'A group cannot require acknowledgements yet')
+    if (!definition.deadLetterPause) await this.#meta.requireGate('aside-jobs', 'A group cannot turn its pause off yet')
     await this.#checkBacklogFits(definition, before)
     if (stored === null) {
       const id = randomName(this.#parts.random, ID_LENGTH)

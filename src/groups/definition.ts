@@ -89,6 +89,13 @@ export const GROUP_OPTIONS = {
     absent: "the tenant's groupRequireAcks when the group is created",
     sentence: 'Whether the group refuses subscriptions at QoS 0, and sends every message at QoS 1.',
   },
+  deadLetterPause: {
+    type: 'boolean',
+    default: null,
+    absent: 'true when the group is created',
+    sentence:
+      'Whether further dead letters wait for a success or a pause, so that an outage of the workers causes only a few.',
+  },
 } as const satisfies OptionTable
 
 /** The `groups` section of the configuration. */
@@ -130,7 +137,7 @@ export function parseGroupDefinition(
   fallback: InheritedSettings,
 ): GroupDefinition {
   validateGroupName(name)
-  const options = readOptions('group', GROUP_OPTIONS, input, { ...fallback, tenant })
+  const options = readOptions('group', GROUP_OPTIONS, input, { deadLetterPause: true, ...fallback, tenant })
   const problems = problemsOf(options)
   if (problems.length === 0 && options.tenant !== tenant)
     problems.push({ key: 'tenant', problem: `is "${options.tenant}", but the request is for tenant "${tenant}"` })

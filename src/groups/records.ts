@@ -25,12 +25,17 @@ export const GROUP_KIND: CatalogKind<GroupRecord> = {
   encode(record) {
     const { name, id, version, createdMs, state, declaredBy, wasConfigured } = record
     const fields = { name, id, version, createdMs, state, declaredBy, wasConfigured, ...optionsOf(record) }
-    // A group that does not need the feature gate `job-rules` keeps its earlier format.
-    return Buffer.from(JSON.stringify({ ...fields, requireAcks: record.requireAcks || undefined }))
+    // A group that needs neither of the feature gates `job-rules` and `aside-jobs` keeps its earlier format.
+    const gated = { requireAcks: record.requireAcks || undefined, deadLetterPause: record.deadLetterPause && undefined }
+    return Buffer.from(JSON.stringify({ ...fields, ...gated }))
   },
   decode(value) {
     try {
-      const record: GroupRecord = { requireAcks: false, ...JSON.parse(new TextDecoder().decode(value)) }
+      const record: GroupRecord = {
+        requireAcks: false,
+        deadLetterPause: true,
+        ...JSON.parse(new TextDecoder().decode(value)),
+      }
       if (!isComplete(record)) return null
       return { ...record, ...parseGroupDefinition(record.tenant, record.name, optionsOf(record), record) }
     } catch {

@@ -14,4 +14,6 @@ export interface GroupSettings {
   attemptsMax: number
   /** Whether the group refuses subscriptions at QoS 0, and sends every message at QoS 1 (feature gate `job-rules`). */
   requireAcks: boolean
+  /** Whether a dead letter begins a pause. False needs the feature gate `aside-jobs`. */
+  deadLetterPause: boolean
 }

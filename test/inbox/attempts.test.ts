@@ -25,6 +25,7 @@ const SETTINGS: GroupSettings = {
   ackTimeoutSeconds: 0,
   attemptsMax: 2,
   requireAcks: false,
+  deadLetterPause: true,
 }
 
 const memberOf = (id: string) => ({ key, member: transientMember(id), connection: transientConnection(id, id) })
@@ -112,6 +113,21 @@ function withRejected(payloads: string[], sequences: number[], settings: Partial
   return group
 }
 
+/** The job `b1` has used up its attempts during a pause, and a member has connected since. */
+function afterExhaustion(orderKey: GroupSettings['orderKey'], extension: { stepsAside?: true }): Group {
+  const group = new Group({ orderKey, attemptsMax: 1 })
+  group.run({ type: 'begin-pause', key, extension: { ageMs: 0 } })
+  group.put('b1')
+  for (const earlier of [0, 1]) {
+    group.open('v')
+    const command = { ...failure('v', 'ack-timeout', [1], earlier), extension: { checksPause: true, ...extension } }
+    group.run(command, { type: 'member-close', ...memberOf('v') })
+  }
+  group.assigned.length = 0
+  group.open('w')
+  return group
+}
+
 describe('attempts', () => {
   test('count a repeated command once', () => {
     const group = new Group()
@@ -133,6 +149,34 @@ describe('attempts', () => {
     group.run({ type: 'end-pause', key })
     group.nowMs += 1_000
     expect([begin(2_000), begin(500)]).toEqual(['conflict', 'done'])
+  })
+
+  test.each([
+    ['none', ['b2', 'c1'], ['b1']],
+    ['publisher', ['c1'], ['b1', 'b2']],
+  ] as const)('that are used up in a pause make a job step aside until a success: %s', (orderKey, meanwhile, later) => {
+    const group = afterExhaustion(orderKey, { stepsAside: true })
+    const take = () => group.assigned.splice(0).map((each) => each.slice(2))
+    group.put('b2', 'c1')
+    expect(take()).toEqual(meanwhile)
+    group.run({ type: 'end-pause', key })
+    expect(take()).toEqual(later)
+    group.run({ type: 'begin-pause', key, extension: { ageMs: 0 } })
+    group.run({ ...failure('w', 'ack-timeout', [1], 2), extension: { checksPause: true, stepsAside: true } })
+    expect(group.failures(true)).toMatchObject([{ attempts: 2 }])
+  })
+
+  test.each(['none', 'publisher'] as const)('are repeated in a pause once a member has been idle: %s', (orderKey) => {
+    const group = afterExhaustion(orderKey, { stepsAside: true })
+    for (const expected of [[], ['w:b1']]) {
+      group.nowMs += 3_000
+      for (const command of dueCommands(group.reader, group.nowMs, 10, {})) group.run(command)
+      expect(group.assigned).toEqual(expected)
+    }
+  })
+
+  test('leave the job first in line before the gate aside-jobs', () => {
+    expect(afterExhaustion('none', {}).assigned).toEqual(['w:b1'])
   })
 
   test('have no limit with attemptsMax 0', () => {

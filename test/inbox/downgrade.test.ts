@@ -31,6 +31,11 @@ test.each<[Gate, object, object]>([
   ['job-rules', { type: 'discard', extension: { resetsRestore: true } }, { extension: undefined }],
   ['job-rules', { type: 'declare', extension: { requireAcks: false } }, { extension: undefined }],
   ['job-rules', { type: 'declare', extension: { requireAcks: true } }, {}],
+  [
+    'aside-jobs',
+    { type: 'member-fail', extension: { checksPause: true, stepsAside: true } },
+    { extension: { checksPause: true } },
+  ],
   ['recent-publishers', insert, { dedup: {} }],
   ['queue-admin', insert, { countsDrops: undefined }],
   ['queue-limits', insert, { allowance: undefined }],

@@ -335,6 +335,7 @@ describe('problems', () => {
       ackTimeoutSeconds: 120,
       attemptsMax: 5,
       requireAcks: false,
+      deadLetterPause: true,
       ...LARGE,
     } as const
     await world.ranges.mutate(key, declareCommand(key, settings, 1))

@@ -1,8 +1,10 @@
 /** A declared group whose workers cannot finish any job for a while, as when their database is down. */
 import { describe, expect, test } from 'vitest'
 import { DeadLetterAdmin } from '../../src/admin/queues/dead-letter-admin.ts'
+import { groupInbox } from '../../src/inbox/index.ts'
 import type { GroupSettings } from '../../src/model/group-settings.ts'
 import type { TenantId } from '../../src/model/ids.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { ConsumerTrial, type Habits, TrialConsumer } from './consumer-trial.ts'
 import { checkDisk } from './disks.ts'
 import { divide } from './partitions.ts'
@@ -29,6 +31,9 @@ class Site {
   readonly trial: ConsumerTrial
   isDown = false
   workMs = 20
+  /** The jobs on which a worker exits, and the time until it has connected again. */
+  isBad = (_job: number) => false
+  restartMs = 1_000
   /** Each run of a job that has reached the database, in order. */
   readonly written: number[] = []
   /** The jobs that a worker was retrying, or running when it lost its connection. */
@@ -63,11 +68,11 @@ class Site {
       const connect = () => {
         const machine = it.up[n % it.up.length]!
         const { client, ended } = new TrialConsumer(this.trial, `w${n}`, { ...this.#habits, machine })
-        void ended.then(() => sleep(1_000)).then(connect)
+        void ended.then(() => sleep(this.restartMs)).then(connect)
         const run = async (job: number, messageId: number) => {
           if (client.closed) return
           await sleep(this.workMs)
-          if (this.isDown && reaction === 'exit') return client.leave('cut')
+          if (this.isBad(job) || (this.isDown && reaction === 'exit')) return client.leave('cut')
           if (this.isDown && reaction === 'omit') return
           if (this.isDown || client.closed) this.begun.add(job)
           if (this.isDown)
@@ -151,6 +156,69 @@ describe('workers that exit', () => {
     )
     await site.pass(8_000)
     expect(await site.dead()).toHaveLength(1)
+  })
+})
+
+describe('bad jobs in a row', () => {
+  const upTo = (length: number) => Array.from({ length }, (_, i) => i)
+
+  async function expectDead(site: Site, bad: number, withinSeconds: number): Promise<void> {
+    await site.recover(withinSeconds)
+    expect((await site.dead()).sort((a, b) => a - b)).toEqual(upTo(bad))
+  }
+
+  test.each(
+    fewerInCi([
+      { orderKey: 'topic', workers: 3, bad: 4, attemptsMax: 1, restartMs: 100 },
+      { orderKey: 'topic', workers: 3, bad: 10, attemptsMax: 5, restartMs: 1_000 },
+      { orderKey: 'topic', workers: 1, bad: 5, attemptsMax: 2, restartMs: 6_000 },
+      { orderKey: 'none', workers: 1, bad: 5, attemptsMax: 5, restartMs: 1_000 },
+      { orderKey: 'none', workers: 1, bad: 5, attemptsMax: 2, restartMs: 6_000 },
+      { orderKey: 'none', workers: 3, bad: 10, attemptsMax: 5, restartMs: 1_000 },
+    ] as const),
+  )('step aside, and are dead letters after a success: %o', async ({ workers, bad, restartMs, ...variant }) => {
+    const site = await Site.start(variant)
+    site.isBad = (job) => job < bad
+    site.restartMs = restartMs
+    await site.publish(60)
+    site.startWorkers('exit', workers)
+    await expectDead(site, bad, 20 + (bad * (variant.attemptsMax + 3) * restartMs) / 1_000)
+    if (variant.orderKey !== 'none') expect(site.late).toEqual([])
+  })
+
+  test.each(ORDERS)('step aside in every partition: %s', long, async (orderKey) => {
+    const site = await Site.start({ orderKey, attemptsMax: 1 })
+    await site.trial.it.world.resolve(divide(site.trial.leader.node!, TENANT, FILTER, 0, 0))
+    site.isBad = (job) => job < 10
+    site.startWorkers('exit', WORKERS)
+    await site.publish(10)
+    for (const _ of upTo(20)) {
+      await site.pass(2_000)
+      await site.publish(10)
+    }
+    await expectDead(site, 10, 20)
+  })
+
+  test('without another job pause the group, until the pause is turned off', async () => {
+    const site = await Site.start({ attemptsMax: 1 })
+    const { world } = site.trial.it
+    const { groups, inbox } = site.trial.leader.node!.services.parts
+    const report = () => world.resolve(inbox.queues.report({ tenant: GROUP.tenant, inbox: groupInbox(GROUP) }))
+    site.isBad = () => true
+    site.restartMs = 100
+    await site.publish(3)
+    site.startWorkers('exit', 1)
+    await site.pass(4_000)
+    expect(await report()).toMatchObject({
+      deadLetters: 1,
+      messages: 2,
+      consumers: 1,
+      pausedUntilMs: expect.any(Number),
+    })
+    await world.resolve(groups.update(GROUP.tenant, 'jobs', { deadLetterPause: false }))
+    await site.publish(2)
+    await expectDead(site, 5, 4)
+    expect(await report()).not.toHaveProperty('pausedUntilMs')
   })
 })
 

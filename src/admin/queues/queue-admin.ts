@@ -60,7 +60,7 @@ export class QueueAdmin {
       inbox.queues.list(tenant, selection),
       selection.kind === 'session' ? { groups: [], more: false, silent: [] } : this.#unstored(tenant, ''),
     ])
-    const all = [...stored.queues.map((report) => storedView(report, names)), ...unstored.groups]
+    const all = [...stored.queues.map((report) => storedView(report, names, this.#parts.clock)), ...unstored.groups]
     all.sort(furthestBehind(selection.sort))
     return {
       queues: all.slice(0, selection.limit).map(({ members: _, ...queue }) => queue),
@@ -75,7 +75,7 @@ export class QueueAdmin {
   ): Promise<{ queues: (QueueView & { tenant: TenantId })[]; more: boolean; incomplete: boolean }> {
     const found = await this.#parts.inbox.queues.problems(only)
     const queues = found.queues.map(({ tenant, queue }) => {
-      const { members: _, ...view } = storedView(queue, this.#parts.names)
+      const { members: _, ...view } = storedView(queue, this.#parts.names, this.#parts.clock)
       return { tenant, ...view }
     })
     return { ...found, queues }
@@ -92,7 +92,7 @@ export class QueueAdmin {
         return groups[0] ?? new NoResponse(silent)
       })
     }
-    const view = storedView(report, names)
+    const view = storedView(report, names, this.#parts.clock)
     if (view.kind === 'group' || view.consumers === 0) return view
     const unacknowledged = (await mqtt.find(name.tenant, name.queue)).result?.session.inFlight ?? null
     return { ...view, unacknowledged, members: view.members.map((member) => ({ ...member, unacknowledged })) }

@@ -1,3 +1,5 @@
+import { formatEventTime } from '../../base/time/civil-time.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { QueueProblems, QueueReport, WholeQueue } from '../../inbox/index.ts'
 import type { LocalGroup } from '../../rpc/generated/topics.ts'
 import type { NodeNames } from '../node-names.ts'
@@ -23,11 +25,12 @@ export interface QueueView
     QueueProblems,
     Record<keyof typeof NOT_STORED, number | null> {
   stored: boolean
+  pausedUntil: string | null
 }
 
 export interface QueueDetails extends QueueView, Pick<QueueReport, 'members'> {}
 
-export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>): QueueDetails {
+export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>, clock: Clock): QueueDetails {
   const {
     incarnation: _incarnation,
     appended: _appended,
@@ -35,6 +38,7 @@ export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>): Qu
     deadLetterBytes: _bytes,
     hasJobRules: _rules,
     refuses: _refuses,
+    pausedUntilMs,
     members,
     ...shown
   } = report
@@ -43,6 +47,7 @@ export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>): Qu
     stored: true,
     sentAtQos0: report.sentAtQos0 ?? null,
     ackTimeoutSeconds: report.ackTimeoutSeconds ?? null,
+    pausedUntil: pausedUntilMs && report.messages > 0 ? formatEventTime(clock, pausedUntilMs) : null,
     partitions: report.partitions.length,
     members: members.map((each) => ({ ...each, node: each.node && names.of(each.node) })),
   }
@@ -64,6 +69,7 @@ export function unstoredViews(reports: readonly (LocalGroup & { node: string })[
       refusing: false,
       deadLetters: 0,
       usesQos0: false,
+      pausedUntil: null,
       ...NOT_STORED,
     }
     groups.set(name, group)

@@ -45,6 +45,10 @@ export const QUEUE = object({
   ),
   refusing: field('boolean', 'true while the queue is full and refuses publishers.'),
   deadLetters: field('integer', 'Stored messages of a declared group that have used up their attempts.'),
+  pausedUntil: orNull(
+    'string',
+    "When a declared group's pause between dead letters ends, unless a job succeeds first. null without a pause or messages.",
+  ),
   sentAtQos0: orNull(
     'integer',
     "Messages that left a group's queue without an acknowledgement, because they were sent at QoS 0.",

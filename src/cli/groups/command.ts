@@ -25,6 +25,7 @@ interface SettingFlags extends TenantFlags {
   attempts?: number
   ackTimeout?: number
   requireAcks?: boolean
+  deadLetterPause?: boolean
   maxMessages?: number
   maxSize?: number
   dropPolicy?: Group['dropPolicy']
@@ -102,6 +103,11 @@ function withSettings(command: Command): Command {
     )
     .option('--require-acks', help('refuse subscriptions at QoS 0, and send every message at QoS 1', null))
     .option('--no-require-acks', 'allow QoS 0, at which a message is deleted as soon as it is sent')
+    .option(
+      '--dead-letter-pause',
+      'after a dead letter, wait for a success or a pause before the next (a new group does)',
+    )
+    .option('--no-dead-letter-pause', 'make every job that uses up its attempts a dead letter, even in an outage')
     .addOption(integer('--max-messages <n>', 'maximum queued messages', messagesMax))
     .addOption(integer('--max-size <bytes>', 'maximum size of the queue, such as 1Gi', bytesMax))
     .addOption(new Option('--drop-policy <policy>', help('what the full queue does', null)).choices(dropPolicy.choices))
@@ -113,6 +119,7 @@ function settingsOf({
   attempts,
   ackTimeout,
   requireAcks,
+  deadLetterPause,
   maxMessages,
   maxSize,
   dropPolicy,
@@ -123,6 +130,7 @@ function settingsOf({
     attemptsMax: attempts,
     ackTimeoutSeconds: ackTimeout,
     requireAcks,
+    deadLetterPause,
     messagesMax: maxMessages,
     bytesMax: maxSize,
     dropPolicy,

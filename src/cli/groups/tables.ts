@@ -86,6 +86,7 @@ function settingRows(group: Group): string[][] {
     ['order key', group.orderKey],
     ['window', String(group.window)],
     ['attempts', String(group.attemptsMax || 'unlimited')],
+    ...(group.deadLetterPause === false ? [['dead-letter pause', 'off']] : []),
     ['ack timeout', group.ackTimeoutSeconds === 0 ? defaultTimeout : `${group.ackTimeoutSeconds}s`],
     ['acks', group.requireAcks ? 'required' : 'optional'],
     ['limit', `${formatMessageCount(group.messagesMax)} or ${formatBytes(group.bytesMax)}`],

@@ -7,9 +7,15 @@ export type Problems = Result<'GET /queue-problems'>
 type Queue = Omit<Problems['queues'][number], 'tenant'>
 
 /** Returns a queue's state as one word, for a table. */
-export function formatState({ stuck, refusing, deadLetters, usesQos0 }: Queue): string {
+export function formatState({ stuck, refusing, deadLetters, usesQos0, pausedUntil }: Queue): string {
   return (
-    [stuck && 'stuck', refusing && 'refusing', deadLetters > 0 && 'dead-letters', usesQos0 && 'qos0']
+    [
+      stuck && 'stuck',
+      pausedUntil && 'paused',
+      refusing && 'refusing',
+      deadLetters > 0 && 'dead-letters',
+      usesQos0 && 'qos0',
+    ]
       .filter(Boolean)
       .join(',') || '-'
   )
@@ -17,13 +23,16 @@ export function formatState({ stuck, refusing, deadLetters, usesQos0 }: Queue): 
 
 /** Explains a queue's problems. Returns an empty string if it has none. */
 export function describeProblems(queue: Queue, tenant: string): string {
-  const { stuck, refusing, deadLetters, consumers, messages, oldestAgeSeconds } = queue
-  const cause = consumers === 0 ? 'no consumer is connected' : 'no consumer acknowledges'
+  const { stuck, refusing, deadLetters, consumers, messages, oldestAgeSeconds, pausedUntil } = queue
+  const idleCause = consumers === 0 ? 'no consumer is connected' : 'no consumer acknowledges'
+  // Workers that exit on each job are disconnected most of the time.
+  const cause = pausedUntil ? 'no job has succeeded since the last dead letter' : idleCause
   return [
     refusing && 'full, refusing publishers',
     stuck && `stuck, ${cause} (${messages} queued, oldest ${formatAge(oldestAgeSeconds! * 1_000)})`,
     stuck && consumers > 0 && describeTimeout(queue, tenant),
     deadLetters > 0 && formatDeadLetterCount(deadLetters),
+    pausedUntil && describePause(queue, tenant),
     queue.usesQos0 && describeQos0(queue, tenant),
   ]
     .filter(Boolean)
@@ -38,6 +47,11 @@ function describeTimeout(queue: Queue, tenant: string): string {
   return ackTimeoutSeconds === 0
     ? `${cause}, and the group sets no ack timeout: run ${updateCommand(queue, tenant, '--ack-timeout 2m')}, with a time above your longest job`
     : `${cause}: the tenant setting ackTimeoutSeconds limits for how long`
+}
+
+function describePause(queue: Queue, tenant: string): string {
+  const remedy = `if the workers are healthy, run ${updateCommand(queue, tenant, '--no-dead-letter-pause')}`
+  return `paused until ${queue.pausedUntil} or the next success, so jobs without attempts left wait: ${remedy}`
 }
 
 function describeQos0(queue: Queue, tenant: string): string {

@@ -1,6 +1,7 @@
 import { hlcToMs } from '../../base/time/hlc.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
+import { pauseEndOf } from '../dead-letters/store/dead-letter-pause.ts'
 import { type Division, qos0AtMsOf, readGroup, type SharedGroupRecord } from '../groups/store/group-record.ts'
 import { childrenOf, partitionIn } from '../partitions/store/partitions.ts'
 import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
@@ -44,6 +45,7 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
   // Without a recorded change, only the age shows how long messages have waited. Outside the index, consumers may be
   // acknowledging unseen.
   const hasWaited = tracked.isLive || (age >= stuckSeconds && (tracked === known || consumers === 0))
+  const pausedUntilMs = group && pauseEndOf(group, nowMs)
   return {
     name: ownerNameOf(parseStart(key).inbox),
     kind,
@@ -65,6 +67,7 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
     usesQos0: isRecentQos0(qos0AtMsOf(group), nowMs),
     ...(group && { sentAtQos0: group.extension?.sentAtQos0 ?? 0 }),
     ...(group?.declared && { ackTimeoutSeconds: group.declared.ackTimeoutSeconds }),
+    ...(pausedUntilMs && { pausedUntilMs }),
     ...(state.hasJobRules && { hasJobRules: true }),
     ...(state.hasJobRules && state.limits.refuses && { refuses: true }),
     consumers,

@@ -87,6 +87,8 @@ export interface QueueReport extends QueueRates, Partial<QueueProblems> {
   sentAtQos0?: number
   /** Set only for a declared group. */
   ackTimeoutSeconds?: number
+  /** The end of a declared group's pause between dead letters, while one is running. */
+  pausedUntilMs?: number
   /** The number of connected consumers. */
   consumers: number
   /** The messages that are assigned to a group's members. Null for a session, whose node alone knows what it has sent. */

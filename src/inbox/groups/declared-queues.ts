@@ -5,6 +5,7 @@ import type { SharedFilter } from '../../model/topic.ts'
 import type { DeclaredGroups, GroupKey, InboxLimits } from '../contract.ts'
 import { throughPartitions } from '../partitions/tree.ts'
 import { type InboxRanges, propose } from '../ranges.ts'
+import type { CommandExtension } from '../store/extensions.ts'
 import { downgrade, type OpenGates } from '../store/older-releases.ts'
 import { groupInbox, inboxStart, nameOf } from '../store/schema.ts'
 import type { DeclareCommand, DeclareResponse, UndeclaredResponse } from './store/types.ts'
@@ -49,7 +50,7 @@ export class DeclaredQueues implements DeclaredGroups {
   /** Creates or updates all partitions. The caller then adds the route. */
   async declare(group: GroupKey, settings: GroupSettings, version: number): Promise<DeclareResponse> {
     const partitions = await throughPartitions(rootOf(group), (key) => {
-      const command = { ...declareCommand(key, settings, version), extension: { requireAcks: settings.requireAcks } }
+      const command = { ...declareCommand(key, settings, version), extension: extensionOf(settings) }
       downgrade(command, this.#gates)
       return propose(this.#ranges, command)
     })
@@ -77,8 +78,12 @@ export function declareCommand(key: Uint8Array, settings: GroupSettings, version
     declared: { version, window, ackTimeoutSeconds, attemptsMax },
     limits: { messagesMax, bytesMax, dropPolicy, queueQos0: true, filtersMax: 0 },
     orderBy: orderByOf(orderKey) ?? null,
-    ...(requireAcks && { extension: { requireAcks } }),
+    ...((requireAcks || !settings.deadLetterPause) && { extension: extensionOf(settings) }),
   }
+}
+
+function extensionOf({ requireAcks, deadLetterPause }: GroupSettings): CommandExtension {
+  return deadLetterPause ? { requireAcks } : { requireAcks, skipsPause: true }
 }
 
 export function rootOf(group: GroupKey): Buffer {

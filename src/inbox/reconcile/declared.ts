@@ -48,6 +48,7 @@ export function storedDeclaration(reader: Reader, key: GroupKey): (GroupSettings
     dropPolicy,
     orderKey,
     requireAcks: group.extension?.requireAcks === true,
+    deadLetterPause: !group.extension?.skipsPause,
     ...group.declared,
   }
 }

@@ -31,6 +31,7 @@ import {
   sequenceKey,
   sequenceOf,
 } from '../store/schema.ts'
+import { groupTimers } from '../timers/store/timers.ts'
 import type { Inbox } from './records.ts'
 import { storedIncarnation, storedSubscriptions } from './routes.ts'
 
@@ -54,8 +55,7 @@ export function reconcileGroup(inbox: Inbox, hasLoss: boolean): void {
     const group = records.group ?? rebuildGroup(pass.scope.reader, inbox.start, queue)
     const placed = countPlacements(inbox, queue, group, hasLoss || records.group === null)
     const { handover } = group
-    if (handover?.dueMs) inbox.expectTimer('handover', handover.dueMs)
-    for (const { dueMs, sequence } of group.pins ?? []) if (dueMs > 0) inbox.expectTimer('handover', dueMs, sequence)
+    for (const { dueMs, number } of groupTimers(inbox.start, group)) inbox.expectTimer('handover', dueMs, number)
     if (!pass.isViolated) return
     if (handover !== undefined) handover.needsReview = handover.needsPlacement = true
     const prefixOf = (part: number) => partStart(inbox.start, queue.incarnation, part)

@@ -8,8 +8,9 @@ import type * as proto from '../../rpc/generated/inbox-store.ts'
 import { schemaOf } from '../../rpc/services/schema.ts'
 import { damaged, type RecordReader } from './wire.ts'
 
+export type AsideJob = Readonly<Partial<proto.AsideJob> & { sequence: number; keyHash: number }>
 export type CommandExtension = Partial<proto.CommandExtension>
-export type GroupExtension = Partial<proto.GroupExtension>
+export type GroupExtension = Partial<Omit<proto.GroupExtension, 'aside'>> & { aside?: readonly AsideJob[] }
 
 interface Extensions {
   CommandExtension: CommandExtension

@@ -17,8 +17,10 @@ export interface OpenGates {
 
 /** Changes the command in place. */
 export function downgrade(command: Command | (Keyed & Omit<AttachCommand, 'nodeIncarnation'>), gates: OpenGates): void {
-  // A definition with `requireAcks` was stored after the gate had opened.
-  if (command.extension && !command.extension.requireAcks && !gates.isOpen('job-rules')) delete command.extension
+  // A definition with `requireAcks` or without a pause was stored after its gate had opened.
+  const { extension } = command
+  if (extension && !extension.requireAcks && !extension.skipsPause && !gates.isOpen('job-rules'))
+    delete command.extension
   switch (command.type) {
     case 'attach':
       command.limits = storableLimits(command.limits, gates)
@@ -35,6 +37,9 @@ export function downgrade(command: Command | (Keyed & Omit<AttachCommand, 'nodeI
       if (gates.isOpen('queue-upkeep')) return
       delete command.evicts
       delete command.isConnected
+      return
+    case 'member-fail':
+      if (!gates.isOpen('aside-jobs')) delete command.extension?.stepsAside
       return
     case 'member-timeout':
       if (!gates.isOpen('key-handover')) Object.assign(command, { type: 'member-close' })

@@ -16,6 +16,10 @@ export interface CommandExtension {
   keepsAssigned: boolean
   /** In `begin-pause`: how long ago the failed delivery was sent. */
   ageMs: number
+  /** In `member-fail`: a job that the pause keeps from becoming a dead letter steps aside (feature gate `aside-jobs`). */
+  stepsAside: boolean
+  /** In `declare`: the group has no pause between dead letters (feature gate `aside-jobs`). */
+  skipsPause: boolean
   /** In `restore`: a group's jobs take their former places in its queue. */
   keepsPlaces: boolean
   /** In `discard`: a backup that was restored into the group before can be restored again. */
@@ -36,6 +40,12 @@ export interface GroupExtension {
   pauseMs: number
   /** The time at which that pause ends, or that of the first success since it began. */
   pausedUntilMs: number
+  /** The group has no pause between dead letters. This field and the next two need the feature gate `aside-jobs`. */
+  skipsPause: boolean
+  /** The jobs that have stepped aside, in the order of their latest failures. */
+  aside: readonly AsideJob[]
+  /** When one of them is tried again, if a member is still idle then. */
+  probeAtMs: number
   /** The number of jobs that all members have declined, and a lower bound of their sequence numbers. */
   unclaimed: number
   unclaimedFrom: number
@@ -43,4 +53,14 @@ export interface GroupExtension {
   deniedBuckets: readonly number[]
   /** A lower bound of the dead letters' sequence numbers. */
   deadLettersFrom: number
+}
+
+/** A job that has used up its attempts during a pause between dead letters (feature gate `aside-jobs`). */
+export interface AsideJob {
+  sequence: number
+  keyHash: number | null
+  /** The job is being tried again, because a member had nothing else to run. */
+  isProbe: boolean
+  /** When another job succeeded. A later delivery is the last attempt. */
+  releasedAtMs: number
 }

@@ -57,6 +57,7 @@ export const GROUP_BACKUP: BackupStage<{ groups: GroupCatalog }> = {
   },
   requiredGates(records) {
     const groups = ofType(records, 'declaredGroup')
+    if (groups.some(({ value }) => decode(value)?.deadLetterPause === false)) return [gate, 'job-rules', 'aside-jobs']
     if (groups.some(({ value }) => decode(value)?.requireAcks)) return [gate, 'job-rules']
     return groups.length > 0 ? [gate] : []
   },

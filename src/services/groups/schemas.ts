@@ -27,6 +27,7 @@ function settingsWith<Name extends 'integer' | 'string'>(numeric: Name | readonl
     ackTimeoutSeconds: field(numeric, describe(ackTimeoutSeconds)),
     attemptsMax: field(numeric, describe(attemptsMax)),
     requireAcks: field('boolean', describe(requireAcks)),
+    deadLetterPause: field('boolean', describe(GROUP_OPTIONS.deadLetterPause)),
   }
 }
 

@@ -68,6 +68,7 @@ export class GroupViews {
       ackTimeoutSeconds,
       attemptsMax,
       requireAcks,
+      deadLetterPause,
       state,
     } = group
     const queue = msMax > 0 ? await within(clock, msMax, this.#read(group)) : null
@@ -84,6 +85,7 @@ export class GroupViews {
       ackTimeoutSeconds,
       attemptsMax,
       requireAcks,
+      deadLetterPause,
       state,
       createdAt: formatEventTime(clock, group.createdMs),
       declaredBy: group.declaredBy.map((node) => names.of(node)),
@@ -93,12 +95,12 @@ export class GroupViews {
   }
 
   async #read(group: DeclaredGroup): Promise<Pick<GroupView, 'queue' | 'error'>> {
-    const { queues, names } = this.#parts
+    const { queues, names, clock } = this.#parts
     try {
       const report = await queues.report({ tenant: group.tenant, inbox: groupInbox(groupKeyOf(group)) })
       return report === null
         ? { queue: null, error: 'The queue does not exist yet' }
-        : { queue: storedView(report, names) }
+        : { queue: storedView(report, names, clock) }
     } catch (error) {
       if (error instanceof BrokerError) return { queue: null, error: names.replaceIds(error.message) }
       throw error

@@ -10,7 +10,11 @@ export type Group = Result<'GET /tenants/{tenant}/declared-groups'>['groups'][nu
 
 type TextKey = 'orderKey' | 'window' | 'attemptsMax' | 'ackTimeoutSeconds' | 'messagesMax' | 'bytesMax'
 /** The settings that the user has entered. The API parses their units, and supplies or keeps the others. */
-type Changes = { [Key in TextKey]?: string } & { dropPolicy?: Group['dropPolicy']; requireAcks?: boolean }
+type Changes = { [Key in TextKey]?: string } & {
+  dropPolicy?: Group['dropPolicy']
+  requireAcks?: boolean
+  deadLetterPause?: boolean
+}
 
 export const DROP_POLICIES = {
   oldest: 'Drop the oldest',
@@ -136,6 +140,12 @@ function Fields({
         hint="Refuses workers that subscribe with QoS 0, and sends every message with QoS 1."
         value={changes.requireAcks ?? group?.requireAcks ?? false}
         onChange={(requireAcks) => onChange({ ...changes, requireAcks })}
+      />
+      <Checkbox
+        label="Pause between dead letters"
+        hint="An outage of the workers then causes only a few dead letters."
+        value={changes.deadLetterPause ?? group?.deadLetterPause ?? true}
+        onChange={(deadLetterPause) => onChange({ ...changes, deadLetterPause })}
       />
       <Select<string>
         label="When full"

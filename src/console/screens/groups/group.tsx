@@ -62,7 +62,8 @@ export function GroupPage({ name }: { name: string }): VNode {
 export function State({ group: { state, queue } }: { group: Group }): VNode {
   if (state === 'starting') return <Badge tone="info">Starting</Badge>
   if (queue === null) return <Badge tone="bad">Unavailable</Badge>
-  if (queue.stuck || queue.refusing || queue.usesQos0 || queue.deadLetters > 0) return <ProblemBadges queue={queue} />
+  if (queue.stuck || queue.pausedUntil || queue.refusing || queue.usesQos0 || queue.deadLetters > 0)
+    return <ProblemBadges queue={queue} />
   return <Badge tone="ok">Collecting</Badge>
 }
 
@@ -106,6 +107,7 @@ function Settings({ group }: { group: Group }): VNode {
           ['Attempts', attemptsMax || 'Unlimited'],
           ['Acknowledgement timeout', ackTimeoutSeconds === 0 ? 'None' : formatDuration(ackTimeoutSeconds * 1_000)],
           ['Acknowledgements', group.requireAcks ? 'Required' : 'Optional'],
+          ['Pause between dead letters', group.deadLetterPause ? 'On' : 'Off'],
           ['Limit', `${plural(group.messagesMax, 'message')} or ${formatBytes(group.bytesMax)}`],
           ['When full', DROP_POLICIES[group.dropPolicy]],
           ['Created', <Time at={group.createdAt} />],

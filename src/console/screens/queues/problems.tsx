@@ -3,27 +3,37 @@ import type { VNode } from 'preact'
 import { call, useLoad } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { href } from '../../router.ts'
-import { Badge, Notice, Text } from '../../ui/index.ts'
+import { Badge, Notice, Text, Time } from '../../ui/index.ts'
 import type { Queue } from './common.tsx'
 
 const EVERY_MS = 10_000
 const LISTED_MAX = 5
 
-export function ProblemBadges({ queue: { stuck, refusing, deadLetters, usesQos0 } }: { queue: Queue }): VNode {
+export function ProblemBadges({
+  queue: { stuck, refusing, deadLetters, usesQos0, pausedUntil },
+}: {
+  queue: Queue
+}): VNode {
   return (
     <>
       {stuck && <Badge tone="bad">Stuck</Badge>} {refusing && <Badge tone="bad">Refusing</Badge>}{' '}
-      {usesQos0 && <Badge tone="warn">QoS 0</Badge>}{' '}
+      {pausedUntil && <Badge tone="warn">Paused</Badge>} {usesQos0 && <Badge tone="warn">QoS 0</Badge>}{' '}
       {deadLetters > 0 && <Badge tone="warn">{plural(deadLetters, 'dead letter')}</Badge>}
     </>
   )
 }
 
 export function ProblemNotices({ queue }: { queue: Queue }): VNode {
-  const { stuck, refusing, consumers, usesQos0, sentAtQos0, ackTimeoutSeconds } = queue
+  const { stuck, refusing, consumers, usesQos0, sentAtQos0, ackTimeoutSeconds, pausedUntil } = queue
   return (
     <>
-      {stuck && (
+      {pausedUntil && (
+        <Notice tone={stuck ? 'bad' : 'warn'} title="This group pauses between dead letters.">
+          No job has succeeded since the last dead letter. Jobs without attempts left wait for a success, or for the end
+          of the pause: <Time at={pausedUntil} />. If the workers are healthy, edit the group to turn the pause off.
+        </Notice>
+      )}
+      {stuck && !pausedUntil && (
         <Notice tone="bad" title="This queue is stuck.">
           {consumers === 0
             ? 'Messages are waiting, and no consumer is connected.'

@@ -1,14 +1,17 @@
 import { findMember, openGroup } from '../../groups/store/group.ts'
 import { assignAll } from '../../groups/store/group-assign.ts'
 import { MEMBER } from '../../groups/store/types.ts'
+import type { Status } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'
 import { BOOLEAN, listOf, oneOf, struct, VARINT } from '../../store/fields.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
+import { awaitsSuccess, releaseAside } from './aside-jobs.ts'
 import { changePause } from './dead-letter-pause.ts'
 import { editDeadLetters } from './dead-letters.ts'
 import { FAILURE_REASON } from './failure-record.ts'
 import { recordFailures } from './group-attempts.ts'
 import type {
+  DeadLetterPauseCommand,
   DeadLettersCommand,
   DeadLettersResponse,
   FailedDelivery,
@@ -30,7 +33,7 @@ export const DEAD_LETTER_COMMANDS = {
   'member-fail': defineCommand(46, failEntries, { ...MEMBER, reason: FAILURE_REASON, deliveries: listOf(DELIVERY) }),
   'dead-letters': defineCommand(42, edit, { action: ACTION, incarnation: VARINT, from: VARINT, to: VARINT }),
   'begin-pause': defineCommand(49, changePause, {}),
-  'end-pause': defineCommand(50, changePause, {}),
+  'end-pause': defineCommand(50, recordSuccess, {}),
 }
 
 function failEntries(txn: InboxTxn, command: MemberFailCommand): FailResponse {
@@ -39,6 +42,16 @@ function failEntries(txn: InboxTxn, command: MemberFailCommand): FailResponse {
   const response = recordFailures(txn, found.opened, found.member, command)
   assignAll(txn, found.opened)
   return response
+}
+
+function recordSuccess(txn: InboxTxn, command: DeadLetterPauseCommand): Status {
+  const status = changePause(txn, command)
+  const group = txn.inbox(command.key).group.get()
+  if (group === null || !awaitsSuccess(group)) return status
+  const opened = openGroup(txn, command.key)!
+  releaseAside(txn, opened)
+  assignAll(txn, opened)
+  return 'done'
 }
 
 function edit(txn: InboxTxn, command: DeadLettersCommand): DeadLettersResponse | 'none' {

@@ -2,6 +2,7 @@
  * Limits what an outage of the workers costs (feature gate `job-rules`). After a job has become a dead letter by using up
  * its attempts, a pause begins, which a success ends early. Only a delivery that was sent after the pause can make the next
  * dead letter, because those from an outage still time out after it. The root partition stores the pause for the whole group.
+ * `aside-jobs.ts` has the jobs that use up their attempts meanwhile.
  */
 
 import type { SharedGroupRecord } from '../../groups/store/group-record.ts'
@@ -19,6 +20,12 @@ export function beginPause(group: SharedGroupRecord, ageMs: number, nowMs: numbe
   const pauseMs = Math.min(2 * previousMs || FIRST_PAUSE_MS, PAUSE_MS_MAX)
   group.extension = { ...group.extension, pauseMs, pausedUntilMs: Math.ceil(nowMs) + pauseMs }
   return true
+}
+
+/** Returns the end of the pause, or undefined if none is running. */
+export function pauseEndOf({ extension }: SharedGroupRecord, nowMs: number): number | undefined {
+  const { pauseMs, pausedUntilMs = 0, skipsPause } = extension ?? {}
+  return pauseMs !== undefined && !skipsPause && nowMs < pausedUntilMs ? pausedUntilMs : undefined
 }
 
 export function changePause(txn: InboxTxn, { type, key, extension }: DeadLetterPauseCommand): Status {

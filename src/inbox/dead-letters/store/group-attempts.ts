@@ -16,6 +16,7 @@ import type { GroupMember } from '../../groups/store/group-record.ts'
 import { failureOf, withFailure } from '../../queue/store/queue-entry-codec.ts'
 import type { CommandExtension } from '../../store/extensions.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
+import { isLastAttempt, stepAside } from './aside-jobs.ts'
 import { beginPause } from './dead-letter-pause.ts'
 import { moveToDeadLetters, newFailure } from './dead-letters.ts'
 import { CHANCE_FAILURES_MAX, type Failure, type FailureReason } from './failure-record.ts'
@@ -28,7 +29,7 @@ export function recordFailures(
   member: GroupMember,
   { reason, deliveries, extension = {} }: MemberFailCommand,
 ): FailResponse {
-  const { keepsAssigned } = extension
+  const { keepsAssigned, stepsAside } = extension
   const { inbox, queue, group } = opened
   const attemptsMax = group.declared?.attemptsMax || Number.POSITIVE_INFINITY
   const assignments = assignmentsOf(opened, member)
@@ -47,7 +48,8 @@ export function recordFailures(
     const failure = nextFailure(txn, member, reason, delivery, previous)
     const isExhausted = delivery.wasIsolated && failure.attempts >= attemptsMax
     const isAttempt = failure.attempts > (previous?.attempts ?? 0)
-    const isDead = reason === 'rejected' || (isExhausted && maySetAside(txn, opened, extension, delivery, isAttempt))
+    const isDead =
+      reason === 'rejected' || (isExhausted && becomesDeadLetter(txn, opened, extension, delivery, isAttempt))
     assignments.delete(sequence)
     member.assigned--
     if (isDead) {
@@ -63,6 +65,8 @@ export function recordFailures(
       assignments.add(sequence, suspect.length, group.followsDemand === true)
       member.assigned++
     } else putReturned(txn, opened, sequence, key)
+    // A job that stays assigned may still be running.
+    if (stepsAside && isExhausted && isAttempt && !keepsAssigned && stepAside(opened, sequence, key)) continue
     if (reason === 'connection-lost' && (delivery.wasIsolated || failure.needsNewConnection))
       pinSuspect(txn, opened, sequence, key, failure)
   }
@@ -72,16 +76,19 @@ export function recordFailures(
 }
 
 /** Whether an entry without attempts left becomes a dead letter now. This may begin a pause. */
-function maySetAside(
+function becomesDeadLetter(
   txn: InboxTxn,
   { group }: GroupContext,
   { checksPause, isPaused }: CommandExtension,
-  { ageMs }: FailedDelivery,
+  { sequence, ageMs }: FailedDelivery,
   isAttempt: boolean,
 ): boolean {
   // Commands from before the feature gate `job-rules` know no pause.
   if (!checksPause && isPaused === undefined) return true
-  return isAttempt && (checksPause ? beginPause(group, ageMs, txn.nowMs) : !isPaused)
+  if (!isAttempt) return false
+  if (group.extension?.skipsPause) return true
+  const isAfterPause = checksPause ? beginPause(group, ageMs, txn.nowMs) : !isPaused
+  return isAfterPause || isLastAttempt(group, sequence, txn.nowMs - ageMs)
 }
 
 function nextFailure(

@@ -37,6 +37,11 @@ export function pinSuspect(
   reviewKeys(group)
 }
 
+export function unpin(group: SharedGroupRecord, sequence: number): void {
+  group.pins = group.pins?.filter((pin) => pin.sequence !== sequence) ?? []
+  if (group.pins.length === 0) delete group.pins
+}
+
 /** Gives each pin a connected member if it can, and removes those that have ended. */
 export function updatePins(txn: InboxTxn, { inbox, queue, group }: GroupContext, online: readonly GroupMember[]): void {
   if (group.pins === undefined) return
@@ -65,6 +70,6 @@ function oldestMember(online: readonly GroupMember[], openedFromMs: number): Gro
   return candidates.sort((a, b) => (a.openedAtMs ?? 0) - (b.openedAtMs ?? 0))[0]
 }
 
-function reviewKeys({ handover }: SharedGroupRecord): void {
+export function reviewKeys({ handover }: SharedGroupRecord): void {
   if (handover !== undefined) handover.needsReview = handover.needsPlacement = true
 }

@@ -36,7 +36,7 @@ export interface DeadLettersCommand extends InboxRef {
 
 /**
  * Changes a group's pause between dead letters (feature gate `job-rules`). `begin-pause` is a `conflict` unless the failed
- * delivery was sent after the previous pause.
+ * delivery was sent after the previous pause. `end-pause` reports a success, and also releases the partition's jobs that have stepped aside.
  */
 export interface DeadLetterPauseCommand {
   type: 'begin-pause' | 'end-pause'

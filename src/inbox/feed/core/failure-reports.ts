@@ -60,6 +60,8 @@ export class FailureReports {
     if (!this.hasSucceeded) return
     this.hasSucceeded = false
     const root = this.#root
+    // A partition releases its own jobs that have stepped aside.
+    if (hasPause && root !== this) this.#outbox.tryPropose({ type: 'end-pause', key: this.#key })
     const isDue = root === this ? hasPause : nowMs - root.#successReportedMs >= SUCCESS_INTERVAL_MS
     if (!isDue) return
     root.#successReportedMs = nowMs
@@ -68,5 +70,5 @@ export class FailureReports {
 }
 
 function extended(command: MemberFailCommand, fields: CommandExtension): MemberFailCommand {
-  return { ...command, extension: { ...command.extension, ...fields } }
+  return { ...command, extension: { ...command.extension, ...fields, stepsAside: true } }
 }

@@ -4,6 +4,7 @@
  */
 
 import type { OrderBy } from '../../../model/group-order.ts'
+import { isAside, pruneAside, scheduleProbe } from '../../dead-letters/store/aside-jobs.ts'
 import { pinnedMember, updatePins } from '../../dead-letters/store/suspect-pins.ts'
 import { releaseChildIfDue } from '../../partitions/store/group-division.ts'
 import { crossGap } from '../../queue/store/queue-gaps.ts'
@@ -61,6 +62,7 @@ export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): voi
  */
 export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   const online = onlineMembers(opened.group)
+  pruneAside(txn, opened)
   updatePins(txn, opened, online)
   if (opened.group.handover !== undefined) handOver(txn, opened, online)
   else if (online.length > 0) {
@@ -70,6 +72,7 @@ export function assignAll(txn: InboxTxn, opened: GroupContext): void {
     else assignAny(txn, opened, online)
   }
   if (online.length > 0) releaseChildIfDue(txn, opened)
+  scheduleProbe(txn, opened, online)
 }
 
 /** Assigns the queued messages of an unordered shared subscription to the members that can take more. */
@@ -78,14 +81,19 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   let left = ASSIGN_MAX
   const capacity = Math.min(left, totalCapacity(opened, online))
   if (capacity === 0) return
-  const limit = Math.min(unplacedCount(group), group.followsDemand ? capacity + (group.pins?.length ?? 0) : left)
+  const passable = (group.pins?.length ?? 0) + (group.aside?.length ?? 0)
+  const limit = Math.min(unplacedCount(group), group.followsDemand ? capacity + passable : left)
   const returned = limit === 0 ? [] : returnedEntries(txn, opened, limit)
-  let pinned = 0
+  let passed = 0
   for (const { key } of returned) {
+    if (isAside(group, sequenceOf(key))) {
+      passed++
+      continue
+    }
     const pin = group.pins?.find(({ sequence }) => sequence === sequenceOf(key))
     const member = pin === undefined ? choose(opened, online) : pinnedMember(pin, online)
     if (member === undefined || (pin !== undefined && capacityOf(opened, member!, online.length) <= 0)) {
-      pinned++
+      passed++
       continue
     }
     if (member === null) return
@@ -95,7 +103,7 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   }
   // Messages that a member of the shared subscription left unacknowledged must be redelivered before any new message,
   // to keep the order.
-  if (unplacedCount(group) > pinned || group.returned >= BACKLOGS_MAX) return
+  if (unplacedCount(group) > passed || group.returned >= BACKLOGS_MAX) return
   if (queue.tail - queue.window > 1) loadBacklog(opened, capacity)
   while (left > 0 && queue.window < queue.tail) {
     const sequence = queue.window + 1

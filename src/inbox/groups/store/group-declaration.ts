@@ -5,6 +5,7 @@
  * its version. So a late command can neither bring a deleted group back, nor delete the messages of its successor.
  */
 
+import { awaitsSuccess, releaseAside } from '../../dead-letters/store/aside-jobs.ts'
 import { applyGroupLimits, childrenField, declaredOrderOf } from '../../partitions/store/group-division.ts'
 import { childrenOf, firstDepth } from '../../partitions/store/partitions.ts'
 import { REVOKED } from '../../queue/store/discard.ts'
@@ -29,6 +30,10 @@ export function declare(txn: InboxTxn, { key, declared, limits, orderBy, extensi
   if (extension !== undefined)
     opened.group.extension = { ...opened.group.extension, requireAcks: extension.requireAcks === true }
   if (extension !== undefined) opened.queue.hasJobRules = true
+  if (extension?.skipsPause) {
+    opened.group.extension!.skipsPause = true
+    if (awaitsSuccess(opened.group)) releaseAside(txn, opened)
+  } else delete opened.group.extension?.skipsPause
   applyGroupLimits(opened, limits)
   // A member may have gained a permission without connecting again.
   if (opened.group.unclaimed?.waiting) offerUnclaimed(txn, opened)

@@ -5,7 +5,7 @@ import type { OrderBy } from '../../../model/group-order.ts'
 import type { GroupSettings } from '../../../model/group-settings.ts'
 import { PINS, type Pin } from '../../dead-letters/store/failure-record.ts'
 import { decodeSubscription, encodeSubscription } from '../../sessions/store/subscription-record.ts'
-import { type GroupExtension, readExtension, writeExtension } from '../../store/extensions.ts'
+import { type AsideJob, type GroupExtension, readExtension, writeExtension } from '../../store/extensions.ts'
 import { oneOf, struct, U8, VARINT } from '../../store/fields.ts'
 import { open, plainRecord, RECORD_VERSION, readRecord, recordKind } from '../../store/records.ts'
 import { GROUP_MARK, isGroupStart, KIND_GROUP, KIND_UNDECLARED } from '../../store/schema.ts'
@@ -42,6 +42,8 @@ export interface SharedGroupRecord {
   division?: Division
   /** Never empty (feature gate `declared-groups`). */
   pins?: Pin[]
+  /** Never empty, and replaced by each change (feature gate `aside-jobs`). See `aside-jobs.ts`. */
+  aside?: readonly AsideJob[]
   /** Set while the group is ordered (feature gate `key-handover`). */
   handover?: Handover
   /** Set in every partition of a declared group (feature gate `declared-groups`). */
@@ -191,7 +193,7 @@ export function qos0AtMsOf(group: SharedGroupRecord | null): number {
 
 function writeGroupExtension(
   writer: BinaryWriter,
-  { extension, members, unclaimed, deadLettersFrom }: SharedGroupRecord,
+  { extension, members, unclaimed, deadLettersFrom, aside }: SharedGroupRecord,
 ): void {
   const hasSilent = members.some(({ silentConnection }) => silentConnection !== undefined)
   const silentConnections = hasSilent ? members.map(({ silentConnection = '' }) => silentConnection) : []
@@ -200,6 +202,7 @@ function writeGroupExtension(
     fields.unclaimed = unclaimed.waiting
     fields.unclaimedFrom = unclaimed.waitsFrom
   }
+  if (aside) fields.aside = aside
   if (deadLettersFrom) fields.deadLettersFrom = deadLettersFrom
   if (members.some((each) => each.deniedBuckets)) fields.deniedBuckets = members.map((each) => each.deniedBuckets ?? 0)
   writeExtension(writer, 'GroupExtension', fields)
@@ -212,10 +215,12 @@ function readGroupExtension(reader: RecordReader, group: SharedGroupRecord): voi
     unclaimedFrom = 0,
     deadLettersFrom,
     deniedBuckets = [],
+    aside,
     ...extension
   } = readExtension(reader, 'GroupExtension')
   group.extension = extension
   if (unclaimed) group.unclaimed = unclaimedBacklog(unclaimed, unclaimedFrom)
+  if (aside) group.aside = aside
   if (deadLettersFrom) group.deadLettersFrom = deadLettersFrom
   for (const [i, buckets] of deniedBuckets.entries()) group.members[i]!.deniedBuckets = buckets
   for (const [i, member] of group.members.entries())

@@ -20,6 +20,7 @@
  */
 
 import type { FeedEntry, InboxLimits } from '../../contract.ts'
+import { awaitsSuccess, beginProbe } from '../../dead-letters/store/aside-jobs.ts'
 import { admit } from '../../fencing/store/fencing.ts'
 import { applyGroupLimits, childrenField, newDivision } from '../../partitions/store/group-division.ts'
 import { childrenOf } from '../../partitions/store/partitions.ts'
@@ -29,7 +30,7 @@ import { newQueueState, storedBytes, storedMessages, toQueueLimits } from '../..
 import type { HasChildren, Keyed, Status } from '../../store/command.ts'
 import { isTransientMember, partsBounds } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
-import { type DueCommand, nextIncarnation } from '../../timers/store/timers.ts'
+import { type DueCommand, nextIncarnation, PROBE_TIMER } from '../../timers/store/timers.ts'
 import type { Assigned } from './assignments.ts'
 import { assignAll, returnEntries, setOrder, takeOffline } from './group-assign.ts'
 import { decline } from './group-decline.ts'
@@ -352,10 +353,11 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Status | 
     division.assignedAtMs = 0
   const ended = assignOrEnd(txn, found.opened)
   if (ended !== null || command.demand === undefined) return doneOrEnded(ended)
+  const { group } = found.opened
   return {
     type: 'member-trimmed',
     load: loadOf(found.opened.queue, unassignedCount(found.opened)),
-    ...(found.opened.group.extension?.pauseMs !== undefined && { hasPause: true }),
+    ...((group.extension?.pauseMs !== undefined || awaitsSuccess(group)) && { hasPause: true }),
   }
 }
 
@@ -365,10 +367,18 @@ function countQos0(txn: InboxTxn, group: SharedGroupRecord, count: number): void
   group.extension = { ...group.extension, sentAtQos0, qos0AtMs: Math.floor(txn.nowMs) }
 }
 
-/** Moves the keys whose holds have timed out, or ends a queue that no member has rejoined. A timer with a number ends the wait of that suspect instead. */
+/**
+ * Moves the keys whose holds have timed out, or ends a queue that no member has rejoined. A timer with a number ends the
+ * wait of that suspect instead, or begins a probe.
+ */
 export function handoverDue(txn: InboxTxn, { key }: InboxState, command: DueCommand): Status {
   const opened = openGroup(txn, key)
   if (opened === null) return 'none'
+  if (command.number === PROBE_TIMER) {
+    if (!beginProbe(opened, onlineMembers(opened.group), command.dueMs)) return 'none'
+    assignAll(txn, opened)
+    return 'done'
+  }
   const { handover, pins } = opened.group
   const timed = command.number === 0 ? handover : pins?.find(({ sequence }) => sequence === command.number)
   if (timed?.dueMs !== command.dueMs) return 'none'

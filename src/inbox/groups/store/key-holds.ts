@@ -3,6 +3,7 @@
  * by reading the assigned entries when owners change, so a stable group tracks no keys.
  */
 
+import { isKeyAside } from '../../dead-letters/store/aside-jobs.ts'
 import { pinOfKey } from '../../dead-letters/store/suspect-pins.ts'
 import { isReleased } from '../../queue/store/queue-entry-codec.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
@@ -14,10 +15,11 @@ import { hashKey } from './rendezvous.ts'
 
 const cachedKeys = new WeakMap<readonly Hold[], ReadonlySet<number>>()
 
-/** A key also waits with a suspect that has no member yet. */
+/** A key also waits with a suspect that has no member yet, and with a job that has stepped aside. */
 export function isHeld(group: SharedGroupRecord, keyHash: number): boolean {
   const { holds } = group.handover!
-  return (holds.length > 0 && keysOf(holds).has(keyHash)) || pinOfKey(group, keyHash)?.connection === ''
+  if (holds.length > 0 && keysOf(holds).has(keyHash)) return true
+  return pinOfKey(group, keyHash)?.connection === '' || isKeyAside(group, keyHash)
 }
 
 export function keysOf(holds: readonly Hold[]): ReadonlySet<number> {

@@ -109,7 +109,12 @@ export function divide(opened: GroupContext, { step, depth }: DivideCommand): St
       definition: {
         declared: group.declared,
         orderBy: declaredOrderOf(group),
-        ...(group.extension && { extension: { requireAcks: group.extension.requireAcks === true } }),
+        ...(group.extension && {
+          extension: {
+            requireAcks: group.extension.requireAcks === true,
+            ...(group.extension.skipsPause && { skipsPause: true }),
+          },
+        }),
       },
     }),
   }
@@ -163,7 +168,7 @@ function holdsOlder(txn: InboxTxn, opened: GroupContext, division: Division): bo
 function wouldDelayChild(opened: GroupContext): boolean {
   const { handover, members, returned } = opened.group
   if (handover === undefined) return false
-  if (handover.timeoutMs === 0 || opened.group.unclaimed?.waiting) return true
+  if (handover.timeoutMs === 0 || opened.group.unclaimed?.waiting || opened.group.aside) return true
   const distributed = members.reduce((sum, { assigned }) => sum + assigned, returned)
   const overdue = opened.queue.window - 2 * distributed - OVERDUE_SLACK
   const entries = [

@@ -170,8 +170,12 @@ function timersOfKind(txn: InboxTxn, start: Uint8Array, kind: TimerKind): Timer[
   }
 }
 
+/** The number of a group's timer for a probe (`aside-jobs.ts`). No entry has this sequence number. */
+export const PROBE_TIMER: number = 2 ** 48
+
 export function groupTimers(start: Uint8Array, group: SharedGroupRecord | null): Timer[] {
-  return [{ dueMs: group?.handover?.dueMs ?? 0, sequence: 0 }, ...(group?.pins ?? [])]
+  const probe = { dueMs: group?.extension?.probeAtMs ?? 0, sequence: PROBE_TIMER }
+  return [{ dueMs: group?.handover?.dueMs ?? 0, sequence: 0 }, probe, ...(group?.pins ?? [])]
     .filter(({ dueMs }) => dueMs > 0)
     .map(({ dueMs, sequence }) => ({ dueMs, kind: 'handover', number: sequence, start }))
 }
