@@ -104,6 +104,9 @@ test('status warns of jobs that left at QoS 0, and its remedy refuses such subsc
   })
   expect(await cli('groups update g --window 4 --tenant acks')).toContain('acks required')
   expect(await cli('groups update g --no-require-acks --tenant acks')).toContain('acks optional')
+  expect(await cli('groups update g --no-dead-letter-pause --tenant acks')).toContain('dead-letter pause off')
+  expect(await cli('groups update g --window 5 --tenant acks')).toContain('dead-letter pause off')
+  expect(await cli('groups update g --dead-letter-pause --tenant acks')).not.toContain('pause')
 })
 
 test('the commands change and delete, and confirm each loss', { tags: 'long' }, async () => {

@@ -62,6 +62,11 @@ test('a stored or backed-up definition requires acknowledgements only if it says
     declaredBy: [],
     wasConfigured: false,
   } as const
+  for (const deadLetterPause of [true, false]) {
+    const stored = GROUP_KIND.encode({ ...origin, ...parse({ filter: 'a', deadLetterPause }) })
+    expect(String(stored).includes('deadLetterPause')).toBe(!deadLetterPause)
+    expect(GROUP_KIND.decode(stored)).toMatchObject({ deadLetterPause })
+  }
   for (const requireAcks of [true, false]) {
     const stored = GROUP_KIND.encode({ ...origin, ...parse({ filter: 'a', requireAcks }) })
     expect(String(stored).includes('requireAcks')).toBe(requireAcks)

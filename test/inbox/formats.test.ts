@@ -610,6 +610,19 @@ frozen<SharedGroupRecord>(
       { turn: 0, returned: 0, members: [], extension: { requireAcks: true, sentAtQos0: 300, qos0AtMs: 5 } },
       '01 00 00 00 40 07 0801 10ac02 1805',
     ],
+    'with jobs that have stepped aside, behind the gate aside-jobs': [
+      {
+        turn: 0,
+        returned: 0,
+        members: [],
+        aside: [
+          { sequence: 1, keyHash: 0, isProbe: true },
+          { sequence: 2, keyHash: 3, releasedAtMs: 4 },
+        ],
+        extension: { skipsPause: true, probeAtMs: 5 },
+      },
+      '01 00 00 00 40 14 6001 6a06 0801 1000 1801 6a06 0802 1003 2004 7005',
+    ],
   },
 )
 frozen<Command>(

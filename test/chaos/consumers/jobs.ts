@@ -140,10 +140,19 @@ class JobChecker {
       const untilMs = Math.max(releasedMs(before), releasedMs(next)) + STORE_MS
       const hasSuccess = attempts.some(({ acknowledgedMs }) => acknowledgedMs >= fromMs && acknowledgedMs < untilMs)
       const text = `pause: ${next.id} became a dead letter by ${ms(untilMs)}, within ${ms(pauseMs)} of ${before.id}`
-      if (!hasSuccess && untilMs - fromMs < pauseMs)
+      if (!hasSuccess && !this.#wasReleased(next) && untilMs - fromMs < pauseMs)
         yield { text, excuse: failed(fromMs, untilMs) ? 'success stored late in a failure' : null }
       pauseMs = hasSuccess ? PAUSE.firstMs : Math.min(2 * pauseMs, PAUSE.msMax)
     }
+  }
+
+  /** Whether a delivery is the last attempt of a job that had used up its attempts before another one succeeded. */
+  #wasReleased(last: Attempt<string>): boolean {
+    const { attempts, plan } = this.#history
+    const earlier = this.#attemptsOf(last.id).slice(0, -1)
+    if (earlier.length <= plan.declared!.attemptsMax) return false
+    const fromMs = earlier.at(-1)!.receivedMs - STORE_MS
+    return attempts.some(({ acknowledgedMs }) => acknowledgedMs >= fromMs && acknowledgedMs < last.receivedMs)
   }
 
   /** In an ordered group, a job can wait for any other member, so only a time in which all are idle counts. */
