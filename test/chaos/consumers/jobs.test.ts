@@ -111,7 +111,9 @@ test.each([
   [NEVER, ['pause']],
 ])('two jobs without attempts that are dead letters after a success at %d s violate %j', (success, expected) => {
   const starts = { a1: [0, 2, 20], b1: [4, 6, 22] }
-  const failures = Object.entries(starts).flatMap(([job, times]) => times.map((at): Delivery => [`w${at}`, job, at, NEVER]))
+  const failures = Object.entries(starts).flatMap(([job, times]) =>
+    times.map((at): Delivery => [`w${at}`, job, at, NEVER]),
+  )
   const ends = Object.fromEntries(failures.map(([worker, , at]) => [worker, at + 1]))
   const deliveries: Delivery[] = [...failures, ['w', 'd1', 0, success]]
   expect(violationsOf(deliveries, { isDeclared: true, ends, deadLetters: ['a1', 'b1'] })).toEqual(expected)
