@@ -650,6 +650,9 @@ groups:
   #   # Whether the group refuses subscriptions at QoS 0, and sends every message at QoS 1. If unset: the tenant's
   #   # groupRequireAcks when the group is created.
   #   requireAcks:
+  #   # Whether further dead letters wait for a success or a pause, so that an outage of the workers causes only a
+  #   # few. If unset: true when the group is created.
+  #   deadLetterPause:
 
 # Rules that change, check or react to messages, in their running order. See docs/rules.md.
 #rules: []

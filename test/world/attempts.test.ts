@@ -338,7 +338,10 @@ describe('dead letters', () => {
       expect(await world.resolve(admin().retry(GROUP, null))).toMatchObject({ retried: 1 })
       const worker = await trial.connect('repaired', WORKER)
       await trial.msUntil()
-      expect(worker.done).toEqual(upTo(50))
+      // The jobs that have stepped aside follow those of other keys.
+      const byKey = (a: number, b: number) => (a % 10) - (b % 10) || (orderKey === 'none' ? a - b : 0)
+      expect(worker.done[0]).toBe(0)
+      expect([...worker.done].sort(byKey)).toEqual(upTo(50).sort(byKey))
     },
   )
 
