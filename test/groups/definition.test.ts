@@ -15,7 +15,7 @@ const parse = (input: unknown, name = 'jobs') => parseGroupDefinition('a' as Ten
 
 test('omitted settings come from the tenant or the defaults, and values may have units', () => {
   const stated = { tenant: 'a', name: 'jobs', filter: 'j/#', ackTimeoutSeconds: 300, window: 32, attemptsMax: 5 }
-  expect(parse({ filter: 'j/#', ackTimeoutSeconds: '5m' })).toEqual({ ...INHERITED, ...stated })
+  expect(parse({ filter: 'j/#', ackTimeoutSeconds: '5m' })).toEqual({ ...INHERITED, ...stated, deadLetterPause: true })
 })
 
 test.for<[unknown, string]>([
