@@ -15,8 +15,6 @@ import type { ClockWitnesses } from './clock-witnesses.ts'
 
 /** Maximum number of kept certificates. Those that were issued first are deleted. */
 const KEPT_MAX = 64
-/** A machine often boots with a date in the past, until NTP sets its clock. */
-const CLOCK_SETTLE_MS = 3_600_000
 
 export interface HistoryParts {
   /** Holds each certificate as `ID.pem`, or as `ID.expired.pem` once the node's clock has passed its end. */
@@ -24,7 +22,7 @@ export interface HistoryParts {
   /** Where endpoints and workers find the certificate to serve: see `stored-renewals.ts`. */
   renewals: string
   witnesses: Pick<ClockWitnesses, 'verdict'>
-  wall: Pick<Clock, 'now' | 'monotonic'>
+  wall: Pick<Clock, 'now'>
   log: Logger
 }
 
@@ -36,7 +34,6 @@ interface Kept {
 /** Keeps the certificates that the node has had, and stores which of them to serve. */
 export class CertificateHistory {
   readonly #parts: HistoryParts
-  readonly #startedMs: number
   /** By id. */
   readonly #kept = new Map<string, Kept>()
   /** The ids of the certificates that had expired before this start. */
@@ -46,7 +43,6 @@ export class CertificateHistory {
 
   constructor(parts: HistoryParts) {
     this.#parts = parts
-    this.#startedMs = parts.wall.monotonic()
     this.#pending = this.#load()
   }
 
@@ -116,9 +112,8 @@ export class CertificateHistory {
 
   /** Whether to believe a clock by which a certificate that had expired is valid again. */
   #isClockTrusted(): boolean {
-    const { witnesses, wall } = this.#parts
-    const verdict = witnesses.verdict()
-    return verdict === 'confirmed' || (verdict === 'alone' && wall.monotonic() - this.#startedMs >= CLOCK_SETTLE_MS)
+    const verdict = this.#parts.witnesses.verdict()
+    return verdict === 'confirmed' || verdict === 'alone'
   }
 
   async #storedFor(own: OwnCertificate): Promise<PemCertificate | null> {

@@ -45,11 +45,10 @@ async function addNode(cluster: Peer[], { ca = authority, days = 823 } = {}) {
   for (const file of [files.cert, files.ca]) writeFileSync(file, issued.cert)
   writeFileSync(files.key, issued.key)
   if (cluster.length === 0) writeFileSync(path('tls-ca-key.pem'), ca.key)
-  const uptime = { ms: 0 }
   const wall = {
     ...systemClock,
     now: () => START_MS + peer.day * DAY_MS,
-    monotonic: () => uptime.ms,
+    monotonic: () => 0,
     after: () => () => {},
   }
   const log = recordingLogger()
@@ -113,7 +112,7 @@ async function addNode(cluster: Peer[], { ca = authority, days = 823 } = {}) {
       .map(({ message }) => message)
       .join('\n')
   const notices = () => monitor.notices()
-  return { peer, outgoing, path, issued, log, notices, uptime, put, loadedEnd, restart, served, checkOn, problems }
+  return { peer, outgoing, path, issued, log, notices, put, loadedEnd, restart, served, checkOn, problems }
 }
 
 async function twoNodes() {
@@ -195,13 +194,18 @@ test.each([false, true])('a lone node that boots in the past keeps its renewal (
   const file = readFileSync(node.path('tls-cert.pem'))
   node.peer.day = 10
   await node.restart()
-  expect(await node.checkOn(10)).toBe(1_372)
-  expect(node.problems()).toMatch(/is not valid before .* correct the clock/)
-  // A clock that stays may be the corrected one.
-  node.uptime.ms += 3_600_000
+  // The clock may have been corrected, so the node serves the certificate that is valid by it, and signs nothing.
   expect(await node.checkOn(10)).toBe(823)
   expect([await node.checkOn(900), node.problems()]).toEqual([1_372, ''])
   expect(readFileSync(node.path('tls-cert.pem'))).toEqual(file)
+})
+
+test('a lone node that once booted beyond the end of its certificate serves that again at its next start', async () => {
+  const node = await addNode([])
+  expect(await node.checkOn(900)).toBe(1_723)
+  node.peer.day = 1
+  await node.restart()
+  expect([await node.checkOn(1), await node.loadedEnd(), node.problems()]).toEqual([823, 823, ''])
 })
 
 test('a certificate that is not valid yet is not replaced with a shorter one', async () => {
@@ -210,7 +214,6 @@ test('a certificate that is not valid yet is not replaced with a shorter one', a
   rmSync(node.path('history'), { recursive: true })
   rmSync(node.path('renewals'), { recursive: true })
   await node.restart()
-  node.uptime.ms += DAY_MS
   expect(await node.checkOn(10)).toBe(1_723)
 })
 
@@ -230,7 +233,6 @@ test('in a cluster, an expired certificate is served again only by a confirmed c
   const [first] = await twoNodes()
   expect(await first.checkOn(900)).toBe(1_723)
   await first.restart()
-  first.uptime.ms += DAY_MS
   expect(await first.checkOn(10, [first.peer])).toBe(1_723)
   expect(await first.checkOn(10)).toBe(823)
 })
