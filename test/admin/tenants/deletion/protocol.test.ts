@@ -67,7 +67,11 @@ function rig(remove = async (_tenant: string) => true) {
   }
   const isDown = (member: string) => member === 'b' && second.isDown
   const data = [{ count: async () => ({}), remove }]
-  const driver = new DeletionDriver({ ...parts, data, work: new TenantWork(), isLeader: () => true, isDown }, local)
+  const history = { add: async () => {} }
+  const driver = new DeletionDriver(
+    { ...parts, data, history, work: new TenantWork(), isLeader: () => true, isDown },
+    local,
+  )
   onTestFinished(() => driver.stop())
   return {
     state,
