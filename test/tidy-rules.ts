@@ -58,6 +58,7 @@ const INBOX_SUBJECTS = [
   'dead-letters',
   'fencing',
   'groups',
+  'inserts',
   'partitions',
   'presence',
   'queue',
@@ -66,6 +67,10 @@ const INBOX_SUBJECTS = [
   'timers',
   'wills',
 ]
+
+/** The other subjects of `src/inbox` build on this folder. Of `src/inbox`, it imports only `BELOW_SUBJECTS`. */
+const INBOX_FOUNDATION = 'src/inbox/queue/store/'
+const BELOW_SUBJECTS = [INBOX_FOUNDATION, 'src/inbox/store/', 'src/inbox/contract.ts']
 
 /** Code that a simulator replays from a seed: no clock, no randomness, no timers, no I/O of its own. */
 export const PURE: readonly string[] = [
@@ -245,6 +250,13 @@ function checkLoaded(path: string, text: string): string[] {
 function checkDirection(path: string, target: string): string[] {
   const from = folderOf(path)
   const to = folderOf(target)
+  if (
+    path.startsWith(INBOX_FOUNDATION) &&
+    to === 'inbox' &&
+    !BELOW_SUBJECTS.some((start) => target.startsWith(start))
+  ) {
+    return [`${path}: imports ${target}, which is above ${INBOX_FOUNDATION}`]
+  }
   if (from === to) return []
   if (from === 'console' && SHARED_WITH_CONSOLE.includes(target)) return []
   if (from === 'console' || to === 'console') {

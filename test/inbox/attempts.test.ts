@@ -1,9 +1,9 @@
 /** Attempts and dead letters in the coprocessor. */
 import { describe, expect, test } from 'vitest'
 import type { ExportPosition, ExportResult } from '../../src/inbox/backup/store/types.ts'
-import type { FailureReason } from '../../src/inbox/dead-letters/store/failure-record.ts'
 import type { DeadLettersCommand, MemberFailCommand } from '../../src/inbox/dead-letters/store/types.ts'
 import { declareCommand, rootOf } from '../../src/inbox/groups/declared-queues.ts'
+import type { FailureReason } from '../../src/inbox/queue/store/failure-record.ts'
 import { failureOf } from '../../src/inbox/queue/store/queue-entry-codec.ts'
 import { QUEUE_RECORD } from '../../src/inbox/queue/store/queue-record.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'

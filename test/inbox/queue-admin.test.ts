@@ -2,6 +2,7 @@ import { describe, expect, test, vi } from 'vitest'
 import type { MetricLabels } from '../../src/base/metrics.ts'
 import { KEPT_MAX } from '../../src/inbox/backlog/backlog-index.ts'
 import { EndedGroups } from '../../src/inbox/backlog/ended-groups.ts'
+import { STEP_ENTRIES_MAX } from '../../src/inbox/backlog/store/discard.ts'
 import type { SessionFeed } from '../../src/inbox/feed/session-feed.ts'
 import { declareCommand } from '../../src/inbox/groups/declared-queues.ts'
 import {
@@ -13,7 +14,6 @@ import {
   type QueueSelection,
 } from '../../src/inbox/index.ts'
 import { wholeQueue } from '../../src/inbox/partitions/reports.ts'
-import { STEP_ENTRIES_MAX } from '../../src/inbox/queue/store/discard.ts'
 import { reconcileInboxes } from '../../src/inbox/reconcile/inbox.ts'
 import { nameOf } from '../../src/inbox/store/schema.ts'
 import type { Command } from '../../src/inbox/store/tables.ts'

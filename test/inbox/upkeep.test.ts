@@ -1,7 +1,7 @@
 /** Expired entries in a full queue, and the limits of offline sessions, in the store. */
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { InboxLimits, InsertResult, LimitsProvider, SessionHandle } from '../../src/inbox/index.ts'
-import { EXPIRY_STEP_READS } from '../../src/inbox/queue/store/queue-expiry.ts'
+import { EXPIRY_STEP_READS } from '../../src/inbox/inserts/store/expiry-pass.ts'
 import {
   decodeQueueState,
   encodeQueueState,

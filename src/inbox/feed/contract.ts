@@ -2,8 +2,8 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { OrderBy } from '../../model/group-order.ts'
 import type { GroupSettings } from '../../model/group-settings.ts'
 import type { Message, QoS } from '../../model/message.ts'
-import type { Failure } from '../dead-letters/store/failure-record.ts'
 import type { GroupKey, SessionHandle } from '../keys.ts'
+import type { Failure } from '../queue/store/failure-record.ts'
 import type { Isolation } from './core/isolation.ts'
 
 export interface FeedCalls {

@@ -3,8 +3,7 @@ import type { Bounds } from '../../kv/engine/engine.ts'
 import { demand, type Pass, under } from '../../kv/range/reconcile.ts'
 import { decodeNode } from '../fencing/store/fencing.ts'
 import { partitionIn } from '../partitions/store/partitions.ts'
-import { REVOKED } from '../queue/store/discard.ts'
-import { newQueueState, type QueueState, storedBytes, storedMessages } from '../queue/store/queue-record.ts'
+import { newQueueState, type QueueState, REVOKED, storedBytes, storedMessages } from '../queue/store/queue-record.ts'
 import {
   isGroupStart,
   KIND_INDEX,

@@ -1,9 +1,9 @@
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import type { FeedEntry, InboxSubscription, InboxUsage, WillOwner } from '../contract.ts'
-import type { Failure } from '../dead-letters/store/failure-record.ts'
 import type { Holder } from '../fencing/store/holders.ts'
 import type { PresenceRecord } from '../presence/store/presence-record.ts'
+import type { Failure } from '../queue/store/failure-record.ts'
 import type { QueueState } from '../queue/store/queue-record.ts'
 
 /**

@@ -22,7 +22,7 @@
  *     member-decline  sequence        2^52: `isTooLarge`                           key-handover
  *
  * Three stored records give a number a second meaning too. These are states, which their handlers interpret: `REVOKED`
- * in `discard.ts`, `OPENING` in `group.ts`, and `FIRST_BLOCK` in `assignments.ts`.
+ * in `queue-record.ts`, `OPENING` in `group.ts`, and `FIRST_BLOCK` in `assignments.ts`.
  *
  * The tests have golden bytes for each row. Hot path: `insert` and the two trims (benchmark: `insert`).
  */

@@ -1,11 +1,14 @@
 /** Collects the subjects' commands and queries, and derives their types. Only a new subject changes this file. */
 
+import { BACKLOG_COMMANDS } from '../backlog/store/commands.ts'
 import { BACKLOG_QUERIES } from '../backlog/store/queries.ts'
 import { BACKUP_COMMANDS, BACKUP_QUERIES } from '../backup/store/commands.ts'
 import { CONNECTOR_COMMANDS } from '../connectors/store/connector.ts'
 import { DEAD_LETTER_COMMANDS } from '../dead-letters/store/commands.ts'
 import { FENCING_COMMANDS } from '../fencing/store/commands.ts'
 import { GROUP_COMMANDS } from '../groups/store/commands.ts'
+import { INSERT_COMMANDS } from '../inserts/store/commands.ts'
+import { INSERT_QUERIES } from '../inserts/store/queries.ts'
 import { PARTITION_COMMANDS } from '../partitions/store/commands.ts'
 import { PRESENCE_COMMANDS } from '../presence/store/presence.ts'
 import { QUEUE_COMMANDS } from '../queue/store/commands.ts'
@@ -20,6 +23,7 @@ import type { CommandDefinition, QueryDefinition } from './definition.ts'
 
 const COMMANDS = {
   ...QUEUE_COMMANDS,
+  ...INSERT_COMMANDS,
   ...SESSION_COMMANDS,
   ...WILL_COMMANDS,
   ...PRESENCE_COMMANDS,
@@ -29,10 +33,18 @@ const COMMANDS = {
   ...CONNECTOR_COMMANDS,
   ...FENCING_COMMANDS,
   ...TIMER_COMMANDS,
+  ...BACKLOG_COMMANDS,
   ...BACKUP_COMMANDS,
   ...TENANT_COMMANDS,
 }
-const QUERIES = { ...QUEUE_QUERIES, ...SESSION_QUERIES, ...BACKLOG_QUERIES, ...BACKUP_QUERIES, ...TENANT_QUERIES }
+const QUERIES = {
+  ...QUEUE_QUERIES,
+  ...INSERT_QUERIES,
+  ...SESSION_QUERIES,
+  ...BACKLOG_QUERIES,
+  ...BACKUP_QUERIES,
+  ...TENANT_QUERIES,
+}
 
 type Commands = typeof COMMANDS
 type Queries = typeof QUERIES

@@ -432,7 +432,7 @@ const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
     caughtBy: 'a subscription that needs a disabled feature fails with the specific reason code',
   },
   {
-    file: 'inbox/queue/store/queue.ts',
+    file: 'inbox/inserts/store/insert.ts',
     before:
       'if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, message)) || null',
     after: 'if (queue.limits.dropNewest && opened !== null) return dropNewestFromBacklog(txn, opened, message) || null',

@@ -1,6 +1,7 @@
 import { findMember, openGroup } from '../../groups/store/group.ts'
 import { assignAll } from '../../groups/store/group-assign.ts'
 import { MEMBER } from '../../groups/store/types.ts'
+import { FAILURE_REASON } from '../../queue/store/failure-record.ts'
 import type { Status } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'
 import { BOOLEAN, listOf, oneOf, struct, VARINT } from '../../store/fields.ts'
@@ -8,7 +9,6 @@ import type { InboxTxn } from '../../store/transaction.ts'
 import { awaitsSuccess, releaseAside } from './aside-jobs.ts'
 import { changePause } from './dead-letter-pause.ts'
 import { editDeadLetters } from './dead-letters.ts'
-import { FAILURE_REASON } from './failure-record.ts'
 import { recordFailures } from './group-attempts.ts'
 import type {
   DeadLetterPauseCommand,

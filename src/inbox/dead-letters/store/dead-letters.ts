@@ -6,6 +6,7 @@
 
 import { type GroupContext, orderingKeyIn, putReturned } from '../../groups/store/group-entries.ts'
 import type { GroupMember } from '../../groups/store/group-record.ts'
+import { FAILURE_CLIENT_LENGTH_MAX, type Failure, type FailureReason } from '../../queue/store/failure-record.ts'
 import { withFailure } from '../../queue/store/queue-entry-codec.ts'
 import { trackStored } from '../../queue/store/queue-expiry.ts'
 import type { QueueState } from '../../queue/store/queue-record.ts'
@@ -18,7 +19,6 @@ import {
   transientClientOf,
 } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
-import { FAILURE_CLIENT_LENGTH_MAX, type Failure, type FailureReason } from './failure-record.ts'
 import type { DeadLettersCommand, DeadLettersResponse } from './types.ts'
 
 /** One command retries or deletes at most this many dead letters, and about this many bytes. */

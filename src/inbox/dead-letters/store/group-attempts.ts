@@ -13,13 +13,13 @@ import {
   putReturned,
 } from '../../groups/store/group-entries.ts'
 import type { GroupMember } from '../../groups/store/group-record.ts'
+import { CHANCE_FAILURES_MAX, type Failure, type FailureReason } from '../../queue/store/failure-record.ts'
 import { failureOf, withFailure } from '../../queue/store/queue-entry-codec.ts'
 import type { CommandExtension } from '../../store/extensions.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { isLastAttempt, stepAside } from './aside-jobs.ts'
 import { beginPause } from './dead-letter-pause.ts'
 import { moveToDeadLetters, newFailure } from './dead-letters.ts'
-import { CHANCE_FAILURES_MAX, type Failure, type FailureReason } from './failure-record.ts'
 import { pinSuspect } from './suspect-pins.ts'
 import type { FailedDelivery, FailResponse, MemberFailCommand } from './types.ts'
 

@@ -10,9 +10,10 @@
 import type { GroupContext } from '../../groups/store/group-entries.ts'
 import type { GroupMember, SharedGroupRecord } from '../../groups/store/group-record.ts'
 import { hashKey } from '../../groups/store/rendezvous.ts'
+import type { Failure } from '../../queue/store/failure-record.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { arm } from '../../timers/store/timers.ts'
-import type { Failure, Pin } from './failure-record.ts'
+import type { Pin } from './pin-record.ts'
 
 /** How long a suspect waits for a new connection. None comes if the workers were scaled down. */
 const WAIT_MS = 60_000

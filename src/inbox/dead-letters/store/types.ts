@@ -1,7 +1,7 @@
 import type { Member } from '../../groups/store/types.ts'
+import type { FailureReason } from '../../queue/store/failure-record.ts'
 import type { InboxRef, Status } from '../../store/command.ts'
 import type { CommandExtension } from '../../store/extensions.ts'
-import type { FailureReason } from './failure-record.ts'
 
 /** Returns entries that a member has failed to process, or makes them dead letters (feature gate `declared-groups`). */
 export interface MemberFailCommand extends Member {

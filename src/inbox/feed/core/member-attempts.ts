@@ -9,8 +9,8 @@
  * with its client. Each timeout in it is an attempt and sends the entry again, in case the client has omitted the PUBACK.
  */
 import type { FeedEntry } from '../../contract.ts'
-import { CHANCE_FAILURES_MAX, type Failure } from '../../dead-letters/store/failure-record.ts'
 import type { FailedDelivery } from '../../dead-letters/store/types.ts'
+import { CHANCE_FAILURES_MAX, type Failure } from '../../queue/store/failure-record.ts'
 import { NO_TIMEOUT } from './ack-timeout.ts'
 import type { Consumer } from './consumer.ts'
 import type { Isolation, Participant } from './isolation.ts'

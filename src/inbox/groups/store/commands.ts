@@ -1,5 +1,4 @@
-import { explainConflict } from '../../queue/store/discard.ts'
-import { LIMITS } from '../../queue/store/queue-record.ts'
+import { LIMITS, REVOKED } from '../../queue/store/queue-record.ts'
 import { defineCommand } from '../../store/definition.ts'
 import { BOOLEAN, NULLABLE, TEXT, VARINT } from '../../store/fields.ts'
 import {
@@ -37,4 +36,11 @@ export const GROUP_COMMANDS = {
 /** Makes a handler respond `edited` if an operator has deleted entries that the member's feed may hold. */
 function explained<Body extends Member, Result>(apply: (txn: InboxTxn, command: Body) => Result) {
   return (txn: InboxTxn, command: Body): Result | 'edited' => explainConflict(txn, command, apply(txn, command))
+}
+
+/** Replaces a member's `conflict` if an operator's deletion caused it, so that its client gets no takeover reason. */
+function explainConflict<Result>(txn: InboxTxn, { key, member }: Member, response: Result): Result | 'edited' {
+  if (response !== 'conflict') return response
+  const members = txn.inbox(key).group.get()?.members ?? []
+  return members.some(({ inbox, credit }) => inbox === member && credit === REVOKED) ? 'edited' : response
 }

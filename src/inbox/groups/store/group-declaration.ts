@@ -8,7 +8,7 @@
 import { awaitsSuccess, releaseAside } from '../../dead-letters/store/aside-jobs.ts'
 import { applyGroupLimits, childrenField, declaredOrderOf } from '../../partitions/store/group-division.ts'
 import { childrenOf, firstDepth } from '../../partitions/store/partitions.ts'
-import { REVOKED } from '../../queue/store/discard.ts'
+import { REVOKED } from '../../queue/store/queue-record.ts'
 import { isTransientMember } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { disarm, groupTimers } from '../../timers/store/timers.ts'

@@ -18,8 +18,8 @@ import { Buffer } from 'node:buffer'
 import { asBuffer, BinaryWriter } from '../../../base/bytes/binary.ts'
 import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../../model/message.ts'
 import type { FeedEntry, InsertTarget } from '../../contract.ts'
-import { FAILURE, type Failure } from '../../dead-letters/store/failure-record.ts'
 import { createRecordReader } from '../../store/wire.ts'
+import { FAILURE, type Failure } from './failure-record.ts'
 
 const RETAIN = 4
 const IDENTIFIERS = 8

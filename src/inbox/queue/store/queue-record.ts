@@ -61,6 +61,14 @@ export interface QueueState {
   upkeep?: Upkeep
 }
 
+/** The value of `QueueState.trim` or `GroupMember.credit` from an operator's deletion of entries until the next connection. */
+export const REVOKED = Number.MAX_SAFE_INTEGER
+
+/** Whether a session's connection has lost its feed. Its trims would subtract the deleted entries a second time. */
+export function isFeedRevoked(queue: QueueState | null): boolean {
+  return queue?.trim === REVOKED
+}
+
 /** Returns the number of messages that count in a tenant's usage. */
 export function storedMessages({ messages, deadLetters = 0 }: Pick<QueueState, 'messages' | 'deadLetters'>): number {
   return messages + deadLetters

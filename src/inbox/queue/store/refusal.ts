@@ -11,7 +11,6 @@
  * applies one node's commands in order, so no such message is left once every refusal is confirmed.
  */
 
-import type { ConnectorRecord } from '../../connectors/store/connector-record.ts'
 import type { InboxLimits, QueueSpace } from '../../contract.ts'
 import type { InboxRef } from '../../store/command.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
@@ -37,8 +36,15 @@ export function hasBackpressure({ limits }: QueueState, isConnector: boolean): b
   return isConnector ? limits.dropNewest : limits.refuses === true
 }
 
-/** True if a queue refuses publishers because it is, or recently was, full. */
-export function refusesMessages(queue: QueueState, connector: ConnectorRecord | null, nowMs: number): boolean {
+/**
+ * True if a queue refuses publishers because it is, or recently was, full.
+ * @param connector the record in which a connector's queue stores the end of its refusals, or null for another queue
+ */
+export function refusesMessages(
+  queue: QueueState,
+  connector: { refusingUntilMs: number } | null,
+  nowMs: number,
+): boolean {
   if (!hasBackpressure(queue, connector !== null)) return false
   return isFull(queue) || nowMs < ((connector ?? queue).refusingUntilMs ?? 0)
 }

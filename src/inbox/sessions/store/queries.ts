@@ -20,12 +20,14 @@ import {
   textOf,
   withKind,
 } from '../../store/schema.ts'
+import { readFeedStart } from './feed-start.ts'
 import { decodeNumbers } from './numbers-record.ts'
 import { decodeSession, SESSION_RECORD, type Session, sessionEndMs } from './session-record.ts'
 import { decodeSubscription } from './subscription-record.ts'
 
 export const SESSION_QUERIES = {
   head: { read: readHead },
+  open: { read: readFeedStart },
   /**
    * Returns the positions of the keys that have a session or a pending will, or belong to another range (feature gate
    * `session-lookups`).

@@ -1,5 +1,5 @@
 /** The history of a declared group's message that a member has failed to process (feature gate `declared-groups`). */
-import { BOOLEAN, listOf, oneOf, struct, TEXT, VARINT } from '../../store/fields.ts'
+import { BOOLEAN, oneOf, struct, TEXT, VARINT } from '../../store/fields.ts'
 
 /** An index in this list is the stored code. `rejected` is a PUBACK with an error code. */
 export const FAILURE_REASONS = ['connection-lost', 'ack-timeout', 'rejected', 'too-large', 'not-authorized'] as const
@@ -41,19 +41,3 @@ export const FAILURE = struct<Failure>({
   sentAtMs: VARINT,
   failedAtMs: VARINT,
 })
-
-/** Reserves a suspect for one member: see `suspect-pins.ts`. */
-export interface Pin {
-  sequence: number
-  keyHash: number
-  /** The member must have connected at this time or later. */
-  openedFromMs: number
-  /** Until when the suspect waits for such a member, or 0. */
-  dueMs: number
-  /** Empty while it waits. */
-  connection: string
-}
-
-export const PINS = listOf(
-  struct<Pin>({ sequence: VARINT, keyHash: VARINT, openedFromMs: VARINT, dueMs: VARINT, connection: TEXT }),
-)

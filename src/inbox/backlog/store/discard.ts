@@ -11,31 +11,16 @@ import { assignAll, takeOffline } from '../../groups/store/group-assign.ts'
 import { assignedTo, assignmentsOf, type GroupContext, isOnline } from '../../groups/store/group-entries.ts'
 import { removeWaiting, waitingLists } from '../../groups/store/group-ordered.ts'
 import type { GroupMember } from '../../groups/store/group-record.ts'
-import type { Member } from '../../groups/store/types.ts'
+import { isReleased, qosOf, RELEASED_VALUE } from '../../queue/store/queue-entry-codec.ts'
+import { type QueueState, REVOKED } from '../../queue/store/queue-record.ts'
+import type { DiscardCommand } from '../../queue/store/types.ts'
 import type { Status } from '../../store/command.ts'
 import { isTransientMember, sequenceKey } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
-import { isReleased, qosOf, RELEASED_VALUE } from './queue-entry-codec.ts'
-import type { QueueState } from './queue-record.ts'
-import type { DiscardCommand } from './types.ts'
 
 /** One command of a purge reads at most this many entries in flight, and about this many bytes. It reads no others. */
 export const STEP_ENTRIES_MAX = 4_096
 const STEP_BYTES_MAX = 16 * 1024 * 1024
-/** The value of `QueueState.trim` or `GroupMember.credit` from a deletion until the next connection. */
-export const REVOKED = Number.MAX_SAFE_INTEGER
-
-/** Whether a session's connection has lost its feed. Its trims would subtract the deleted entries a second time. */
-export function isFeedRevoked(queue: QueueState | null): boolean {
-  return queue?.trim === REVOKED
-}
-
-/** Replaces a member's `conflict` if a deletion caused it, so that its client gets no takeover reason. */
-export function explainConflict<Result>(txn: InboxTxn, { key, member }: Member, response: Result): Result | 'edited' {
-  if (response !== 'conflict') return response
-  const members = txn.inbox(key).group.get()?.members ?? []
-  return members.some(({ inbox, credit }) => inbox === member && credit === REVOKED) ? 'edited' : response
-}
 
 export function discard(
   txn: InboxTxn,

@@ -6,10 +6,10 @@
  * `review-limits`. A session that gets no message costs nothing, and no node keeps a list of sessions.
  */
 import type { InboxLimits, OfflineQueue } from '../../contract.ts'
-import type { Session } from '../../sessions/store/session-record.ts'
+import { beginUpkeep } from '../../queue/store/queue-expiry.ts'
+import type { QueueState } from '../../queue/store/queue-record.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
-import { beginUpkeep } from './queue-expiry.ts'
-import type { QueueState } from './queue-record.ts'
+import type { Session } from './session-record.ts'
 
 /** A node's clock may be this far ahead. A later time is not stored, because it would hide the changes until then. */
 const AHEAD_MS_MAX = 1_000

@@ -1,0 +1,7 @@
+import { defineCommand } from '../../store/definition.ts'
+import { NULLABLE, VARINT } from '../../store/fields.ts'
+import { discard } from './discard.ts'
+
+export const BACKLOG_COMMANDS = {
+  discard: defineCommand(37, discard, { incarnation: VARINT, sequence: NULLABLE }),
+}
