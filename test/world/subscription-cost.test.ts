@@ -53,6 +53,42 @@ describe('on three nodes', () => {
     expect(cost.frames / apps).toBeLessThan(38)
     expect(cost.keys / apps).toBeLessThan(40)
   })
+
+  const gateways = (['clean', 'persistent'] as const).flatMap((session) =>
+    ([0, 1] as const).map((qos) => ({ session, qos })),
+  )
+  test.each(gateways)(
+    'a $session gateway at QoS $qos may alternate SUBSCRIBE and PUBLISH for 400 entities at little cost',
+    async ({ session, qos }) => {
+      const announce = async (order: 'sorted' | 'alternating') => {
+        const id = `gateway-${session}-${qos}-${order}`
+        const gateway = await connected(it, it.machines[1]!, {
+          id,
+          ...(session === 'persistent' && PERSISTENT_SESSION),
+        })
+        const hub = await connected(it, it.machines[2]!, { id: `hub-${id}`, filters: [`${id}/+/config`] })
+        const entities = Array.from({ length: 400 }, (_, i) => `${id}/${i}`)
+        const subscribe = (entity: string) => () => gateway.subscribe(`${entity}/set`, qos)
+        const publish = (entity: string) => () => {
+          const packet = { topic: `${entity}/config`, payload: entity, retain: false, dup: false }
+          if (qos === 0) return gateway.send({ cmd: 'publish', qos, ...packet })
+          return gateway.publish(packet.topic, entity)
+        }
+        const steps =
+          order === 'sorted'
+            ? [...entities.map(subscribe), ...entities.map(publish)]
+            : entities.flatMap((entity) => [subscribe(entity), publish(entity)])
+        const announced = new Promise((resolve) => {
+          hub.onPublish = ({ payload }) => String(payload) === entities.at(-1) && resolve(null)
+        })
+        const { entries } = await costOf(() => Promise.all([...steps.map((step) => step()), announced]), 200)
+        expect(hub.got).toEqual(entities)
+        return entries
+      }
+      const sorted = await announce('sorted')
+      expect(await announce('alternating')).toBeLessThanOrEqual(3 * sorted)
+    },
+  )
 })
 
 test("a crash with deferred routes keeps a persistent session's route, and leaves none of a clean one", async () => {

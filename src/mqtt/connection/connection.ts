@@ -32,6 +32,7 @@ import { Backpressure, type BackpressureControl, type BackpressureReason, type H
 import type { Client } from './client-info.ts'
 import { ClientRateLimiter } from './rate-limiter.ts'
 import type { ReadControl, RequestLimit } from './read-control.ts'
+import { type AliasSource, SubscribeBarrier } from './subscribe-barrier.ts'
 import { ThrottledWriter } from './throttled-writer.ts'
 import { WriteBuffer } from './write-buffer.ts'
 
@@ -71,7 +72,7 @@ const READ_AHEAD_BYTES_MAX = 16 * 1024
 const ackView = new AckView()
 
 export type ConnectionServices = Services<
-  'clock' | 'counters' | 'defer' | 'events' | 'flushQueue' | 'inbox' | 'limits' | 'scheduler'
+  'clock' | 'counters' | 'defer' | 'events' | 'flushQueue' | 'inbox' | 'limits' | 'router' | 'scheduler'
 >
 
 /**
@@ -90,7 +91,7 @@ export interface SessionHandler extends Client {
 }
 
 /** Handles the PUBLISH and PUBREL packets that a client sends. */
-export interface PublishHandler {
+export interface PublishHandler extends AliasSource {
   onPublish(reader: FrameReader): void
   onPubrel(packetId: number): void
   /** Delivers the QoS 0 publishes that were batched so far. Called after each read and before any other packet. */
@@ -129,7 +130,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   /** True if the client's close was read ahead. It is reported once the input before it has been handled. */
   #closeIsDeferred = false
   #parsing = false
-  #pendingSubscribes = 0
+  #barrier: SubscribeBarrier | null = null
   #pendingRequests = 0
   /** Enforces the tenant's per-client limits on publishes and bytes read. Null if neither limit is set. */
   #rateLimiter: ClientRateLimiter | null = null
@@ -138,7 +139,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #throttledWriter: ThrottledWriter | null = null
   /** True once the first byte has arrived from the client. */
   #hasInput = false
-  #pausedForSubscribes = false
+  #pausedAtBarrier = false
   #slow = false
   #transportClosed = false
   /** True if the socket is read even while parsing is paused. See {@link watchForClose}. */
@@ -168,7 +169,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   /** Bytes buffered for this client: unprocessed input and unsent output. */
   get heldBytes(): number {
-    return this.#reader.bufferedBytes + this.output.waitingBytes
+    return this.#reader.bufferedBytes + (this.#barrier?.heldBytes ?? 0) + this.output.waitingBytes
   }
 
   /** Called when the client's session has opened. From now on, publishes and acknowledgements go to these handlers. */
@@ -258,6 +259,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#client.quota.release(this)
     this.backpressure?.close()
     this.backpressure = null
+    this.#barrier = null
     this.#pauses = 1
     this.output.close()
   }
@@ -360,7 +362,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    * which can cost as much as thousands of normal ones.
    */
   yieldIfExhausted(): void {
-    if (!this.paused && this.#services.scheduler.exhausted()) this.#yield()
+    if (this.#pauses === 0 && this.#services.scheduler.exhausted()) this.#yield()
   }
 
   #yield(): void {
@@ -369,20 +371,31 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#services.scheduler.add(this.#open ? 'live' : 'arrival', this)
   }
 
-  /**
-   * Registers a pending SUBSCRIBE. The client's own publishes wait for it, so that they match the new subscriptions.
-   */
+  /** Registers a pending SUBSCRIBE. The client's later publishes wait for it: see {@link SubscribeBarrier}. */
   subscribeBegan(filters: number): void {
-    this.#pendingSubscribes++
+    this.#barrier ??= new SubscribeBarrier(this.#client, this.#services.router.topics, this.#inbound!)
+    this.#barrier.subscribeBegan()
     this.requestBegan(filters)
   }
 
-  subscribeEnded(filters: number): void {
-    this.#pendingSubscribes--
+  /** Identifies the SUBSCRIBE that began last to {@link subscribeEnded}. */
+  get subscribeTicket(): number {
+    return this.#barrier!.lastTicket
+  }
+
+  subscribeEnded(ticket: number, filters: number): void {
+    const barrier = this.#barrier
+    if (barrier === null) return
+    barrier.subscribeEnded(ticket)
+    if (barrier.isFinished) this.#barrier = null
+    if (this.#pausedAtBarrier) {
+      this.#pausedAtBarrier = false
+      this.resume()
+    } else if (barrier.isHolding && this.#pauses === 0) {
+      this.#client.onActivity(this.#services.clock.monotonic())
+      this.#parse()
+    }
     this.requestEnded(filters)
-    if (this.#pendingSubscribes > 0 || !this.#pausedForSubscribes) return
-    this.#pausedForSubscribes = false
-    this.resume()
   }
 
   requestBegan(size: number): void {
@@ -397,10 +410,11 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   /**
-   * True while the broker has paused reading from the client. The keep-alive timeout does not apply during that time.
+   * True while the broker has paused reading from the client, or holds its packets behind a SUBSCRIBE. The keep-alive
+   * timeout does not apply during that time.
    */
   get paused(): boolean {
-    return this.#pauses > 0
+    return this.#pauses > 0 || this.#barrier?.isHolding === true
   }
 
   #onData(chunk: Buffer): void {
@@ -448,13 +462,12 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   #onClose(error: NodeJS.ErrnoException | null): void {
     this.#transportClosed = this.output.isLost = true
-    if (this.#open && this.#pausedChecks === READ_AHEAD_AFTER_CHECKS && error === null) {
-      this.#closeIsDeferred = true
-      return
-    }
     const code = String(error?.code)
-    if (!TRANSPORT_VIOLATION.test(code)) return this.#client.onTransportClosed()
-    this.#client.onTransportClosed(`The client sent invalid WebSocket or TLS data: ${code}`)
+    if (TRANSPORT_VIOLATION.test(code))
+      return this.#client.onTransportClosed(`The client sent invalid WebSocket or TLS data: ${code}`)
+    const isReadAhead = this.#open && this.#pausedChecks === READ_AHEAD_AFTER_CHECKS && error === null
+    if (isReadAhead || this.#barrier?.isHolding) this.#closeIsDeferred = true
+    else this.#client.onTransportClosed()
   }
 
   /**
@@ -469,7 +482,6 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   #parse(): void {
-    const reader = this.#reader
     const { scheduler } = this.#services
     scheduler.begin()
     this.#parsing = true
@@ -479,30 +491,59 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     let nextCheck = this.#chargeRate(0)
     for (;;) {
       if (this.#pauses > 0) break
-      const status = reader.next()
-      if (status !== FRAME_READY) {
-        this.#checkUnfinished(status)
-        break
-      }
+      const reader = this.#barrier === null ? this.#nextFrame() : this.#nextFrameAt(this.#barrier)
+      if (reader === null) break
       if (reader.first >> 4 === PACKET.PUBLISH && this.#open) {
-        if ((this.#pendingSubscribes > 0 || this.#overRate || this.#client.quota.slowed) && this.#mustWait(reader))
-          break
+        if ((this.#overRate || this.#client.quota.slowed) && this.#mustWait(reader)) break
         this.#inbound!.onPublish(reader)
       } else {
         this.#onOther(reader)
         nonPublishes++
       }
       if (++count < nextCheck) continue
-      if (scheduler.exhausted() && reader.pending()) this.#yield()
+      if (scheduler.exhausted() && (reader.pending() || this.#barrier?.isHolding)) this.#yield()
       nextCheck = count + this.#chargeRate(count - nonPublishes - charged)
       charged = count - nonPublishes
     }
     this.#chargeRate(count - nonPublishes - charged)
     this.#parsing = false
     this.#inbound?.endRun()
-    if (this.#pauses > 0) reader.retain()
+    if (this.#pauses > 0) this.#reader.retain()
     this.#services.flushQueue.flushIfFull()
-    if (this.#closeIsDeferred && this.#pauses === 0) this.#client.onTransportClosed()
+    if (this.#closeIsDeferred && !this.paused) this.#client.onTransportClosed()
+  }
+
+  /** Returns the reader whose current frame is to be handled next, or null if there is none. */
+  #nextFrame(): FrameReader | null {
+    const status = this.#reader.next()
+    if (status === FRAME_READY) return this.#reader
+    this.#checkUnfinished(status)
+    return null
+  }
+
+  /** Replaces {@link #nextFrame} while a SUBSCRIBE is pending. Packets that the barrier releases precede new input. */
+  #nextFrameAt(barrier: SubscribeBarrier): FrameReader | null {
+    const released = barrier.release()
+    if (released !== null) return released
+    if (barrier.isFinished) {
+      this.#barrier = null
+      return this.#nextFrame()
+    }
+    const reader = this.#reader
+    while (!barrier.isBlocked) {
+      if (barrier.isHolding) {
+        const status = reader.next()
+        if (status === FRAME_MORE) return null
+        // Invalid input is reported after the held packets have been handled.
+        if (status !== FRAME_READY) break
+      } else if (this.#nextFrame() === null) return null
+      if (!barrier.intercepts(reader)) return reader
+      this.yieldIfExhausted()
+      if (this.#pauses > 0) return null
+    }
+    this.#pausedAtBarrier = true
+    this.pause()
+    return null
   }
 
   /**
@@ -517,16 +558,10 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     return 1
   }
 
-  /**
-   * Returns true if the client's next PUBLISH must wait. It waits while the client is over its rate limit, and while
-   * one of its SUBSCRIBEs is pending, so that the message can match the new subscription.
-   */
+  /** Returns true if the client's next PUBLISH must wait, because the client or its tenant is over a rate limit. */
   #mustWait(reader: FrameReader): boolean {
     this.#overRate &&= this.#rateLimiter !== null && this.#rateLimiter.published(0) < 1
-    if (this.#pendingSubscribes > 0) {
-      this.#pausedForSubscribes = true
-      this.pause()
-    } else if (this.#overRate) {
+    if (this.#overRate) {
       if (this.#rateLimiter!.exceeded()) return true
     } else if (this.#client.quota.slowed) {
       this.hold('tenant-rate')
@@ -583,6 +618,11 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     }
     const { buffer, first, body, end } = reader
     const packet = decodePacket(buffer, first, body, end, this.#client.version, 'from-client')
+    const barrier = this.#barrier
+    if (barrier?.isHolding) {
+      if (packet.type !== 'subscribe' || !barrier.mayPass(packet)) return barrier.block(reader)
+      this.yieldIfExhausted()
+    }
     if (packet.type === 'error') return this.#client.onDecodeError(packet)
     this.#client.onPacket(packet)
     if (type === PACKET.DISCONNECT) this.#services.scheduler.checkOverrun()

@@ -107,6 +107,10 @@ export class Inbound implements PublishHandler {
     this.#authorizer = permissions.all ? null : new PublishAuthorizer(permissions)
   }
 
+  aliasedTopic(alias: number): string | undefined {
+    return this.#resolver?.aliasedTopic(alias)
+  }
+
   onPubrel(packetId: number): void {
     this.#acks.onPubrel(packetId)
   }

@@ -47,7 +47,8 @@ interface SubscribingClient extends Client {
 interface SubscribeFlowControl extends ReadControl, RequestLimit {
   readonly paused: boolean
   subscribeBegan(filters: number): void
-  subscribeEnded(filters: number): void
+  readonly subscribeTicket: number
+  subscribeEnded(ticket: number, filters: number): void
 }
 
 /**
@@ -119,13 +120,15 @@ export class SubscriptionHandler {
   subscribe(packetId: number, filters: readonly FilterRequest[]): void {
     const { auth, clock, clientEvents } = this.#services
     const { generation } = auth
+    // Reads pause during an authorization, so no later SUBSCRIBE has begun.
+    const ticket = this.#reads.subscribeTicket
     const retryAtMs = clock.monotonic() + RETRY_DELAY_MS
     const finish = (outcomes: readonly FilterOutcome[]) => {
       this.#client.step({ type: 'subscribed', packetId, outcomes })
       this.#streams?.start(outcomes)
       clientEvents.subscribed(this.#client, outcomes)
       this.#sender.retained?.settled()
-      this.#reads.subscribeEnded(outcomes.length)
+      this.#reads.subscribeEnded(ticket, outcomes.length)
       this.enforceAclSince(generation)
     }
     this.#subscribeWithinRate(filters)
