@@ -219,7 +219,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   /** Bytes buffered for this client: unprocessed input, unsent output and messages queued in memory. */
   get heldBytes(): number {
-    return this.#connection.heldBytes + (this.#sender?.outbound.queuedBytes ?? 0) + (this.#inbound?.waitingBytes ?? 0)
+    const queuedBytes = (this.#sender?.outbound.queuedBytes ?? 0) + (this.#sender?.collector?.bytes ?? 0)
+    return this.#connection.heldBytes + queuedBytes + (this.#inbound?.waitingBytes ?? 0)
   }
 
   /**

@@ -7,7 +7,7 @@
  */
 
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
-import { type QoS, remainingExpirySeconds } from '../../model/message.ts'
+import { type Message, type QoS, remainingExpirySeconds } from '../../model/message.ts'
 import { type AckView, PACKET, type ProtocolVersion, packetName, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { AckWriter, DeliveryHandler } from '../connection/connection.ts'
@@ -53,6 +53,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
    */
   filtersDeliveries = false
   load: WindowedDeliveries | undefined
+  /** Takes the messages of a clean session's new subscriptions. Null unless one of them awaits its SUBACK. */
+  collector: { readonly bytes: number; collect(message: Message, target: LocalTarget): void } | null = null
   #lostMessages = 0
   #worker: GroupWorker | null = null
   /** Sends retained messages. It exists only from a SUBSCRIBE until its retained messages are sent. */
@@ -144,6 +146,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   deliver(message: Publication, target: LocalTarget): void {
+    if (target.isPending) return this.collector?.collect(message.message(), target)
     // Check the ACL here only for shared subscriptions, because their subscriber is chosen per message. Other
     // subscriptions were checked when the topic's subscribers were looked up.
     if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic, true)) {

@@ -69,7 +69,16 @@ export function splitTarget(target: LocalTarget): readonly LocalTarget[] {
   if (known !== undefined) return known
   const targets = copiesOf(target.overlapping!).map(({ qos, retainAsPublished, subscriptionIds }) => {
     const { subscriber } = target
-    return { subscriber, qos, noLocal: false, retainAsPublished, subscriptionIds, overlapping: null, group: null }
+    return {
+      subscriber,
+      qos,
+      noLocal: false,
+      retainAsPublished,
+      subscriptionIds,
+      overlapping: null,
+      isPending: false,
+      group: null,
+    }
   })
   split.set(target, targets)
   return targets

@@ -43,7 +43,7 @@ export class Fanout {
    */
   plain3: readonly Subscriber[] = NONE
   plain5: readonly Subscriber[] = NONE
-  /** Subscribers that need individual handling because of subscription identifiers, No Local or topic aliases. */
+  /** Subscribers that need individual handling for subscription identifiers, No Local, topic aliases or a pending SUBACK. */
   special: readonly LocalTarget[] = NONE
   /**
    * All subscribers of the topic on this node. This includes those that share one encoded packet and those that need
@@ -96,13 +96,22 @@ export class Fanout {
    */
   readonly watch: MessageWatch
 
-  constructor(entry: FanoutEntry, table: LocalTable, node: string, others: OtherNodes | null = null) {
+  /** @param pendingFilters this node's matching filters whose routes `entry` may still lack */
+  constructor(
+    entry: FanoutEntry,
+    table: LocalTable,
+    node: string,
+    others: OtherNodes | null = null,
+    pendingFilters: readonly string[] = NONE,
+  ) {
     this.watch = table.watch
     this.tenant = entry.tenant
     this.rate = table.quotas.of(entry.tenant).rates.transientFanoutBytesPerSecond
     let remote = false
+    let local = pendingFilters
     for (const matched of entry.nodes) {
-      if (matched.node === node) this.#addLocal(entry, matched.filters, table)
+      if (matched.node === node)
+        local = local.length === 0 ? matched.filters : [...new Set([...matched.filters, ...local])]
       else {
         remote = true
         if (others === null) continue
@@ -110,6 +119,7 @@ export class Fanout {
         this.remoteNodes = appended(this.remoteNodes, matched.node)
       }
     }
+    if (local.length > 0) this.#addLocal(entry, local, table)
     this.transientOnly = countStored(entry) === 0 && entry.plugins.length === 0
     this.localOnly = !remote && this.transientOnly
     this.mayForward = remote || entry.groups.length > 0 || countQueues(entry) > 0
@@ -123,18 +133,25 @@ export class Fanout {
   #addLocal(entry: FanoutEntry, filters: readonly string[], table: LocalTable): void {
     if (filters.length === 1) {
       const subscribers = table.subscribers(entry.tenant, filters[0]!)
-      if (subscribers)
-        for (const [subscriber, options] of subscribers) this.#addTarget(toTarget(subscriber, options), entry.topic)
+      const pending = table.pendingSubscribers(entry.tenant, filters[0]!)
+      for (const [subscriber, options] of subscribers ?? NONE) {
+        const target = toTarget(subscriber, options)
+        target.isPending = pending?.has(subscriber) === true
+        this.#addTarget(target, entry.topic)
+      }
       return
     }
     const merged = new Map<Subscriber, LocalTarget>()
     for (const filter of filters) {
       const subscribers = table.subscribers(entry.tenant, filter)
       if (!subscribers) continue
+      const pending = table.pendingSubscribers(entry.tenant, filter)
       for (const [subscriber, options] of subscribers) {
         const known = merged.get(subscriber)
+        const target = known ?? toTarget(subscriber, options)
         if (known) merge(known, options)
-        else merged.set(subscriber, toTarget(subscriber, options))
+        else merged.set(subscriber, target)
+        target.isPending = (known?.isPending ?? true) && pending?.has(subscriber) === true
       }
     }
     for (const target of merged.values()) this.#addTarget(target, entry.topic)
@@ -145,7 +162,7 @@ export class Fanout {
     this.targets = appended(this.targets, target)
     this.bytes += TARGET_BYTES + (target.overlapping?.length ?? 0) * OVERLAPPING_BYTES
     const subscriber = target.subscriber
-    if (target.noLocal || target.subscriptionIds.length > 0 || subscriber.individual) {
+    if (target.noLocal || target.subscriptionIds.length > 0 || subscriber.individual || target.isPending) {
       this.special = appended(this.special, target)
       return
     }
@@ -193,6 +210,7 @@ export function withoutNoLocal(target: LocalTarget): LocalTarget | null {
   const left = target.overlapping?.filter((options) => !options.noLocal) ?? []
   if (left.length === 0) return null
   const reduced = toTarget(target.subscriber, left[0]!)
+  reduced.isPending = target.isPending
   for (const options of left.slice(1)) merge(reduced, options)
   return reduced
 }

@@ -1,4 +1,5 @@
 import type { Dist, Receiver, SharedGroup, SubscriptionOptions } from '../../dist/index.ts'
+import { FilterIndex } from '../../model/filter-index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { QoS } from '../../model/message.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
@@ -33,6 +34,7 @@ export interface MessageWatch {
   readonly messages: boolean
 }
 
+const NO_FILTERS: readonly string[] = []
 const NO_LISTENER: MessageWatch = { messages: false }
 
 export interface LocalTableOptions {
@@ -68,6 +70,8 @@ export interface LocalGroup {
 
 interface LocalFilter {
   readonly subscribers: Map<Subscriber, SubscriptionOptions>
+  /** The subscribers that await their SUBACK, or null if there are none. */
+  pending: Set<Subscriber> | null
   readonly route: RouteState
   /**
    * The ACL version at which this filter's cached subscriber lists were last discarded, so that one ACL change discards
@@ -79,6 +83,8 @@ interface LocalFilter {
 interface TenantTable {
   filters: Map<string, LocalFilter>
   groups: Map<string, LocalGroup>
+  /** The filters with pending subscribers. The routing table may not have their routes yet. */
+  pendingFilters: FilterIndex<string>
   /** Includes stream subscriptions, which have no entry in `filters`. */
   subscriptions: number
   /** Number of the tenant's subscriptions on this node that are shared subscriptions. */
@@ -142,6 +148,16 @@ export class LocalTable {
     return this.#tenants.get(tenant)?.filters.get(filter)?.subscribers
   }
 
+  pendingSubscribers(tenant: TenantId, filter: string): ReadonlySet<Subscriber> | null {
+    return this.#tenants.get(tenant)?.filters.get(filter)?.pending ?? null
+  }
+
+  /** Returns the filters that match a topic and have pending subscribers. */
+  pendingFilters(tenant: TenantId, topic: string): readonly string[] {
+    const index = this.#tenants.get(tenant)?.pendingFilters
+    return index === undefined || index.isEmpty ? NO_FILTERS : index.match(topic).flatMap((filters) => [...filters])
+  }
+
   group(tenant: TenantId, group: string, filter: string, ordered: boolean): LocalGroup | undefined {
     return this.#tenants.get(tenant)?.groups.get(groupKey(group, filter, ordered))
   }
@@ -162,22 +178,49 @@ export class LocalTable {
     return { qos: member.qos as QoS, noLocal, retainAsPublished, subscriptionId: subscriptionIds[0] ?? 0 }
   }
 
-  /** Adds or replaces a subscription. */
-  subscribe(tenant: TenantId, filter: string, client: Subscriber, options: SubscriptionOptions, done: RouteDone): void {
+  /**
+   * Adds or replaces a subscription.
+   * @param isPending true if it matches this node's publishes without waiting for its route, and its deliveries are
+   * marked with {@link LocalTarget.isPending} until {@link activate} is called
+   */
+  subscribe(
+    tenant: TenantId,
+    filter: string,
+    client: Subscriber,
+    options: SubscriptionOptions,
+    done: RouteDone,
+    isPending = false,
+  ): void {
     const table = this.#table(tenant)
     let known = table.filters.get(filter)
     if (known === undefined) {
-      known = { subscribers: new Map(), route: new RouteState(), aclGeneration: null }
+      known = { subscribers: new Map(), pending: null, route: new RouteState(), aclGeneration: null }
       table.filters.set(filter, known)
     }
     if (!known.subscribers.has(client)) this.#count(tenant, table, 1, 0)
     known.subscribers.set(client, options)
+    if (isPending) {
+      known.pending = (known.pending ?? new Set<Subscriber>()).add(client)
+      table.pendingFilters.add(filter, filter)
+    }
     this.#dist.touch(tenant, filter)
     if (known.subscribers.size === 1) known.route.begin()
     known.route.wait(done, (finished) => this.#change('add', { tenant, filter, kind: 'node' }, finished))
   }
 
+  /** Makes a pending subscription an ordinary one. */
+  activate(tenant: TenantId, filter: string, client: Subscriber): void {
+    const table = this.#tenants.get(tenant)
+    const known = table?.filters.get(filter)
+    if (!table || !known?.pending?.delete(client)) return
+    this.#dist.touch(tenant, filter)
+    if (known.pending.size > 0) return
+    known.pending = null
+    table.pendingFilters.delete(filter, filter)
+  }
+
   unsubscribe(tenant: TenantId, filter: string, client: Subscriber): void {
+    this.activate(tenant, filter, client)
     const table = this.#tenants.get(tenant)
     const known = table?.filters.get(filter)
     if (!table || !known?.subscribers.delete(client)) return
@@ -334,7 +377,7 @@ export class LocalTable {
   #table(tenant: TenantId): TenantTable {
     let table = this.#tenants.get(tenant)
     if (table === undefined) {
-      table = { filters: new Map(), groups: new Map(), subscriptions: 0, members: 0 }
+      table = { filters: new Map(), groups: new Map(), pendingFilters: new FilterIndex(), subscriptions: 0, members: 0 }
       this.#tenants.set(tenant, table)
     }
     return table

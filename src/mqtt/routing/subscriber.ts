@@ -74,6 +74,8 @@ export interface LocalTarget {
   subscriptionIds: number[]
   /** If several of the client's subscriptions match the topic, the options of each. Null if only one matches. */
   overlapping: SubscriptionOptions[] | null
+  /** True if all matching subscriptions await their SUBACK, so that the message must wait too. */
+  isPending: boolean
   /** The shared group through which the subscriber gets the message, or null for a normal subscription. */
   readonly group: GroupKey | null
 }
@@ -94,6 +96,7 @@ export function toTarget(
     retainAsPublished: options.retainAsPublished,
     subscriptionIds: options.subscriptionId === 0 ? NO_IDS : [options.subscriptionId],
     overlapping: null,
+    isPending: false,
     group,
   }
 }

@@ -148,7 +148,8 @@ export class Topics {
   fanout(entry: TopicEntry): Fanout {
     let fanout = entry.derived as Fanout | null
     if (fanout === null) {
-      fanout = new Fanout(entry, this.#parts.table, this.#parts.node, this.#parts.others)
+      const { table, node, others } = this.#parts
+      fanout = new Fanout(entry, table, node, others, table.pendingFilters(entry.tenant, entry.topic))
       entry.derived = fanout
       this.#parts.dist.addCacheCost(entry, fanout.bytes)
     }

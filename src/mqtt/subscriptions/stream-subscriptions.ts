@@ -102,6 +102,7 @@ export class StreamSubscriptions implements Subscriptions {
 
   /** Starts sending the records of new subscriptions. Call it after their SUBACK. */
   start(outcomes: readonly FilterOutcome[]): void {
+    this.ordinary.start?.(outcomes)
     for (const { request, fresh } of outcomes) {
       const subscription = this.#streams.get(request.filter)
       if (fresh && subscription !== undefined) subscription.isStarted = true

@@ -125,7 +125,7 @@ export class SubscriptionHandler {
     const retryAtMs = clock.monotonic() + RETRY_DELAY_MS
     const finish = (outcomes: readonly FilterOutcome[]) => {
       this.#client.step({ type: 'subscribed', packetId, outcomes })
-      this.#streams?.start(outcomes)
+      this.#subscriptions.start?.(outcomes)
       clientEvents.subscribed(this.#client, outcomes)
       this.#sender.retained?.settled()
       this.#reads.subscribeEnded(ticket, outcomes.length)
@@ -178,7 +178,7 @@ export class SubscriptionHandler {
     const retained = this.#sender.expectRetained(this.#subscriptions)
     const outcomes = await this.#add([request])
     this.#client.step({ type: 'subscribed', packetId: 0, outcomes })
-    this.#streams?.start(outcomes)
+    this.#subscriptions.start?.(outcomes)
     retained.settled()
     this.enforceAclSince(generation)
     return outcomes[0]!.refusal || outcomes[0]!.request.options.qos
@@ -281,6 +281,7 @@ export class SubscriptionHandler {
     // their retained messages are not sent again.
     const requests = allowed.map(({ filter, options }) => ({ filter, options, retainHandling: 2, refusal: 0 }))
     void this.#ordinary.subscribe(requests).then((outcomes) => {
+      this.#ordinary.start?.(outcomes)
       const failed = outcomes.find(({ refusal }) => isTemporaryReason(refusal))
       if (failed !== undefined)
         void this.#client.disconnect(failed.refusal, 'Could not restore a subscription that the ACL allows again')

@@ -19,6 +19,8 @@ export interface Subscriptions {
    * returned as refusals.
    */
   subscribe(filters: readonly FilterRequest[]): Promise<FilterOutcome[]>
+  /** Starts the deliveries that have waited for the SUBACK. Call it with the outcomes of every {@link subscribe}. */
+  start?(outcomes: readonly FilterOutcome[]): void
   /** Removes subscriptions. Resolves with whether each one existed. */
   unsubscribe(filters: readonly string[]): Promise<boolean[]>
   /** Calls `done` once the shared subscriptions of a resumed session have reserved their packet ids. */

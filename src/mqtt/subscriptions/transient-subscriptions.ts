@@ -1,14 +1,17 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
+import { remainingExpirySeconds } from '../../model/message.ts'
 import { isShared } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import { type AckTimeoutServices, SharedAckTimeout, silenceMsOf } from '../outbound/shared-ack-timeout.ts'
+import { Publication } from '../routing/publication.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { FilterMap } from './filter-map.ts'
+import { type Collected, PendingSubscriptions } from './pending-subscriptions.ts'
 import { type MembershipServices, QueueMembership } from './queue-membership.ts'
 import { groupOf } from './session-routes.ts'
 import type { Subscribed, Subscriptions } from './subscriptions.ts'
@@ -35,6 +38,8 @@ export class TransientSubscriptions implements Subscriptions {
    * subscription.
    */
   #memberships: Map<string, QueueMembership> | null = null
+  /** Null unless a new subscription that is not shared awaits its SUBACK. */
+  #pending: PendingSubscriptions | null = null
 
   constructor(
     client: ClientInfo,
@@ -66,6 +71,15 @@ export class TransientSubscriptions implements Subscriptions {
 
   subscribe(filters: readonly FilterRequest[]): Promise<FilterOutcome[]> {
     return Promise.all(filters.map((request) => this.#subscribe(request)))
+  }
+
+  start(outcomes: readonly FilterOutcome[]): void {
+    const pending = this.#pending
+    if (pending === null) return
+    const granted = pending.grant(outcomes)
+    this.#dropPendingIfEmpty()
+    for (const filter of granted) this.#services.table.activate(this.#client.tenant, filter, this.#sender)
+    for (const collected of pending.take(granted)) this.#deliver(collected)
   }
 
   async unsubscribe(filters: readonly string[]): Promise<boolean[]> {
@@ -108,6 +122,11 @@ export class TransientSubscriptions implements Subscriptions {
     if (refusal !== 0) return { request, refusal, fresh }
     if (fresh) traffic.addSubscriptions(1)
     this.#filters.set(request.filter, true)
+    if (fresh ? !isShared(request.filter) : this.#pending?.has(request.filter)) {
+      // The collected messages are written in one turn, and must leave space for those that follow.
+      this.#sender.collector = this.#pending ??= new PendingSubscriptions(this.#sender.outputBytesMax / 2)
+      this.#pending.add(request)
+    }
     const beganMs = this.#services.clock.monotonic()
     try {
       await this.#add(request.filter, request.options)
@@ -119,6 +138,20 @@ export class TransientSubscriptions implements Subscriptions {
       if (this.#filters.delete(request.filter)) this.#remove(request.filter)
       return { request, refusal: failureReason(error), fresh }
     }
+  }
+
+  #dropPendingIfEmpty(): void {
+    if (this.#pending?.isEmpty) this.#sender.collector = this.#pending = null
+  }
+
+  /** Delivers a collected message as a live one, so that no older retained message follows it. */
+  #deliver({ message, target }: Collected): void {
+    const expirySeconds = remainingExpirySeconds(message, this.#services.clock.now())
+    if (expirySeconds === 0) return this.#sender.dropped(1, 'expired', message.topic, message.qos)
+    if (!this.#sender.mayReceive(message.topic)) return
+    const publication = new Publication()
+    publication.fromMessage(message, expirySeconds)
+    this.#sender.deliver(publication, { ...target, isPending: false })
   }
 
   #overQuota(filter: string): number {
@@ -144,7 +177,8 @@ export class TransientSubscriptions implements Subscriptions {
       const done = (error: Error | null) => (error === null ? resolve() : reject(error))
       const { table } = this.#services
       const membership = this.#memberships?.get(filter)
-      if (group === null) return table.subscribe(tenant, filter, this.#sender, options, done)
+      if (group === null)
+        return table.subscribe(tenant, filter, this.#sender, options, done, this.#pending?.has(filter))
       if (membership === undefined) return table.join(group, this.#sender, options, done)
       // The direct route comes second, because the queue cannot hold a key for messages that have bypassed it.
       membership.whenReady(() => {
@@ -184,6 +218,8 @@ export class TransientSubscriptions implements Subscriptions {
   #remove(filter: string): void {
     const { tenant, traffic } = this.#client
     traffic.addSubscriptions(-1)
+    this.#pending?.delete(filter)
+    this.#dropPendingIfEmpty()
     const membership = this.#memberships?.get(filter)
     this.#memberships?.delete(filter)
     membership?.close()

@@ -1,6 +1,6 @@
+import { FilterIndex } from '../../model/filter-index.ts'
 import type { StreamRef } from '../contract.ts'
 import { partitionsFor } from '../span.ts'
-import { FilterIndex } from './filter-index.ts'
 import { type Follower, Tail, type TailParts } from './tail.ts'
 
 /** The tails of one stream on this node. A partition has one while a reader needs it. */

@@ -13,6 +13,10 @@ export class FilterIndex<Item> {
     return this.#byFilter.size === 1 ? this.#byFilter.keys().next().value! : null
   }
 
+  get isEmpty(): boolean {
+    return this.#byFilter.size === 0
+  }
+
   *items(): Iterable<Item> {
     for (const items of this.#byFilter.values()) yield* items
   }
