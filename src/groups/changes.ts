@@ -8,6 +8,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { BrokerError } from '../base/errors.ts'
 import { invalidOptions, quoted } from '../base/options/option-mapping.ts'
 import { type Clock, type Random, randomName } from '../base/time/clock.ts'
+import type { Gate } from '../cluster/feature-gates.ts'
 import type { Dist } from '../dist/index.ts'
 import { type DeclaredQueues, groupInbox, groupRoute, type QueueClient } from '../inbox/index.ts'
 import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH } from '../kv/catalog/changes.ts'
@@ -28,6 +29,11 @@ export interface ChangeParts {
   random: Random
 }
 
+interface Excess {
+  key: 'messagesMax' | 'bytesMax'
+  problem: string
+}
+
 export class GroupChanges extends CatalogChanges<GroupRecord> {
   readonly #parts: ChangeParts
   readonly #copy: CatalogCopy<GroupRecord>
@@ -45,9 +51,9 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     const before = stored ?? this.inheritedBy(group)
     const definition = parseGroupDefinition(group.tenant, group.name, input, before)
     if (stored !== null) checkSameFilter(definition, stored)
-    if (definition.requireAcks) await this.#meta.requireGate('job-rules', 'A group cannot require acknowledgements yet')
-    if (!definition.deadLetterPause) await this.#meta.requireGate('aside-jobs', 'A group cannot turn its pause off yet')
-    await this.#checkBacklogFits(definition, before)
+    for (const { gate, problem } of gatesOfSettings(definition)) await this.#meta.requireGate(gate, problem)
+    const [excess] = await this.excessOf(definition, before)
+    if (excess !== undefined) throw invalidOptions('group', [excess])
     if (stored === null) {
       const id = randomName(this.#parts.random, ID_LENGTH)
       const createdMs = Math.floor(this.#parts.clock.now())
@@ -123,21 +129,31 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     }
   }
 
-  /** Refuses a change after which the queue would drop a part of its backlog. */
-  async #checkBacklogFits(next: GroupDefinition, before: InheritedSettings): Promise<void> {
-    if (next.dropPolicy !== 'oldest') return
+  /** Returns the limits under which the queue would drop a part of its backlog. */
+  async excessOf(next: GroupDefinition, before: InheritedSettings): Promise<Excess[]> {
+    const excess: Excess[] = []
+    if (next.dropPolicy !== 'oldest') return excess
     for (const unit of ['messages', 'bytes'] as const) {
       const key = `${unit}Max` as const
       if (before.dropPolicy === 'oldest' && next[key] >= before[key]) continue
       const queue = await this.#parts.inbox.queues.report({ tenant: next.tenant, inbox: groupInbox(groupKeyOf(next)) })
-      if (queue === null) return
+      if (queue === null) break
       const dead = unit === 'messages' ? queue.deadLetters : (queue.deadLetterBytes ?? 0)
       const size = queue[unit] + (queue.hasJobRules ? 0 : dead)
       if (size <= next[key]) continue
       const problem = `${next[key]} would drop a part of the ${size} ${unit} that are stored; give a higher limit, or drain or purge the queue first`
-      throw invalidOptions('group', [{ key, problem }])
+      excess.push({ key, problem })
     }
+    return excess
   }
+}
+
+/** Returns the feature gates that a group's options need, each with the problem while it is closed. */
+export function gatesOfSettings(settings: Pick<GroupDefinition, 'requireAcks' | 'deadLetterPause'>) {
+  const needs: { gate: Gate; problem: string }[] = []
+  if (settings.requireAcks) needs.push({ gate: 'job-rules', problem: 'A group cannot require acknowledgements yet' })
+  if (!settings.deadLetterPause) needs.push({ gate: 'aside-jobs', problem: 'A group cannot turn its pause off yet' })
+  return needs
 }
 
 /** The filter is a part of the queue's name, so another one would leave the messages behind. */

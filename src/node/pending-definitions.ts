@@ -128,12 +128,19 @@ export function followDefinitions(
   }
 }
 
-function barrierOf({ subject, tenant, problem }: PendingDefinition, filters: readonly string[]): Barrier {
+function barrierOf(
+  { subject, tenant, problem, filters: missed }: PendingDefinition,
+  filters: readonly string[],
+): Barrier {
   const cause = `${subject} is not in effect yet`
+  const meanwhile =
+    missed.length === 0
+      ? 'so the change waits and the stored definition applies'
+      : 'and publishes are served without it'
   const why =
     problem === undefined
       ? 'so matching publishes are refused: it cannot be stored without a quorum'
-      : `and publishes are served without it, because the cluster refuses it: ${problem}`
+      : `${meanwhile}, because the cluster refuses it: ${problem}`
   const notice = `The configured ${subject} of tenant "${tenant}" is not in effect, ${why}`
   return { kind: 'configuration', tenants: [tenant], filters, refusesClients: false, cause, notice }
 }

@@ -161,7 +161,6 @@ describe('attempts', () => {
     expect(take()).toEqual(meanwhile)
     group.run({ type: 'end-pause', key })
     expect(take()).toEqual(later)
-    group.run({ type: 'begin-pause', key, extension: { ageMs: 0 } })
     group.run({ ...failure('w', 'ack-timeout', [1], 2), extension: { checksPause: true, stepsAside: true } })
     expect(group.failures(true)).toMatchObject([{ attempts: 2 }])
   })

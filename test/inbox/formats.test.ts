@@ -617,11 +617,11 @@ frozen<SharedGroupRecord>(
         members: [],
         aside: [
           { sequence: 1, keyHash: 0, isProbe: true },
-          { sequence: 2, keyHash: 3, releasedAtMs: 4 },
+          { sequence: 2, keyHash: 3, isReleased: true },
         ],
         extension: { skipsPause: true, probeAtMs: 5 },
       },
-      '01 00 00 00 40 14 6001 6a06 0801 1000 1801 6a06 0802 1003 2004 7005',
+      '01 00 00 00 40 14 6001 6a06 0801 1000 1801 6a06 0802 1003 2001 7005',
     ],
   },
 )

@@ -137,6 +137,20 @@ describe('workers that exit', () => {
     if (variant.orderKey !== 'none') expect(site.late).toEqual([])
   })
 
+  test.each(fewerInCi(ORDERS))('cost one more dead letter for one success: %s', async (orderKey) => {
+    const site = await Site.start({ orderKey, attemptsMax: 1 })
+    site.restartMs = 300
+    site.isBad = () => true
+    await site.publish(6)
+    site.startWorkers('exit', 2)
+    await site.pass(10_000)
+    site.isBad = () => site.written.length > 0
+    await site.pass(15_000)
+    expect([site.written.length, (await site.dead()).length]).toEqual([1, 2])
+    site.isBad = () => false
+    await site.recover(10)
+  })
+
   test('share one pause among partitions, which outlasts a restart and ends with a success', async () => {
     const site = await Site.start({ orderKey: 'topic', attemptsMax: 1 })
     const { it, leader } = site.trial

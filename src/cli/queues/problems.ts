@@ -24,8 +24,9 @@ export function formatState({ stuck, refusing, deadLetters, usesQos0, pausedUnti
 /** Explains a queue's problems. Returns an empty string if it has none. */
 export function describeProblems(queue: Queue, tenant: string): string {
   const { stuck, refusing, deadLetters, consumers, messages, oldestAgeSeconds, pausedUntil } = queue
-  const idleCause = consumers === 0 ? 'no consumer is connected' : 'no consumer acknowledges'
-  // Workers that exit on each job are disconnected most of the time.
+  // Workers that exit on each job are disconnected most of the time, also between two pauses.
+  const absence = deadLetters > 0 ? 'its workers are stopped, or exit on each job' : 'no consumer is connected'
+  const idleCause = consumers === 0 ? absence : 'no consumer acknowledges'
   const cause = pausedUntil ? 'no job has succeeded since the last dead letter' : idleCause
   return [
     refusing && 'full, refusing publishers',
@@ -50,7 +51,7 @@ function describeTimeout(queue: Queue, tenant: string): string {
 }
 
 function describePause(queue: Queue, tenant: string): string {
-  const remedy = `if the workers are healthy, run ${updateCommand(queue, tenant, '--no-dead-letter-pause')}`
+  const remedy = `if the workers are healthy, run ${updateCommand(queue, tenant, '--no-dead-letter-pause')}, or set deadLetterPause: false if a configuration file defines the group`
   return `paused until ${queue.pausedUntil} or the next success, so jobs without attempts left wait: ${remedy}`
 }
 

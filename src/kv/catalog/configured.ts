@@ -4,6 +4,7 @@ import type { Gate } from '../../cluster/feature-gates.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { defined, type Field, type Fields } from '../files/decide.ts'
 import { FileFollower, type FollowerParts } from '../files/follower.ts'
+import { heldRemovalText } from '../files/records.ts'
 import { isKeptClosed, type SettingChange } from '../meta/index.ts'
 import { isDeleting } from '../meta/tenant-deletions.ts'
 import type { CatalogChanges } from './changes.ts'
@@ -22,6 +23,10 @@ export interface FileRules<Entry, Definition> {
    * @param value the fields to store, each of which is the definition's or the stored record's
    */
   recordOf(definition: Definition, stored: Entry | null, value: Fields): Entry | Promise<Entry>
+  /** Returns the omitted fields whose inherited values would drop stored jobs. They keep their stored values. */
+  heldRemovals?(definition: Definition, stored: Entry, value: Fields): Promise<string[]>
+  /** Returns which option of `value` waits for which feature gate, if an upgrade keeps one closed. */
+  closedGate?(definition: Definition, value: Fields): string | undefined
   /** Throws if the definition can never replace the record. */
   checkCompatible(definition: Definition, stored: Entry): void
   /** Returns the topic filters that `value` takes from the definition, and whose messages are not stored so far. */
@@ -56,6 +61,8 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
   readonly #parts: ConfiguredParts<Entry>
   readonly #rules: FileRules<Entry, Definition>
   #definitions = new Map<string, Definition>()
+  /** By key, the results of {@link FileRules.heldRemovals} since the last reload. */
+  readonly #held = new Map<string, Set<string>>()
   /** The definitions that were checked against a current and applied record. */
   readonly #confirmed = new WeakSet<Definition>()
 
@@ -86,6 +93,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
           if (to === undefined) return from === (this.#inherited(key, field) ?? from)
           return this.#definitions.get(key)?.guesses?.includes(field) === true && keepsLess(from, to)
         },
+        holds: (key, field) => this.#held.get(key)?.has(field) === true,
         accepts: (key, node, field) =>
           this.#usesGossip && this.#accepts(this.#definitions.get(key)!, node as NodeId, field),
       },
@@ -100,6 +108,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
       return [keyOf(definition), isDeepStrictEqual(known, definition) ? known! : definition] as const
     })
     this.#definitions = new Map(entries)
+    this.#held.clear()
     this.follower.replace(new Map(entries.map(([key, definition]) => [key, this.#rules.fieldsOf(definition)])))
   }
 
@@ -117,8 +126,13 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
   warnings(): string[] {
     return [...this.#definitions].flatMap(([key, { name }]) => {
       const fields = this.follower.overruled(key).join(', ')
-      if (fields === '') return []
-      return `${this.#parts.copy.kind.section}.${name}: the cluster keeps its stored ${fields}; see \`flockmq status\``
+      const { section } = this.#parts.copy.kind
+      const stored = this.#parts.copy.records.get(key)
+      const held = [...(this.#held.get(key) ?? [])]
+        .filter((field) => stored && this.#rules.fieldsOf(stored)[field] !== this.#inherited(key, field))
+        .map((field) => heldRemovalText(`${section}.${name}.${field}`))
+      if (fields === '') return held
+      return [...held, `${section}.${name}: the cluster keeps its stored ${fields}; see \`flockmq status\``]
     })
   }
 
@@ -133,7 +147,8 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
         tenant: definition.tenant,
         filters: this.#rules.missedFilters(definition, records.get(key), value),
         gates: [kind.gate, ...(this.#rules.gatesOf?.(definition) ?? [])],
-        problem: this.follower.refusalOf(key) ?? this.#conflictOf(definition),
+        problem:
+          this.follower.refusalOf(key) ?? this.#conflictOf(definition) ?? this.#rules.closedGate?.(definition, value),
       }
     })
   }
@@ -181,6 +196,12 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
     const stored = changes.versioned(key, meta.state.setting(copy.kind.section, key))
     const before = stored.record
     if (definition && before) this.#rules.checkCompatible(definition, before)
+    const held = (definition && before && (await this.#rules.heldRemovals?.(definition, before, value))) || []
+    if (held.length > 0) {
+      // The follower decides again, and then stores the other changes.
+      this.#held.set(key, new Set([...(this.#held.get(key) ?? []), ...held]))
+      return false
+    }
     let record: Entry | null = definition ? await this.#rules.recordOf(definition, before, value) : before
     if (record !== null && record.declaredBy.includes(self) !== (definition !== undefined)) {
       const nodes = copy.declarers(record).filter((node) => node !== self)

@@ -32,6 +32,8 @@ export interface Situation {
   deletes(field: string, from: Field, to: Field): boolean
   /** Whether the file leaves a field as it is, although it has another value. */
   keeps(field: string, from: Field, to: Field): boolean
+  /** Whether an edit must wait, although no node opposes it. */
+  holds?(field: string): boolean
   /** Whether a node whose file is not known accepts this node's value of a field. */
   accepts(node: string, field: string): boolean
 }
@@ -62,8 +64,10 @@ export function decide(stored: FileRecord, situation: Situation): FileRecord {
         if (isEdit || (isDeleting && stored.waiting[node]?.[field])) return false
         return !situation.isStopped(node)
       })
-      if (opposed.length > 0) waits[field] = opposed.sort()
-      if (opposed.length > 0) continue
+      if (opposed.length > 0 || situation.holds?.(field)) {
+        waits[field] = opposed.sort()
+        continue
+      }
     } else if (!situation.isUntracked(field) || to === undefined || dissenters(situation, field).length > 0) {
       continue
     }

@@ -44,6 +44,8 @@ export interface FileTarget {
   refused(key: string, reason: string): void
   /** Whether the file leaves a field as it is, although it has another value. */
   keeps?(key: string, field: string, from: Field, to: Field): boolean
+  /** Whether the removal of a field from the file must wait, because it would drop stored jobs. */
+  holds?(key: string, field: string): boolean
   /** Returns what a node's file last said, if the kind's own record has that. */
   fileOf?(key: string, node: string): Fields | undefined
   /** Whether a node is known to accept this node's value. It must be false once the feature gate is open. */
@@ -252,6 +254,7 @@ export class FileFollower {
         others: new Map(nodes.map((node) => [node, fileOf(node)])),
         deletes: (field, from, to) => kind.deletes(key, field, from, to),
         keeps: (field, from, to) => target?.keeps?.(key, field, from, to) ?? false,
+        holds: (field) => target?.holds?.(key, field) ?? false,
         // A value that was in force is not stored twice, or two nodes could keep overwriting each other.
         accepts: (node, field) =>
           last?.value?.[field] !== file?.[field] && (target?.accepts?.(key, node, field) ?? false),

@@ -103,7 +103,7 @@ export function* allRecords(state: MetaState): Generator<{ kind: string; key: st
 export function valuesOfRecord(kind: string, key: string, record: FileRecord | null): ValueInForce[] {
   if (!record?.value) return []
   const { value, origins, files, waiting } = record
-  return Object.keys(Object.assign({}, value, ...Object.values(files))).map((field) => {
+  return Object.keys(Object.assign({}, value, ...Object.values(files), ...Object.values(waiting))).map((field) => {
     const differs = (node: string): boolean => files[node]?.[field] !== value[field]
     const editor = Object.keys(waiting).find((node) => waiting[node]![field] && differs(node))
     return {
@@ -116,6 +116,11 @@ export function valuesOfRecord(kind: string, key: string, record: FileRecord | n
       waiting: editor ? { value: shown(files[editor]?.[field]), nodes: waiting[editor]![field]! } : null,
     }
   })
+}
+
+/** Describes an option that has left the file, but whose inherited value is too low for the queue. */
+export function heldRemovalText(key: string): string {
+  return `${key}: its removal from the file waits, because it would drop jobs; drain or purge the queue and reload, or put the option back`
 }
 
 export function shown(field: Field): ValueInForce['value'] {

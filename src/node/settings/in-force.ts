@@ -1,12 +1,15 @@
 /** Describes the stored values for `flockmq status`: which one is in force, where it came from, and what waits. */
 
 import { FOR_GROUPS, settingOf, TENANTS_KIND } from '../../admin/tenants/file-fields.ts'
+import { GROUP_KIND } from '../../groups/records.ts'
 import { SERVICE_RULES } from '../../kv/balance/rules.ts'
 import { textsOf } from '../../kv/controller/rules.ts'
+import type { Fields, FileRecord } from '../../kv/files/decide.ts'
 import {
   allRecords,
   fileRecord,
   filesVersion,
+  heldRemovalText,
   shown,
   type ValueInForce,
   valuesInForce,
@@ -79,7 +82,7 @@ export function soleValues(node: string, parts: InForceParts): string[] {
     if (kind === FIRST_USER_KIND) return []
     const files = countingFiles(state, kind, record)
     const isSole = (field: string): boolean =>
-      files.has(node) && [...files].every(([each, file]) => (file[field] === record.value![field]) === (each === node))
+      files.has(node) && [...files].every(([each, file]) => agrees(kind, record, field, each, file) === (each === node))
     return valuesOfRecord(kind, key, record).flatMap((each) => (isSole(each.field) ? asListed(each, state) : []))
   })
   const sentences = values.slice(0, SOLE_VALUES_MAX).map((each) => {
@@ -115,7 +118,23 @@ function asListed(stored: ValueInForce, state: MetaState): ValueInForce[] {
   const value = record.value!
   if (kind === TENANTS_KIND && !isListed(field, value)) return []
   const files = [...countingFiles(state, kind, record)]
-  return [{ ...stored, differing: files.flatMap(([node, file]) => (file[field] === value[field] ? [] : node)) }]
+  return [
+    { ...stored, differing: files.flatMap(([node, file]) => (agrees(kind, record, field, node, file) ? [] : node)) },
+  ]
+}
+
+/** Whether a file asks for the value in force. A group stores the inherited value of an option that a file has removed. */
+function agrees(kind: string, record: FileRecord, field: string, node: string, file: Fields): boolean {
+  const { value, origins, files, waiting } = record
+  if (kind !== GROUP_KIND.section || file[field] !== undefined) return file[field] === value![field]
+  const omits = (each = ''): boolean => each in files && files[each]![field] === undefined && !waiting[each]?.[field]
+  return !waiting[node]?.[field] && (value![field] === undefined || omits(origins[field]))
+}
+
+/** Whether a group's limit has left a file, and waits for no node but for its queue. */
+function isHeld({ kind, field }: ValueInForce, { files, waiting }: FileRecord): boolean {
+  if (kind !== GROUP_KIND.section || !(field in UPDATE_OPTIONS)) return false
+  return Object.keys(waiting).some((node) => waiting[node]![field]?.length === 0 && files[node]?.[field] === undefined)
 }
 
 /** A command may have changed the user since, so it is listed only while the files that have it differ. */
@@ -139,7 +158,8 @@ function describe(stored: ValueInForce, parts: InForceParts): StoredValue {
   let message = text === '' ? `${key} is ${from}` : `${key} is ${text}, ${from}`
   if (setForDefault !== undefined && !override)
     message += `, but a command has set it to ${textOf(setForDefault)} for the tenant "default"`
-  if (waitsFor.length > 0) {
+  if (isHeld(stored, record)) message = heldRemovalText(key)
+  else if (waitsFor.length > 0) {
     message += `. A change${toText(stored.waiting!.value)} waits for ${listed(waitsFor, ', ')}`
     message += `: make the same edit there and ${[REPLICAS_KIND, USAGE_KIND].includes(stored.kind) ? 'restart' : 'reload'}`
     message += command ? `, or run \`flockmq ${command}\`` : ', or decommission a node that is gone'

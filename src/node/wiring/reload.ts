@@ -7,6 +7,7 @@ import { checkReloadedFiles } from '../check-files.ts'
 import type { ConfigSource } from '../contract.ts'
 import { AuthenticationFile } from '../data-dir/authentication-file.ts'
 import { apiTokens, maskConfiguredSecrets, mqttOptions } from '../options.ts'
+import { CONFIGURED_MS_MAX } from '../pending-definitions.ts'
 import { ConfigReloader } from '../reloader.ts'
 import { reloadSettings } from './configuration.ts'
 import type { NodeParts } from './parts.ts'
@@ -83,8 +84,11 @@ async function apply(
   for (const [name, { authFile }] of Object.entries(config.mqtt.listeners)) {
     if (await plugins.refreshAuthFiles(authFile, name)) files.push(`mqtt.listeners.${name}.authFile`)
   }
+  // The warnings need the outcome of every change, even of one that gets no barrier.
+  const applied = configured?.configurations.map((each) => each.applied(CONFIGURED_MS_MAX)) ?? []
+  await Promise.all([configured?.pending.settle(), ...applied])
+  configured?.pending.enforce()
   // The workers get the barriers first, so their responses confirm those too.
-  await configured?.pending.settle()
   await parts.workers?.reload(config)
   return files
 }

@@ -61,6 +61,6 @@ export interface AsideJob {
   keyHash: number | null
   /** The job is being tried again, because a member had nothing else to run. */
   isProbe: boolean
-  /** When another job succeeded. A later delivery is the last attempt. */
-  releasedAtMs: number
+  /** The job is being tried again, because another job has succeeded. */
+  isReleased: boolean
 }

@@ -95,6 +95,7 @@ test.each([
   [30, 200, NEVER, ['pause']],
   [70, 140, NEVER, ['pause']],
   [30, 100, 5, []],
+  [0.2, 0.4, 0.5, ['pause']],
 ])('dead letters at 0, %d and %d s with a success at %d s violate %j', (second, third, success, expected) => {
   const deliveries: Delivery[] = [
     ['x', 'a1', 0, NEVER],
@@ -107,9 +108,10 @@ test.each([
 })
 
 test.each([
-  [8, []],
+  [21, []],
+  [8, ['pause']],
   [NEVER, ['pause']],
-])('two jobs without attempts that are dead letters after a success at %d s violate %j', (success, expected) => {
+])('two jobs without attempts that are dead letters, with a success at %d s violate %j', (success, expected) => {
   const starts = { a1: [0, 2, 20], b1: [4, 6, 22] }
   const failures = Object.entries(starts).flatMap(([job, times]) =>
     times.map((at): Delivery => [`w${at}`, job, at, NEVER]),

@@ -127,32 +127,26 @@ class JobChecker {
     }
   }
 
-  /** A job became a dead letter at some time during its last delivery. */
+  /** A job became a dead letter at some time during its last delivery. Each success allows only one further dead letter. */
   *pauses(): Iterable<Finding> {
     const { attempts, deadLetters, failed } = this.#history
     const lasts = deadLetters
       .flatMap((id) => this.#attemptsOf(id).slice(-1))
       .sort((a, b) => a.receivedMs - b.receivedMs)
+    const successes = attempts.map(({ acknowledgedMs }) => acknowledgedMs).sort((a, b) => a - b || 0)
     let pauseMs = PAUSE.firstMs
     for (const [i, next] of lasts.slice(1).entries()) {
       const before = lasts[i]!
       const fromMs = before.receivedMs - STORE_MS
       const untilMs = Math.max(releasedMs(before), releasedMs(next)) + STORE_MS
-      const hasSuccess = attempts.some(({ acknowledgedMs }) => acknowledgedMs >= fromMs && acknowledgedMs < untilMs)
+      const success = successes.findIndex((atMs) => atMs >= fromMs && atMs < untilMs)
+      const hasSuccess = success >= 0
+      if (hasSuccess) successes.splice(success, 1)
       const text = `pause: ${next.id} became a dead letter by ${ms(untilMs)}, within ${ms(pauseMs)} of ${before.id}`
-      if (!hasSuccess && !this.#wasReleased(next) && untilMs - fromMs < pauseMs)
+      if (!hasSuccess && untilMs - fromMs < pauseMs)
         yield { text, excuse: failed(fromMs, untilMs) ? 'success stored late in a failure' : null }
       pauseMs = hasSuccess ? PAUSE.firstMs : Math.min(2 * pauseMs, PAUSE.msMax)
     }
-  }
-
-  /** Whether a delivery is the last attempt of a job that had used up its attempts before another one succeeded. */
-  #wasReleased(last: Attempt<string>): boolean {
-    const { attempts, plan } = this.#history
-    const earlier = this.#attemptsOf(last.id).slice(0, -1)
-    if (earlier.length <= plan.declared!.attemptsMax) return false
-    const fromMs = earlier.at(-1)!.receivedMs - STORE_MS
-    return attempts.some(({ acknowledgedMs }) => acknowledgedMs >= fromMs && acknowledgedMs < last.receivedMs)
   }
 
   /** In an ordered group, a job can wait for any other member, so only a time in which all are idle counts. */

@@ -8,7 +8,7 @@ import { applyAgreedValues } from '../../../src/node/settings/agreed-values.ts'
 import { soleValues, storedValues } from '../../../src/node/settings/in-force.ts'
 import { StoredTenantIndex } from '../../../src/node/settings/stored-index.ts'
 import { FakeCluster } from '../../connectors/manager/cluster.ts'
-import { type File, type FileNode, KINDS, type Kind } from './kinds.ts'
+import { type File, type FileNode, KINDS, type Kind, queuedJobs } from './kinds.ts'
 
 const OLD: File = { edition: 1, limit: 1_000 }
 const NEW: File = { ...OLD, edition: 2 }
@@ -250,6 +250,55 @@ test("an option that is removed from a group returns to the tenant's setting", a
   expect(stored('limit')).toBe(2_000_000)
   await reload('b', omitted)
   expect([stored('limit'), disputed()]).toEqual([1_000_000, []])
+})
+
+describe("a group's options", () => {
+  const kind = KINDS.find(({ section }) => section === 'groups')!
+  const recordIn = ({ state }: FakeCluster) => Buffer.from(state.setting('groups', 'default/one')!.value).toString()
+
+  test('turn the pause on again when they leave the file', async () => {
+    const { cluster, reload, disputed } = await threeNodes(kind)
+    await reload('a', { ...OLD, options: { deadLetterPause: false } })
+    expect(recordIn(cluster)).toContain('"deadLetterPause":false')
+    await reload('a', OLD)
+    expect([recordIn(cluster).includes('deadLetterPause'), disputed()]).toEqual([false, []])
+  })
+
+  test.each([
+    ['aside-jobs', { deadLetterPause: false }],
+    ['job-rules', { requireAcks: true }],
+  ] as const)('wait for the gate %s, and name it', async (gate, options) => {
+    const { cluster, nodes, reload, stored } = await threeNodes(kind, [gate])
+    cluster.apply({ type: 'setting', setting: { ...GATE_HOLD, value: Uint8Array.of(1), version: 1 } })
+    await reload('a', { ...NEW, options })
+    expect(nodes.a!.pending()).toMatchObject([{ problem: expect.stringContaining(`"${gate}"`) }])
+    cluster.apply({ type: 'gate', gate })
+    await cluster.run(30_000)
+    expect([stored(), nodes.a!.pending()]).toEqual([2, []])
+  })
+
+  test('that only one file has removed count as its own values', async () => {
+    const { reload, sole, disputed } = await threeNodes(kind)
+    for (const name of 'abc') await reload(name, { ...OLD, options: { orderKey: 'topic' } })
+    await reload('c', OLD)
+    expect([sole('c'), sole('a')]).toEqual([['groups.one.orderKey stays none'], []])
+    expect(disputed()).toEqual([expect.stringContaining('from the file of c. The file differs on a, b:')])
+  })
+
+  test('keep a removed limit while that would drop jobs, and delay no other edit', async () => {
+    const { cluster, nodes, reload, start, stored, disputed } = await threeNodes(kind)
+    const omitted = { edition: 2, limit: null as never }
+    for (const name of 'abc') await reload(name, { ...OLD, limit: 2_000_000 })
+    queuedJobs.set(cluster, 1_500_000)
+    for (const name of 'abc') await reload(name, omitted)
+    await start('c', omitted)
+    const waits = [expect.stringMatching(/messagesMax.* waits, because it would drop jobs/)]
+    expect([stored(), stored('limit'), nodes.c!.pending()]).toEqual([2, 2_000_000, []])
+    expect([nodes.c!.warnings(), disputed()]).toEqual([waits, waits])
+    queuedJobs.delete(cluster)
+    await reload('a', omitted)
+    expect([stored('limit'), nodes.c!.warnings(), disputed()]).toEqual([1_000_000, [], []])
+  })
 })
 
 test('rules that no file has any more stay, until a command removes them', async () => {

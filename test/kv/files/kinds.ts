@@ -16,6 +16,8 @@ import type { FakeCluster } from '../../connectors/manager/cluster.ts'
 export interface File {
   edition: number
   limit: number
+  /** Further options of a group. */
+  options?: object
 }
 
 export interface FileNode {
@@ -44,6 +46,9 @@ function partsOf({ local, meta, peers, clock }: FakeCluster, node: string) {
   return { ranges, local, node, peers, clock, random, log: silentLogger, dist: { change: done } }
 }
 
+/** The number of jobs in the queue of each cluster's group. */
+export const queuedJobs = new WeakMap<FakeCluster, number>()
+
 export const KINDS: Kind[] = [
   {
     section: 'streams',
@@ -66,10 +71,13 @@ export const KINDS: Kind[] = [
     edition: /"window":(\d)/,
     limit: /"messagesMax":(\d+)/,
     start(cluster, node, file) {
-      const inbox = { declared: { set() {}, declare: done }, queues: { report: async () => null } }
+      const report = async () => ({ messages: queuedJobs.get(cluster) ?? 0, bytes: 0, hasJobRules: true })
+      const inbox = { declared: { set() {}, declare: done }, queues: { report } }
       const it = new GroupCatalog({ ...partsOf(cluster, node), inbox, settings: { of: defaultSettings } } as never)
-      const reload = ({ edition, limit }: File) =>
-        it.configure({ one: { tenant: 'default', filter: 'jobs', window: edition, messagesMax: limit } as never })
+      const reload = ({ edition, limit, options }: File) =>
+        it.configure({
+          one: { tenant: 'default', filter: 'jobs', window: edition, messagesMax: limit, ...options } as never,
+        })
       it.start()
       reload(file)
       return {

@@ -30,7 +30,8 @@ export function ProblemNotices({ queue }: { queue: Queue }): VNode {
       {pausedUntil && (
         <Notice tone={stuck ? 'bad' : 'warn'} title="This group pauses between dead letters.">
           No job has succeeded since the last dead letter. Jobs without attempts left wait for a success, or for the end
-          of the pause: <Time at={pausedUntil} />. If the workers are healthy, edit the group to turn the pause off.
+          of the pause: <Time at={pausedUntil} />. If the workers are healthy, turn the pause off in the group's
+          definition.
         </Notice>
       )}
       {stuck && !pausedUntil && (

@@ -2,10 +2,8 @@
  * The jobs that have used up their attempts during a pause between dead letters (feature gate `aside-jobs`). Such a job
  * *steps aside*: it stays in the returned list, with its key in an ordered group, and other jobs pass it.
  *
- *     waiting ── a job succeeds ──► released ── fails ──► dead letter
- *       │  ▲
- *       ▼  └── fails during the pause
- *     probing ── fails after the pause ──► dead letter
+ *     waiting ── a job succeeds ──► released ─┬─ fails after the pause ──► dead letter, and a new pause
+ *        └────── a member is idle ─► probing ─┴─ fails during the pause ─► waiting
  *
  * If all jobs or keys have stepped aside, only one of them can show that an outage has ended. A member that has been idle
  * for a while therefore causes a *probe*. The jobs take turns, and each partition has one probe at a time.
@@ -36,28 +34,36 @@ export function stepAside({ group }: GroupContext, sequence: number, key: string
   return true
 }
 
-/** Gives the jobs their last attempts. As after any lost connection, the oldest connection gets them: it has recovered. */
-export function releaseAside(txn: InboxTxn, opened: GroupContext): void {
+/**
+ * Lets jobs run again after a success: one at a time, or one for each idle member. If they are bad, only the first becomes
+ * a dead letter, so releasing more would disturb the busy members in vain.
+ */
+export function releaseAfterSuccess(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
+  const idle = online.filter(({ assigned }) => assigned === 0).length
+  const released = opened.group.aside?.filter(({ isReleased }) => isReleased).length ?? 0
+  releaseAside(txn, opened, Math.max(0, Math.max(1, idle) - released))
+}
+
+/** Releases the first waiting jobs. As after any lost connection, the oldest connection gets them: it has recovered. */
+export function releaseAside(txn: InboxTxn, opened: GroupContext, count = ASIDE_MAX): void {
   const { inbox, queue, group } = opened
-  const releasedAtMs = Math.floor(txn.nowMs)
-  for (const { sequence } of group.aside?.filter(isWaiting) ?? []) {
+  const jobs = group.aside?.filter(isWaiting).slice(0, count) ?? []
+  if (jobs.length === 0) return
+  const failedAtMs = Math.floor(txn.nowMs)
+  for (const { sequence } of jobs) {
     const value = txn.entry(inbox, queue.incarnation, sequence)
     const failure = value && failureOf(value)
     if (failure?.reason !== 'connection-lost') continue
-    pinSuspect(txn, opened, sequence, orderingKeyIn(group, value!), { ...failure, failedAtMs: releasedAtMs })
+    pinSuspect(txn, opened, sequence, orderingKeyIn(group, value!), { ...failure, failedAtMs })
   }
-  setAside(group, group.aside?.map((job) => ({ releasedAtMs, ...job })) ?? [])
-}
-
-/** Whether a delivery that was sent at this time is the last attempt of a released job. */
-export function isLastAttempt({ aside }: SharedGroupRecord, sequence: number, sentAtMs: number): boolean {
-  const releasedAtMs = aside?.find((job) => job.sequence === sequence)?.releasedAtMs
-  // The age of a delivery is rounded up.
-  return releasedAtMs !== undefined && sentAtMs + 1 >= releasedAtMs
+  setAside(
+    group,
+    group.aside!.map((job) => (jobs.includes(job) ? { isReleased: true, ...job } : job)),
+  )
 }
 
 export function awaitsSuccess({ aside }: SharedGroupRecord): boolean {
-  return aside?.some(({ releasedAtMs }) => releasedAtMs === undefined) === true
+  return aside?.some(isWaiting) === true
 }
 
 export function isAside({ aside }: SharedGroupRecord, sequence: number): boolean {
@@ -112,8 +118,8 @@ function nextProbe(opened: GroupContext, online: readonly GroupMember[]): AsideJ
   return hasIdle ? aside.find(isWaiting) : undefined
 }
 
-function isWaiting({ isProbe, releasedAtMs }: AsideJob): boolean {
-  return !isProbe && releasedAtMs === undefined
+function isWaiting({ isProbe, isReleased }: AsideJob): boolean {
+  return !isProbe && !isReleased
 }
 
 function setAside(group: SharedGroupRecord, jobs: readonly AsideJob[]): void {

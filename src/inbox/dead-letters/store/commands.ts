@@ -1,12 +1,13 @@
 import { findMember, openGroup } from '../../groups/store/group.ts'
 import { assignAll } from '../../groups/store/group-assign.ts'
+import { onlineMembers } from '../../groups/store/group-entries.ts'
 import { MEMBER } from '../../groups/store/types.ts'
 import { FAILURE_REASON } from '../../queue/store/failure-record.ts'
 import type { Status } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'
 import { BOOLEAN, listOf, oneOf, struct, VARINT } from '../../store/fields.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
-import { awaitsSuccess, releaseAside } from './aside-jobs.ts'
+import { awaitsSuccess, releaseAfterSuccess } from './aside-jobs.ts'
 import { changePause } from './dead-letter-pause.ts'
 import { editDeadLetters } from './dead-letters.ts'
 import { recordFailures } from './group-attempts.ts'
@@ -49,7 +50,7 @@ function recordSuccess(txn: InboxTxn, command: DeadLetterPauseCommand): Status {
   const group = txn.inbox(command.key).group.get()
   if (group === null || !awaitsSuccess(group)) return status
   const opened = openGroup(txn, command.key)!
-  releaseAside(txn, opened)
+  releaseAfterSuccess(txn, opened, onlineMembers(opened.group))
   assignAll(txn, opened)
   return 'done'
 }

@@ -17,7 +17,7 @@ import { CHANCE_FAILURES_MAX, type Failure, type FailureReason } from '../../que
 import { failureOf, withFailure } from '../../queue/store/queue-entry-codec.ts'
 import type { CommandExtension } from '../../store/extensions.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
-import { isLastAttempt, stepAside } from './aside-jobs.ts'
+import { stepAside } from './aside-jobs.ts'
 import { beginPause } from './dead-letter-pause.ts'
 import { moveToDeadLetters, newFailure } from './dead-letters.ts'
 import { pinSuspect } from './suspect-pins.ts'
@@ -80,15 +80,14 @@ function becomesDeadLetter(
   txn: InboxTxn,
   { group }: GroupContext,
   { checksPause, isPaused }: CommandExtension,
-  { sequence, ageMs }: FailedDelivery,
+  { ageMs }: FailedDelivery,
   isAttempt: boolean,
 ): boolean {
   // Commands from before the feature gate `job-rules` know no pause.
   if (!checksPause && isPaused === undefined) return true
   if (!isAttempt) return false
   if (group.extension?.skipsPause) return true
-  const isAfterPause = checksPause ? beginPause(group, ageMs, txn.nowMs) : !isPaused
-  return isAfterPause || isLastAttempt(group, sequence, txn.nowMs - ageMs)
+  return checksPause ? beginPause(group, ageMs, txn.nowMs) : !isPaused
 }
 
 function nextFailure(
