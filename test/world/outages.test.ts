@@ -196,7 +196,16 @@ describe('bad jobs in a row', () => {
     site.restartMs = restartMs
     await site.publish(60)
     site.startWorkers('exit', workers)
-    await expectDead(site, bad, 20 + (bad * (variant.attemptsMax + 3) * restartMs) / 1_000)
+    const seconds = 20 + (bad * (variant.attemptsMax + 3) * restartMs) / 1_000
+    if (variant.orderKey === 'none') {
+      // The good jobs can all finish first, and each further dead letter then needs a new success.
+      await site.trial.it.world.runUntil(() => site.acknowledged.size === 60 - bad, seconds * 1_000)
+      for (let n = 0; n < 2 * bad && (await site.dead()).length < bad; n++) {
+        await site.publish(1)
+        await site.pass(2 * restartMs)
+      }
+    }
+    await expectDead(site, bad, seconds)
     if (variant.orderKey !== 'none') expect(site.late).toEqual([])
   })
 
