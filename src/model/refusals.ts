@@ -11,6 +11,11 @@ export class MessageOverQuota extends BrokerError {
   }
 }
 
+/** Whether a quota refused a publish. */
+export function isOverQuota(error: unknown): error is BrokerError {
+  return error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED'
+}
+
 /** A queue with backpressure has no space for a message. */
 export class QueueFull extends BrokerError {
   /** True if the refusal came before any receiver had the message. */
@@ -44,6 +49,11 @@ export class MessageBarred extends BrokerError {
   constructor(cause: string) {
     super('UNAVAILABLE', `Cannot publish: ${cause}; retry later`)
   }
+}
+
+/** Whether a publish that failed with this error, and whose publisher waits for the outcome, has reached no receiver. */
+export function isUndelivered(error: Error): boolean {
+  return error instanceof QueueFull ? error.isUndelivered : error instanceof MessageBarred || isOverQuota(error)
 }
 
 /** A request was refused because its tenant is suspended or being deleted. */

@@ -70,6 +70,10 @@ export interface RetainSetOptions extends RetainLimits {
    */
   received?: (() => void) | undefined
   reservation?: RetainReservation | null
+  /** True if the caller has checked the quotas, so that the message is stored even above them. */
+  isAdmitted?: boolean | undefined
+  /** Receives the tenant's usage after the write, also after one that a quota refuses. The limits must be finite. */
+  counted?: ((usage: RetainStats) => void) | undefined
 }
 
 export interface RetainReservation {

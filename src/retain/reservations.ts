@@ -2,7 +2,7 @@ import type { TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
 import type { Retain, RetainLimits, RetainReservation, RetainStats } from './contract.ts'
 import { RetainReservationRefused } from './errors.ts'
-import { messageSlot, slotBytes, topicKey } from './store/schema.ts'
+import { retainedBytes } from './store/schema.ts'
 
 /** The bytes that each topic of a reservation will take. 0 is a deletion. */
 type Sizes = ReadonlyMap<string, number>
@@ -32,7 +32,7 @@ export class RetainReservations {
   }
 
   reserve(tenant: TenantId, messages: readonly Message[], limits: RetainLimits): RetainReservation {
-    const sizes: Sizes = new Map(messages.map((message) => [message.topic, sizeOf(tenant, message)]))
+    const sizes: Sizes = new Map(messages.map((message) => [message.topic, retainedBytes(tenant, message)]))
     const { topics, bytes } = totalOf(sizes.values())
     const pending = this.#tenants.get(tenant) ?? {
       topics: 0,
@@ -77,14 +77,11 @@ export class RetainReservations {
     const total = totalOf(sizes.values())
     if (refusalOf(total) === null) return null
     // Only a tenant that is close to its quota pays for reading the messages that would be replaced.
-    const storedSize = async (topic: string): Promise<number> => sizeOf(tenant, await this.#store.get(tenant, topic))
+    const storedSize = async (topic: string): Promise<number> =>
+      retainedBytes(tenant, await this.#store.get(tenant, topic))
     const replaced = totalOf(await Promise.all(Array.from(sizes.keys(), storedSize)))
     return refusalOf({ topics: total.topics - replaced.topics, bytes: total.bytes - replaced.bytes })
   }
-}
-
-function sizeOf(tenant: TenantId, message: Message | null): number {
-  return message?.payload.length ? slotBytes(topicKey(tenant, message.topic), messageSlot(message)) : 0
 }
 
 function totalOf(sizes: Iterable<number>): RetainStats {

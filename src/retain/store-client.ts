@@ -68,8 +68,8 @@ export class RetainStoreClient implements Retain {
     }
     let result: RetainResult
     try {
-      const { topicsMax, bytesMax, reservation = null } = options
-      const write = this.#set(tenant, key, message, { topicsMax, bytesMax, received, reservation })
+      const { topicsMax, bytesMax, reservation = null, isAdmitted, counted } = options
+      const write = this.#set(tenant, key, message, { topicsMax, bytesMax, received, reservation, isAdmitted, counted })
       reservation?.writes.push(write)
       result = await write
     } catch (error) {
@@ -174,21 +174,28 @@ export class RetainStoreClient implements Retain {
     // Storing a retained message must first wait for the tenant's quota to be looked up. Clearing one needs no quota
     // but waits too, so that it cannot overtake an earlier write to the same topic.
     const rest = this.#quota.limitsFor(tenant, key, options)
-    const { topicsMax, bytesMax } = rest instanceof Promise ? await rest : rest
-    if (slot === null) return this.#change(tenant, key, { type: 'clear', key, timestamp }, options)
-    return this.#change(tenant, key, { type: 'set', key, slot, topicsMax, bytesMax }, options)
+    const left = rest instanceof Promise ? await rest : rest
+    if (slot === null) return this.#change(tenant, key, { type: 'clear', key, timestamp }, options, left)
+    const { topicsMax, bytesMax } = options.isAdmitted ? NO_LIMITS : left
+    return this.#change(tenant, key, { type: 'set', key, slot, topicsMax, bytesMax }, options, left)
   }
 
+  /** @param left the limits, minus what the tenant stores in other ranges */
   async #change(
     tenant: TenantId,
     key: Uint8Array,
     command: RetainCommand,
     options: RetainSetOptions,
+    left: RetainLimits,
   ): Promise<RetainResult> {
     const response = await this.#ranges.mutate(key, command, { received: options.received })
     if (response.type !== 'set') throw unexpected()
     this.#quota.note(tenant, key, response.usage)
-    const { result } = response
+    const { result, usage } = response
+    options.counted?.({
+      topics: usage.topics + options.topicsMax - left.topicsMax,
+      bytes: usage.bytes + options.bytesMax - left.bytesMax,
+    })
     if (result === 'quota-topics') throw new RetainFull(tenant, 'topics', options.topicsMax)
     if (result === 'quota-bytes') throw new RetainFull(tenant, 'bytes', options.bytesMax)
     return result
@@ -201,6 +208,7 @@ export class RetainStoreClient implements Retain {
   }
 }
 
+const NO_LIMITS: RetainLimits = { topicsMax: Infinity, bytesMax: Infinity }
 const LAST_PAGE: RetainPage = { messages: [], next: null }
 
 function keyOf(tenant: TenantId, topic: string): Buffer {

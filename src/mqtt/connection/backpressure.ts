@@ -14,7 +14,7 @@ const DESCRIPTIONS = {
   'client-rate': 'The client is over its own rate limit.',
   authorization: 'A publish waits for the auth plugin.',
   'routing-table': 'The node cannot confirm that its subscriptions are current.',
-  'storage-quota': "The tenant's pending writes are large for its storage quota.",
+  'storage-quota': "The tenant's pending writes are large for what is left of a storage quota.",
   'heavy-publish': 'A publish with rules or many stored copies waits for its turn.',
   'tenant-writes': 'The tenant has too many pending writes.',
   'client-writes': 'The client has too many pending storage requests.',

@@ -3,7 +3,7 @@ import type { Message } from '../../model/message.ts'
 import type { PublishDecision } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import { pauseUntil } from '../connection/read-control.ts'
-import type { DedupKey, Published, Source } from '../routing/publish-completion.ts'
+import type { DedupKey, PublishContext, Published, Source } from '../routing/publish-completion.ts'
 import { senderOf } from '../routing/sender.ts'
 import type { Services } from '../services.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'
@@ -122,6 +122,19 @@ export class HeldPublishes {
     })
   }
 
+  /** Holds the publish that was just read, which the publish stage has deferred. Its acknowledgement is reserved. */
+  awaitQuota(
+    { message, packetId }: HeldPublish,
+    context: PublishContext,
+    done: Published,
+    deferral: Promise<void>,
+  ): void {
+    const position = this.#acks.nextPosition - 1
+    const blockedBy = () => this.#acks.refusalFor(packetId, message.topic, position)
+    this.hasForwarded = true
+    this.#ensureWaiting().defer({ message, context, blockedBy, done }, deferral)
+  }
+
   /** Passes on a persistent session's QoS 2 publish, once its deduplication number is committed. */
   receiveQos2({ message, packetId, dup }: HeldPublish): void {
     if (this.#qos2 === null) {
@@ -172,13 +185,22 @@ export class HeldPublishes {
     const context = { dedup, source, sender: () => senderOf(this.#services.auth, identity, client.socket), user }
     const { router, scheduler, inbox } = this.#services
     if (blockedBy !== null && (this.waitingBytes > 0 || inbox.fullQueues.watches(client.tenant))) {
-      this.#acks.waiting = this.#waiting ??= new WaitingPublishes(client, this.#link, this.#acks, this.#services)
-      this.#waiting.pass({ message, context, blockedBy, done })
-    } else router.pass('client', client.tenant, message, context, done)
+      this.#ensureWaiting().pass({ message, context, blockedBy, done })
+    } else {
+      const deferral = router.pass('client', client.tenant, message, context, done)
+      // A QoS 0 message cannot be refused, so it is never deferred.
+      if (deferral !== null) this.#ensureWaiting().defer({ message, context, blockedBy: blockedBy!, done }, deferral)
+    }
     // Each held publish ends a run of parsing, so the connection never reaches its own check of the budget.
     if (!scheduler.exhausted() || !router.topics.hasRules(client.tenant, message.topic)) return
     this.#link.hold('heavy-publish')
     scheduler.add('live', { tenant: client.tenant, resume: () => this.#link.release('heavy-publish') })
+  }
+
+  #ensureWaiting(): WaitingPublishes {
+    this.#waiting ??= new WaitingPublishes(this.#client, this.#link, this.#acks, this.#services)
+    this.#acks.waiting = this.#waiting
+    return this.#waiting
   }
 
   #refuse({ message: { qos, topic, payload }, packetId }: HeldPublish, error: Error): void {

@@ -214,11 +214,13 @@ export class Inbound implements PublishHandler {
     const done =
       qos === 0 ? reportOnly(this.#services, client, topic, bytes) : this.#acks.expect(qos, packetId, topic, bytes)
     const link = this.#link
-    if (isPlain) return router.pass('client', client.tenant, publication, { source: link, mayLinger }, done, slot)
-    if (moved !== null) return router.passMoved(client.tenant, publication, moved, { source: link, mayLinger }, done)
     const context = { source: link, user: client.session.identity!.user, mayLinger }
-    router.pass('client', client.tenant, publication, context, done, slot)
-    link.yieldIfExhausted()
+    const deferral =
+      moved === null
+        ? router.pass('client', client.tenant, publication, context, done, slot)
+        : router.passMoved(client.tenant, publication, moved, context, done)
+    if (deferral !== null) this.#held.awaitQuota(this.#loader.copy(slot), context, done, deferral)
+    if (!isPlain && moved === null) link.yieldIfExhausted()
   }
 
   /** Returns true if the current QoS 1 or 2 publish can be routed now. Otherwise holds it, or acknowledges a duplicate. */

@@ -2,7 +2,7 @@ import { hashBytes, hashText } from '../../base/bytes/hash.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
 import type { Message } from '../../model/message.ts'
-import { MessageRefused, QueueFull } from '../../model/refusals.ts'
+import { isUndelivered, MessageRefused } from '../../model/refusals.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { DedupKey, Published } from '../routing/publish-completion.ts'
 import type { Services } from '../services.ts'
@@ -98,7 +98,7 @@ export class Qos2Inbound {
             (error, matched) => {
               if (error instanceof MessageRefused) return refuseFinally(error)
               // With its number kept, the retransmission would count as repeated, and skip the clean subscribers.
-              if (error instanceof QueueFull && error.isUndelivered) return refuse(error)
+              if (error !== null && isUndelivered(error)) return refuse(error)
               // Routing failed, but some subscribers may have the message. Keep the publish's deduplication number, so
               // that their queues drop a retransmission.
               if (error !== null) fail(error, true)

@@ -1,6 +1,6 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import { type Message, messageBytes } from '../../model/message.ts'
-import { QueueFull } from '../../model/refusals.ts'
+import { MessageBarred, QueueFull } from '../../model/refusals.ts'
 import type { BackpressureReason } from '../connection/backpressure.ts'
 import type { PublishContext, Published, Source } from '../routing/publish-completion.ts'
 import type { Services } from '../services.ts'
@@ -15,7 +15,7 @@ export interface WaitingPublish {
 }
 
 /**
- * Holds one client's QoS 1 and 2 publishes, in order, while the first waits for space in a queue. No subscriber has them
+ * Holds one client's QoS 1 and 2 publishes, in order, while the first waits for space in a queue, or is deferred. No subscriber has them
  * yet, and the missing acknowledgements slow the client. Its socket is still read, up to the in-flight limits of
  * {@link PublishAcks}, so that its pings and its own acknowledgements are handled.
  */
@@ -44,7 +44,26 @@ export class WaitingPublishes implements Source {
 
   /** Passes a publish to the publish stage, now or after those that wait. The caller has confirmed the match lease. */
   pass(publish: WaitingPublish): void {
-    if (this.isEmpty && this.#tryPass(publish)) return
+    if (!this.isEmpty || !this.#tryPass(publish)) this.#push(publish)
+  }
+
+  /** Takes a publish that the publish stage has just deferred. No other is waiting. */
+  defer(publish: WaitingPublish, deferral: Promise<void>): void {
+    this.#await(deferral)
+    this.#push(publish)
+  }
+
+  /** Reads pause too, because the wait is short, and neither a QoS 0 message nor a DISCONNECT should overtake it. */
+  #await(deferral: Promise<void>): void {
+    this.#link.hold('storage-quota')
+    this.hold('storage-quota')
+    void deferral.then(() => {
+      this.release('storage-quota')
+      this.#link.release('storage-quota')
+    })
+  }
+
+  #push(publish: WaitingPublish): void {
     publish.context.source = this
     this.#publishes.push(publish)
     this.bytes += messageBytes(publish.message)
@@ -62,7 +81,7 @@ export class WaitingPublishes implements Source {
   /** Refuses all waiting publishes. The error shows that no subscriber has them. */
   failAll(): void {
     this.#endWait()
-    while (!this.isEmpty) this.#shift().done(this.#full, 0)
+    while (!this.isEmpty) this.#shift().done(this.#full ?? new MessageBarred('the connection is closed'), 0)
   }
 
   hold(reason: BackpressureReason, queue?: string): void {
@@ -123,7 +142,8 @@ export class WaitingPublishes implements Source {
   #passFirst(publish: WaitingPublish, error: Error | null): void {
     // An MQTT 3.x client gets no acknowledgement after a refusal, so it will send all of these again.
     if (this.#acks.isRefusingAll) return this.failAll()
-    if ((error ?? publish.blockedBy()) !== null) return this.#shift().done(this.#full, 0)
+    const obstacle = error ?? publish.blockedBy()
+    if (obstacle !== null) return this.#shift().done(this.#full ?? obstacle, 0)
     // The outcome can close the connection, which must not fail this publish a second time.
     const { done } = publish
     publish.done = ignore
@@ -136,7 +156,7 @@ export class WaitingPublishes implements Source {
     const { message, context } = publish
     let waits = false
     context.whenFull = !this.isEmpty && this.#blocksItself ? 'overfill' : 'wait'
-    this.#services.router.pass('client', this.#client.tenant, message, context, (error, matched) => {
+    const deferral = this.#services.router.pass('client', this.#client.tenant, message, context, (error, matched) => {
       if (!(error instanceof QueueFull) || error.wait === null) return done(error, matched)
       waits = true
       this.#full = error
@@ -144,7 +164,8 @@ export class WaitingPublishes implements Source {
       this.hold('queue-full', error.owner)
       this.readsPaused()
     })
-    return !waits
+    if (deferral !== null) this.#await(deferral)
+    return !waits && deferral === null
   }
 
   #shift(): WaitingPublish {

@@ -11,9 +11,15 @@ import type { CurrentLimits } from './current-limits.ts'
 import { deliverLocal } from './deliver.ts'
 import type { Fanout } from './fanout.ts'
 import { fanoutExcess } from './fanout-limits.ts'
-import type { Origin } from './origins.ts'
+import { ORIGINS, type Origin } from './origins.ts'
 import { Publication, type PublicationSource } from './publication.ts'
-import { type DedupKey, PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
+import {
+  type DedupKey,
+  type Deferral,
+  PublishCompletion,
+  type PublishContext,
+  type Published,
+} from './publish-completion.ts'
 import type { Retainer } from './retainer.ts'
 import type { Receiver } from './rows.ts'
 import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
@@ -85,24 +91,31 @@ export class Dispatcher {
   ): PublishCompletion {
     const chosen = qos > 0 ? this.#parts.settings.of(tenant).durability : 'none'
     const durability = origin.durability === 'commit' ? 'quorum-sync' : chosen
-    return new PublishCompletion(this.backlog, durability, done, context, origin.isRefusable)
+    const completion = new PublishCompletion(this.backlog, durability, done, context, origin.isRefusable)
+    // The statistics on `$SYS` also go to the subscribers of a tenant that may retain nothing.
+    completion.mustRetain = completion.isRefusable && origin !== ORIGINS.sys
+    return completion
   }
 
-  /** Checks one matched message against the quotas, and hands it to its receivers. */
+  /** Checks one matched message against the quotas, and hands it to its receivers. After a deferral, discard `completion`. */
   route(
     tenant: TenantId,
     message: Message | Publication,
     entry: TopicEntry,
     completion: PublishCompletion,
     mayRetain: boolean,
-  ): void {
+  ): Deferral {
     const publication = message instanceof Publication ? message : this.#load(message)
     // A refusal must precede every delivery, or subscribers would get a duplicate when the publisher resends.
     const excess = this.#fanoutExcess(tenant, publication, entry)
     const refusal = excess ?? this.#refusal(tenant, publication, entry, completion)
-    if (reachesPublisher(refusal, completion)) completion.fail(refusal)
-    else this.#deliver(tenant, publication, entry, completion, mayRetain, excess !== null)
+    let obstacle: BrokerError | Deferral = reachesPublisher(refusal, completion) ? refusal : null
+    if (publication.retain && mayRetain)
+      obstacle ??= this.#stage.retainer.admit(tenant, [publication.message()], completion)
+    if (obstacle === null) this.#deliver(tenant, publication, entry, completion, mayRetain, excess !== null)
+    else if (obstacle instanceof Error) completion.fail(obstacle)
     if (publication !== message) this.#spare = publication
+    return obstacle instanceof Error ? null : obstacle
   }
 
   /** Decides for each storage quota whether the messages fit it together. The result is for `PublishCompletion.fits`. */
@@ -275,7 +288,7 @@ export class Dispatcher {
     const stored = completion.storing(tenant, 1, publication.payloadBytes)
     const isDeletion = publication.payloadBytes === 0
     void this.#stage.retainer
-      .set(tenant, publication.message(), completion.retainReservation, received)
+      .set(tenant, publication.message(), completion.retainReservation, received, completion.retainAdmitted)
       .then((result) => {
         // A message with a later timestamp has won. A deletion also has this result if there is nothing to delete.
         if (result === 'unchanged' && !isDeletion) completion.isPartial = true

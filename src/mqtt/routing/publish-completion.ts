@@ -4,10 +4,18 @@ import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainReservation } from '../../retain/index.ts'
 import type { BackpressureReason } from '../connection/backpressure.ts'
 import { LIGHT_WRITES_MAX } from './heavy-publishes.ts'
+import type { ReadResult, StoredSizes } from './retain-admission.ts'
 import type { TenantBackpressure } from './tenant-backpressure.ts'
 
 /** Receives the outcome of a publish. `matched` is the number of receivers. */
 export type Published = (error: Error | null, matched: number) => void
+
+/**
+ * A promise if the publish stage must read the store before it can admit a message. It has then delivered nothing and
+ * reported no outcome. The origin holds back its later messages, and passes the same message and context again once the
+ * promise has resolved. It never rejects.
+ */
+export type Deferral = Promise<void> | null
 
 /**
  * Lets the broker slow down a publisher's connection (backpressure). The connection is notified when each of its
@@ -35,7 +43,7 @@ export interface Sender {
 }
 
 /** What an origin knows about a message, besides its content. */
-export interface PublishContext {
+export interface PublishContext extends ReadResult {
   dedup?: DedupKey
   /** The publisher's connection, whose reads pause while storage is slow. */
   source?: Source | undefined
@@ -71,9 +79,13 @@ export class PublishCompletion {
   readonly hasPublisher: boolean
   /** The identity of the message that is being handed to the receivers: the publish, or one of its outputs. */
   dedup: DedupKey
-  /** For a message with outputs: whether all of them together fit each quota that limits them. */
+  /** Whether the message and its outputs together fit each quota, where that is decided before they are delivered. */
   fits: Partial<Record<StorageQuota, boolean>> | null = null
-  /** For a message with outputs: the quota that all retained ones share. */
+  /** True if the publish is refused unless its retained messages fit the quotas. */
+  mustRetain = false
+  /** Set once those messages are admitted. */
+  retainAdmitted: StoredSizes | null = null
+  /** Otherwise, for a message with outputs: the quota that all retained ones share. */
   retainReservation: RetainReservation | null = null
   /** True if a stream, a connector or the retained store did not take a message, and the publish goes on. */
   isPartial = false
@@ -160,6 +172,12 @@ export class PublishCompletion {
   close(): void {
     if (--this.#open === 0 && !this.#failed) this.#done(null, this.matched)
   }
+}
+
+/** Reports the outcome of a publish that no receiver gets. */
+export function endWith(done: Published, error: Error | null): null {
+  done(error, 0)
+  return null
 }
 
 function ignore(): boolean {

@@ -3,10 +3,18 @@ import { type Clock, sleep } from '../../base/time/clock.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Message, messageBytes } from '../../model/message.ts'
-import { type Retain, RetainFull, type RetainReservation, type RetainResult } from '../../retain/index.ts'
+import {
+  type Retain,
+  RetainFull,
+  type RetainReservation,
+  type RetainResult,
+  type RetainStats,
+} from '../../retain/index.ts'
 import type { QuotaIndex, SettingsSource } from '../../tenant/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import { retainExcess } from './fanout-limits.ts'
+import type { Deferral, PublishCompletion } from './publish-completion.ts'
+import { RetainAdmission, type StoredSizes } from './retain-admission.ts'
 
 /** `setReliably` makes this many attempts, with this pause between them. */
 const ATTEMPTS_MAX = 30
@@ -32,12 +40,40 @@ interface RetainerParts {
  */
 export class Retainer {
   readonly #parts: RetainerParts
+  readonly #admission: RetainAdmission
 
   constructor(parts: RetainerParts) {
     this.#parts = parts
+    this.#admission = new RetainAdmission(parts.retain, parts.settings)
   }
 
-  /** Reserves quota for those of the messages that have RETAIN. Returns null if they need no reservation. */
+  /**
+   * Checks the retained messages of a publish against the quotas, before any is delivered. Returns their refusal, or a
+   * deferral. Null means that they are admitted, or that the publish cannot be refused, so that the store decides.
+   */
+  admit(tenant: TenantId, messages: readonly Message[], completion: PublishCompletion): BrokerError | Deferral {
+    if (messages.length === 0 || !completion.mustRetain) return null
+    const stored = messages.find(({ payload }) => payload.length > 0)
+    const denied = stored && retainExcess(this.#parts.quotas.of(tenant), stored.payload.length)
+    const decision = denied ?? this.#admission.decide(tenant, messages, completion.context)
+    if (decision instanceof Promise) return decision
+    if (decision instanceof Error) {
+      this.reportFailed(tenant, stored ?? messages[0]!, decision)
+      return decision
+    }
+    completion.retainAdmitted = decision
+    return null
+  }
+
+  /** Keeps the space of admitted messages that are stored later. Returns a function that frees it. */
+  hold(tenant: TenantId, messages: readonly Message[], admitted: StoredSizes): () => void {
+    return this.#admission.reserve(tenant, messages, admitted)
+  }
+
+  /**
+   * Reserves quota for those of the messages that have RETAIN, if they were not admitted. Returns null if they need no
+   * reservation.
+   */
   reserve(tenant: TenantId, messages: readonly Message[]): RetainReservation | null {
     const { retainTopicsMax: topicsMax, retainBytesMax: bytesMax } = this.#parts.settings.of(tenant)
     const retained = messages.filter(({ retain }) => retain)
@@ -51,12 +87,14 @@ export class Retainer {
   /**
    * Stores or clears the topic's retained message.
    * @param received called once a quorum has received the write, possibly before it is on disk
+   * @param admitted the result of {@link admit}, if it has admitted the message
    */
   async set(
     tenant: TenantId,
     message: Message,
     reservation: RetainReservation | null = null,
     received?: () => void,
+    admitted: StoredSizes | null = null,
   ): Promise<RetainResult> {
     const { retain, settings, quotas, events } = this.#parts
     const { topic, publisher } = message
@@ -68,10 +106,26 @@ export class Retainer {
     use.charge(use.rates.retainSetsPerSecond, 1)
     use.charge(use.rates.retainSetBytesPerSecond, bytes)
     const { retainTopicsMax: topicsMax, retainBytesMax: bytesMax } = settings.of(tenant)
+    const isAdmitted = admitted !== null
+    let release = admitted && this.hold(tenant, [message], admitted)
+    const ended = this.#admission.writing(tenant)
+    // The reservation ends when the usage includes the message, which can be before the write is acknowledged.
+    const counted = (usage: RetainStats): void => {
+      this.#admission.note(tenant, usage)
+      release?.()
+      release = null
+    }
     try {
-      const full = bytes === 0 || reservation !== null ? null : retainExcess(use, bytes)
+      const full = bytes === 0 || reservation !== null || isAdmitted ? null : retainExcess(use, bytes)
       if (full !== null) throw full
-      const result = await retain.set(tenant, message, { topicsMax, bytesMax, received, reservation })
+      const result = await retain.set(tenant, message, {
+        topicsMax,
+        bytesMax,
+        received,
+        reservation,
+        isAdmitted,
+        counted,
+      })
       if (bytes === 0) events.report('retain.cleared', tenant, publisher, 0, { topic })
       else events.report('retain.stored', tenant, publisher, 0, { topic, bytes })
       return result
@@ -79,6 +133,9 @@ export class Retainer {
       const error = cause instanceof Error ? cause : new Error(String(cause))
       this.reportFailed(tenant, message, error)
       throw error
+    } finally {
+      release?.()
+      ended()
     }
   }
 
@@ -98,8 +155,7 @@ export class Retainer {
   /** Reports that a message could not be retained. */
   reportFailed(tenant: TenantId, { topic, publisher, qos }: Message, error: Error): void {
     const { events, quotas } = this.#parts
-    // Only the retained message store knows the tenant's exact usage. If it rejected the message for exceeding a quota,
-    // mark that quota as exceeded on this node too.
+    // The node's totals do not count retained messages, so they have not noticed the refusal.
     if (error instanceof RetainFull) {
       quotas.of(tenant).totals[error.of === 'topics' ? 'retainTopics' : 'retainBytes'].markExceeded()
     }

@@ -29,6 +29,7 @@ import { REASON } from '../codec/index.ts'
 import type { TrafficMeter } from '../metrics/traffic-meter.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { CurrentLimits, type CurrentLimitsParts } from './current-limits.ts'
+import { DeferredPublishes } from './deferred-publishes.ts'
 import { deliverLocal } from './deliver.ts'
 import { Dispatcher, type DispatcherParts, type MessageTap } from './dispatcher.ts'
 import type { Fanout } from './fanout.ts'
@@ -37,7 +38,14 @@ import { ORIGINS, type Origin, type OriginName } from './origins.ts'
 import { asOrdinary, ownerOf } from './owned-prefixes.ts'
 import { Publication, type PublicationSource, packetBytes } from './publication.ts'
 import type { PublishAuthorizer } from './publish-authorizer.ts'
-import { PublishCompletion, type PublishContext, type Published, type Source } from './publish-completion.ts'
+import {
+  type Deferral,
+  endWith,
+  PublishCompletion,
+  type PublishContext,
+  type Published,
+  type Source,
+} from './publish-completion.ts'
 import { Retainer } from './retainer.ts'
 import type { ReservedPrefix, Sent, StoringPrefix } from './rows.ts'
 import { RuleRunner, type RuleRunnerParts } from './rule-runner.ts'
@@ -82,6 +90,7 @@ export class Router {
   readonly #heavy: WriteWindow
   readonly #dispatcher: Dispatcher
   readonly #rulings: RulingRouter
+  readonly #deferred = new DeferredPublishes((tenant, message, done) => this.awaitTurn(tenant, message, done))
 
   constructor(parts: RouterParts) {
     this.#parts = parts
@@ -265,12 +274,15 @@ export class Router {
       const done: Published = (error, matched) => (error ? reject(error) : resolve(matched))
       const kind = this.topics.activePrefix(tenant, message.topic)?.kind
       if (kind === 'storing' && ORIGINS[name].prefixes !== 'ignore')
-        return this.pass(name, tenant, message, context, done)
+        return void this.pass(name, tenant, message, context, done)
       const refusal = () => this.#refuseIfEvicted(ORIGINS[name], tenant, message, kind !== 'reserved')
       const pass = (error: Error | null) => {
         const failure = error ?? refusal()
-        if (failure === null) this.pass(name, tenant, message, context, done)
-        else reject(failure)
+        const attempt = () => this.pass(name, tenant, message, context, done)
+        if (failure !== null) reject(failure)
+        // A message that cannot be refused is never deferred.
+        else if (!ORIGINS[name].isRefusable) attempt()
+        else this.#deferred.pass({ tenant, message, context, pass: attempt, fail: reject })
       }
       // The first check keeps the node from requesting a match lease. The second covers an eviction during the wait.
       const refused = refusal()
@@ -299,7 +311,7 @@ export class Router {
 
   /**
    * Passes an authorized and admitted message through the remaining steps. `done` is the acknowledgement: it is called
-   * once, with the first failure or when the writes have the origin's durability.
+   * once, with the first failure or when the writes have the origin's durability, unless the message is deferred.
    * @param input a message, or the packet that is being read
    * @param slot the cached lookup of the topic, if the caller has a current one
    */
@@ -310,7 +322,7 @@ export class Router {
     context: PublishContext,
     done: Published,
     slot?: TopicSlot,
-  ): void {
+  ): Deferral {
     const origin: Origin = ORIGINS[name]
 
     // Prefixes. A reserved one is checked again, because the tenant may have turned it on while the message waited.
@@ -319,14 +331,14 @@ export class Router {
     if (active?.kind === 'reserved' && !mayUse(name, active))
       return this.#refuseReserved(origin, active, tenant, input, done)
     if (!this.topics.states.isActive(tenant) && this.#stopsInactive(origin, tenant, active?.kind === 'reserved', done))
-      return
+      return null
     if (active?.kind === 'storing' && origin.prefixes !== 'ignore')
       return this.#store(name, active, tenant, messageOf(input), context, done)
 
     // Barriers. Of the broker's own messages, only those that it retries meet them: a dropped event would cause another.
     const isExempt = active?.kind === 'reserved' && origin.isRefusable
     const barred = isExempt ? null : this.barred(origin, tenant, input, input.topic)
-    if (barred !== null) return done(barred, 0)
+    if (barred !== null) return endWith(done, barred)
 
     // Rules. The broker's own messages on reserved topics meet none, because an output could cause an event without end.
     const mayHaveRules = active?.kind !== 'reserved' && (slot === undefined || !this.topics.isPlain(slot))
@@ -337,8 +349,10 @@ export class Router {
     const isOwn = owner?.origin === name
     const message = owner === undefined || isOwn ? input : asOrdinary(prefix, messageOf(input))
     const completion = this.#dispatcher.begin(origin, tenant, message, context, done)
-    this.#dispatcher.route(tenant, message, slot?.entry ?? this.topics.match(tenant, message.topic), completion, !isOwn)
-    completion.close()
+    const entry = slot?.entry ?? this.topics.match(tenant, message.topic)
+    const deferral = this.#dispatcher.route(tenant, message, entry, completion, !isOwn)
+    if (deferral === null) completion.close()
+    return deferral
   }
 
   /** Ends the publish of a tenant that is not active, and returns true, unless the message must still be routed. */
@@ -371,10 +385,17 @@ export class Router {
     return slot.prefix === null && this.#rules.move(slot, packet) ? this.topics.match(slot.tenant, packet.topic) : null
   }
 
-  passMoved(tenant: TenantId, packet: Publication, entry: TopicEntry, context: PublishContext, done: Published): void {
+  passMoved(
+    tenant: TenantId,
+    packet: Publication,
+    entry: TopicEntry,
+    context: PublishContext,
+    done: Published,
+  ): Deferral {
     const completion = this.#dispatcher.begin(ORIGINS.client, tenant, packet, context, done)
-    this.#dispatcher.route(tenant, packet, entry, completion, true)
-    completion.close()
+    const deferral = this.#dispatcher.route(tenant, packet, entry, completion, true)
+    if (deferral === null) completion.close()
+    return deferral
   }
 
   /** Replaces {@link pass} for a message without RETAIN on a plain topic, if no delivery has to be waited for. */
@@ -433,12 +454,12 @@ export class Router {
     tenant: TenantId,
     { topic, qos, publisher }: Message | Publication,
     done: Published,
-  ): void {
+  ): null {
     if (origin !== ORIGINS.client)
-      return done(new BrokerError('INVALID_ARGUMENT', `Cannot publish to "${topic}": ${prefix.reason}`), 0)
+      return endWith(done, new BrokerError('INVALID_ARGUMENT', `Cannot publish to "${topic}": ${prefix.reason}`))
     // A failed publish would block the client's later ones, and make an MQTT 3.x client resend it.
     this.#parts.events.drop('not-authorized', tenant, publisher, topic, qos)
-    done(null, 0)
+    return endWith(done, null)
   }
 
   /** Returns an error if a topic with a storing prefix is malformed, or wraps a reserved topic. */
@@ -460,16 +481,17 @@ export class Router {
     message: Message,
     context: PublishContext,
     done: Published,
-  ): void {
+  ): null {
     const { prefixes, durability } = ORIGINS[name]
-    if (prefixes === 'refuse') return done(prefix.invalid(`a ${name} cannot publish to ${prefix.name}`), 0)
+    if (prefixes === 'refuse') return endWith(done, prefix.invalid(`a ${name} cannot publish to ${prefix.name}`))
     const invalid = this.#checkWrapped(prefix, tenant, message.topic)
-    if (invalid !== null) return done(invalid, 0)
+    if (invalid !== null) return endWith(done, invalid)
     const waits = durability === 'commit' || message.qos > 0
     const completion = new PublishCompletion(this.#dispatcher.backlog, waits ? 'quorum-sync' : 'none', done, context)
     completion.matched = 1
     prefix.store(tenant, message, completion)
     completion.close()
+    return null
   }
 }
 

@@ -3,13 +3,20 @@
 import { eventFailureReason } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
-import { QueueFull } from '../../model/refusals.ts'
+import { isOverQuota, QueueFull } from '../../model/refusals.ts'
 import type { RetainReservation, RetainResult } from '../../retain/index.ts'
 import type { Dispatcher, Keyed } from './dispatcher.ts'
 import type { Origin } from './origins.ts'
 import { outputKey, separateTimestamps } from './outputs.ts'
 import { asOrdinary } from './owned-prefixes.ts'
-import type { DedupKey, PublishCompletion, PublishContext, Published } from './publish-completion.ts'
+import {
+  type DedupKey,
+  type Deferral,
+  endWith,
+  type PublishCompletion,
+  type PublishContext,
+  type Published,
+} from './publish-completion.ts'
 import type { Retainer } from './retainer.ts'
 import type { Output, Problem, Ruling } from './rows.ts'
 import type { RuleRunner } from './rule-runner.ts'
@@ -36,7 +43,7 @@ export class RulingRouter {
   readonly #topics: Topics
   readonly #retainer: Retainer
   readonly #stage: Stage
-  /** The rulings of the publishes that may have to wait for a queue, so that their rules run and count once. */
+  /** The rulings of the publishes that are deferred or may have to wait for a queue, so that their rules run and count once. */
   readonly #waiting = new WeakMap<PublishContext, Ruling>()
 
   constructor(rules: RuleRunner, dispatcher: Dispatcher, stage: Stage) {
@@ -48,26 +55,43 @@ export class RulingRouter {
   }
 
   /** Routes what the rules make of a message. All results share one acknowledgement, and meet no further rule. */
-  pass(origin: Origin, tenant: TenantId, input: Message, context: PublishContext, done: Published): void {
-    const ruling = (context.whenFull && this.#waiting.get(context)) ?? this.#rules.run(tenant, input, context)
-    if (ruling instanceof Error) return done(ruling, 0)
+  pass(origin: Origin, tenant: TenantId, input: Message, context: PublishContext, done: Published): Deferral {
+    const mayHaveRun = context.whenFull !== undefined || context.storedSizes !== undefined
+    const ruling = (mayHaveRun ? this.#waiting.get(context) : undefined) ?? this.#rules.run(tenant, input, context)
+    if (ruling instanceof Error) return endWith(done, ruling)
     if (context.whenFull === 'wait') this.#waiting.set(context, ruling)
+    const deferral = this.#route(origin, tenant, input, ruling, context, done)
+    if (deferral !== null) this.#waiting.set(context, ruling)
+    return deferral
+  }
+
+  #route(
+    origin: Origin,
+    tenant: TenantId,
+    input: Message,
+    ruling: Ruling,
+    context: PublishContext,
+    done: Published,
+  ): Deferral {
     const barred = this.#barred(origin, tenant, input, ruling)
-    if (barred !== null) return done(barred, 0)
+    if (barred !== null) return endWith(done, barred)
     if (ruling.hold !== null) return this.#passHeld(origin, tenant, input, ruling, context, done)
     const { message, outputs } = ruling
     const completion = this.#dispatcher.begin(origin, tenant, input, context, done)
     if (outputs.length > 0) {
       const results = this.#resultsOf(tenant, ruling, completion.dedup)
       completion.fits = this.#dispatcher.fitTogether(tenant, results.filter(isChecked))
-      const refusal = this.#check(tenant, results, completion)
+      const refusal = this.#check(tenant, results, completion) ?? this.#admitRetained(tenant, results, completion)
+      if (refusal instanceof Promise) return refusal
       if (refusal === null) this.#deliver(origin, tenant, results, completion)
       else completion.fail(refusal)
     } else if (message !== null) {
       const entry = this.#topics.match(tenant, message.topic)
-      this.#dispatcher.route(tenant, this.#asOrdinary(tenant, message), entry, completion, true)
+      const deferral = this.#dispatcher.route(tenant, this.#asOrdinary(tenant, message), entry, completion, true)
+      if (deferral !== null) return deferral
     }
     completion.close()
+    return null
   }
 
   /** A barrier on the topic of any result refuses the whole message. */
@@ -119,7 +143,7 @@ export class RulingRouter {
     ruling: Ruling,
     context: PublishContext,
     done: Published,
-  ): void {
+  ): Deferral {
     // An output suppresses later ones, so it must be stored whatever the tenant's durability.
     const origin: Origin = input.qos > 0 ? { ...sent, durability: 'commit' } : sent
     const whole = this.#dispatcher.begin({ ...sent, durability: 'commit' }, tenant, input, context, done)
@@ -133,10 +157,17 @@ export class RulingRouter {
     const results = this.#resultsOf(tenant, ruling, first.dedup)
     const [now, later] = [results.filter((result) => !isHeld(result)), results.filter(isHeld)]
     first.fits = this.#dispatcher.fitTogether(tenant, results.filter(isChecked))
-    const refusal = this.#check(tenant, first.waits ? results : now, first)
-    if (refusal !== null) return whole.fail(refusal)
+    const refusal =
+      this.#check(tenant, first.waits ? results : now, first) ?? this.#admitRetained(tenant, results, first)
+    if (refusal instanceof Promise) return refusal
+    if (refusal !== null) {
+      whole.fail(refusal)
+      return null
+    }
 
     const endReservation = this.#dispatcher.reserve(tenant, later, input, first)
+    const { retainAdmitted } = first
+    const endRetained = retainAdmitted && this.#retainer.hold(tenant, retainedOf(later), retainAdmitted)
     let second: PublishCompletion | null = null
     const messageFailed = ruling.hold!({
       input,
@@ -149,6 +180,7 @@ export class RulingRouter {
       awaitMatchLease: () => new Promise((resolve) => this.#stage.awaitMatchLease(tenant, { ...input }, resolve)),
       route: (isWanted, routed) => {
         endReservation()
+        endRetained?.()
         second = this.#dispatcher.begin(
           origin,
           tenant,
@@ -160,6 +192,7 @@ export class RulingRouter {
           },
         )
         second.fits = first.fits
+        second.retainAdmitted = retainAdmitted
         second.isWatched = true
         const wanted = this.#release(tenant, later, isWanted)
         // A queue may have become stuck meanwhile. The message itself has been delivered by now.
@@ -168,10 +201,12 @@ export class RulingRouter {
         else second.fail(full instanceof QueueFull ? Object.assign(full, { isUndelivered: false }) : full)
         second.close()
       },
-      finish,
+      // A quota that was lowered meanwhile drops the outputs. It cannot refuse a message that is delivered already.
+      finish: (error) => void finish(origin.isRefusable && isOverQuota(error) ? null : error),
     })
     this.#deliver(origin, tenant, now, first)
     first.close()
+    return null
   }
 
   /** Returns the wanted ones of the held outputs, and charges them to the tenant's rates. */
@@ -192,16 +227,16 @@ export class RulingRouter {
     return null
   }
 
+  #admitRetained(tenant: TenantId, results: readonly Result[], completion: PublishCompletion): Error | Deferral {
+    return results.some(isRetained) ? this.#retainer.admit(tenant, retainedOf(results), completion) : null
+  }
+
   #reserveRetained(tenant: TenantId, results: readonly Result[]): RetainReservation | null {
-    if (!results.some(({ message }) => message.retain)) return null
-    return this.#retainer.reserve(
-      tenant,
-      results.filter(isChecked).map(({ message }) => message),
-    )
+    return results.some(isRetained) ? this.#retainer.reserve(tenant, retainedOf(results)) : null
   }
 
   #deliver(origin: Origin, tenant: TenantId, results: readonly Result[], completion: PublishCompletion): void {
-    completion.retainReservation = this.#reserveRetained(tenant, results)
+    if (completion.retainAdmitted === null) completion.retainReservation = this.#reserveRetained(tenant, results)
     for (const { message, dedup, output, skipsQueues } of results) {
       completion.dedup = dedup
       if (output?.isBuiltIn) this.#routeBuiltIn(origin, tenant, message, output, completion)
@@ -256,6 +291,14 @@ function reportFailure(output: Output, field: Problem['field'], error: Error): v
 /** A built-in output cannot fail its input, so it meets the quotas on its own. */
 function isChecked({ output }: Result): boolean {
   return !output?.isBuiltIn
+}
+
+function isRetained(result: Result): boolean {
+  return result.message.retain && isChecked(result)
+}
+
+function retainedOf(results: readonly Result[]): Message[] {
+  return results.filter(isRetained).map(({ message }) => message)
 }
 
 function isHeld({ output }: Result): boolean {

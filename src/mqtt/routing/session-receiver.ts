@@ -70,14 +70,31 @@ export class SessionReceiver implements Receiver {
 
   #queuedBytes(tenant: TenantId, publication: Publication, entry: TopicEntry): number {
     if (publication.qos === 0) return 0
-    const sessions = countCopies(insertTargets(publication, entry, this.#copiesEach(tenant)))
+    const targets = this.#sharedTargets(tenant, publication, entry) ?? this.#ownTargets(tenant, publication, entry)
+    const { queueQos0 } = this.#parts.settings.of(tenant)
+    const isStored = ({ qos }: InsertTarget) => qos > 0 || queueQos0
+    const sessions = countCopies(targets.every(isStored) ? targets : targets.filter(isStored))
     const groups = entry.groups.filter(({ members }) => members.some(({ kind }) => kind === 'inbox'))
     return (sessions + groups.length) * publication.payloadBytes
   }
 
+  /** Decides whether a message fits the tenant's quota, unless that was decided for it and its outputs together. */
+  #fits(tenant: TenantId, publication: Publication, entry: TopicEntry, completion: PublishCompletion): boolean {
+    const decided = completion.fits?.persistentSessionBytes
+    if (decided !== undefined || publication.qos === 0) return decided ?? true
+    const total = this.#parts.table.quotas.of(tenant).totals.persistentSessionBytes
+    // Without a limit, only the throttle plugin can refuse.
+    if (total.limit === Infinity && total.hasCapacity(0)) return true
+    const bytes = this.#queuedBytes(tenant, publication, entry)
+    if (bytes > 0 && !total.fits(bytes)) return false
+    completion.fits ??= {}
+    completion.fits.persistentSessionBytes = true
+    return true
+  }
+
   /**
-   * Refuses a QoS 1 or 2 publish whose outputs exceed the tenant's quota together, or that is for a queue that has the
-   * drop policy `refuse` and is known to be full.
+   * Refuses a QoS 1 or 2 publish that exceeds the tenant's quota, or that is for a queue that has the drop policy `refuse`
+   * and is known to be full.
    */
   refusal(
     tenant: TenantId,
@@ -85,7 +102,7 @@ export class SessionReceiver implements Receiver {
     entry: TopicEntry,
     completion: PublishCompletion,
   ): BrokerError | null {
-    if (completion.fits?.persistentSessionBytes === false && completion.isRefusable) {
+    if (completion.isRefusable && !this.#fits(tenant, publication, entry, completion)) {
       this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
       return queueQuotaError(tenant)
     }
@@ -120,23 +137,32 @@ export class SessionReceiver implements Receiver {
 
   deliver(tenant: TenantId, publication: Publication, entry: TopicEntry, completion: PublishCompletion): void {
     const repeated = completion.dedup?.repeated ?? false
-    const { inserts, overlaps } = this.#topics.fanout(entry)
-    const copiesEach = overlaps && this.#copiesEach(tenant)
-    let targets: readonly InsertTarget[]
-    if (inserts === null || copiesEach) {
-      const own = insertTargets(publication, entry, copiesEach)
+    let targets = this.#sharedTargets(tenant, publication, entry)
+    if (targets === null) {
+      const own = this.#ownTargets(tenant, publication, entry)
       for (const group of entry.groups) {
         const outcome = this.#groups.deliver(tenant, publication, group, repeated, () => completion.expect())
         if (outcome === 'taken') completion.matched++
         else if (outcome === 'inbox') own.push(this.#groupTarget(tenant, group, publication))
       }
       targets = publication.qos === 0 && own.some(isDeclared) ? this.#withinQuota(tenant, publication, own) : own
-    } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
+    }
     completion.matched += targets.length
     // Skip QoS 0 subscriptions if this message may have been routed before, because duplicates are detected only for
     // queued QoS 1 and 2 messages. QoS 0 may be lost but must not be duplicated (MQTT 5.0 3.8.4).
     if (repeated) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0) this.#insert(tenant, publication, targets, entry, completion)
+  }
+
+  /** Returns the topic's cached list of sessions, or null if each message needs its own list. */
+  #sharedTargets(tenant: TenantId, publication: Publication, entry: TopicEntry): readonly InsertTarget[] | null {
+    const { inserts, overlaps } = this.#topics.fanout(entry)
+    if (inserts === null || (overlaps && this.#copiesEach(tenant))) return null
+    return (inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry))
+  }
+
+  #ownTargets(tenant: TenantId, publication: Publication, entry: TopicEntry): InsertTarget[] {
+    return insertTargets(publication, entry, this.#topics.fanout(entry).overlaps && this.#copiesEach(tenant))
   }
 
   #groupTarget(tenant: TenantId, group: MatchedGroup, publication: Publication): InsertTarget {
@@ -179,11 +205,8 @@ export class SessionReceiver implements Receiver {
     const { dedup } = completion
     const allowance = wanted !== undefined && this.#parts.inbox.acceptsQueueLimits ? wanted : undefined
     const settle = completion.expect()
-    const traffic = this.#parts.traffic.of(tenant)
     const copies = countCopies(targets)
-    traffic.queued += copies
     const bytes = copies * publication.payloadBytes
-    traffic.queuedBytes += bytes
     const use = this.#parts.table.quotas.of(tenant)
     use.charge(use.rates.persistentFanoutBytesPerSecond, bytes)
     const fits = publication.qos === 0 || completion.fits?.persistentSessionBytes
@@ -194,6 +217,9 @@ export class SessionReceiver implements Receiver {
       settle(full)
       return
     }
+    const traffic = this.#parts.traffic.of(tenant)
+    traffic.queued += copies
+    traffic.queuedBytes += bytes
     const message = publication.message()
     const received = completion.early ? () => void settle(null) : undefined
     const { inboxes, groups } = entry

@@ -229,6 +229,12 @@ export function slotBytes(key: Uint8Array, value: Uint8Array): number {
   return key.length + value.length
 }
 
+/** Returns what a retained message counts against its tenant's quota, or 0 for none or a deletion. */
+export function retainedBytes(tenant: TenantId, message: Message | null): number {
+  if (!message?.payload.length) return 0
+  return topicKey(tenant, message.topic).length + SLOT_HEAD_BYTES + messageBytes({ ...message, topic: '' })
+}
+
 // The keys below belong to the usage index: the per-tenant quota counters and the expiry index that each range keeps
 // for its retained messages.
 

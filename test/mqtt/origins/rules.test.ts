@@ -332,9 +332,10 @@ describe.each([{ retainTopicsMax: 6 }, { retainBytesMax: 7_000 }])(
         const client = await connect(tenant)
         expect(await client.publish('in/a', payload, { qos: 1 })).toBe(0)
         const outcome = await send(tenant, { topic: 'in/b', payload })
-        if (kind === 'client' || kind === 'device' || kind === 'api')
+        if (kind === 'client' || kind === 'device' || kind === 'api') {
           expect(outcome).toBe(kind === 'api' ? 'QUOTA_EXCEEDED' : '0x97')
-        await tenant.untilReceived('out/b/4')
+          expect((await seen(tenant)).filter((each) => /^(in|out)\/b/.test(each))).toEqual([])
+        } else await tenant.untilReceived('out/b/4')
         // A replacement needs no capacity, and the rest of the quota can still be used.
         expect(await client.publish('in/a', payload.toUpperCase(), { qos: 1 })).toBe(0)
         expect(await client.publish('single', 'x', { qos: 1, retain: true })).toBe(0)

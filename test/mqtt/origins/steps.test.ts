@@ -222,14 +222,14 @@ describe.concurrent('rules', () => {
 describe.concurrent('quotas', () => {
   const NOT_RETAINED = ['retain.failed quota', 'message.dropped quota']
   step(
-    'over retainTopicsMax, a message is delivered but not retained',
+    'over retainTopicsMax, a message is refused, or else delivered but not retained',
     {
       qos0: delivered('sent', ...NOT_RETAINED),
-      client: delivered('0x97', ...NOT_RETAINED),
-      device: delivered('0x97', ...NOT_RETAINED),
+      client: refused('0x97', ...NOT_RETAINED),
+      device: refused('0x97', ...NOT_RETAINED),
       will: delivered('accepted', ...NOT_RETAINED),
-      api: delivered('QUOTA_EXCEEDED', ...NOT_RETAINED),
-      connector: deadLetter(delivered('sent', ...NOT_RETAINED), /retain/i),
+      api: refused('QUOTA_EXCEEDED', ...NOT_RETAINED),
+      connector: deadLetter(refused('sent', ...NOT_RETAINED), /retain/i),
       delayed: delivered('accepted', ...NOT_RETAINED),
     },
     async (tenant, origin, expected) => {
@@ -237,6 +237,31 @@ describe.concurrent('quotas', () => {
       expect((await tenant.fetch('GET', '/retained/message?topic=a')).status).toBe(404)
     },
     { retainTopicsMax: 0 },
+  )
+
+  const DROPPED = 'message.dropped quota'
+  step(
+    'over persistentSessionBytesMax, a message is refused, or else delivered but not queued',
+    {
+      qos0: delivered('sent'),
+      client: refused('0x97', DROPPED),
+      device: refused('0x97', DROPPED),
+      will: delivered('accepted', DROPPED),
+      api: refused('QUOTA_EXCEEDED', DROPPED),
+      // The connector retries, and each attempt is refused.
+      connector: null,
+      delayed: delivered('accepted', DROPPED),
+    },
+    async (tenant, origin, expected) => {
+      await subscribePersistently(tenant, 'one')
+      const message = { topic: 'queued/a', payload: 'too long' }
+      if (expected !== null) return expectFate(tenant, origin, message, expected)
+      await origin.send(tenant, message)
+      await until(() => expect(tenant.eventsAbout('queued/a')).toContain(DROPPED))
+      await tenant.flush()
+      expect(tenant.countOf('queued/a')).toBe(0)
+    },
+    { persistentSessionBytesMax: 7 },
   )
 
   const OVER_FANOUT = 'message.dropped quota'

@@ -1,0 +1,157 @@
+import { setBounded } from '../../base/collections/bounded-map.ts'
+import { type BrokerError, errorMessage } from '../../base/errors.ts'
+import type { TenantId } from '../../model/ids.ts'
+import type { Message } from '../../model/message.ts'
+import { MessageBarred } from '../../model/refusals.ts'
+import { type Retain, RetainFull, type RetainStats, retainedBytes } from '../../retain/index.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
+
+/** A process may have this part of a tenant's free space in flight without reading the store. */
+const UNCHECKED_PART = 0.01
+const TENANTS_MAX = 65_536
+
+/** The bytes that topics take in the store, by topic. A topic that is absent counts as new. */
+export type StoredSizes = ReadonlyMap<string, number>
+
+/** Carries the result of a read from one attempt of a publish to the next. */
+export interface ReadResult {
+  storedSizes?: StoredSizes | BrokerError | undefined
+}
+
+interface Ledger {
+  /** The tenant's usage in the last response of the store. */
+  used: RetainStats
+  /** What the admitted messages in flight add to that. */
+  readonly pending: RetainStats
+  /** Resolves when the writes that are now in flight have ended. */
+  writes: Promise<unknown>
+}
+
+const ALL_NEW: StoredSizes = new Map()
+
+/**
+ * Decides whether retained messages fit their tenant's quotas, before any subscriber has them. The store then takes an
+ * admitted message without a check of its own.
+ *
+ * Only the store knows the usage, and whether a message replaces another. A message that is small for the free space is
+ * admitted immediately, and any other after a read.
+ */
+export class RetainAdmission {
+  readonly #retain: Pick<Retain, 'usage' | 'get'>
+  readonly #settings: Pick<SettingsSource, 'of'>
+  readonly #ledgers = new Map<TenantId, Ledger>()
+
+  constructor(retain: Pick<Retain, 'usage' | 'get'>, settings: Pick<SettingsSource, 'of'>) {
+    this.#retain = retain
+    this.#settings = settings
+  }
+
+  /**
+   * Admits the messages together, and returns the argument for {@link reserve}, or else their refusal. If it returns a
+   * promise, call it again with the same `read` once that has resolved.
+   */
+  decide(tenant: TenantId, messages: readonly Message[], read: ReadResult): StoredSizes | BrokerError | Promise<void> {
+    const { storedSizes } = read
+    read.storedSizes = undefined
+    if (storedSizes instanceof Error) return storedSizes
+    if (storedSizes !== undefined) return this.#excess(tenant, messages, storedSizes) ?? storedSizes
+    if (this.#exceeded(tenant, messages, ALL_NEW, UNCHECKED_PART) === null) return ALL_NEW
+    return this.#read(tenant, messages).then(
+      (sizes) => {
+        read.storedSizes = sizes
+      },
+      (error: unknown) => {
+        read.storedSizes = new MessageBarred(`the quota of retained messages cannot be read (${errorMessage(error)})`)
+      },
+    )
+  }
+
+  /** Counts admitted messages as in flight. Returns a function that ends that. */
+  reserve(tenant: TenantId, messages: readonly Message[], stored: StoredSizes): () => void {
+    const { pending } = this.#ledgerOf(tenant)
+    const growth = growthOf(tenant, messages, stored)
+    const add = (sign: number): void => {
+      pending.topics += sign * Math.max(0, growth.topics)
+      pending.bytes += sign * Math.max(0, growth.bytes)
+    }
+    add(1)
+    return () => add(-1)
+  }
+
+  /** Registers a write of any origin. Returns the function to call when it has ended. */
+  writing(tenant: TenantId): () => void {
+    const ledger = this.#ledgerOf(tenant)
+    const earlier = ledger.writes
+    let ended = (): void => {}
+    ledger.writes = new Promise((resolve) => {
+      ended = () => resolve(earlier)
+    })
+    return ended
+  }
+
+  /** Records the usage that the store has reported. */
+  note(tenant: TenantId, used: RetainStats): void {
+    this.#ledgerOf(tenant).used = used
+  }
+
+  async #read(tenant: TenantId, messages: readonly Message[]): Promise<StoredSizes> {
+    const { writes } = this.#ledgerOf(tenant)
+    const sizes = await this.#readOnce(tenant, messages)
+    if (this.#exceeded(tenant, messages, sizes, 1) === null) return sizes
+    // An earlier write may free space, or be a replacement that was counted as a new topic.
+    await writes
+    return await this.#readOnce(tenant, messages)
+  }
+
+  async #readOnce(tenant: TenantId, messages: readonly Message[]): Promise<StoredSizes> {
+    const sizeOf = async ({ topic }: Message): Promise<[string, number]> => [
+      topic,
+      retainedBytes(tenant, await this.#retain.get(tenant, topic)),
+    ]
+    const usage = this.#retain.usage(tenant).then((used) => this.note(tenant, used))
+    const [sizes] = await Promise.all([Promise.all(messages.map(sizeOf)), usage])
+    return new Map(sizes)
+  }
+
+  #excess(tenant: TenantId, messages: readonly Message[], stored: StoredSizes): RetainFull | null {
+    const of = this.#exceeded(tenant, messages, stored, 1)
+    const { retainTopicsMax, retainBytesMax } = this.#settings.of(tenant)
+    return of && new RetainFull(tenant, of, of === 'topics' ? retainTopicsMax : retainBytesMax)
+  }
+
+  /** Returns the quota of whose free space the messages and those in flight would take more than `part`, if any. */
+  #exceeded(
+    tenant: TenantId,
+    messages: readonly Message[],
+    stored: StoredSizes,
+    part: number,
+  ): RetainFull['of'] | null {
+    const { retainTopicsMax, retainBytesMax } = this.#settings.of(tenant)
+    const { used, pending } = this.#ledgerOf(tenant)
+    const { topics, bytes } = growthOf(tenant, messages, stored)
+    if (topics > 0 && pending.topics + topics > part * (retainTopicsMax - used.topics)) return 'topics'
+    return bytes > 0 && pending.bytes + bytes > part * (retainBytesMax - used.bytes) ? 'bytes' : null
+  }
+
+  #ledgerOf(tenant: TenantId): Ledger {
+    let ledger = this.#ledgers.get(tenant)
+    if (ledger === undefined) {
+      ledger = { used: { topics: 0, bytes: 0 }, pending: { topics: 0, bytes: 0 }, writes: Promise.resolve() }
+      setBounded(this.#ledgers, tenant, ledger, TENANTS_MAX)
+    }
+    return ledger
+  }
+}
+
+/** Returns what the messages add to their tenant's usage. Of several on one topic, the last one stays. */
+function growthOf(tenant: TenantId, messages: readonly Message[], stored: StoredSizes): RetainStats {
+  const growth = { topics: 0, bytes: 0 }
+  const lasts = messages.length === 1 ? messages : new Map(messages.map((each) => [each.topic, each])).values()
+  for (const message of lasts) {
+    const before = stored.get(message.topic) ?? 0
+    const after = retainedBytes(tenant, message)
+    growth.topics += Math.sign(after) - Math.sign(before)
+    growth.bytes += after - before
+  }
+  return growth
+}
