@@ -112,6 +112,7 @@ export const FEATURE_GATES = {
   'stored-settings': '0.6.0',
   'tenant-lifecycle': '0.6.0',
   'tenant-history': '0.7.0',
+  'backup-origins': '0.7.0',
   /** Adds fields to `member-fail`, `declare`, a group's record and its definition. */
   'aside-jobs': '0.7.0',
 } as const satisfies Record<string, GateRelease>

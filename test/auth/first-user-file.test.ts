@@ -1,5 +1,8 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { entryOf } from '../../src/admin/audit/entries.ts'
+import { BackupExport } from '../../src/admin/backup/export.ts'
+import { decodeRecords, encodeRecords } from '../../src/admin/backup/format/index.ts'
+import { restoreBatch } from '../../src/admin/backup/restore/restore.ts'
 import {
   FIRST_USER_MARKER,
   FirstUser,
@@ -16,6 +19,7 @@ import { sectionOf } from '../../src/kv/files/records.ts'
 import { FIRST_USER_KIND, FirstUserFile } from '../../src/node/settings/first-user-file.ts'
 import { storedValues } from '../../src/node/settings/in-force.ts'
 import { StoredTenantIndex } from '../../src/node/settings/stored-index.ts'
+import { metadataCluster } from '../admin/backup/metadata-cluster.ts'
 import { FakeCluster } from '../connectors/manager/cluster.ts'
 import { MemoryRecords } from '../support/memory-records.ts'
 import { until } from '../support/wait.ts'
@@ -180,4 +184,58 @@ test('a user that was deleted under an earlier release returns neither with its 
     await start('a', OLD)
     expect([user(), records.count('users')]).toEqual([null, between === NONE ? 0 : 1])
   }
+})
+
+/** Backs up the users and roles. A backup of 0.6.0 does not say where a password came from. */
+async function backUp(records: MemoryRecords, firstUser: FirstUserOptions, isEarlier = false): Promise<Uint8Array> {
+  const parts = { ...metadataCluster().parts, records, firstUser }
+  const { block } = await new BackupExport(parts).page({ tenant: null, withSecrets: true }, null)
+  const rows = decodeRecords(parts.format, block).filter((each) => each.type === 'row')
+  if (isEarlier) for (const row of rows) delete row.hasPasswordOfFile
+  return encodeRecords(parts.format, rows)
+}
+
+function restore(records: MemoryRecords, block: Uint8Array): Promise<unknown> {
+  const options = { replace: true, dryRun: false, startConnectors: false, continued: false, unfinished: false }
+  return restoreBatch({ ...metadataCluster().parts, records }, block, { backup: 'b', ...options })
+}
+
+test.each([
+  ['the same cluster', false],
+  ['the same cluster', true],
+  ['a new cluster', false],
+  ['a new cluster', true],
+])('the file still sets the password after a restore into %s (earlier release: %s)', async (where, isEarlier) => {
+  const source = setUp()
+  await source.start('a', OLD)
+  const backup = await backUp(source.records, OLD, isEarlier)
+  const { records, start, user } = where === 'a new cluster' ? setUp() : source
+  const node = await start('a', NEW)
+  await restore(records, backup)
+  expect(user()).toMatchObject(OLD)
+  await node.apply(OTHER, WAIT_MS)
+  expect([user(), node.warnings(NEW)]).toMatchObject([OTHER, []])
+})
+
+test.each([false, true])('the password of a command outlasts a restore (upgraded cluster: %s)', async (isUpgraded) => {
+  const source = setUp()
+  await source.start('a', OLD)
+  if (isUpgraded) await asEarlierRelease(source.records)
+  await source.change(OTHER)
+  const { records, start, user } = setUp()
+  await start('a', OLD)
+  await restore(records, await backUp(source.records, OLD))
+  for (const file of [NEW, NONE, OLD]) await start('a', file)
+  expect(user()).toMatchObject(OTHER)
+})
+
+test("a block that returns does not replace a password from an earlier release's backup", async () => {
+  const source = setUp()
+  await source.start('a', OLD)
+  await source.change(OTHER)
+  const { records, start, user } = setUp()
+  await start('a', OLD)
+  await restore(records, await backUp(source.records, OLD, true))
+  for (const file of [NONE, OLD]) await start('a', file)
+  expect(user()).toMatchObject(OTHER)
 })

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import { requireCivilSettled } from '../../base/time/civil-time.ts'
+import { civilNow, requireCivilSettled } from '../../base/time/civil-time.ts'
 import { type Clock, sleep } from '../../base/time/clock.ts'
 import { gateClosed } from '../../cluster/feature-gates.ts'
 import type { ExportPosition } from '../../inbox/index.ts'
@@ -46,6 +46,7 @@ export class BackupExport {
     await parts.verifyMeta?.(given === null ? 0 : META_VERIFIED_MS)
     const { id: cluster, foundedMs } = this.#checkCluster(given)
     await requireCivilSettled(clock)
+    const timeMs = meta.state.isOpen('backup-origins') ? Math.floor(civilNow(clock)) : undefined
     const encoder = new RecordEncoder(format)
     const isCivil = meta.state.isOpen('civil-time')
     const convert = toBackupRecord(format, clock, isCivil)
@@ -59,7 +60,7 @@ export class BackupExport {
       if (position === null) stage = this.#stageFrom(format.stages.indexOf(stage) + 1)
     }
     const next = stage === undefined ? null : encodeCursor(format, { cluster, stage: stage.name, position })
-    return { block: encoder.finish(), next, origin: { id: cluster, foundedMs } }
+    return { block: encoder.finish(), next, origin: { id: cluster, foundedMs, timeMs } }
   }
 
   /** Returns the first stage from `index` on that has an export, unless its gate is closed. */

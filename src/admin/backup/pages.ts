@@ -20,10 +20,16 @@ export interface BackupOrigin {
   id: string
   /** When it was founded, as Unix time in ms. Unknown if the node runs an earlier release. */
   foundedMs?: number
+  /** Its civil time before the page was read (feature gate `backup-origins`). */
+  timeMs?: number | undefined
 }
 
 /** The HTTP response headers that have a page's origin. */
-export const ORIGIN_HEADERS = { id: 'flockmq-cluster-id', foundedMs: 'flockmq-cluster-founded-ms' } as const
+export const ORIGIN_HEADERS = {
+  id: 'flockmq-cluster-id',
+  foundedMs: 'flockmq-cluster-founded-ms',
+  timeMs: 'flockmq-cluster-time-ms',
+} as const
 
 export interface BackupPage {
   /** Encoded records. It may be empty. */
@@ -49,7 +55,7 @@ export function decodePage(bytes: Buffer): BackupPage {
 
 export interface BackupAssembly {
   format: RecordFormat
-  header: Omit<BackupHeader, 'id' | 'cluster'>
+  header: Omit<BackupHeader, 'id' | 'cluster' | 'clusterTimeMs'>
   /** Reads the page of the backup that starts at `cursor`, or the first page if `cursor` is null. */
   readPage(cursor: string | null): Promise<BackupPage>
   onProgress?(progress: BackupProgress): void
@@ -65,7 +71,8 @@ export async function* assembleBackup({
   onEnd,
 }: BackupAssembly): AsyncGenerator<Buffer> {
   let page: BackupPage | null = await readPage(null)
-  const writer = new BackupWriter(format, { id: randomUUID(), ...header, cluster: page.origin?.id })
+  const { id: cluster, timeMs: clusterTimeMs } = page.origin ?? {}
+  const writer = new BackupWriter(format, { id: randomUUID(), ...header, cluster, clusterTimeMs })
   yield writer.start()
   while (page !== null) {
     const following: Promise<BackupPage> | null = page.next === null ? null : readPage(page.next)

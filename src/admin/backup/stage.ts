@@ -1,6 +1,6 @@
 /** The interface between backup and the kinds of data that it stores. README.md shows how to add one. */
 
-import type { FirstUserKey } from '../../auth/builtin/first-user.ts'
+import type { FirstUserKey, FirstUserOptions } from '../../auth/builtin/first-user.ts'
 import { assert } from '../../base/assert.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
@@ -86,6 +86,8 @@ export interface ExportParts {
   records: Pick<RecordStore, 'sync' | 'get' | 'getMany' | 'scan' | 'write'>
   /** Compares this node's replica of the meta range with the others, unless that was done within `ageMsMax`. */
   verifyMeta?(ageMsMax: number): Promise<void>
+  /** The `firstUser` with which this node started. */
+  firstUser?: FirstUserOptions
   exporters: { inbox: Pick<InboxExporter, 'page'>; retain: Pick<RetainExporter, 'page'> }
   clock: Clock
 }

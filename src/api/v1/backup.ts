@@ -47,8 +47,12 @@ export function backupRoutes(parts: BackupDownloadParts) {
       download: async (request) => {
         const scope = scopeOf(request, request.query.history, request.query.usage === 'true')
         const read = await parts.pages.page(scope, request.query.after ?? null)
-        const { id, foundedMs } = read.origin!
-        const headers = { [ORIGIN_HEADERS.id]: id, [ORIGIN_HEADERS.foundedMs]: String(foundedMs) }
+        const { id, foundedMs, timeMs } = read.origin!
+        const headers = {
+          [ORIGIN_HEADERS.id]: id,
+          [ORIGIN_HEADERS.foundedMs]: String(foundedMs),
+          ...(timeMs !== undefined && { [ORIGIN_HEADERS.timeMs]: String(timeMs) }),
+        }
         return { body: encodePage(read), headers }
       },
     }),

@@ -5,12 +5,19 @@
  *
  *     markers   first-user                           `listsNames` if the marks have been kept since this record was written
  *     markers   first-user/<table>/<tenant>/<name>   `password`: the digest of the hash that the file last gave a user
+ *                                                    `isAssumed` if a backup that does not name its origin has supplied that hash
  */
 import { scrypt } from 'node:crypto'
 import { promisify } from 'node:util'
 import { asBuffer } from '../../base/bytes/binary.ts'
 import { jsonFields } from '../../base/text/json.ts'
-import type { RecordKey, RecordReader, RecordWrite } from '../../kv/records/index.ts'
+import {
+  RECORD_LIMITS,
+  type RecordKey,
+  type RecordPosition,
+  type RecordReader,
+  type RecordWrite,
+} from '../../kv/records/index.ts'
 
 export const FIRST_USER_MARKER: RecordKey = { table: 'markers', tenant: '', name: 'first-user' }
 export const MARKER_WRITE: RecordWrite = {
@@ -19,6 +26,9 @@ export const MARKER_WRITE: RecordWrite = {
   expected: 0,
 }
 const DIGEST_BYTES = 16
+const USER_MARKS = `${FIRST_USER_MARKER.name}/users/`
+
+type Marks = Pick<RecordReader, 'get' | 'scan'>
 
 const stretch = promisify<string, string, number, Buffer>(scrypt)
 
@@ -32,20 +42,45 @@ export function listsAllNames(records: RecordReader): boolean {
   return fieldsAt(records, FIRST_USER_MARKER).listsNames === true
 }
 
-export function isMarked(records: RecordReader, key: RecordKey): boolean {
+export function isMarked(records: Marks, key: RecordKey): boolean {
   return records.get(markOf(key)) !== null
 }
 
-/** Whether this is the hash that the file last gave the user. */
-export async function isMarkedPassword(records: RecordReader, user: RecordKey, passwordHash: string): Promise<boolean> {
+export function* markedUsers(records: Marks): Generator<RecordKey> {
+  let after: RecordPosition | null = null
+  do {
+    const page = records.scan({ table: 'markers', tenant: '', prefix: USER_MARKS, after, limit: RECORD_LIMITS.pageMax })
+    for (const mark of page.records) {
+      const [tenant = '', name = ''] = mark.name.slice(USER_MARKS.length).split(/\/(.*)/s)
+      yield { table: 'users', tenant, name }
+    }
+    after = page.next
+  } while (after !== null)
+}
+
+/** Returns null unless this is the hash that the file last gave the user, or is assumed to have given it. */
+export async function markOfPassword(
+  records: Marks,
+  user: RecordKey,
+  passwordHash: string,
+): Promise<'file' | 'assumed' | null> {
   const mark = markOf(user)
-  return fieldsAt(records, mark).password === (await digestOfHash(passwordHash, mark.name))
+  const { password, isAssumed } = fieldsAt(records, mark)
+  if (password !== (await digestOfHash(passwordHash, mark.name))) return null
+  return isAssumed === true ? 'assumed' : 'file'
 }
 
 /** @param passwordHash the hash that the file gives a user in the same batch, if any */
-export async function markWrite(key: RecordKey, passwordHash: string | null = null): Promise<RecordWrite> {
+export async function markWrite(
+  key: RecordKey,
+  passwordHash: string | null = null,
+  isAssumed = false,
+): Promise<RecordWrite> {
   const mark = markOf(key)
-  const fields = passwordHash === null ? {} : { password: await digestOfHash(passwordHash, mark.name) }
+  const fields =
+    passwordHash === null
+      ? {}
+      : { password: await digestOfHash(passwordHash, mark.name), ...(isAssumed && { isAssumed }) }
   return { ...mark, value: Buffer.from(JSON.stringify(fields)) }
 }
 
@@ -54,7 +89,7 @@ function markOf({ table, tenant, name }: RecordKey): RecordKey {
   return { ...FIRST_USER_MARKER, name: [FIRST_USER_MARKER.name, table, tenant, name].join('/') }
 }
 
-function fieldsAt(records: RecordReader, key: RecordKey): Record<string, unknown> {
+function fieldsAt(records: Marks, key: RecordKey): Record<string, unknown> {
   const record = records.get(key)
   return record === null ? {} : jsonFields(asBuffer(record.value).toString())
 }

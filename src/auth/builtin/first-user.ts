@@ -13,9 +13,9 @@ import { userNameReader } from '../identity.ts'
 import {
   FIRST_USER_MARKER,
   isMarked,
-  isMarkedPassword,
   listsAllNames,
   MARKER_WRITE,
+  markOfPassword,
   markWrite,
 } from './first-user-marks.ts'
 import { decodeUser, encodeRole, encodeUser } from './records.ts'
@@ -233,9 +233,12 @@ export async function editFirstUser(
 async function hasPasswordOfFile(records: RecordStore, user: StoredRecord, edit: FirstUserEdit): Promise<boolean> {
   const { passwordHash } = decodeUser(user)
   if (passwordHash === null) return false
+  const mark = await markOfPassword(records, user, passwordHash)
   return (
     isUnchangedFirstUser(records, user) ||
-    (await isMarkedPassword(records, user, passwordHash)) ||
+    mark === 'file' ||
+    // A command may have set an assumed password, so it gives way to a new hash, but not to a name or block that returns.
+    (mark === 'assumed' && !edit.name) ||
     (await edit.hadPassword(passwordHash))
   )
 }

@@ -112,8 +112,13 @@ export class PageClient {
       const bytes = await readBounded(response, PAGE_BYTES_MAX).catch((error) => {
         throw new CommandError(EXIT.failed, `The response of ${target.api} was cut off: ${errorMessage(error)}`)
       })
-      const { [ORIGIN_HEADERS.id]: id, [ORIGIN_HEADERS.foundedMs]: founded } = response.headers
-      const origin = typeof id === 'string' ? { id, foundedMs: Number(founded) || 0 } : undefined
+      const {
+        [ORIGIN_HEADERS.id]: id,
+        [ORIGIN_HEADERS.foundedMs]: founded,
+        [ORIGIN_HEADERS.timeMs]: time,
+      } = response.headers
+      const timeMs = Number(time) || undefined
+      const origin = typeof id === 'string' ? { id, foundedMs: Number(founded) || 0, timeMs } : undefined
       return { origin, ...decodePage(bytes) }
     } finally {
       clearTimeout(timer)

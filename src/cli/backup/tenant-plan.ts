@@ -141,7 +141,12 @@ export class TenantPlan {
     for (let at = 0; at < names.length; at += OWNER_TENANTS_MAX) {
       const tenants = names.slice(at, at + OWNER_TENANTS_MAX).map((tenant) => {
         const { accounts, deletedAccounts, deletingSinceMs } = this.#found.get(tenant)!
-        return { tenant, atMs: deletingSinceMs ?? header.createdAtMs, accounts, deletedAccounts }
+        return {
+          tenant,
+          atMs: deletingSinceMs ?? header.clusterTimeMs ?? header.createdAtMs,
+          accounts,
+          deletedAccounts,
+        }
       })
       const body = { cluster: header.cluster ?? null, tenants, isNamed: named !== undefined, dryRun }
       const request = { to: 'restore', params: { backup: header.id }, body }

@@ -43,7 +43,6 @@ export function wireRestore(node: NodeParts, connectors: ConnectorControl): ApiR
     clock: node.clock,
     log: node.log,
   })
-  const { authBuiltin, tenantFromUser } = node.config.plugins
   const batches = restoreRoute(
     {
       ...parts,
@@ -51,9 +50,7 @@ export function wireRestore(node: NodeParts, connectors: ConnectorControl): ApiR
       retain: retain.restorer,
       settings: node.plugins.settings,
       timeline: node.ranges.timeline,
-      firstUserKeys: usesAuth(node.config, 'builtin')
-        ? firstUserKeys({ ...authBuiltin.firstUser, tenantFromUser })
-        : [],
+      firstUserKeys: parts.firstUser === undefined ? [] : firstUserKeys(parts.firstUser),
       routes,
       connectors,
     },
@@ -63,7 +60,7 @@ export function wireRestore(node: NodeParts, connectors: ConnectorControl): ApiR
   return [batches, ...restorePhaseRoutes(control)]
 }
 
-function exportParts({ ranges, services: { parts }, clock }: NodeParts): ExportParts {
+function exportParts({ config, ranges, services: { parts }, clock }: NodeParts): ExportParts {
   const { meta, metaRanges, records } = ranges
   const exporters = { inbox: parts.inbox.exporter, retain: parts.retain.exporter }
   const verifyMeta = async (ageMsMax: number) => {
@@ -72,5 +69,17 @@ function exportParts({ ranges, services: { parts }, clock }: NodeParts): ExportP
       throw new BrokerError('UNAVAILABLE', 'Cannot back up: this node has no copy of the cluster metadata yet')
     await ranges.store.verify(local.descriptor.id, ageMsMax)
   }
-  return { format: backupFormat(), verifyMeta, services: parts, meta, metaRanges, records, exporters, clock }
+  const { authBuiltin, tenantFromUser } = config.plugins
+  const firstUser = usesAuth(config, 'builtin') && { firstUser: { ...authBuiltin.firstUser, tenantFromUser } }
+  return {
+    format: backupFormat(),
+    ...firstUser,
+    verifyMeta,
+    services: parts,
+    meta,
+    metaRanges,
+    records,
+    exporters,
+    clock,
+  }
 }

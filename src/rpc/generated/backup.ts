@@ -12,6 +12,11 @@ export interface Header {
   tenant: string | null
   /** The id of the cluster that was backed up. Absent in a salvaged or imported backup, and in one of an earlier release. */
   cluster: string | null
+  /**
+   * When the backup began by the cluster's own clock, as Unix time in ms. Absent before the feature gate
+   * `backup-origins`, and in a salvaged or imported backup.
+   */
+  clusterTimeMs: number | null
 }
 
 /** The last block of a backup. */
@@ -84,6 +89,11 @@ export interface Row {
   name: string
   /** The value as the cluster stores it. */
   value: Uint8Array
+  /**
+   * For a user that `firstUser` has named: true if the file gave it its password, and false if a command did. Absent if
+   * that is unknown, as before the feature gate `backup-origins`.
+   */
+  hasPasswordOfFile: boolean | null
 }
 
 /** A tenant's entry in a service's section of the cluster metadata. Each such service has its own field number in Record. */

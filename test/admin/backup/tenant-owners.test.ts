@@ -1,9 +1,10 @@
 /** A restore brings a deleted tenant back, and keeps a former customer out of the next one's tenant. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { type BackupRecord, encodeRecords, verifyBackup } from '../../../src/admin/backup/format/index.ts'
+import { createBackup } from '../../../src/cli/backup/create.ts'
 import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
 import { until } from '../../support/wait.ts'
@@ -65,14 +66,14 @@ async function remove(tenant: string): Promise<void> {
   await until(async () => expect(await json('GET', `/tenants/${tenant}/deletion`)).toMatchObject({ progress: null }))
 }
 
-/** Backs up the cluster, and keeps only the given tenants, so that the tests do not see each other's. */
+/** Backs up the cluster, and keeps only the given tenants, so that the tests do not see each other's. The header is that of 0.6.0. */
 async function backUp(tenants: string[], claimed: { createdAtMs?: number; tenant?: string } = {}): Promise<string> {
   const bytes = Buffer.from(await (await api('GET', '/backup')).arrayBuffer())
   const isKept = (record: BackupRecord) => tenants.includes(FORMAT.tenantOf(record) ?? '')
   const file = join(directory, `backup-${++files}`)
   const records: BackupRecord[] = []
   const { header } = await verifyBackup(FORMAT, [bytes], (_, block) => records.push(...block))
-  writeFileSync(file, await bytesOf(records.filter(isKept), { ...header, ...claimed }))
+  writeFileSync(file, await bytesOf(records.filter(isKept), { ...header, clusterTimeMs: undefined, ...claimed }))
   return file
 }
 
@@ -128,6 +129,32 @@ test('two deleted owners of a name never meet, even if the clock of a backup was
   await remove('twice')
   await signUp('twice', 'third')
   await expect(run(older)).rejects.toThrow('is left out')
+})
+
+/** Runs the command, and shifts the one time that it takes from its machine's clock. */
+async function backUpWithClock(tenant: string, aheadMs: number): Promise<string> {
+  const written = join(directory, `backup-${++files}`)
+  await createBackup(written, { api: broker.addresses.api!, tokenFile, tenant, timeout: 20, quiet: true })
+  const records: BackupRecord[] = []
+  const { header } = await verifyBackup(FORMAT, [readFileSync(written)], (_, block) => records.push(...block))
+  writeFileSync(written, await bytesOf(records, { ...header, createdAtMs: header.createdAtMs + aheadMs }))
+  return written
+}
+
+test('the clock of the machine that makes a backup does not decide who owns a name', async () => {
+  await signUp('clock')
+  const former = await backUpWithClock('clock', 3_600_000)
+  await remove('clock')
+  await signUp('clock', 'second')
+  expect(await run(await backUpWithClock('clock', -3_600_000))).toEqual(NONE)
+  await expect(run(former)).rejects.toThrow('is left out')
+})
+
+test("usage identifies the current owner in an earlier release's backup whose clock was behind", async () => {
+  await signUp('slow')
+  await remove('slow')
+  await publish('slow')
+  expect(await run(await backUp(['slow'], { createdAtMs: Date.now() - 3_600_000 }))).toEqual(NONE)
 })
 
 test('usage that began after the backup comes back too', { tags: 'long' }, async () => {

@@ -30,8 +30,8 @@ export function encodeHeader(header: BackupHeader): Uint8Array {
 }
 
 export function decodeHeader(body: Uint8Array): BackupHeader {
-  const { cluster, ...rest } = decodeMessage('Header', body) as proto.Header
-  return cluster === null ? rest : { ...rest, cluster }
+  const { cluster, clusterTimeMs, ...rest } = decodeMessage('Header', body) as proto.Header
+  return { ...rest, ...(cluster !== null && { cluster }), ...(clusterTimeMs !== null && { clusterTimeMs }) }
 }
 
 export function encodeTrailer(trailer: proto.Trailer): Uint8Array {

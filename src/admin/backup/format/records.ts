@@ -4,7 +4,10 @@ import type { TenantId } from '../../../model/ids.ts'
 import type { Message, QoS } from '../../../model/message.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 
-export type BackupHeader = Omit<proto.Header, 'cluster'> & { cluster?: string | undefined }
+export type BackupHeader = Omit<proto.Header, 'cluster' | 'clusterTimeMs'> & {
+  cluster?: string | undefined
+  clusterTimeMs?: number | undefined
+}
 export type BackupLimits = proto.Limits
 
 /**
@@ -26,7 +29,7 @@ export const SETTING_SECTIONS = [
 ] as const
 
 export type SettingRecord = Typed<'setting', proto.Setting, { section: (typeof SETTING_SECTIONS)[number] }>
-export type RowRecord = Typed<'row', proto.Row, { tenant: string }>
+export type RowRecord = Typed<'row', proto.Row, { tenant: string; hasPasswordOfFile?: boolean }>
 export type ConnectorRecord = Typed<'connector', proto.Connector>
 export type SessionRecord = Typed<'session', proto.Session, { tenant: TenantId; protocol: 3 | 4 | 5 }>
 export type SubscriptionRecord = Typed<

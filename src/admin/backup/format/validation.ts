@@ -74,8 +74,8 @@ export class RecordSequence {
   readonly #tenant: string | null
   readonly #preceding: Preceding = { parent: null, sibling: null, siblings: 0 }
 
-  constructor(format: RecordFormat, { id, createdAtMs, tenant }: BackupHeader) {
-    if (!isName(id) || !isTime(createdAtMs) || (tenant !== null && !isTenantName(tenant))) {
+  constructor(format: RecordFormat, { id, createdAtMs, clusterTimeMs = 0, tenant }: BackupHeader) {
+    if (!isName(id) || !isTime(createdAtMs) || !isTime(clusterTimeMs) || (tenant !== null && !isTenantName(tenant))) {
       throw damaged('its header has an invalid id, time or tenant')
     }
     this.counts = format.noRecords()

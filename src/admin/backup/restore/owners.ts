@@ -101,7 +101,10 @@ export class TenantOwners {
     if (restoredFrom === backup && lastMs === deletedAtMs.at(-1)) return 'same'
     const ownClosedMs = own.flatMap((id) => known.get(id) ?? [])
     const hasEarlierOwner = deletedAccounts.some((id) => known.get(id) === null)
-    const isDeletedSince = ownClosedMs.length > 0 || (lastMs > 0 && lastMs >= atMs)
+    const open = [...known.keys()].filter((id) => known.get(id) === null)
+    // A deletion closes all open accounts. If the backup has those that are open now, it is of the current owner.
+    const isCurrentOwner = open.length > 0 && open.every((id) => own.includes(id))
+    const isDeletedSince = ownClosedMs.length > 0 || (!isCurrentOwner && lastMs > 0 && lastMs >= atMs)
     if (!isDeletedSince && !hasEarlierOwner) return 'same'
     const owner = closedMs.length < known.size || (await this.#hasData(tenant as TenantId)) ? 'other' : 'deleted'
     if (dryRun || !isDeletedSince || (owner === 'other' && !isNamed)) return owner

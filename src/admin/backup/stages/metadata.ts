@@ -25,6 +25,7 @@ import {
 import { ANY_KEY } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
+import { NO_BYTES } from '../../../model/message.ts'
 import { DEFAULT_PREFIXES, gateOfSetting } from '../../../tenant/index.ts'
 import { decodeSettings, encodeSettings, TENANT_SECTION } from '../../tenants/records.ts'
 import { STATE_SECTION } from '../../tenants/state-records.ts'
@@ -49,6 +50,7 @@ import {
   restoreDisputed,
   unpairedDisputed,
 } from './disputed-settings.ts'
+import { passwordFields, restoredMark } from './file-passwords.ts'
 import { isNetworkLimited, toBackupRow, toStoredRow } from './network-limited-rows.ts'
 import { readInOrder, settingsIn, textOf } from './section.ts'
 import { restoreState } from './tenant-states.ts'
@@ -96,6 +98,11 @@ const ROW: RecordType<RowRecord> = {
   name: 'row',
   field: 2,
   schema: backupMessage('Row'),
+  decode(fields) {
+    const { table, tenant, name, value, hasPasswordOfFile } = fields as RowRecord
+    const row: RowRecord = { type: 'row', table, tenant, name, value: value.length === 0 ? NO_BYTES : value }
+    return typeof hasPasswordOfFile === 'boolean' ? { ...row, hasPasswordOfFile } : row
+  },
   label: 'users, roles, tokens and bans',
   describe,
   problemOf: ({ table, name, value }) =>
@@ -166,11 +173,18 @@ function* settingsOfScope(step: ExportStep): Generator<Setting> {
   }
 }
 
-function exportRows({ parts, scope, position, add }: ExportStep, table: RecordTable): ExportPosition | null {
+async function exportRows(
+  { parts, scope, position, add }: ExportStep,
+  table: RecordTable,
+): Promise<ExportPosition | null> {
   const [tenant = '', name = ''] = textOf(position).split(/\0(.*)/s)
   const after = position === null ? null : { tenant: scope.tenant ?? tenant, name }
   const { records, next } = parts.records.scan({ table, tenant: scope.tenant ?? undefined, after, limit: ROWS_MAX })
-  for (const { tenant, name, value } of records) add(toBackupRow({ type: 'row', table, tenant, name, value }))
+  const fields = table === 'users' ? await passwordFields(parts, records) : null
+  for (const record of records) {
+    const { tenant, name, value } = record
+    add(toBackupRow({ type: 'row', table, tenant, name, value, ...fields?.get(record) }))
+  }
   return positionAt(next && `${next.tenant}\0${next.name}`)
 }
 
@@ -282,9 +296,12 @@ async function restoreRows(step: RestoreStep): Promise<void> {
       else report.warn(`The backup's ${describe(row)} replaces the one that the configuration created`)
     } else report.add(row, outcome)
     if (!isWritten(outcome, options)) continue
-    const size = recordBytes({ ...key, value })
-    if (writes.length === RECORD_LIMITS.batchMax || bytes + size > RECORD_LIMITS.batchBytesMax) await flush()
-    writes.push({ ...key, value, expected: stored?.version ?? 0 })
+    const mark = row.table === 'users' ? await restoredMark(step.parts, row, stored) : null
+    const added: RecordWrite[] = [{ ...key, value, expected: stored?.version ?? 0 }, ...(mark === null ? [] : [mark])]
+    const size = added.reduce((sum, each) => sum + recordBytes(each), 0)
+    if (writes.length + added.length > RECORD_LIMITS.batchMax || bytes + size > RECORD_LIMITS.batchBytesMax)
+      await flush()
+    writes.push(...added)
     bytes += size
   }
   await flush()
