@@ -113,6 +113,10 @@ export const FEATURE_GATES = {
   'tenant-lifecycle': '0.6.0',
   'tenant-history': '0.7.0',
   'backup-origins': '0.7.0',
+  /** Adds a message's identity to the forwarding batch and to a forwarded QoS 0 message of a session. */
+  'repeat-filter': '0.7.0',
+  /** Adds the command `receive-digest` and version 2 of a session's numbers. */
+  'publish-digests': '0.7.0',
   /** Adds fields to `member-fail`, `declare`, a group's record and its definition. */
   'aside-jobs': '0.7.0',
 } as const satisfies Record<string, GateRelease>

@@ -27,7 +27,7 @@ export interface DelayedOutlet {
   publish(
     tenant: TenantId,
     message: Message,
-    dedup: { publisher: InboxId; number: number; floor: number; repeated: boolean },
+    dedup: { publisher: InboxId; number: number; floor: number; repeated: boolean; isTakenOver: boolean },
     user: string,
   ): Promise<unknown>
   /** Reports the final outcome of a message: null if it was published. */
@@ -43,14 +43,17 @@ export class BatchPublisher {
   /** True if a message had to wait for a rate quota. */
   wasThrottled = false
   readonly #outlet: DelayedOutlet
-  /** The messages before this position were routed. A retry skips their subscribers that cannot drop duplicates. */
+  readonly #isTakenOver: boolean
+  /** The messages before this position were authorized and routed, so their next attempt is a repeat. */
   #routed = 0
   /** The positions of the messages that a barrier kept from all subscribers, which count as not routed. */
   readonly #barred = new Set<number>()
   /** The positions of the messages that were published or dropped. */
   readonly #settled = new Set<number>()
 
-  constructor(firstNumber: number, outlet: DelayedOutlet) {
+  /** @param isTakenOver true if an earlier leader has claimed the batch, and may have published a part of it */
+  constructor(firstNumber: number, outlet: DelayedOutlet, isTakenOver = false) {
+    this.#isTakenOver = isTakenOver
     this.firstNumber = firstNumber
     this.#outlet = outlet
   }
@@ -90,7 +93,7 @@ export class BatchPublisher {
     let dropped: DropReason | null = repeated ? null : this.#outlet.refusal(due)
     // The number is also the timestamp, so a retry cannot replace a retained message that was published meanwhile.
     const number = this.firstNumber + at
-    const dedup = { publisher: PUBLISHER, number, floor: this.firstNumber, repeated }
+    const dedup = { publisher: PUBLISHER, number, floor: this.firstNumber, repeated, isTakenOver: this.#isTakenOver }
     try {
       if (dropped === null)
         await this.#outlet.publish(due.tenant, { ...due.message, timestamp: number }, dedup, due.sender?.user ?? '')

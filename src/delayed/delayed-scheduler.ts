@@ -178,7 +178,7 @@ export class DelayedScheduler {
       const claim = { type: 'claim', tenant, messagesMax, bytesMax: BATCH_BYTES_MAX, now } as const
       const { outcome, firstNumber } = await mutate(ranges, claim)
       if (outcome === 'none-due') return
-      lane.batch = new BatchPublisher(firstNumber, outlet)
+      lane.batch = new BatchPublisher(firstNumber, outlet, outcome === 'unfinished')
       if (outcome === 'unfinished') {
         lane.notBeforeMs = clock.monotonic() + HANDOVER_MS
         return

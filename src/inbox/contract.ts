@@ -53,6 +53,9 @@ export interface Inbox
   /** True if {@link InsertTarget.copies} and {@link FeedOptions.isListedOrdered} may be used. All nodes must support them. */
   readonly acceptsSubscriptionSettings?: boolean
 
+  /** True once the feature gate `repeat-filter` is open, so that {@link Insert.identity} may be set. */
+  readonly filtersRepeats?: boolean
+
   readonly connectors: ConnectorInboxes
 
   /** Starts the timers for session expiry and wills. Wills that are due are passed to `publisher`. */

@@ -18,6 +18,7 @@ import { NodeLeases } from './leases/node-leases.ts'
 import { InboxObserver } from './observer.ts'
 import { type DivisionPolicy, GroupDivider } from './partitions/divider.ts'
 import type { InboxRanges } from './ranges.ts'
+import type { RepeatFilter } from './repeat-filter.ts'
 import { commandBytesOf } from './store/command-size.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
 import type { Effect } from './store/effects.ts'
@@ -65,6 +66,7 @@ export { encodeEntry, RELEASED_VALUE } from './queue/store/queue-entry-codec.ts'
 export type { InboxRanges } from './ranges.ts'
 export { restoreDeclaration, storedDeclaration } from './reconcile/declared.ts'
 export { deleteSubscription, groupRoute } from './reconcile/routes.ts'
+export { CLEAN_SESSIONS, type Identity, RepeatFilter, type SentStates } from './repeat-filter.ts'
 export { InboxServer } from './server.ts'
 export { FREE_MS } from './sessions/session-ownership.ts'
 export { NO_CONNECTION } from './sessions/store/session-record.ts'
@@ -100,6 +102,7 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
  */
 export function createInbox(options: InboxOptions): Inbox & {
   readonly stored: InboxUsageByTenant
+  readonly repeats: RepeatFilter
   readonly declared: DeclaredQueues
   readonly exporter: InboxExporter
   readonly restorer: InboxRestorer

@@ -23,6 +23,7 @@ import { PartitionRouter } from './partitions/router.ts'
 import { presenceChange } from './presence/change.ts'
 import { queueCalls } from './queue/client.ts'
 import { Qos0Router } from './queue/qos0-router.ts'
+import { RepeatFilter } from './repeat-filter.ts'
 import { qos2Calls, sendConfirm, sessionCalls, subscriptionCalls } from './sessions/client.ts'
 import { SessionOwnership } from './sessions/session-ownership.ts'
 import { SubscriptionConfirmer } from './sessions/subscription-confirmer.ts'
@@ -47,6 +48,8 @@ export function createStoreClient(options: InboxStoreClientOptions): InboxStoreC
 /** Connects the subjects to each other and to the observer, and starts and stops them. */
 export class InboxNode {
   readonly calls
+  /** The filter of this process, which the clean sessions share. */
+  readonly repeats = new RepeatFilter()
   readonly lease: LeaseWatch
   readonly stored: InboxUsageByTenant
   readonly #options: InboxStoreClientOptions
@@ -86,13 +89,14 @@ export class InboxNode {
       forwarder: new Qos0Forwarder(others.peers, refused),
       feedOf: (tenant, inbox) => feeds.of(tenant, inbox),
       isOpen,
+      repeats: this.repeats,
       dropped: (key) => this.#countDropped(key, 'offline'),
     })
     this.calls = {
       ...queueCalls({ ...options, random }, qos0, () => this.acceptsQueueUpkeep),
       ...sessionCalls(options, ownership, confirmer),
       ...subscriptionCalls(ranges, confirmer),
-      ...qos2Calls(ranges),
+      ...qos2Calls(ranges, options),
       ...willCalls(ranges, clock),
       ...groupCalls({ ...options, random }),
       connectors: connectorInboxes(ranges, ownership, node),
@@ -125,6 +129,10 @@ export class InboxNode {
 
   get recordsPresence(): boolean {
     return this.#options.isOpen('presence')
+  }
+
+  get filtersRepeats(): boolean {
+    return this.#options.isOpen('repeat-filter')
   }
 
   get acceptsQueueLimits(): boolean {

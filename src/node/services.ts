@@ -260,7 +260,11 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     ranges.isWithdrawn?.(member) === true || ranges.readiness.linksDown?.().some((id) => id === member) === true
   const retain = createRetain({ clock, others: { peers, watchAlive: others.watchAlive, isSkipped }, serve })
   const { settings, events, reservedTopics } = plugins
-  const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
+  const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), {
+    events,
+    quotas: plugins.quotas,
+    repeats: inbox.repeats,
+  })
   const barriers = new Barriers(states)
   followRestores(ranges.meta, barriers, options.awaitsRestore === true, clock)
   const context: ServiceContext = {

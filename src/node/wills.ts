@@ -72,7 +72,7 @@ export class Wills implements WillPublisher {
     this.#senders.delete(name)
     try {
       await this.#router.publish('will', tenant, message, {
-        dedup: { ...dedup, repeated: false },
+        dedup: { repeated: false, isTakenOver: user === null, ...dedup },
         user: senderName,
       })
     } catch (error) {

@@ -140,7 +140,7 @@ export class Presence implements PresencePublisher {
     try {
       // With `floor`, a queue drops every older version. No stored session has a name that begins with U+0001.
       const publisher = `\u0001${clientId}` as InboxId
-      const dedup = { publisher, number: version, floor: version, repeated: false }
+      const dedup = { publisher, number: version, floor: version, repeated: false, isState: true }
       await router.publish('presence', tenant, message, { dedup })
     } catch (error) {
       // The router has reported the drop. As with a will, a retry would exceed the quota again.

@@ -138,6 +138,10 @@ const commands: EachType<Command> = {
     { type: 'again', ...owner, packetId: 400, digest: 0xdeadbeef },
     '0100011a057400633100ac020278319003effdb6f50d',
   ],
+  'receive-digest': [
+    { type: 'receive-digest', ...owner, packetId: 400, digest: 0xdeadbeef, dup: true },
+    '0100013e057400633100ac020278319003effdb6f50d01',
+  ],
   refuse: [
     { type: 'refuse', ...owner, packetId: 400, digest: 0xdeadbeef },
     '0100011b057400633100ac020278319003effdb6f50d',
@@ -495,6 +499,17 @@ frozen<PublishNumbers>(
         firing: [470],
       },
       '01f40302019003ac0232011e01effdb6f50d',
+    ],
+    'with digests': [
+      {
+        next: 500,
+        received: [
+          { packetId: 1, number: 100, refused: null },
+          { packetId: 300, number: 450, refused: 7, digest: 7 },
+        ],
+        firing: [470],
+      },
+      '02f40302 01900300 ac023208 011e 0107',
     ],
   },
 )
@@ -1092,6 +1107,14 @@ frozen<WatchRequest>(
     'pass with a position': [
       { ...requests.pass[0], position: { inbox: 'c2', after: 300 } },
       '01ac0204057400633100ac0201010205ac022101054318bcfe568000000000012c00030002000000020000612f62703101016869 026332 ac02',
+    ],
+    'pass with an identity': [
+      {
+        ...requests.pass[0],
+        position: { inbox: 'c2', after: 300 },
+        identity: { publisher: 'p1', number: 400, floor: 350 },
+      },
+      '01ac0205057400633100ac0201010205ac022101054318bcfe568000000000012c00030002000000020000612f62703101016869 026332 ac02 027031 9003 de02',
     ],
   },
 )

@@ -63,6 +63,32 @@ frozen<unknown>(
   },
 )
 
+frozen<Pick<BatchReader, 'identity' | 'isQuery'>>(
+  'a numbered message between nodes',
+  {
+    encode: ({ identity, isQuery }) => {
+      const writer = new BatchWriter(300, 1_000)
+      const publication = new Publication()
+      publication.fromMessage(message)
+      publication.identity = identity
+      writer.add({ block: topicBlock(names), batch: 0, number: 0 }, publication, true, isQuery)
+      return writer.take()
+    },
+    decode: (bytes) => {
+      const reader = new BatchReader()
+      reader.begin(Buffer.from(bytes))
+      expect([reader.next(), reader.next()]).toEqual(['topic', 'message'])
+      return { identity: reader.identity, isQuery: reader.isQuery }
+    },
+  },
+  {
+    query: [
+      { identity: { publisher: 'p1', number: 300, floor: 2 }, isQuery: true },
+      '01004072c000000000000100000013000001740003612f6200020003612f2b000123 0401 4072c00000000000 4000000000000000 000000027031 027d00004318bcfe56800000000270310000012c000000020101000000026869',
+    ],
+  },
+)
+
 function readBatch(batch: Buffer): unknown[] {
   const reader = new BatchReader()
   const all: unknown[] = []

@@ -10,6 +10,7 @@ export const GUARANTEES: Tests = {
     'durability/disk: losing unsynced writes',
     'durability/kill: rounds of kill -9',
     'chaos/chaos: loses no acknowledged message',
+    'world/repeats: retransmits after its node was killed',
   ],
   'One bad disk loses nothing': ['world/damage/damage: damage on a minority', 'damage/damage: a node is rebuilt'],
   'Intact data is never deleted': ['damage/harmless: on all nodes at once', 'node/store-identity'],

@@ -112,7 +112,7 @@ export const BUGS: Record<string, Bug> = {
   'PUBREC is sent before the publish number is committed': {
     plant: () => {
       let number = 0
-      return onCommand('receive', (_command, done) => {
+      return onCommand('receive-digest', (_command, done) => {
         queueMicrotask(() => done(null, { type: 'number', number: ++number, repeated: false, floor: 0 }))
       })
     },

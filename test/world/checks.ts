@@ -70,10 +70,6 @@ export class Checks {
         this.#excuse(publish, 'message for a clean subscriber lost between nodes')
         continue
       }
-      if (!device.persistent && this.#mayBeRepetition(publish)) {
-        this.#excuse(publish, 'retransmitted QoS 2 message not sent to a clean subscriber')
-        continue
-      }
       return `M1: message ${publish.number} from ${publish.publisher} on ${publish.topic}, accepted at ${publish.answeredMs.toFixed(0)} by ${[...publish.nodes]}, did not reach ${device.name}, subscribed since ${subscription.sinceMs.toFixed(0)}`
     }
     return null
@@ -95,15 +91,6 @@ export class Checks {
         this.#faults.broken(sentMs, answeredMs)
       )
     })
-  }
-
-  /**
-   * A QoS 2 message that is resent after a fault may already have a publish number although it was never routed. The
-   * router then treats it as a duplicate and skips clean subscribers, which cannot deduplicate.
-   */
-  #mayBeRepetition({ qos, attempts, publisher, sentMs, answeredMs }: Publish): boolean {
-    if (qos !== 2 || attempts === 1 || !this.#faults.broken(sentMs, answeredMs)) return false
-    return this.#devices.some(({ name, persistent }) => name === publisher && persistent)
   }
 
   /** M7: each message reaches a member of the group. */

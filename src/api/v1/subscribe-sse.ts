@@ -1,6 +1,7 @@
 import { quote, showMessage } from '../../admin/messages/dto.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import type { RepeatFilter, SentStates } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { isShared, isValidTopicFilter, topicMatches } from '../../model/topic.ts'
@@ -90,7 +91,7 @@ export class LiveMessages {
     const shared = this.#holders.get(holder.key) ?? { allowance: new Allowance(HOLDER_PER_SECOND_MAX), readers: 0 }
     this.#holders.set(holder.key, shared)
     shared.readers++
-    const reader = new Reader(clock, sink, retained, shared.allowance, (message) =>
+    const reader = new Reader(clock, table.repeats, sink, retained, shared.allowance, (message) =>
       this.#parts.meter.sentMessage(tenant, message),
     )
     const unsubscribe = () => {
@@ -181,14 +182,25 @@ class Reader {
   /** Null unless retained messages are being sent. */
   live: LiveTopics | null
   readonly #clock: Clock
+  readonly #repeats: RepeatFilter
+  readonly #sentStates: SentStates
   readonly #sink: LiveSink
   readonly #own = new Allowance(PER_SECOND_MAX)
   readonly #shared: Allowance
   readonly #onSent: (message: Message) => void
   #dropped = 0
 
-  constructor(clock: Clock, sink: LiveSink, retained: boolean, shared: Allowance, onSent: (message: Message) => void) {
+  constructor(
+    clock: Clock,
+    repeats: RepeatFilter,
+    sink: LiveSink,
+    retained: boolean,
+    shared: Allowance,
+    onSent: (message: Message) => void,
+  ) {
     this.#onSent = onSent
+    this.#repeats = repeats
+    this.#sentStates = repeats.newSubscriber()
     this.#shared = shared
     this.#clock = clock
     this.#sink = sink
@@ -218,6 +230,7 @@ class Reader {
   }
 
   #send(event: 'retained' | 'message', message: Message): boolean {
+    if (!this.#repeats.admitState(this.#sentStates, message, this.#clock.now())) return false
     const isSent = this.#sink.send(event, showMessage(message, this.#clock, true))
     if (isSent) this.#onSent(message)
     return isSent

@@ -4,6 +4,7 @@ import type { Message, QoS } from '../../model/message.ts'
 import type { QueueFull } from '../../model/refusals.ts'
 import type { FeedEntry } from '../feed/contract.ts'
 import type { InboxKey, SessionHandle } from '../keys.ts'
+import type { Identity } from '../repeat-filter.ts'
 
 export interface QueueCalls {
   /**
@@ -76,6 +77,8 @@ export interface Insert {
    * persistent session.
    */
   dedup: Dedup | null
+  /** The same for QoS 0 targets, whose messages bypass the queue. The client's process drops a repeat. */
+  identity?: Identity | null
   /**
    * Called once when a Raft quorum of every affected range has the message, possibly only in memory. This allows an
    * early acknowledgement. It is called only on success, and always before the completion callback.

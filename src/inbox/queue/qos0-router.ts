@@ -30,6 +30,7 @@ import { rendezvous } from '../groups/store/rendezvous.ts'
 import type { InboxObserver } from '../observer.ts'
 import type { PartitionRouter } from '../partitions/router.ts'
 import type { InboxRanges } from '../ranges.ts'
+import type { Identity, RepeatFilter } from '../repeat-filter.ts'
 import { downgradeInsert, type OpenGates } from '../store/older-releases.ts'
 import { GROUP_MARK, isGroupStart, isOrderedGroup, nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import type { Response } from '../store/tables.ts'
@@ -45,6 +46,7 @@ export interface Qos0RouterOptions extends OpenGates {
   defer: (callback: () => void) => void
   /** Forwards QoS 0 messages to other nodes. */
   forwarder: Qos0Forwarder
+  repeats: RepeatFilter
   feedOf: (tenant: TenantId, inbox: InboxId) => SessionFeed | undefined
   /** Counts a QoS 0 message that another node forwarded here and that could not be delivered. */
   dropped: (key: InboxKey) => void
@@ -78,6 +80,7 @@ interface WaitingMessage {
   type: 'message'
   tenant: TenantId
   command: InsertCommand
+  identity: Identity | null
   hops: number
   bytes: number
   generation: Generation
@@ -145,15 +148,24 @@ export class Qos0Router implements InsertLog {
       this.mutateWith(command.key, command, (error, response) => done(error, response as InsertResult | null))
       return null
     }
-    if (observer.isOnlyReplica && scheduler.watching === 0 && !target.inbox.startsWith(GROUP_MARK)) {
+    const { identity = null } = insert
+    if (
+      identity === null &&
+      observer.isOnlyReplica &&
+      scheduler.watching === 0 &&
+      !target.inbox.startsWith(GROUP_MARK)
+    ) {
       const feed = feedOf(tenant, target.inbox)
-      if (feed?.isOpen && !this.#inboxes.has(feed.name) && deliverToFeed(feed, insert.message, target, 0)) return 'ok'
+      if (feed?.isOpen && !this.#inboxes.has(feed.name) && accepts(feed, target)) {
+        feed.deliverQos0(insert.message, target, 0)
+        return 'ok'
+      }
     }
     // Waiting messages count towards the tenant's memory limit, once for each target session. All targets share one
     // copy of the payload, so divide its size among them.
     const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
     const command = toCommand(tenant, insert, target)
-    const waiting = { tenant, command, hops: 0, bytes, sentTo: insert.sentTo, done }
+    const waiting = { tenant, command, identity, hops: 0, bytes, sentTo: insert.sentTo, done }
     return this.#enqueue(waiting) ? null : 'dropped'
   }
 
@@ -205,14 +217,15 @@ export class Qos0Router implements InsertLog {
    * Handles a QoS 0 message that another node forwarded because the target session, or a member of the target shared
    * subscription, is connected to this node.
    */
-  received({ name, incarnation, hops, message, retain, subscriptionIds, position }: ForwardedQos0): void {
+  received(forwarded: ForwardedQos0): void {
+    const { name, incarnation, hops, message, retain, subscriptionIds, position, identity = null } = forwarded
     const key = parseStart(Buffer.from(name, 'latin1'))
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
     const orderBy = this.#options.observer.groups.get(name)?.[0]?.orderBy
     if (orderBy !== undefined) target.orderBy = orderBy
     const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
     const mayDeliver = !this.#inboxes.get(name)?.forwarded && !this.#isDeniedHere(name, command)
-    if (mayDeliver && this.#deliverLocally(name, command, position)) return
+    if (mayDeliver && this.#deliverLocally(name, command, identity, position)) return
     // Do not forward this QoS 0 message a second time if its client has moved to another node. The client may already
     // have received later messages there. There are two exceptions: shared subscriptions, and messages from a node on
     // an earlier release, which may have been misrouted by a stale cache.
@@ -224,6 +237,7 @@ export class Qos0Router implements InsertLog {
     const waiting = {
       tenant: key.tenant,
       command,
+      identity,
       hops: follows ? hops + 1 : HOPS_MAX,
       bytes,
       sentTo: undefined,
@@ -248,7 +262,7 @@ export class Qos0Router implements InsertLog {
    * the tenant's waiting messages exceed the memory limit.
    */
   #enqueue(waiting: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
-    const { tenant, command, hops, bytes, sentTo, done } = waiting
+    const { tenant, command, identity, hops, bytes, sentTo, done } = waiting
     const total = (this.#bytes.get(tenant) ?? 0) + bytes
     if (total > WAITING_BYTES_MAX) return false
     this.#bytes.set(tenant, total)
@@ -257,7 +271,7 @@ export class Qos0Router implements InsertLog {
     const name = nameOf(command.key)
     const inbox = this.#inboxes.get(name) ?? this.#addInbox(name, command)
     if (hops > 0) inbox.forwarded++
-    inbox.items.push({ type: 'message', tenant, command, hops, bytes, generation, sentTo, done })
+    inbox.items.push({ type: 'message', tenant, command, identity, hops, bytes, generation, sentTo, done })
     return true
   }
 
@@ -345,12 +359,12 @@ export class Qos0Router implements InsertLog {
   }
 
   #deliver(name: string, message: WaitingMessage, location: Location | null): InsertResult | 'store' {
-    const { command, hops, sentTo } = message
+    const { command, identity, hops, sentTo } = message
     const { forwarder, scheduler, isOpen } = this.#options
     if (location === 'absent') return location
     // The lookup of the session's location timed out. The QoS 0 message can still be delivered if the client is
     // connected to this node.
-    if (location === null) return this.#deliverLocally(name, command) ? 'ok' : 'dropped'
+    if (location === null) return this.#deliverLocally(name, command, identity) ? 'ok' : 'dropped'
     const otherwise = location.queue ? 'store' : 'dropped'
     const isDenied = this.#isDeniedHere(name, command)
     const receiver = isDenied
@@ -358,7 +372,7 @@ export class Qos0Router implements InsertLog {
       : this.#choose(name, message, location.receivers)
     const position = receiver && { inbox: receiver.inbox, after: receiver.after }
     if (receiver === undefined || receiver.node === scheduler.options.node) {
-      return this.#deliverLocally(name, command, position) ? 'ok' : otherwise
+      return this.#deliverLocally(name, command, identity, position) ? 'ok' : otherwise
     }
     if (hops >= HOPS_MAX && !isDenied) return otherwise
     const { incarnation, retain, subscriptionIds } = command
@@ -372,6 +386,7 @@ export class Qos0Router implements InsertLog {
       subscriptionIds,
     }
     if (position !== undefined && isOpen('qos0-order')) forwarded.position = position
+    if (identity !== null) forwarded.identity = identity
     forwarder.send(receiver.node as NodeId, forwarded)
     sentTo?.(receiver.node)
     return 'ok'
@@ -394,7 +409,11 @@ export class Qos0Router implements InsertLog {
    * Chooses which subscriber gets a QoS 0 message. An ordered shared subscription (`$oshare`) picks it with the same
    * hash as for queued messages. The messages with one key thus reach the same subscriber at every QoS.
    */
-  #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
+  #choose(
+    name: string,
+    { command, identity, hops }: WaitingMessage,
+    receivers: readonly Receiver[],
+  ): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
     const { forwarder, scheduler, observer } = this.#options
     // Choose this node only if one of its clients can really take the shared subscription's message. The list of
@@ -408,6 +427,8 @@ export class Qos0Router implements InsertLog {
     if (local.length > 0) candidates = local
     const orderBy = command.orderBy ?? (isOrderedGroup(command.key) ? BY_PUBLISHER : undefined)
     if (orderBy !== undefined) return rendezvous(orderingKey(orderBy, command.message), candidates)
+    // A repeat must reach the process that had the first attempt.
+    if (identity !== null) return rendezvous(`${identity.number} ${identity.publisher}`, candidates)
     return candidates[this.#turn++ % candidates.length]
   }
 
@@ -415,12 +436,22 @@ export class Qos0Router implements InsertLog {
    * Delivers a QoS 0 message for the session or shared subscription `name` to a client on this node. Returns false if
    * no such client accepts it.
    */
-  #deliverLocally(name: string, command: InsertCommand, position?: ForwardedQos0['position']): boolean {
+  #deliverLocally(
+    name: string,
+    command: InsertCommand,
+    identity: Identity | null,
+    position?: ForwardedQos0['position'],
+  ): boolean {
     const { feeds, groups } = this.#options.observer
     const feed = feeds.get(name)
-    if (feed !== undefined) return deliverToFeed(feed, command.message, command, position?.after ?? 0)
+    if (feed !== undefined) {
+      if (!accepts(feed, command)) return false
+      if (this.#isFirst(name, command, identity)) feed.deliverQos0(command.message, command, position?.after ?? 0)
+      return true
+    }
     const ready = groups.get(name)?.filter(({ acceptsQos0 }) => acceptsQos0) ?? []
     if (ready.length === 0) return false
+    if (!this.#isFirst(name, command, identity)) return true
     // If none may receive the message, one of them reports the drop.
     const allowed = ready.filter((member) => member.mayReceive(command.message))
     const members = allowed.length > 0 ? allowed : ready
@@ -428,6 +459,12 @@ export class Qos0Router implements InsertLog {
     const member = named ?? this.#anyMember(command, members)
     member.deliverQos0(command.message, command, named === undefined ? 0 : position!.after)
     return true
+  }
+
+  /** Records a numbered message, and returns false for a repeat. Copies differ in their subscription identifiers. */
+  #isFirst(name: string, { key, subscriptionIds }: InsertCommand, identity: Identity | null): boolean {
+    if (identity === null) return true
+    return this.#options.repeats.admit(parseStart(key).tenant, identity, `${name}\0${subscriptionIds[0] ?? 0}`)
   }
 
   #anyMember({ message }: InsertCommand, members: readonly GroupFeed[]): GroupFeed {
@@ -438,15 +475,8 @@ export class Qos0Router implements InsertLog {
   }
 }
 
-function deliverToFeed(
-  feed: SessionFeed,
-  message: Message,
-  target: Omit<InsertTarget, 'inbox'>,
-  after: number,
-): boolean {
-  if (!feed.acceptsQos0 || feed.owner.incarnation !== target.incarnation) return false
-  feed.deliverQos0(message, target, after)
-  return true
+function accepts(feed: SessionFeed, { incarnation }: Pick<InsertTarget, 'incarnation'>): boolean {
+  return feed.acceptsQos0 && feed.owner.incarnation === incarnation
 }
 
 function publisherKey(tenant: TenantId, { publisher }: Message): string {

@@ -16,7 +16,7 @@ import { conflict } from '../errors.ts'
 import type { NodeLeases } from '../leases/node-leases.ts'
 import { groupsOf, type InboxObserver } from '../observer.ts'
 import { fenceOf, type InboxRanges, inboxKey, propose, proposeAs, queryAt } from '../ranges.ts'
-import { downgrade, type OpenGates } from '../store/older-releases.ts'
+import { downgrade, type OpenGates, receiveForm } from '../store/older-releases.ts'
 import { GROUP_MARK, nameOf, pageBounds } from '../store/schema.ts'
 import type { InboxQueryResult } from '../store/tables.ts'
 import { SessionLookups } from './session-lookups.ts'
@@ -203,10 +203,10 @@ export function sendConfirm(ranges: InboxRanges, log: Logger, owner: SessionHand
   })
 }
 
-export function qos2Calls(ranges: InboxRanges): Qos2Calls {
+export function qos2Calls(ranges: InboxRanges, gates: OpenGates): Qos2Calls {
   return {
-    async receive(owner, packetId, digest = null) {
-      const form = digest === null ? ({ type: 'receive' } as const) : ({ type: 'again', digest } as const)
+    async receive(owner, packetId, digest = null, dup = true) {
+      const form = digest === null ? ({ type: 'receive' } as const) : receiveForm(digest, dup, gates)
       const { number, repeated, floor } = await proposeAs(ranges, owner, { packetId, ...form, ...fenceOf(owner) })
       return { number, repeated, floor }
     },

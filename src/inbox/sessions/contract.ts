@@ -63,9 +63,10 @@ export interface Qos2Calls {
   /**
    * Records an inbound QoS 2 PUBLISH before it is routed, and gives it the client's next sequence number. Subscribers'
    * queues use that number to drop duplicates.
-   * @param digest the message's hash if DUP is set; null for a first transmission
+   * @param digest the message's hash. Another message with a packet id that awaits its PUBREL gets a new number.
+   * @param dup false if the PUBLISH has no DUP flag, and so is not the retransmission of a rejected one
    */
-  receive(owner: SessionHandle, packetId: number, digest?: number | null): Promise<PublishNumber>
+  receive(owner: SessionHandle, packetId: number, digest?: number | null, dup?: boolean): Promise<PublishNumber>
   /**
    * Records that the broker rejected a QoS 2 publish that some subscribers may already have received. If the client
    * misses the rejection and resends the message, it is recognized by `digest`, so no subscriber gets it twice. A

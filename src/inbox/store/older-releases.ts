@@ -54,6 +54,12 @@ export function downgradeInsert(command: InsertCommand, gates: OpenGates): void 
   if (!gates.isOpen('queue-limits')) delete command.allowance
 }
 
+/** Chooses the command for a QoS 2 PUBLISH. The older ones store no digest, so they take any message for a retransmission. */
+export function receiveForm(digest: number, dup: boolean, gates: OpenGates) {
+  if (gates.isOpen('publish-digests')) return { type: 'receive-digest', digest, dup } as const
+  return dup ? ({ type: 'again', digest } as const) : ({ type: 'receive' } as const)
+}
+
 /** False if one of a feed's commands has no older form, so that the feed must do without it. */
 export function canPropose(command: Command, gates: OpenGates): boolean {
   if (command.type === 'member-decline') return gates.isOpen(command.isTooLarge ? 'key-handover' : 'group-selection')

@@ -2,8 +2,10 @@
  * Parses a batch of messages that another node has forwarded, in the format described in batch-writer.ts. Never throws,
  * whatever the input.
  *
- * Hot path: it exposes offsets into the batch and allocates nothing per message (bench/micro/deliver.ts).
+ * Hot path: it exposes offsets into the batch and allocates only for a numbered message (bench/micro/deliver.ts).
  */
+
+import type { Identity } from '../../inbox/index.ts'
 import { NO_EXPIRY, type QoS } from '../../model/message.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import { FLAG, FORMAT, HEADER_BYTES, KIND, RECORD, type TopicNames } from './batch-writer.ts'
@@ -40,6 +42,9 @@ export class BatchReader {
   qos: QoS = 0
   retain = false
   force = false
+  identity: Identity | null = null
+  /** True if the sender only wants to know whether the message with this identity has been delivered. */
+  isQuery = false
   expirySeconds = NO_EXPIRY
   withdrawEarlyMs = 0
   propertiesStart = 0
@@ -66,7 +71,13 @@ export class BatchReader {
 
   next(): Found {
     if (this.#at === this.batch.length) return 'end'
-    const record = this.batch[this.#at++]
+    let record = this.batch[this.#at++]
+    this.identity = null
+    if (record === RECORD.identity) {
+      this.#identity()
+      record = this.#uint8()
+      if (record !== RECORD.message) return 'bad'
+    }
     if (record === RECORD.topic) {
       this.#sized()
       this.#topics++
@@ -81,10 +92,18 @@ export class BatchReader {
     return record === RECORD.message ? 'message' : 'packets'
   }
 
+  #identity(): void {
+    this.isQuery = this.#uint8() !== 0
+    const [number, floor] = [this.#float64(), this.#float64()]
+    this.#sized()
+    if (!Number.isSafeInteger(number) || !Number.isSafeInteger(floor)) this.#bad = true
+    if (!this.#bad) this.identity = { publisher: this.batch.toString('utf8', this.start, this.end), number, floor }
+  }
+
   #head(flags: number): void {
     this.topic = this.#uint16()
     if (this.topic >= this.#topics) this.#bad = true
-    this.timestamp = this.#take(8) ? this.batch.readDoubleBE(this.#at - 8) : 0
+    this.timestamp = this.#float64()
     if (!(this.timestamp >= 0)) this.#bad = true
     this.newPublisher = (flags & FLAG.publisher) !== 0
     if (!this.newPublisher) return
@@ -137,6 +156,10 @@ export class BatchReader {
     const at = this.#at - 4
     const { batch } = this
     return ((batch[at]! << 24) | (batch[at + 1]! << 16) | (batch[at + 2]! << 8) | batch[at + 3]!) >>> 0
+  }
+
+  #float64(): number {
+    return this.#take(8) ? this.batch.readDoubleBE(this.#at - 8) : 0
   }
 
   #take(bytes: number): boolean {

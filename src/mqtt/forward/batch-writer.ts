@@ -3,10 +3,10 @@
  *
  * Hot path: every forwarded message passes here, without an allocation (bench/micro/deliver.ts).
  *
- * A batch is a header followed by three types of record. A `topic` record describes a topic once per batch, from bytes
+ * A batch is a header followed by four types of record. A `topic` record describes a topic once per batch, from bytes
  * that are cached with the topic's routes. Later records refer to it by number, counted from 0 in order of appearance.
  * A `message` record holds one message. A `packets` record holds consecutive QoS 0 PUBLISH packets, copied as they
- * arrived.
+ * arrived. An `identity` record belongs to the `message` record after it (feature gate `repeat-filter`).
  *
  *     batch   = format u8 | 0 u8 | sender's incarnation f64 | record ...
  *     topic   = 1 u8 | length u32 | block
@@ -15,24 +15,28 @@
  *               [withdrawEarlyMs u16] | [length u32 | properties] | length u32 | payload
  *     packets = 3 u8 | flags u8 | topic's number u16 | timestamp f64 | [publisher] | MQTT version u8 | count u16 |
  *               length u32 | PUBLISH ...
+ *     identity = 4 u8 | isQuery u8 | number f64 | floor f64 | length u32 | publisher
  *
  * `kind` is 0 for ordinary subscriptions, 1 for a shared subscription and 2 for an ordered one. Fields in brackets are
  * optional. Strings are `length u16 | UTF-8`, and numbers are big endian. The publisher is omitted if it equals that of
  * the previous record.
  */
+
 import { assert } from '../../base/assert.ts'
+import type { Identity } from '../../inbox/index.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import type { Publication } from '../routing/publication.ts'
 
 export const FORMAT = 1
 export const HEADER_BYTES = 10
-export const RECORD = { topic: 1, message: 2, packets: 3 } as const
+export const RECORD = { topic: 1, message: 2, packets: 3, identity: 4 } as const
 export const FLAG = { qos: 3, retain: 4, publisher: 8, expiry: 16, properties: 32, force: 64, withdraw: 128 } as const
 export const KIND = { nodes: 0, group: 1, ordered: 2 } as const
 
 const TOPIC_BYTES = 5
 /** Maximum bytes of a message's record in a forwarding batch, excluding publisher, properties and payload. */
 const MESSAGE_BYTES = 12 + 2 + 4 + 2 + 4 + 4
+const IDENTITY_BYTES = 2 + 8 + 8 + 4
 const PACKETS_BYTES = 12 + 2 + 1 + 2 + 4
 /** Maximum distinct topics in one batch, because messages refer to their topic by a 16-bit index. */
 const TOPICS_MAX = 65_535
@@ -83,8 +87,9 @@ export class BatchWriter {
 
   /** Upper bound on the bytes that a message takes in a forwarding batch. */
   sizeOf(topic: BatchTopic, publication: Publication): number {
-    const { properties, publisher } = publication
-    return this.#topicBytes(topic) + MESSAGE_BYTES + publisher.length * 3 + properties.length + publication.payloadBytes
+    const { properties, publisher, identity } = publication
+    const fixed = MESSAGE_BYTES + (identity === null ? 0 : IDENTITY_BYTES + identity.publisher.length * 3)
+    return this.#topicBytes(topic) + fixed + publisher.length * 3 + properties.length + publication.payloadBytes
   }
 
   /**
@@ -104,9 +109,11 @@ export class BatchWriter {
    * Appends a message to the batch for another node.
    * @param force true if every member of the message's shared subscription is at capacity. The receiving node then
    * delivers to one of its members anyway.
+   * @param isQuery true if the receiving node must only report whether it has delivered this numbered message before
    */
-  add(topic: BatchTopic, publication: Publication, force = false): void {
+  add(topic: BatchTopic, publication: Publication, force = false, isQuery = false): void {
     this.#reserve(this.sizeOf(topic, publication))
+    if (publication.identity !== null) this.#identity(topic, publication.identity, isQuery)
     const { qos, retain, originalExpirySeconds, withdrawEarlyMs, properties } = publication
     let flags: number = qos
     if (retain) flags |= FLAG.retain
@@ -194,6 +201,18 @@ export class BatchWriter {
     this.#publisher = publisher
     const bytes = buffer.write(publisher, this.#at + 2)
     this.#uint16(bytes)
+    this.#at += bytes
+  }
+
+  #identity(topic: BatchTopic, { publisher, number, floor }: Identity, isQuery: boolean): void {
+    if (topic.batch !== this.#batch) this.#topic(topic)
+    const buffer = this.#buffer
+    buffer[this.#at] = RECORD.identity
+    buffer[this.#at + 1] = isQuery ? 1 : 0
+    buffer.writeDoubleBE(number, this.#at + 2)
+    this.#at = buffer.writeDoubleBE(floor, this.#at + 10)
+    const bytes = buffer.write(publisher, this.#at + 4)
+    this.#uint32(bytes)
     this.#at += bytes
   }
 

@@ -8,7 +8,7 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { DropReason } from '../../events/index.ts'
-import type { GroupKey } from '../../inbox/index.ts'
+import type { GroupKey, Identity } from '../../inbox/index.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Message, type QoS, setWithdrawal } from '../../model/message.ts'
@@ -90,6 +90,7 @@ export type NodeState = 'unknown' | 'joined' | 'gone'
 interface Waiting {
   topic: NodeTopic
   message: Message
+  identity: Identity | null
   bytes: number
   sinceMs: number
   done: (error: Error | null) => void
@@ -193,11 +194,16 @@ export class PeerSender {
     this.sent += packets.count
   }
 
-  wait(topic: NodeTopic, message: Message, done: (error: Error | null) => void): void {
+  wait(
+    topic: NodeTopic,
+    message: Message,
+    done: (error: Error | null) => void,
+    identity: Identity | null = null,
+  ): void {
     const bytes = WAITING_BYTES + message.payload.length + message.properties.length + message.topic.length
     const full = this.#waiting.length > 0 && this.#waitingBytes + bytes > this.#limits.waitingBytesMax
     if (full) return done(this.#refuse(topic, message.qos))
-    this.#waiting.push({ topic, message, bytes, sinceMs: this.#link.nowMs(), done })
+    this.#waiting.push({ topic, message, identity, bytes, sinceMs: this.#link.nowMs(), done })
     this.#waitingBytes += bytes
     this.#link.waiting()
   }
@@ -306,6 +312,7 @@ export class PeerSender {
   #admit(): void {
     for (let first = this.#waiting.peek(); first !== undefined; first = this.#waiting.peek()) {
       scratch.fromMessage(first.message)
+      scratch.identity = first.identity
       const size = this.#batch.sizeOf(first.topic, scratch)
       if (!this.#hasCapacity(size, this.#limits.heldBytesMax)) return
       this.#makeSpace(size)
@@ -370,8 +377,8 @@ export class NodeTopic implements NodeRoute, BatchTopic {
     this.#sender.sendPackets(this, publisher, timestamp, packets)
   }
 
-  wait(message: Message, done: (error: Error | null) => void): void {
-    this.#sender.wait(this, message, done)
+  wait(message: Message, done: (error: Error | null) => void, identity: Identity | null = null): void {
+    this.#sender.wait(this, message, done, identity)
   }
 }
 

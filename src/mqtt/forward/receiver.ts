@@ -17,7 +17,7 @@ import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
 import { Fanout } from '../routing/fanout.ts'
 import type { LocalTable } from '../routing/local-table.ts'
 import { Publication } from '../routing/publication.ts'
-import { deliverToMember } from '../routing/shared-delivery.ts'
+import { deliverToMember, receiverOf } from '../routing/shared-delivery.ts'
 import { declinedByAll, pickAllowedMember } from '../routing/shared-selection.ts'
 import { equalBytes } from '../routing/topic-cache.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
@@ -221,6 +221,13 @@ export class Receiver {
   }
 
   #message(topic: ReceivedTopic, publisher: string, outcomes: number[] | null): void {
+    const { identity } = reader
+    if (identity !== null && topic.names.group !== null) {
+      const { group, filters } = topic.names
+      const receiver = receiverOf({ group: group.name, filter: filters[0]!, ordered: group.ordered })
+      const isRepeat = this.#parts.table.repeats.has(topic.tenant, identity, receiver)
+      if (isRepeat || reader.isQuery) return void outcomes?.push(isRepeat ? OUTCOME.taken : OUTCOME.absent)
+    }
     this.messages++
     const expiry = this.#leftSeconds(reader.expirySeconds, reader.timestamp)
     if (expiry === 0) {
@@ -240,6 +247,7 @@ export class Receiver {
     publication.expirySeconds = expiry
     publication.originalExpirySeconds = reader.expirySeconds
     publication.withdrawEarlyMs = reader.withdrawEarlyMs
+    publication.identity = identity
     if (topic.names.group !== null) {
       const outcome = this.#toMember(topic, outcomes === null || reader.force)
       if (outcomes !== null) outcomes.push(outcome)

@@ -63,6 +63,8 @@ interface Offer {
    * for it.
    */
   force: boolean
+  /** How many of the message's `earlier` nodes were queried. It is null once the queries are over. */
+  queried: number | null
   /** The drop reason if no node takes the message. */
   reason: DropReason
 }
@@ -81,6 +83,8 @@ const scratch = new Publication()
  * Sends QoS 1 and 2 messages of unordered shared subscriptions to group members on other nodes. A message is offered to
  * one node at a time, until a node has a member with free capacity. If all members are full, one is forced to take the
  * message. Each node gets at most one ordinary offer and one forced offer.
+ *
+ * A message that may be a repeat is offered only after each reachable node has been queried whether it has delivered it.
  *
  * The outcome of an offer is unknown if the node dies or times out. A QoS 1 message is then offered to another node,
  * because duplicates are allowed. A QoS 2 message is dropped and counted [MQTT-4.8.2-5].
@@ -148,6 +152,7 @@ export class SharedDispatcher {
       tried: [],
       full: [],
       force: false,
+      queried: groupMessage.earlier === undefined ? null : 0,
       reason: groupMessage.declinedHere ?? 'unroutable',
     })
     return true
@@ -165,7 +170,12 @@ export class SharedDispatcher {
 
   #next(offer: Offer): void {
     const { groupMessage, tried } = offer
-    const { siblings, message, key } = groupMessage
+    const { siblings, message, key, earlier } = groupMessage
+    while (offer.queried !== null && offer.queried < earlier!.length) {
+      const node = earlier![offer.queried++]!
+      if (this.#link.reaches(node)) return this.#add(node, offer)
+    }
+    offer.queried = null
     if (key !== undefined) return this.#nextInOrder(offer, key)
     // A sibling declined the message. This process comes before other nodes, because it is part of the same node.
     if (tried.length > 0 && siblings?.has(tried.at(-1)!) && groupMessage.takeHere(message, false))
@@ -220,7 +230,8 @@ export class SharedDispatcher {
   }
 
   #add(node: string, offer: Offer): void {
-    const { message, group, tenant } = offer.groupMessage
+    const { message, group, tenant, identity = null } = offer.groupMessage
+    const isQuery = offer.queried !== null
     let batch = this.#batches.get(node)
     if (batch === undefined) {
       batch = { writer: new BatchWriter(this.#incarnation, this.#limits.batchBytes), topics: new Map(), offers: [] }
@@ -234,13 +245,15 @@ export class SharedDispatcher {
       batch.topics.set(group, topic)
     }
     scratch.fromMessage(message)
+    scratch.identity = identity
+    if (isQuery) scratch.payloadEnd = scratch.payloadStart
     if (!batch.writer.fits(batch.writer.sizeOf(topic, scratch))) {
       this.#send(node)
       return this.#add(node, offer)
     }
     if (batch.offers.length === 0) this.#link.pending()
-    offer.tried.push(node)
-    batch.writer.add(topic, scratch, offer.force)
+    if (!isQuery) offer.tried.push(node)
+    batch.writer.add(topic, scratch, offer.force, isQuery)
     batch.offers.push(offer)
   }
 
@@ -261,6 +274,7 @@ export class SharedDispatcher {
       const mayRepeat =
         offer.groupMessage.message.qos === 1 || (error !== null && ERRORS[error.code].retry === 'always')
       if (outcome === OUTCOME.taken) this.#done(offer)
+      else if (offer.queried !== null) this.#next(offer)
       else if (outcome === OUTCOME.denied) this.#offerAgain(offer, node, 'not-authorized')
       else if (outcome === OUTCOME.tooLarge) this.#offerAgain(offer, node, 'too-large')
       else if (outcome === OUTCOME.full || outcome === OUTCOME.absent) {

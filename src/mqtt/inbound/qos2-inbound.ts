@@ -32,7 +32,7 @@ interface Failure extends PendingPublish {
 
 /**
  * Handles QoS 2 publishes from a client with a persistent session. Each publish gets a number that is committed before
- * routing, so that subscribers' queues can drop a retransmission as a duplicate.
+ * routing, so that subscribers' queues and nodes can drop a retransmission as a duplicate.
  *
  * If the connection closes while a publish waits for an up-to-date routing table, that publish and all later ones are
  * abandoned. Their numbers can be released, because no subscriber has seen them and the client retransmits them in
@@ -72,7 +72,7 @@ export class Qos2Inbound {
       this.#fail({ ...publish, error, keepsNumber })
       settle(error, 0)
     }
-    inbox.receive(owner, packetId, dup ? digestOf(message) : null).then(
+    inbox.receive(owner, packetId, digestOf(message), dup).then(
       (assigned) => {
         const refuse = (error: Error) => {
           if (!assigned.repeated) inbox.release(owner, packetId).catch(() => {})
@@ -97,10 +97,10 @@ export class Qos2Inbound {
             { publisher: owner.inbox, isFirstAttempt: !assigned.repeated, ...assigned },
             (error, matched) => {
               if (error instanceof MessageRefused) return refuseFinally(error)
-              // With its number kept, the retransmission would count as repeated, and skip the clean subscribers.
+              // No subscriber has the message, so its retransmission is a first attempt.
               if (error !== null && isUndelivered(error)) return refuse(error)
               // Routing failed, but some subscribers may have the message. Keep the publish's deduplication number, so
-              // that their queues drop a retransmission.
+              // that they do not get a retransmission too.
               if (error !== null) fail(error, true)
               else settle(null, matched)
             },

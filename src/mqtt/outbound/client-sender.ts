@@ -35,7 +35,8 @@ import { WindowedDeliveries } from './windowed-deliveries.ts'
  */
 const REDELIVERY_RETRY_MS = 1_000
 
-export type SenderServices = RetainedServices & Services<'counters' | 'limits' | 'nowMs' | 'router' | 'stopping'>
+export type SenderServices = RetainedServices &
+  Services<'counters' | 'limits' | 'nowMs' | 'router' | 'stopping' | 'table'>
 
 export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget {
   readonly version: ProtocolVersion
@@ -91,6 +92,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       target: output,
       tenant: client.tenant,
       traffic: this.traffic,
+      repeats: services.table.repeats,
       nowMs: services.nowMs,
       dropped: this.dropped.bind(this),
       watch: services.events,

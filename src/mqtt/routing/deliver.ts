@@ -3,12 +3,18 @@
  *
  * Hot path: allocates nothing for plain subscribers (bench: `pairs`, `fan-out`).
  */
+
+import { CLEAN_SESSIONS } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Fanout, withoutNoLocal } from './fanout.ts'
 import type { Publication } from './publication.ts'
 import type { LocalTarget, Subscriber } from './subscriber.ts'
 
 export function deliverLocal(publication: Publication, fanout: Fanout): void {
+  const { identity } = publication
+  // A subscription that began after the first delivery does not get the repeat, which may be older than what it has seen.
+  if (identity !== null && fanout.targets.length > 0 && !fanout.repeats.admit(fanout.tenant, identity, CLEAN_SESSIONS))
+    return
   if (!mayFanOut(fanout, publication.payloadBytes, 1, publication.topic, publication.qos)) return
   if (publication.qos !== 0 || publication.retain || fanout.watch.messages) {
     const targets = fanout.targets

@@ -11,6 +11,7 @@ import type { CurrentLimits } from './current-limits.ts'
 import { deliverLocal } from './deliver.ts'
 import type { Fanout } from './fanout.ts'
 import { fanoutExcess } from './fanout-limits.ts'
+import { identify } from './older-releases.ts'
 import { ORIGINS, type Origin } from './origins.ts'
 import { Publication, type PublicationSource } from './publication.ts'
 import {
@@ -219,11 +220,13 @@ export class Dispatcher {
     skipsQueues: boolean,
   ): void {
     const fanout = this.#topics.fanout(entry)
-    if (!completion.dedup?.repeated) {
-      this.#stage.tap?.observe(tenant, publication.topic, publication)
+    const { dedup } = completion
+    if (dedup !== null) identify(publication, dedup, this.#parts.inbox.filtersRepeats === true)
+    if (!dedup?.repeated) this.#stage.tap?.observe(tenant, publication.topic, publication)
+    if (!publication.isForQueuesOnly) {
       deliverLocal(publication, fanout)
       this.#sendToNodes(publication, fanout, completion)
-      for (const route of entry.plugins) this.#toSubBroker(tenant, publication.message(), route, completion)
+      for (const route of entry.plugins) this.#toSubBroker(tenant, publication, route, completion)
     }
     completion.matched += fanout.targets.length + fanout.remotes.length
     if (skipsQueues) completion.isPartial = true
@@ -264,13 +267,14 @@ export class Dispatcher {
     for (let i = 0; i < remotes.length; i++) {
       const route = remotes[i]!
       const sent = route.send(publication)
-      if (sent === 'full') route.wait(publication.message(), completion.expect())
+      if (sent === 'full') route.wait(publication.message(), completion.expect(), publication.identity)
       else if (sent === 'accepted' && completion.waits)
         this.#parts.receipts.wait(fanout.remoteNodes[i]!, completion.expect())
     }
   }
 
-  #toSubBroker(tenant: TenantId, message: Message, route: MatchedPlugin, completion: PublishCompletion): void {
+  #toSubBroker(tenant: TenantId, publication: Publication, route: MatchedPlugin, completion: PublishCompletion): void {
+    const message = publication.message()
     const broker = this.#parts.brokers.get(route.broker)
     if (broker === undefined) {
       // Report the message as dropped, because its route leads to a plugin that is not installed on this node.
@@ -278,8 +282,20 @@ export class Dispatcher {
     }
     completion.matched++
     const { filter, receiver, incarnation } = route
+    const { identity } = publication
+    const { repeats } = this.#parts.table
+    const name = identity === null ? '' : `plugin\0${route.broker}\0${receiver}\0${filter}`
+    if (identity !== null && !repeats.admit(tenant, identity, name)) return
+    const settle = completion.waits ? completion.expect() : null
+    const done =
+      identity === null || settle === null
+        ? settle
+        : (error: Error | null) => {
+            if (error !== null) repeats.revoke(tenant, identity, name)
+            settle(error)
+          }
     this.#parts.traffic.meter.sentMessage(tenant, message)
-    broker.deliver({ tenant, filter, receiver, incarnation, message }, completion.waits ? completion.expect() : null)
+    broker.deliver({ tenant, filter, receiver, incarnation, message }, done)
   }
 
   #retain(tenant: TenantId, publication: Publication, completion: PublishCompletion): void {

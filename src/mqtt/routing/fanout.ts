@@ -5,7 +5,7 @@ import {
   type SubscriptionOptions,
   type TopicEntry,
 } from '../../dist/index.ts'
-import type { InsertTarget } from '../../inbox/index.ts'
+import type { InsertTarget, RepeatFilter } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import type { LocalTable, MessageWatch } from './local-table.ts'
@@ -95,6 +95,7 @@ export class Fanout {
    * individually, instead of all being sent the same encoded packet.
    */
   readonly watch: MessageWatch
+  readonly repeats: RepeatFilter
 
   /** @param pendingFilters this node's matching filters whose routes `entry` may still lack */
   constructor(
@@ -105,6 +106,7 @@ export class Fanout {
     pendingFilters: readonly string[] = NONE,
   ) {
     this.watch = table.watch
+    this.repeats = table.repeats
     this.tenant = entry.tenant
     this.rate = table.quotas.of(entry.tenant).rates.transientFanoutBytesPerSecond
     let remote = false

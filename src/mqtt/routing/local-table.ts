@@ -1,4 +1,5 @@
 import type { Dist, Receiver, SharedGroup, SubscriptionOptions } from '../../dist/index.ts'
+import { RepeatFilter } from '../../inbox/index.ts'
 import { FilterIndex } from '../../model/filter-index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { QoS } from '../../model/message.ts'
@@ -44,7 +45,9 @@ export interface LocalTableOptions {
    */
   events?: MessageWatch
   /** The tenants' quotas. By default none apply. */
-  quotas?: QuotaIndex
+  quotas?: QuotaIndex | undefined
+  /** The process's one filter. By default the table has its own. */
+  repeats?: RepeatFilter
 }
 
 export type RouteDone = (error: Error | null) => void
@@ -66,6 +69,7 @@ export interface LocalGroup {
    * against it.
    */
   readonly rate: RateQuota
+  readonly repeats: RepeatFilter
 }
 
 interface LocalFilter {
@@ -125,6 +129,7 @@ export class LocalTable {
   subscriptions = 0
   readonly watch: MessageWatch
   readonly quotas: QuotaIndex
+  readonly repeats: RepeatFilter
 
   /**
    * @param firstIncarnation the version number for this node's first change to the routing table. It must exceed every
@@ -134,10 +139,11 @@ export class LocalTable {
     dist: Dist,
     node: string,
     firstIncarnation: number,
-    { events = NO_LISTENER, quotas = NO_QUOTAS }: LocalTableOptions = {},
+    { events = NO_LISTENER, quotas = NO_QUOTAS, repeats = new RepeatFilter() }: LocalTableOptions = {},
   ) {
     this.watch = events
     this.quotas = quotas
+    this.repeats = repeats
     this.#dist = dist
     this.#node = node
     this.#incarnation = firstIncarnation
@@ -259,7 +265,15 @@ export class LocalTable {
     let known = table.groups.get(name)
     if (known === undefined) {
       const rate = this.quotas.of(key.tenant).rates.transientFanoutBytesPerSecond
-      known = { ordered: key.ordered, members: [], suspended: new Set(), next: 0, route: new RouteState(), rate }
+      known = {
+        ordered: key.ordered,
+        members: [],
+        suspended: new Set(),
+        next: 0,
+        route: new RouteState(),
+        rate,
+        repeats: this.repeats,
+      }
       table.groups.set(name, known)
     }
     const member = known.members.findIndex((candidate) => candidate.subscriber === client)

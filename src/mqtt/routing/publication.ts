@@ -5,8 +5,10 @@
  * 5, with or without packet id) and copied into each subscriber's output with the packet id patched in. If the incoming
  * packet already has the right format, it serves as the template (bench: `pairs`, `fan-out`).
  */
+
 import { Buffer } from 'node:buffer'
 import { utf8Length, writeUtf8 } from '../../base/bytes/utf8.ts'
+import type { Identity } from '../../inbox/index.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../model/message.ts'
 import {
   copyBytes,
@@ -39,6 +41,11 @@ export interface PublicationSource {
   loadPublication(): Publication
 }
 
+export interface RoutedIdentity extends Identity {
+  /** True on the origin's process if the message may have been routed before. It is not forwarded. */
+  readonly mayBeRepeat?: boolean
+}
+
 export class Publication implements PublicationSource {
   topic = ''
   topicBuffer: Uint8Array = NO_BUFFER
@@ -66,6 +73,10 @@ export class Publication implements PublicationSource {
    * nodes then get it as an offer, which they do not reroute.
    */
   redirected = false
+  /** Set if the message may be published again, so that the `RepeatFilter` of each subscriber's process can drop it. */
+  identity: RoutedIdentity | null = null
+  /** True for a repeat that an older node could not recognize: see `older-releases.ts`. */
+  isForQueuesOnly = false
   readonly #templates = [new Template(), new Template(), new Template(), new Template()]
   #message: Message | null = null
   /** The reused buffer for the topic of a message that did not arrive as a packet. */
@@ -212,6 +223,8 @@ export class Publication implements PublicationSource {
     this.publisher = publisher
     this.timestamp = timestamp
     this.redirected = false
+    this.identity = null
+    this.isForQueuesOnly = false
     this.withdrawEarlyMs = 0
     this.#message = null
     for (let i = 0; i < 4; i++) this.#templates[i]!.valid = false

@@ -28,11 +28,17 @@ export interface Source {
   release(reason: BackpressureReason): void
 }
 
-/**
- * Identifies a message that may be published again, so that stored receivers can drop a duplicate. If `repeated`, it may
- * have been routed before. It then skips clean sessions and QoS 0 subscriptions, which cannot detect duplicates.
- */
-export type DedupKey = (Dedup & { repeated: boolean }) | null
+/** Identifies a message that may be published again, so that its receivers can drop a duplicate. */
+export type DedupKey = (Dedup & Attempt) | null
+
+interface Attempt {
+  /** True if the message is a retransmission, or its origin has tried it before. */
+  repeated: boolean
+  /** True if an earlier leader or round may have published the message without recording that. */
+  isTakenOver?: boolean
+  /** True for a presence state. A subscriber may get it again, but none after a newer one. */
+  isState?: boolean
+}
 
 /** The identity by which the publisher of a stored message is authorized again later. */
 export interface Sender {

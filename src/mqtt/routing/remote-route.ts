@@ -1,5 +1,5 @@
 import type { MatchedGroup } from '../../dist/index.ts'
-import type { DeclineReason } from '../../inbox/index.ts'
+import type { DeclineReason, Identity } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
@@ -34,7 +34,7 @@ export interface NodeRoute {
    * Queues a message for another node whose send buffer is full. Calls `done` when the message is accepted for sending,
    * or refused.
    */
-  wait(message: Message, done: (error: Error | null) => void): void
+  wait(message: Message, done: (error: Error | null) => void, identity?: Identity | null): void
 }
 
 /**
@@ -45,6 +45,9 @@ export interface GroupMessage {
   tenant: TenantId
   group: MatchedGroup
   message: Message
+  identity?: Identity | null
+  /** The processes that may have delivered this message before. It is offered only if none of them has. It can then have any QoS. */
+  earlier?: readonly string[]
   /** The processes to offer the message to first: see {@link OtherNodes.siblings}. */
   siblings: ReadonlySet<string> | undefined
   /** True if the members of this process have stopped acknowledging, so that full members elsewhere come first. */

@@ -173,7 +173,7 @@ export class RulingRouter {
       input,
       outputs: ruling.outputs,
       hasPublisher: origin.isRefusable,
-      // A repeat skips clean sessions, and a queue that has the first attempt drops it.
+      // A receiver that has the first attempt drops a repeat, whose outputs may differ.
       get isComplete() {
         return !context.dedup?.repeated && !second?.isPartial
       },

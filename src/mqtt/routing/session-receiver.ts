@@ -131,26 +131,23 @@ export class SessionReceiver implements Receiver {
     group: MatchedGroup,
     completion: PublishCompletion,
   ): void {
-    if (this.#groups.deliver(tenant, publication, group, false, () => completion.expect()) !== 'inbox') return
+    if (this.#groups.deliver(tenant, publication, group, () => completion.expect()) !== 'inbox') return
     this.#insert(tenant, publication, [this.#groupTarget(tenant, group, publication)], entry, completion, 'any')
   }
 
   deliver(tenant: TenantId, publication: Publication, entry: TopicEntry, completion: PublishCompletion): void {
-    const repeated = completion.dedup?.repeated ?? false
     let targets = this.#sharedTargets(tenant, publication, entry)
     if (targets === null) {
       const own = this.#ownTargets(tenant, publication, entry)
       for (const group of entry.groups) {
-        const outcome = this.#groups.deliver(tenant, publication, group, repeated, () => completion.expect())
+        const outcome = this.#groups.deliver(tenant, publication, group, () => completion.expect())
         if (outcome === 'taken') completion.matched++
         else if (outcome === 'inbox') own.push(this.#groupTarget(tenant, group, publication))
       }
       targets = publication.qos === 0 && own.some(isDeclared) ? this.#withinQuota(tenant, publication, own) : own
     }
     completion.matched += targets.length
-    // Skip QoS 0 subscriptions if this message may have been routed before, because duplicates are detected only for
-    // queued QoS 1 and 2 messages. QoS 0 may be lost but must not be duplicated (MQTT 5.0 3.8.4).
-    if (repeated) targets = targets.filter(({ qos }) => qos > 0)
+    if (publication.isForQueuesOnly) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0) this.#insert(tenant, publication, targets, entry, completion)
   }
 
@@ -203,6 +200,7 @@ export class SessionReceiver implements Receiver {
     wanted = allowanceOf(publication, completion),
   ): void {
     const { dedup } = completion
+    const { identity, isForQueuesOnly } = publication
     const allowance = wanted !== undefined && this.#parts.inbox.acceptsQueueLimits ? wanted : undefined
     const settle = completion.expect()
     const copies = countCopies(targets)
@@ -252,6 +250,7 @@ export class SessionReceiver implements Receiver {
         message,
         targets,
         dedup,
+        identity,
         received,
         sentTo,
         allowance,
@@ -268,10 +267,12 @@ export class SessionReceiver implements Receiver {
           if (result === 'overfull' && watched++ < WATCHED_MAX) this.#watchFull(tenant, target.inbox)
           else if (result === 'absent') {
             removeStaleRoutes(this.#parts, tenant, target, { inboxes, groups })
-            if (!dedup?.repeated) this.#toCleanMember(tenant, message, target, groups, completion)
+            if (!isForQueuesOnly) this.#toCleanMember(tenant, message, identity, target, groups, completion)
           } else if (
             result === 'dropped' &&
-            (target.qos > 0 || target.isDeclared || !this.#toCleanMember(tenant, message, target, groups, completion))
+            (target.qos > 0 ||
+              target.isDeclared ||
+              !this.#toCleanMember(tenant, message, identity, target, groups, completion))
           ) {
             // The persistent session's queue was full, so it dropped either an older message or this one. Report the
             // drop.
@@ -323,6 +324,7 @@ export class SessionReceiver implements Receiver {
   #toCleanMember(
     tenant: TenantId,
     message: Message,
+    identity: Publication['identity'],
     { inbox }: InsertTarget,
     groups: readonly MatchedGroup[],
     completion: PublishCompletion,
@@ -334,7 +336,8 @@ export class SessionReceiver implements Receiver {
     const members = left.members.filter(({ kind }) => kind === 'node')
     if (members.length === 0) return false
     late.fromMessage(message)
-    return this.#groups.deliver(tenant, late, { ...left, members }, false, () => completion.expect()) === 'taken'
+    late.identity = identity
+    return this.#groups.deliver(tenant, late, { ...left, members }, () => completion.expect()) === 'taken'
   }
 }
 

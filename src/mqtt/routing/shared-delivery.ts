@@ -1,6 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Random } from '../../base/time/clock.ts'
 import { type GroupMember, type MatchedGroup, type PickOptions, pickMember } from '../../dist/index.ts'
+import type { Identity } from '../../inbox/index.ts'
 import { type OrderBy, orderingKey, orderOf } from '../../model/group-order.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
@@ -75,30 +76,26 @@ export class GroupDelivery {
     }
   }
 
-  /**
-   * Delivers a message to one member of a shared subscription group.
-   * @param again true if the message may have been delivered before. It then goes only to the group's stored queue,
-   * because only that queue can detect duplicates.
-   */
-  deliver(
-    tenant: TenantId,
-    publication: Publication,
-    group: MatchedGroup,
-    again: boolean,
-    expect: Expect,
-  ): GroupOutcome {
+  /** Delivers a message to one member of a shared subscription group. */
+  deliver(tenant: TenantId, publication: Publication, group: MatchedGroup, expect: Expect): GroupOutcome {
     const rest = hasInbox(group) ? 'inbox' : 'nobody'
-    if (again || (rest === 'inbox' && this.#parts.queuesServeAll?.())) return rest
+    if (publication.isForQueuesOnly || (rest === 'inbox' && this.#parts.queuesServeAll?.())) return rest
     const { table, others, node } = this.#parts
+    const { identity } = publication
+    if (identity !== null && table.repeats.has(tenant, identity, receiverOf(group))) return 'taken'
     const local = table.group(tenant, group.group, group.filter, group.ordered)
     const settings = this.#parts.settings.of(tenant)
     const orderBy = orderOf(group, settings)
     const hasOtherNodes = group.members.some((member) => member.kind === 'node' && member.node !== node)
+    if (identity?.mayBeRepeat && hasOtherNodes && orderBy === undefined) {
+      if (!this.#repeatElsewhere(tenant, publication, group)) expect()(tooManyPending(group))
+      return 'taken'
+    }
     const declinedHere = hasOtherNodes && local !== undefined ? declinedByAll(local, publication) : null
     if (declinedHere !== null) {
       const message = publication.message()
       const key = orderBy === undefined ? undefined : orderingKey(orderBy, message)
-      const offer = { tenant, group, message, siblings: undefined, declinedHere, key, takeHere: () => false }
+      const offer = { tenant, group, message, identity, siblings: undefined, declinedHere, key, takeHere: () => false }
       if (!others.dispatchShared(offer)) expect()(tooManyPending(group))
       return 'taken'
     }
@@ -118,12 +115,28 @@ export class GroupDelivery {
       tenant,
       group,
       message,
+      identity,
       siblings,
       isStalledHere: local !== undefined && isStalled(local),
-      takeHere: (late, ignoreCapacity) => this.#takeHere(tenant, group, late, ignoreCapacity),
+      takeHere: (late, ignoreCapacity) => this.#takeHere(tenant, group, late, identity, ignoreCapacity),
     })
     if (!taken && !deliverToLocalMember(local, publication, false)) expect()(tooManyPending(group))
     return 'taken'
+  }
+
+  /** Any process with a member may have had the first attempt, so all are queried before one is offered the repeat. */
+  #repeatElsewhere(tenant: TenantId, publication: Publication, group: MatchedGroup): boolean {
+    const { node, others } = this.#parts
+    const { identity } = publication
+    return others.dispatchShared({
+      tenant,
+      group,
+      message: publication.message(),
+      identity,
+      earlier: group.members.flatMap((member) => (member.kind === 'node' && member.node !== node ? [member.node] : [])),
+      siblings: undefined,
+      takeHere: (message, ignoreCapacity) => this.#takeHere(tenant, group, message, identity, ignoreCapacity),
+    })
   }
 
   /**
@@ -166,14 +179,14 @@ export class GroupDelivery {
     }
     if (publication.redirected) {
       // The routes are changing, so the next node may have no member either. Offers visit each node at most once.
-      const takeHere = (message: Message) => this.#takeHere(tenant, group, message, true, orderBy)
+      const takeHere = (message: Message) => this.#takeHere(tenant, group, message, null, true, orderBy)
       const offer = { tenant, group, message: publication.message(), siblings: undefined, key, takeHere }
       if (!this.#parts.others.dispatchShared(offer)) expect()(tooManyPending(group))
       return 'taken'
     }
     const route = this.#route(member.node, tenant, publication.topic, group)
     const sent = route.send(publication)
-    if (sent === 'full') route.wait(publication.message(), expect())
+    if (sent === 'full') route.wait(publication.message(), expect(), publication.identity)
     else if (sent === 'accepted' && publication.qos > 0) this.#parts.receipts.wait(member.node, expect())
     return 'taken'
   }
@@ -205,11 +218,13 @@ export class GroupDelivery {
     tenant: TenantId,
     group: MatchedGroup,
     message: Message,
+    identity: Identity | null,
     ignoreCapacity: boolean,
     orderBy?: OrderBy,
   ): boolean {
     const local = this.#parts.table.group(tenant, group.group, group.filter, group.ordered)
     late.fromMessage(message)
+    late.identity = identity
     return deliverToLocalMember(local, late, ignoreCapacity, orderBy)
   }
 
@@ -243,6 +258,11 @@ function tooManyPending({ group }: MatchedGroup): BrokerError {
   )
 }
 
+/** Returns the name under which the `RepeatFilter` knows a group, whichever member got the message. */
+export function receiverOf({ group, filter, ordered }: Pick<MatchedGroup, 'group' | 'filter' | 'ordered'>): string {
+  return `${ordered ? '$oshare' : '$share'}/${group}/${filter}`
+}
+
 function hasInbox(group: MatchedGroup): boolean {
   return group.members.some((member) => member.kind === 'inbox')
 }
@@ -251,7 +271,9 @@ function hasInbox(group: MatchedGroup): boolean {
  * Delivers a message to a member of a shared subscription, or counts it as dropped if the tenant's fan-out rate limit
  * is exceeded.
  */
-export function deliverToMember({ rate }: LocalGroup, publication: Publication, member: LocalTarget): void {
+export function deliverToMember({ rate, repeats }: LocalGroup, publication: Publication, member: LocalTarget): void {
+  const { identity } = publication
+  if (identity !== null && !repeats.admit(member.group!.tenant, identity, receiverOf(member.group!))) return
   if (rate.take(publication.payloadBytes)) deliverTo(publication, member)
   else member.subscriber.dropped(1, 'quota', publication.topic, publication.qos)
 }

@@ -12,16 +12,15 @@
  */
 
 import { Fifo } from '../../base/collections/fifo.ts'
-import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
+import type { Feed, FeedEntry, GroupKey, RepeatFilter, SentStates } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { isWithdrawn, type Message, NO_EXPIRY, remainingExpirySeconds } from '../../model/message.ts'
-import { isPresenceState, isPresenceTopic, withCurrentTopic } from '../../model/presence.ts'
+import { isPresenceTopic, withCurrentTopic } from '../../model/presence.ts'
 import { BurstCopier, PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import { Publication } from '../routing/publication.ts'
 import type { LocalTarget } from '../routing/subscriber.ts'
 import { AWAITS_PUBACK, AWAITS_PUBCOMP, AWAITS_PUBREC, AWAITS_TRIM, PacketIds, RESERVED } from './packet-ids.ts'
-import { PresenceOrder } from './presence-order.ts'
 import { keptBytes, SharedInFlight, type UnackedSharedMessage } from './shared-inflight.ts'
 import { OutboundAliases } from './topic-alias.ts'
 
@@ -80,6 +79,7 @@ export interface OutboundOptions {
   tenant: TenantId
   /** The counters of the client's tenant. */
   traffic: TrafficCounters
+  repeats: RepeatFilter
   /** Milliseconds since the Unix epoch. Used to check message expiry when a message leaves a queue. */
   nowMs: () => number
   dropped: (count: number, reason: DropReason, topic: string, qos: number) => void
@@ -172,7 +172,7 @@ export class Outbound {
   /** The shared subscription messages that this client has not acknowledged yet. Null until the first one is sent. */
   #sharedInFlight: SharedInFlight | null = null
   /** Null until the first presence state is sent. */
-  #presenceOrder: PresenceOrder | null = null
+  #sentStates: SentStates | null = null
   /** The packet id that was allocated last. */
   #lastId = 0
   #window: DeliveryWindow | undefined
@@ -641,9 +641,10 @@ export class Outbound {
 
   /** True for a presence state that is older than one that this client was sent. Call it right before sending. */
   #isSuperseded(next: Message | Publication): boolean {
-    const { topic, timestamp } = next
-    if (!isPresenceTopic(topic) || !isPresenceState(next instanceof Publication ? next.message() : next)) return false
-    return !(this.#presenceOrder ??= new PresenceOrder()).admit(topic, timestamp, this.#options.nowMs())
+    if (!isPresenceTopic(next.topic)) return false
+    const { repeats, nowMs } = this.#options
+    const message = next instanceof Publication ? next.message() : next
+    return !repeats.admitState((this.#sentStates ??= repeats.newSubscriber()), message, nowMs())
   }
 
   /** Reads the clock only for a message that can expire. */

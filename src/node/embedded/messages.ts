@@ -147,7 +147,9 @@ export class EmbeddedMessages {
     let isActive = true
     // Run the application's handler in a microtask, so that it can neither re-enter the message router nor throw an
     // exception into it.
+    const sentStates = table.repeats.newSubscriber()
     const deliver = (message: Message) => {
+      if (!table.repeats.admitState(sentStates, message, this.#path.clock.now())) return
       this.#path.router.meter.sentMessage(tenant, message)
       return Promise.resolve(toReceived(message))
         .then((received) => isActive && !this.#isClosed && handler(received))

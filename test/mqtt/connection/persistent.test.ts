@@ -316,14 +316,14 @@ describe('QoS 2 of a persistent publisher', () => {
     expect(harness.inbox.calls.filter((call) => /^(release|refuse)/.test(call))).toEqual(released)
   })
 
-  test('with DUP is told apart from a new message by its digest', async () => {
+  test('is told apart from a new message by its digest', async () => {
     const harness = await new Harness().start()
     const client = await harness.connect({ clientId: 'p', ...KEPT })
     client.publish('t', 'x', { qos: 2, packetId: 5 })
     for (const payload of ['x', 'x', 'y']) client.publish('t', payload, { qos: 2, packetId: 5, dup: true })
     await harness.settle()
     const [first, again, once, other] = harness.inbox.digests
-    expect([first, again === once, again === other]).toEqual([null, true, false])
+    expect([first === again, again === once, again === other]).toEqual([true, true, false])
     expect(again).toBeGreaterThan(0)
   })
 

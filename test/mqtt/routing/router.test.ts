@@ -322,7 +322,43 @@ describe('inboxes', () => {
   })
 })
 
-describe('a QoS 2 publish that may have been routed before', () => {
+describe('a numbered message', () => {
+  const dedup = { publisher: 'p' as InboxId, number: 5, floor: 2, repeated: false }
+  const plugins = [{ broker: 'b', receiver: 'r', filter: 'x', incarnation: 1 }]
+
+  test('reaches a plugin once', async () => {
+    const parts = setup()
+    Object.assign(parts.inbox, { filtersRepeats: true })
+    for (const repeated of [true, false, true])
+      publish(parts, entryOf({ plugins }), messageOf({ qos: 2 }), { ...dedup, repeated })
+    await settle()
+    expect(parts.delivered).toEqual(['r'])
+  })
+
+  test('is passed again to a plugin that has failed, and so is not acknowledged', async () => {
+    const parts = setup()
+    Object.assign(parts.inbox, { filtersRepeats: true })
+    parts.failPlugin()
+    for (const repeated of [false, true]) {
+      const reported = publish(parts, entryOf({ plugins }), messageOf({ qos: 2 }), { ...dedup, repeated })
+      await settle()
+      expect(reported).toEqual([expect.stringContaining('plugin failed')])
+    }
+  })
+
+  test('is remembered, while an ordinary one is not', () => {
+    const parts = setup()
+    Object.assign(parts.inbox, { filtersRepeats: true })
+    parts.table.subscribe(TENANT, 'x', new FakeSubscriber('s'), OPTIONS, () => {})
+    const entry = entryOf({ nodes: [{ node: 'n1', filters: ['x'] }], plugins })
+    for (const qos of [0, 1] as const) publish(parts, entry, messageOf({ qos }))
+    expect(parts.table.repeats.bytes).toBe(0)
+    publish(parts, entry, messageOf({ qos: 2 }), dedup)
+    expect(parts.table.repeats.bytes).toBeGreaterThan(0)
+  })
+})
+
+describe('before the gate `repeat-filter`, a QoS 2 publish that may have been routed before', () => {
   test('goes only to inboxes, which can deduplicate it', async () => {
     const parts = setup()
     const [subscriber, member] = [new FakeSubscriber('s'), new FakeSubscriber('m')]

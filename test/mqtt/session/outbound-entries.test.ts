@@ -2,6 +2,7 @@ import { ok } from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { Feed, FeedEntry } from '../../../src/inbox/index.ts'
+import { RepeatFilter } from '../../../src/inbox/repeat-filter.ts'
 import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
 import { setWithdrawal } from '../../../src/model/message.ts'
 import { encodePresence } from '../../../src/model/presence.ts'
@@ -34,6 +35,7 @@ function setup(fields: { clientReceiveMaximum?: number; clientPacketBytesMax?: n
   const target = new FakeTarget(5)
   const drops: string[] = []
   const outbound = new Outbound({
+    repeats: new RepeatFilter(),
     tenant: DEFAULT_TENANT,
     traffic: new TrafficCounters(),
     version: 5,

@@ -1,6 +1,7 @@
 import { ok } from 'node:assert/strict'
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/time/clock.ts'
+import { RepeatFilter } from '../../../src/inbox/repeat-filter.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
 import type { Message, QoS } from '../../../src/model/message.ts'
@@ -19,6 +20,7 @@ function setup(fields: Setup = {}) {
   const target = new FakeTarget(fields.version ?? 5)
   const drops: string[] = []
   const outbound = new Outbound({
+    repeats: new RepeatFilter(),
     tenant: DEFAULT_TENANT,
     traffic: new TrafficCounters(),
     version: 5,

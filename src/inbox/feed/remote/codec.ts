@@ -21,6 +21,7 @@ import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { type Message, STORED_MESSAGE } from '../../../model/message.ts'
 import type { FeedEntry } from '../../contract.ts'
 import { decodeEntry, EntryCache, packetIdOf, RELEASED_VALUE } from '../../queue/store/queue-entry-codec.ts'
+import type { Identity } from '../../repeat-filter.ts'
 import type { EndedEffect } from '../../store/effects.ts'
 import { createRecordReader, damaged, type RecordReader } from '../../store/wire.ts'
 
@@ -57,6 +58,8 @@ export interface ForwardedQos0 {
    * Older releases cannot read this field, so it is sent only once the feature gate `qos0-order` is enabled.
    */
   position?: { inbox: string; after: number }
+  /** Lets the client's process drop a repeat (feature gate `repeat-filter`). It is sent only with a position. */
+  identity?: Identity
 }
 
 export type FeedUpdate =
@@ -86,7 +89,7 @@ const REQUESTS_FORMAT = 1
  * support.
  */
 export const FEED_UPDATE_FORMAT = 3
-const REQUEST_TYPES = ['watch', 'unwatch', 'limit', 'pass', 'pass-after'] as const
+const REQUEST_TYPES = ['watch', 'unwatch', 'limit', 'pass', 'pass-after', 'pass-once'] as const
 const UPDATE_TYPES = [
   'watching',
   'lost',
@@ -124,9 +127,7 @@ export class WatchRequestWriter {
       writer.varint(stream)
       this.#empty = false
     }
-    writer.u8(
-      REQUEST_TYPES.indexOf(request.type === 'pass' && request.position !== undefined ? 'pass-after' : request.type),
-    )
+    writer.u8(REQUEST_TYPES.indexOf(request.type === 'pass' ? passTypeOf(request) : request.type))
     writer.text(request.name)
     if (request.type === 'limit') writer.varint(request.upTo)
     else if (request.type === 'pass') writePass(writer, request)
@@ -139,8 +140,13 @@ export class WatchRequestWriter {
   }
 }
 
+function passTypeOf({ position, identity }: ForwardedQos0): 'pass' | 'pass-after' | 'pass-once' {
+  if (position === undefined) return 'pass'
+  return identity === undefined ? 'pass-after' : 'pass-once'
+}
+
 function writePass(writer: BinaryWriter, request: ForwardedQos0): void {
-  const { incarnation, hops, message, retain, subscriptionIds, position } = request
+  const { incarnation, hops, message, retain, subscriptionIds, position, identity } = request
   writer.varint(incarnation)
   writer.u8(hops)
   writer.u8(retain ? 1 : 0)
@@ -149,6 +155,10 @@ function writePass(writer: BinaryWriter, request: ForwardedQos0): void {
   if (position === undefined) return
   writer.text(position.inbox)
   writer.varint(position.after)
+  if (identity === undefined) return
+  writer.text(identity.publisher)
+  writer.varint(identity.number)
+  writer.varint(identity.floor)
 }
 
 /**
@@ -167,14 +177,16 @@ function readRequest(reading: RecordReader): WatchRequest {
   const type = oneOf(REQUEST_TYPES, reading.u8())
   const name = reading.text()
   if (type === 'limit') return { type, name, upTo: reading.varint() }
-  if (type !== 'pass' && type !== 'pass-after') return { type, name, connection: reading.text() }
+  if (type === 'watch' || type === 'unwatch') return { type, name, connection: reading.text() }
   const incarnation = reading.varint()
   const hops = reading.u8()
   const retain = reading.u8() === 1
   const subscriptionIds = reading.varints()
   const message = copyMessage(reading.nested(STORED_MESSAGE))
   const request: ForwardedQos0 = { type: 'pass', name, incarnation, hops, message, retain, subscriptionIds }
-  if (type === 'pass-after') request.position = { inbox: reading.text(), after: reading.varint() }
+  if (type !== 'pass') request.position = { inbox: reading.text(), after: reading.varint() }
+  if (type === 'pass-once')
+    request.identity = { publisher: reading.text(), number: reading.varint(), floor: reading.varint() }
   return request
 }
 

@@ -5,9 +5,9 @@ import { OFFLINE_REASON } from '../../presence/store/presence-record.ts'
 import { LIMITS } from '../../queue/store/queue-record.ts'
 import { FENCED } from '../../store/command.ts'
 import { defineCommand, readMessageAt } from '../../store/definition.ts'
-import { listOf, NULLABLE, TEXT, VARINT } from '../../store/fields.ts'
+import { BOOLEAN, listOf, NULLABLE, TEXT, VARINT } from '../../store/fields.ts'
 import type { RecordReader } from '../../store/wire.ts'
-import { receive, receiveAgain, refuse, release } from './qos2.ts'
+import { receive, receiveAgain, receiveDigest, refuse, release } from './qos2.ts'
 import { attach, detach, expire, remove } from './session.ts'
 import { POSITION, SUBSCRIPTIONS } from './subscription-record.ts'
 import { advance, confirm, subscribe, unsubscribe } from './subscriptions.ts'
@@ -30,6 +30,8 @@ export const SESSION_COMMANDS = {
 
   receive: defineCommand(3, receive, { ...FENCED, packetId: VARINT }),
   again: defineCommand(26, receiveAgain, { ...FENCED, packetId: VARINT, digest: VARINT }),
+  /** Replaces `receive` and `again` for a QoS 2 PUBLISH (feature gate `publish-digests`). */
+  'receive-digest': defineCommand(62, receiveDigest, { ...FENCED, packetId: VARINT, digest: VARINT, dup: BOOLEAN }),
   refuse: defineCommand(27, refuse, { ...FENCED, packetId: VARINT, digest: VARINT }),
   release: defineCommand(4, release, { ...FENCED, packetId: VARINT }),
 }

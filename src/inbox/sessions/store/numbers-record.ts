@@ -1,6 +1,8 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
+import { NULLABLE } from '../../store/fields.ts'
 import { open, RECORD_VERSION, recordKind } from '../../store/records.ts'
 import { KIND_NUMBERS } from '../../store/schema.ts'
+import { createRecordReader } from '../../store/wire.ts'
 
 export interface ReceivedId {
   packetId: number
@@ -10,7 +12,12 @@ export interface ReceivedId {
    * rejection resends the message, and the hash identifies it.
    */
   refused: number | null
+  /** A hash of the message. It is absent if the publish precedes the feature gate `publish-digests`, or was restored. */
+  digest?: number
 }
+
+/** The version of a record in which each packet id is followed by its digest. */
+const WITH_DIGESTS = 2
 
 /**
  * The sequence numbers of a client's QoS 2 publishes and wills, by which subscribers' queues detect duplicates. Each
@@ -31,13 +38,15 @@ export interface PublishNumbers {
 }
 
 export function encodeNumbers(numbers: PublishNumbers): Buffer {
-  const writer = new BinaryWriter(64 + numbers.received.length * 8)
-  writer.u8(RECORD_VERSION)
+  const writer = new BinaryWriter(64 + numbers.received.length * 14)
+  const hasDigests = numbers.received.some(({ digest }) => digest !== undefined)
+  writer.u8(hasDigests ? WITH_DIGESTS : RECORD_VERSION)
   writer.varint(numbers.next)
   writer.varint(numbers.received.length)
-  for (const { packetId, number } of numbers.received) {
+  for (const { packetId, number, digest } of numbers.received) {
     writer.varint(packetId)
     writer.varint(numbers.next - number)
+    if (hasDigests) NULLABLE.write(writer, digest ?? null)
   }
   writer.varint(numbers.firing.length)
   for (const number of numbers.firing) writer.varint(numbers.next - number)
@@ -50,11 +59,14 @@ export function encodeNumbers(numbers: PublishNumbers): Buffer {
 }
 
 export function decodeNumbers(bytes: Uint8Array): PublishNumbers {
-  const reader = open(bytes)
+  const hasDigests = bytes[0] === WITH_DIGESTS
+  const reader = hasDigests ? createRecordReader(bytes.subarray(1)) : open(bytes)
   const numbers: PublishNumbers = { next: reader.varint(), received: [], firing: [] }
   for (let left = reader.varint(); left > 0; left--) {
-    const packetId = reader.varint()
-    numbers.received.push({ packetId, number: numbers.next - reader.varint(), refused: null })
+    const id: ReceivedId = { packetId: reader.varint(), number: numbers.next - reader.varint(), refused: null }
+    const digest = hasDigests ? NULLABLE.read(reader) : null
+    if (digest !== null) id.digest = digest
+    numbers.received.push(id)
   }
   for (let left = reader.varint(); left > 0; left--) numbers.firing.push(numbers.next - reader.varint())
   while (reader.left > 0) numbers.received[reader.varint()]!.refused = reader.varint()

@@ -25,22 +25,45 @@ type Numbered = (PublishNumber & { type: 'number' }) | 'conflict'
  * a rejected message from a new message that reuses the packet id.
  */
 export function receiveAgain(txn: InboxTxn, command: DigestCommand): Numbered {
-  return receive(txn, command, command.digest)
+  return assign(txn, command, command.digest)
 }
 
-export function receive(txn: InboxTxn, command: PacketCommand, digest?: number): Numbered {
+export function receive(txn: InboxTxn, command: PacketCommand): Numbered {
+  return assign(txn, command)
+}
+
+/**
+ * Stores the digest with the number. A client that has lost its state may reuse a packet id before its PUBREL, and only the
+ * digest tells its new message from a retransmission. DUP does not: some clients omit it, and the new message can have it too.
+ */
+export function receiveDigest(txn: InboxTxn, command: DigestCommand & { dup: boolean }): Numbered {
+  return assign(txn, command, command.dup ? command.digest : undefined, command.digest)
+}
+
+/**
+ * @param resent the digest of a PUBLISH with DUP
+ * @param digest the digest to store and compare
+ */
+function assign(txn: InboxTxn, command: PacketCommand, resent?: number, digest?: number): Numbered {
   const inbox = txn.inbox(command.key)
   const session = txn.owned(inbox, command)
   if (session === null) return 'conflict'
   const numbers = numbersOf(inbox, session.incarnation)
   const known = numbers.received.find(({ packetId }) => packetId === command.packetId)
-  if (known?.refused === null) return { type: 'number', number: known.number, repeated: true, floor: floorOf(numbers) }
-  const repeated = known !== undefined && known.refused === digest
+  const isSame = digest === undefined || known?.digest === undefined || known.digest === digest
+  if (known?.refused === null && isSame)
+    return { type: 'number', number: known.number, repeated: true, floor: floorOf(numbers) }
+  const repeated = known !== undefined && known.refused === resent
   const number = repeated ? known.number : numbers.next++
   if (repeated) known.refused = null
   else {
     numbers.received = numbers.received.filter((each) => each !== known)
-    numbers.received.push({ packetId: command.packetId, number, refused: null })
+    numbers.received.push({
+      packetId: command.packetId,
+      number,
+      refused: null,
+      ...(digest !== undefined && { digest }),
+    })
   }
   numbers.received = numbers.received.filter((each) => each.refused === null || number - each.number < REFUSED_MAX)
   inbox.numbers.set(numbers)
