@@ -81,6 +81,7 @@ export const PURE: readonly string[] = [
   'src/cluster/overlay/core/',
   'src/rpc/link/core/',
   'src/kv/balance/',
+  'src/kv/client/core/',
   'src/kv/engine/memory/',
   'src/kv/flow/',
   'src/kv/lease/',

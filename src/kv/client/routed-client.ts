@@ -8,9 +8,9 @@ import { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 import { type Done, HOLD_MS, LINGER_MS, type MutateOptions, type QueryOptions, type RangeClient } from './client.ts'
+import { ProposalOrder } from './core/proposal-order.ts'
+import type { Call, ProposalStream, ProposalStreamLimits } from './core/proposal-stream.ts'
 import { LeaderCache, suggestsWrongLeader, timeoutCode } from './leader-cache.ts'
-import { type Call, ProposalStream, type ProposalStreamLimits } from './proposal-stream.ts'
-import { ProposalStreams } from './proposal-streams.ts'
 import { Queries } from './queries.ts'
 import { RangeCache } from './range-cache.ts'
 import { CUT_OFF_MS, RangeMonitor } from './range-monitor.ts'
@@ -88,7 +88,8 @@ const RESERVE_SHARE = 1 / 16
 
 /**
  * Sends a service's commands to the ranges that hold their keys. Commands are queued per range in a {@link
- * ProposalStream}, and sent once per event loop turn.
+ * ProposalStream}, and sent once per event loop turn. This class owns the timers, retries and I/O, and {@link
+ * ProposalOrder} decides which queue holds and sends a command.
  *
  * Hot path: every write for subscriptions, sessions and retained messages passes through here. A command allocates one
  * object. All commands share one timer, and `mutateWith` needs no promise. With the memory engine, a command takes 6 us
@@ -100,13 +101,12 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   readonly #options: RoutedClientOptions<Command, Response, Query, QueryResult>
   readonly #limits: ClientLimits
   readonly #rangeCache = new RangeCache()
-  readonly #proposalStreams = new ProposalStreams<Command, Response>()
+  readonly #order: ProposalOrder<Command, Response>
   readonly #queries: Queries<Query, QueryResult>
   readonly #leaders = new LeaderCache()
   readonly #monitor: RangeMonitor
   #dirty: ProposalStream<Command, Response>[] = []
   #unrouted: Call<Command, Response>[] = []
-  #streams = 0
   readonly #schedule = coalesce(
     (flush) => this.#options.transport.schedule(flush),
     () => this.#flush(),
@@ -124,6 +124,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   constructor(options: RoutedClientOptions<Command, Response, Query, QueryResult>) {
     this.#options = options
     this.#limits = { ...CLIENT_LIMITS, ...options.limits }
+    this.#order = new ProposalOrder(options.incarnation)
     this.#rangeCache.update(options.transport.knownRanges())
     this.#monitor = new RangeMonitor(options.transport)
     this.#queries = new Queries(options, this.#limits, {
@@ -223,7 +224,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       return false
     }
     for (const call of this.#unrouted) each(call)
-    for (const stream of this.#proposalStreams.all()) stream.hasPending(each)
+    for (const stream of this.#order.all()) stream.hasPending(each)
   }
 
   async close(): Promise<void> {
@@ -234,10 +235,10 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     const error = this.#closedError()
     this.#queries.close(error)
     for (const call of this.#unrouted.splice(0)) this.#finish(call, error, null)
-    for (const stream of this.#proposalStreams.all()) {
-      for (const call of stream.extract(() => true)) this.#finish(call, error, null)
+    for (const stream of this.#order.all()) {
+      for (const call of stream.extract(always)) this.#finish(call, error, null)
     }
-    this.#proposalStreams.clear()
+    this.#order.clear()
   }
 
   /**
@@ -254,14 +255,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     return held.commands >= commandsMax * RESERVE_SHARE || held.bytes >= bytesMax * RESERVE_SHARE
   }
 
-  #push(open: ProposalStream<Command, Response>, call: Call<Command, Response>, mayLinger = false): void {
-    const stream = this.#proposalStreams.takeUnfenced(open.descriptor.id) ?? open
-    if (stream.length === 0) {
-      stream.progressMs = this.#now()
-      stream.answeredMs = stream.progressMs
-      stream.lastError = null
-      stream.timeoutFactor = 1
-    }
+  #push(stream: ProposalStream<Command, Response>, call: Call<Command, Response>, mayLinger = false): void {
+    if (stream.length === 0) stream.startWaiting(this.#now(), this.#now())
     if (mayLinger && stream.unsent === 0) this.#linger(stream)
     stream.push(call)
     if (!mayLinger || stream.cancelLinger === null) this.#markDirty(stream)
@@ -304,17 +299,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #streamOf(key: Uint8Array): ProposalStream<Command, Response> | null {
     const descriptor = this.#closed ? undefined : (this.#rangeCache.locate(key) ?? this.#refreshed(key))
-    if (descriptor === undefined) return null
-    let stream = this.#proposalStreams.of(descriptor.id)
-    if (stream === undefined) {
-      stream = new ProposalStream<Command, Response>(descriptor, this.#newStream())
-      this.#proposalStreams.add(stream)
-    }
-    return stream
-  }
-
-  #newStream(): string {
-    return `${this.#options.incarnation}.${++this.#streams}`
+    return descriptor === undefined ? null : this.#order.open(descriptor)
   }
 
   #refreshed(key: Uint8Array): RangeDescriptor | undefined {
@@ -363,7 +348,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #send(stream: ProposalStream<Command, Response>): void {
     const { transport, clock, isBackground } = this.#options
-    if (this.#proposalStreams.isHeld(stream)) return
+    const sender = this.#order.sender(stream)
+    if (sender === null) return
+    if (sender !== stream) return this.#markDirty(sender)
     const sentMs = clock.monotonic()
     for (let outgoing = stream.nextBatch(this.#limits); outgoing !== null; outgoing = stream.nextBatch(this.#limits)) {
       const { run } = outgoing
@@ -409,8 +396,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       }
     }
     if (stream.unsent > 0 && stream.cancelLinger === null) this.#markDirty(stream)
-    if (stream.age === 0 || stream.length > 0 || !this.#proposalStreams.settle()) return
-    for (const each of this.#proposalStreams.all()) if (each.unsent > 0) this.#markDirty(each)
+    const open = this.#order.settle(stream)
+    if (open !== null) this.#markDirty(open)
   }
 
   #lostResponseError(stream: ProposalStream<Command, Response>): BrokerError {
@@ -428,7 +415,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     const { refused } = (error.hint ?? {}) as Partial<PartialRefusal>
     if (refused !== undefined) {
       const positions = new Set(refused)
-      const failed = stream.extract(({ number, answered }) => !answered && positions.has(number - run.first))
+      const failed = this.#order.abandon(stream, ({ number }) => positions.has(number - run.first))
       for (const call of failed) this.#finish(call, error, null)
       this.#release(stream)
       return this.#retry(stream, true)
@@ -436,11 +423,10 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     if (ERRORS[error.code].retry === 'never' || growth) {
       // If the disk is full, also fail all later commands that need disk space. Otherwise, once space is freed, they
       // could overtake the callers' retries of the failed commands.
-      const to = growth ? Number.POSITIVE_INFINITY : run.first + run.count
-      const failed = stream.extract(
-        ({ number, answered, command }) =>
-          number >= run.first && number < to && !answered && (!growth || (this.#options.grows?.(command) ?? true)),
-      )
+      const grows = ({ command }: Call<Command, Response>) => this.#options.grows?.(command) ?? true
+      const failed = growth
+        ? this.#order.abandon(stream, (call) => call.number >= run.first && grows(call), grows)
+        : this.#order.abandon(stream, ({ number }) => number >= run.first && number < run.first + run.count)
       for (const call of failed) this.#finish(call, error, null)
       this.#release(stream)
     } else if (error.code === 'SEQUENCE_GAP') {
@@ -448,7 +434,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       // acknowledged one, the range has lost its deduplication state for this sender. None of the pending commands was
       // then applied, so resend them under a new stream id.
       const { applied } = (error.hint ?? {}) as { applied?: number }
-      if (applied !== undefined && applied < answered) stream.renew(this.#newStream())
+      if (applied !== undefined && applied < answered) this.#order.renew(stream)
     }
     // Resend without backoff if the error names where to send the commands, or if the disk is full. The commands that
     // need disk space have already been failed, and the rest can succeed.
@@ -510,11 +496,11 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   #reroute(): void {
-    this.#proposalStreams.reroute(this.#rangeCache)
+    this.#order.reroute(this.#rangeCache)
     // Responses are delivered in request order per range, so a pending request holds up later ones. A split or merge
     // may have moved that request to another range, so deliver the responses that are now unblocked.
-    for (const stream of [...this.#proposalStreams.all()]) this.#release(stream)
-    for (const stream of this.#proposalStreams.all()) this.#markDirty(stream)
+    for (const stream of [...this.#order.all()]) this.#release(stream)
+    for (const stream of this.#order.all()) this.#markDirty(stream)
   }
 
   /** The timer is aligned with Raft's tick, so that it needs no wake-up of its own. */
@@ -527,14 +513,14 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     const nowMs = this.#options.clock.monotonic()
     this.#routeUnrouted(nowMs)
     let busy = this.#queries.tick(nowMs) || this.#unrouted.length > 0
-    for (const stream of [...this.#proposalStreams.all()]) {
+    for (const stream of [...this.#order.all()]) {
       if (stream.length === 0) continue
       this.#checkDeadlines(stream, nowMs)
       if (stream.sent > 0 && !stream.waiting) this.#checkResponseTimeout(stream, nowMs)
     }
     // Keep the timeout timer running while any range has pending commands. This is checked in a separate, final loop
     // because the code above may have moved commands between ranges.
-    for (const stream of this.#proposalStreams.all()) if (stream.length > 0) busy = true
+    for (const stream of this.#order.all()) if (stream.length > 0) busy = true
     if (busy && !this.#closed) this.#startTick()
   }
 
@@ -546,7 +532,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     if (!stream.hasPending(isOver)) return
     const code = isCutOff ? 'NO_QUORUM' : timeoutCode(stream.lastError)
     if (stream.hasPending((call) => call.independent === null && isOver(call))) return this.#expire(stream, code)
-    const calls = stream.extract((call) => !call.answered && isOver(call))
+    const calls = this.#order.abandon(stream, isOver)
     if (isCutOff) this.#options.transport.abandon?.(stream.descriptor)
     const timedOut = timeoutError(stream, code)
     const cancelled = new BrokerError('CANCELLED', `A command on range "${stream.descriptor.id}" was cancelled`)
@@ -573,20 +559,16 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Fails all unanswered commands in a range's queue after a timeout. Newer queues for the same range, left by a split
-   * or merge, fail too. Their commands could otherwise overtake the retries of the failed ones.
+   * Fails all unanswered commands in a queue after a timeout, and those that wait for it after a split or merge. They
+   * could otherwise overtake the retries of the failed ones.
    */
   #expire(stream: ProposalStream<Command, Response>, code: ErrorCode): void {
     const error = timeoutError(stream, code)
-    const streams = [stream, ...this.#proposalStreams.behind(stream)]
-    const calls = streams.flatMap((each) => each.extract(({ answered }) => !answered))
-    stream.needsFence = stream.age > 0
+    const calls = this.#order.abandon(stream, always, always)
     this.#options.transport.abandon?.(stream.descriptor)
     for (const call of calls) this.#finish(call, error, null)
-    for (const each of streams) {
-      this.#release(each)
-      this.#markDirty(each)
-    }
+    this.#release(stream)
+    this.#markDirty(stream)
   }
 
   #received(call: Call<Command, Response>): void {
@@ -613,6 +595,10 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       'Internal error: the completion callback of a write to a range threw an exception',
     )
   }
+}
+
+function always(): boolean {
+  return true
 }
 
 function timeoutError(

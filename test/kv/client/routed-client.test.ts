@@ -5,8 +5,14 @@ import { QueueingDelay } from '../../../src/base/scheduling/queueing-delay.ts'
 import type { MutateOptions } from '../../../src/kv/client/client.ts'
 import { RangeCache } from '../../../src/kv/client/range-cache.ts'
 import { type ClientLimits, RoutedClient } from '../../../src/kv/client/routed-client.ts'
-import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest } from '../../../src/kv/client/transport.ts'
-import { LOST } from '../../../src/kv/range/client-sessions.ts'
+import {
+  type BatchCallback,
+  type CommandBatch,
+  GROWTH_REFUSED,
+  type QueryCallback,
+  type QueryRequest,
+} from '../../../src/kv/client/transport.ts'
+import { ClientSessions, LOST, STREAM_LIMITS } from '../../../src/kv/range/client-sessions.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, text } from '../toy.ts'
@@ -549,14 +555,14 @@ describe('splits', () => {
     await flush()
     const batches = takeSent()
     expect(batches.map((each) => each.shape).toSorted()).toEqual(
-      ['r1[1>2] a1', 'r1[2>4] a2', 'r1[4>6] a3', 'r2[1>3] z1', 'r2[3>5] z2'].toSorted(),
+      ['r1[1>2] a1', 'r1[2>4] a2', 'r1[4>6] a3', 'r2[0>3] z1', 'r2[3>5] z2'].toSorted(),
     )
-    expect(batches.map((each) => each.batch.run.answered)).toEqual([1, 1, 1, 1, 1])
+    expect(batches.map((each) => each.batch.run.answered)).toEqual([0, 0, 1, 1, 1])
     // Numbers sent to the other range are reported as pending, because a merge could bring them back.
     const apart = new Map(batches.map((each) => [each.shape, each.batch.run.apart]))
     expect(apart.get('r1[1>2] a1')).toBe(undefined)
     expect(apart.get('r1[2>4] a2')).toEqual([[3, 3]])
-    expect(apart.get('r2[1>3] z1')).toEqual([[2, 2]])
+    expect(apart.get('r2[0>3] z1')).toEqual([[2, 2]])
     for (const each of batches) each.ok()
     // New calls wait for the moved ones, and use their own stream.
     await flush()
@@ -661,6 +667,92 @@ describe('splits', () => {
     expect(found!.shape).toBe('r2[0>1] z1')
     found!.ok()
     expect(done).toEqual(['z1:ok'])
+  })
+})
+
+describe('a command that has failed is not applied after a later one for its key', () => {
+  const left = range('r1', 2, undefined, 'm')
+  const right = range('r2', 2, 'm')
+  const MERGED = { descriptors: [range('r1', 3)] }
+  const SPLIT = { descriptors: [left, right] }
+
+  /** Sends `words`, and then reports a split or merge. Returns the batches that are in flight afterwards. */
+  async function moved(hint: typeof SPLIT, words: Record<string, MutateOptions>) {
+    const it = setup({ attemptMs: 60_000 }, hint === MERGED ? [left, right] : undefined)
+    for (const [word, options] of Object.entries(words)) it.call(word, undefined, options)
+    await it.flush()
+    it.takeSent()[0]!.fail('EPOCH_MISMATCH', hint)
+    await it.flush()
+    const sessions = new ClientSessions({ service: 'inbox', range: 'r' }, null, STREAM_LIMITS)
+    const applied: string[] = []
+    const apply = (batches: ReturnType<typeof it.takeSent>) => {
+      for (const { batch, ok, answer } of batches) {
+        const { repeated, error } = sessions.admit(batch.run, 0, [])
+        if (error !== null) answer(error, [])
+        else {
+          applied.push(...batch.commands.slice(repeated))
+          ok()
+        }
+      }
+    }
+    const applyUntilIdle = async () => {
+      for (await it.flush(); it.sent.length > 0; await it.flush()) apply(it.takeSent())
+    }
+    return { ...it, late: it.takeSent(), applied, apply, applyUntilIdle }
+  }
+
+  test.each([
+    ['is refused', 'zB!INVALID_ARGUMENT'],
+    ['is refused alone', 'zB!NOT_AUTHORIZED'],
+    ['is cancelled', 'zB!CANCELLED'],
+    ['times out alone', 'zB!TIMEOUT'],
+    ['times out', 'zB!TIMEOUT'],
+  ])('after a split, if the next command %s', async (fate, outcome) => {
+    const it = await moved(SPLIT, { zA: { deadlineMs: 300 } })
+    await it.world.run(500)
+    const cancel = new AbortController()
+    it.call('zB', 300, { independent: fate === 'is cancelled' || fate === 'times out alone', signal: cancel.signal })
+    await it.flush()
+    const [next] = it.takeSent()
+    if (fate === 'is refused') next!.fail('INVALID_ARGUMENT')
+    if (fate === 'is refused alone') next!.fail('NOT_AUTHORIZED', { refused: [0] })
+    if (fate === 'is cancelled') cancel.abort()
+    await it.world.run(500)
+    it.call('zC')
+    await it.applyUntilIdle()
+    it.apply([...it.late, next!])
+    expect(it.done).toEqual(['zA!TIMEOUT', outcome, 'zC:ok'])
+    expect(it.applied).toEqual(['zC'])
+  })
+
+  test('if it is independent, and the later one is already waiting', async () => {
+    const it = await moved(SPLIT, { zA: { deadlineMs: 300, independent: true } })
+    it.call('zC')
+    await it.world.run(500)
+    await it.applyUntilIdle()
+    it.apply(it.late)
+    expect(it.done).toEqual(['zA!TIMEOUT', 'zC:ok'])
+    expect(it.applied).toEqual(['zC'])
+  })
+
+  test.each(['aC zC', 'zC aC'])('after a merge, if commands of both ranges time out: %s', async (words) => {
+    const it = await moved(MERGED, { aA: { deadlineMs: 300 }, zA: { deadlineMs: 300 } })
+    await it.world.run(500)
+    for (const word of words.split(' ')) {
+      it.call(word)
+      await it.applyUntilIdle()
+      it.apply(it.late.filter(({ shape }) => shape.endsWith(`${word[0]}A`)))
+    }
+    expect(it.applied.join(' ')).toBe(words)
+  })
+
+  test('and a disk-full error also fails the commands that wait for a moved one', async () => {
+    const it = await moved(SPLIT, { 'zA+': {} })
+    it.call('zB+')
+    it.call('zC')
+    it.late[0]!.fail('OVERLOADED', GROWTH_REFUSED)
+    await it.applyUntilIdle()
+    expect(it.done).toEqual(['zA+!OVERLOADED', 'zB+!OVERLOADED', 'zC:ok'])
   })
 })
 

@@ -1,9 +1,9 @@
-import { assert } from '../../base/assert.ts'
-import type { LOST } from '../range/client-sessions.ts'
-import type { RangeDescriptor } from '../range/coprocessor.ts'
-import type { Run } from '../range/entry.ts'
-import type { Done, Received } from './client.ts'
-import { TenantShares } from './tenant-shares.ts'
+import { assert } from '../../../base/assert.ts'
+import type { LOST } from '../../range/client-sessions.ts'
+import type { RangeDescriptor } from '../../range/coprocessor.ts'
+import type { Run } from '../../range/entry.ts'
+import type { Done, Received } from '../client.ts'
+import { TenantShares } from '../tenant-shares.ts'
 
 /** A command submitted to a range whose caller is still waiting for the response. */
 export interface Call<Command, Response> {
@@ -58,12 +58,13 @@ export interface ProposalStreamLimits {
  * After an error or timeout, all pending commands are resent in order (go-back-N). The range drops duplicates by stream
  * id and sequence number. The amount in flight is limited, because more would only queue elsewhere and make each retry
  * larger.
- * After a range split or merge, commands that belong to another range move to a separate queue, which then only
- * drains. They keep their stream id and sequence numbers, so duplicates are still recognized.
+ * `ProposalOrder` moves commands between queues after a split or merge.
  */
 export class ProposalStream<Command, Response> {
   descriptor: RangeDescriptor
   stream: string
+  /** True for a fork, which is closed once its commands are finished and fenced. */
+  readonly isDraining: boolean
   /**
    * Counts the attempts to send the pending commands to the range. An error that arrives late, from an earlier attempt,
    * is recognized by this number and ignored.
@@ -107,14 +108,9 @@ export class ProposalStream<Command, Response> {
    * command is rejected when too many are pending for its range.
    */
   readonly refusals = new Map<string, number>()
-  /**
-   * The order in which several command queues for the same range are sent. Queues left over from a range split or merge
-   * have a positive age and go first, lowest first. The queue for new commands has age 0 and goes last.
-   */
-  age = 0
   closed = false
-  /** True if this queue is draining, and its commands have timed out. See `ProposalStreams.takeUnfenced`. */
-  needsFence = false
+  /** The keys, as latin1 text, whose next commands this draining queue must carry. `ProposalOrder` records them. */
+  readonly abandonedKeys = new Set<string>()
   /**
    * The queues over which a range split or merge has spread this queue's pending commands, including this queue. They
    * share one stream id and command numbering. Null if there are no others.
@@ -123,6 +119,10 @@ export class ProposalStream<Command, Response> {
   /** The next sequence number. Forks share it, so that none of them uses a number twice. */
   #numbering = { next: 1 }
   #answered = 0
+  /** The highest sequence number that any attempt has sent. */
+  #sentUpTo = 0
+  /** The highest sequence number that was sent and then abandoned, since the range's epoch last changed. */
+  #abandonedUpTo = 0
   /**
    * The queue of pending commands, which starts at index `#head`. Earlier elements are set to null, so that completed
    * commands can be garbage collected.
@@ -134,25 +134,52 @@ export class ProposalStream<Command, Response> {
   /** Kept only from the first call to {@link shares} until the queue is empty, so that other commands do not pay for it. */
   #shares: TenantShares | null = null
 
-  constructor(descriptor: RangeDescriptor, stream: string) {
+  constructor(descriptor: RangeDescriptor, stream: string, isDraining: boolean) {
     this.descriptor = descriptor
     this.stream = stream
+    this.isDraining = isDraining
   }
 
   /**
-   * Creates a queue for the pending commands whose keys now belong to another range, after a split or merge. The
-   * commands keep their identity for duplicate detection: the new queue inherits this queue's stream id and last
-   * acknowledged sequence number.
+   * Creates a draining queue for commands that were extracted from this one. They keep their stream id and sequence
+   * numbers, so the range still recognizes duplicates. The first one names no predecessor: this queue's last answered
+   * command may have been applied after the split, and the other range would then wait for it forever.
    */
-  fork(descriptor: RangeDescriptor, age: number): ProposalStream<Command, Response> {
-    const fork = new ProposalStream<Command, Response>(descriptor, this.stream)
-    fork.#answered = this.#answered
+  fork(descriptor: RangeDescriptor, calls: readonly Call<Command, Response>[]): ProposalStream<Command, Response> {
+    const fork = new ProposalStream<Command, Response>(descriptor, this.stream, true)
+    fork.#sentUpTo = this.#sentUpTo
     fork.#numbering = this.#numbering
-    fork.age = age
+    fork.startWaiting(this.progressMs, this.answeredMs)
+    for (const call of calls) fork.#append(call)
     this.#forks ??= new Set([this])
     this.#forks.add(fork)
     fork.#forks = this.#forks
     return fork
+  }
+
+  /** Appends commands that were extracted from `source`, with new numbers. They must never have been sent. */
+  takeOver(source: ProposalStream<Command, Response>, calls: readonly Call<Command, Response>[]): void {
+    if (this.length === 0) this.startWaiting(source.progressMs, source.answeredMs)
+    for (const call of calls) this.push(call)
+  }
+
+  /** Resets the timeouts of an empty queue that is about to get a command. */
+  startWaiting(progressMs: number, answeredMs: number): void {
+    this.progressMs = progressMs
+    this.answeredMs = answeredMs
+    this.lastError = null
+    this.timeoutFactor = 1
+  }
+
+  /** Updates the range's descriptor, which is undefined if the range no longer exists. */
+  follow(descriptor: RangeDescriptor | undefined): void {
+    if (descriptor?.epoch.version !== this.descriptor.epoch.version) {
+      // The range rejects whatever was sent for its earlier epoch.
+      this.rewind()
+      this.#abandonedUpTo = 0
+      this.abandonedKeys.clear()
+    }
+    this.descriptor = descriptor ?? this.descriptor
   }
 
   /** Closes this per-range command queue, which must have no pending commands. */
@@ -163,6 +190,20 @@ export class ProposalStream<Command, Response> {
 
   get length(): number {
     return this.#calls.length - this.#head
+  }
+
+  get oldest(): Call<Command, Response> | null {
+    return this.#calls[this.#head] ?? null
+  }
+
+  /** Whether the range may still apply an abandoned command, because it has responded to no later one. */
+  get needsFence(): boolean {
+    return this.#abandonedUpTo > this.#answered
+  }
+
+  /** Whether any attempt has sent this command, so that a range may have applied it. */
+  hasSent({ number, answered }: Call<Command, Response>): boolean {
+    return answered || number <= this.#sentUpTo
   }
 
   get unsent(): number {
@@ -197,14 +238,14 @@ export class ProposalStream<Command, Response> {
 
   push(call: Call<Command, Response>): void {
     call.number = this.#numbering.next++
-    this.adopt(call)
+    this.#append(call)
   }
 
   /**
    * Appends a pending command that already has a sequence number, which must be higher than that of every command
    * queued here.
    */
-  adopt(call: Call<Command, Response>): void {
+  #append(call: Call<Command, Response>): void {
     const last = this.#calls[this.#calls.length - 1] ?? null
     assert(last === null || last.number < call.number, 'The sequence numbers of a stream must increase')
     this.#calls.push(call)
@@ -241,6 +282,7 @@ export class ProposalStream<Command, Response> {
       if (call.received !== null) batch.early = true
     }
     batch.run.count = batch.commands.length
+    this.#sentUpTo = Math.max(this.#sentUpTo, first + batch.run.count - 1)
     if (this.#forks !== null) this.#markMovedBySplit(batch.run, this.#forks)
     this.#sent = at - this.#head
     this.#sentBytes += batch.bytes
@@ -262,6 +304,8 @@ export class ProposalStream<Command, Response> {
     this.#detachFromForks()
     this.stream = stream
     this.#answered = 0
+    this.#sentUpTo = 0
+    this.#abandonedUpTo = 0
     this.#numbering = { next: 1 }
     for (let at = this.#head; at < this.#calls.length; at++) this.#calls[at]!.number = this.#numbering.next++
     this.rewind()
@@ -298,7 +342,7 @@ export class ProposalStream<Command, Response> {
 
   /** Removes and returns the oldest pending command if its response has arrived, and otherwise returns null. */
   shiftAnswered(): Call<Command, Response> | null {
-    const call = this.#calls[this.#head] ?? null
+    const call = this.oldest
     if (call === null || !call.answered) return null
     this.#calls[this.#head++] = null
     if (this.#sent > 0) {
@@ -317,6 +361,14 @@ export class ProposalStream<Command, Response> {
       this.#head = 0
     }
     return call
+  }
+
+  /** Removes and returns the unanswered commands that match the predicate. They are never sent again. */
+  abandon(fails: (call: Call<Command, Response>) => boolean): Call<Command, Response>[] {
+    const calls = this.extract((call) => !call.answered && fails(call))
+    const last = calls.findLast((call) => this.hasSent(call))
+    this.#abandonedUpTo = Math.max(this.#abandonedUpTo, last?.number ?? 0)
+    return calls
   }
 
   /** Removes and returns the pending commands that match the predicate. */
