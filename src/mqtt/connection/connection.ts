@@ -538,8 +538,6 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
         if (status !== FRAME_READY) break
       } else if (this.#nextFrame() === null) return null
       if (!barrier.intercepts(reader)) return reader
-      this.yieldIfExhausted()
-      if (this.#pauses > 0) return null
     }
     this.#pausedAtBarrier = true
     this.pause()
@@ -621,7 +619,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     const barrier = this.#barrier
     if (barrier?.isHolding) {
       if (packet.type !== 'subscribe' || !barrier.mayPass(packet)) return barrier.block(reader)
-      this.yieldIfExhausted()
+      if (barrier.isCheckDue()) this.yieldIfExhausted()
     }
     if (packet.type === 'error') return this.#client.onDecodeError(packet)
     this.#client.onPacket(packet)

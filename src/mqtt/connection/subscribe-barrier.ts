@@ -10,6 +10,8 @@ export const HELD_PACKETS_MAX = 1_000
 export const HELD_BYTES_MAX = 256 * 1024
 /** A SUBSCRIBE with more wildcard filters passes no publish, because each is compared with every held topic. */
 export const PASSING_WILDCARDS_MAX = 32
+/** Comparing filters with this many characters of topics takes a few milliseconds at most. */
+const COMPARED_PER_CHECK = 1_000_000
 
 /** Stands for the topic of a publish that may reach any filter, such as one that a rule changes. */
 const ANY_TOPIC = '#'
@@ -45,11 +47,12 @@ export class SubscribeBarrier {
   /** The ticket of the latest SUBSCRIBE. */
   lastTicket = 0
   readonly #client: Pick<ClientInfo, 'tenant' | 'version'>
-  readonly #topics: Pick<Topics, 'find' | 'isPlain'>
+  readonly #topics: Pick<Topics, 'mayRedirect'>
   readonly #handled: AliasSource
   readonly #pending = new Set<number>()
   /** All SUBSCRIBEs with a lower ticket have finished. */
   #firstPending = 1
+  #compared = 0
   readonly #held = new Fifo<HeldPacket>()
   /** The number of held publishes by topic. */
   readonly #heldTopics = new Map<string, number>()
@@ -60,7 +63,7 @@ export class SubscribeBarrier {
 
   constructor(
     client: Pick<ClientInfo, 'tenant' | 'version'>,
-    topics: Pick<Topics, 'find' | 'isPlain'>,
+    topics: Pick<Topics, 'mayRedirect'>,
     handled: AliasSource,
   ) {
     this.#client = client
@@ -123,8 +126,18 @@ export class SubscribeBarrier {
       if (topics.has(filter) || filter.startsWith(STREAM_PREFIX)) return false
       if (!hasWildcard(filter)) continue
       if (++wildcards > PASSING_WILDCARDS_MAX) return false
-      for (const topic of topics.keys()) if (topicMatches(filter, topic)) return false
+      for (const topic of topics.keys()) {
+        this.#compared += topic.length
+        if (topicMatches(filter, topic)) return false
+      }
     }
+    return true
+  }
+
+  /** Returns true whenever {@link mayPass} has done enough work that the caller should check its time. */
+  isCheckDue(): boolean {
+    if (this.#compared < COMPARED_PER_CHECK) return false
+    this.#compared = 0
     return true
   }
 
@@ -157,11 +170,10 @@ export class SubscribeBarrier {
     const { tenant, version } = this.#client
     if (parsePublish(view, buffer, first, start, body, end, version) !== 0) return ANY_TOPIC
     const { topicAlias, topicStart, topicEnd } = view
-    let name = buffer.subarray(topicStart, topicEnd)
-    if (name.length === 0)
-      name = Buffer.from(this.#aliases.get(topicAlias) ?? this.#handled.aliasedTopic(topicAlias) ?? '')
-    const slot = this.#topics.find(tenant, name, 0, name.length)
-    const topic = typeof slot !== 'number' && this.#topics.isPlain(slot) ? slot.entry.topic : ANY_TOPIC
+    const name =
+      buffer.toString('utf8', topicStart, topicEnd) ||
+      (this.#aliases.get(topicAlias) ?? this.#handled.aliasedTopic(topicAlias))
+    const topic = name === undefined || this.#topics.mayRedirect(tenant, name) ? ANY_TOPIC : name
     if (topicAlias !== 0) this.#aliases.set(topicAlias, topic)
     return topic
   }

@@ -94,6 +94,15 @@ export class Topics {
     return this.#parts.rules?.matches(tenant, topic) ?? false
   }
 
+  /** Whether a prefix or a rule may deliver the topic's messages on another topic. */
+  mayRedirect(tenant: TenantId, topic: string): boolean {
+    return (
+      Boolean(this.#parts.metadata?.missing) ||
+      this.activePrefix(tenant, topic) !== null ||
+      this.hasRules(tenant, topic)
+    )
+  }
+
   /** Returns why a rule may not write to a well-formed topic, or null if it may. The reason does not quote the topic. */
   writeProblem(tenant: TenantId, topic: string, isBuiltIn = false): string | null {
     const prefix = this.activePrefix(tenant, topic)
