@@ -71,7 +71,7 @@ test('an inbound message that is too large is counted, and one over the retained
   await until(() => expect(received).toEqual(['in/a first']))
   await there.publishAsync('in/b', 'second', { qos: 1, retain: true })
   await there.publishAsync('in/c', 'third', { qos: 1 })
-  const expected = ['$dead-letter/in second', 'in/a first', 'in/b second', 'in/c third']
+  const expected = ['$dead-letter/in second', 'in/a first', 'in/c third']
   await until(() => expect(received.toSorted()).toEqual(expected))
   expect(await call('/metrics')).toMatch(/^flockmq_messages_dropped_total\{.*reason="too-large".*\} 1$/m)
   expect(JSON.parse(await call(`${CONNECTORS}/in`))).toMatchObject({ deadLetters: 1, retries: 0 })

@@ -1,6 +1,6 @@
 /** A publish that a storage quota refuses reaches nobody. Each test has its own tenant on one simulated cluster. */
 
-import { beforeAll, describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, test, vi } from 'vitest'
 import type { TenantId } from '../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
@@ -131,6 +131,18 @@ describe('at a quota of retained messages', () => {
     const outcomes = await resolve(Promise.all(STEPS.map(([topic, payload, retain]) => viaApi(topic, payload, retain))))
     expect(outcomes).toEqual(STEPS.map((step) => (step[3] ? 'accepted' : 'QUOTA_EXCEEDED')))
     expect(await received()).toEqual(ACCEPTED)
+  })
+
+  test('if the store cannot be read, the publish and the calls behind it fail temporarily, undelivered', async () => {
+    const { client, viaApi, received } = await tenantWith({ retainTopicsMax: 2 })
+    const device = await client(1, 'device')
+    const usage = vi.spyOn(partsOf(1).retain, 'usage').mockRejectedValue(new Error('no quorum'))
+    const outcomes = await resolve(Promise.all([viaApi('t/a', '1', true), viaApi('t/a', '2', false)]))
+    const { code } = await resolve(device.publish('t/a', '3', RETAIN))
+    usage.mockRestore()
+    expect([outcomes, code]).toEqual([['UNAVAILABLE', 'UNAVAILABLE'], 0x83])
+    expect((await resolve(device.publish('t/a', '4', RETAIN))).code).toBe(0)
+    expect(await received()).toEqual(['4'])
   })
 
   test('a publish that is followed by a DISCONNECT is not lost', async () => {
