@@ -39,7 +39,10 @@ export interface MqttServiceParts {
   cluster: MqttServiceClient
   subscriptions: ClusterSubscriptions
   /** Publishes on this node, under the tenant's settings and quotas. */
-  publisher: { publish(tenant: TenantId, message: Message, byTenantToken: boolean): Promise<rpc.PublishResponse> }
+  publisher: {
+    publish(tenant: TenantId, message: Message, byTenantToken: boolean): Promise<rpc.PublishResponse>
+    publishAll(tenant: TenantId, messages: readonly Message[], byTenantToken: boolean): Promise<rpc.PublishResponse>[]
+  }
   clock: Clock
 }
 
@@ -106,9 +109,8 @@ export class MqttServiceServer implements rpc.MqttRpc {
     if (messages.length === 0 || messages.length > BATCH_MAX)
       throw invalidField('messages', `1 to ${BATCH_MAX} messages`)
     const succeeded = (response: rpc.PublishResponse) => ({ ...response, error: null, code: null })
-    const publish = (message: Message) =>
-      this.#parts.publisher.publish(owner, message, byTenantToken).then(succeeded, failedOutcome)
-    return { outcomes: await Promise.all(messages.map(checkMessage).map(publish)) }
+    const published = this.#parts.publisher.publishAll(owner, messages.map(checkMessage), byTenantToken)
+    return { outcomes: await Promise.all(published.map((each) => each.then(succeeded, failedOutcome))) }
   }
 
   async getLocalClient({ tenant, clientId }: rpc.GetClientRequest): Promise<rpc.GetLocalClientResponse> {

@@ -1,6 +1,7 @@
 /** Quotas and limits on a simulated cluster, for every origin of a message. Each test has its own tenant. */
 
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { ApiPublisher } from '../../src/admin/messages/publisher.ts'
 import { FIRING_MS } from '../../src/inbox/wills/store/will.ts'
 import { WILLS_IN_FLIGHT_MAX } from '../../src/inbox/wills/timer-pacing.ts'
 import { MetaState } from '../../src/kv/meta/state.ts'
@@ -189,6 +190,47 @@ describe('rates', () => {
     expect(got.length).toBeLessThanOrEqual(30)
     await it.world.run(8_000)
   }
+
+  /** Sends a batch through each of `nodes` every `everyMs`, and returns the number of accepted messages in each round. */
+  async function sendBatches(name: string, run: { size: number; everyMs: number; rounds: number; nodes: number[] }) {
+    const tenant = await tenantWith(name, { inboundMessagesPerSecondMax: 100 })
+    const messages = range(run.size).map(() => ({
+      topic: 't',
+      payload: NO_BYTES,
+      qos: 0,
+      retain: false,
+      userProperties: [],
+    }))
+    const accepted: number[] = []
+    for (const _ of range(run.rounds)) {
+      const sent = run.nodes.flatMap((index) => {
+        const { router, hlc } = partsOf(index)
+        const { settings, clock } = at(index).node!
+        const publisher = new ApiPublisher({ router, hlc, settings, clock, packetBytesMax: MIB })
+        return publisher.publishAll(tenant, messages as never, false)
+      })
+      const outcomes = Promise.allSettled(sent)
+      await it.world.run(run.everyMs)
+      accepted.push((await outcomes).filter(({ status }) => status === 'fulfilled').length)
+    }
+    return accepted
+  }
+
+  test.each([
+    { size: 50, everyMs: 5_000 },
+    { size: 100, everyMs: 2_000 },
+  ])('batches of $size messages every $everyMs ms fit a rate of 100', async (run) => {
+    const accepted = await sendBatches(`batch-${run.size}`, { ...run, rounds: 3, nodes: [1] })
+    expect(accepted).toEqual(Array(3).fill(run.size))
+  })
+
+  test('batches through all nodes stay within the rate over time', async () => {
+    const accepted = await sendBatches('batches', { size: 200, everyMs: 500, rounds: 40, nodes: [0, 1, 2] })
+    const total = accepted.reduce((sum, count) => sum + count)
+    expect(total).toBeGreaterThan(0.8 * 20 * 100)
+    // Each node may still owe one batch.
+    expect(total).toBeLessThanOrEqual(1.1 * 20 * 100 + 3 * 100)
+  })
 
   test.each(RATES)('publishers wait for the rate of $name', async (rate) => {
     const { tenant, watcher } = await setUp('publish', rate)

@@ -67,6 +67,11 @@ export class ApiPublisher {
     }
   }
 
+  /** Publishes messages in order, as one batch under the tenant's rate quotas. Each has its own outcome. */
+  publishAll(tenant: TenantId, given: readonly PublishedMessage[], byTenantToken: boolean): Promise<PublishResponse>[] {
+    return this.#parts.router.asBatch(tenant, () => given.map((each) => this.publish(tenant, each, byTenantToken)))
+  }
+
   /**
    * Builds a {@link Message} from an API request, and counts it against the tenant's rate quotas. Throws if an MQTT
    * client of that tenant would not be allowed to publish it now.

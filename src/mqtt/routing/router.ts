@@ -171,6 +171,11 @@ export class Router {
     done(null)
   }
 
+  /** See `TenantQuotaUsage.asBatch`. */
+  asBatch<Result>(tenant: TenantId, admit: () => Result): Result {
+    return this.#parts.table.quotas.of(tenant).asBatch(admit)
+  }
+
   #awaitRates(tenant: TenantId, messages: readonly Message[], done: (error: Error | null) => void): void {
     const isRetained = messages.some(({ retain }) => retain)
     const rates = storageRates(isRetained, this.#copies(tenant, messages) > 0)
@@ -281,7 +286,7 @@ export class Router {
         const attempt = () => this.pass(name, tenant, message, context, done)
         if (failure !== null) reject(failure)
         // A message that cannot be refused is never deferred.
-        else if (!ORIGINS[name].isRefusable) attempt()
+        else if (!ORIGINS[name].isRefusable) void attempt()
         else this.#deferred.pass({ tenant, message, context, pass: attempt, fail: reject })
       }
       // The first check keeps the node from requesting a match lease. The second covers an eviction during the wait.

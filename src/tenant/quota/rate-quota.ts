@@ -166,6 +166,9 @@ export class RateQuota {
       this.#starvedTicks++
       this.starved = false
       this.exceeded = true
+    } else if (this.tokens < 0 && !this.denied) {
+      // An overdraft counts as demand, or it would be repaid from the smallest share.
+      this.#starvedTicks++
     }
   }
 

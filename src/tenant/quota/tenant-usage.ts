@@ -69,6 +69,8 @@ export class TenantQuotaUsage {
   readonly #node: QuotaNode
   /** The publishers that are paused because the tenant exceeds a rate quota, in arrival order. */
   #held: Set<PausedPublisher> | null = null
+  /** During {@link asBatch}, the rates that were not used up at its start. */
+  #overdrawable: readonly RateName[] | null = null
 
   constructor(tenant: TenantId, node: QuotaNode = ALONE) {
     this.tenant = tenant
@@ -114,11 +116,26 @@ export class TenantQuotaUsage {
     this.activate()
     for (const name of names) {
       const rate = this.rates[name]
-      if (rate.tokens >= 0 && !rate.denied) continue
+      const floor = this.#overdrawable?.includes(name) ? -rate.limit : 0
+      if (rate.tokens >= floor && !rate.denied) continue
       rate.starved = rate.exceeded = true
       return name
     }
     return null
+  }
+
+  /**
+   * Runs `admit`, which admits the messages of one batch synchronously. A batch cannot wait for this node's share to
+   * grow, so it may overdraw each rate by one second of the whole quota. Later publishes repay that.
+   */
+  asBatch<Result>(admit: () => Result): Result {
+    this.activate()
+    this.#overdrawable = PUBLISH_RATES.filter((name) => this.rates[name].tokens >= 0)
+    try {
+      return admit()
+    } finally {
+      this.#overdrawable = null
+    }
   }
 
   /**

@@ -126,13 +126,15 @@ function currentNodes() {
     tenants: () => ({ tenants: [{ tenant, connections: 1 }], until: null }),
     busiest: async () => busy,
   }
-  const publish = vi.fn(async (_: TenantId, { topic }: Message) => {
+  const publish = vi.fn(async (_: TenantId, { topic }: Message, _byTenantToken: boolean) => {
     if (topic === 'over') throw new BrokerError('QUOTA_EXCEEDED', 'Too many')
     return SUCCESS
   })
+  const publishAll = (owner: TenantId, messages: Message[], byTenantToken: boolean) =>
+    messages.map((message) => publish(owner, message, byTenantToken))
   n2.services.serve(
     MQTT_SERVICE,
-    new MqttServiceServer({ sessions, publisher: { publish } } as unknown as MqttServiceParts),
+    new MqttServiceServer({ sessions, publisher: { publish, publishAll } } as unknown as MqttServiceParts),
   )
   serveLegacyMqtt(n2.control, n2.services.client(MQTT_SERVICE).on(N2))
   return { n1, mqtt, sessions, publish, send: (request: { ask: string }) => n1.control.request(N2, request) }
