@@ -25,7 +25,7 @@ import type { revocationRoutes } from '../api/v1/revocations.ts'
 import type { clientRoutes, tenantsRoute } from '../api/v1/sessions.ts'
 import type { tenantDeletionRoutes } from '../api/v1/tenant-deletion.ts'
 import type { tenantStateRoutes } from '../api/v1/tenant-states.ts'
-import type { quotaRoute, settingsRoutes } from '../api/v1/tenants.ts'
+import type { quotaProblemsRoute, quotaRoute, settingsRoutes } from '../api/v1/tenants.ts'
 import type { topicRoutes } from '../api/v1/topics.ts'
 import type { trafficRoutes } from '../api/v1/traffic-rules.ts'
 import type { userRoutes } from '../api/v1/users.ts'
@@ -72,6 +72,7 @@ type Route =
         | typeof tenantDeletionRoutes
         | typeof settingsRoutes
         | typeof quotaRoute
+        | typeof quotaProblemsRoute
         | typeof topicRoutes
         | typeof trafficRoutes
         | typeof userRoutes

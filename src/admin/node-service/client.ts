@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { LogLevel } from '../../base/logging.ts'
 import type { NodeId, TenantId } from '../../model/ids.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'
-import type { NodeRpc } from '../../rpc/generated/node.ts'
+import type { NodeRpc, StoredShare } from '../../rpc/generated/node.ts'
 import type { BroadcastResult, LegacyAdapter, ServiceCallOptions, ServiceClient, ServiceHost } from '../../rpc/index.ts'
 import { KNOWN_MS_MAX } from '../../rpc/no-response.ts'
 import { UnreachableError } from '../../rpc/services/transport.ts'
@@ -24,6 +24,9 @@ import {
 } from './messages.ts'
 import { NODE_SERVICE } from './service.ts'
 import type { NodeStatus } from './status.ts'
+
+/** `flockmq status` waits for the shares, so a node that does not respond must not delay it for long. */
+const SHARES_MS_MAX = 1_000
 
 /**
  * A client for the Node gRPC service. Each call concerns a single node. The admin API combines the responses of several
@@ -74,6 +77,10 @@ export class NodeClient {
 
   moveConnections(node: NodeId, order: RedirectRequest): Promise<MoveProgress> {
     return this.#nodes.on(node).moveLocalConnections(order)
+  }
+
+  storedShares(): Promise<BroadcastResult<readonly StoredShare[]>> {
+    return this.#nodes.all(async (node) => (await node.listLocalStoredShares({})).shares, { deadlineMs: SHARES_MS_MAX })
   }
 
   usage(tenant: TenantId): Promise<BroadcastResult<Usage>> {

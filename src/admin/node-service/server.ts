@@ -36,6 +36,7 @@ export interface NodeServerParts {
   logLevels: LogLevels
   rebalance: Rebalance
   quotas: QuotaAdmin
+  storedShares(): proto.StoredShare[]
 }
 
 const SERVICES: readonly string[] = ['cluster', ...STATEFUL_ROLES, ...KEY_SPACE_NAMES]
@@ -145,6 +146,10 @@ export class NodeServer implements proto.NodeRpc {
 
   async moveLocalConnections(order: proto.MoveLocalConnectionsRequest): Promise<proto.MoveProgress> {
     return this.#parts.rebalance.moveLocal(order)
+  }
+
+  async listLocalStoredShares(): Promise<proto.StoredShares> {
+    return { shares: this.#parts.storedShares() }
   }
 
   async getLocalUsage({ tenant }: proto.TenantRequest): Promise<proto.Usage> {

@@ -42,5 +42,6 @@ export const NODE_SERVICE: ServiceDefinition<NodeRpc> = {
     getLocalLoad: { access: 'node', idempotent: true },
     moveLocalConnections: { access: 'node', idempotent: false },
     getLocalUsage: { access: 'node', idempotent: true },
+    listLocalStoredShares: { access: 'node', idempotent: true },
   },
 }

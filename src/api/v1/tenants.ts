@@ -1,4 +1,5 @@
 import { type Static, Type } from '@sinclair/typebox'
+import { type listFullQuotas, STORAGE_QUOTAS } from '../../admin/tenants/full-quotas.ts'
 import type { QuotaAdmin, QuotaInfo } from '../../admin/tenants/quota-admin.ts'
 import type { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -116,6 +117,33 @@ export function quotaRoute(admin: QuotaAdmin, countsOf: (tenant: TenantId) => Co
       const { quotas, silent } = await admin.list(tenant)
       return { tenant, quotas: [...quotas, ...countsOf(tenant)], silent }
     },
+  })
+}
+
+export function quotaProblemsRoute(listFull: () => ReturnType<typeof listFullQuotas>) {
+  const largestQueue = object({
+    name: field('string', 'A client id, or a shared subscription.'),
+    bytes: field('integer'),
+  })
+  return route('GET /quota-problems', {
+    tag: 'settings',
+    summary: 'List the tenants that use 90 % or more of a quota on stored messages.',
+    result: object({
+      quotas: list(
+        object({
+          tenant: field('string'),
+          name: choice(STORAGE_QUOTAS, { type: 'string' }),
+          used: field('integer'),
+          limit: field('integer'),
+          largestQueue: Type.Union([largestQueue, Type.Null()], {
+            description: "The tenant's largest queue. Null unless the quota is persistentSessionBytes.",
+          }),
+        }),
+      ),
+      more: field('boolean', 'true if further quotas are full.'),
+      silent: SILENT,
+    }),
+    handle: listFull,
   })
 }
 

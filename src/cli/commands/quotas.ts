@@ -1,14 +1,16 @@
 import type { Command } from 'commander'
 import type { Result } from '../../api-client/client.ts'
 import { formatInteger } from '../../base/options/option-value.ts'
+import { markStray } from '../../model/stray-characters.ts'
 import { SETTINGS } from '../../tenant/index.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, withNode } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'
-import { formatTable } from '../table.ts'
+import { formatBytes, formatLine, formatTable } from '../table.ts'
 
 type QuotaList = Result<'GET /tenants/{tenant}/quotas'>
+export type QuotaProblems = Result<'GET /quota-problems'>
 type QuotaInfo = QuotaList['quotas'][number]
 
 /** Adds the `quotas` command. */
@@ -49,6 +51,18 @@ export function formatQuotas({ quotas: shown, silent }: QuotaList): string {
   })
   const missing = silent.map(({ node, error }) => `Usage on ${node} is not included: ${error}\n`)
   return formatTable([['QUOTA', 'USED', 'LIMIT', ''], ...rows]) + missing.join('')
+}
+
+/** Returns one line for each full quota, which starts with `prefix`. */
+export function formatQuotaProblems({ quotas: full, more }: QuotaProblems, prefix: string): string {
+  const lines = full.map(({ tenant, name, used, limit, largestQueue: queue }) => {
+    const format = name === 'retainTopics' ? String : formatBytes
+    const cause =
+      queue === null ? '' : `; its largest queue is ${markStray(queue.name)}, with ${formatBytes(queue.bytes)}`
+    return `tenant ${tenant} uses ${format(used)} of its ${name}Max of ${format(limit)}${cause}`
+  })
+  if (more) lines.push('further tenants are at a quota')
+  return lines.map((line) => prefix + formatLine(line)).join('')
 }
 
 function formatValue({ name }: QuotaInfo, value: number): string {

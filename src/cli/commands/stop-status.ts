@@ -10,6 +10,7 @@ import { type ConfigFlags, loadFlags } from '../load-config.ts'
 import { formatProblems, type Problems } from '../queues/problems.ts'
 import { formatAge, formatLine } from '../table.ts'
 import { type NodeFlags, requireHolder, type Target } from '../target.ts'
+import { formatQuotaProblems, type QuotaProblems } from './quotas.ts'
 
 /** Maximum stored values in the text of `status`. */
 const STORED_SHOWN_MAX = 20
@@ -49,6 +50,8 @@ interface Status {
   detailsError?: string
   /** The cluster's queues that need an operator. They do not affect readiness. Absent if the node did not report them. */
   queueProblems?: Problems | undefined
+  /** Likewise, the tenants that are at a quota on stored messages. */
+  quotaProblems?: QuotaProblems | undefined
 }
 
 /** Prints the readiness, cluster and listeners of a node. */
@@ -68,8 +71,8 @@ async function fetchStatus(target: FoundTarget): Promise<Status> {
     const isLocal = pid !== null || target.defaultMqttUrl !== undefined
     const { ready, degraded = false, reasons } = await getReadiness(target, isLocal)
     const details = await fetchDetails(target)
-    const queueProblems = ready && details.details.hostId !== undefined ? await fetchProblems(target) : undefined
-    return { pid, api, ready, degraded, reasons, ...details, queueProblems }
+    const problems = ready && details.details.hostId !== undefined ? await fetchProblems(target) : {}
+    return { pid, api, ready, degraded, reasons, ...details, ...problems }
   } catch (error) {
     return unreachable(`${api} is unreachable: ${errorMessage(error)}`)
   }
@@ -86,17 +89,23 @@ async function fetchDetails(target: Target): Promise<Pick<Status, 'details' | 'd
   }
 }
 
-/** Returns undefined if the request fails, as it does on a node of an earlier release. */
-function fetchProblems(target: Target): Promise<Problems | undefined> {
-  return apiRequestTo(target, 'GET /queue-problems', { to: 'list queues', msMax: HTTP_MS_MAX }).catch(() => undefined)
+/** Leaves out a list whose request fails, as it does on a node of an earlier release. */
+async function fetchProblems(target: Target): Promise<Pick<Status, 'queueProblems' | 'quotaProblems'>> {
+  const [queueProblems, quotaProblems] = await Promise.all([
+    apiRequestTo(target, 'GET /queue-problems', { to: 'list queues', msMax: HTTP_MS_MAX }).catch(() => undefined),
+    apiRequestTo(target, 'GET /quota-problems', { to: 'list quotas', msMax: HTTP_MS_MAX }).catch(() => undefined),
+  ])
+  return { queueProblems, quotaProblems }
 }
 
-function formatStatus({ pid, api, ready, degraded, reasons, details, detailsError, queueProblems }: Status): string {
+function formatStatus(found: Status): string {
+  const { pid, api, ready, degraded, reasons, details, detailsError, queueProblems, quotaProblems } = found
   const own = pid === null ? '' : `, pid ${pid}`
   const state = degraded ? 'ready (degraded)' : ready ? 'ready' : 'not ready'
   const missing = detailsError === undefined ? '' : `  ${formatLine(detailsError)}`
   const queues = queueProblems === undefined ? '' : formatProblems(queueProblems, '  queue      ')
-  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${queues}${missing}`
+  const quotas = quotaProblems === undefined ? '' : formatQuotaProblems(quotaProblems, '  quota      ')
+  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${queues}${quotas}${missing}`
 }
 
 /** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */

@@ -4,6 +4,7 @@ import { NodeServer, type NodeServerParts } from '../../admin/node-service/serve
 import { NODE_SERVICE } from '../../admin/node-service/service.ts'
 import type { NodeStatus } from '../../admin/node-service/status.ts'
 import type { Rebalance } from '../../admin/rebalance/rebalance.ts'
+import { localShares } from '../../admin/tenants/full-quotas.ts'
 import { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { maintenanceRoutes } from '../../api/v1/maintenance.ts'
@@ -38,6 +39,7 @@ export function serveNodeService(parts: NodeServiceParts): {
     const own = collectNodeStats({ traffic, stored: services.stored, events }, (clock.monotonic() - startedMs) / 1_000)
     return sumOf([own, ...(parts.workers?.reports.map((report) => report.statistics) ?? [])])
   }
+  const retained = () => retain.tenants(new Set(parts.ranges.led('retain').map(({ id }) => id)))
   const server: NodeServerParts = {
     nodes,
     names,
@@ -48,6 +50,7 @@ export function serveNodeService(parts: NodeServiceParts): {
     logLevels,
     rebalance,
     quotas: new QuotaAdmin({ nodes, quotas, settings, retain }),
+    storedShares: () => localShares({ quotas, settings, retained }),
     statistics: () => ({
       ...statistics(),
       publishes: config.mqtt.sys.enabled && !parts.ranges.isEvicted(),

@@ -1,10 +1,11 @@
+import { listFullQuotas } from '../../admin/tenants/full-quotas.ts'
 import { PrefixCheck } from '../../admin/tenants/prefix-check.ts'
 import { QuotaAdmin } from '../../admin/tenants/quota-admin.ts'
 import { SettingsAdmin } from '../../admin/tenants/settings-admin.ts'
 import { StateAdmin } from '../../admin/tenants/state-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { tenantStateRoutes } from '../../api/v1/tenant-states.ts'
-import { quotaRoute, settingsRoutes } from '../../api/v1/tenants.ts'
+import { quotaProblemsRoute, quotaRoute, settingsRoutes } from '../../api/v1/tenants.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { hasMatchingRole } from '../../cluster/roles.ts'
 import { storedTenantValues } from '../settings/in-force.ts'
@@ -35,6 +36,7 @@ export function tenantRoutes(parts: NodeParts): ApiRoute[] {
     quotaRoute(new QuotaAdmin({ nodes: cluster.nodes, quotas, settings, retain: services.parts.retain }), (tenant) =>
       countsOf(parts, tenant),
     ),
+    quotaProblemsRoute(() => listFullQuotas({ nodes: cluster.nodes, queues: services.parts.inbox.queues })),
     ...wireLimits(gates, services),
   ]
 }

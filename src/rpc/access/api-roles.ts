@@ -54,6 +54,7 @@ export const ROLE_OF = {
   'GET /members/{id}': 'read',
   'GET /overview': 'read',
   'GET /queue-problems': 'read',
+  'GET /quota-problems': 'read',
   'GET /ranges': 'read',
   'GET /ranges/{id}': 'read',
   'POST /ranges/{id}/{act}': 'admin',

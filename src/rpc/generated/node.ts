@@ -49,6 +49,8 @@ export interface NodeRpc {
   moveLocalConnections(request: MoveLocalConnectionsRequest, call: CallContext): Promise<MoveProgress>
   /** Only for nodes: returns a tenant's usage on the called node. */
   getLocalUsage(request: TenantRequest, call: CallContext): Promise<Usage>
+  /** Only for nodes: returns what tenants use of their storage quotas in the ranges that the called node leads. */
+  listLocalStoredShares(request: ListLocalStoredSharesRequest, call: CallContext): Promise<StoredShares>
 }
 
 export const NODE_PROTO: ProtoService<NodeRpc> = {
@@ -76,6 +78,7 @@ export const NODE_PROTO: ProtoService<NodeRpc> = {
     getLocalLoad: 'unary',
     moveLocalConnections: 'unary',
     getLocalUsage: 'unary',
+    listLocalStoredShares: 'unary',
   },
 }
 
@@ -696,6 +699,22 @@ export interface MoveLocalConnectionsRequest {
   perSecond: number
   /** The nodes to redirect the clients to, at most 256. */
   to: readonly RedirectTarget[]
+}
+
+export type ListLocalStoredSharesRequest = Record<string, never>
+
+export interface StoredShares {
+  /** The fullest come first, and small ones are left out. */
+  shares: readonly StoredShare[]
+}
+
+export interface StoredShare {
+  tenant: string
+  /** The name of the resource, such as `streamBytes`. */
+  name: string
+  used: number
+  /** The tenant's cluster-wide quota. */
+  limit: number
 }
 
 export interface Usage {

@@ -100,6 +100,11 @@ export class Quotas implements QuotaIndex, MetricSource {
     return this.#allocator.of(tenant)
   }
 
+  /** Returns the tenants that are in use on this process, or have data under a quota in the ranges that it leads. */
+  tracked(): Iterable<TenantQuotaUsage> {
+    return this.#allocator.uses.values()
+  }
+
   /** Whether the tenant has connections or recent traffic on this process. */
   isInUse(tenant: TenantId): boolean {
     const use = this.#allocator.uses.get(tenant)
