@@ -44,7 +44,10 @@ export function validateTenant(tenant: string): void {
   throw new BrokerError('INVALID_ARGUMENT', message)
 }
 
-/** `acme/alice` is user `alice` of tenant `acme`; a name without `/` belongs to the default tenant. */
+/**
+ * `acme/alice` is user `alice` of tenant `acme`; a name without `/` belongs to the default tenant. This reads an
+ * operator's file or command, where an invalid tenant is a mistake to report. For a client, use {@link splitLogin}.
+ */
 export function splitUserName(username: string): { tenant: string; user: string } {
   const slash = username.indexOf('/')
   if (slash < 0) return { tenant: DEFAULT_TENANT, user: username }
@@ -54,6 +57,20 @@ export function splitUserName(username: string): { tenant: string; user: string 
 /** Returns how user names are read under `plugins.tenantFromUser`. If it is false, a `/` is an ordinary character. */
 export function userNameReader(tenantFromUser = true): UserNameReader {
   return tenantFromUser ? splitUserName : wholeUserName
+}
+
+/**
+ * Splits the user name that a client sends. The text before the first `/` selects a tenant only if it is a valid tenant
+ * name. Otherwise the whole text is the user, because some clients send a version such as `?sdk=python/1.5` there.
+ */
+export function splitLogin(username: string): { tenant: string; user: string } {
+  const named = splitUserName(username)
+  return isTenantName(named.tenant) ? named : wholeUserName(username)
+}
+
+/** Like {@link userNameReader}, for the user name that a client sends. */
+export function loginReader(tenantFromUser = true): UserNameReader {
+  return tenantFromUser ? splitLogin : wholeUserName
 }
 
 function wholeUserName(user: string): { tenant: string; user: string } {
@@ -68,7 +85,7 @@ function wholeUserName(user: string): { tenant: string; user: string } {
  */
 export function readClaim(request: AuthRequest, mapping: CertificateMapping, tenantFromUser = true): Claim {
   const { certificate, username } = request
-  const named = username === null ? null : userNameReader(tenantFromUser)(username)
+  const named = username === null ? null : loginReader(tenantFromUser)(username)
   if (
     certificate === null ||
     (certificate.tenant === undefined && mapping.tenantFrom === 'none' && mapping.userFrom === 'none')

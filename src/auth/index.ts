@@ -7,7 +7,9 @@ export { type ClientAuth, GuardedAuth, type GuardedAuthOptions } from './guard.t
 export {
   type CertificateField,
   type CertificateMapping,
+  loginReader,
   NO_ENHANCED_AUTH,
+  splitLogin,
   splitUserName,
   type UserNameReader,
   userNameReader,

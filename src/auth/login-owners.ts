@@ -1,7 +1,6 @@
 import { setBounded } from '../base/collections/bounded-map.ts'
-import { DEFAULT_TENANT, isTenantName } from '../model/ids.ts'
 import type { AuthRequest, AuthResult, ExtendedAuthResult } from '../plugin/contract.ts'
-import { splitUserName } from './identity.ts'
+import { splitLogin } from './identity.ts'
 
 const USERS_MAX = 100_000
 const NAME_LENGTH_MAX = 256
@@ -32,6 +31,5 @@ function nameOf({ username, clientId }: Login): string {
 }
 
 function claimOf({ username }: Login): string {
-  const { tenant } = splitUserName(username ?? '')
-  return isTenantName(tenant) ? tenant : DEFAULT_TENANT
+  return splitLogin(username ?? '').tenant
 }

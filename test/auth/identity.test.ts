@@ -6,6 +6,7 @@ import { isTenantName } from '../../src/model/ids.ts'
 import { authRequest } from '../plugin/helpers.ts'
 
 const CERTIFICATE = { commonName: 'dev-1', subject: { CN: 'dev-1', O: 'acme', OU: 'a/b' }, fingerprint: 'f' }
+const SDK = '?SDK=IoTDeviceSDK/Python&Version=1.5.0'
 const claim = (username: string | null, mapping: Partial<CertificateMapping> | null) =>
   readClaim(authRequest({ username, certificate: mapping === null ? null : CERTIFICATE }), {
     ...NO_CERTIFICATE_MAPPING,
@@ -18,6 +19,11 @@ describe('the identity that a client claims', () => {
     ['a plain name', 'alice', {}, is('default', 'alice')],
     ['tenant/user', 'acme/alice', {}, is('acme', 'alice')],
     ['only the first slash counts', 'acme/a/b', {}, is('acme', 'a/b')],
+    ['an empty text is no tenant', '/alice', {}, is('default', '/alice')],
+    ['a wildcard is no tenant', '+/alice', {}, is('default', '+/alice')],
+    ['the name of an SDK is no tenant', SDK, {}, is('default', SDK)],
+    ['the name of an SDK after a login', `acme/alice${SDK}`, {}, is('acme', `alice${SDK}`)],
+    ['the name of an SDK, with the tenant from the certificate', SDK, { tenantFrom: 'o' }, is('acme', SDK)],
     ['nobody', null, {}, is('default', null)],
     ['an empty name', '', {}, is('default', '')],
     ['no certificate on a listener that could use one', 'other/bob', null, is('other', 'bob')],
@@ -46,8 +52,6 @@ describe('the identity that a client claims', () => {
       { tenantFrom: 'o' },
       'differs from the one in the certificate',
     ],
-    ['an empty tenant', '/alice', {}, 'not a valid tenant name'],
-    ['a tenant with a wildcard', '+/alice', {}, 'not a valid tenant name'],
     ['a field that is not a tenant name', 'alice', { tenantFrom: 'ou' }, 'not a valid tenant name'],
   ] as const)('%s is refused', (_, username, mapping, reason) => {
     expect(claim(username, mapping)).toEqual({ ok: false, reason: expect.stringContaining(reason) })
@@ -81,7 +85,9 @@ describe('auth none', () => {
       identity: { tenant: 'acme', user: 'alice', permissions: { all: true } },
     })
     expect(auth.authenticate(authRequest())).toMatchObject({ identity: { tenant: 'default', user: '' } })
-    expect(auth.authenticate(authRequest({ username: ' /x' }))).toMatchObject({ result: 'refused', reasonCode: 0x86 })
+    expect(auth.authenticate(authRequest({ username: SDK }))).toMatchObject({
+      identity: { tenant: 'default', user: SDK },
+    })
   })
 
   test('takes the tenant from the certificate if the listener is configured to', () => {

@@ -1,4 +1,4 @@
-import { splitUserName } from '../../auth/index.ts'
+import { splitLogin } from '../../auth/index.ts'
 import { setBounded } from '../../base/collections/bounded-map.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { LaneKey } from './wait-queue.ts'
@@ -7,8 +7,6 @@ import type { LaneKey } from './wait-queue.ts'
 const REMEMBERED_MAX = 10_000
 /** For this long after a failed login, an address has no access to its tenant's lane. */
 const DISTRUST_MS = 60_000
-/** The length of the longest valid tenant name, in UTF-16 code units. */
-const NAME_LENGTH_MAX = 128
 
 /**
  * Assigns new connections to the lanes between which admissions are divided. A client is authenticated only after it is
@@ -62,7 +60,7 @@ export class Lanes {
 }
 
 function claimedName(listener: string, username: string | null): string {
-  return `${listener} ${splitUserName(username ?? '').tenant.slice(0, NAME_LENGTH_MAX)}`
+  return `${listener} ${splitLogin(username ?? '').tenant}`
 }
 
 function failureKey(address: string, lane: LaneKey | undefined): string {

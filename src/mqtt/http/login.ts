@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { currentLimits, userNameReader, withSparkplugPermissions } from '../../auth/index.ts'
+import { currentLimits, loginReader, userNameReader, withSparkplugPermissions } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { wallClock } from '../../base/time/clock.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
@@ -139,8 +139,7 @@ export class ConnectionLogin {
     const { auth } = this.#services
     const claim = this.#claimOf(socket, credentials, given)
     const named =
-      auth.claimedLogin?.(authRequestOf(claim)) ??
-      userNameReader(auth.tenantFromUser)(withoutToken(claim.username ?? ''))
+      auth.claimedLogin?.(authRequestOf(claim)) ?? loginReader(auth.tenantFromUser)(withoutToken(claim.username ?? ''))
     return {
       socket,
       tenant: '' as TenantId,
@@ -156,6 +155,7 @@ export class ConnectionLogin {
    */
   #claimOf(socket: ConnectionInfo, { username, password }: Credentials, given: string | null): Claim {
     const { auth, assignClientId } = this.#services
+    // The id omits even an invalid tenant: a webhook may accept such a name, and its device must keep its id.
     const user =
       username !== null && withoutToken(username) === username && userNameReader(auth.tenantFromUser)(username).user
     const name =

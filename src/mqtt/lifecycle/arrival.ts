@@ -1,4 +1,4 @@
-import { splitUserName } from '../../auth/index.ts'
+import { splitLogin } from '../../auth/index.ts'
 import type { LoginWait } from '../../plugin/login-wait.ts'
 import { type Applicant, type ArrivingClient, BUSY, type Claim, type LaneKey, type Ticket } from '../admission/index.ts'
 import { REASON } from '../codec/index.ts'
@@ -118,7 +118,7 @@ export class Arrival implements Applicant {
     const lane = admission.lanes.accepted(client.socket.listener, tenant)
     // A token or webhook can name another tenant than the user name did. The client then waits among that tenant's.
     // After a TLS handshake it does not, because the handshake would be wasted if the client gave up.
-    if (!client.socket.secure && splitUserName(this.#naming(username) ?? '').tenant !== tenant) this.end()
+    if (!client.socket.secure && splitLogin(this.#naming(username) ?? '').tenant !== tenant) this.end()
     let waited = false
     let isDecided = false
     const decided = (granted: boolean) => {

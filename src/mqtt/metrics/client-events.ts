@@ -1,4 +1,4 @@
-import { type UserNameReader, userNameReader } from '../../auth/index.ts'
+import { loginReader, type UserNameReader } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { type EventDetail, eventFailureReason } from '../../events/index.ts'
 import { MessageRefused } from '../../model/refusals.ts'
@@ -57,7 +57,7 @@ export class ClientEvents {
     const { events } = this.#services
     const { tenant, clientId, session } = client
     const { reasonCode, initiator } = effect
-    const readName = userNameReader(this.#services.auth.tenantFromUser)
+    const readName = loginReader(this.#services.auth.tenantFromUser)
     const eventReason = initiator === 'broker' ? brokerReason(refusalEventReason(reasonCode)) : 'connection-lost'
     if (eventReason === 'bad-credentials' || eventReason === 'not-authorized')
       this.#services.traffic.authFailed(claimedTenant(client, readName))
