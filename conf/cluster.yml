@@ -737,14 +737,15 @@ tenants:
     # Maximum rate at which bytes are written to one client. Above it, the client is treated as a slow
     # consumer; 0 = no limit. (bytes per second from 0 to 1GiB)
     #writtenBytesPerSecondMax: 0
-    # Maximum topic filters in one SUBSCRIBE. Home automation clients send up to 500. (an integer from 1 to
-    # 65535)
-    #filtersPerSubscribeMax: 1000
+    # Maximum topic filters in one SUBSCRIBE. Keep it at or above filtersPerSessionMax, because some clients
+    # repeat all their subscriptions in one packet when they reconnect. (an integer from 1 to 65535)
+    #filtersPerSubscribeMax: 65535
     # Maximum subscriptions per session. This limits the memory that one client can use. (an integer from 1 to
     # 1000000)
     #filtersPerSessionMax: 20000
     # Maximum total size of the topic filters of one session, which are kept in memory. The default fits
-    # 20,000 filters of 200 bytes. (bytes from 64KiB to 1GiB)
+    # 20,000 filters of 200 bytes. A client that repeats them all in one packet also needs a packetBytesMax
+    # that fits them. (bytes from 64KiB to 1GiB)
     #filterBytesPerSessionMax: 4MiB
     # Minimum keep-alive for MQTT 5 clients. A shorter one is raised to this value, but a disabled keep-alive
     # stays disabled; 0 = no minimum. (an integer from 0 to 65535 seconds)

@@ -93,12 +93,13 @@ export const CLIENT_SETTINGS = {
   },
   filtersPerSubscribeMax: {
     type: 'integer',
-    default: 1_000,
+    default: 65_535,
     min: 1,
     max: 65_535,
     unit: 'count',
     live: true,
-    sentence: 'Maximum topic filters in one SUBSCRIBE. Home automation clients send up to 500.',
+    sentence:
+      'Maximum topic filters in one SUBSCRIBE. Keep it at or above filtersPerSessionMax, because some clients repeat all their subscriptions in one packet when they reconnect.',
   },
   filtersPerSessionMax: {
     type: 'integer',
@@ -117,7 +118,7 @@ export const CLIENT_SETTINGS = {
     unit: 'bytes',
     live: true,
     sentence:
-      'Maximum total size of the topic filters of one session, which are kept in memory. The default fits 20,000 filters of 200 bytes.',
+      'Maximum total size of the topic filters of one session, which are kept in memory. The default fits 20,000 filters of 200 bytes. A client that repeats them all in one packet also needs a packetBytesMax that fits them.',
   },
   keepAliveSecondsMin: {
     type: 'integer',

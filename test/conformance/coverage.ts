@@ -79,7 +79,7 @@ bugs is planted in a copy of the broker, and each must make a named test fail.
 | Unknown protocol | An unknown level gets return code 1, or 0x84 from level 6 on. An unknown protocol name closes the connection without a CONNACK. |
 | Shared subscriptions | \`$share/{group}/{filter}\` and the ordered \`$oshare/{group}/{filter}\` work in every version. They cannot be nested. |
 | Overlapping subscriptions | A client gets one copy, with the highest QoS and all subscription identifiers. The tenant setting \`overlappingSubscriptions\` can select one copy per identifier. |
-| Very large packets | More than 16,384 filters or user properties in a packet other than PUBLISH are refused with 0x97. |
+| Very large packets | More than 65,535 filters or 16,384 user properties in a packet other than PUBLISH are refused with 0x97. |
 
 ## One optional departure
 

@@ -12,8 +12,11 @@ import { PACKET, type ProtocolVersion } from './packet-type.ts'
 import { readProperties } from './properties.ts'
 import { isReasonAllowed, REASON, reasonName } from './reason.ts'
 
-/** Maximum filters per packet, so that decoding fits in one event loop turn. The specification sets no limit. */
-const FILTERS_MAX = 16_384
+/**
+ * Maximum filters per packet, which bounds the time to decode it. It is the highest value of the tenant setting
+ * `filtersPerSubscribeMax`. The specification sets no limit.
+ */
+const FILTERS_MAX = 65_535
 
 const QOS = 0x03
 const NO_LOCAL = 0x04

@@ -10,6 +10,9 @@ import { isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import { mayReplay } from './stream-requests.ts'
 import type { Subscribed } from './subscriptions.ts'
 
+/** Maximum authorization checks in flight for one packet. Each may be a webhook call, and those share one queue. */
+const CHECKS_IN_FLIGHT_MAX = 1_000
+
 /**
  * Returns the shared subscriptions of a persistent session that the ACL denies. They must be removed, so that other
  * members get the messages. Denied ordinary subscriptions stay, and their messages are dropped on delivery by {@link
@@ -38,8 +41,30 @@ export function deniedOf<Known extends Subscribed>(permissions: Permissions, sub
 }
 
 /**
+ * Checks the filters of a SUBSCRIBE in batches, and returns the decisions in their order. It returns a promise only if a
+ * check does. Once the connection has closed, the remaining filters are denied without a check.
+ */
+export function checkInBatches<Filter>(
+  client: ClientInfo,
+  filters: readonly Filter[],
+  check: (filter: Filter, index: number) => SubscribeDecision | Promise<SubscribeDecision>,
+  decisions: SubscribeDecision[] = [],
+): SubscribeDecision[] | Promise<SubscribeDecision[]> {
+  while (decisions.length < filters.length) {
+    const start = decisions.length
+    const batch = filters
+      .slice(start, start + CHECKS_IN_FLIGHT_MAX)
+      .map((filter, i) => client.session.state !== 'closed' && check(filter, start + i))
+    if (batch.some((decision) => decision instanceof Promise))
+      return Promise.all(batch).then((decided) => checkInBatches(client, filters, check, decisions.concat(decided)))
+    decisions.push(...(batch as SubscribeDecision[]))
+  }
+  return decisions
+}
+
+/**
  * Returns the filters of an UNSUBSCRIBE that the client may not remove. If the authorizer is unavailable, it returns null, after
- * {@link RETRY_DELAY_MS}. A packet may have any number of filters, so they are checked in batches of a SUBSCRIBE's size.
+ * {@link RETRY_DELAY_MS}. A packet may have any number of filters, so they are checked in batches.
  */
 export async function deniedUnsubscribes(
   { session }: ClientInfo,
@@ -47,7 +72,7 @@ export async function deniedUnsubscribes(
   filters: readonly string[],
 ): Promise<Set<string> | null> {
   const { permissions } = session.identity!
-  const { filtersPerSubscribeMax: size } = session.settings!
+  const size = Math.min(session.settings!.filtersPerSubscribeMax, CHECKS_IN_FLIGHT_MAX)
   const denied = new Set<string>()
   for (let start = 0; start < filters.length && session.state === 'open'; start += size) {
     const batch = filters.slice(start, start + size)

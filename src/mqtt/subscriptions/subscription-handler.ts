@@ -11,7 +11,7 @@ import type { Services } from '../services.ts'
 import type { FilterOutcome, FilterRequest, Input } from '../session/effects.ts'
 import { isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import { type AdminSubscription, checkAdminSubscription } from '../session/subscriptions.ts'
-import { deniedOf, deniedShares, deniedUnsubscribes, reportDenied } from './acl-checks.ts'
+import { checkInBatches, deniedOf, deniedShares, deniedUnsubscribes, reportDenied } from './acl-checks.ts'
 import { checkDeclaredGroup } from './declared-groups.ts'
 import { type PersistentServices, PersistentSubscriptions } from './persistent-subscriptions.ts'
 import { mayReplay, namesStream } from './stream-requests.ts'
@@ -108,9 +108,13 @@ export class SubscriptionHandler {
     const { filtersPerSubscribeMax: max } = client.session.settings!
     // Topic filters beyond the maximum number per SUBSCRIBE are refused without an authorization check, because each
     // check may be a webhook call.
-    const decisions = packet.subscriptions.map(({ filter, qos }, i) => i < max && this.#maySubscribe(filter, qos))
-    if (!decisions.some((decision) => decision instanceof Promise)) return decided(decisions as SubscribeDecision[])
-    pauseUntil(this.#reads, client, Promise.all(decisions), decided)
+    const decisions = checkInBatches(
+      client,
+      packet.subscriptions,
+      ({ filter, qos }, i) => i < max && this.#maySubscribe(filter, qos),
+    )
+    if (decisions instanceof Promise) pauseUntil(this.#reads, client, decisions, decided)
+    else decided(decisions)
   }
 
   /**
@@ -293,7 +297,9 @@ export class SubscriptionHandler {
    * them. Otherwise a later ACL change could restore the outdated subscriptions.
    */
   #forgetRevoked(filters: readonly string[]): void {
-    if (this.#revoked.length > 0) this.#revoked = this.#revoked.filter(({ filter }) => !filters.includes(filter))
+    if (this.#revoked.length === 0) return
+    const named = new Set(filters)
+    this.#revoked = this.#revoked.filter(({ filter }) => !named.has(filter))
   }
 
   #subscribeWithinRate(filters: readonly FilterRequest[]): Promise<FilterOutcome[]> {

@@ -8,10 +8,12 @@ import {
   PublishView,
   parsePublish,
 } from '../../../src/mqtt/codec/index.ts'
+import { SETTINGS } from '../../../src/tenant/settings.ts'
 import { decodeFrame } from './bytes.ts'
 import { encodeForwarded } from './peer.ts'
 
 const MAX = 16_384
+const FILTERS_MAX = SETTINGS.filtersPerSubscribeMax.max
 const REFUSED = { type: 'error', reasonCode: 0x97 }
 
 const options = { qos: 0 as const, noLocal: false, retainAsPublished: false, retainHandling: 0 }
@@ -33,9 +35,9 @@ describe('limits per packet', () => {
       properties: {},
     })
     for (const make of [subscribe, unsubscribe]) {
-      const read = decodeFrame(encodePacket(make(MAX), 4), 4, 'from-client')
+      const read = decodeFrame(encodePacket(make(FILTERS_MAX), 4), 4, 'from-client')
       expect(read.type).toBe(make(1).type)
-      expect(decodeFrame(encodePacket(make(MAX + 1), 4), 4, 'from-client')).toMatchObject(REFUSED)
+      expect(decodeFrame(encodePacket(make(FILTERS_MAX + 1), 4), 4, 'from-client')).toMatchObject(REFUSED)
     }
   })
 

@@ -269,6 +269,37 @@ describe('count', () => {
     expect(client.transport.paused).toBe(false)
   })
 
+  test.each([
+    ['that ends with its connection', {}],
+    ['that stays', { clientId: 'p', cleanStart: false, properties: { sessionExpiryInterval: 60 } }],
+  ])('by default, a session %s gets all its filters from one packet', async (_what, options) => {
+    const client = await (await new Harness().start()).connect(options)
+    const filters = upTo(20_000).map((i) => `f/${i}`)
+    expect(await subscribeTo(client, filters)).toEqual(filters.map(() => 0))
+    client.send({ type: 'unsubscribe', packetId: 9, filters, properties: {} })
+    expect((await client.expect('unsuback')).reasonCodes).toEqual(filters.map(() => 0))
+  })
+
+  test('the authorizer checks a thousand filters of a packet at a time', async () => {
+    let [pending, most] = [0, 0]
+    const check = async (filter: string) => {
+      most = Math.max(most, ++pending)
+      await Promise.resolve()
+      pending--
+      return filter !== 'f/2001'
+    }
+    const permissions = { all: false, publish: () => true, receive: () => true, subscribe: check, unsubscribe: check }
+    const identity = { ...identityOf(), permissions }
+    const harness = await new Harness({ auth: { authenticate: () => ({ result: 'accepted', identity }) } }).start()
+    const client = await harness.connect()
+    const filters = upTo(2_500).map((i) => `f/${i}`)
+    const codes = filters.map((filter) => (filter === 'f/2001' ? 0x87 : 0))
+    expect(await subscribeTo(client, filters)).toEqual(codes)
+    client.send({ type: 'unsubscribe', packetId: 9, filters, properties: {} })
+    expect((await client.expect('unsuback')).reasonCodes).toEqual(codes)
+    expect(most).toBe(1_000)
+  })
+
   test('filters over the limit are not sent to the authorizer', async () => {
     const asked: string[] = []
     const permissions = {

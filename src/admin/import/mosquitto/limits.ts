@@ -25,7 +25,6 @@ const MOSQUITTO_DEFAULTS = {
   queueBytesMax: 64 * 1024 ** 3,
   queueDropPolicy: 'newest',
   topicLevelsMax: 201,
-  filtersPerSubscribeMax: 65_535,
   payloadFormatValidation: false,
   overlappingSubscriptions: 'copy-each',
 } as const
