@@ -58,6 +58,15 @@ test('a will is reported if it is missing, duplicated, or published after a DISC
   ])
 })
 
+test("a will is reported if it follows a message of its client's next connection", () => {
+  const given = history()
+  const online = { topic: 't/online', outcome: 'unknown' } as const
+  given.publishes.push(publish('mortal1-1'), publish('mortal1-2-online', online))
+  const [will, next] = [delivery('mortal1-1'), delivery('mortal1-2-online', { topic: online.topic, packetId: 2 })]
+  expect(findingsOf({ ...given, deliveries: [will, next] })).toEqual([])
+  expect(findingsOf({ ...given, deliveries: [next, will] })).toEqual(['wills mortal1-1'])
+})
+
 test.each([
   ['the broker closed promptly, while another node was down', 'n1', 1_020, false, 1],
   ['the broker sent a DISCONNECT of its own', 'n1', 1_020, true, 0],

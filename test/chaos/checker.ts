@@ -41,7 +41,7 @@ export type CheckName = (typeof checkNames)[number]
  *
  * - `owners`: two connections of one client id were active at the same time.
  * - `routes`: a route outlived its subscriber.
- * - `wills`: a will was missing, duplicated, or published after DISCONNECT.
+ * - `wills`: a will was missing, duplicated, published after DISCONNECT, or overtaken by its client's next connection.
  * - `presence`: a presence version went down, or the last state was not the true one.
  * - `delayed`: a delayed message was missing, duplicated or early.
  * - `streams`: a stream or one of its readers lost, repeated or reordered a message.
@@ -136,6 +136,7 @@ export class ChaosChecker {
     for (const { id, session } of history.deliveries) {
       if (this.#cancelled.has(id)) this.report('wills', session, `${id} fired after its client had sent DISCONNECT`)
     }
+    this.#lateWills(published)
     this.#count()
     this.#forget(isGone)
     return this.findings.slice(already)
@@ -162,6 +163,21 @@ export class ChaosChecker {
       session,
       `its older connection got ${id} at ${times[2]} ms, sent at ${times[1]} ms, after CONNACK of the newer one at ${times[0]} ms`,
     )
+  }
+
+  /** A will's `number` is that of its connection. Its outcome is `ok` if the broker had accepted that connection. */
+  #lateWills(published: ReadonlyMap<string, Publish>): void {
+    const newest = new Map<string, Publish>()
+    const seen = new Set<string>()
+    for (const { id, session } of this.#history.deliveries) {
+      const publish = published.get(id)
+      if (publish === undefined || !id.startsWith('mortal') || seen.has(`${session} ${id}`)) continue
+      seen.add(`${session} ${id}`)
+      const stream = `${session} ${publish.publisher}`
+      const later = newest.get(stream)
+      if (later === undefined || later.number <= publish.number) newest.set(stream, publish)
+      else if (publish.outcome === 'ok') this.report('wills', session, `${id} arrived after ${later.id}`)
+    }
   }
 
   #count(): void {
@@ -195,6 +211,6 @@ export class ChaosChecker {
 
 /** Maps a violation of the durability checker to the name of a check here. */
 function kindOf({ kind, detail }: Violation): CheckName {
-  // The "mortal" clients publish only wills.
+  // The "mortal" clients expect only their wills to arrive.
   return (kind === 'lost' || kind === 'doubled') && detail.startsWith('mortal') ? 'wills' : kind
 }

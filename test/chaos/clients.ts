@@ -159,3 +159,20 @@ export class WillClient extends Peer {
 
   protected override forgotten(): void {}
 }
+
+/** A {@link WillClient} that begins each connection with a message, which its earlier wills must precede. */
+export class ReturningClient extends WillClient {
+  protected override connected(): void {
+    super.connected()
+    const { clientId: publisher, connection: number } = this
+    const id = `${publisher}-${number}-online`
+    const topic = `w/${id}`
+    const sent = { sends: 1, sentMs: this.around.now(), answeredMs: null, outcome: 'unknown' } as const
+    this.around.history.publishes.push({ id, publisher, topic, qos: 1, number, ...sent })
+    this.send({ cmd: 'publish', messageId: 1, topic, payload: payloadOf(id), qos: 1, retain: false, dup: false })
+  }
+
+  protected override received(packet: Packet): void {
+    if (packet.cmd !== 'puback') super.received(packet)
+  }
+}

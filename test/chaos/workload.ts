@@ -6,7 +6,7 @@ import { untilReal } from '../durability/process-node.ts'
 import { Publisher } from '../durability/publisher.ts'
 import { Subscriber, type SubscriberOptions } from '../durability/subscriber.ts'
 import type { ChaosChecker } from './checker.ts'
-import { CleanSubscriber, RoamingSubscriber, type StaleDelivery, WillClient } from './clients.ts'
+import { CleanSubscriber, ReturningClient, RoamingSubscriber, type StaleDelivery, type WillClient } from './clients.ts'
 import type { Cluster } from './cluster.ts'
 import type { Round } from './plan.ts'
 import { StormDevice } from './storm.ts'
@@ -105,7 +105,7 @@ export class ChaosWorkload {
       'passer',
       (options, i) => new CleanSubscriber({ ...subscriber(options, i), transient: true }),
     )
-    this.#mortals = many(6, 'mortal', (options) => new WillClient(options))
+    this.#mortals = many(6, 'mortal', (options) => new ReturningClient(options))
     this.#watcher = new Subscriber({
       ...this.optionsOf('watcher', 0),
       filter: 'w/#',

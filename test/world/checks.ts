@@ -25,6 +25,7 @@ export class Checks {
     this.#ledger = ledger
     this.#faults = faults
     this.#devices = devices
+    it.lacksQuorum = (fromMs, untilMs) => faults.lacksQuorum(fromMs, untilMs)
     it.metMs = () => faults.metMs
     it.apartUntilMs = () => faults.apartUntilMs
   }

@@ -230,6 +230,7 @@ export class ClientConnection {
     }
     if (this.#inFlight.has(messageId!)) device.fail(`M9: packet id ${messageId} is used twice on ${this.name}`)
     this.#inFlight.add(messageId!)
+    if (this.#inFlight.size === device.receiveMaximum) device.session.exhaustedMs = device.ledger.nowMs
     if (this.#inFlight.size > device.receiveMaximum) {
       device.fail(
         `M9: ${this.#inFlight.size} messages in flight on ${this.name}, above its Receive Maximum of ${device.receiveMaximum}`,

@@ -135,7 +135,10 @@ export class Device {
     const kept = will !== undefined || this.#keeps(clean)
     const link = new ClientConnection(this, machine, { number: this.links.length + 1, cleanStart: clean, kept })
     this.links.push(link)
-    if (will !== undefined) this.wills.set(link, will)
+    if (will !== undefined) {
+      this.wills.set(link, will)
+      will.publish.connection = link
+    }
     const packet: IConnectPacket = {
       cmd: 'connect',
       protocolId: 'MQTT',
@@ -398,6 +401,7 @@ export class Device {
     const link = this.current!
     if (state === 'recorded') return link.send({ cmd: 'pubrel', messageId: id } as Packet)
     publish.attempts++
+    publish.connection ??= link
     publish.nodes.add(link.machine.name)
     const { topic, qos, retain } = publish
     link.send({

@@ -8,6 +8,15 @@ export class Violation extends Error {
 /** The shared subscription whose deliveries are checked. */
 export const GROUP = '$share/g/s/+'
 
+/** What the checks of the order need to know about a client's connection. */
+interface Connection {
+  readonly connectedMs: number
+  /** When the CONNACK left the broker; null before. */
+  readonly ownsSinceMs: number | null
+  /** Whether it has a persistent session or a will. */
+  readonly kept: boolean
+}
+
 /** One published message and its outcome. Messages are numbered in the order of sending. */
 export interface Publish {
   readonly number: number
@@ -20,6 +29,8 @@ export interface Publish {
   readonly will: boolean
   /** When the message was first sent. For a will, the time of its CONNECT. */
   readonly sentMs: number
+  /** The connection on which it was first sent. For a will, the one that set it. */
+  connection: Connection | null
   /** How many times it was sent. */
   attempts: number
   /** Nodes to which it was sent, by name. */
@@ -53,6 +64,16 @@ export class PublishHistory {
     this.#it.count('late messages of publishers that moved')
   }
 
+  /** Counts a will that arrived after a message of its client's next connection. */
+  noteLateWill(cause: string): void {
+    this.#it.count(`excused: late will, ${cause}`)
+  }
+
+  /** Whether this connection may have been accepted while its session's range had no quorum. */
+  lackedQuorum({ connectedMs, ownsSinceMs }: Connection): boolean {
+    return this.#it.lacksQuorum(connectedMs, ownsSinceMs!)
+  }
+
   /** Whether any node has been down or unreachable since `ms`, or so shortly before that links had not reconnected. */
   apartSince(ms: number): boolean {
     return this.#it.apartUntilMs() + LINK_MS > ms
@@ -67,6 +88,7 @@ export class PublishHistory {
       ...fields,
       number: this.publishes.length,
       sentMs: this.nowMs,
+      connection: null,
       attempts: 0,
       nodes: new Set<string>(),
       outcome: 'open',

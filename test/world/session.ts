@@ -34,6 +34,8 @@ export class SessionState {
   readonly incoming = new Map<number, Publish>()
   /** QoS 1 messages that were received but not yet acknowledged. */
   readonly unacknowledged = new Map<number, Publish>()
+  /** When the broker last used up the client's Receive Maximum, after which QoS 0 messages may pass the others. */
+  exhaustedMs = Number.NEGATIVE_INFINITY
   readonly #seen = new Map<number, Seen>()
   readonly #last = new Map<string, number>()
   /**
@@ -44,6 +46,8 @@ export class SessionState {
   readonly #overdue = new Map<string, Publish>()
   /** The last live (not retained) delivery, by topic. */
   readonly #live = new Map<string, Publish>()
+  /** By publisher and QoS of the delivery, a message from the latest of its connections. */
+  readonly #newest = new Map<string, Publish>()
   readonly #name: string
   readonly #ledger: PublishHistory
   #lastId = 0
@@ -122,7 +126,10 @@ export class SessionState {
     }
     // A message first sent before the subscription arrives at the position of its retransmission.
     const first = publish.attempts === 1 || publish.sentMs > sinceMs
-    if (before === undefined && !shared && first) this.#checkOrder(publish, persistent, qos)
+    if (before === undefined && !shared) {
+      this.#checkWillOrder(publish, persistent, qos)
+      if (first && !publish.will) this.#checkOrder(publish, persistent, qos)
+    }
     this.#note(message, link)
   }
 
@@ -156,13 +163,28 @@ export class SessionState {
     if (qos === 1 && this.incoming.has(id)) this.#fail(`M9: message ${publish.number} changes its QoS`)
   }
 
+  /** M6: a will does not follow a message of its client's next connection. `came` is the QoS of the delivery. */
+  #checkWillOrder(publish: Publish, persistent: boolean, came: number): void {
+    const { publisher, connection, will, number, sentMs } = publish
+    const sinceMs = connection?.ownsSinceMs ?? null
+    if (sinceMs === null) return
+    const isLater = (other?: Publish): other is Publish =>
+      other !== undefined && other.connection!.ownsSinceMs! > sinceMs
+    if (!isLater(this.#newest.get(`${publisher} ${came}`))) this.#newest.set(`${publisher} ${came}`, publish)
+    if (!will) return
+    for (const qos of [0, 1, 2]) {
+      const later = this.#newest.get(`${publisher} ${qos}`)
+      if (!isLater(later)) continue
+      const next = later.connection!
+      if (qos === 0 && this.exhaustedMs > sentMs) this.#ledger.noteLateWill('Receive Maximum exhausted')
+      else if (!next.kept && this.#ledger.lackedQuorum(next)) this.#ledger.noteLateWill('Clean Start without a quorum')
+      else if (!persistent && this.#ledger.apartSince(next.connectedMs)) this.#ledger.noteLateWill('broken link')
+      else this.#fail(`M6: will ${number} of ${publisher} arrived after message ${later.number} of a later connection`)
+    }
+  }
+
   /** M3: checks the order of one publisher's messages. `came` is the QoS of the delivery. */
-  #checkOrder(
-    { publisher, topic, qos, number, will, sentMs, outcome }: Publish,
-    persistent: boolean,
-    came: number,
-  ): void {
-    if (will) return
+  #checkOrder({ publisher, topic, qos, number, sentMs, outcome }: Publish, persistent: boolean, came: number): void {
     const stream = `${publisher} ${topic} ${qos}`
     const last = this.#last.get(stream)
     if (last !== undefined && last > number) {

@@ -8,12 +8,17 @@ import { BrokerWorld } from './world.ts'
 /** With these rules, the meta range outlives the quorum of a data range. */
 export const FIVE_META_VOTERS: readonly RuleText[] = [['services.cluster.voters', '5']]
 
-export function settledCluster(seed: number, nodes: number, rules: readonly RuleText[] = []): Promise<BrokerWorld> {
-  return settle(new BrokerWorld({ seed, nodes }), rules)
+export function settledCluster(
+  seed: number,
+  nodes: number,
+  rules: readonly RuleText[] = [],
+  rangeCount = 4,
+): Promise<BrokerWorld> {
+  return settle(new BrokerWorld({ seed, nodes }), rules, rangeCount)
 }
 
 /** Starts all nodes and waits until the replica counts are reached and nothing moves any more. */
-export async function settle(it: BrokerWorld, rules: readonly RuleText[] = []): Promise<BrokerWorld> {
+export async function settle(it: BrokerWorld, rules: readonly RuleText[] = [], rangeCount = 4): Promise<BrokerWorld> {
   const count = it.machines.length
   it.start(it.machines[0]!)
   await it.untilReady()
@@ -29,7 +34,7 @@ export async function settle(it: BrokerWorld, rules: readonly RuleText[] = []): 
     const hasPlans = balancerAdminOf(it.machines[0]!.node!).list().plan.length > 0
     return (
       ranges.meta.state.members.size === count &&
-      heard.length === 4 &&
+      heard.length === rangeCount &&
       heard.every(isReplicated) &&
       isQuiet &&
       !hasPlans

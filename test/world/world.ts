@@ -43,6 +43,8 @@ export class BrokerWorld {
   metMs: () => number = () => Number.POSITIVE_INFINITY
   /** The last time at which that was not the case. */
   apartUntilMs: () => number = () => Number.NEGATIVE_INFINITY
+  /** Whether a fault may have kept a node from reaching a quorum between the two times. */
+  lacksQuorum: (fromMs: number, untilMs: number) => boolean = () => false
   /** Records which nodes died, and which considered others dead. */
   readonly nodeLosses: NodeLossLog
   /** Event counts, by name. */
