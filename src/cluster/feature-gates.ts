@@ -111,6 +111,8 @@ export const FEATURE_GATES = {
   revocations: '0.6.0',
   'stored-settings': '0.6.0',
   'tenant-lifecycle': '0.6.0',
+  /** Adds the query `pending-wills`. */
+  'will-order': '0.7.0',
   'tenant-history': '0.7.0',
   'backup-origins': '0.7.0',
   /** Adds a message's identity to the forwarding batch and to a forwarded QoS 0 message of a session. */

@@ -96,8 +96,9 @@ export interface WillPublisher {
    * Publishes a will message like any other message. Resolves when it is in every matching session's queue, and
    * retained if requested. After a crash it is called again with the same message and `dedup`, so that the queues drop
    * the duplicate.
+   * @param routed called when the will has been handed to its receivers, so that later messages from this node follow it
    */
-  publishWill(owner: WillOwner, message: Message, dedup: Dedup): Promise<void>
+  publishWill(owner: WillOwner, message: Message, dedup: Dedup, routed?: () => void): Promise<void>
   /**
    * Removes a session's subscriptions from the routing table after the session expired, ended with its connection, or
    * was deleted.

@@ -129,8 +129,8 @@ export function createInbox(options: InboxOptions): Inbox & {
   if (options.isActive) observer.backlogs.isActive = options.isActive
   const listing = withBacklogQueries(withFillingQuery(inboxCoprocessor, observer.backlogs), observer, scheduleScan)
   const sweeping = withIndexedSweep(listing, observer, () => options.isOpen('indexed-sweep'))
-  const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)
-  const watch = withUsageHandover(withOrphanedWills(leases.leaders.watch, ports, clock), observer.stored, clock)
+  const coprocessor = withPacedTimers(sweeping, () => observer.wills.running.size, clock)
+  const watch = withUsageHandover(withOrphanedWills(leases.leaders.watch, clock), observer.stored, clock)
   const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })
   const { division: policy = NO_DIVISION } = options
   const led = () => observer.readers(options.others.led())

@@ -1,5 +1,4 @@
 import type { Logger } from '../base/logging.ts'
-import { TaskTracker } from '../base/scheduling/task-tracker.ts'
 import { equalKeys, subtract, within } from '../kv/engine/bytes.ts'
 import type { Bounds } from '../kv/engine/engine.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
@@ -15,17 +14,10 @@ import type { Grown, SessionFeed } from './feed/session-feed.ts'
 import { HolderIndex } from './fencing/holder-index.ts'
 import type { ObservedHolders } from './fencing/indexed-sweep.ts'
 import { partitionIn, sequenceBase } from './partitions/store/partitions.ts'
-import type {
-  ContendedEffect,
-  CountEffect,
-  Effect,
-  EndedEffect,
-  NodeEffect,
-  QueueChange,
-  WillEffect,
-} from './store/effects.ts'
+import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, QueueChange } from './store/effects.ts'
 import { inboxStart, isTransientMember, nameOf, ownerNameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker, type ScheduleScan } from './tenants/tenant-usage.ts'
+import { type ConfirmWill, WillAttempts } from './wills/will-attempts.ts'
 
 /**
  * Maximum number of session notifications that are buffered until {@link InboxObserver.start} is called. Further ones
@@ -38,8 +30,6 @@ type StoredStats = Omit<
   InboxStats,
   'watching' | 'leasesHeld' | 'leaseClosed' | 'selfFenced' | 'fences' | 'fencedSessions'
 >
-/** Records in the stored session that its will has been published. The promise never rejects. */
-type Confirm = (key: Uint8Array, number: number) => Promise<void>
 type Claim = Extract<FeedUpdate, { type: 'attached' }>
 type LeaderEffect = Extract<Effect, { type: 'will' | 'ended' | 'dropped' | 'presence' }>
 
@@ -59,11 +49,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   readonly backlogs = new BacklogIndex()
   /** The names of the group partitions that may need a periodic check. `GroupMemberGc` removes those that do not. */
   readonly groupsToCheck = new Set<string>()
-  /**
-   * The publications of will messages that are in flight. If a publication is never recorded as complete, the will is
-   * published again.
-   */
-  readonly wills = new TaskTracker()
+  readonly wills: WillAttempts
   /** The running background scans that count each tenant's stored sessions and messages. */
   #counts: InboxUsageScan[] = []
   /** Those of the scans that may find inboxes which `holders` lacks. A split alone adds none. */
@@ -83,7 +69,6 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   #scheduler: FeedScheduler | null = null
   #watchServer: FeedWatchServer | null = null
   #publisher: WillPublisher | null = null
-  #confirm: Confirm = async () => {}
   /**
    * Called when a persistent session has been detached from its connection and is now offline. `name` identifies the
    * session.
@@ -97,12 +82,10 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   contended: (range: string, effect: ContendedEffect) => void = () => {}
   presenceChanged: (effect: Extract<Effect, { type: 'presence' }>) => void = () => {}
   #early: LeaderEffect[] = []
-  readonly #firing = new Set<string>()
-  /** The wills that wait for their tenant's rates. They are not in {@link wills}, so they delay no timer and no shutdown. */
-  readonly #throttled = new Map<string, WillEffect>()
 
   constructor(log: Logger, scheduleScan: ScheduleScan) {
     this.#log = log
+    this.wills = new WillAttempts(log)
     this.#scheduleScan = scheduleScan
   }
 
@@ -141,9 +124,9 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
    * @param confirm records that a will message was published
    * @param source notifies other nodes of newly queued messages
    */
-  connect(scheduler: FeedScheduler, confirm: Confirm, source: FeedWatchServer): void {
+  connect(scheduler: FeedScheduler, confirm: ConfirmWill, source: FeedWatchServer): void {
     this.#scheduler = scheduler
-    this.#confirm = confirm
+    this.wills.confirm = confirm
     this.#watchServer = source
   }
 
@@ -195,7 +178,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
 
   /** Leaves the wills that wait for their tenant's rates to the next leader. They are still stored. */
   dropThrottledWills(bounds: Bounds = {}): void {
-    for (const [name, { key }] of this.#throttled) if (within(key, bounds)) this.#throttled.delete(name)
+    this.wills.dropThrottled(bounds)
   }
 
   closed(range: RangeDescriptor): void {
@@ -394,8 +377,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       default:
         if (effect.type === 'ended') this.#end(effect)
         if (leader) this.#onLeader(effect)
-        // Another leader has taken over the will.
-        else if (effect.type === 'will') this.#throttled.delete(willNameOf(effect))
+        else if (effect.type === 'will') this.wills.takenOver(effect)
     }
   }
 
@@ -431,7 +413,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   }
 
   #act(effect: LeaderEffect, publisher: WillPublisher): void {
-    if (effect.type === 'will') return this.#publish(effect, publisher)
+    if (effect.type === 'will') return this.wills.begin(effect, publisher)
     if (effect.type === 'presence') return this.presenceChanged(effect)
     const key = parseStart(effect.key)
     if (effect.type === 'dropped') return publisher.dropped(key, effect.reason, effect.count)
@@ -439,31 +421,6 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     if (messages > 0) publisher.dropped(key, 'session-ended', messages)
     if (reason === 'replaced') return
     publisher.sessionEnded(key, incarnation, subscriptions, groupsOf(key, subscriptions), reason)
-  }
-
-  #publish(effect: WillEffect, publisher: WillPublisher): void {
-    const { key, number, message, user, sender, listener } = effect
-    const { tenant, inbox } = parseStart(key)
-    const owner = { tenant, inbox, user, sender, listener }
-    const name = willNameOf(effect)
-    if (this.#firing.has(name) || this.#throttled.has(name)) return
-    const publish = (refusal: Error | null): void => {
-      if (this.#throttled.get(name) !== effect) return
-      this.#throttled.delete(name)
-      this.#firing.add(name)
-      const attempt =
-        refusal === null ? publisher.publishWill(owner, message, { publisher: inbox, number }) : Promise.reject(refusal)
-      const published = attempt
-        .then(
-          () => this.#confirm(key, number),
-          (error: unknown) => this.#log.warn({ err: error, tenant, inbox }, 'Failed to publish a will: retrying later'),
-        )
-        .finally(() => this.#firing.delete(name))
-      this.wills.add(published)
-    }
-    this.#throttled.set(name, effect)
-    if (publisher.awaitRates === undefined) publish(null)
-    else publisher.awaitRates(owner, message, publish)
   }
 
   #count(range: string, effect: CountEffect, leader: boolean): void {
@@ -483,10 +440,6 @@ function displaces({ connection, incarnation, attachment }: Claim, owner: Sessio
   if (connection === owner.connection) return false
   if (incarnation !== owner.incarnation) return incarnation > owner.incarnation
   return attachment === undefined || attachment >= (owner.attachment ?? 0)
-}
-
-function willNameOf({ key, number }: WillEffect): string {
-  return `${nameOf(key)}${number}`
 }
 
 function isSameBound(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean {

@@ -92,12 +92,14 @@ export class InboxNode {
       repeats: this.repeats,
       dropped: (key) => this.#countDropped(key, 'offline'),
     })
+    const confirm = (key: Uint8Array, number: number) =>
+      new Promise<void>((resolve) => ranges.mutateWith(key, { type: 'fired', key, number }, () => resolve()))
     this.calls = {
       ...queueCalls({ ...options, random }, qos0, () => this.acceptsQueueUpkeep),
       ...sessionCalls(options, ownership, confirmer),
       ...subscriptionCalls(ranges, confirmer),
       ...qos2Calls(ranges, options),
-      ...willCalls(ranges, clock),
+      ...willCalls({ ranges, clock, isOpen, confirm, publisher: () => this.#publisher }),
       ...groupCalls({ ...options, random }),
       connectors: connectorInboxes(ranges, ownership, node),
       open: feeds.open.bind(feeds),
@@ -105,8 +107,6 @@ export class InboxNode {
       openTransient: feeds.openTransient.bind(feeds),
     }
     this.#watchServer = new FeedWatchServer({ ...others, clock, onQos0: (request) => qos0.received(request) })
-    const confirm = (key: Uint8Array, number: number) =>
-      new Promise<void>((resolve) => ranges.mutateWith(key, { type: 'fired', key, number }, () => resolve()))
     this.#memberGc = new GroupMemberGc({
       clock,
       scheduler,
@@ -185,7 +185,7 @@ export class InboxNode {
     this.#observer.dropThrottledWills()
     await Promise.all([
       this.#leases.leave(),
-      this.#observer.wills.settled(this.#options.clock, msMax),
+      this.#observer.wills.running.settled(this.#options.clock, msMax),
       this.#presence?.settled(msMax),
     ])
   }

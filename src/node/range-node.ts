@@ -293,10 +293,6 @@ export class RangeNode implements MetricSource {
       attach: (receiver) => this.leaseLinks.attach('node', receiver),
       fastTakeover: () => this.meta.state.isOpen('fast-takeover'),
       refusesConnections: (node) => peers.refusesConnections(node as NodeId),
-      processOf: (node) => {
-        const member = underlay.member(node as NodeId)
-        return member === null || member.stopped || member.state === 'left' ? null : member.generation
-      },
       lonely: () => underlay.cluster?.lonely === true,
     }
   }

@@ -14,7 +14,7 @@ import type { NodeRouteGc } from './route-gc.ts'
  * A will that is published late gets a timestamp of at most this many ms after it was due. Otherwise a retained will
  * could overwrite a message that the client has published since.
  */
-const LATE_MS = 1_000
+export const LATE_MS = 1_000
 /** The number of failed wills whose user names are kept for their retries. */
 const SENDERS_MAX = 65_536
 
@@ -55,7 +55,7 @@ export class Wills implements WillPublisher {
     this.#router.admit('will', owner.tenant, will, admitted, owner.sender)
   }
 
-  async publishWill(owner: WillOwner, will: Message, dedup: Dedup): Promise<void> {
+  async publishWill(owner: WillOwner, will: Message, dedup: Dedup, routed?: () => void): Promise<void> {
     const { tenant, inbox: client, user, listener } = owner
     // Permissions and reserved topics may have changed since CONNECT.
     const sender = user === null ? null : { user, clientId: client, listener }
@@ -74,6 +74,7 @@ export class Wills implements WillPublisher {
       await this.#router.publish('will', tenant, message, {
         dedup: { repeated: false, isTakenOver: user === null, ...dedup },
         user: senderName,
+        routed,
       })
     } catch (error) {
       // The router has counted the drop, and a retry would be refused again.

@@ -53,7 +53,7 @@ class Ranges {
   }
 
   wills(): string[] {
-    return this.effects.flatMap((effect) => (effect.type === 'will' ? [text(effect.message)] : []))
+    return this.effects.flatMap((effect) => (effect.type === 'will' && !effect.isAwaited ? [text(effect.message)] : []))
   }
 
   attached(bounds: Bounds, name: string): string | null {

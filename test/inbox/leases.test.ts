@@ -68,7 +68,6 @@ class HolderFixture {
         lonely: () => this.lonely,
         fastTakeover: () => true,
         refusesConnections: async () => false,
-        processOf: () => null,
         attach: (receive) => {
           this.#receive = receive
         },

@@ -191,8 +191,35 @@ describe('a will', () => {
       for (let retry = 0; retry < 2; retry++) await world.advance(30_000)
       return world.willSenders
     }
-    expect(await sendersWith(true)).toEqual(['u', 'u', 'u'])
-    expect(await sendersWith(false)).toEqual(['u', '', ''])
+    // The other user's attach causes a retry too.
+    const retries = expirySeconds > 0 ? 3 : 2
+    expect(await sendersWith(true)).toEqual(['u', ...Array(retries).fill('u')])
+    expect(await sendersWith(false)).toEqual(['u', ...Array(retries).fill('')])
+  })
+
+  test("that has failed is retried by its client's attach, and ahead of the client's next will", async () => {
+    const world = new World().start()
+    world.failWills = true
+    await world.detach(await world.owner('c', { will: will('first') }))
+    await world.settle()
+    const { owner, willPending } = await world.attach('c', { will: will('second') })
+    await world.settle()
+    expect([willPending, payloads(world)]).toEqual([true, ['first', 'first']])
+    await world.detach(owner)
+    await world.settle()
+    expect(payloads(world).slice(2)).toEqual(['first', 'second'])
+  })
+
+  test('is pending once its session has expired, even if the timer has not run yet', async () => {
+    const world = new World().start()
+    const owner = await world.owner('c', { expirySeconds: 3, will: will('w', 5) })
+    await world.detach(owner)
+    world.clock.nowMs += 3_000
+    let isPending = false
+    const head = await world.inbox.head(owner, undefined, () => {
+      isPending = true
+    })
+    expect([head, isPending]).toEqual([null, true])
   })
 
   test('is not retried while its publication is in flight', async () => {

@@ -25,7 +25,7 @@ export const GUARANTEES: Tests = {
   'The last retained message wins': ['world/clocks: the last acknowledged retained message wins'],
   'One owner per session': ['world/leases: sessions have one owner', 'auth/session-owners'],
   'A connector loses no acknowledged message': ['connectors/takeover: another node continues after kill -9'],
-  'A will is published once': ['world/leases: wills fire once', 'world/will-withdrawal'],
+  'A will is published once': ['world/leases: wills fire once', 'world/will-withdrawal', 'world/will-order'],
   'A delayed message is published once': ['world/delayed: arrive once, in order and not early'],
   'A stream is read once and in order': ['world/streams: every record is read once and in order'],
   'A query of fields counts each message once': ['world/stream-fields: counts each message once'],

@@ -28,7 +28,6 @@ export const LEASE_PORTS: LeasePorts = {
   lonely: () => true,
   fastTakeover: () => true,
   refusesConnections: async () => false,
-  processOf: () => null,
 }
 
 /** `Store.serve` creates the ranges of a key space immediately. */

@@ -98,10 +98,13 @@ describe('a will that its leader has not finished publishing', () => {
     },
   )
 
-  test('is left to that node while it runs, so that it is not published twice', async () => {
+  test('is published once by the next leader after a transfer, although that node finishes it too', async () => {
     const { it, follower, backEnd, transfer } = await withStuckWill()
     await transfer(follower)
-    await it.world.run(20_000)
-    expect(backEnd.got).toEqual([])
+    await it.world.runUntil(() => backEnd.got.length > 0, 1_000)
+    const { calls, contexts } = vi.mocked(Wills.prototype.publishWill).mock
+    await it.world.resolve((contexts[0] as Wills).publishWill(...calls[0]!))
+    await it.world.run(1_000)
+    expect(backEnd.got).toEqual(['offline'])
   })
 })

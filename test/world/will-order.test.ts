@@ -3,6 +3,7 @@ import type { IConnectPacket } from 'mqtt-packet'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { FIRING_MS } from '../../src/inbox/wills/store/will.ts'
 import { Wills } from '../../src/node/wills.ts'
+import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient, TENANT } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
@@ -12,8 +13,8 @@ import type { BrokerWorld } from './world.ts'
 const TOPIC = 'status/device'
 const WILL = { topic: TOPIC, payload: Buffer.from('offline'), qos: 1, retain: true } as const
 const RETURNS: [string, Partial<IConnectPacket>][] = [
-  ['with a will', { will: WILL }],
   ['with a clean session and no will', {}],
+  ['with a will', { will: WILL }],
 ]
 
 afterEach(() => void vi.restoreAllMocks())
@@ -55,7 +56,7 @@ async function expectOnline(it: BrokerWorld, machine: Machine, watchers: readonl
   expect(late.got).toEqual(['online'])
 }
 
-describe.each(RETURNS)('a client that returns %s follows its will', (_, fields) => {
+describe.each(fewerInCi(RETURNS))('a client that returns %s follows its will', (_, fields) => {
   test('if the leader dies while it publishes the will', async () => {
     const { it, leader, near, watchers } = await cluster()
     vi.spyOn(Wills.prototype, 'publishWill').mockReturnValueOnce(new Promise(() => {}))

@@ -25,8 +25,6 @@ export interface LeasePorts {
    * an attempt started after this call counts.
    */
   refusesConnections(node: string): Promise<boolean>
-  /** Identifies the running process of a node. Returns null if the node has announced that it stopped. */
-  processOf(node: string): number | null
 }
 
 /**

@@ -61,6 +61,8 @@ export function sessionCalls(
       return (await ranges.query(start, { type: 'head', key: start }, options)) as InboxHead | null
     },
 
+    isCutOff: (key) => ranges.isCutOff(inboxKey(key)),
+
     async attach(request) {
       const { tenant, inbox, connection } = request
       if (inbox === '' || inbox.startsWith(GROUP_MARK)) {

@@ -8,10 +8,11 @@ import type { Will } from '../wills/contract.ts'
 export interface SessionCalls {
   /**
    * Returns the committed state of a client id's session, or null if there is none.
-   * @param willPending called if a will message of this client id is still being published: see {@link
-   * whenWillPublished}
+   * @param willPending called if a will of this client id is due, but its publication is not confirmed
    */
   head(key: InboxKey, msMax?: number, willPending?: () => void): Promise<InboxHead | null>
+  /** Whether this node is cut off from the range of the client id's session, so that waiting for it is in vain. */
+  isCutOff(key: InboxKey): boolean
   /**
    * Atomically creates, resumes or replaces a stored session and makes `connection` its owner. Resolves after the new
    * will is committed.
@@ -139,7 +140,7 @@ export interface Attached {
   previous: { connection: string; node: string } | null
   /**
    * Set if the will message of this client id's previous connection is still being published: see {@link
-   * Inbox.whenWillPublished}.
+   * Inbox.keepBehindWills}.
    */
   willPending?: true
   /** Set if the resumed session was last used by another user. */

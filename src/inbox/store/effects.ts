@@ -80,6 +80,8 @@ export interface WillEffect {
   user: WillOwner['user']
   sender: string
   listener?: string
+  /** Set if something of the client's next connection must follow the will, which therefore waits for no rate. */
+  isAwaited?: true
 }
 
 /** Reports a change in a node's permission to serve the sessions that this range stores. */

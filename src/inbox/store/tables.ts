@@ -17,6 +17,7 @@ import { SESSION_COMMANDS } from '../sessions/store/commands.ts'
 import { SESSION_QUERIES } from '../sessions/store/queries.ts'
 import { TENANT_COMMANDS, TENANT_QUERIES } from '../tenants/store/tenant-removal.ts'
 import { TIMER_COMMANDS } from '../timers/store/commands.ts'
+import { WILL_QUERIES } from '../wills/store/queries.ts'
 import { WILL_COMMANDS } from '../wills/store/will.ts'
 import type { Keyed } from './command.ts'
 import type { CommandDefinition, QueryDefinition } from './definition.ts'
@@ -41,6 +42,7 @@ const QUERIES = {
   ...QUEUE_QUERIES,
   ...INSERT_QUERIES,
   ...SESSION_QUERIES,
+  ...WILL_QUERIES,
   ...BACKLOG_QUERIES,
   ...BACKUP_QUERIES,
   ...TENANT_QUERIES,

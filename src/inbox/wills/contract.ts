@@ -2,13 +2,21 @@ import type { Message } from '../../model/message.ts'
 import type { InboxKey } from '../keys.ts'
 
 export interface WillCalls {
-  /** Resolves when no will of the client id is being published any more, or after `msMax`. Never rejects. */
-  whenWillPublished(key: InboxKey, msMax: number): Promise<void>
+  /**
+   * Pauses a client whose attach has found a pending will, whenever its messages could overtake that will. Resolves when
+   * no will is pending or the client has left. Never rejects.
+   */
+  keepBehindWills(key: InboxKey, client: ReturningClient): Promise<void>
   /**
    * Returns a client's will, or null if it has none. `dueMs` is 0 while its connection is open. The result is `unknown`
    * if the range's leader runs an earlier release.
    */
   will(key: InboxKey): Promise<(Will & { dueMs: number }) | null | 'unknown'>
+}
+
+export interface ReturningClient {
+  reads: { pause(): void; resume(): void }
+  isConnected(): boolean
 }
 
 export interface Will {

@@ -75,17 +75,13 @@ export interface AttachingClient extends Client, LocalClient, ClaimedConnection 
  * Time to wait for the storage range that holds a client's session. A range is briefly unavailable after a node start
  * or a leader election.
  */
-const READY_MS = 4_000
+export const READY_MS = 4_000
 /** Time to wait for the stored settings after a node's start. Then a restarted node uses those that it had last. */
 const SETTINGS_MS = 2_000
 /** Timeout for looking up whether a client already has a stored session. */
 const HEAD_MS = 1_500
-
-/**
- * Maximum time in ms that a reconnected client's packets are held back while the will of its previous connection is
- * being published.
- */
-const WILL_MS = 5_000
+/** How long a Clean Start waits for that lookup in total, if the range is only slow or electing a leader. */
+export const CLEAN_START_MS = 5_000
 
 const WILL_DENIED: Refusal = {
   reasonCode: REASON.NOT_AUTHORIZED,
@@ -280,11 +276,10 @@ async function attachSession(
   const { agreement, connect, hasPresence, startedMs } = attempt
   const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
   const { identity, settings } = client.session
-  const willPending = () => pauseForWill(services, client, reads, key)
   if (!agreement.cleanStart && services.deferredCleanStarts.isPending(key))
     await services.deferredCleanStarts.complete(key)
   const needed =
-    hasPresence || needsStoredSession(agreement, connect) || (await hasSession(services, key, attempt, willPending))
+    hasPresence || needsStoredSession(agreement, connect) || (await hasSessionOrWill(services, key, attempt))
   const discards = needed && attempt.access === 'replace'
   const access = discards ? await confirmAccess(services, key, attempt.rights) : attempt.access
   if (isRefusal(access)) return access
@@ -327,7 +322,9 @@ async function attachSession(
   const waitedMs = services.clock.monotonic() - startedMs
   const attached: Attached = await services.inbox.attach({ left: closed.signal, waitedMs, ...request })
   client.abortOnClose(null)
-  if (attached.willPending) willPending()
+  // The client's "online" message must not overtake the "offline" will of its previous connection. Its CONNACK may.
+  if (attached.willPending)
+    void services.inbox.keepBehindWills(key, { reads, isConnected: () => client.session.state !== 'closed' })
   if (attached.sessionPresent || attached.ended !== null) persistentSessions.claim(-claimed)
   if (attached.ended !== null) {
     services.events.report('session.stopped', key.tenant, key.inbox, 0, { reason: 'clean-start' })
@@ -368,16 +365,6 @@ async function confirmAccess(
 }
 
 /**
- * Keeps a reconnected client's "online" message from overtaking the "offline" will of its previous connection. Pauses
- * reads from the client until that will is published, possibly by another node. The CONNACK is not delayed.
- */
-function pauseForWill(services: AttachServices, client: AttachingClient, reads: ReadControl, key: InboxKey): void {
-  if (client.session.state === 'closed') return
-  reads.pause()
-  void services.inbox.whenWillPublished(key, WILL_MS).then(() => reads.resume())
-}
-
-/**
  * Removes the resumed session's shared subscriptions that the ACL no longer allows, and returns the rest. If another user
  * has created the session since `access` was decided, none of its subscriptions is allowed.
  */
@@ -413,22 +400,28 @@ function needsStoredSession({ expirySeconds }: Agreement, { will }: Connect): bo
 }
 
 /**
- * Looks up whether the client has a stored session. If the store is unavailable, a client with Clean Start is still
- * accepted, and its old session is deleted later. Any other client is refused, because it would lose a session that it
- * has asked to resume.
+ * Looks up whether the client has a stored session or a pending will. If the store is unavailable, a client with Clean
+ * Start is still accepted, and its old session is deleted later. Any other client is refused, because it would lose a
+ * session that it has asked to resume.
  */
-async function hasSession(
-  services: AttachServices,
+async function hasSessionOrWill(
+  { inbox, clock, deferredCleanStarts }: AttachServices,
   key: InboxKey,
   { agreement: { cleanStart }, startedMs, rights }: Attempt,
-  willPending: () => void,
 ): Promise<boolean> {
-  const deadlineMs = cleanStart ? HEAD_MS : Math.max(HEAD_MS, startedMs + READY_MS - services.clock.monotonic())
+  let hasWill = false
+  const willPending = () => {
+    hasWill = true
+  }
+  const lookUp = async (deadlineMs: number) => (await inbox.head(key, deadlineMs, willPending)) !== null || hasWill
+  if (!cleanStart) return lookUp(Math.max(HEAD_MS, startedMs + READY_MS - clock.monotonic()))
   try {
-    return (await services.inbox.head(key, deadlineMs, willPending)) !== null
-  } catch (error) {
-    if (!cleanStart) throw error
-    services.deferredCleanStarts.add(key, (head) => rights.isReservedBy(head))
+    return await lookUp(HEAD_MS).catch((error: unknown) => {
+      if (inbox.isCutOff(key)) throw error
+      return lookUp(CLEAN_START_MS - HEAD_MS)
+    })
+  } catch {
+    deferredCleanStarts.add(key, (head) => rights.isReservedBy(head))
     return false
   }
 }

@@ -63,6 +63,8 @@ export interface PublishContext extends ReadResult {
   mayLinger?: boolean
   /** By default `refuse`. With `wait`, the origin passes the same message and context again: see `QueueFull.wait`. */
   whenFull?: WhenFull
+  /** Called by `Router.publish` when the message has been handed to its receivers, unless it has failed by then. */
+  routed?: (() => void) | undefined
 }
 
 /** The quotas on stored bytes that the publisher's node enforces. */

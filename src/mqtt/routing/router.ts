@@ -276,14 +276,23 @@ export class Router {
   /** Waits for the match lease if the message needs it, and then calls {@link pass}. Resolves to the number of receivers. */
   publish(name: OriginName, tenant: TenantId, message: Message, context: PublishContext = {}): Promise<number> {
     return new Promise((resolve, reject) => {
-      const done: Published = (error, matched) => (error ? reject(error) : resolve(matched))
+      let hasFailed = false
+      const done: Published = (error, matched) => {
+        hasFailed = error !== null
+        if (error === null) resolve(matched)
+        else reject(error)
+      }
       const kind = this.topics.activePrefix(tenant, message.topic)?.kind
       if (kind === 'storing' && ORIGINS[name].prefixes !== 'ignore')
         return void this.pass(name, tenant, message, context, done)
       const refusal = () => this.#refuseIfEvicted(ORIGINS[name], tenant, message, kind !== 'reserved')
       const pass = (error: Error | null) => {
         const failure = error ?? refusal()
-        const attempt = () => this.pass(name, tenant, message, context, done)
+        const attempt = () => {
+          const deferral = this.pass(name, tenant, message, context, done)
+          if (!hasFailed && !deferral) context.routed?.()
+          return deferral
+        }
         if (failure !== null) reject(failure)
         // A message that cannot be refused is never deferred.
         else if (!ORIGINS[name].isRefusable) void attempt()

@@ -128,6 +128,10 @@ export class FakeInbox implements Inbox {
       : ({ tenant, inbox, incarnation: session.incarnation, user: session.user } as InboxHead)
   }
 
+  isCutOff(): boolean {
+    return this.headError !== null
+  }
+
   async attach(request: AttachRequest): Promise<Attached> {
     await this.attaches.pass()
     this.calls.push(`attach ${request.inbox}`)

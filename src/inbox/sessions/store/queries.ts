@@ -60,7 +60,10 @@ function readHead({ key, wills, withWill }: HeadQuery, reader: Reader, { nowMs }
   const [stored, numbers] = getMany(reader, keys)
   if (numbers !== undefined && decodeNumbers(numbers).firing.length > 0) return 'will-pending'
   const session = stored === undefined ? null : decodeSession(stored)
-  if (session === null || sessionEndMs(session) <= nowMs) return null
+  if (session === null) return null
+  // The will of an expired session is due, although its timer may not have fired yet.
+  if (sessionEndMs(session) <= nowMs)
+    return wills && reader.get(withKind(key, KIND_WILL)) !== undefined ? 'will-pending' : null
   return headOf(key, session, readRecord(reader, key, QUEUE_RECORD)!)
 }
 

@@ -11,7 +11,7 @@ import type { EndedEffect } from '../../store/effects.ts'
 import { after, PART_FILTER, partStart, partsBounds, textOf } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { arm, type DueCommand, disarm, nextIncarnation } from '../../timers/store/timers.ts'
-import { numbersOf, settleWill, type WillMoment } from '../../wills/store/will.ts'
+import { hurryWills, numbersOf, settleWill, type WillMoment } from '../../wills/store/will.ts'
 import { recordOrigin } from './limit-review.ts'
 import { countSession, type Session, sessionEndMs } from './session-record.ts'
 import { decodeSubscription } from './subscription-record.ts'
@@ -194,7 +194,10 @@ function attachResponse(
     previous,
     tail: inbox.queue.get()!.tail,
   }
-  if (inbox.numbers.get()?.firing.length) attached.willPending = true
+  if (inbox.numbers.get()?.firing.length) {
+    attached.willPending = true
+    hurryWills(txn, inbox)
+  }
   return attached
 }
 

@@ -225,20 +225,15 @@ export function dueCommands(reader: Reader, nowMs: number, limit: number, bounda
   return commands
 }
 
-/** Returns the commands that retry the unconfirmed wills whose timers are due in `span`. Reads at most `limit` timers. */
-export function willRetries(
-  reader: Reader,
-  boundary: Bounds,
-  { fromMs, toMs }: { fromMs: number; toMs: number },
-  limit: number,
-): TimedCommand[] {
+/** Returns the commands that retry the unconfirmed wills due before `untilMs`. Reads at most `limit` timers. */
+export function willRetries(reader: Reader, boundary: Bounds, untilMs: number, limit: number): TimedCommand[] {
   const prefix = timersStart(boundary.start ?? NO_KEY)
   const commands: TimedCommand[] = []
   let left = limit
   for (const { key } of rowsOf(reader.cursor(timerBounds(prefix)))) {
     const { dueMs, kind, number, start } = readTimer(Buffer.from(key), prefix)
-    if (dueMs > toMs || left-- === 0) break
-    if (kind === 'firing' && dueMs >= fromMs) commands.push({ type: 'due', key: start, kind, dueMs, number })
+    if (dueMs >= untilMs || left-- === 0) break
+    if (kind === 'firing') commands.push({ type: 'due', key: start, kind, dueMs, number })
   }
   return commands
 }

@@ -118,6 +118,8 @@ export function settleWill(
  * died, and the will is published again.
  */
 export const FIRING_MS = 30_000
+/** Maximum pending wills of one client that are published together. It adds one with each connection during an outage. */
+export const AWAITED_MAX = 16
 
 /**
  * Asks the node to publish a will message, because this state machine does no I/O itself. The will stays stored until
@@ -155,7 +157,21 @@ function announce(
     encodeWill({ message, delaySeconds: 0, dueMs, ...(sender !== undefined && { sender }) }),
   )
   arm(txn, { dueMs, kind: 'firing', number, start: inbox.key })
+  hurryWills(txn, inbox, number)
   txn.effects.push({ type: 'will', key: inbox.key, ...will })
+}
+
+/**
+ * Tells the node to publish a client's unconfirmed wills now, because something must follow them. This writes nothing.
+ * @param before only the wills with lower numbers
+ */
+export function hurryWills(txn: InboxTxn, inbox: InboxState, before = Number.POSITIVE_INFINITY): void {
+  for (const number of inbox.numbers.get()?.firing.slice(0, AWAITED_MAX) ?? []) {
+    const stored = number < before ? txn.get(firingKey(inbox.key, number)) : undefined
+    if (stored === undefined) continue
+    const { message, sender = '' } = decodeWill(stored)
+    txn.effects.push({ type: 'will', key: inbox.key, number, message, user: null, sender, isAwaited: true })
+  }
 }
 
 /** Tells the node to publish a will message again, because the previous attempt was not confirmed in time. */
