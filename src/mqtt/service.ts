@@ -11,7 +11,7 @@ export const CLIENT_NODE_DEADLINE_MS = 12_000
  * The deadline, in ms, of an API call that must first find the node to which a client is connected, and then call that
  * node.
  */
-const CLUSTER_DEADLINE_MS = 15_000
+const CLUSTER_DEADLINE_MS = CLIENT_NODE_DEADLINE_MS + 3_000
 /** The deadline of a publish, in ms. It is longer than the time that a publish waits for a quorum. */
 const PUBLISH_DEADLINE_MS = 15_000
 /** The length of a traffic sample, in ms. */

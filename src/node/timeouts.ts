@@ -2,17 +2,32 @@
  * The relations between the timeouts of different modules. Each timeout is declared next to its mechanism, and this is
  * the one place that checks them against each other, as TigerBeetle's `constants.zig` does.
  */
+
+import { RESTORE_LEASE_MS } from '../admin/backup/restore/state.ts'
 import { assert } from '../base/assert.ts'
 import { STRETCH_MAX } from '../base/scheduling/queueing-delay.ts'
+import { TOLERANCE_MS } from '../cluster/time/cluster-clock.ts'
 import { LAN } from '../cluster/underlay/core/options.ts'
 import { suspicionRange } from '../cluster/underlay/core/timeouts.ts'
 import { ATTEMPT_MS, MATCH_WAIT_MS } from '../dist/index.ts'
-import { FREE_MS, SLEPT_MS } from '../inbox/index.ts'
+import {
+  FIRING_MS,
+  FREE_MS,
+  LEASE_WAIT_MS,
+  OWNERSHIP_OPTIONS,
+  PINGS_AFTER_MS,
+  PRESENCE_LINGER_MS,
+  PRESENCE_RETRY_MS,
+  RECENT_MS,
+  SLEPT_MS,
+  WILL_HANDOVER_MS,
+  WILL_WAIT_MS,
+} from '../inbox/index.ts'
 import { HOLD_MS, LINGER_MS } from '../kv/client/client.ts'
-import { CUT_OFF_MS } from '../kv/client/range-monitor.ts'
+import { CUT_OFF_MS, NO_QUORUM_MS } from '../kv/client/range-monitor.ts'
 import { grantMaxMs, MATCH_LEASE, NODE_LEASE, onLeadersClock } from '../kv/lease/index.ts'
 import { BULK_OVERDUE_MS } from '../kv/lease/node-holder.ts'
-import { ACTIVE_MS, SILENT_MS } from '../kv/lease/takeover.ts'
+import { ACTIVE_MS, GRACE_MS, SILENT_MS } from '../kv/lease/takeover.ts'
 import { RAFT_LIMITS } from '../kv/raft/index.ts'
 import { SLOW_MS } from '../kv/store/batch-scheduler.ts'
 import { FALLBACK_MS } from '../kv/store/store-heartbeats.ts'
@@ -22,8 +37,14 @@ import { REQUEST_WEIGHT, WAIT_MS_MAX } from '../mqtt/admission/admission-control
 import { TARGET_MS_MAX } from '../mqtt/admission/limit.ts'
 import { BROKER_MS_MAX } from '../mqtt/admission/ticket.ts'
 import { REGISTRY } from '../mqtt/client-registry/registry.ts'
+import { RECEIPT_MS_MAX } from '../mqtt/forward/receipts.ts'
+import { CLEAN_START_MS, READY_MS } from '../mqtt/lifecycle/attach.ts'
+import { SETTLE_MS } from '../mqtt/lifecycle/session-driver.ts'
+import { TOMBSTONE_MS } from '../retain/index.ts'
 import { LINK_OPTIONS } from '../rpc/link/core/options.ts'
+import { KNOWN_MS_MAX } from '../rpc/no-response.ts'
 import { BROADCAST_MS_MAX, ROUND_MS_MAX } from '../rpc/peers/batch-pacer.ts'
+import { LATE_MS } from './wills.ts'
 
 /** docs/guarantees.md: within this time, writes resume after a node's failure, and a node that is cut off refuses them. */
 const FAILOVER_MS = 5_000
@@ -81,6 +102,9 @@ export function assertTimeouts(): void {
   fits(BULK_OVERDUE_MS + NODE_LEASE.renewMs + renewalMs, ACTIVE_MS, 'A failed bulk renewal must not suspend sessions')
   fits(ROUND_TRIP_MS_MAX, FALLBACK_MS, 'A distant store heartbeat must not wake Raft')
   fits(FALLBACK_MS, NODE_LEASE.renewMs, 'A failed store heartbeat must wake Raft before the next renewal')
+  fits(NODE_LEASE.renewMs + ROUND_TRIP_MS_MAX, GRACE_MS, 'A healthy node must renew its lease before an early fence')
+  fits(NO_QUORUM_MS, PINGS_AFTER_MS, 'A node that is cut off must know that before it answers suspended clients')
+  fits(2 * FAILOVER_MS, RESTORE_LEASE_MS, "A restore's lease must survive a failover between two renewals")
 
   // Request deadlines
   fits(link.silenceMsMax, CUT_OFF_MS, 'A call must not fail before a broken link shows')
@@ -90,6 +114,26 @@ export function assertTimeouts(): void {
   fits(NODE_LEASE.leaseMs + electionMsMax, FREE_MS, "A CONNECT must outwait the fence of its session's node")
   fits(NODE_LEASE.leaseMs + electionMsMax, HOLD_MS, 'A request must outwait an election and a fence')
   fits(REGISTRY.closeMs + renewalMs, REGISTRY.responseTimeoutMs, 'A claim must outwait the takeover that it causes')
+  fits(READY_MS, FAILOVER_MS, 'A node that is cut off must refuse a CONNECT within the failover time')
+  fits(LEASE_WAIT_MS, FAILOVER_MS, 'A node without a lease must refuse a CONNECT within the failover time')
+  fits(CLEAN_START_MS, FAILOVER_MS, 'A node that is cut off must accept a Clean Start within the failover time')
+  fits(READY_MS + OWNERSHIP_OPTIONS.deadlineMs, CLIENT_TIMEOUT_MS, 'An attach must end before its client gives up')
+  fits(FAILOVER_MS, KNOWN_MS_MAX, 'An operation that needs a definite result must outwait a failover')
+
+  // Order and repeats
+  fits(replacementMs + renewalMs, CLEAN_START_MS, 'A Clean Start must outwait an election, or it would miss its will')
+  fits(replacementMs + WILL_HANDOVER_MS, WILL_WAIT_MS, "A new leader must try a will before its client's node does")
+  fits(
+    LATE_MS + TOLERANCE_MS,
+    WILL_WAIT_MS,
+    'A repeated will must be older than what its client retains after the wait',
+  )
+  fits(FIRING_MS + HOLD_MS, RECENT_MS, 'A queue must remember a will until its repeat has arrived')
+  fits(HOLD_MS, TOMBSTONE_MS, 'A deleted retained message must be remembered while an older write is pending')
+  fits(2 * PRESENCE_RETRY_MS + HOLD_MS, PRESENCE_LINGER_MS, 'An offline state must outlive a late older one')
+  fits(ROUND_TRIP_MS_MAX, RECEIPT_MS_MAX, 'An acknowledgement must outwait the receipt of a distant node')
+  fits(RECEIPT_MS_MAX, SETTLE_MS, 'A closed connection must outwait the receipts of its publishes')
+  fits(SETTLE_MS + renewalMs, REGISTRY.closeMs, "A takeover must outwait the old connection's publishes and detach")
 
   // Admission control and pacing
   fits(TARGET_MS_MAX, LAN.probeTimeoutMs, 'A node in a storm must answer a direct probe in time')

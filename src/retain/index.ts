@@ -26,7 +26,7 @@ export type { RetainRestorer } from './restore.ts'
 export { PAGE_MESSAGES_MAX, RetainServer } from './server.ts'
 export { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 export { covers, type KnownValue, type LastValueResult, type LastValueStep, NO_VALUE } from './store/last-value.ts'
-export { retainedBytes, topicKey } from './store/schema.ts'
+export { retainedBytes, TOMBSTONE_MS, topicKey } from './store/schema.ts'
 export type { RetainedCount, RetainedLevels, RetainedTree } from './tree.ts'
 
 export interface RetainOptions {

@@ -54,7 +54,7 @@ const CHECK_MS_MAX = 500
  * Suspended connections answer pings once their range has been reachable for this many ms of the suspension. A node
  * that is cut off or fenced knows that by then.
  */
-const PINGS_AFTER_MS = 1_500
+export const PINGS_AFTER_MS = 1_500
 
 /**
  * Obtains and renews this node's leases. A lease is a time-limited right to serve the sessions that one range of the

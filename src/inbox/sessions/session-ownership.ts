@@ -34,13 +34,13 @@ type Abandonment = 'ended' | 'held' | 'persistent'
  * Time that a CONNECT waits for this node's lease, so that it is answered within 5 s even if the session's range is
  * unreachable. It gets at least `LEASE_WAIT_MS_MIN`, even if it has used up that time waiting for other nodes.
  */
-const LEASE_WAIT_MS = 4_000
+export const LEASE_WAIT_MS = 4_000
 const LEASE_WAIT_MS_MIN = 1_000
 /**
  * The options of an attach or a detach. It waits for a slow range, because a retry would only queue behind it, but fails
  * as soon as this node is cut off. Its failure does not affect the publishes of connected clients.
  */
-const COMMAND_OPTIONS = { deadlineMs: 20_000, independent: true } as const
+export const COMMAND_OPTIONS = { deadlineMs: 20_000, independent: true } as const
 /** Timeout for looking up the node that holds a session. */
 const HEAD_MS = 4_000
 /**

@@ -7,7 +7,7 @@ import type { RangeTransport } from './transport.ts'
  */
 export const CUT_OFF_MS = 4_000
 /** How long a quorum must stay unreachable before this node counts as cut off. A link that broke is back sooner. */
-const NO_QUORUM_MS = 1_000
+export const NO_QUORUM_MS = 1_000
 /** The same for a leader that is alive but has no link to this node. It is longer, because that leader may be busy. */
 const NO_LEADER_MS = 6_000
 /** An observation is reused for this many ms, because thousands of calls may wait for one range. */

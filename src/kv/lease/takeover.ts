@@ -20,7 +20,7 @@ export const ACTIVE_MS = 2_400
  * The node may only have seemed unresponsive because the leader itself was cut off. The commit proves that the leader
  * is connected again, and a healthy node then renews its lease within this time.
  */
-const GRACE_MS = 750
+export const GRACE_MS = 750
 
 /**
  * Decides when a Raft leader declares a node failed, so that the node's clients can resume their sessions elsewhere.

@@ -2,7 +2,7 @@ import type { DeliveryReceipts } from '../routing/remote-route.ts'
 import { BatchWriter, HEADER_BYTES } from './batch-writer.ts'
 
 /** A node that takes longer than this to confirm receipt of a batch of forwarded messages counts as lagging. */
-const RECEIPT_MS_MAX = 500
+export const RECEIPT_MS_MAX = 500
 
 export interface ReceiptPorts {
   /**

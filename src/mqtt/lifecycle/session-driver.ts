@@ -44,7 +44,7 @@ import type { QueueLimitUpdates } from './queue-limit-updates.ts'
  * When a connection closes, some of its publishes may still be in flight. The client's next connection gets the session
  * once they have finished, or after this many ms.
  */
-const SETTLE_MS = 1000
+export const SETTLE_MS = 1000
 
 const NO_SUBSCRIPTIONS: readonly InboxSubscription[] = []
 

@@ -1,4 +1,5 @@
 import type { TenantId } from '../../model/ids.ts'
+import { HEARTBEAT_MS } from './report-sender.ts'
 import type { TotalName } from './resources.ts'
 import {
   type LegacyUsage,
@@ -10,7 +11,7 @@ import {
 } from './usage-messages.ts'
 
 /** A live node that has sent no usage message for this long is assumed to use an equal share of each rate. */
-const STALE_MS = 3_000
+const STALE_MS = 3 * HEARTBEAT_MS
 
 interface NodeReport {
   atMs: number

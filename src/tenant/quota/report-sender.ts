@@ -10,7 +10,7 @@ export interface QuotaExchange {
 }
 
 /** Without changes, an empty message is sent at this interval. It shows that the node is alive, and reveals a loss. */
-const HEARTBEAT_MS = 1_000
+export const HEARTBEAT_MS = 1_000
 /** Minimum interval between full reports to one node. */
 const RESEND_MS = 250
 /** A node of 0.5.0 forgets all other tenants at the first part of a full report, so it gets far larger parts. */

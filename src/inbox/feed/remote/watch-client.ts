@@ -6,6 +6,7 @@ import type { InboxRanges } from '../../ranges.ts'
 import type { RunningFeed } from '../types.ts'
 import { FEED, WATCH } from './channels.ts'
 import { FEED_UPDATE_FORMAT, type FeedUpdate, readFeedUpdates, type WatchRequest, WatchRequestWriter } from './codec.ts'
+import { HEARTBEAT_MS } from './watch-server.ts'
 
 /** A reader that delivers a stored session queue to a client and can get the queue's updates from another node. */
 export interface WatchingFeed extends RunningFeed {
@@ -61,11 +62,8 @@ interface Source {
 
 /** Flow control window, in bytes, of the stream of session queue updates from one node. */
 const CREDIT_BYTES = 4 * 1024 * 1024
-/**
- * A stream of queue updates from a range leader is closed after this many ms without data. The leader sends a heartbeat
- * every second.
- */
-const IDLE_MS = 4_000
+/** A stream of queue updates from a range leader is closed after this many ms without data. */
+const IDLE_MS = 4 * HEARTBEAT_MS
 /**
  * Delays in ms before the range leader is looked up after a stream of queue updates was lost: FIND_MS for the first
  * attempt, and FIND_RETRY_MS for later ones.

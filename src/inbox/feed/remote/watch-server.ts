@@ -58,7 +58,7 @@ const HELD_BYTES_MAX = 16 * 1024 * 1024
  * Interval in ms between heartbeats to the nodes that receive their clients' queued messages from this node. At the
  * same interval, this node checks that it is still the Raft leader for those queues.
  */
-const HEARTBEAT_MS = 1_000
+export const HEARTBEAT_MS = 1_000
 /**
  * Maximum number of sessions for which one other node may request notifications of queued messages. Further requests
  * are rejected.

@@ -21,7 +21,7 @@ export const PRESENCE_RETRY_MS = 15_000
 /** The end of a connection that was taken over is announced after this delay, so that the new one can supersede it. */
 const TAKEOVER_MS = 2_000
 /** A published offline state is kept this long, so that it can be repeated after a late publication of an older one. */
-const LINGER_MS = 300_000
+export const LINGER_MS = 300_000
 
 export function recordOnline(txn: InboxTxn, inbox: InboxState, session: Session, retentionSeconds: number): void {
   session.hasPresence = true

@@ -21,7 +21,7 @@ export const PUBLISHERS_MAX = 1_024
  * With `keepsRecent`, a publisher's state is kept for at least this long, unless the queue has `RECENT_MAX` publishers.
  * When a fleet goes offline, one subscriber receives the wills of all devices before the first of them is retried.
  */
-const RECENT_MS = 3_600_000
+export const RECENT_MS = 3_600_000
 const RECENT_MAX = 1_048_576
 /**
  * One in `SAMPLE_EVERY` new publishers makes the queue examine `SAMPLE` others for eviction. The work per command is
