@@ -121,6 +121,7 @@ export const FEATURE_GATES = {
   'publish-digests': '0.7.0',
   /** Adds fields to `member-fail`, `declare`, a group's record and its definition. */
   'aside-jobs': '0.7.0',
+  'retained-order': '0.7.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

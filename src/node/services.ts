@@ -49,6 +49,7 @@ import {
 } from '../mqtt/index.ts'
 import {
   createRetain,
+  type OtherNodes,
   type Retain,
   type RetainExporter,
   type RetainedTree,
@@ -220,6 +221,13 @@ export function startServices(options: ServiceOptions): Services {
   }
 }
 
+/** The nodes that a new subscription waits for. */
+function awaitedNodes({ peers, watchAlive }: Omit<OtherNodes, 'isSkipped'>, ranges: RangeLayer): OtherNodes {
+  const isSkipped = (member: string): boolean =>
+    ranges.isWithdrawn?.(member) === true || ranges.readiness.linksDown?.().some((id) => id === member) === true
+  return { peers, watchAlive, isSkipped }
+}
+
 /** Opens the MQTT core on this node's ranges, and then the registered services. */
 function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   const { clock, random, log, node, plugins, defer, scheduler, others } = options
@@ -256,9 +264,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
       partitionsMax: (tenant) => plugins.settings.of(tenant).groupPartitionsMax,
     },
   })
-  const isSkipped = (member: string): boolean =>
-    ranges.isWithdrawn?.(member) === true || ranges.readiness.linksDown?.().some((id) => id === member) === true
-  const retain = createRetain({ clock, others: { peers, watchAlive: others.watchAlive, isSkipped }, serve })
+  const retain = createRetain({ clock, others: awaitedNodes(others, ranges), serve })
   const { settings, events, reservedTopics } = plugins
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), {
     events,
@@ -426,7 +432,7 @@ function startDist(
 }
 
 interface ConnectedMqttServers extends MetricSource {
-  routing: Pick<RouterParts, 'others' | 'receipts'>
+  routing: Pick<RouterParts, 'others' | 'receipts' | 'cluster'>
   registries: { clients: ClientRegistryDriver | null; userConnections: UserConnections }
   stop(): void
 }
@@ -505,8 +511,13 @@ function connectMqttServers(
     clock,
     nodes: () => (inbox.acceptsQueueLimits ? [...known].filter(isAwaited) : []),
   })
+  const cluster: RouterParts['cluster'] = {
+    isOpen: (gate) => ranges.isOpen(gate),
+    whenArrived: (other, done) => deliveries.whenArrived(other, done),
+    ...awaitedNodes({ peers, watchAlive }, ranges),
+  }
   return {
-    routing: { others: deliveries, receipts: deliveries.receipts },
+    routing: { others: deliveries, receipts: deliveries.receipts, cluster },
     registries: { clients, userConnections },
     collect: (sink) => {
       deliveries.collect(sink)

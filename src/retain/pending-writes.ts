@@ -3,13 +3,6 @@ import type { Clock } from '../base/time/clock.ts'
 import type { TenantId } from '../model/ids.ts'
 
 /**
- * Maximum time that a read of retained messages waits for earlier writes to finish. Writes normally take less. The
- * limit is short so that a stuck write does not delay all new subscribers. A retained message that is sent seconds late
- * may be older than messages that the client has received meanwhile.
- */
-export const WAIT_MS = 1_000
-
-/**
  * One tenant's unfinished retained message writes, and the readers that wait for them. `next` is the sequence number
  * for the next write.
  */
@@ -25,13 +18,16 @@ interface Calls {
 }
 
 /**
- * Tracks the retained message writes in flight on this node, so that a read can wait for those that started before it.
+ * Tracks the writes of retained messages that are in flight on this node, to the retained store or to sessions. A new
+ * subscription can then wait for those that started before it.
  */
 export class PendingWrites {
   readonly #clock: Pick<Clock, 'after'>
+  readonly #waitMsMax: number
   readonly #tenants = new Map<TenantId, Calls>()
 
-  constructor(clock: Pick<Clock, 'after'>) {
+  constructor(clock: Pick<Clock, 'after'>, waitMsMax: number) {
+    this.#waitMsMax = waitMsMax
     this.#clock = clock
   }
 
@@ -51,14 +47,14 @@ export class PendingWrites {
   }
 
   /**
-   * Resolves when the tenant's retained message writes that are now in flight have finished, or after one second.
+   * Resolves when the tenant's retained message writes that are now in flight have finished, or after `waitMsMax`.
    * Returns null if none is in flight.
    */
   ended(tenant: TenantId): Promise<void> | null {
     const calls = this.#tenants.get(tenant)
     if (calls === undefined) return null
     return new Promise((resolve) => {
-      const stop = this.#clock.after(WAIT_MS, resolve)
+      const stop = this.#clock.after(this.#waitMsMax, resolve)
       const notify = () => {
         stop()
         resolve()

@@ -4,7 +4,7 @@ import type { CallOptions } from '../kv/client/client.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../model/topic.ts'
-import type { PeerClocks } from '../rpc/index.ts'
+import { bytesCodec, CHANNEL, type PeerClocks, type RequestChannel } from '../rpc/index.ts'
 import type { UsageView } from '../tenant/usage/usage-view.ts'
 import type {
   Retain,
@@ -21,7 +21,7 @@ import type { RetainObserver } from './observer.ts'
 import { PendingWrites } from './pending-writes.ts'
 import { RetainQuota } from './quota.ts'
 import type { RetainRanges } from './ranges.ts'
-import { type OtherNodes, RemoteWriteBarrier } from './remote-write-barrier.ts'
+import { type OtherNodes, RemoteBarrier } from './remote-barrier.ts'
 import { RetainReservations } from './reservations.ts'
 import { checkLimits, type RetainCommand, type RetainResponse } from './store/codec.ts'
 import type { RetainQuery } from './store/coprocessor.ts'
@@ -34,6 +34,24 @@ import { messageSlot, tenantStart, topicKey } from './store/schema.ts'
  */
 const SLICES_MAX = 64
 
+/**
+ * Maximum time that a read of retained messages waits for earlier writes to finish. A client that subscribes just after
+ * such a message was routed has missed the live copy, and gets the retained one only if the read follows the write.
+ * The limit is short so that a stuck write does not delay all new subscribers.
+ */
+const WRITES_MS_MAX = 1_000
+
+/** The request is a tenant name, and the empty response is sent once that tenant's pending writes have finished. */
+const STORED: RequestChannel<Uint8Array, Uint8Array> = {
+  type: 'request',
+  number: CHANNEL.retained,
+  name: 'retained',
+  kind: 'deliveries',
+  dropOnDisconnect: true,
+  request: bytesCodec,
+  answer: bytesCodec,
+}
+
 /** The client of the `retain` service. It validates requests and sends them to their ranges. */
 export class RetainStoreClient implements Retain {
   readonly #ranges: RetainRanges
@@ -41,12 +59,13 @@ export class RetainStoreClient implements Retain {
   readonly #quota: RetainQuota
   readonly #reservations = new RetainReservations(this)
   readonly #pendingWrites: PendingWrites
-  readonly #remoteWrites: RemoteWriteBarrier
+  readonly #remoteWrites: RemoteBarrier
   readonly #clocks: PeerClocks
 
   constructor(ranges: RetainRanges, observer: RetainObserver, clock: Pick<Clock, 'after'>, others: OtherNodes) {
-    this.#pendingWrites = new PendingWrites(clock)
-    this.#remoteWrites = new RemoteWriteBarrier(others, this.#pendingWrites)
+    this.#pendingWrites = new PendingWrites(clock, WRITES_MS_MAX)
+    const ended = (tenant: string) => this.#pendingWrites.ended(tenant as TenantId)
+    this.#remoteWrites = new RemoteBarrier(others, { channel: STORED, waitMsMax: WRITES_MS_MAX, ended })
     this.#clocks = others.peers.clocks
     this.#ranges = ranges
     this.#observer = observer

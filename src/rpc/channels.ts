@@ -61,4 +61,6 @@ export const CHANNEL = {
   commandRequests: 20,
   /** Carries the fences of deleted tenants to a Raft candidate, ahead of a vote (feature gate `tenant-lifecycle`). */
   tenantFences: 21,
+  /** Carries requests that wait for the live messages before a retained one (feature gate `retained-order`). */
+  liveBarrier: 22,
 } as const

@@ -3,6 +3,7 @@ import { LiveMessages } from '../../src/api/v1/subscribe-sse.ts'
 import { DEFAULT_TENANT } from '../../src/model/ids.ts'
 import type { InternalSubscriber } from '../../src/mqtt/index.ts'
 import { fromMessageJson } from '../../src/mqtt/message-json.ts'
+import { LiveBarrier } from '../../src/mqtt/outbound/live-barrier.ts'
 import { LIVE_TOPICS_MAX } from '../../src/mqtt/outbound/live-topics.ts'
 import { World } from '../sim/world.ts'
 
@@ -20,6 +21,7 @@ test('no retained message follows a newer live one, however many other topics ca
   const live = new LiveMessages({
     clock,
     mqttNodes: null,
+    liveBarrier: new LiveBarrier(clock),
     meter: { sentMessage: () => {} },
     retain: { match: () => new Promise((resolve) => void clock.after(60_000, () => resolve(page))) },
     table: {

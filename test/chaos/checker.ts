@@ -28,6 +28,7 @@ export const checkNames = [
   'rules',
   'consumers',
   'suback',
+  'retained',
   'stuck',
   'unhealed',
   'demotion',
@@ -48,6 +49,7 @@ export type CheckName = (typeof checkNames)[number]
  * - `rules`: a message or an output of a rule was lost, repeated, reordered or wrong, or a refused one was delivered.
  * - `consumers`: a queue dropped a message that its consumers could have taken, or delivered one wrongly.
  * - `suback`: a publish accepted after a SUBACK was not delivered.
+ * - `retained`: a new subscriber saw a retained counter fall or repeat a value.
  * - `stuck`: a client got no response although no fault was active.
  * - `unhealed`: the cluster did not recover.
  * - `demotion`: a slow node was not demoted, or did not return.

@@ -13,10 +13,17 @@ const ROUTE_MS_MAX = 40_000
 const TRANSIENT = { clean: true, properties: { sessionExpiryInterval: 0 } }
 /** Maximum filters that are checked at the end of a round. */
 const FILTERS_MAX = 60
+/** A retained counter rises to this value, by one every `COUNTER_STEP_MS`. */
+const COUNTER_MAX = 30
+const COUNTER_STEP_MS = 2
+/** The session of a counter's persistent subscriber expires soon after its probe. */
+const BRIEFLY_PERSISTENT = { properties: { sessionExpiryInterval: 5 } }
+
+const until: typeof untilReal = (condition, ms) => untilReal(condition, Math.min(ms ?? ANSWER_MS_MAX, ANSWER_MS_MAX))
 
 /**
- * Short-lived clients that check that a SUBACK on one node is effective on another, and that departed subscribers leave
- * no routes.
+ * Short-lived clients that check that a SUBACK on one node is effective on another, that a retained counter never falls,
+ * and that departed subscribers leave no routes.
  */
 export class Probes {
   readonly #cluster: Cluster
@@ -31,6 +38,8 @@ export class Probes {
   passed = 0
   /** Probes that missed their message during a fault of their nodes, or because the subscriber was disconnected. */
   excused = 0
+  /** Subscribers that saw a retained counter only rise, and those that saw it fall during a fault. */
+  readonly counters = { countersProbed: 0, countersExcused: 0 }
 
   constructor(cluster: Cluster, checker: ChaosChecker, seed: number) {
     this.#cluster = cluster
@@ -81,6 +90,7 @@ export class Probes {
     while (this.#running) {
       // Connection errors are expected under faults. The probe reports real violations itself.
       await this.#probe().catch(() => {})
+      await this.#probeCounter().catch(() => {})
       await delay(BETWEEN_MS)
     }
   }
@@ -90,8 +100,6 @@ export class Probes {
     const number = ++this.#count
     const topic = `p/${number}`
     const [at, from] = [this.#random.below(size), this.#random.below(size)]
-    const until: typeof untilReal = (condition, ms) =>
-      untilReal(condition, Math.min(ms ?? ANSWER_MS_MAX, ANSWER_MS_MAX))
     const beganMs = performance.now()
     const subscriber = new TestClient(this.#cluster.dial(at), until)
     const publisher = new TestClient(this.#cluster.dial(from), until)
@@ -115,6 +123,41 @@ export class Probes {
         topic,
         `SUBACK on ${there}, then a publish on ${here} ${how} (${beganMs.toFixed(0)} ms)`,
       )
+    } finally {
+      publisher.drop()
+      subscriber.drop()
+    }
+  }
+
+  /** Subscribes to a retained counter while it rises. The seed chooses the nodes, the QoS levels and the kind of session. */
+  async #probeCounter(): Promise<void> {
+    const { size, nodes } = this.#cluster
+    const random = this.#random
+    const number = ++this.#count
+    const topic = `p/${number}`
+    const [qos, granted] = [random.below(2) as 0 | 1, random.below(3) as 0 | 1 | 2]
+    const isPersistent = random.below(3) > 0
+    const beganMs = performance.now()
+    const subscriber = new TestClient(this.#cluster.dial(random.below(size)), until)
+    const publisher = new TestClient(this.#cluster.dial(random.below(size)), until)
+    try {
+      await publisher.connect(`probe-p${number}`, TRANSIENT)
+      await subscriber.connect(`probe-s${number}`, isPersistent ? BRIEFLY_PERSISTENT : TRANSIENT)
+      const sent = { cmd: 'publish', topic, qos, retain: true, dup: false } as const
+      for (let value = 1; value <= COUNTER_MAX; value++) {
+        publisher.send({ ...sent, payload: String(value), messageId: value, properties: { messageExpiryInterval: 60 } })
+        if (value === 3) subscriber.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: granted }] })
+        await delay(COUNTER_STEP_MS)
+      }
+      await subscriber.expect('suback')
+      await delay(BETWEEN_MS)
+      const values = subscriber.payloads.map(Number)
+      if (values.every((value, i) => i === 0 || value > values[i - 1]!)) this.counters.countersProbed++
+      else if (nodes.some((_, node) => this.#cluster.disturbedSince(node, beganMs))) this.counters.countersExcused++
+      else {
+        const how = `published at QoS ${qos}, granted ${granted}, ${isPersistent ? 'persistent' : 'clean'}`
+        this.#checker.report('retained', topic, `a retained counter arrived as ${values} (${how})`)
+      }
     } finally {
       publisher.drop()
       subscriber.drop()

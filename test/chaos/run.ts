@@ -152,6 +152,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
         ...crowd.checker.counts,
         subacksProbed: probes.passed,
         subacksExcused: probes.excused,
+        ...probes.counters,
         stormArrivals: crowd.stormArrivals,
         delayedSyncs: cluster.delayedSyncs,
         demotions: cluster.countLogged('Slow node: transferring its leaderships'),

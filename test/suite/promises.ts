@@ -22,7 +22,10 @@ export const GUARANTEES: Tests = {
     'cluster/node/delivery: QoS 0 never overtakes',
     'world/key-handover: the old one leaves cleanly',
   ],
-  'The last retained message wins': ['world/clocks: the last acknowledged retained message wins'],
+  'The last retained message wins': [
+    'world/clocks: the last acknowledged retained message wins',
+    'world/retained-order: never falls for a new subscriber',
+  ],
   'One owner per session': ['world/leases: sessions have one owner', 'auth/session-owners'],
   'A connector loses no acknowledged message': ['connectors/takeover: another node continues after kill -9'],
   'A will is published once': ['world/leases: wills fire once', 'world/will-withdrawal', 'world/will-order'],

@@ -7,14 +7,16 @@ import type { BrokerWorld } from './world.ts'
 /** In a healthy cluster a message arrives within this time, also across a leader transfer or a split. */
 const ARRIVE_MS = 3_000
 const POLL_MS = 20
+const COUNTER_SUBSCRIBERS = 4
 const ANY_QOS = [0, 1, 2] as const
 
 /** A subscriber did not receive what the guarantees promise, or a request was refused. */
 export class Mismatch extends Error {}
 
 /**
- * Short scripts that check the guarantees "A SUBACK means routed" and "Order". The seed chooses the nodes, the QoS levels and
- * the kind of session. Each script rejects with {@link Mismatch}, and makes progress only while the world runs.
+ * Short scripts that check the guarantees "A SUBACK means routed", "Order" and "The last retained message wins". The seed
+ * chooses the nodes, the QoS levels and the kind of session. Each script rejects with {@link Mismatch}, and makes progress
+ * only while the world runs.
  */
 export class Scenario {
   /** The random choices, for the failure message. */
@@ -112,6 +114,35 @@ export class Scenario {
     await this.expectInOrder(() => members.flatMap(({ got }) => got).sort((a, b) => Number(a) - Number(b)), sent)
   }
 
+  /**
+   * Subscribers of a retained counter see it only rise, up to the last value. They join while it rises, so that the
+   * retained value competes with older ones that are still in flight.
+   */
+  async counter(): Promise<void> {
+    const publisher = await this.connect('pub', this.#choose('publisher', [PERSISTENT_SESSION, {}]))
+    const qos = this.#choose('published QoS', ANY_QOS)
+    const subscribers: ScriptedClient[] = []
+    for (let i = 0; i < COUNTER_SUBSCRIBERS; i++) {
+      subscribers.push(await this.connect(`sub${i}`, this.#choose('subscriber', [PERSISTENT_SESSION, {}])))
+    }
+    const sent = numbers(COUNTER_SUBSCRIBERS * 10)
+    const requests: Promise<void>[] = []
+    for (const [i, payload] of sent.entries()) {
+      requests.push(this.publish(publisher, payload, qos, true))
+      if (i % 10 === 0)
+        requests.push(this.subscribe(subscribers[i / 10]!, this.#name, this.#choose('granted', ANY_QOS)))
+      // A refusal is reported below.
+      for (const request of requests.slice(-2)) request.catch(() => {})
+      await this.#sleep(1)
+    }
+    await Promise.all(requests)
+    await this.#until(() => subscribers.every(({ got }) => got.includes(sent.at(-1)!)))
+    for (const [i, { got }] of subscribers.entries()) {
+      const rises = got.every((value, at) => at === 0 || Number(value) > Number(got[at - 1]))
+      if (!rises || got.at(-1) !== sent.at(-1)) this.#fail(`sub${i} received [${got}]`)
+    }
+  }
+
   /** Disconnects all clients. */
   end(): void {
     for (const caller of this.#callers) caller.send({ cmd: 'disconnect', reasonCode: 0 })
@@ -146,10 +177,12 @@ export class Scenario {
   }
 
   async expectInOrder(got: () => string[], expected: readonly string[], msMax = ARRIVE_MS): Promise<void> {
-    for (let waitedMs = 0; got().length < expected.length && waitedMs < msMax; waitedMs += POLL_MS) {
-      await this.#sleep(POLL_MS)
-    }
+    await this.#until(() => got().length >= expected.length, msMax)
     if (got().join() !== expected.join()) this.#fail(`received [${got()}] instead of [${expected}]`)
+  }
+
+  async #until(isDone: () => boolean, msMax = ARRIVE_MS): Promise<void> {
+    for (let waitedMs = 0; !isDone() && waitedMs < msMax; waitedMs += POLL_MS) await this.#sleep(POLL_MS)
   }
 
   #filter(prefixes: readonly string[] = ['', '', '$share/g/', '$oshare/g/']): string {
@@ -175,7 +208,7 @@ export class Scenario {
   }
 }
 
-export const SCENARIOS = ['reconnect', 'order', 'will', 'offlineMember'] as const
+export const SCENARIOS = ['reconnect', 'order', 'will', 'offlineMember', 'counter'] as const
 
 export function numbers(count: number): string[] {
   return Array.from({ length: count }, (_, n) => String(n))

@@ -74,6 +74,11 @@ export class PublishHistory {
     return this.#it.lacksQuorum(connectedMs, ownsSinceMs!)
   }
 
+  /** Counts a message that waited for a failed node or link, and arrived after a retained one that is not older. */
+  noteBehindRetained(): void {
+    this.#it.count('excused: live message behind a retained one during a failure')
+  }
+
   /** Whether any node has been down or unreachable since `ms`, or so shortly before that links had not reconnected. */
   apartSince(ms: number): boolean {
     return this.#it.apartUntilMs() + LINK_MS > ms

@@ -48,6 +48,8 @@ export class SessionState {
   readonly #live = new Map<string, Publish>()
   /** By publisher and QoS of the delivery, a message from the latest of its connections. */
   readonly #newest = new Map<string, Publish>()
+  /** The last retained delivery, by topic. */
+  readonly #retained = new Map<string, { publish: Publish; link: number; qos: number }>()
   readonly #name: string
   readonly #ledger: PublishHistory
   #lastId = 0
@@ -129,13 +131,15 @@ export class SessionState {
     if (before === undefined && !shared) {
       this.#checkWillOrder(publish, persistent, qos)
       if (first && !publish.will) this.#checkOrder(publish, persistent, qos)
+      this.#checkAfterRetained(message, link)
     }
     this.#note(message, link)
   }
 
   /** M5: a retained message must not arrive after a newer live message on its topic. */
-  #checkRetained({ publish, dup }: Incoming, link: number): void {
+  #checkRetained({ publish, dup, qos }: Incoming, link: number): void {
     const { number, topic, answeredMs } = publish
+    this.#retained.set(topic, { publish, link, qos })
     const live = this.#live.get(topic)
     if (live === undefined || answeredMs > live.sentMs) return
     // A QoS 0 message may never have been stored, so only the connection that delivered it knows of it.
@@ -146,6 +150,18 @@ export class SessionState {
       return
     }
     this.#fail(`M5: message ${number}, retained on ${topic}, arrived after the newer message ${live.number}`)
+  }
+
+  /** M5: a retained message is followed neither by its own live copy nor by an earlier message of its publisher and QoS. */
+  #checkAfterRetained({ publish, qos }: Incoming, link: number): void {
+    const { number, topic, publisher, attempts, sentMs } = publish
+    const retained = this.#retained.get(topic)
+    if (retained?.link !== link || retained.publish.number < number || attempts > 1) return
+    if (retained.publish.publisher !== publisher || retained.publish.qos !== publish.qos) return
+    // A delivery at QoS 0 passes those that wait for the client's Receive Maximum.
+    if (retained.qos === 0 && qos > 0) return
+    if (this.#ledger.apartSince(sentMs)) return this.#ledger.noteBehindRetained()
+    this.#fail(`M5: message ${number} on ${topic} arrived after the retained message ${retained.publish.number}`)
   }
 
   #note({ id, qos, publish }: Incoming, link: number): void {

@@ -5,7 +5,7 @@ import type { RepeatFilter, SentStates } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { isShared, isValidTopicFilter, topicMatches } from '../../model/topic.ts'
-import type { TrafficMeter } from '../../mqtt/index.ts'
+import type { Router, TrafficMeter } from '../../mqtt/index.ts'
 import { InternalSubscriber, LiveTopics, type LocalTable } from '../../mqtt/index.ts'
 import type { Retain, RetainPage } from '../../retain/index.ts'
 import { type Holder, tenantHolder } from '../../rpc/access/fair-pool.ts'
@@ -36,6 +36,7 @@ export interface LiveParts {
   table: LocalTable
   meter: TrafficMeter
   retain: Retain
+  liveBarrier: Router['liveBarrier']
   settings: SettingsSource
   clock: Clock
   /**
@@ -120,7 +121,7 @@ export class LiveMessages {
     try {
       for (const [index, filter] of filters.entries()) {
         const earlier = filters.slice(0, index)
-        for await (const message of this.#retainedOf(tenant, filter, sink, checkpoint)) {
+        for await (const message of this.#retainedOf(tenant, filter, reader, sink, checkpoint)) {
           if (reader.gone) return
           if (earlier.some((other) => topicMatches(other, message.topic))) continue
           if (reader.sendRetainedMessage(message)) count++
@@ -139,6 +140,7 @@ export class LiveMessages {
   async *#retainedOf(
     tenant: TenantId,
     filter: string,
+    reader: Reader,
     sink: LiveSink,
     checkpoint: LiveRequest['checkpoint'],
   ): AsyncGenerator<Message> {
@@ -147,6 +149,7 @@ export class LiveMessages {
       await sink.waitForDrain()
       await checkpoint?.()
       const page: RetainPage = await this.#parts.retain.match(tenant, filter, { after, ...PAGE })
+      await reader.live?.keepDuring(page.messages, this.#parts.liveBarrier.arrived(tenant, page.messages, 'clean'))
       yield* page.messages
       after = page.next
     } while (after !== null)

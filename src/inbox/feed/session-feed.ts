@@ -20,6 +20,8 @@ export type Grown = Extract<FeedUpdate, { type: 'grown' }>
 export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
   readonly watchedAs = ''
   readonly #options: FeedOptions
+  /** The callers of {@link awaitQos0Turn}, or null if there are none. */
+  #turns: { after: number; done: () => void }[] | null = null
 
   constructor(scheduler: FeedScheduler, name: string, owner: SessionHandle, options: FeedOptions, sink: FeedSink) {
     super(scheduler, name, owner, new SessionMachine(scheduler.environment, name, owner, options), sink)
@@ -66,12 +68,34 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
     this.machine.tailIs(sequence, incarnation)
   }
 
+  /** Calls `done` where `deliverQos0` would deliver a message with this `after`, or when the feed closes. */
+  awaitQos0Turn(after: number, done: () => void): void {
+    if (this.machine.state === 'closed') return done()
+    this.#turns ??= []
+    this.#turns.push({ after: Math.max(after, this.machine.tail), done })
+    this.scheduler.wake(this)
+  }
+
   override run(): void {
     const { machine, scheduler } = this
     if (machine.checkLag()) machine.sampleLag(scheduler.nowMs(), scheduler.options.busyMs())
     super.run()
     if (this.remote) machine.allowPushes(scheduler.nowMs())
     this.flush()
+    if (this.#turns !== null) this.#grantTurns(machine.qos0MayFollow)
+  }
+
+  protected override closed(): void {
+    super.closed()
+    this.#grantTurns(Number.POSITIVE_INFINITY)
+  }
+
+  #grantTurns(upTo: number): void {
+    while (this.#turns !== null && this.#turns[0]!.after <= upTo) {
+      const { done } = this.#turns.shift()!
+      if (this.#turns.length === 0) this.#turns = null
+      done()
+    }
   }
 
   protected execute(effect: SessionEffect): void {

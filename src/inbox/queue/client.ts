@@ -24,6 +24,7 @@ export function queueCalls(
   return {
     fullQueues,
     whenSent: (done) => qos0.whenSent(done),
+    awaitQos0Turn: (owner, done) => qos0.awaitTurn(owner, done),
 
     insert(tenant, given, done) {
       const insert: UpkeptInsert = given.dedup ? { ...given, dedup: { keepsRecent: true, ...given.dedup } } : given

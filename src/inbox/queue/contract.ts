@@ -18,6 +18,11 @@ export interface QueueCalls {
    * locally, queued, sent to another node or dropped.
    */
   whenSent(done: () => void): void
+  /**
+   * Calls `done` when a QoS 0 message that is routed to the session now would be passed to its connection on this node,
+   * that is, after the earlier QoS 0 messages and queue entries. It is also called if the session's feed closes.
+   */
+  awaitQos0Turn(owner: SessionHandle, done: () => void): void
   readonly fullQueues: QueueBackpressure
   /**
    * Changes the limits of an existing queue, unless another connection has attached to its session since. A group has

@@ -20,7 +20,7 @@ import { BY_PUBLISHER, orderingKey } from '../../model/group-order.ts'
 import type { InboxId, NodeId, TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { QueueFull } from '../../model/refusals.ts'
-import type { InboxKey, Insert, InsertResult, InsertTarget } from '../contract.ts'
+import type { InboxKey, Insert, InsertResult, InsertTarget, SessionHandle } from '../contract.ts'
 import type { FeedScheduler } from '../feed/feed-scheduler.ts'
 import type { GroupFeed } from '../feed/group-feed.ts'
 import type { ForwardedQos0 } from '../feed/remote/codec.ts'
@@ -29,8 +29,9 @@ import type { SessionFeed } from '../feed/session-feed.ts'
 import { rendezvous } from '../groups/store/rendezvous.ts'
 import type { InboxObserver } from '../observer.ts'
 import type { PartitionRouter } from '../partitions/router.ts'
-import type { InboxRanges } from '../ranges.ts'
+import { type InboxRanges, inboxKey } from '../ranges.ts'
 import type { Identity, RepeatFilter } from '../repeat-filter.ts'
+import type { InboxRef } from '../store/command.ts'
 import { downgradeInsert, type OpenGates } from '../store/older-releases.ts'
 import { GROUP_MARK, isGroupStart, isOrderedGroup, nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import type { Response } from '../store/tables.ts'
@@ -102,9 +103,17 @@ interface WaitingInsert {
   start: ((error: Error | null) => void) | null
 }
 
+/** A place among a session's QoS 0 messages, for messages that the connection sends itself. */
+interface WaitingTurn {
+  type: 'turn'
+  incarnation: number
+  /** @param after the last entry of the session's queue, or 0 if the lookup failed */
+  located(after: number): void
+}
+
 interface WaitingInbox extends Lookup {
   name: string
-  items: Fifo<WaitingMessage | WaitingInsert>
+  items: Fifo<WaitingMessage | WaitingInsert | WaitingTurn>
   /**
    * The number of waiting QoS 0 messages that arrived before this node began to look up where their client is
    * connected. Only these may use the result. Later messages need a new lookup.
@@ -257,6 +266,19 @@ export class Qos0Router implements InsertLog {
     this.#flush()
   }
 
+  /** See `QueueCalls.awaitQos0Turn`. */
+  awaitTurn(owner: SessionHandle, done: () => void): void {
+    const { observer, scheduler, feedOf } = this.#options
+    const feed = feedOf(owner.tenant, owner.inbox)
+    if (feed === undefined) return done()
+    const located = (after: number) => feed.awaitQos0Turn(after, done)
+    const waiting = this.#inboxes.get(feed.name)
+    if (waiting === undefined && observer.isOnlyReplica && scheduler.watching === 0) return located(0)
+    const { incarnation } = owner
+    const inbox = waiting ?? this.#addInbox(feed.name, { key: inboxKey(owner), incarnation })
+    inbox.items.push({ type: 'turn', incarnation, located })
+  }
+
   /**
    * Queues a QoS 0 message until the node to which its target session is connected has been looked up. Returns false if
    * the tenant's waiting messages exceed the memory limit.
@@ -275,7 +297,7 @@ export class Qos0Router implements InsertLog {
     return true
   }
 
-  #addInbox(name: string, { key, incarnation }: InsertCommand): WaitingInbox {
+  #addInbox(name: string, { key, incarnation }: InboxRef): WaitingInbox {
     const inbox: WaitingInbox = {
       name,
       key,
@@ -301,8 +323,14 @@ export class Qos0Router implements InsertLog {
       if (--storing === 0) this.#continue(inbox)
     }
     for (let item = inbox.items.peek(); item !== undefined && inbox.covered-- > 0; item = inbox.items.peek()) {
-      if (item.type === 'message' && item.command.incarnation !== inbox.incarnation) break
+      if (item.type !== 'insert' && incarnationOf(item) !== inbox.incarnation) break
+      // This lookup did not see the messages that are being stored.
+      if (item.type === 'turn' && storing > 1) break
       inbox.items.shift()
+      if (item.type === 'turn') {
+        item.located(location === null || location === 'absent' ? 0 : (location.receivers[0]?.after ?? 0))
+        continue
+      }
       if (item.type === 'insert') {
         this.#start(item, null)
         continue
@@ -325,8 +353,8 @@ export class Qos0Router implements InsertLog {
 
   #continue(inbox: WaitingInbox): void {
     for (let item = inbox.items.peek(); item !== undefined; item = inbox.items.peek()) {
-      if (item.type === 'message') {
-        inbox.incarnation = item.command.incarnation
+      if (item.type !== 'insert') {
+        inbox.incarnation = incarnationOf(item)
         return this.#locator.locate(inbox)
       }
       inbox.items.shift()
@@ -477,6 +505,10 @@ export class Qos0Router implements InsertLog {
 
 function accepts(feed: SessionFeed, { incarnation }: Pick<InsertTarget, 'incarnation'>): boolean {
   return feed.acceptsQos0 && feed.owner.incarnation === incarnation
+}
+
+function incarnationOf(item: WaitingMessage | WaitingTurn): number {
+  return item.type === 'turn' ? item.incarnation : item.command.incarnation
 }
 
 function publisherKey(tenant: TenantId, { publisher }: Message): string {

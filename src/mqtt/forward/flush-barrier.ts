@@ -32,6 +32,7 @@ export class FlushBarrier {
   readonly #ports: FlushBarrierPorts
   readonly #emptyBatch: Uint8Array
   #awaited: (() => void)[] = []
+  readonly #awaitedAt: { sender: PeerSender; done: () => void }[] = []
   #inFlight = false
 
   /**
@@ -49,11 +50,23 @@ export class FlushBarrier {
     this.#ports.pending()
   }
 
+  /** Like {@link await} for one node. It joins no round, so a third node that has stalled does not delay it. */
+  awaitAt(node: string, done: () => void): void {
+    const sender = this.#ports.activeSenders().find((each) => each.node === node)
+    if (sender === undefined) return done()
+    this.#awaitedAt.push({ sender, done })
+    this.#ports.pending()
+  }
+
   /**
    * Asks the other nodes to confirm that the messages forwarded to them have arrived. Call it after this event loop
    * turn's message batches were written to the RPC links.
    */
   flush(): void {
+    if (this.#awaitedAt.length > 0) {
+      const untilMs = this.#ports.clock.monotonic() + ARRIVE_MS_MAX
+      for (const { sender, done } of this.#awaitedAt.splice(0)) this.#confirm(sender, untilMs, done)
+    }
     if (this.#inFlight || this.#awaited.length === 0) return
     const awaited = this.#awaited
     this.#awaited = []

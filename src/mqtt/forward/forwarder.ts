@@ -161,6 +161,11 @@ export class Forwarder implements OtherNodes, MetricSource {
     this.#barrier.await(done)
   }
 
+  /** Like {@link whenFlushed}, for the messages to one node. */
+  whenArrived(node: string, done: () => void): void {
+    this.#barrier.awaitAt(node, done)
+  }
+
   /**
    * Stops forwarding. Messages that are still waiting are handed to the RPC layer one last time, and nothing is retried
    * afterwards.

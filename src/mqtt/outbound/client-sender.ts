@@ -35,8 +35,7 @@ import { WindowedDeliveries } from './windowed-deliveries.ts'
  */
 const REDELIVERY_RETRY_MS = 1_000
 
-export type SenderServices = RetainedServices &
-  Services<'counters' | 'limits' | 'nowMs' | 'router' | 'stopping' | 'table'>
+export type SenderServices = RetainedServices & Services<'counters' | 'limits' | 'nowMs' | 'stopping' | 'table'>
 
 export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget {
   readonly version: ProtocolVersion

@@ -36,7 +36,7 @@ const FIRST_MESSAGE: RetainPageRequest = {
   deadlineMs: 4_000,
 }
 
-export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain' | 'scheduler'>
+export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain' | 'router' | 'scheduler'>
 
 /** The sending side of a client's connection, to which retained messages are written. */
 export interface RetainedTarget {
@@ -75,8 +75,9 @@ interface QueueWrite {
  * takes them, so that a million matches neither stall the node nor fill its memory. Reads, and the writes to a persistent
  * session's queue, run ahead of the client by a storage window, so that an acknowledgement waits for neither.
  *
- * A subscription is active before its first page is read, so newly published messages arrive in between. A retained
- * message is skipped if the client has already received that message, or a newer one on its topic.
+ * A subscription is active before its first page is read, so newly published messages arrive in between. This class
+ * orders the two. A page waits for the live messages that were routed before its own. A retained message is then
+ * skipped if the client has already received that message, or a newer one on its topic.
  *
  * In a persistent session, a subscription is marked as pending until all its retained messages are sent. If the
  * connection closes before that, the next connection sends them again.
@@ -309,6 +310,7 @@ export class RetainedStream {
       try {
         const beganMs = clock.monotonic()
         const page = await retain.match(tenant, job.filter, request)
+        await this.#live.keepDuring(page.messages, this.#earlierMessages(page.messages, job))
         this.#window.committed(clock.monotonic() - beganMs)
         return page
       } catch (error) {
@@ -318,6 +320,16 @@ export class RetainedStream {
       await sleep(clock, retryDelayMs(failures))
     }
     return { messages: [], next: null }
+  }
+
+  /** Resolves when no live message that was routed before these can follow them. Null if there is nothing to wait for. */
+  #earlierMessages(messages: readonly Message[], { options }: Job): Promise<unknown> | null {
+    const { tenant, persistent, owner } = this.#client
+    const { router, inbox } = this.#services
+    const arrived = router.liveBarrier.arrived(tenant, messages, persistent ? 'persistent' : 'clean')
+    // At QoS 1 and 2, the session's queue keeps the order. At QoS 0, the message bypasses the queue.
+    if (!persistent || !messages.some(({ qos }) => Math.min(qos, options.qos) === 0)) return arrived
+    return Promise.resolve(arrived).then(() => new Promise<void>((resolve) => inbox.awaitQos0Turn(owner!, resolve)))
   }
 
   async #stream(job: Job): Promise<void> {

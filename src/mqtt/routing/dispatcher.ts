@@ -7,6 +7,7 @@ import type { TenantId } from '../../model/ids.ts'
 import { type Message, messageBytes } from '../../model/message.ts'
 import { QueueFull } from '../../model/refusals.ts'
 import type { SubBrokerDispatcher } from '../../plugin/index.ts'
+import type { LiveBarrier } from '../outbound/live-barrier.ts'
 import type { CurrentLimits } from './current-limits.ts'
 import { deliverLocal } from './deliver.ts'
 import type { Fanout } from './fanout.ts'
@@ -54,6 +55,7 @@ interface Stage {
   readonly topics: Topics
   readonly retainer: Retainer
   readonly limits: CurrentLimits
+  readonly liveBarrier: LiveBarrier
 }
 
 interface Redelivery {
@@ -78,7 +80,7 @@ export class Dispatcher {
     this.#parts = parts
     this.#stage = stage
     this.#topics = stage.topics
-    this.#sessions = new SessionReceiver(parts, stage.topics, stage.limits)
+    this.#sessions = new SessionReceiver(parts, stage.topics, stage.limits, stage.liveBarrier)
     this.#receivers = [this.#sessions, ...parts.receivers]
   }
 

@@ -27,6 +27,7 @@ import type { Retain, RetainResult } from '../../retain/index.ts'
 import { publishRates, storageRates } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { TrafficMeter } from '../metrics/traffic-meter.ts'
+import { LiveBarrier, type LiveBarrierCluster } from '../outbound/live-barrier.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { CurrentLimits, type CurrentLimitsParts } from './current-limits.ts'
 import { DeferredPublishes } from './deferred-publishes.ts'
@@ -59,6 +60,8 @@ export interface RouterParts
     Pick<RuleRunnerParts, 'packetBytesMax'> {
   scheduler: Scheduler
   retain: Retain
+  /** The other nodes whose live messages a retained one waits for. Default: none. */
+  cluster?: LiveBarrierCluster
   /** Authorizes the senders of wills and delayed messages. Without it, they are all allowed. */
   auth?: Pick<ClientAuth, 'mayPublishWill' | 'offlineLimits'> | undefined
   /** The time that the cluster's nodes share. Message timestamps are corrected when it jumps. */
@@ -83,6 +86,7 @@ export class Router {
   readonly topics: Topics
   readonly retainer: Retainer
   readonly limits: CurrentLimits
+  readonly liveBarrier: LiveBarrier
   /** Checks a message that a rule made against the tenant's settings. */
   readonly checkRuled: RuleRunner['check']
   readonly #parts: RouterParts
@@ -100,6 +104,7 @@ export class Router {
     this.#heavy = new WriteWindow(parts.clock, parts.scheduler, SURPLUS_LIMIT)
     this.checkRuled = this.#rules.check
     this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
+    this.liveBarrier = new LiveBarrier(parts.clock, parts.cluster)
     this.#dispatcher = new Dispatcher(parts, this, this.#heavy)
     this.#rulings = new RulingRouter(this.#rules, this.#dispatcher, this)
   }

@@ -12,6 +12,7 @@ import type { Message } from '../../model/message.ts'
 import { QueueFull } from '../../model/refusals.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
+import type { LiveBarrier } from '../outbound/live-barrier.ts'
 import { CongestedQueues } from './congested-queues.ts'
 import { addCopyTargets, countCopies } from './copies.ts'
 import type { CurrentLimits } from './current-limits.ts'
@@ -56,9 +57,11 @@ export class SessionReceiver implements Receiver {
   readonly #topics: Topics
   readonly #groups: GroupDelivery
   readonly #limits: CurrentLimits
+  readonly #liveBarrier: LiveBarrier
   readonly #congested: CongestedQueues
 
-  constructor(parts: SessionReceiverParts, topics: Topics, limits: CurrentLimits) {
+  constructor(parts: SessionReceiverParts, topics: Topics, limits: CurrentLimits, liveBarrier: LiveBarrier) {
+    this.#liveBarrier = liveBarrier
     this.#parts = parts
     this.#topics = topics
     this.#congested = new CongestedQueues(parts.clock)
@@ -238,6 +241,7 @@ export class SessionReceiver implements Receiver {
     const confirms = completion.waits && !completion.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, completion.expect()) : undefined
     const { mayLinger } = completion.context
+    const delivered = message.retain && inboxes.length > 0 ? this.#liveBarrier.begin(tenant) : null
     let watched = 0
     const refused = ({ inbox }: InsertTarget) => {
       if (watched++ >= WATCHED_MAX) return
@@ -260,6 +264,7 @@ export class SessionReceiver implements Receiver {
         limits: this.#limits,
       },
       (error, results) => {
+        delivered?.()
         if (reserved > 0) use.totals.persistentSessionBytes.reserve(-reserved)
         for (let i = 0; i < (results?.length ?? 0); i++) {
           const target = targets[i]!

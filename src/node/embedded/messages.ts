@@ -172,7 +172,7 @@ export class EmbeddedMessages {
           table.subscribe(tenant, filter, subscriber, SUBSCRIPTION, (error) => (error ? reject(error) : resolve()))
         }),
       )
-      for await (const message of this.#retained(tenant, filter)) {
+      for await (const message of this.#retained(tenant, filter, liveTimestamps)) {
         if ((liveTimestamps.get(message.topic) ?? 0) < message.timestamp) void deliver(message)
       }
     } catch (error) {
@@ -184,10 +184,12 @@ export class EmbeddedMessages {
     return unsubscribe
   }
 
-  async *#retained(tenant: TenantId, filter: string): AsyncGenerator<Message> {
+  async *#retained(tenant: TenantId, filter: string, live: LiveTopics): AsyncGenerator<Message> {
     let after: Uint8Array | null = null
     do {
       const page: RetainPage = await this.#track(this.#path.retain.match(tenant, filter, { after, ...PAGE }))
+      const arrived = this.#path.router.liveBarrier.arrived(tenant, page.messages, 'clean')
+      await this.#track(live.keepDuring(page.messages, arrived))
       yield* page.messages
       after = page.next
     } while (after !== null)

@@ -59,6 +59,7 @@ export function messageRoutes({
   const retained = new RetainedAdmin(createRetainClient(cluster.services, retainServer, isEvicted))
   const live = new LiveMessages({
     meter: router.meter,
+    liveBarrier: router.liveBarrier,
     table,
     retain,
     settings,

@@ -75,6 +75,9 @@ export class FakeInbox implements Inbox {
   readonly declared = { of: () => undefined, filterOf: () => undefined }
   readonly fullQueues = { watches: () => false, has: () => false, add(): void {}, refusal: () => null }
   async setLimits(): Promise<void> {}
+  awaitQos0Turn(_owner: SessionHandle, done: () => void): void {
+    done()
+  }
   recordsPresence = true
   get connectors(): never {
     throw new Error('The fake inbox has no connector queues')

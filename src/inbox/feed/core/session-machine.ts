@@ -303,16 +303,23 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     this.outbox.wantsRun = true
   }
 
-  send(nowMs: number, clusterMs: number): boolean {
+  /** The last queue entry that is known so far. */
+  get tail(): number {
+    return this.#cursor.tail
+  }
+
+  /** A QoS 0 message may be sent if it waits for no later queue entry than this one. */
+  get qos0MayFollow(): number {
     // Before the feed is open, QoS 0 messages are sent only if they exceed their memory limit.
-    if (this.#state !== 'open') this.#release(-1)
-    else if (this.#isIdle) this.#release(this.#cursor.next - 1)
-    else {
-      this.#fillBatch(nowMs, clusterMs)
-      // If flow control blocks the stored messages, QoS 0 messages may overtake them, unless some of those have QoS 0.
-      const keepsOrder = this.#queuesQos0 || this.#sent.hasCredit(this.#options.credit)
-      this.#release(keepsOrder ? this.#cursor.next - 1 : Number.POSITIVE_INFINITY)
-    }
+    if (this.#state !== 'open') return -1
+    // If flow control blocks the stored messages, QoS 0 messages may overtake them, unless some of those have QoS 0.
+    const keepsOrder = this.#isIdle || this.#queuesQos0 || this.#sent.hasCredit(this.#options.credit)
+    return keepsOrder ? this.#cursor.next - 1 : Number.POSITIVE_INFINITY
+  }
+
+  send(nowMs: number, clusterMs: number): boolean {
+    if (this.#state === 'open' && !this.#isIdle) this.#fillBatch(nowMs, clusterMs)
+    if (this.#held !== null) this.#release(this.qos0MayFollow)
     if (this.#batch.length === 0) return false
     this.outbox.push({ type: 'deliver', entries: this.#batch })
     this.#batch = []
