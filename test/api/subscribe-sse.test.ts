@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest'
 import { LiveMessages } from '../../src/api/v1/subscribe-sse.ts'
+import { RepeatFilter } from '../../src/inbox/index.ts'
 import { DEFAULT_TENANT } from '../../src/model/ids.ts'
+import { encodePresence, presenceTopic } from '../../src/model/presence.ts'
 import type { InternalSubscriber } from '../../src/mqtt/index.ts'
 import { fromMessageJson } from '../../src/mqtt/message-json.ts'
 import { LiveBarrier } from '../../src/mqtt/outbound/live-barrier.ts'
@@ -25,6 +27,7 @@ test('no retained message follows a newer live one, however many other topics ca
     meter: { sentMessage: () => {} },
     retain: { match: () => new Promise((resolve) => void clock.after(60_000, () => resolve(page))) },
     table: {
+      repeats: new RepeatFilter(),
       subscribe: (_tenant, _filter, added, _options, done) => {
         subscriber = added
         done(null)
@@ -46,4 +49,29 @@ test('no retained message follows a newer live one, however many other topics ca
   publish('updated')
   await world.run(60_000)
   expect(sent.slice(LIVE_TOPICS_MAX)).toEqual(['message updated', 'retained unchanged', 'retained-end 1'])
+})
+
+test('no presence state follows a newer one', async () => {
+  let subscriber: InternalSubscriber
+  const live = new LiveMessages({
+    clock: new World({ seed: 1 }).clock,
+    mqttNodes: null,
+    meter: { sentMessage: () => {} },
+    table: {
+      repeats: new RepeatFilter(),
+      subscribe: (_tenant, _filter, added, _options, done) => {
+        subscriber = added
+        done(null)
+      },
+    },
+  } as never)
+  const sent: string[] = []
+  const sink = { send: (event) => sent.push(event) > 0, waitForDrain: () => {} }
+  await live.open(DEFAULT_TENANT, { filters: ['$presence/+'], retained: false }, sink as never)
+  const counts = [2, 1, 3].map((version) => {
+    const payload = encodePresence({ clientId: 'd', online: true, version, timeMs: 0, user: '' })
+    subscriber.deliver({ message: () => ({ ...messageOf(presenceTopic('d'), version), payload }) } as never)
+    return sent.filter((event) => event === 'message').length
+  })
+  expect(counts).toEqual([1, 1, 2])
 })
