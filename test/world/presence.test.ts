@@ -215,7 +215,7 @@ test('the prefix is ordinary while presence is off, and turning it on also stops
 
   await configure(it, { presence: true })
   expect((await world.resolve(client.publish(topic, 'cached'))).code).toBe(REASON.NOT_AUTHORIZED)
-  router.pass('client', tenant, stored, {}, () => {})
+  void router.pass('client', tenant, stored, {}, () => {})
   client.leave('cut')
   await world.run(70_000)
   expect([watcher.got.length, await world.resolve(retain.get(tenant, topic))]).toEqual([4, null])

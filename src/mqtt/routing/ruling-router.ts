@@ -261,7 +261,7 @@ export class RulingRouter {
     const context = { ...outer.context, dedup: outer.dedup }
     const routed = report('topic', outer.expect())
     const completion = this.#dispatcher.begin({ ...origin, isRefusable: false }, tenant, message, context, routed)
-    this.#dispatcher.route(tenant, message, this.#topics.match(tenant, message.topic), completion, false)
+    void this.#dispatcher.route(tenant, message, this.#topics.match(tenant, message.topic), completion, false)
     outer.matched += completion.matched
     completion.close()
   }

@@ -219,7 +219,7 @@ export class DeliveryNode {
   publish(topic: string, payload: string, fields: Partial<Message> = {}): string[] {
     const reported: string[] = []
     this.#publication.fromMessage(messageOf({ topic, payload, timestamp: 1, ...fields } as never))
-    this.router.pass('client', TENANT, this.#publication, {}, (error, matched) =>
+    void this.router.pass('client', TENANT, this.#publication, {}, (error, matched) =>
       reported.push(error === null ? `ok ${matched}` : error.message),
     )
     return reported

@@ -109,7 +109,7 @@ function publish(
   const publication = new Publication()
   publication.fromMessage(message)
   const reported: string[] = []
-  router.pass(
+  void router.pass(
     'client',
     TENANT,
     publication,
@@ -611,7 +611,7 @@ test.each([
   const outcomeIn = (state: TenantState) =>
     new Promise((resolve) => {
       router.topics.states.set(TENANT, state)
-      router.pass(origin, TENANT, messageOf({ topic: 'queued', qos: 1 }), {}, (error, matched) =>
+      void router.pass(origin, TENANT, messageOf({ topic: 'queued', qos: 1 }), {}, (error, matched) =>
         resolve((error as BrokerError | null)?.code ?? (matched > 0 ? 'routed' : 'dropped')),
       )
     })
