@@ -51,6 +51,7 @@ class TestNode {
     const rows = { reservedTopics: new ReservedTopics(), prefixes: [], receivers: [] }
     const retaining = new Router({
       scheduler: realScheduler(),
+      clock,
       retain,
       table,
       traffic,
