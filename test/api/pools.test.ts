@@ -43,7 +43,8 @@ async function call(routes: ApiRoute[], path: string, tenant: string, by: 'tenan
 function stalledNode() {
   const storage = barrier()
   const publishMessage = () => storage.passed.then(() => 1)
-  const publisher = new ApiPublisher({ router: { publish: publishMessage } } as never)
+  const asBatch = (_tenant: string, admit: () => unknown) => admit()
+  const publisher = new ApiPublisher({ router: { publish: publishMessage, asBatch } } as never)
   publisher.accept = () => ({ payload: { length: 16 * MIB - 256 }, properties: { length: 0 } }) as Message
   const hub = new InProcessServices(() => [{ id: 'n', state: 'alive', roles: ['mqtt'] }] as unknown as Member[]).hub(
     'n',

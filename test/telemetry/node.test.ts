@@ -82,7 +82,9 @@ test('failed logins are counted by tenant, and unknown tenants add no label valu
   await (await login('acme/u')).endAsync()
   for (const tenant of ['acme', 'made-up', '(other)']) await expect(login(`${tenant}/bad`)).rejects.toThrow()
   expect((await metricsText()).match(/^flockmq_tenant_auth_failures_total.*/gm)).toEqual([
-    'flockmq_tenant_auth_failures_total{tenant="(other)"} 2',
+    'flockmq_tenant_auth_failures_total{tenant="(other)"} 1',
+    // "(other)" is no valid tenant name, so that login names no tenant.
+    'flockmq_tenant_auth_failures_total{tenant="default"} 1',
     'flockmq_tenant_auth_failures_total{tenant="acme"} 1',
   ])
   expect(await metricsText()).not.toContain('made-up')

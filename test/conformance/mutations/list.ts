@@ -268,10 +268,8 @@ const INBOUND: readonly Mutation[] = [
   },
   {
     file: 'inbox/sessions/store/qos2.ts',
-    before:
-      "if (known?.refused === null) return { type: 'number', number: known.number, repeated: true, floor: floorOf(numbers) }",
-    after:
-      "if (known?.refused === null) return { type: 'number', number: known.number, repeated: false, floor: floorOf(numbers) }",
+    before: 'if (known?.refused === null && isSame)',
+    after: 'if (known?.refused === null && !isSame)',
     caughtBy: 'a QoS 2 PUBLISH repeated after a reconnect is delivered once, and its PUBREL succeeds',
   },
 ]
