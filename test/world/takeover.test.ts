@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
-import { spreadCluster, THIRDS } from './spread-cluster.ts'
+import { setRule, spreadCluster, THIRDS } from './spread-cluster.ts'
 
 // A client whose node has failed connects to another one. Each node leads one range of each service, and there is a client in
 // every range, so the failed node led the range of one of them.
@@ -20,6 +20,8 @@ function fieldsOf(id: string, kind: Kind): Partial<IConnectPacket> {
 /** Connects a client of each kind in each range to the node that will fail, and a subscriber of their wills to another one. */
 async function setUp(seed: number, idleMs = 0) {
   const it = await spreadCluster(seed)
+  // With the short cool-down of the setup, the balancer could replace a new leader, whose wait would then begin again.
+  await setRule(it, 'coolDownMs', '30000')
   const [failing, next, third] = [0, 1, 2].map((i) => it.machines[(seed + i) % 3]) as [Machine, Machine, Machine]
   const watcher = await connected(it, third, { id: 'watcher', filters: ['+/status'] })
   const clients: { id: string; kind: Kind; old: ScriptedClient }[] = []
