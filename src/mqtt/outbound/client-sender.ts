@@ -20,6 +20,7 @@ import type { Services } from '../services.ts'
 import type { Effect } from '../session/effects.ts'
 import { type DropReason, Outbound, type SentPacket } from '../session/outbound.ts'
 import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight.ts'
+import type { HeldMessages } from '../subscriptions/held-messages.ts'
 import { GroupWorker } from './group-worker.ts'
 import {
   type RetainedServices,
@@ -55,6 +56,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   load: WindowedDeliveries | undefined
   /** Takes the messages of a clean session's new subscriptions. Null unless one of them awaits its SUBACK. */
   collector: { readonly bytes: number; collect(message: Message, target: LocalTarget): void } | null = null
+  /** Takes them after the SUBACK. Null unless collected messages wait for retained ones. */
+  held: HeldMessages | null = null
   #lostMessages = 0
   #worker: GroupWorker | null = null
   /** Sends retained messages. It exists only from a SUBSCRIBE until its retained messages are sent. */
@@ -147,7 +150,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   deliver(message: Publication, target: LocalTarget): void {
-    if (target.isPending) return this.collector?.collect(message.message(), target)
+    if (target.isPending) return this.#collect(message.message(), target)
     // Check the ACL here only for shared subscriptions, because their subscriber is chosen per message. Other
     // subscriptions were checked when the topic's subscribers were looked up.
     if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic, true)) {
@@ -156,6 +159,11 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.#retained?.noteLive(message.topic, message.timestamp, target.subscriptionIds)
     if (target.overlapping !== null && this.#copiesEach(target)) return this.#deliverCopies(message, target)
     this.outbound.deliver(message, target)
+  }
+
+  #collect(message: Message, target: LocalTarget): void {
+    if (this.held?.matches(message.topic)) this.held.add({ message, target })
+    else this.collector?.collect(message, target)
   }
 
   #copiesEach({ subscriptionIds }: LocalTarget): boolean {

@@ -43,6 +43,8 @@ export interface RetainedTarget {
   readonly outbound: Pick<Outbound, 'sendMessage'>
   readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued'>>
   readonly outputBytesMax: number
+  /** Live messages that wait for the retained ones. `precedes` is true of a retained message that must follow them. */
+  readonly held: { precedes(retained: Message): boolean; release(): void } | null
   /**
    * Called when the stream has nothing left to send, and can be dropped. Until then, newly published messages must be
    * reported to {@link RetainedStream.noteLive}, so that no older retained message follows them.
@@ -111,6 +113,8 @@ export class RetainedStream {
   /** Number of retained messages whose write to the session's queue failed and waits for a retry. */
   #retrying = 0
   #running = false
+  /** The filter whose retained messages are being read or sent. */
+  #current: string | null = null
   #stopped = false
   #wake: (() => void) | null = null
 
@@ -171,6 +175,11 @@ export class RetainedStream {
       return void this.#client.disconnect(REASON.QUOTA_EXCEEDED, reason)
     }
     if (!this.#running) void this.#run()
+  }
+
+  /** Whether retained messages of the filter may still be sent. */
+  isServing(filter: string): boolean {
+    return this.#current === filter || this.#jobs.has(filter)
   }
 
   noteLive(topic: string, timestamp: number, subscriptionIds?: readonly number[]): void {
@@ -252,6 +261,7 @@ export class RetainedStream {
     let finished = 0
     for (const [filter, job] of this.#jobs) {
       this.#jobs.delete(filter)
+      this.#current = filter
       this.#readFiltersAhead(Math.min(finished++, FILTERS_AHEAD_MAX))
       try {
         await this.#stream(job)
@@ -261,6 +271,8 @@ export class RetainedStream {
       if (this.#stopped) return
     }
     this.#running = false
+    this.#current = null
+    this.#target.held?.release()
     this.#idle()
   }
 
@@ -341,7 +353,7 @@ export class RetainedStream {
       const messages = await scan.next()
       if (messages.length > 0) await this.#waitForRate(messages)
       const end = count + messages.length
-      for (const message of messages) {
+      for (const message of this.#inSendOrder(messages)) {
         if (end - count <= this.#windowSize) scan.readAhead()
         while (this.#isWanted(job) && !this.#send(message, job)) await this.#waitForCapacity()
         if (!this.#isWanted(job)) return
@@ -358,6 +370,12 @@ export class RetainedStream {
       })
     }
     this.#services.events.report('retain.matched', tenant, clientId, 0, { filter: job.filter, count })
+  }
+
+  /** Moves the messages that release the held ones to the end of their page. */
+  #inSendOrder(page: readonly Message[]): readonly Message[] {
+    const { held } = this.#target
+    return held === null ? page : [...page].sort((a, b) => Number(held.precedes(a)) - Number(held.precedes(b)))
   }
 
   /**
@@ -383,9 +401,10 @@ export class RetainedStream {
 
   /** Sends, queues or skips one retained message. Returns false if flow control requires waiting first. */
   #send(message: Message, job: Job): boolean {
-    const { output, outbound, outputBytesMax } = this.#target
+    const { output, outbound, outputBytesMax, held } = this.#target
     const { clientId, persistent, session } = this.#client
     const { permissions } = session.identity!
+    if (held?.precedes(message)) held.release()
     if (this.#isOld(message, job.options.subscriptionId)) return true
     if (job.options.noLocal && message.publisher === clientId) return true // No Local [MQTT-3.8.3-3]
     if (!permissions.all && !permissions.receive(message.topic)) return true

@@ -45,9 +45,9 @@ export class PendingSubscriptions {
 
   collect(message: Message, target: LocalTarget): void {
     this.#collected.push({ message, target })
-    this.bytes += sizeOf(message)
+    this.bytes += collectedBytes(message)
     while (this.bytes > this.#bytesMax && this.#collected.length > 1)
-      this.bytes -= sizeOf(this.#collected.shift()!.message)
+      this.bytes -= collectedBytes(this.#collected.shift()!.message)
   }
 
   /** Removes and returns the pending filters that a SUBACK has granted. */
@@ -74,7 +74,7 @@ export class PendingSubscriptions {
       const next = this.#collected.shift()!
       if (index.match(next.message.topic).length === 0) this.#collected.push(next)
       else {
-        this.bytes -= sizeOf(next.message)
+        this.bytes -= collectedBytes(next.message)
         taken.push(next)
       }
     }
@@ -82,6 +82,6 @@ export class PendingSubscriptions {
   }
 }
 
-function sizeOf(message: Message): number {
+export function collectedBytes(message: Message): number {
   return messageBytes(message) + OVERHEAD_BYTES
 }

@@ -11,6 +11,7 @@ import { Publication } from '../routing/publication.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { FilterMap } from './filter-map.ts'
+import { HeldMessages, HOLD_MS_MAX } from './held-messages.ts'
 import { type Collected, PendingSubscriptions } from './pending-subscriptions.ts'
 import { type MembershipServices, QueueMembership } from './queue-membership.ts'
 import { groupOf } from './session-routes.ts'
@@ -40,6 +41,7 @@ export class TransientSubscriptions implements Subscriptions {
   #memberships: Map<string, QueueMembership> | null = null
   /** Null unless a new subscription that is not shared awaits its SUBACK. */
   #pending: PendingSubscriptions | null = null
+  #cancelHoldTimer: (() => void) | null = null
 
   constructor(
     client: ClientInfo,
@@ -78,8 +80,20 @@ export class TransientSubscriptions implements Subscriptions {
     if (pending === null) return
     const granted = pending.grant(outcomes)
     this.#dropPendingIfEmpty()
-    for (const filter of granted) this.#services.table.activate(this.#client.tenant, filter, this.#sender)
-    for (const collected of pending.take(granted)) this.#deliver(collected)
+    if (granted.length === 0) return
+    const taken = pending.take(granted)
+    const { retained } = this.#sender
+    const awaitsRetained = granted.every((filter) => retained?.isServing(filter))
+    // The filters join an existing hold, because their messages could otherwise overtake those of an overlapping filter.
+    const held = this.#sender.held ?? (awaitsRetained && taken.length > 0 ? this.#hold() : null)
+    if (held === null) {
+      this.#activate(granted)
+      for (const collected of taken) this.#deliver(collected)
+      return
+    }
+    for (const filter of granted) held.addFilter(filter)
+    for (const collected of taken) held.add(collected)
+    if (!awaitsRetained) held.release()
   }
 
   async unsubscribe(filters: readonly string[]): Promise<boolean[]> {
@@ -105,6 +119,7 @@ export class TransientSubscriptions implements Subscriptions {
 
   close(): void {
     this.#ackTimeout?.close()
+    this.#endHold()
     for (const filter of this.#filters.keys()) this.#remove(filter)
     this.#filters.clear()
   }
@@ -138,6 +153,30 @@ export class TransientSubscriptions implements Subscriptions {
       if (this.#filters.delete(request.filter)) this.#remove(request.filter)
       return { request, refusal: failureReason(error), fresh }
     }
+  }
+
+  #activate(filters: readonly string[]): void {
+    for (const filter of filters) this.#services.table.activate(this.#client.tenant, filter, this.#sender)
+  }
+
+  #hold(): HeldMessages {
+    // The held messages are delivered in one turn, so they must fit into the output buffer and into the queue.
+    const bytesMax = Math.min(this.#sender.outputBytesMax, this.#client.session.settings!.queueBytesMax) / 2
+    const held = new HeldMessages(bytesMax, {
+      deliver: (collected) => this.#deliver(collected),
+      released: (filters) => {
+        this.#endHold()
+        this.#activate(filters)
+      },
+    })
+    this.#cancelHoldTimer = this.#services.clock.after(HOLD_MS_MAX, () => held.release())
+    this.#sender.held = held
+    return held
+  }
+
+  #endHold(): void {
+    this.#cancelHoldTimer?.()
+    this.#cancelHoldTimer = this.#sender.held = null
   }
 
   #dropPendingIfEmpty(): void {
@@ -217,6 +256,7 @@ export class TransientSubscriptions implements Subscriptions {
 
   #remove(filter: string): void {
     const { tenant, traffic } = this.#client
+    this.#sender.held?.release()
     traffic.addSubscriptions(-1)
     this.#pending?.delete(filter)
     this.#dropPendingIfEmpty()

@@ -38,7 +38,7 @@ test('no older retained message follows a collected one, and none is sent twice'
   client.send(subscribeOf(1, 'a/#'))
   for (const payload of ['1', '2']) await publish('a/x', payload, { retain: true })
   await routes.commitAll()
-  expect(seen()).toEqual(['suback', '1', '2', 'old a/y'])
+  expect(seen()).toEqual(['suback', 'old a/y', '1', '2'])
 })
 
 test('an overlapping subscription gets one copy without delay, and never before an earlier message', async () => {
@@ -84,4 +84,72 @@ test('above the limit, the newest messages are kept, and an expired one is not s
   await harness.run(2_000)
   await routes.commitAll()
   expect(client.payloads().map(Number)).toEqual([16, 17, 18, 19])
+})
+
+/** Subscribes to a topic that has a retained message and a collected one. The retained store responds after `read()`. */
+async function startWithSlowRead(options: HarnessOptions = {}) {
+  const started = await start(options)
+  const { harness, client, routes, publish } = started
+  await publish('a', 'stored', { retain: true })
+  const { retain } = harness
+  const match = retain.match.bind(retain)
+  let resume = (): void => {}
+  const resumed = new Promise<void>((resolve) => {
+    resume = resolve
+  })
+  retain.match = (...args) => resumed.then(() => match(...args))
+  client.send(subscribeOf(1, 'a'))
+  await publish('a', 'early')
+  await routes.commitAll()
+  await publish('a', 'late')
+  const read = async () => {
+    resume()
+    await harness.settle()
+  }
+  return { ...started, read }
+}
+
+test('the retained message precedes the collected ones, and those behind them', async () => {
+  const { publish, seen, read } = await startWithSlowRead()
+  await read()
+  await publish('a', 'after')
+  expect(seen()).toEqual(['suback', 'stored', 'early', 'late', 'after'])
+})
+
+test('a retained message that is stored after the SUBACK does not overtake the held ones', async () => {
+  const { publish, seen, read } = await startWithSlowRead()
+  await publish('a', 'newer', { retain: true })
+  await read()
+  expect(seen()).toEqual(['suback', 'early', 'late', 'newer'])
+})
+
+test('held messages are sent if the read is slow', async () => {
+  const { harness, client, read } = await startWithSlowRead()
+  await harness.run(300)
+  await read()
+  expect(client.payloads()).toEqual(['early', 'late'])
+})
+
+test('held messages are sent before an UNSUBACK', async () => {
+  const { harness, client, seen } = await startWithSlowRead()
+  client.send(UNSUBSCRIBE)
+  await harness.settle()
+  expect(seen()).toEqual(['suback', 'early', 'late', 'unsuback'])
+})
+
+test('above the limit, held messages are sent and none is discarded', async () => {
+  const { client, publish } = await startWithSlowRead({ options: { outputBytesPerConnectionMax: 100_000 } })
+  const numbers = Array.from({ length: 20 }, (_, i) => `${i}`)
+  for (const number of numbers) await publish('a', number.padEnd(10_000))
+  expect(client.payloads().map((payload) => payload.trim())).toEqual(['early', 'late', ...numbers])
+})
+
+test('a subscription that asks for no retained messages does not wait for a read', async () => {
+  const { client, routes, publish, seen } = await startWithSlowRead()
+  const packet = subscribeOf(2, 'b')
+  if (packet.type === 'subscribe') Object.assign(packet.subscriptions[0]!, { retainHandling: 2 })
+  client.send(packet)
+  await publish('b', 'b')
+  await routes.commitAll()
+  expect(seen()).toContain('b')
 })
