@@ -1,7 +1,10 @@
+import type { Clock } from '../base/time/clock.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { Peers, RequestChannel } from '../rpc/index.ts'
 
 const NOTHING = new Uint8Array(0)
+/** Interval at which the nodes that have not responded are checked for being unreachable. */
+const CHECK_MS = 100
 
 export interface OtherNodes {
   peers: Peers
@@ -25,14 +28,23 @@ export interface RemoteWork {
 
 /** Lets a new subscription wait for work that is in flight on the other nodes, and responds to their requests. */
 export class RemoteBarrier {
+  readonly #clock: Pick<Clock, 'after'>
   readonly #peers: Peers
   readonly #work: RemoteWork
   readonly #isSkipped: (node: string) => boolean
   #nodes: readonly string[] = []
   /** For each key, the next request to the other nodes. All calls that precede its sending share it. */
   readonly #requests = new Map<string, Promise<unknown>>()
+  /** The requests in flight, each as the function that ends its wait. */
+  readonly #waits = new Map<() => void, NodeId>()
+  #cancelCheck: (() => void) | null = null
 
-  constructor({ peers, watchAlive, isSkipped = () => false }: OtherNodes, work: RemoteWork) {
+  constructor(
+    clock: Pick<Clock, 'after'>,
+    { peers, watchAlive, isSkipped = () => false }: OtherNodes,
+    work: RemoteWork,
+  ) {
+    this.#clock = clock
     this.#peers = peers
     this.#work = work
     this.#isSkipped = isSkipped
@@ -46,7 +58,7 @@ export class RemoteBarrier {
     })
   }
 
-  /** Resolves when all other nodes have responded or timed out. Returns null if there are no other nodes. */
+  /** Resolves when all other nodes have responded, timed out or become unreachable. Returns null if there are no other nodes. */
   ended(key: string): Promise<unknown> | null {
     if (this.#nodes.length === 0) return null
     let pending = this.#requests.get(key)
@@ -64,10 +76,39 @@ export class RemoteBarrier {
 
   #request(node: NodeId, key: string): Promise<void> {
     const { channel, waitMsMax } = this.#work
-    // An unreachable node must not delay the subscriptions on all others.
-    if (this.#peers.linkState(node, channel.kind) === 'waiting' || this.#isSkipped(node)) return Promise.resolve()
+    if (this.#isUnreachable(node)) return Promise.resolve()
     return new Promise((resolve) => {
-      this.#peers.request(node, channel, Buffer.from(key), { deadlineMs: waitMsMax }, () => resolve())
+      const end = (): void => {
+        this.#waits.delete(end)
+        this.#scheduleCheck()
+        resolve()
+      }
+      this.#waits.set(end, node)
+      this.#scheduleCheck()
+      this.#peers.request(node, channel, Buffer.from(key), { deadlineMs: waitMsMax }, end)
     })
+  }
+
+  /** An unreachable node must not delay the subscriptions on all others. */
+  #isUnreachable(node: NodeId): boolean {
+    const isDown = this.#peers.linkState(node, this.#work.channel.kind) === 'waiting'
+    return isDown || this.#isSkipped(node) || !this.#nodes.includes(node)
+  }
+
+  /** Keeps one timer running while requests are in flight. */
+  #scheduleCheck(): void {
+    if (this.#waits.size > 0) this.#cancelCheck ??= this.#clock.after(CHECK_MS, () => this.#check())
+    else {
+      this.#cancelCheck?.()
+      this.#cancelCheck = null
+    }
+  }
+
+  #check(): void {
+    this.#cancelCheck = null
+    const unreachable = new Set(this.#waits.values())
+    for (const node of unreachable) if (!this.#isUnreachable(node)) unreachable.delete(node)
+    for (const [end, node] of this.#waits) if (unreachable.has(node)) end()
+    this.#scheduleCheck()
   }
 }

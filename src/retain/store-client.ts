@@ -65,7 +65,7 @@ export class RetainStoreClient implements Retain {
   constructor(ranges: RetainRanges, observer: RetainObserver, clock: Pick<Clock, 'after'>, others: OtherNodes) {
     this.#pendingWrites = new PendingWrites(clock, WRITES_MS_MAX)
     const ended = (tenant: string) => this.#pendingWrites.ended(tenant as TenantId)
-    this.#remoteWrites = new RemoteBarrier(others, { channel: STORED, waitMsMax: WRITES_MS_MAX, ended })
+    this.#remoteWrites = new RemoteBarrier(clock, others, { channel: STORED, waitMsMax: WRITES_MS_MAX, ended })
     this.#clocks = others.peers.clocks
     this.#ranges = ranges
     this.#observer = observer

@@ -54,7 +54,7 @@ export class LiveBarrier {
     this.#toSessions = new PendingWrites(clock, WAIT_MS_MAX)
     this.#cluster = cluster
     const ended = (key: string, requester: string) => this.#deliveredTo(requester, key)
-    this.#remote = cluster && new RemoteBarrier(cluster, { channel: ARRIVED, waitMsMax: WAIT_MS_MAX, ended })
+    this.#remote = cluster && new RemoteBarrier(clock, cluster, { channel: ARRIVED, waitMsMax: WAIT_MS_MAX, ended })
   }
 
   /**
