@@ -122,7 +122,7 @@ export const BUGS: Record<string, Bug> = {
   'PUBREL is sent before the PUBREC is committed': {
     plant: () => onCommand('received', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M2|M9/,
-    seed: 17,
+    seed: 13,
   },
   'a retried command is not deduplicated': {
     plant: () => {

@@ -1,4 +1,4 @@
-/** A publish that a storage quota refuses reaches nobody. Each test has its own tenant on one simulated cluster. */
+/** A publish that a storage quota refuses reaches no subscriber. Each test has its own tenant on one simulated cluster. */
 
 import { beforeAll, describe, expect, test, vi } from 'vitest'
 import type { TenantId } from '../../src/model/ids.ts'

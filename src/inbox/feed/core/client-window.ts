@@ -19,7 +19,7 @@ const JOB_MS_MAX = 30_000
  * `stepMs`, up to {@link BATCH_LIMIT}. Any other silence doubles the limit after `probeMs`. One measurement of long jobs
  * raises it by at most the factor `growth`.
  *
- * A member with a long job is as silent as one that collects a batch. Jobs that were sent cannot be taken back, so a
+ * A member with a long job is as silent as one that collects a batch. Jobs that were sent cannot be recalled, so a
  * group's windows open in steps, and a member that needs a large batch states its window.
  */
 export const OPENING = {
