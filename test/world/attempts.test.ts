@@ -35,8 +35,8 @@ async function setUp(settings: Partial<GroupSettings> = {}) {
   const admin = () => new DeadLetterAdmin(parts().inbox.deadLetters, world.clock)
   const list = (after = 0, limit = 1_000) => world.resolve(admin().list(GROUP, { after, limit }, true))
   const dead = async () => (await list()).deadLetters.map(({ message }) => Number(message.payload))
-  const untilDead = async (count: number) => {
-    for (let polls = 0; polls < 500 && (await dead()).length < count; polls++) await trial.wait(200)
+  const untilDead = async (count: number, msMax = 100_000) => {
+    for (let polls = 0; polls < msMax / 200 && (await dead()).length < count; polls++) await trial.wait(200)
   }
   const deliveriesOf = (job: number) => trial.attempts.filter(({ id }) => id === job)
   const damage = async () => {
@@ -421,7 +421,8 @@ test.each(seeds(12))(
       pods[random.below(pods.length)]!.at(-1)!.client.leave('cut')
     }
     await trial.msUntil(300 - bad.length)
-    await untilDead(bad.length)
+    // No job succeeds any more, so each further dead letter waits for a pause: one, two and four minutes.
+    await untilDead(bad.length, 100_000 + 7 * 60_000)
     expect((await dead()).sort((a, b) => a - b)).toEqual(bad)
     expect(await damage()).toEqual([])
   },

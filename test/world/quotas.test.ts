@@ -7,6 +7,7 @@ import { WILLS_IN_FLIGHT_MAX } from '../../src/inbox/wills/timer-pacing.ts'
 import { MetaState } from '../../src/kv/meta/state.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
+import { fromMessageJson } from '../../src/mqtt/message-json.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { parseStreamDefinition, STREAMS_PER_TENANT_MAX } from '../../src/stream/definition.ts'
 import { connected, PERSISTENT_SESSION } from './scripted-client.ts'
@@ -194,20 +195,14 @@ describe('rates', () => {
   /** Sends a batch through each of `nodes` every `everyMs`, and returns the number of accepted messages in each round. */
   async function sendBatches(name: string, run: { size: number; everyMs: number; rounds: number; nodes: number[] }) {
     const tenant = await tenantWith(name, { inboundMessagesPerSecondMax: 100 })
-    const messages = range(run.size).map(() => ({
-      topic: 't',
-      payload: NO_BYTES,
-      qos: 0,
-      retain: false,
-      userProperties: [],
-    }))
+    const messages = range(run.size).map(() => fromMessageJson({ topic: 't' }))
     const accepted: number[] = []
     for (const _ of range(run.rounds)) {
       const sent = run.nodes.flatMap((index) => {
         const { router, hlc } = partsOf(index)
         const { settings, clock } = at(index).node!
         const publisher = new ApiPublisher({ router, hlc, settings, clock, packetBytesMax: MIB })
-        return publisher.publishAll(tenant, messages as never, false)
+        return publisher.publishAll(tenant, messages, false)
       })
       const outcomes = Promise.allSettled(sent)
       await it.world.run(run.everyMs)
