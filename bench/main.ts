@@ -32,6 +32,7 @@ import { fleetCommands } from './fleet/commands.ts'
 import { durableTable, goals, goalTable } from './goals.ts'
 import { isolationCommand } from './isolation.ts'
 import { rangesCommands } from './kv/commands.ts'
+import { millionCommand } from './million/command.ts'
 import { overheadCommand } from './overhead.ts'
 import { describeSpec, progressLine, resultText } from './report.ts'
 import { requestsCommand } from './requests/command.ts'
@@ -168,6 +169,7 @@ distanceCommand(program)
 consumersCommand(program)
 slowNodeCommand(program)
 fleetCommands(program)
+millionCommand(program)
 apiCommands(program)
 scrapeCommand(program)
 sessionsCommand(program)

@@ -20,6 +20,8 @@ export interface LocalClusterOptions {
   nodeOptions: readonly string[]
   /** The directory of another built FlockMQ checkout to run instead of this one. */
   checkout?: string | undefined
+  /** A program to run instead of the built one. It takes the same arguments. */
+  program?: string
   /** A data directory, from a copy of which the first node starts. */
   firstData?: string
   /** The longest wait for nodes to become ready. */
@@ -231,7 +233,7 @@ async function launch(
   ]
   const command = [
     ...[...prefix, process.execPath],
-    ...[...NODE_FLAGS, ...nodeOptions, flockmqProgram(checkout), 'start', '--data', directory],
+    ...[...NODE_FLAGS, ...nodeOptions, options.program ?? flockmqProgram(checkout), 'start', '--data', directory],
     ...(tlsConfig === undefined ? [] : ['--config', tlsConfig]),
     ...settings.flatMap((setting) => ['--set', setting]),
     ...(seed === null ? [] : ['--seed', `${(hosts?.[0] ?? LOOPBACK).address}:${seed}`]),

@@ -29,17 +29,22 @@ const LOG_SESSIONS = 100_000
 const OPTIONS = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 const LIMITS = queueLimitsOf(defaultSettings())
 
-/**
- * Creates the data directory of a single node that stores `sessions` sessions, each with a route.
- * @param hasUsers whether each session belongs to the user with the device's name
- */
+export interface Filling {
+  sessions: number
+  /** Whether each session belongs to the user with the device's name. */
+  hasUsers: boolean
+  /** The filters that all sessions have, besides their own. */
+  commonFilters?: readonly string[]
+}
+
+/** Creates the data directory of a single node that stores sessions, each with its routes. */
 export async function fillDirectory(
   directory: string,
-  sessions: number,
-  hasUsers: boolean,
+  filling: Filling,
   options: Omit<LocalClusterOptions, 'nodes'>,
   log: (line: string) => void,
 ): Promise<void> {
+  const { sessions } = filling
   // The directory gets its name only when it is complete, because a later run reuses it.
   const dataPath = `${directory}.partial`
   rmSync(dataPath, { recursive: true, force: true })
@@ -58,7 +63,7 @@ export async function fillDirectory(
     for (let first = 0; first < sessions; first += BATCH_SESSIONS) {
       if (first % LOG_SESSIONS === 0) log(`stored ${first} of ${sessions} sessions`)
       const devices = Array.from({ length: Math.min(BATCH_SESSIONS, sessions - first) }, (_, i) => first + i)
-      await engine.write({ writes: restore(engine, devices, hasUsers), sync: first + BATCH_SESSIONS >= sessions })
+      await engine.write({ writes: restore(engine, devices, filling), sync: first + BATCH_SESSIONS >= sessions })
     }
   } finally {
     await engine.close()
@@ -67,7 +72,12 @@ export async function fillDirectory(
 }
 
 /** Returns the writes that add the sessions and routes of some devices. */
-function restore(engine: Engine, devices: readonly number[], hasUsers: boolean): Batch['writes'] {
+function restore(
+  engine: Engine,
+  devices: readonly number[],
+  { hasUsers, commonFilters = [] }: Filling,
+): Batch['writes'] {
+  const filtersOf = (device: number) => [commandFilter({ topicPrefix: '' }, device), ...commonFilters]
   const memory = new MemoryEngine()
   const reader = {
     get: (key: Uint8Array) => memory.get('inbox', key),
@@ -85,25 +95,34 @@ function restore(engine: Engine, devices: readonly number[], hasUsers: boolean):
   if (value === undefined) throw new Error('The node stopped before it had initialized its inbox range')
   memory.apply({ writes: [{ family: 'inbox', write: { type: 'put', key, value } }], sync: false })
 
-  const commands = devices.map((device) => restoreCommand(device, hasUsers ? deviceName(device) : '', nowMs))
+  const commands = devices.map((device) =>
+    restoreCommand(device, hasUsers ? deviceName(device) : '', filtersOf(device), nowMs),
+  )
   const incarnations = apply(commands).map((response) => (response as RestoreResponse).incarnation)
   apply(commands.map(({ key }, i) => ({ type: 'finish-restore', key, incarnation: incarnations[i]! })))
   const writes: Batch['writes'] = []
   for (const { key, value } of rowsOf(reader.cursor()))
     writes.push({ family: 'inbox', write: { type: 'put', key, value } })
   devices.forEach((device, i) => {
-    const { key, value } = routeCommand('add', {
-      tenant: DEFAULT_TENANT,
-      filter: commandFilter({ topicPrefix: '' }, device),
-      receiver: { kind: 'inbox', inbox: deviceName(device) as InboxId, options: OPTIONS },
-      incarnation: incarnations[i]!,
-    })
-    writes.push({ family: 'dist', write: { type: 'put', key, value } })
+    for (const filter of filtersOf(device)) {
+      const { key, value } = routeCommand('add', {
+        tenant: DEFAULT_TENANT,
+        filter,
+        receiver: { kind: 'inbox', inbox: deviceName(device) as InboxId, options: OPTIONS },
+        incarnation: incarnations[i]!,
+      })
+      writes.push({ family: 'dist', write: { type: 'put', key, value } })
+    }
   })
   return writes
 }
 
-function restoreCommand(device: number, user: string, disconnectedAtMs: number): RestoreCommand {
+function restoreCommand(
+  device: number,
+  user: string,
+  filters: readonly string[],
+  disconnectedAtMs: number,
+): RestoreCommand {
   const client = { user, address: '127.0.0.1', protocol: 4, expirySeconds: EXPIRY_SECONDS } as const
   return {
     type: 'restore',
@@ -113,7 +132,7 @@ function restoreCommand(device: number, user: string, disconnectedAtMs: number):
     isFirst: true,
     isLast: true,
     session: { ...client, disconnectedAtMs, limits: LIMITS, receivedPacketIds: [] },
-    subscriptions: [{ filter: commandFilter({ topicPrefix: '' }, device), options: OPTIONS, pending: true }],
+    subscriptions: filters.map((filter) => ({ filter, options: OPTIONS, pending: true })),
     entries: [],
   }
 }

@@ -69,7 +69,7 @@ export async function storedSessions(options: SessionsOptions): Promise<Sessions
   const nodeOptions = { set, checkout, nodeOptions: [...COLLECT_ON_SIGNAL, ...profile], msMax: options.limit * 1000 }
   try {
     mkdirSync(parent, { recursive: true })
-    if (!existsSync(firstData)) await fillDirectory(firstData, sessions, secure, nodeOptions, log)
+    if (!existsSync(firstData)) await fillDirectory(firstData, { sessions, hasUsers: secure }, nodeOptions, log)
     if (options.fillOnly) return { steps: [], traffic: null }
     const setup = secure ? await initSecure(checkout) : undefined
     const cluster = await LocalCluster.start({ ...nodeOptions, nodes: 1, firstData, tlsConfig: setup?.config })
@@ -155,7 +155,7 @@ async function measure(
 }
 
 /** Waits until every range has three voters, and the balancers have no pending change. */
-function untilReplicated(cluster: LocalCluster, secondsMax: number): Promise<void> {
+export function untilReplicated(cluster: LocalCluster, secondsMax: number): Promise<void> {
   const { host, apiPort } = cluster.target
   const isBalanced = async () => {
     await delay(STATUS_POLL_MS)

@@ -12,7 +12,7 @@ import { ConfigReloader } from '../reloader.ts'
 import { reloadSettings } from './configuration.ts'
 import type { NodeParts } from './parts.ts'
 
-export interface ReloadParts extends NodeParts, Pick<BrokerNode, 'configured' | 'listening'> {
+export interface ReloadParts extends NodeParts, Pick<BrokerNode, 'configured' | 'listening' | 'ports'> {
   logLevels: LogLevels
   /**
    * Resolves with the HTTP server once it has started, or with null in a worker process. The server does not exist yet
@@ -70,7 +70,7 @@ async function apply(
     cluster.rpc.setTokens(tokens)
   }
   if (context.worker === undefined) new AuthenticationFile(context).record({ ...keys, config }, context.log)
-  mqtt?.setLimits(mqttOptions(config))
+  mqtt?.setLimits(mqttOptions(config, parts.ports.resources))
   await reloadSettings(parts, { ...keys, config })
 
   const files: string[] = []
