@@ -32,7 +32,7 @@ function subscriberOf(clientId: string): Subscriber {
   const output = new WriteBuffer({ write: () => true, writableBytes: 0 }, queue)
   const plain = { clientPacketBytesMax: Number.POSITIVE_INFINITY, outputBytesMax: 1 << 20, individual: false }
   const calls = { noteLive() {}, dropped() {}, deliver() {}, credit: () => 1 }
-  return { version: 4, clientId, output, traffic, streaming: false, ...plain, ...calls }
+  return { version: 4, clientId, output, traffic, streaming: false, lastBroadcast: 0, ...plain, ...calls }
 }
 
 interface Batches {

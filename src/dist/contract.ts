@@ -151,6 +151,8 @@ export interface TopicEntry {
    * (highest QoS, all identifiers).
    */
   readonly inboxes: readonly MatchedInbox[]
+  /** Set instead of `inboxes` if the sessions are too many to list, which makes the topic's messages broadcasts. */
+  readonly unlisted: UnlistedSessions | null
   /** The connector queues that receive the topic. They are stored like inboxes, but never listed in `inboxes`. */
   readonly connectors: readonly MatchedInbox[]
   /** The matching shared subscriptions, one element per pair of group and filter. */
@@ -163,6 +165,24 @@ export interface TopicEntry {
    * subscription change has invalidated this match result.
    */
   derived: unknown
+}
+
+/** The persistent sessions of a topic that has too many to list. */
+export interface UnlistedSessions {
+  /** The number of matching subscriptions. It exceeds that of the sessions if their filters overlap. */
+  readonly subscriptions: number
+  /** Counts the sessions that have a matching subscription with at least this QoS. The first call may read all of them. */
+  count(qosMin: 0 | 1): number
+  find(inbox: InboxId): MatchedInbox | undefined
+  walk(): SessionWalk
+}
+
+/** Yields each session once, unless it unsubscribes first. It leaves out subscriptions that are newer than the walk. */
+export interface SessionWalk {
+  readonly isDone: boolean
+  /** Returns up to `limit` further sessions. The result may be empty before the end. */
+  next(limit: number): MatchedInbox[]
+  close(): void
 }
 
 export interface MatchedNode {

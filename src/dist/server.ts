@@ -6,7 +6,7 @@ import { type Holder, holderOf } from '../rpc/access/fair-pool.ts'
 import type * as proto from '../rpc/generated/dist.ts'
 import type { CallContext, Stub } from '../rpc/index.ts'
 import { invalidField, pageLimit } from '../rpc/services/validate.ts'
-import type { Dist, GroupMember, MatchedInbox, Route, RouteWatch } from './contract.ts'
+import type { Dist, GroupMember, MatchedInbox, Route, RouteWatch, UnlistedSessions } from './contract.ts'
 
 const PAGE_MAX = 1_000
 /**
@@ -42,8 +42,9 @@ export class DistServer implements proto.DistRpc {
     const limit = pageLimit(request.limit, PAGE_MAX)
     if (forwardTo !== null) return await forwardTo.match(request, { signal })
     const tenant = request.tenant as TenantId
-    const { nodes, inboxes: sessions, connectors, groups, plugins, streams } = dist.match(tenant, request.topic)
-    let more = 0
+    const { nodes, inboxes, unlisted, connectors, groups, plugins, streams } = dist.match(tenant, request.topic)
+    const sessions = unlisted === null ? inboxes : firstSessions(unlisted, limit)
+    let more = unlisted === null ? 0 : Math.max(0, unlisted.count(0) - sessions.length)
     let textLeft = MATCH_TEXT_MAX
     const truncated = <Item>(items: readonly Item[], lengthOf: (item: Item) => number): Item[] => {
       const kept = items.slice(0, limit).filter((item) => (textLeft -= lengthOf(item)) >= 0)
@@ -144,4 +145,13 @@ function routeOf({ filter, incarnation, receiver }: Route): proto.Route {
 
 function memberOf(member: GroupMember): proto.GroupMember {
   return member.kind === 'node' ? { nodeId: member.node, count: member.count } : { nodeId: null, count: 0 }
+}
+
+function firstSessions(unlisted: UnlistedSessions, limit: number): MatchedInbox[] {
+  const walk = unlisted.walk()
+  try {
+    return walk.next(limit)
+  } finally {
+    walk.close()
+  }
 }

@@ -233,6 +233,7 @@ export class BrokerNode implements NodeParts {
     const { clock, random, defer, disk, resources } = this.ports
     return startServices({
       memory: resources.memory,
+      broadcastSizes: resources.broadcastSizes,
       clock,
       hlc: clock.hlc,
       random,

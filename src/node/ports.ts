@@ -10,6 +10,7 @@ import type { MemoryPlan } from '../config/memory-plan.ts'
 import type { Incarnations } from '../inbox/index.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import type { RepairPort } from '../kv/store/lifecycle/repair-port.ts'
+import type { BroadcastSizes } from '../model/broadcast.ts'
 import type { MqttParts } from '../mqtt/index.ts'
 import type { UsageOptions } from '../services/descriptor.ts'
 import type { KnownNode } from './data-dir/address-book.ts'
@@ -55,6 +56,7 @@ export interface DiskPort {
 
 export interface ResourcesPort extends ProcessLimits {
   memory: MemoryPlan
+  broadcastSizes?: BroadcastSizes | undefined
   /** The CPU quota in cores. */
   cores(): number
   /** The total time for which the event loop has had work. */

@@ -32,6 +32,7 @@ import { ReadScheduler } from '../kv/flow/read-scheduler.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import type { ServiceName } from '../kv/range/coprocessor.ts'
 import type { TenantFences } from '../kv/remote/tenant-fence.ts'
+import { BROADCAST_SIZES, type BroadcastSizes } from '../model/broadcast.ts'
 import { DEFAULT_TENANT, type TenantId } from '../model/ids.ts'
 import {
   Barriers,
@@ -97,6 +98,7 @@ export interface ServiceOptions {
   packetBytesMax?: number
   /** The sizes of caches and buffers. Default: those of a large host. */
   memory?: MemoryPlan
+  broadcastSizes?: BroadcastSizes | undefined
   /** Whether to refuse clients and publishes until the cluster has finished a restore. */
   awaitsRestore?: boolean
   others: RemoteMqttServers
@@ -270,6 +272,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     events,
     quotas: plugins.quotas,
     repeats: inbox.repeats,
+    broadcasts: { scheduler, events, sizes: options.broadcastSizes ?? BROADCAST_SIZES },
   })
   const barriers = new Barriers(states)
   followRestores(ranges.meta, barriers, options.awaitsRestore === true, clock)
@@ -331,6 +334,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
     isCaughtUp: () => ranges.isCaughtUp?.() !== false,
     packetBytesMax: options.packetBytesMax,
     pendingBytesMax: options.memory?.pendingBytesMax,
+    broadcastSizes: options.broadcastSizes,
     auth: plugins.auth,
     table,
     node,
@@ -418,13 +422,14 @@ function rowsOf(
 
 function startDist(
   serve: RangeLayer['serve'],
-  { clock, random, plugins, defer, scheduler, ranges, memory = AMPLE_PLAN }: ScheduledOptions,
+  { clock, random, plugins, defer, scheduler, ranges, broadcastSizes, memory = AMPLE_PLAN }: ScheduledOptions,
 ): DistService {
   return createDist({
     serve,
     defer,
     scheduler,
     cacheBytesMax: memory.matchCacheBytes,
+    broadcastSizes,
     seed: random.below(2 ** 31),
     leased: { leases: ranges.matchLeases, clock },
     changed: routeEventReporter(plugins.events),

@@ -19,6 +19,7 @@ function cluster(filters: string[] = []) {
       ({
         nodes: [{ node: 'n1', filters }],
         inboxes: [],
+        unlisted: null,
         groups: [],
         plugins: [],
         connectors: [],

@@ -1,11 +1,13 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
-import type { Route, RouteChange, TopicEntry } from '../../src/dist/index.ts'
+import type { Route, RouteChange, SessionWalk, TopicEntry } from '../../src/dist/index.ts'
 import { RouteTable } from '../../src/dist/match/table.ts'
 import { routeKey, routeValue } from '../../src/dist/store/schema.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import type { RangeDescriptor, Reader } from '../../src/kv/range/coprocessor.ts'
+import { BROADCAST_SIZES } from '../../src/model/broadcast.ts'
+import { connectorInbox } from '../../src/model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../src/model/ids.ts'
 import { topicMatches } from '../../src/model/topic.ts'
 import { RUNS_LONG_TESTS } from '../suite/long.ts'
@@ -44,7 +46,7 @@ class Fixture {
     },
   }
 
-  constructor(cacheBytesMax = 1024 * 1024) {
+  constructor(cacheBytesMax = 1024 * 1024, sessionsMax = BROADCAST_SIZES.sessionsMax) {
     const now = () => {
       this.nowMs += this.clockStepMs
       return this.nowMs
@@ -52,7 +54,8 @@ class Fixture {
     const defer = (work: () => void) => void this.#deferred.push(work)
     const scheduler = new Scheduler({ clock: { monotonic: now }, defer, budgetMs: 10 })
     this.#scheduler = scheduler
-    this.table = new RouteTable({ defer, scheduler, cacheBytesMax, seed: 3 })
+    const broadcastSizes = { ...BROADCAST_SIZES, sessionsMax }
+    this.table = new RouteTable({ defer, scheduler, cacheBytesMax, seed: 3, broadcastSizes })
   }
 
   readonly #scheduler: Scheduler
@@ -397,5 +400,92 @@ describe('loading', () => {
     fixture.settle()
     expect(entries.map(({ alive }) => alive)).toEqual([true, true])
     expect(fixture.table.stats().routes).toBe(2)
+  })
+})
+
+describe('sessions that are too many to list', () => {
+  function rest(walk: SessionWalk, limit: number) {
+    const sessions = []
+    while (!walk.isDone) {
+      const slice = walk.next(limit)
+      expect(slice.length).toBeLessThanOrEqual(limit)
+      sessions.push(...slice)
+    }
+    walk.close()
+    return sessions
+  }
+
+  function fleet(names: readonly string[]): Fixture {
+    const fixture = new Fixture(undefined, 2)
+    fixture.open(ALL)
+    for (const name of names) fixture.apply(onInbox('all', name))
+    return fixture
+  }
+
+  test('a walk, the counts and a lookup agree with the list, after any sequence of changes', () => {
+    const change = fc.record({ op: fc.constantFrom('add' as const, 'add' as const, 'remove' as const), route: routes })
+    const given = [fc.array(change, { minLength: 30, maxLength: 80 }), fc.array(topics), fc.integer({ min: 1, max: 4 })]
+    let walks = 0
+    fc.assert(
+      fc.property(...given, (changes, probes, limit) => {
+        const fixture = new Fixture(undefined, 0)
+        fixture.open(ALL)
+        const model = new ModelDist()
+        for (const { op, route } of changes)
+          if (model.apply({ ...route, op }) === 'applied') fixture.apply({ ...route, op })
+        for (const topic of probes) {
+          const entry = fixture.table.match(TENANT, topic)
+          const { unlisted } = entry
+          const inboxes = unlisted === null ? [] : rest(unlisted.walk(), limit)
+          expect(entry.inboxes).toEqual([])
+          expect(describeEntry({ ...entry, inboxes })).toEqual(model.expected(TENANT, topic))
+          if (unlisted === null) continue
+          walks++
+          expect(unlisted.count(0)).toBe(inboxes.length)
+          for (const { inbox, qos } of inboxes) expect(unlisted.find(inbox)?.qos).toBe(qos)
+        }
+      }),
+    )
+    expect(walks).toBeGreaterThan(20)
+  })
+
+  test('overlapping filters merge across ranges, also for names whose UTF-8 and UTF-16 orders differ', () => {
+    const names = ['a', 'b', 'é', '\uff5e', '😀']
+    const fixture = fleet(names)
+    for (const name of names.slice(2)) fixture.apply(onInbox('#', name, { qos: 1 }))
+    const cut = `${TENANT}\0all\0\x02b`
+    fixture.split(descriptor('r1', undefined, cut, 2), descriptor('r2', cut))
+    const { unlisted } = fixture.table.match(TENANT, 'all')
+    expect(rest(unlisted!.walk(), 2).map(({ inbox, qos }) => `${inbox}${qos}`)).toEqual([
+      'a0',
+      'b0',
+      'é1',
+      '\uff5e1',
+      '😀1',
+    ])
+    expect([unlisted!.subscriptions, unlisted!.count(0), unlisted!.count(1)]).toEqual([8, 5, 3])
+  })
+
+  test('a walk leaves out a new subscription, and keeps one whose options change', () => {
+    const fixture = fleet(['a', 'b', 'c', 'e', 'f', 'g'])
+    const walk = fixture.table.match(TENANT, 'all').unlisted!.walk()
+    expect(walk.next(1).map(({ inbox }) => inbox)).toEqual(['a'])
+    fixture.apply(onInbox('all', 'd'))
+    fixture.apply(onInbox('all', 'e', { qos: 1 }))
+    fixture.apply({ ...onInbox('all', 'f'), op: 'remove' })
+    expect(rest(walk, 1).map(({ inbox }) => inbox)).toEqual(['b', 'c', 'e', 'g'])
+  })
+
+  test('the other receivers are listed, and the entry does not grow with the fleet', () => {
+    const connector = connectorInbox({ name: 'c', id: '1' }, 0, 1)
+    const bytes = [10, 1_000].map((size) => {
+      const fixture = fleet([connector, ...Array.from({ length: size }, (_, i) => `d${i}`)])
+      fixture.apply(onNode('all'))
+      const entry = fixture.table.match(TENANT, 'all')
+      expect([entry.connectors.length, entry.nodes.length, entry.unlisted!.count(0)]).toEqual([1, 1, size])
+      expect(rest(entry.unlisted!.walk(), 100)).toHaveLength(size)
+      return entry.bytes
+    })
+    expect(bytes[1]).toBe(bytes[0])
   })
 })

@@ -51,6 +51,7 @@ export const GUARANTEES: Tests = {
   ],
   'One tenant cannot block another through the API': ['api/fairness: block neither another tenant'],
   'Overload slows, and never stops': ['world/overload: the cluster slows down, and recovers'],
+  'A broadcast delays only its publisher': ['world/broadcast', 'world/world: if every message is a broadcast'],
   'A secured fleet returns as fast': [
     'auth/logins: known devices need no hash after a crash',
     'auth/logins: waiting refusals hold no admission',

@@ -275,6 +275,7 @@ export class Node {
         filesMax: Number.POSITIVE_INFINITY,
         heapBytesMax: Number.POSITIVE_INFINITY,
         memory: AMPLE_PLAN,
+        broadcastSizes: this.#it.broadcastSizes,
         cores: () => machine.quotaCores,
         busyMs: () => process.loop?.busyMs ?? 0,
         cpuMs: () => process.loop?.cpuMs ?? 0,

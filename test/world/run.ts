@@ -21,6 +21,8 @@ const RETAINED_MS = 500
 export interface RunOptions extends Partial<Plan> {
   /** Opens only the feature gates of this release, as in a cluster that was upgraded from it with its gates held. */
   release?: GateRelease
+  /** Makes every message a broadcast, with one receiver in each slice. */
+  broadcasts?: boolean
   /** See {@link SETTLE_MS_MAX}. */
   settleMsMax?: number
   /** Receives each log line of the nodes and clients. */
@@ -39,10 +41,11 @@ export interface Outcome {
 
 /** Runs one seed: clients under faults, then a period without faults. Throws at the first violated guarantee. */
 export async function run(seed: number, options: RunOptions = {}): Promise<Outcome> {
-  const { tell, release, settleMsMax = SETTLE_MS_MAX, ...given } = options
+  const { tell, release, broadcasts, settleMsMax = SETTLE_MS_MAX, ...given } = options
   const gates = release === undefined ? ALL_GATES : gatesOfRelease(release)
   const plan = planOf(seed, given)
   const it = new BrokerWorld({ seed, nodes: plan.nodes, gates, ...costsOf(plan) })
+  if (broadcasts) it.broadcastSizes = { sessionsMax: 0, cleanSessionsMax: 0, slice: 1 }
   if (tell !== undefined) it.onLogLine = tell
   const others = process.listeners('unhandledRejection')
   process.removeAllListeners('unhandledRejection')

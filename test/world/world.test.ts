@@ -16,6 +16,11 @@ test.each(seeds(7, 1).filter((seed) => seed !== MOSTLY_DOWN))(
   },
 )
 
+test.each(seeds(6, 1))('the guarantees hold if every message is a broadcast, seed %i', async (seed) => {
+  const { counts } = await run(10 + seed, { broadcasts: true })
+  expect(counts.received).toBeGreaterThan(50)
+})
+
 test('the same seed gives the same run', async () => {
   const traces = [await run(3), await run(3), await run(5)].map(({ trace }) => trace)
   expect(traces[1]).toBe(traces[0])

@@ -1,5 +1,6 @@
 import { ALL_GATES, type Gate } from '../../src/cluster/feature-gates.ts'
 import type { Address } from '../../src/cluster/underlay/core/index.ts'
+import { BROADCAST_SIZES } from '../../src/model/broadcast.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
 import type { AuthPlugin, BrokerEvent } from '../../src/plugin/index.ts'
@@ -27,6 +28,8 @@ export class BrokerWorld {
   readonly machines: Machine[]
   /** The auth provider of the nodes that start from now on. */
   auth: 'none' | 'builtin' | AuthPlugin = 'none'
+  /** For the nodes that start from now on. */
+  broadcastSizes = BROADCAST_SIZES
   /** The nodes that have stopped because they were decommissioned. */
   readonly departed: NodeId[] = []
   /** Events of all nodes. */

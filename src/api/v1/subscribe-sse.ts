@@ -150,6 +150,7 @@ export class LiveMessages {
       await checkpoint?.()
       const page: RetainPage = await this.#parts.retain.match(tenant, filter, { after, ...PAGE })
       await reader.live?.keepDuring(page.messages, this.#parts.liveBarrier.arrived(tenant, page.messages, 'clean'))
+      this.#parts.table.broadcasts?.catchUp(tenant, reader.watcher)
       yield* page.messages
       after = page.next
     } while (after !== null)

@@ -9,10 +9,12 @@ import type {
   MatchedPlugin,
   MatchedStream,
   TopicEntry,
+  UnlistedSessions,
 } from '../contract.ts'
-import { unpackOptions } from '../subscription-options.ts'
+import { type MergedInbox, mergeRoute } from './merged-inbox.ts'
 import { KIND_GROUP_INBOX, KIND_GROUP_NODE, KIND_INBOX, KIND_NODE, type RouteLists } from './routes.ts'
 import type { RouteTrie } from './trie.ts'
+import { FilterSessions, type OpenWalk } from './unlisted-sessions.ts'
 
 /**
  * Bytes of memory of a cached topic without subscribers, including the cache's bookkeeping. Measured with
@@ -28,7 +30,6 @@ const PLUGIN_BYTES = 80
 const STREAM_BYTES = 260
 
 /** Empty arrays that all cached topics share. They save allocations, because most topics match no subscription. */
-const NO_IDS: number[] = []
 const NO_NODES: MatchedNode[] = []
 const NO_INBOXES: MatchedInbox[] = []
 const NO_GROUPS: MatchedGroup[] = []
@@ -42,6 +43,7 @@ export class CachedTopic implements TopicEntry {
   alive = true
   nodes: readonly MatchedNode[] = NO_NODES
   inboxes: readonly MatchedInbox[] = NO_INBOXES
+  unlisted: UnlistedSessions | null = null
   connectors: readonly MatchedInbox[] = NO_INBOXES
   groups: readonly MatchedGroup[] = NO_GROUPS
   plugins: readonly MatchedPlugin[] = NO_PLUGINS
@@ -72,6 +74,7 @@ export class CachedTopic implements TopicEntry {
   empty(): void {
     this.nodes = NO_NODES
     this.inboxes = NO_INBOXES
+    this.unlisted = null
     this.connectors = NO_INBOXES
     this.groups = NO_GROUPS
     this.plugins = NO_PLUGINS
@@ -80,27 +83,33 @@ export class CachedTopic implements TopicEntry {
   }
 }
 
-type Subscription = MatchedInbox['subscriptions'][number]
 type MergedNode = { node: string; filters: string[] }
 type MergedGroup = { group: string; filter: string; ordered: boolean; members: GroupMember[] }
-type MergedInbox = {
-  -readonly [Name in keyof MatchedInbox]: MatchedInbox[Name] extends readonly (infer Item)[]
-    ? Item[]
-    : MatchedInbox[Name]
-}
 
 /**
  * Builds a topic's subscriber list from the subscriptions of all filters that matched it, merging overlapping
  * subscriptions.
  * @param count the number of valid elements in `trie.matched`
  */
-export function buildEntry(trie: RouteTrie, tenant: TenantId, topic: string, count: number): CachedTopic {
+export function buildEntry(
+  trie: RouteTrie,
+  tenant: TenantId,
+  topic: string,
+  count: number,
+  { sessionsMax, openWalk }: { sessionsMax: number; openWalk: OpenWalk },
+): CachedTopic {
   const entry = new CachedTopic(tenant, topic)
   if (count === 0) return entry
   const merger = new RouteMerger(trie.routes, tenant, topic)
+  let isBroadcast = false
+  for (let i = 0; i < count; i++) isBroadcast ||= trie.routes.sessions(trie.head(trie.matched[i]!)) > sessionsMax
   for (let i = 0; i < count; i++) {
     const list = trie.matched[i]!
-    merger.read(trie.head(list), trie.filterOf(list))
+    merger.read(trie.head(list), trie.filterOf(list), !isBroadcast)
+  }
+  if (isBroadcast) {
+    const lists = [...trie.matched.subarray(0, count)].filter((list) => trie.routes.sessions(trie.head(list)) > 0)
+    entry.unlisted = new FilterSessions(trie, tenant, lists, openWalk)
   }
   // The lists are copied to their exact size, because V8 grows an empty array to 17 slots on the first push.
   if (merger.nodes.length > 0) entry.nodes = merger.nodes.slice()
@@ -115,13 +124,15 @@ export function buildEntry(trie: RouteTrie, tenant: TenantId, topic: string, cou
   return entry
 }
 
-/** Returns the number of queues that a topic's messages go to, as the tenant's fan-out limits count them. */
-export function countQueues({ inboxes, connectors }: Pick<TopicEntry, 'inboxes' | 'connectors'>): number {
-  return inboxes.length + connectors.length
+type Queues = Pick<TopicEntry, 'inboxes' | 'unlisted' | 'connectors'>
+
+/** Returns the number of queues that a topic's messages go to. An unlisted session counts once for each matching filter. */
+export function countQueues({ inboxes, unlisted, connectors }: Queues): number {
+  return inboxes.length + (unlisted?.subscriptions ?? 0) + connectors.length
 }
 
 /** Returns the number of receivers that may store a topic's messages. */
-export function countStored(entry: Pick<TopicEntry, 'inboxes' | 'connectors' | 'groups' | 'streams'>): number {
+export function countStored(entry: Queues & Pick<TopicEntry, 'groups' | 'streams'>): number {
   return countQueues(entry) + entry.groups.length + entry.streams.length
 }
 
@@ -149,7 +160,7 @@ class RouteMerger {
   }
 
   /** Adds all subscribers of one matching topic filter to the topic's receiver list. */
-  read(head: number, filter: string): void {
+  read(head: number, filter: string, listsSessions: boolean): void {
     const inboxesBefore = this.inboxes.length
     if (inboxesBefore > 0 && this.#byInbox === null) {
       this.#byInbox = new Map()
@@ -161,7 +172,9 @@ class RouteMerger {
      */
     let byGroup: Map<number, MergedGroup> | null = null
     this.bytes += filter.length + FILTER_BYTES
-    for (let id = head; id !== 0; id = this.#routes.next(id)) {
+    const routes = this.#routes
+    for (let id = head; listsSessions && routes.isSession(id); id = routes.next(id)) this.#addInbox(id, filter)
+    for (let id = routes.firstOther(head); id !== 0; id = routes.nextOther(id, head)) {
       switch (this.#routes.kind(id)) {
         case KIND_NODE:
           this.#addNode(this.#routes.name(id), filter)
@@ -213,15 +226,9 @@ class RouteMerger {
       this.hasConnectors = true
     }
     this.bytes += INBOX_BYTES
-    const incarnation = this.#routes.incarnation(id)
-    const { qos, noLocal, retainAsPublished, subscriptionId } = unpackOptions(this.#routes.detail(id))
-    const subscription = { filter, qos, noLocal, retainAsPublished, subscriptionId }
     const known = this.#byInbox?.get(inbox)
-    if (known === undefined) this.inboxes.push(newInbox(inbox, incarnation, subscription))
-    else if (known.incarnation === incarnation) mergeInto(known, subscription)
-    // The client's session was replaced, and subscriptions of both the old and the new session matched. This one
-    // belongs to the newer session, so discard those collected for the old one.
-    else if (known.incarnation < incarnation) Object.assign(known, newInbox(inbox, incarnation, subscription))
+    const merged = mergeRoute(known, inbox, filter, this.#routes.incarnation(id), this.#routes.detail(id))
+    if (known === undefined) this.inboxes.push(merged)
   }
 
   #addStream(inbox: string, version: number, filter: string): void {
@@ -259,20 +266,4 @@ class RouteMerger {
     this.groups.push(added)
     this.bytes += GROUP_BYTES
   }
-}
-
-function newInbox(inbox: InboxId, incarnation: number, subscription: Subscription): MergedInbox {
-  const { qos, noLocal, retainAsPublished, subscriptionId } = subscription
-  const subscriptionIds = subscriptionId === 0 ? NO_IDS : [subscriptionId]
-  return { inbox, incarnation, subscriptions: [subscription], qos, noLocal, retainAsPublished, subscriptionIds }
-}
-
-function mergeInto(inbox: MergedInbox, subscription: Subscription): void {
-  inbox.subscriptions.push(subscription)
-  if (subscription.qos > inbox.qos) inbox.qos = subscription.qos
-  if (subscription.noLocal) inbox.noLocal = true
-  if (subscription.retainAsPublished) inbox.retainAsPublished = true
-  if (subscription.subscriptionId === 0) return
-  if (inbox.subscriptionIds === NO_IDS) inbox.subscriptionIds = [subscription.subscriptionId]
-  else inbox.subscriptionIds.push(subscription.subscriptionId)
 }

@@ -33,6 +33,11 @@ export class Interner {
     return this.#records.count
   }
 
+  /** Exclusive upper bound of the ids in use. */
+  get limit(): number {
+    return this.#records.limit
+  }
+
   get bytes(): number {
     return this.#records.bytes + this.#index.bytes + this.#textBytes
   }

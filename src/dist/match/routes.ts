@@ -1,5 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
+import { isConnectorInbox } from '../../model/connector-inbox.ts'
 import type { InboxId } from '../../model/ids.ts'
+import { isStreamInbox } from '../../model/stream-inbox.ts'
 import type { GroupMember, Receiver } from '../contract.ts'
 import { detailOf } from '../store/schema.ts'
 import { unpackOptions } from '../subscription-options.ts'
@@ -29,6 +31,7 @@ const DETAIL = 3
 const INCARNATION_HIGH = 4
 const INCARNATION_LOW = 5
 const NEXT = 6
+/** In the first route of a list, it holds the last one. */
 const PREVIOUS = 7
 const CHAIN = 8
 /**
@@ -36,7 +39,9 @@ const CHAIN = 8
  * holds the number of the last storage scan that found the subscription.
  */
 const STAMP = 9
-const STRIDE = 10
+/** In the first route of a list: the number of the list's persistent sessions. */
+const SESSIONS = 10
+const STRIDE = 11
 
 export const KIND_NODE = 0
 export const KIND_INBOX = 1
@@ -52,6 +57,9 @@ const KIND_MASK = 7
  * The subscription routes of all topic filters, stored as one doubly linked list per filter and indexed by (list,
  * receiver). No list is ever searched, so a million subscribers of one filter cost the same as a million filters with
  * one subscriber each. The only route of a list is not indexed, because most filters of a fleet have one subscriber.
+ *
+ * Persistent sessions are added at the front of a list, and all other receivers at its end. A match can thus find the
+ * others without reading a million sessions.
  */
 export class RouteLists {
   readonly #records = new Records(STRIDE)
@@ -91,10 +99,7 @@ export class RouteLists {
     return 0
   }
 
-  /**
-   * Adds a route for `receiver` to the front of a filter's route list, whose first route is currently `head`. Returns
-   * the new route's id, which is the new head.
-   */
+  /** Adds a route for `receiver` to the filter's list that starts at `head`, and returns its id. See {@link headAfter}. */
   add(list: number, head: number, receiver: Receiver): number {
     const id = this.#records.alloc()
     const owner = ownerOf(receiver)
@@ -102,12 +107,63 @@ export class RouteLists {
     this.#records.set(id, LIST, list)
     this.#records.set(id, NAME, this.#names.acquire(nameOf(receiver)))
     this.#records.set(id, KIND, (ownerId << KIND_BITS) | kindOf(receiver))
-    this.#records.set(id, NEXT, head)
-    if (head === 0) return id
-    this.#records.set(head, PREVIOUS, id)
+    const isSession = receiver.kind === 'inbox' && isSessionInbox(receiver.inbox)
+    if (head === 0) {
+      this.#records.set(id, PREVIOUS, id)
+      this.#records.set(id, SESSIONS, isSession ? 1 : 0)
+      return id
+    }
     if (this.next(head) === 0) this.#index.insert(this.#hash(head), head)
     this.#index.insert(this.#hash(id), id)
+    const last = this.#records.get(head, PREVIOUS)
+    this.#records.set(id, PREVIOUS, last)
+    this.#records.set(head, PREVIOUS, id)
+    if (isSession) {
+      this.#records.set(id, NEXT, head)
+      this.#records.set(id, SESSIONS, this.sessions(head) + 1)
+    } else this.#records.set(last, NEXT, id)
     return id
+  }
+
+  /** Returns the start of a list after the route `added` was added to it at `head`. */
+  headAfter(added: number, head: number): number {
+    return head === 0 || this.next(added) === head ? added : head
+  }
+
+  /** Returns the number of persistent sessions in the list that starts at `head`. */
+  sessions(head: number): number {
+    return head === 0 ? 0 : this.#records.get(head, SESSIONS)
+  }
+
+  /** Whether the route `id` exists and leads to a persistent session. */
+  isSession(id: number): boolean {
+    return id !== 0 && this.kind(id) === KIND_INBOX && isSessionInbox(this.name(id))
+  }
+
+  /** Returns the newest route of a list that leads to no persistent session, or 0. */
+  firstOther(head: number): number {
+    const last = this.#records.get(head, PREVIOUS)
+    return this.isSession(last) ? 0 : last
+  }
+
+  nextOther(id: number, head: number): number {
+    return id === head ? 0 : this.firstOther(id)
+  }
+
+  /** Counts the persistent sessions that are in any of the lists with at least this QoS. It takes 50 ms per million. */
+  countDistinct(heads: readonly number[], qosMin: number): number {
+    const seen = new Uint8Array((this.#names.limit >>> 3) + 1)
+    let count = 0
+    for (const head of heads) {
+      for (let id = head, left = this.sessions(head); left > 0; id = this.next(id), left--) {
+        const name = this.#records.get(id, NAME)
+        const bit = 1 << (name & 7)
+        if ((seen[name >>> 3]! & bit) !== 0 || unpackOptions(this.detail(id)).qos < qosMin) continue
+        seen[name >>> 3]! |= bit
+        count++
+      }
+    }
+    return count
   }
 
   /** Whether the route `id` has this incarnation and the options of `receiver`. */
@@ -141,10 +197,11 @@ export class RouteLists {
   remove(id: number, head: number): number {
     const next = this.#records.get(id, NEXT)
     const previous = this.#records.get(id, PREVIOUS)
-    if (next !== 0) this.#records.set(next, PREVIOUS, previous)
-    if (previous !== 0) this.#records.set(previous, NEXT, next)
-    const first = previous === 0 ? next : head
+    const first = id === head ? next : head
     if (first !== 0) {
+      this.#records.set(next || head, PREVIOUS, previous)
+      if (id !== head) this.#records.set(previous, NEXT, next)
+      this.#records.set(first, SESSIONS, this.sessions(head) - (this.isSession(id) ? 1 : 0))
       this.#index.remove(this.#hash(id), id)
       if (this.next(first) === 0) {
         this.#index.remove(this.#hash(first), first)
@@ -233,6 +290,11 @@ export class RouteLists {
   #hash(id: number): number {
     return hashOf(this.#records.get(id, LIST), this.#records.get(id, NAME), this.#records.get(id, KIND))
   }
+}
+
+/** Connectors and streams have routes of the same kind, with reserved names. */
+export function isSessionInbox(inbox: string): boolean {
+  return !isConnectorInbox(inbox) && !isStreamInbox(inbox)
 }
 
 function hashOf(list: number, name: number, kind: number): number {

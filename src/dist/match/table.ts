@@ -1,15 +1,18 @@
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
-import { compareBytes, FIRST_KEY, keyAfter, within } from '../../kv/engine/bytes.ts'
+import { compareBytes, earlierEnd, FIRST_KEY, keyAfter, laterStart, within } from '../../kv/engine/bytes.ts'
+import type { Bounds } from '../../kv/engine/engine.ts'
 import { leasesCover } from '../../kv/lease/index.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../../kv/range/coprocessor.ts'
+import { BROADCAST_SIZES, type BroadcastSizes } from '../../model/broadcast.ts'
 import type { TenantId } from '../../model/ids.ts'
-import type { DistStats, Receiver, Route, RouteChange, TopicEntry } from '../contract.ts'
+import type { DistStats, Receiver, Route, RouteChange, SessionWalk, TopicEntry } from '../contract.ts'
 import { RouteWatches } from '../route-watch.ts'
 import { LAST_KEY, readRoute, routeKey } from '../store/schema.ts'
 import { MatchCache } from './cache.ts'
 import { buildEntry, type CachedTopic } from './entry.ts'
 import { GroupQueueIndex } from './group-queues.ts'
 import { Interner, LevelBuffer } from './interner.ts'
+import { type ScanRoutes, StoredSessionWalk } from './session-walk.ts'
 import { RouteTrie } from './trie.ts'
 
 export interface RouteTableOptions {
@@ -20,6 +23,7 @@ export interface RouteTableOptions {
   cacheBytesMax: number
   /** Seed for string hashes. It should be random. */
   seed: number
+  broadcastSizes?: BroadcastSizes | undefined
 }
 
 /** Number of subscription routes that background work processes between two checks of its time limit. */
@@ -76,9 +80,13 @@ export class RouteTable implements RangeObserver<RouteChange> {
    */
   #sweep = 0
   #scheduled = false
+  readonly #walks = new Map<TenantId, Set<StoredSessionWalk>>()
+  readonly #listing: Parameters<typeof buildEntry>[4]
 
   constructor(options: RouteTableOptions) {
     this.#options = options
+    const { sessionsMax } = options.broadcastSizes ?? BROADCAST_SIZES
+    this.#listing = { sessionsMax, openWalk: (tenant, filters) => this.#openWalk(tenant, filters) }
     this.#clear()
   }
 
@@ -199,6 +207,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     if (range === undefined) return
     range.descriptor = descriptor
     for (const change of applied.effects) {
+      if (this.#walks.size > 0 && change.op === 'add') this.#notifyWalks(change)
       if (change.op === 'add') this.#add(change, this.#stamp)
       else this.#remove(change)
     }
@@ -224,9 +233,42 @@ export class RouteTable implements RangeObserver<RouteChange> {
   #matchNew(tenant: TenantId, topic: string): TopicEntry {
     this.#levels.levelsOf(topic, this.#buffer)
     const count = this.#trie.match(tenant, topic, this.#buffer)
-    const entry = buildEntry(this.#trie, tenant, topic, count)
+    const entry = buildEntry(this.#trie, tenant, topic, count, this.#listing)
     this.#cache.add(entry, this.#buffer)
     return entry
+  }
+
+  #openWalk(tenant: TenantId, filters: readonly string[]): SessionWalk {
+    const walks = this.#walks.get(tenant) ?? new Set()
+    const walk = new StoredSessionWalk(tenant, filters, this.#scan, () => {
+      if (walks.delete(walk) && walks.size === 0) this.#walks.delete(tenant)
+    })
+    this.#walks.set(tenant, walks.add(walk))
+    return walk
+  }
+
+  /** Reports a route to the tenant's walks if it is new. It must not be in the trie yet. */
+  #notifyWalks({ tenant, filter, receiver }: Route): void {
+    const walks = this.#walks.get(tenant)
+    if (walks === undefined || receiver.kind !== 'inbox' || this.#loading.length > 0) return
+    if (this.#trie.find(tenant, filter, receiver) === 0)
+      for (const walk of walks) walk.subscribed(filter, receiver.inbox)
+  }
+
+  readonly #scan: ScanRoutes = (bounds, visit) => {
+    const parts: { reader: Reader; span: Bounds }[] = []
+    for (const { descriptor, reader } of this.#ranges.values()) {
+      const span = { start: laterStart(descriptor.start, bounds.start), end: earlierEnd(descriptor.end, bounds.end) }
+      if (compareBytes(span.start!, span.end!) < 0) parts.push({ reader, span })
+    }
+    for (const { reader, span } of parts.sort((a, b) => compareBytes(a.span.start!, b.span.start!))) {
+      const cursor = reader.cursor(span)
+      try {
+        while (cursor.next()) if (!visit(cursor.key, cursor.value)) return
+      } finally {
+        cursor.close()
+      }
+    }
   }
 
   #add(route: Route, stamp: number): void {

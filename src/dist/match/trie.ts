@@ -85,7 +85,7 @@ export class RouteTrie {
     if (known !== 0) return this.routes.update(known, receiver, incarnation, stamp)
     if (head === 0) this.#filters++
     const id = this.routes.add(list, head, receiver)
-    this.#setHead(list, id)
+    this.#setHead(list, this.routes.headAfter(id, head))
     this.routes.update(id, receiver, incarnation, stamp)
     return true
   }
@@ -116,6 +116,11 @@ export class RouteTrie {
   /** Returns the id of the first route in a filter's route list, or 0 if the list is empty. */
   head(list: number): number {
     return this.#nodes.get(list >>> 1, (list & 1) === 1 ? HASH_ROUTES : ROUTES)
+  }
+
+  headOf(tenant: TenantId, filter: string): number {
+    const list = this.#findList(tenant, filter)
+    return list === 0 ? 0 : this.head(list)
   }
 
   tenantOf(list: number): TenantId {

@@ -55,6 +55,11 @@ export function filterStart(tenant: TenantId, filter: string): Uint8Array {
   return Buffer.from(`${tenant}\0${filter}\0`)
 }
 
+/** The keys of one filter's routes to inboxes. Each is `start` followed by the inbox's name. */
+export function sessionBounds(tenant: TenantId, filter: string): { start: Uint8Array; end: Uint8Array } {
+  return { start: Buffer.from(`${tenant}\0${filter}\0\x02`), end: Buffer.from(`${tenant}\0${filter}\0\x03`) }
+}
+
 export function routeKey(route: Route): Uint8Array {
   return Buffer.from(`${route.tenant}\0${route.filter}\0${receiverKey(route.receiver)}`)
 }
@@ -71,6 +76,11 @@ export function routeValue(route: Route): Uint8Array {
 /** Reads only the incarnation of a stored route. */
 export function incarnationOf(value: Uint8Array): number {
   return asBuffer(value).readDoubleBE(1)
+}
+
+/** Reads only the packed subscription options of a stored route to an inbox. */
+export function optionsOf(value: Uint8Array): number {
+  return readDetail(asBuffer(value))
 }
 
 /** Decodes a stored route. Throws STORAGE_FAILED if the bytes are invalid. */

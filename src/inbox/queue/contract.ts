@@ -107,6 +107,8 @@ export interface Insert {
   isAdmitted?: boolean
   /** Lets the queues of an admitted message follow changed limits. */
   limits?: LimitsProvider
+  /** True for a slice of a broadcast. Its targets must not displace busy queues from this node's caches. */
+  isSlice?: boolean
 }
 
 export interface InsertTarget {
@@ -178,6 +180,8 @@ export type WhenFull = 'refuse' | 'wait' | 'overfill'
 export interface QueueBackpressure {
   /** False if none of the tenant's queues is known to be near its limits. */
   watches(tenant: TenantId): boolean
+  /** Lists those queues. */
+  watched(tenant: TenantId): ReadonlyMap<InboxId, unknown> | undefined
   /** Whether a queue is known to be full. */
   has(key: InboxKey): boolean
   /** Records that a queue has responded `full` or `overfull`. */

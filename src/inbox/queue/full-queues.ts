@@ -73,6 +73,10 @@ export class FullQueues implements QueueBackpressure {
     return this.#queues.size > 0 && this.#queues.has(tenant)
   }
 
+  watched(tenant: TenantId): ReadonlyMap<InboxId, unknown> | undefined {
+    return this.#queues.get(tenant)
+  }
+
   has(key: InboxKey): boolean {
     return this.#use(key)?.credit.isFull === true
   }

@@ -35,8 +35,8 @@ export class InsertFeedback {
     return targets.flatMap(({ inbox, qos }) => (qos > 0 && this.#fullQueues.creditOf({ tenant, inbox })) || [])
   }
 
-  #resultsOf(tenant: TenantId, { targets, limits }: Insert, responses: InsertResponse[]): InsertResult[] {
-    let full = 0
+  #resultsOf(tenant: TenantId, { targets, limits, isSlice }: Insert, responses: InsertResponse[]): InsertResult[] {
+    let full = isSlice ? (this.#fullQueues.watched(tenant)?.size ?? 0) : 0
     for (let i = 0; i < responses.length; i++) {
       const response = responses[i]!
       if (typeof response === 'string') continue

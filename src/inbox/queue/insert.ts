@@ -129,12 +129,12 @@ function keyOf(tenant: TenantId, inbox: InboxId): Buffer {
 
 export function toCommand(
   tenant: TenantId,
-  { message, dedup, allowance, limitsAtMs }: UpkeptInsert,
+  { message, dedup, allowance, limitsAtMs, isSlice }: UpkeptInsert,
   target: InsertTarget,
 ): InsertCommand {
   const command: InsertCommand = {
     type: 'insert',
-    key: keyOf(tenant, target.inbox),
+    key: isSlice ? inboxStart(tenant, target.inbox) : keyOf(tenant, target.inbox),
     incarnation: target.incarnation,
     qos: target.qos,
     retain: target.retain,

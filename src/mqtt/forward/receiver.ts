@@ -93,7 +93,17 @@ class ReceivedTopic {
     this.#match = matchOf(tenant, names.topic)
     const nodes = [{ node, filters: names.filters }]
     this.#fanout = new Fanout(
-      { tenant, topic: names.topic, nodes, inboxes: [], connectors: [], groups: [], plugins: [], streams: [] },
+      {
+        tenant,
+        topic: names.topic,
+        nodes,
+        inboxes: [],
+        unlisted: null,
+        connectors: [],
+        groups: [],
+        plugins: [],
+        streams: [],
+      },
       table,
       node,
     )
@@ -256,7 +266,7 @@ export class Receiver {
       return
     }
     const { fanout } = topic
-    this.delivered += fanout.targets.length
+    this.delivered += fanout.localCount
     deliverLocal(publication, fanout)
     outcomes?.push(OUTCOME.taken)
   }
@@ -300,8 +310,8 @@ export class Receiver {
     this.messages += count
     const { fanout } = topic
     const plain = version === 5 ? fanout.plain5 : fanout.plain3
-    this.delivered += count * fanout.targets.length
-    if (plain.length < fanout.targets.length || largest > fanout.packetBytesMax || fanout.watch.messages) {
+    this.delivered += count * fanout.localCount
+    if (plain.length < fanout.localCount || largest > fanout.packetBytesMax || fanout.watch.messages) {
       this.#oneByOne(packets, topic, publisher)
       return true
     }

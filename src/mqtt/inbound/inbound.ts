@@ -85,11 +85,12 @@ export class Inbound implements PublishHandler {
     return this.#acksOrNull?.hasPendingPublishes ?? false
   }
 
-  /** Like {@link PublishAcks.settled}, but also waits for the held outputs of QoS 0 messages. */
+  /** Like {@link PublishAcks.settled}, but also waits for the held outputs and the broadcasts of QoS 0 messages. */
   settled(timeoutMs: number): Promise<unknown> | null {
     const { router, clock } = this.#services
     const acknowledged = this.#acksOrNull?.settled(timeoutMs) ?? null
-    const flushed = router.outputsFlushed(this.#client.tenant, this.#client.clientId)
+    const { tenant, clientId } = this.#client
+    const flushed = router.outputsFlushed(tenant, clientId) ?? router.lanes.flushed(tenant, clientId)
     return flushed === null ? acknowledged : Promise.all([acknowledged, within(clock, timeoutMs, flushed)])
   }
 
@@ -171,7 +172,7 @@ export class Inbound implements PublishHandler {
   #publishQos0(slot: TopicSlot): void {
     const { router } = this.#services
     const fanout = router.topics.fanout(slot.entry)
-    if (!fanout.transientOnly) return this.#publish(slot, true)
+    if (!fanout.transientOnly || this.#isBehindBroadcast(slot)) return this.#publish(slot, true)
     if (fanout.wide) this.#link.yieldIfExhausted()
     if (fanout.mayForward) this.#hasForwarded = true
     this.#run ??= new Qos0Run(this.#client, this.#loader, this.#services)
@@ -200,7 +201,7 @@ export class Inbound implements PublishHandler {
     if (moved !== null && (isFirst || moved.derived === null)) this.#link.yieldIfExhausted()
     const fanout = router.topics.fanout(moved ?? slot.entry)
     if (fanout.wide) this.#link.yieldIfExhausted()
-    if ((isPlain || moved !== null) && fanout.localOnly && !view.retain) {
+    if ((isPlain || moved !== null) && fanout.localOnly && !view.retain && !this.#isBehindBroadcast(slot)) {
       router.shortcut(client.tenant, publication, fanout)
       if (qos > 0) {
         client.traffic.acknowledged(0)
@@ -221,6 +222,10 @@ export class Inbound implements PublishHandler {
         : router.passMoved(client.tenant, publication, moved, context, done)
     if (deferral !== null) this.#held.awaitQuota(this.#loader.copy(slot), context, done, deferral)
     if (!isPlain && moved === null) link.yieldIfExhausted()
+  }
+
+  #isBehindBroadcast({ entry }: TopicSlot): boolean {
+    return this.#services.router.lanes.isBusy(this.#client.tenant, this.#client.clientId, entry.topic)
   }
 
   /** Returns true if the current QoS 1 or 2 publish can be routed now. Otherwise holds it, or acknowledges a duplicate. */

@@ -694,6 +694,10 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     // then release the session to the client's next connection.
     const settled = this.#inbound?.settled(SETTLE_MS) ?? null
     if (settled !== null) await settled
+    // A will must not overtake a broadcast, as when a back end has announced "online" to its fleet.
+    const hasWill = this.#willDelaySeconds !== null && !effect.detach.discardWill && this.#inbound !== null
+    const broadcasts = hasWill ? this.#services.router.lanes.flushed(this.#tenant, this.#clientId) : null
+    if (broadcasts !== null) await broadcasts
     // Another node may publish the will. Sparkplug needs order across topics, so an NDEATH must not overtake the data.
     const isOrdered = this.#willDelaySeconds !== null && this.#session.settings!.sparkplugAware && this.hasForwarded
     if (isOrdered && clients.flushed) await within(this.#services.clock, SETTLE_MS, clients.flushed())

@@ -39,6 +39,7 @@ const REDELIVERY_RETRY_MS = 1_000
 export type SenderServices = RetainedServices & Services<'counters' | 'limits' | 'nowMs' | 'stopping' | 'table'>
 
 export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget {
+  lastBroadcast = 0
   readonly version: ProtocolVersion
   readonly clientId: string
   readonly output: WriteBuffer
@@ -159,6 +160,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.#retained?.noteLive(message.topic, message.timestamp, target.subscriptionIds)
     if (target.overlapping !== null && this.#copiesEach(target)) return this.#deliverCopies(message, target)
     this.outbound.deliver(message, target)
+  }
+
+  catchUp(): void {
+    this.#services.table.broadcasts?.catchUp(this.#client.tenant, this)
   }
 
   #collect(message: Message, target: LocalTarget): void {

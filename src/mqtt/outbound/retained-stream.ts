@@ -50,6 +50,8 @@ export interface RetainedTarget {
    * reported to {@link RetainedStream.noteLive}, so that no older retained message follows them.
    */
   retainedEnded(stream: RetainedStream): void
+  /** Delivers the pending broadcasts, which a retained message must not overtake. */
+  catchUp(): void
 }
 
 /** The topic filters to which a client is currently subscribed. */
@@ -323,6 +325,7 @@ export class RetainedStream {
         const beganMs = clock.monotonic()
         const page = await retain.match(tenant, job.filter, request)
         await this.#live.keepDuring(page.messages, this.#earlierMessages(page.messages, job))
+        this.#target.catchUp()
         this.#window.committed(clock.monotonic() - beganMs)
         return page
       } catch (error) {

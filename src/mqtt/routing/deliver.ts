@@ -6,15 +6,19 @@
 
 import { CLEAN_SESSIONS } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { type Fanout, withoutNoLocal } from './fanout.ts'
+import type { Fanout } from './fanout.ts'
+import { deliverTo } from './local-targets.ts'
 import type { Publication } from './publication.ts'
-import type { LocalTarget, Subscriber } from './subscriber.ts'
+import type { PublishCompletion } from './publish-completion.ts'
+import type { Subscriber } from './subscriber.ts'
 
-export function deliverLocal(publication: Publication, fanout: Fanout): void {
+/** @param publisher is slowed while a broadcast is delivered */
+export function deliverLocal(publication: Publication, fanout: Fanout, publisher?: PublishCompletion): void {
   const { identity } = publication
   // A subscription that began after the first delivery does not get the repeat, which may be older than what it has seen.
-  if (identity !== null && fanout.targets.length > 0 && !fanout.repeats.admit(fanout.tenant, identity, CLEAN_SESSIONS))
+  if (identity !== null && fanout.localCount > 0 && !fanout.repeats.admit(fanout.tenant, identity, CLEAN_SESSIONS))
     return
+  if (fanout.broadcastFilters !== null) return broadcast(publication, fanout, fanout.broadcastFilters, publisher)
   if (!mayFanOut(fanout, publication.payloadBytes, 1, publication.topic, publication.qos)) return
   if (publication.qos !== 0 || publication.retain || fanout.watch.messages) {
     const targets = fanout.targets
@@ -27,29 +31,33 @@ export function deliverLocal(publication: Publication, fanout: Fanout): void {
   for (let i = 0; i < special.length; i++) deliverTo(publication, special[i]!)
 }
 
+function broadcast(
+  publication: Publication,
+  { tenant, rate, localCount, broadcasts }: Fanout,
+  filters: readonly string[],
+  publisher: PublishCompletion | undefined,
+): void {
+  const { payloadBytes } = publication
+  if (!rate.take(payloadBytes * localCount)) return broadcasts!.drop('quota', tenant, publication, localCount)
+  const finished = publisher?.holding(payloadBytes)
+  broadcasts!.add(tenant, filters, publication, localCount, finished && (() => finished(null)))
+}
+
 /**
- * Checks that sending `bytes` to every subscriber stays within the tenant's fan-out rate limit, and charges the limit.
- * Otherwise returns false and counts the messages as dropped for every subscriber.
+ * Prepares the delivery of `bytes` to every listed subscriber, who first gets the pending broadcasts. Charges the
+ * tenant's fan-out rate. If that is exceeded, returns false and counts the messages as dropped for every subscriber.
  */
 export function mayFanOut(
-  { targets, rate }: Fanout,
+  { tenant, targets, rate, broadcasts }: Fanout,
   bytes: number,
   count: number,
   topic: string,
   qos: number,
 ): boolean {
+  if (broadcasts?.isPending(tenant)) for (const { subscriber } of targets) broadcasts.catchUp(tenant, subscriber)
   if (targets.length === 0 || rate.take(bytes * targets.length)) return true
   for (const { subscriber } of targets) subscriber.dropped(count, 'quota', topic, qos)
   return false
-}
-
-export function deliverTo(publication: Publication, target: LocalTarget): void {
-  if (target.noLocal && target.subscriber.clientId === publication.publisher) {
-    const reduced = withoutNoLocal(target)
-    if (reduced !== null) target.subscriber.deliver(publication, reduced)
-    return
-  }
-  target.subscriber.deliver(publication, target)
 }
 
 function sendPlain(

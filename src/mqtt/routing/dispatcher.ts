@@ -22,6 +22,7 @@ import {
   type PublishContext,
   type Published,
 } from './publish-completion.ts'
+import type { PublisherLanes } from './publisher-lanes.ts'
 import type { Retainer } from './retainer.ts'
 import type { Receiver } from './rows.ts'
 import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
@@ -56,6 +57,7 @@ interface Stage {
   readonly retainer: Retainer
   readonly limits: CurrentLimits
   readonly liveBarrier: LiveBarrier
+  readonly lanes: PublisherLanes
 }
 
 interface Redelivery {
@@ -80,7 +82,7 @@ export class Dispatcher {
     this.#parts = parts
     this.#stage = stage
     this.#topics = stage.topics
-    this.#sessions = new SessionReceiver(parts, stage.topics, stage.limits, stage.liveBarrier)
+    this.#sessions = new SessionReceiver(parts, stage)
     this.#receivers = [this.#sessions, ...parts.receivers]
   }
 
@@ -136,20 +138,32 @@ export class Dispatcher {
 
   /** Reserves storage for messages that are delivered later, and applies backpressure. Returns a function that ends both. */
   reserve(tenant: TenantId, messages: readonly Keyed[], input: Message, completion: PublishCompletion): () => void {
+    const { mustPause, release } = this.#reserveQuotas(tenant, messages, completion)
+    const heldBytes = messages.reduce((sum, { message }) => sum + messageBytes(message), messageBytes(input))
+    const ended = completion.storing(tenant, Math.max(1, messages.length), heldBytes, mustPause)
+    return () => {
+      release()
+      // Reads resume only after the caller's deliveries have taken over the reservation.
+      queueMicrotask(ended)
+    }
+  }
+
+  #reserveQuotas(
+    tenant: TenantId,
+    messages: readonly Keyed[],
+    { fits }: PublishCompletion,
+  ): { mustPause: boolean; release(): void } {
     const { totals } = this.#parts.table.quotas.of(tenant)
     const shares = this.#receivers.flatMap(({ storage }) => {
-      if (storage === undefined || !completion.fits?.[storage.quota]) return []
+      if (storage === undefined || !fits?.[storage.quota]) return []
       return [{ total: totals[storage.quota], bytes: this.#limitedBytes(tenant, storage, messages) }]
     })
     let mustPause = false
     for (const { total, bytes } of shares) mustPause = total.reserve(bytes) || mustPause
-    const heldBytes = messages.reduce((sum, { message }) => sum + messageBytes(message), messageBytes(input))
-    const ended = completion.storing(tenant, Math.max(1, messages.length), heldBytes, mustPause)
-    return () => {
+    const release = () => {
       for (const { total, bytes } of shares) total.reserve(-bytes)
-      // Reads resume only after the caller's deliveries have taken over the reservation.
-      queueMicrotask(ended)
     }
+    return { mustPause, release }
   }
 
   /** Returns the bytes that the messages add to a receiver's quota, or 0 if that is unlimited. */
@@ -221,16 +235,67 @@ export class Dispatcher {
     mayRetain: boolean,
     skipsQueues: boolean,
   ): void {
+    if (this.#stage.lanes.isBusy(tenant, publication.publisher, publication.topic))
+      this.#deliverLater(tenant, publication.message(), entry, completion, mayRetain, skipsQueues)
+    else this.#deliverNow(tenant, publication, entry, completion, mayRetain, skipsQueues)
+  }
+
+  /** Holds a message behind its publisher's broadcast. It keeps its space in the quotas, and is matched again later. */
+  #deliverLater(
+    tenant: TenantId,
+    message: Message,
+    entry: TopicEntry,
+    completion: PublishCompletion,
+    mayRetain: boolean,
+    skipsQueues: boolean,
+  ): void {
+    const { dedup, retainAdmitted } = completion
+    const settle = completion.holding(messageBytes(message))
+    const { release } = this.#reserveQuotas(tenant, [{ message, dedup }], completion)
+    const isRetained = message.retain && mayRetain && retainAdmitted !== null
+    const releaseRetained = isRetained ? this.#stage.retainer.hold(tenant, [message], retainAdmitted) : null
+    // An acknowledgement that does not wait must still say whether the topic has subscribers.
+    if (!completion.waits && !this.#topics.fanout(entry).empty) completion.matched++
+    const end = (failure: Error | null) => {
+      release()
+      releaseRetained?.()
+      const error = failure ?? this.#topics.deletion(tenant)
+      if (error === null) {
+        const publication = this.#load(message)
+        completion.dedup = dedup
+        this.#deliverNow(
+          tenant,
+          publication,
+          this.#topics.match(tenant, message.topic),
+          completion,
+          mayRetain,
+          skipsQueues,
+        )
+        this.#spare = publication
+      }
+      settle(error)
+    }
+    this.#stage.lanes.wait(tenant, { message, mayFail: completion.waits && message.qos > 0, end })
+  }
+
+  #deliverNow(
+    tenant: TenantId,
+    publication: Publication,
+    entry: TopicEntry,
+    completion: PublishCompletion,
+    mayRetain: boolean,
+    skipsQueues: boolean,
+  ): void {
     const fanout = this.#topics.fanout(entry)
     const { dedup } = completion
     if (dedup !== null) identify(publication, dedup, this.#parts.inbox.filtersRepeats === true)
     if (!dedup?.repeated) this.#stage.tap?.observe(tenant, publication.topic, publication)
     if (!publication.isForQueuesOnly) {
-      deliverLocal(publication, fanout)
+      deliverLocal(publication, fanout, completion)
       this.#sendToNodes(publication, fanout, completion)
       for (const route of entry.plugins) this.#toSubBroker(tenant, publication, route, completion)
     }
-    completion.matched += fanout.targets.length + fanout.remotes.length
+    completion.matched += fanout.localCount + fanout.remotes.length
     if (skipsQueues) completion.isPartial = true
     if (publication.retain && mayRetain) this.#retain(tenant, publication, completion)
     const receivers = fanout.transientOnly ? NO_RECEIVERS : this.#receivers

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import { countQueues, type TopicEntry } from '../../dist/index.ts'
+import type { TopicEntry } from '../../dist/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { MessageOverQuota } from '../../model/refusals.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
@@ -10,7 +10,7 @@ import { hasOverlap } from './fanout.ts'
 /** Returns an error if the message's fan-out to queues and groups exceeds a tenant limit, and null otherwise. */
 export function fanoutExcess(settings: TenantSettings, entry: TopicEntry, payloadBytes: number): BrokerError | null {
   const { queueFanoutMax, queueFanoutBytesMax, groupFanoutMax } = settings
-  const queues = countQueues(entry)
+  const queues = queueFanoutMax > 0 || queueFanoutBytesMax > 0 ? countDistinct(entry) : 0
   if (queueFanoutMax > 0 && queues > queueFanoutMax) return excess(queues, 'queues', 'queueFanoutMax', queueFanoutMax)
   if (queueFanoutBytesMax > 0) {
     const bytes = (settings.overlappingSubscriptions === 'copy-each' ? copiesIn(entry) : queues) * payloadBytes
@@ -42,8 +42,13 @@ export function retainExcess({ tenant, totals }: TenantQuotaUsage, bytes: number
   return new MessageOverQuota(`Cannot retain a message: tenant "${tenant}" has reached its retained message quota`)
 }
 
+function countDistinct({ inboxes, unlisted, connectors }: TopicEntry): number {
+  return inboxes.length + (unlisted?.count(0) ?? 0) + connectors.length
+}
+
+/** A broadcast counts one copy for each session. */
 function copiesIn(entry: TopicEntry): number {
-  let count = countQueues(entry)
+  let count = countDistinct(entry)
   for (const inbox of entry.inboxes) if (hasOverlap(inbox)) count += copiesOf(inbox.subscriptions).length - 1
   return count
 }

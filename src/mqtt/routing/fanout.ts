@@ -1,14 +1,10 @@
-import {
-  countQueues,
-  countStored,
-  type MatchedInbox,
-  type SubscriptionOptions,
-  type TopicEntry,
-} from '../../dist/index.ts'
+import { countQueues, countStored, type MatchedInbox, type TopicEntry } from '../../dist/index.ts'
 import type { InsertTarget, RepeatFilter } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { RateQuota } from '../../tenant/index.ts'
+import type { CleanBroadcasts } from './clean-broadcasts.ts'
 import type { LocalTable, MessageWatch } from './local-table.ts'
+import { merge } from './local-targets.ts'
 import type { NodeRoute, OtherNodes } from './remote-route.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
@@ -50,6 +46,10 @@ export class Fanout {
    * their own.
    */
   targets: readonly LocalTarget[] = NONE
+  /** The matching filters, if their subscribers on this node are too many to list. The lists above are then empty. */
+  broadcastFilters: readonly string[] | null = null
+  /** The number of subscribers on this node. In a broadcast, each counts once for each of its matching filters. */
+  localCount = 0
   /** Routes to the other nodes that have subscribers. */
   remotes: readonly NodeRoute[] = NONE
   /** The ids of the other nodes that this topic's messages are forwarded to, in the same order as {@link remotes}. */
@@ -68,7 +68,7 @@ export class Fanout {
   readonly localOnly: boolean
   /**
    * True if the topic's only receivers are clean sessions, on any node: no persistent session, shared group, plugin or
-   * stream.
+   * stream. It is false for a broadcast, whose publisher must wait.
    */
   readonly transientOnly: boolean
   /**
@@ -96,6 +96,7 @@ export class Fanout {
    */
   readonly watch: MessageWatch
   readonly repeats: RepeatFilter
+  readonly broadcasts: CleanBroadcasts | null
 
   /** @param pendingFilters this node's matching filters whose routes `entry` may still lack */
   constructor(
@@ -107,6 +108,7 @@ export class Fanout {
   ) {
     this.watch = table.watch
     this.repeats = table.repeats
+    this.broadcasts = table.broadcasts
     this.tenant = entry.tenant
     this.rate = table.quotas.of(entry.tenant).rates.transientFanoutBytesPerSecond
     let remote = false
@@ -122,17 +124,23 @@ export class Fanout {
       }
     }
     if (local.length > 0) this.#addLocal(entry, local, table)
-    this.transientOnly = countStored(entry) === 0 && entry.plugins.length === 0
+    this.transientOnly = countStored(entry) === 0 && entry.plugins.length === 0 && this.broadcastFilters === null
     this.localOnly = !remote && this.transientOnly
     this.mayForward = remote || entry.groups.length > 0 || countQueues(entry) > 0
     this.empty = this.localOnly && this.targets.length === 0
-    this.wide = this.targets.length + countQueues(entry) + entry.groups.length >= WIDE
+    this.wide = this.localCount + countQueues(entry) + entry.groups.length >= WIDE
     this.overlaps = entry.inboxes.some(hasOverlap)
     const same = entry.groups.length === 0 && !entry.inboxes.some(({ noLocal }) => noLocal)
     this.inserts = same ? [null, null, null, null, null, null] : null
   }
 
   #addLocal(entry: FanoutEntry, filters: readonly string[], table: LocalTable): void {
+    const sizeOf = (filter: string) => table.subscribers(entry.tenant, filter)?.size ?? 0
+    if (filters.some((filter) => sizeOf(filter) > (table.broadcasts?.listedMax ?? Infinity))) {
+      this.broadcastFilters = filters
+      this.localCount = filters.reduce((sum, filter) => sum + sizeOf(filter), 0)
+      return
+    }
     if (filters.length === 1) {
       const subscribers = table.subscribers(entry.tenant, filters[0]!)
       const pending = table.pendingSubscribers(entry.tenant, filters[0]!)
@@ -162,6 +170,7 @@ export class Fanout {
   #addTarget(target: LocalTarget, topic: string): void {
     if (target.subscriber.mayReceive?.(topic) === false) return
     this.targets = appended(this.targets, target)
+    this.localCount++
     this.bytes += TARGET_BYTES + (target.overlapping?.length ?? 0) * OVERLAPPING_BYTES
     const subscriber = target.subscriber
     if (target.noLocal || target.subscriptionIds.length > 0 || subscriber.individual || target.isPending) {
@@ -182,37 +191,4 @@ function appended<Item>(list: readonly Item[], item: Item): readonly Item[] {
 
 export function hasOverlap({ subscriptions, subscriptionIds }: MatchedInbox): boolean {
   return subscriptions.length > 1 && subscriptionIds.length > 0
-}
-
-function merge(target: LocalTarget, options: SubscriptionOptions): void {
-  target.overlapping ??= [
-    {
-      qos: target.qos as SubscriptionOptions['qos'],
-      noLocal: target.noLocal,
-      retainAsPublished: target.retainAsPublished,
-      subscriptionId: target.subscriptionIds[0] ?? 0,
-    },
-  ]
-  target.overlapping.push(options)
-  target.qos = Math.max(target.qos, options.qos)
-  target.noLocal ||= options.noLocal
-  target.retainAsPublished ||= options.retainAsPublished
-  if (options.subscriptionId === 0) return
-  // Append the subscription identifier without copying the list, because one client may have thousands of matching
-  // subscriptions. The empty list must not be modified, because all clients share it.
-  if (target.subscriptionIds.length === 0) target.subscriptionIds = [options.subscriptionId]
-  else target.subscriptionIds.push(options.subscriptionId)
-}
-
-/**
- * Returns how a client receives a message that it published itself: its matching subscriptions that do not set No
- * Local, merged into one [MQTT-3.8.3-3]. Returns null if there are none.
- */
-export function withoutNoLocal(target: LocalTarget): LocalTarget | null {
-  const left = target.overlapping?.filter((options) => !options.noLocal) ?? []
-  if (left.length === 0) return null
-  const reduced = toTarget(target.subscriber, left[0]!)
-  reduced.isPending = target.isPending
-  for (const options of left.slice(1)) merge(reduced, options)
-  return reduced
 }

@@ -24,6 +24,7 @@ export class InternalSubscriber implements Subscriber {
   readonly outputBytesMax = Number.POSITIVE_INFINITY
   readonly individual = true
   readonly streaming = false
+  lastBroadcast = 0
   readonly #take: (message: Message) => void
 
   constructor(take: (message: Message) => void) {

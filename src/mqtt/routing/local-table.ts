@@ -5,6 +5,7 @@ import type { TenantId } from '../../model/ids.ts'
 import type { QoS } from '../../model/message.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
 import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.ts'
+import { type CleanBroadcastParts, CleanBroadcasts } from './clean-broadcasts.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
@@ -48,6 +49,8 @@ export interface LocalTableOptions {
   quotas?: QuotaIndex | undefined
   /** The process's one filter. By default the table has its own. */
   repeats?: RepeatFilter
+  /** Without it, a message goes to all its subscribers immediately, however many they are. */
+  broadcasts?: CleanBroadcastParts
 }
 
 export type RouteDone = (error: Error | null) => void
@@ -130,6 +133,7 @@ export class LocalTable {
   readonly watch: MessageWatch
   readonly quotas: QuotaIndex
   readonly repeats: RepeatFilter
+  readonly broadcasts: CleanBroadcasts | null
 
   /**
    * @param firstIncarnation the version number for this node's first change to the routing table. It must exceed every
@@ -139,8 +143,9 @@ export class LocalTable {
     dist: Dist,
     node: string,
     firstIncarnation: number,
-    { events = NO_LISTENER, quotas = NO_QUOTAS, repeats = new RepeatFilter() }: LocalTableOptions = {},
+    { events = NO_LISTENER, quotas = NO_QUOTAS, repeats = new RepeatFilter(), broadcasts }: LocalTableOptions = {},
   ) {
+    this.broadcasts = broadcasts === undefined ? null : new CleanBroadcasts(this, broadcasts)
     this.watch = events
     this.quotas = quotas
     this.repeats = repeats
@@ -197,6 +202,7 @@ export class LocalTable {
     done: RouteDone,
     isPending = false,
   ): void {
+    this.broadcasts?.catchUp(tenant, client)
     const table = this.#table(tenant)
     let known = table.filters.get(filter)
     if (known === undefined) {
@@ -226,6 +232,7 @@ export class LocalTable {
   }
 
   unsubscribe(tenant: TenantId, filter: string, client: Subscriber): void {
+    this.broadcasts?.catchUp(tenant, client)
     this.activate(tenant, filter, client)
     const table = this.#tenants.get(tenant)
     const known = table?.filters.get(filter)

@@ -170,6 +170,30 @@ export class PublishCompletion {
     }
   }
 
+  /**
+   * Registers a delivery that may take seconds: a broadcast, or a message behind one. Unlike {@link storing}, it does not
+   * count as its tenant's backlog, which would pause the reads of a back end that must acknowledge the replies.
+   * @returns a function to call once, with the outcome
+   */
+  holding(bytes: number): (error: Error | null) => boolean {
+    const settle = this.expect()
+    const { source } = this.context
+    if (this.waits || source === undefined) return settle
+    const size = 1 + (bytes >> 10)
+    source.requestBegan(size)
+    return (error) => {
+      source.requestEnded(size)
+      return settle(error)
+    }
+  }
+
+  /** Returns the completion of one slice of this publish's broadcast. */
+  slice(dedup: DedupKey, fits: boolean, done: Published): PublishCompletion {
+    const slice = new PublishCompletion(this.#backlog, 'quorum-sync', done, { dedup }, this.hasPublisher)
+    slice.fits = { persistentSessionBytes: fits }
+    return slice
+  }
+
   /** Fails a publish that has not been acknowledged yet. */
   fail(error: Error): void {
     if (this.#failed) return

@@ -14,7 +14,6 @@
 import type { ClientAuth } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink } from '../../base/metrics.ts'
-import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { shiftTimestamp } from '../../base/time/hlc.ts'
 import { countStored, type TopicEntry } from '../../dist/index.ts'
@@ -47,6 +46,7 @@ import {
   type Published,
   type Source,
 } from './publish-completion.ts'
+import { PublisherLanes } from './publisher-lanes.ts'
 import { Retainer } from './retainer.ts'
 import type { ReservedPrefix, Sent, StoringPrefix } from './rows.ts'
 import { RuleRunner, type RuleRunnerParts } from './rule-runner.ts'
@@ -58,7 +58,6 @@ export interface RouterParts
   extends DispatcherParts,
     Pick<CurrentLimitsParts, 'isCaughtUp'>,
     Pick<RuleRunnerParts, 'packetBytesMax'> {
-  scheduler: Scheduler
   retain: Retain
   /** The other nodes whose live messages a retained one waits for. Default: none. */
   cluster?: LiveBarrierCluster
@@ -87,6 +86,7 @@ export class Router {
   readonly retainer: Retainer
   readonly limits: CurrentLimits
   readonly liveBarrier: LiveBarrier
+  readonly lanes = new PublisherLanes((tenant, message, done) => this.awaitTurn(tenant, message, done))
   /** Checks a message that a rule made against the tenant's settings. */
   readonly checkRuled: RuleRunner['check']
   readonly #parts: RouterParts
@@ -417,7 +417,10 @@ export class Router {
     return deferral
   }
 
-  /** Replaces {@link pass} for a message without RETAIN on a plain topic, if no delivery has to be waited for. */
+  /**
+   * Replaces {@link pass} for a message without RETAIN on a plain topic, if no delivery has to be waited for. The caller
+   * has checked that the publisher's lane is not busy.
+   */
   shortcut(tenant: TenantId, publication: Publication, fanout: Fanout): void {
     this.observeShortcut(tenant, publication.topic, publication)
     deliverLocal(publication, fanout)

@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.ts'
 import type { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { type Clock, type Random, systemRandom } from '../../base/time/clock.ts'
-import type { MatchedGroup, MatchedInbox, TopicEntry } from '../../dist/index.ts'
+import type { MatchedGroup, MatchedInbox, TopicEntry, UnlistedSessions } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
 import { type Allowance, type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
 import { orderOf } from '../../model/group-order.ts'
@@ -20,8 +20,10 @@ import { hasOverlap } from './fanout.ts'
 import { queueExcess, queueQuotaError } from './fanout-limits.ts'
 import { Publication } from './publication.ts'
 import type { DedupKey, PublishCompletion } from './publish-completion.ts'
+import type { PublisherLanes } from './publisher-lanes.ts'
 import type { DeliveryReceipts } from './remote-route.ts'
 import type { Receiver } from './rows.ts'
+import { type BroadcastParts, SessionBroadcasts } from './session-broadcasts.ts'
 import { GroupDelivery } from './shared-delivery.ts'
 import type { Topics, TopicsParts } from './topics.ts'
 import { removeStaleRoutes, reportUndelivered } from './undelivered.ts'
@@ -37,7 +39,7 @@ const INSERT_BYTES = 80
 /** Maximum full queues that one publish makes this node watch. One is enough to stop its topic, and a broadcast may find a million. */
 const WATCHED_MAX = 16
 
-export interface SessionReceiverParts extends TopicsParts {
+export interface SessionReceiverParts extends TopicsParts, Omit<BroadcastParts, 'dist'> {
   inbox: Inbox
   clock: Clock
   traffic: TenantTraffic
@@ -49,6 +51,16 @@ export interface SessionReceiverParts extends TopicsParts {
   events: Pick<EventBus, 'drop' | 'enabled' | 'report'>
 }
 
+interface Stage {
+  readonly topics: Topics
+  readonly limits: CurrentLimits
+  readonly liveBarrier: LiveBarrier
+  readonly lanes: PublisherLanes
+}
+
+/** The routes from which the targets of an insert were made. */
+type Routes = Pick<TopicEntry, 'inboxes' | 'groups'> & { isSlice?: true }
+
 /** Delivers messages to persistent sessions and shared subscriptions. */
 export class SessionReceiver implements Receiver {
   readonly isQueue = true
@@ -59,8 +71,12 @@ export class SessionReceiver implements Receiver {
   readonly #limits: CurrentLimits
   readonly #liveBarrier: LiveBarrier
   readonly #congested: CongestedQueues
+  readonly #lanes: PublisherLanes
+  readonly #broadcasts: SessionBroadcasts
 
-  constructor(parts: SessionReceiverParts, topics: Topics, limits: CurrentLimits, liveBarrier: LiveBarrier) {
+  constructor(parts: SessionReceiverParts, { topics, limits, liveBarrier, lanes }: Stage) {
+    this.#lanes = lanes
+    this.#broadcasts = new SessionBroadcasts(parts)
     this.#liveBarrier = liveBarrier
     this.#parts = parts
     this.#topics = topics
@@ -78,7 +94,12 @@ export class SessionReceiver implements Receiver {
     const isStored = ({ qos }: InsertTarget) => qos > 0 || queueQos0
     const sessions = countCopies(targets.every(isStored) ? targets : targets.filter(isStored))
     const groups = entry.groups.filter(({ members }) => members.some(({ kind }) => kind === 'inbox'))
-    return (sessions + groups.length) * publication.payloadBytes
+    return (sessions + this.#storing(tenant, entry.unlisted) + groups.length) * publication.payloadBytes
+  }
+
+  /** Counts the sessions that store a broadcast at QoS 1 or 2. */
+  #storing(tenant: TenantId, unlisted: UnlistedSessions | null): number {
+    return unlisted?.count(this.#parts.settings.of(tenant).queueQos0 ? 0 : 1) ?? 0
   }
 
   /** Decides whether a message fits the tenant's quota, unless that was decided for it and its outputs together. */
@@ -112,7 +133,9 @@ export class SessionReceiver implements Receiver {
     const { fullQueues } = this.#parts.inbox
     if (publication.qos === 0 || !fullQueues.watches(tenant) || !completion.hasPublisher) return null
     const { whenFull } = completion.context
-    for (const matched of entry.inboxes) {
+    const { unlisted } = entry
+    const watched = unlisted && [...fullQueues.watched(tenant)!.keys()].flatMap((inbox) => unlisted.find(inbox) ?? [])
+    for (const matched of watched ?? entry.inboxes) {
       const qos = matched.noLocal ? toInsertTarget(matched, publication)?.qos : matched.qos
       const refusal = qos ? fullQueues.refusal({ tenant, inbox: matched.inbox }, whenFull) : null
       if (refusal !== null) return refusal
@@ -151,7 +174,67 @@ export class SessionReceiver implements Receiver {
     }
     completion.matched += targets.length
     if (publication.isForQueuesOnly) targets = targets.filter(({ qos }) => qos > 0)
-    if (targets.length > 0) this.#insert(tenant, publication, targets, entry, completion)
+    if (targets.length > 0)
+      this.#insert(tenant, publication, targets, entry, completion, allowanceOf(publication, completion))
+    if (entry.unlisted) this.#broadcast(tenant, publication, entry.unlisted, completion)
+  }
+
+  /** Starts a broadcast. It reserves its storage now, and each slice takes over its part. */
+  #broadcast(tenant: TenantId, source: Publication, unlisted: UnlistedSessions, completion: PublishCompletion): void {
+    const message = source.message()
+    const publication = new Publication()
+    publication.fromMessage(message)
+    publication.identity = source.identity
+    publication.isForQueuesOnly = source.isForQueuesOnly
+    const { dedup } = completion
+    const { payloadBytes, qos, topic, publisher } = publication
+    const allowance = allowanceOf(publication, completion)
+    const total = this.#parts.table.quotas.of(tenant).totals.persistentSessionBytes
+    const isLimited = qos > 0 && total.limit !== Infinity
+    const bytes = isLimited ? this.#storing(tenant, unlisted) * payloadBytes : 0
+    const fits = qos === 0 || (completion.fits?.persistentSessionBytes ?? total.fits(bytes))
+    const settle = completion.holding(payloadBytes)
+    completion.matched += unlisted.subscriptions
+    if (!fits && allowance !== 'reserve') {
+      this.#parts.events.drop('quota', tenant, publisher, topic, qos)
+      return void settle(queueQuotaError(tenant))
+    }
+    let reserved = fits ? bytes : 0
+    let unfinished = unlisted.subscriptions
+    const release = (amount: number) => {
+      reserved -= amount
+      if (amount > 0) total.reserve(-amount)
+    }
+    if (reserved > 0) total.reserve(reserved)
+    const leaveLane = this.#lanes.begin(tenant, message)
+    this.#broadcasts.start({
+      tenant,
+      walk: unlisted.walk(),
+      needsLease: qos > 0,
+      send: (inboxes, done) => {
+        const deletion = this.#topics.deletion(tenant)
+        if (deletion !== null) return done(deletion)
+        release(Math.min(reserved, inboxes.length * payloadBytes))
+        let targets = insertTargets(publication, inboxes, this.#copiesEach(tenant))
+        if (publication.isForQueuesOnly) targets = targets.filter((target) => target.qos > 0)
+        const slice = completion.slice(dedup, fits, (error) => {
+          if (error === null) unfinished -= inboxes.length
+          done(error)
+        })
+        if (targets.length > 0)
+          this.#insert(tenant, publication, targets, { inboxes, groups: [], isSlice: true }, slice, allowance)
+        slice.close()
+      },
+      ended: (error) => {
+        release(reserved)
+        const publisherWaits = settle(error)
+        if (error !== null) {
+          reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, Math.max(1, unfinished))
+          this.#lanes.fail(tenant, message, error)
+        }
+        leaveLane()
+      },
+    })
   }
 
   /** Returns the topic's cached list of sessions, or null if each message needs its own list. */
@@ -162,7 +245,7 @@ export class SessionReceiver implements Receiver {
   }
 
   #ownTargets(tenant: TenantId, publication: Publication, entry: TopicEntry): InsertTarget[] {
-    return insertTargets(publication, entry, this.#topics.fanout(entry).overlaps && this.#copiesEach(tenant))
+    return insertTargets(publication, entry.inboxes, this.#topics.fanout(entry).overlaps && this.#copiesEach(tenant))
   }
 
   #groupTarget(tenant: TenantId, group: MatchedGroup, publication: Publication): InsertTarget {
@@ -189,7 +272,7 @@ export class SessionReceiver implements Receiver {
   }
 
   #cachedTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
-    const targets = insertTargets(publication, entry, false)
+    const targets = insertTargets(publication, entry.inboxes, false)
     this.#parts.dist.addCacheCost(entry, targets.length * INSERT_BYTES)
     return targets.slice() // The copy has no spare capacity.
   }
@@ -198,9 +281,9 @@ export class SessionReceiver implements Receiver {
     tenant: TenantId,
     publication: Publication,
     targets: readonly InsertTarget[],
-    entry: TopicEntry,
+    { inboxes, groups, isSlice }: Routes,
     completion: PublishCompletion,
-    wanted = allowanceOf(publication, completion),
+    wanted: Allowance | undefined,
   ): void {
     const { dedup } = completion
     const { identity, isForQueuesOnly } = publication
@@ -223,7 +306,6 @@ export class SessionReceiver implements Receiver {
     traffic.queuedBytes += bytes
     const message = publication.message()
     const received = completion.early ? () => void settle(null) : undefined
-    const { inboxes, groups } = entry
     // Pause a publisher for slow storage only if its message is written to the Raft log. QoS 0 messages normally are
     // not, so a QoS 0 publisher can continue even while storage is unavailable.
     const isLogged =
@@ -242,11 +324,14 @@ export class SessionReceiver implements Receiver {
     const sentTo = confirms ? (node: string) => receipts.wait(node, completion.expect()) : undefined
     const { mayLinger } = completion.context
     const delivered = message.retain && inboxes.length > 0 ? this.#liveBarrier.begin(tenant) : null
-    let watched = 0
+    let watched = isSlice ? (this.#parts.inbox.fullQueues.watched(tenant)?.size ?? 0) : 0
+    let refusal: QueueFull | null = null
     const refused = ({ inbox }: InsertTarget) => {
-      if (watched++ >= WATCHED_MAX) return
-      this.#watchFull(tenant, inbox)
-      settle(new QueueFull(ownerNameOf(inbox)))
+      if (watched++ < WATCHED_MAX) this.#watchFull(tenant, inbox)
+      if (refusal !== null) return
+      refusal = new QueueFull(ownerNameOf(inbox))
+      settle(refusal)
+      this.#lanes.fail(tenant, message, refusal)
     }
     this.#parts.inbox.insert(
       tenant,
@@ -262,6 +347,7 @@ export class SessionReceiver implements Receiver {
         mayLinger,
         isAdmitted: true,
         limits: this.#limits,
+        isSlice: isSlice === true,
       },
       (error, results) => {
         delivered?.()
@@ -286,8 +372,10 @@ export class SessionReceiver implements Receiver {
           }
         }
         const publisherWaits = settle(error)
-        if (error !== null)
+        if (error !== null && !isSlice) {
           reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, targets.length)
+          this.#lanes.fail(tenant, message, error)
+        }
         const congested = results?.indexOf('congested') ?? -1
         const staysPaused = slowedBy !== undefined && congested >= 0 && stored !== null
         if (congested >= 0) this.#congested.add(tenant, targets[congested]!.inbox, staysPaused ? stored : ignore)
@@ -360,9 +448,13 @@ function allowanceOf({ qos }: Publication, { waits, early, hasPublisher }: Publi
   return hasPublisher ? undefined : 'reserve'
 }
 
-function insertTargets(publication: Publication, entry: TopicEntry, copiesEach: boolean): InsertTarget[] {
+function insertTargets(
+  publication: Publication,
+  inboxes: readonly MatchedInbox[],
+  copiesEach: boolean,
+): InsertTarget[] {
   const targets: InsertTarget[] = []
-  for (const inbox of entry.inboxes) {
+  for (const inbox of inboxes) {
     if (copiesEach && hasOverlap(inbox)) {
       addCopyTargets(targets, inbox, publication)
       continue

@@ -28,6 +28,8 @@ export interface Subscriber {
    * be reported to `noteLive`, so that an older retained message on its topic is not sent after it.
    */
   streaming: boolean
+  /** The number of the last broadcast that it has seen: see `clean-broadcasts.ts`. Initially 0. */
+  lastBroadcast: number
   /**
    * False if the subscriber's ACL denies a topic that its subscription matches. The result is cached with the topic's
    * list of subscribers. If the method is absent, the subscriber receives every topic.

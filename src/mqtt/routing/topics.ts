@@ -86,6 +86,12 @@ export class Topics {
     return this.#barriers.states
   }
 
+  /** Returns an error if the tenant is being deleted. A message that was accepted earlier then goes no further. */
+  deletion(tenant: TenantId): Error | null {
+    const refusal = this.states.refusal(tenant)
+    return refusal === null || refusal.state === 'suspended' ? null : refusal
+  }
+
   barrierOf(tenant: TenantId, topic: string): Barrier | null {
     return this.#barriers.ofTopic(tenant, topic)
   }

@@ -173,6 +173,7 @@ export class EmbeddedMessages {
         }),
       )
       for await (const message of this.#retained(tenant, filter, liveTimestamps)) {
+        table.broadcasts?.catchUp(tenant, subscriber)
         if ((liveTimestamps.get(message.topic) ?? 0) < message.timestamp) void deliver(message)
       }
     } catch (error) {

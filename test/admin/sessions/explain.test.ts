@@ -28,7 +28,16 @@ const bytes = (text: string) => new TextEncoder().encode(text)
  */
 function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] } = {}) {
   const nodes = localAdminCluster('n1', 'n2')
-  const match = () => ({ nodes: [], inboxes: [], groups: [], plugins: [], connectors: [], streams: [], ...entry })
+  const match = () => ({
+    nodes: [],
+    inboxes: [],
+    unlisted: null,
+    groups: [],
+    plugins: [],
+    connectors: [],
+    streams: [],
+    ...entry,
+  })
   const dist = { hasMatchLease: () => sure, match } as unknown as DistService
   const inbox = {
     head: async ({ inbox: client }: InboxKey) => {

@@ -16,6 +16,7 @@ interface Given {
   nodes?: number
   long?: true
   divide?: true
+  broadcasts?: true
   members?: number
   slowNodes?: true
   release?: GateRelease
@@ -72,6 +73,7 @@ const command = new Command('sim')
     ),
   )
   .option('--divide', "broker and consumers only: keep dividing the groups' queues, and splitting their ranges")
+  .option('--broadcasts', 'broker only: deliver every message in slices, as if it had a million receivers')
   .option('--members <count>', 'scale only: deliver all messages to one shared group with this many members', integer)
   .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber', integer)
   .option('--rate <count>', 'scale only: the most messages per simulated second (default: no limit)', integer)
@@ -96,6 +98,7 @@ const {
   slowNodes,
   release,
   divide,
+  broadcasts,
   workers,
   scenario,
   devices,
@@ -109,6 +112,7 @@ if (long && !['broker', 'streams', 'rules', 'changed', 'consumers'].includes(wor
   command.error('error: --long is for the worlds "broker", "streams", "rules", "changed" and "consumers"')
 if (slowNodes && world !== 'broker' && world !== 'consumers')
   command.error('error: --slow-nodes is for the worlds "broker" and "consumers"')
+if (broadcasts && world !== 'broker') command.error('error: --broadcasts is for the world "broker"')
 if (release && world !== 'broker' && world !== 'stores')
   command.error('error: --release is for the worlds "broker" and "stores"')
 for (const [name, value] of Object.entries({
@@ -151,6 +155,7 @@ const options = {
   ...(long && LONG),
   ...(slowNodes && SLOW_NODES),
   ...(release && { release }),
+  ...(broadcasts && { broadcasts }),
   ...(divide && { divides: true }),
   ...(nodes !== undefined && { stores: nodes, nodes }),
 }
@@ -173,6 +178,7 @@ function take({ seed: at, counts, error, cpuMs: took }: Outcome): void {
     (long ? ' --long' : '') +
     (slowNodes ? ' --slow-nodes' : '') +
     (release ? ` --release ${release}` : '') +
+    (broadcasts ? ' --broadcasts' : '') +
     (divide ? ' --divide' : '')
   process.stderr.write(`\nseed ${at} failed; replay: npm run sim -- ${world} --seed ${at}${more}\n${error}\n`)
 }

@@ -73,7 +73,13 @@ export class FakeInbox implements Inbox {
   acceptsSubscriptionSettings = true
   acceptsTransientMembers = true
   readonly declared = { of: () => undefined, filterOf: () => undefined }
-  readonly fullQueues = { watches: () => false, has: () => false, add(): void {}, refusal: () => null }
+  readonly fullQueues = {
+    watches: () => false,
+    watched: () => undefined,
+    has: () => false,
+    add(): void {},
+    refusal: () => null,
+  }
   async setLimits(): Promise<void> {}
   awaitQos0Turn(_owner: SessionHandle, done: () => void): void {
     done()

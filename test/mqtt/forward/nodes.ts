@@ -107,6 +107,7 @@ class FakeDist implements Pick<Dist, 'touch' | 'match' | 'changeWith' | 'addCach
       derived: null,
       inboxes: [],
       plugins: [],
+      unlisted: null,
       connectors: [],
       streams: [],
       nodes: [...nodes].map(([node, filters]) => ({ node, filters })),

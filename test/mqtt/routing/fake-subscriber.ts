@@ -9,6 +9,7 @@ import { Client } from '../connection/harness.ts'
 
 /** A subscriber that records what it receives. */
 export class FakeSubscriber implements Subscriber {
+  lastBroadcast = 0
   readonly clientId: string
   readonly version: ProtocolVersion
   clientPacketBytesMax = Number.POSITIVE_INFINITY

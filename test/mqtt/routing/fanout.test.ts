@@ -2,8 +2,9 @@ import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import type { Dist, SubscriptionOptions, TopicEntry } from '../../../src/dist/index.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
-import { Fanout, withoutNoLocal } from '../../../src/mqtt/routing/fanout.ts'
+import { Fanout } from '../../../src/mqtt/routing/fanout.ts'
 import { LocalTable } from '../../../src/mqtt/routing/local-table.ts'
+import { withoutNoLocal } from '../../../src/mqtt/routing/local-targets.ts'
 import { pickLocalMember } from '../../../src/mqtt/routing/shared-selection.ts'
 import type { LocalTarget } from '../../../src/mqtt/routing/subscriber.ts'
 import { toTarget } from '../../../src/mqtt/routing/subscriber.ts'
@@ -23,7 +24,7 @@ function optionsOf(fields: Partial<SubscriptionOptions> = {}): SubscriptionOptio
 }
 
 function entryOf(fields: Partial<TopicEntry>): TopicEntry {
-  const none = { nodes: [], inboxes: [], groups: [], plugins: [], connectors: [], streams: [] }
+  const none = { nodes: [], inboxes: [], unlisted: null, groups: [], plugins: [], connectors: [], streams: [] }
   return { tenant: TENANT, topic: 'x', alive: true, derived: null, ...none, ...fields }
 }
 

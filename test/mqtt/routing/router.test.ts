@@ -91,7 +91,7 @@ function setup(
 }
 
 function entryOf(fields: Partial<TopicEntry>): TopicEntry {
-  const none = { nodes: [], inboxes: [], groups: [], plugins: [], connectors: [], streams: [] }
+  const none = { nodes: [], inboxes: [], unlisted: null, groups: [], plugins: [], connectors: [], streams: [] }
   return { tenant: TENANT, topic: 'x', alive: true, derived: null, ...none, ...fields }
 }
 

@@ -1,0 +1,122 @@
+/**
+ * Runs the broadcasts to persistent sessions, one slice at a time. The slices in flight are bounded for the whole
+ * process, because other clients' writes wait behind them. Tenants take turns, and so do the broadcasts of one tenant.
+ */
+
+import { TenantFairQueue } from '../../base/collections/fair-queue.ts'
+import type { Scheduler } from '../../base/scheduling/scheduler.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { Dist, MatchedInbox, SessionWalk } from '../../dist/index.ts'
+import { WriteWindow } from '../../kv/flow/write-window.ts'
+import { BROADCAST_SIZES, type BroadcastSizes } from '../../model/broadcast.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { isOverQuota, QueueFull } from '../../model/refusals.ts'
+import { SURPLUS_LIMIT } from './heavy-publishes.ts'
+
+/** The slices in flight of one broadcast. A second one is replicated while the first is applied. */
+const OWN_SLICES_MAX = 3
+/** The slices in flight of all broadcasts. Their writes stay below the limit that holds back heavy publishes. */
+const ALL_SLICES = { writesMax: 6, stalledMs: SURPLUS_LIMIT.stalledMs }
+const WINDOW = 'broadcasts'
+
+export interface Broadcast {
+  readonly tenant: TenantId
+  readonly walk: SessionWalk
+  /** True for QoS 1 and 2, whose sessions may be read only from current routes. */
+  readonly needsLease: boolean
+  /** Delivers the message to one slice. `done` is called once, possibly before this returns. */
+  send(sessions: readonly MatchedInbox[], done: (error: Error | null) => void): void
+  /** Called once, when no slice is in flight any more. */
+  ended(error: Error | null): void
+}
+
+interface Job {
+  readonly tenant: TenantId
+  readonly broadcast: Broadcast
+  inFlight: number
+  /** True while it waits for its turn or for the match lease. */
+  isWaiting: boolean
+  error: Error | null
+  isStopped: boolean
+}
+
+export interface BroadcastParts {
+  clock: Clock
+  scheduler: Scheduler
+  dist: Pick<Dist, 'hasMatchLease' | 'awaitMatchLease'>
+  broadcastSizes?: BroadcastSizes | undefined
+}
+
+export class SessionBroadcasts {
+  readonly #dist: BroadcastParts['dist']
+  readonly #slice: number
+  readonly #window: WriteWindow
+  readonly #turns = new TenantFairQueue<Job>()
+
+  constructor({ clock, scheduler, dist, broadcastSizes = BROADCAST_SIZES }: BroadcastParts) {
+    this.#dist = dist
+    this.#slice = broadcastSizes.slice
+    this.#window = new WriteWindow(clock, scheduler, ALL_SLICES)
+  }
+
+  /** Its first slice is sent in a later step. */
+  start(broadcast: Broadcast): void {
+    this.#continue({
+      tenant: broadcast.tenant,
+      broadcast,
+      inFlight: 0,
+      isWaiting: false,
+      error: null,
+      isStopped: false,
+    })
+  }
+
+  #continue(job: Job): void {
+    if (job.isWaiting) return
+    const { broadcast } = job
+    if (job.isStopped || broadcast.walk.isDone) {
+      if (job.inFlight > 0) return
+      broadcast.walk.close()
+      broadcast.ended(job.error)
+    } else if (job.inFlight < OWN_SLICES_MAX) {
+      job.isWaiting = true
+      this.#turns.push(job)
+      this.#window.wait(WINDOW, this.#takeTurn)
+    }
+  }
+
+  readonly #takeTurn = (): void => {
+    const job = this.#turns.take()
+    const proceed = (error: Error | null) => {
+      this.#record(job, error)
+      if (!job.isStopped) this.#send(job)
+      job.isWaiting = false
+      this.#continue(job)
+    }
+    if (job.isStopped || !job.broadcast.needsLease || this.#dist.hasMatchLease(job.tenant)) proceed(null)
+    else this.#dist.awaitMatchLease(job.tenant, 0, proceed)
+  }
+
+  #send(job: Job): void {
+    job.inFlight++
+    this.#window.add(WINDOW, 1)
+    job.broadcast.send(job.broadcast.walk.next(this.#slice), (error) => {
+      job.inFlight--
+      this.#window.remove(WINDOW, 1)
+      this.#record(job, error)
+      this.#continue(job)
+    })
+  }
+
+  /**
+   * A lack of space concerns only some sessions, so the others still get the message. Any other failure means that the
+   * session store was unavailable for as long as a publish waits. The publisher then repeats the message, and further
+   * slices could arrive after its later ones.
+   */
+  #record(job: Job, error: Error | null): void {
+    if (error === null || job.isStopped) return
+    job.isStopped = !(error instanceof QueueFull || isOverQuota(error))
+    // A temporary failure outranks a quota, because its origin retries.
+    if (job.error === null || job.isStopped || error instanceof QueueFull) job.error = error
+  }
+}
