@@ -48,6 +48,8 @@ export interface DistService extends Dist {
    * topic may miss subscribers.
    */
   ready(): boolean
+  /** Calls `then` as soon as no routes are being loaded. Every publish waits for those, so scans that can wait should. */
+  afterLoading(then: () => void): void
   /** Whether a publish of the tenant waits for a match lease. */
   isAwaitingLease(tenant: TenantId): boolean
   /**

@@ -161,6 +161,10 @@ export class DistStoreClient implements Dist {
     return this.#table.ready()
   }
 
+  afterLoading(then: () => void): void {
+    this.#table.afterLoading(then)
+  }
+
   stats(): DistStats {
     const { waiting, waited, refused } = this.#barrier
     const publishes = { publishesWaiting: waiting, publishesWaited: waited, publishesRefused: refused }

@@ -98,6 +98,8 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
   division?: DivisionPolicy
   /** Whether a tenant's queues are monitored. By default, all are. */
   isActive?: (tenant: string) => boolean
+  /** Delays a step of a background scan while more urgent work needs the time. By default, none is delayed. */
+  beforeScanStep?: (proceed: () => void) => void
 }
 
 /**
@@ -118,7 +120,8 @@ export function createInbox(options: InboxOptions): Inbox & {
   readonly tenantInboxes: TenantInboxes
 } {
   const { clock, defer, log, node, incarnations, leases: ports } = options
-  const scheduleScan = (resume: () => void) => options.scheduler.add('background', { tenant: '', resume })
+  const { scheduler, beforeScanStep = (proceed) => proceed() } = options
+  const scheduleScan = (resume: () => void) => beforeScanStep(() => scheduler.add('background', { tenant: '', resume }))
   const observer = new InboxObserver(log, scheduleScan)
   const leases = new NodeLeases({
     node,

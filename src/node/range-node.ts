@@ -409,6 +409,7 @@ export class RangeNode implements MetricSource {
     this.matchLeases.stop()
     this.clusterSettings.stop()
     this.store.abandon()
+    this.store.closeObservers()
   }
 
   #createStore(defer: (callback: () => void) => void): Store {

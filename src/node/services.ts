@@ -247,6 +247,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   const states = followStates(ranges.meta, node, () => ranges.catchUp?.() ?? null)
   const inbox = createInbox({
     isActive: (tenant) => states.isActive(tenant),
+    beforeScanStep: (proceed) => dist.afterLoading(proceed),
     serve,
     clock,
     random,

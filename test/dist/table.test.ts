@@ -270,6 +270,22 @@ describe('loading', () => {
     expect(fixture.nodes('load/x')).toEqual(['n1'])
   })
 
+  test.each(['loaded', 'closed'])('work that waits for the routes continues once their range is %s', (end) => {
+    const fixture = new Fixture()
+    for (const change of many(1_000)) fixture.store(change)
+    fixture.clockStepMs = 10
+    const routes: number[] = []
+    const wait = () => fixture.table.afterLoading(() => routes.push(fixture.table.stats().routes))
+    wait()
+    fixture.open(ALL)
+    const loaded = fixture.table.stats().routes
+    wait()
+    expect(routes).toEqual([0])
+    if (end === 'closed') fixture.table.closed(ALL)
+    fixture.settle()
+    expect(routes).toEqual([0, end === 'closed' ? loaded : 1_000])
+  })
+
   test('a slice takes 10 ms', () => {
     const fixture = new Fixture()
     for (const change of many(2_000)) fixture.store(change)

@@ -68,6 +68,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
   readonly #ranges = new Map<string, OpenRange>()
   #stamp = 0
   #loading: OpenRange[] = []
+  #afterLoading: (() => void)[] = []
   /** True if the in-memory trie may still hold subscriptions from a replica that this node has closed. */
   #hasClosedRangeRoutes = false
   /**
@@ -122,6 +123,12 @@ export class RouteTable implements RangeObserver<RouteChange> {
   /** Whether all routes of the range have been loaded into the trie. */
   isLoaded(range: string): boolean {
     return this.#ranges.get(range)?.next === null
+  }
+
+  /** Calls `then` as soon as no range is being loaded, which may be during this call. */
+  afterLoading(then: () => void): void {
+    if (this.#loading.length === 0) then()
+    else this.#afterLoading.push(then)
   }
 
   stats(): TableStats {
@@ -320,6 +327,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
       this.#loading.shift()
       if (this.#hasClosedRangeRoutes) this.#sweep = 1
     }
+    for (const then of this.#afterLoading.splice(0)) then()
     if (this.#sweep !== 0 && !this.#sweepSome()) this.#schedule()
   }
 
@@ -330,7 +338,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
       range.next = null
       return true
     }
-    const cursor = reader.cursor({ start: start!, end: descriptor.end })
+    const cursor = reader.cursor({ start: start!, end: descriptor.end, hasTextKeys: true })
     try {
       let scanned = 0
       for (let found = cursor.seek(start!); found; found = cursor.next()) {

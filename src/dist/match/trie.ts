@@ -56,6 +56,8 @@ export class RouteTrie {
   /** The result of the last {@link match} call: for each matching filter, the id of its list of subscriptions. */
   matched = new Int32Array(64)
   readonly #buffer = new LevelBuffer()
+  /** The list to which a route was last added, or 0. Stored routes are sorted, so those of one filter are loaded in a row. */
+  readonly #last = { tenant: '', filter: '', list: 0 }
 
   /**
    * @param levels maps each topic level to an integer id. The match cache uses the same instance, so that a topic is
@@ -79,7 +81,13 @@ export class RouteTrie {
 
   /** Adds or replaces a subscription route. Returns true if that changes the receivers of any topic. */
   add(tenant: TenantId, filter: string, receiver: Receiver, incarnation: number, stamp: number): boolean {
-    const list = this.#listFor(tenant, filter)
+    const last = this.#last
+    if (last.list === 0 || last.filter !== filter || last.tenant !== tenant) {
+      last.list = this.#listFor(tenant, filter)
+      last.tenant = tenant
+      last.filter = filter
+    }
+    const { list } = last
     const head = this.head(list)
     const known = this.routes.find(list, head, receiver)
     if (known !== 0) return this.routes.update(known, receiver, incarnation, stamp)
@@ -110,6 +118,7 @@ export class RouteTrie {
     this.#setHead(list, head)
     if (head !== 0) return
     this.#filters--
+    this.#last.list = 0
     this.#prune(list >>> 1)
   }
 

@@ -1,8 +1,8 @@
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { DamageLog, ReadOptions } from './damage.ts'
-import type { Bounds, Family } from './families.ts'
+import type { CursorBounds, Family } from './families.ts'
 
-export { type Bounds, FAMILIES, type Family } from './families.ts'
+export { type Bounds, type CursorBounds, FAMILIES, type Family } from './families.ts'
 
 /**
  * The key-value storage beneath the ranges: ordered keys in column families, written in atomic, numbered batches.
@@ -28,7 +28,7 @@ export interface Engine {
    */
   getMany?(family: Family, keys: readonly Uint8Array[], options?: ReadOptions): (Uint8Array | undefined)[]
   /** Opens a cursor over a snapshot of [start, end). The caller must close it. */
-  cursor(family: Family, bounds: Bounds, options?: ReadOptions): Cursor
+  cursor(family: Family, bounds: CursorBounds, options?: ReadOptions): Cursor
   /**
    * Continues a check of what no cursor reads, such as logs, free lists and the presence of files. It reads about
    * `bytesMax`, reports to {@link damage}, and resolves to true at the end of a pass. Calls must not overlap.

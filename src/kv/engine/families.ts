@@ -9,3 +9,9 @@ export interface Bounds {
   start?: Uint8Array | undefined
   end?: Uint8Array | undefined
 }
+
+/** The keys that a cursor reads. */
+export interface CursorBounds extends Bounds {
+  /** Promises that every key is valid UTF-8, which lets an engine read them faster. */
+  hasTextKeys?: boolean | undefined
+}

@@ -1,5 +1,5 @@
 import { compareBytes, earlierEnd, laterStart, within } from '../engine/bytes.ts'
-import type { Bounds, Cursor, Engine, Family, Write } from '../engine/engine.ts'
+import type { Bounds, Cursor, CursorBounds, Engine, Family, Write } from '../engine/engine.ts'
 import type { Coprocessor, Epoch, Reader } from './coprocessor.ts'
 
 /**
@@ -60,10 +60,11 @@ export class BoundedReader implements Reader {
     return getMany(this.#below, keys).map((value, i) => (within(keys[i]!, this.#bounds) ? value : undefined))
   }
 
-  cursor(bounds: Bounds = {}): Cursor {
+  cursor(bounds: CursorBounds = {}): Cursor {
     return this.#below.cursor({
       start: laterStart(this.#bounds.start, bounds.start),
       end: earlierEnd(this.#bounds.end, bounds.end),
+      hasTextKeys: bounds.hasTextKeys,
     })
   }
 }

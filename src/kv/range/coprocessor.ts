@@ -1,4 +1,4 @@
-import type { Bounds, Cursor, Scan, Write } from '../engine/engine.ts'
+import type { Bounds, Cursor, CursorBounds, Scan, Write } from '../engine/engine.ts'
 import { KEY_SPACE_NAMES } from '../key-spaces.ts'
 
 /**
@@ -95,7 +95,7 @@ export interface Reader {
    * the helper `getMany` in `boundary.ts`.
    */
   getMany?(keys: readonly Uint8Array[]): (Uint8Array | undefined)[]
-  cursor(bounds?: Bounds): Cursor
+  cursor(bounds?: CursorBounds): Cursor
 }
 
 export interface MutateContext {

@@ -262,6 +262,11 @@ export class Store implements MetricSource {
     }
     this.#loop.stop()
     for (const client of this.#clients) await client.close()
+    this.closeObservers()
+  }
+
+  /** Reports every replica as closed, so that no observer reads the storage engine any more. */
+  closeObservers(): void {
     for (const service of this.#registry.services.values()) service.close()
     this.#registry.services.clear()
   }

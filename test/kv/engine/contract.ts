@@ -92,6 +92,23 @@ export function engineContract(name: string, open: () => Engine): void {
       await engine.close()
     })
 
+    test('a cursor over text keys returns their bytes, in both directions', async () => {
+      const engine = open()
+      const keys = ['', '\0', 'a\0\x02b', 'é', '\ufeff', '\ufffd', '😀'].map(bytes)
+      const value = Uint8Array.of(1, 0xff, 0x80)
+      await write(
+        engine,
+        keys.map((key) => ({ type: 'put', key, value })),
+      )
+      const cursor = engine.cursor('dist', { hasTextKeys: true })
+      const seen: number[][] = []
+      while (cursor.next()) seen.push([...cursor.key, ...cursor.value])
+      expect(seen).toEqual(keys.map((key) => [...key, ...value]))
+      expect([cursor.seekBefore(bytes('\ufeff')), text(cursor.key)]).toEqual([true, 'é'])
+      cursor.close()
+      await engine.close()
+    })
+
     test('a cursor stays within its bounds, in both directions', async () => {
       const engine = open()
       await write(

@@ -109,6 +109,15 @@ test('a watcher is notified of leader changes, applied entries, splits, merges a
   stores.get(name)!.abandon()
 })
 
+test('an abandoned store reports its replicas as closed, once', () => {
+  const { stores, log } = setup()
+  const store = stores.get('s1')!
+  store.abandon()
+  store.closeObservers()
+  store.closeObservers()
+  expect(log.get('s1')!.filter((line) => line.endsWith('closed'))).toEqual(['inbox-1 closed'])
+})
+
 test('a held response is sent when released, and becomes an error when abandoned', async () => {
   const { world, held, leader, propose, stores, replicas } = setup(true)
   await world.runUntil(() => leader() !== undefined, 30_000)

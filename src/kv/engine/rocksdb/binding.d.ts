@@ -43,7 +43,7 @@ declare module 'rocksdb/binding.js' {
   export interface IteratorOptions {
     column: Column
     /** The key and value encodings must both be set, or the native RocksDB binding reads uninitialized stack memory. */
-    keyEncoding: 'buffer'
+    keyEncoding: 'buffer' | 'utf8'
     valueEncoding: 'buffer'
     gte?: Uint8Array
     lt?: Uint8Array
@@ -93,7 +93,7 @@ declare module 'rocksdb/binding.js' {
     /** Creates a RocksDB iterator that starts at the first key, or at the last one with `reverse`. */
     iterator_init(database: Database, options: IteratorOptions): NativeIterator
     iterator_seek(iterator: NativeIterator, key: Uint8Array): void
-    /** Returns up to `count` rows, as alternating keys and values. */
+    /** Returns up to `count` rows, as alternating keys and values. With `keyEncoding: 'utf8'`, the keys are strings. */
     iterator_nextv_sync(iterator: NativeIterator, count: number): { rows: Uint8Array[]; finished: boolean }
     iterator_close(iterator: NativeIterator): void
     batch_init(): NativeBatch

@@ -3,7 +3,7 @@ import type { Column, Database, IteratorOptions, NativeIterator } from 'rocksdb/
 import { assert } from '../../../base/assert.ts'
 import { compareBytes, earlierEnd, keyAfter, laterStart } from '../bytes.ts'
 import { readFailed } from '../disk/errors.ts'
-import type { Bounds, Cursor } from '../engine.ts'
+import type { Bounds, Cursor, CursorBounds } from '../engine.ts'
 
 const NOTHING = new Uint8Array(0)
 /** The number of rows that a cursor reads ahead at first. It is small, because most cursors read only a few rows. */
@@ -44,7 +44,7 @@ export interface Detour {
  */
 export class RocksCursor implements Cursor {
   readonly #source: CursorSource
-  readonly #bounds: Bounds
+  readonly #bounds: CursorBounds
   readonly #released: (cursor: RocksCursor) => void
   #iterator: NativeIterator | null
   #rows: Uint8Array[] = []
@@ -63,7 +63,7 @@ export class RocksCursor implements Cursor {
   #rowsNext = ROWS_FIRST
   #state: 'fresh' | 'on' | 'off' | 'closed' = 'fresh'
 
-  constructor(source: CursorSource, bounds: Bounds, released: (cursor: RocksCursor) => void) {
+  constructor(source: CursorSource, bounds: CursorBounds, released: (cursor: RocksCursor) => void) {
     this.#source = source
     this.#bounds = bounds
     this.#released = released
@@ -214,6 +214,7 @@ export class RocksCursor implements Cursor {
   #read(iterator: NativeIterator, count: number): unknown {
     try {
       const { rows, finished } = this.#source.binding.iterator_nextv_sync(iterator, count)
+      if (this.#bounds.hasTextKeys) encodeKeys(rows)
       this.#rows = rows
       this.#finished = finished
       return null
@@ -267,10 +268,10 @@ export class RocksCursor implements Cursor {
   }
 }
 
-function optionsOf({ column, fillCache }: CursorSource, { start, end }: Bounds): IteratorOptions {
+function optionsOf({ column, fillCache }: CursorSource, { start, end, hasTextKeys }: CursorBounds): IteratorOptions {
   const options: IteratorOptions = {
     column,
-    keyEncoding: 'buffer',
+    keyEncoding: hasTextKeys ? 'utf8' : 'buffer',
     valueEncoding: 'buffer',
     fillCache,
     highWaterMarkBytes: READ_BYTES_MAX,
@@ -278,6 +279,14 @@ function optionsOf({ column, fillCache }: CursorSource, { start, end }: Bounds):
   if (start !== undefined) options.gte = start
   if (end !== undefined) options.lt = end
   return options
+}
+
+/**
+ * Replaces the string keys of `rows` with their bytes. The binding allocates memory for each buffer, which takes longer
+ * than reading the row. Strings, and the small buffers that Node.js cuts from its pool, need no such allocation.
+ */
+function encodeKeys(rows: (Uint8Array | string)[]): void {
+  for (let at = 0; at < rows.length; at += 2) rows[at] = Buffer.from(rows[at] as string)
 }
 
 function isEmpty({ start, end }: Bounds): boolean {
