@@ -275,12 +275,16 @@ export class BalanceController {
   #unknownStoreView(id: string, deadForMs: number, ranges: readonly RangeDescriptor[]): StoreView {
     const decommissioning = this.#options.meta().members.get(id as NodeId)?.leaving ?? false
     const dead = { id, zone: '', alive: false, deadForMs, decommissioning, draining: false }
-    // Nothing is known about this node, including its roles. Assume that it runs each service of which it holds a
-    // replica.
-    const held = ranges.filter(({ replicas }) => replicas.some(({ store }) => store === id))
+    // The node's roles are unknown. Assume that it serves clients, so that it keeps the learners that such a node needs:
+    // it may only be starting later than this one, as workers always do. Assume also that it runs each service of which
+    // it holds any other replica.
+    const isForClients = (service: string) => serviceRules(this.#options.rules(), service).learnersOn.includes('mqtt')
+    const held = ranges.filter(({ service, replicas }) =>
+      replicas.some(({ store, role }) => store === id && (role === 'voter' || !isForClients(service))),
+    )
     return {
       ...dead,
-      roles: withKeySpaces(held.map(({ service }) => service)),
+      roles: withKeySpaces(['mqtt', ...held.map(({ service }) => service)]),
       freeBytes: 0,
       diskBytes: 0,
       full: false,
