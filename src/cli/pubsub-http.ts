@@ -1,6 +1,7 @@
 /** `pub` and `sub` over the HTTP API, for users who have an API token instead of MQTT credentials. */
 
 import type { Body, Result } from '../api-client/client.ts'
+import { PUBLISH_CALL_MS_MAX } from '../model/broadcast.ts'
 import { DEFAULT_TENANT } from '../model/ids.ts'
 import { apiRequestTo, eventsOf, openApiStream } from './api-client.ts'
 import { findTarget } from './default-ports.ts'
@@ -40,7 +41,7 @@ export async function tenantEndpointOf(flags: ClientFlags): Promise<TenantEndpoi
  * command.
  */
 export async function publishOverApi({ target, tenant }: TenantEndpoint, body: MessageInput): Promise<number> {
-  const request = { to: 'publish', params: { tenant }, body }
+  const request = { to: 'publish', params: { tenant }, body, msMax: PUBLISH_CALL_MS_MAX }
   return (await apiRequestTo(target, 'POST /tenants/{tenant}/publish', request)).reasonCode
 }
 

@@ -12,3 +12,9 @@ export interface BroadcastSizes {
 }
 
 export const BROADCAST_SIZES: BroadcastSizes = { sessionsMax: 2_000, cleanSessionsMax: 10_000, slice: 512 }
+
+/**
+ * How long an HTTP or gRPC call waits for the outcome of a publish. It must outlast a broadcast. A publish that makes no
+ * progress fails much earlier, by the timeouts of the stores.
+ */
+export const PUBLISH_CALL_MS_MAX = 600_000

@@ -1,3 +1,4 @@
+import { PUBLISH_CALL_MS_MAX } from '../model/broadcast.ts'
 import { ROLE_OF } from '../rpc/access/api-roles.ts'
 import { MQTT_PROTO, type MqttRpc } from '../rpc/generated/mqtt.ts'
 import type { ServiceDefinition } from '../rpc/index.ts'
@@ -12,8 +13,6 @@ export const CLIENT_NODE_DEADLINE_MS = 12_000
  * node.
  */
 const CLUSTER_DEADLINE_MS = CLIENT_NODE_DEADLINE_MS + 3_000
-/** The deadline of a publish, in ms. It is longer than the time that a publish waits for a quorum. */
-const PUBLISH_DEADLINE_MS = 15_000
 /** The length of a traffic sample, in ms. */
 export const SAMPLE_MS = 1_000
 /** Maximum messages that one API request can publish. */
@@ -31,7 +30,8 @@ const PUBLISH = {
   audited: false,
   tenantField: 'tenant',
   idempotent: false,
-  deadlineMs: PUBLISH_DEADLINE_MS,
+  deadlineMs: PUBLISH_CALL_MS_MAX,
+  endsWithNode: true,
 } as const
 const LOCAL_READ = { access: 'node', idempotent: true } as const
 const LOCAL_CHANGE = { access: 'node', idempotent: false, deadlineMs: CLIENT_NODE_DEADLINE_MS } as const

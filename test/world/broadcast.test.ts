@@ -6,6 +6,7 @@ import type { TenantId } from '../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import type { Machine } from './node.ts'
+import { saveRules } from './save-rules.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
 import { BrokerWorld } from './world.ts'
@@ -120,6 +121,15 @@ describe('on a healthy cluster', () => {
       backEnd.leave('cut')
       await fleet.expectAll('delayed', 'retained', 'offline')
     })
+  })
+
+  test("a rule's outputs keep their order", async () => {
+    const fleet = await fleetOn(it)
+    const rules = ['a', 'b'].map((name) => ({ name, filter: 'command', publish: { topic: ALL, payload: `'${name}'` } }))
+    await resolve(saveRules(it, rules, fleet.tenant))
+    const backEnd = await fleet.client(first, 'back-end')
+    expect((await resolve(backEnd.publish('command', 'c'))).code).toBe(0)
+    await fleet.expectAll('a', 'b')
   })
 
   test('the PUBACK follows the last slice, while pings and other publishers pass', async () => {

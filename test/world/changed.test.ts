@@ -8,7 +8,7 @@ import { fewerInCi } from '../suite/long.ts'
 import { runChanged } from './changed-check.ts'
 import type { Machine } from './node.ts'
 import type { Plan } from './plan.ts'
-import { saveRules } from './rule-check.ts'
+import { saveRules } from './save-rules.ts'
 import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
 

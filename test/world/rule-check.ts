@@ -1,9 +1,5 @@
-import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
-import { parseRules } from '../../src/rules/compile.ts'
-import { writeList } from '../../src/services/rules/lists.ts'
-import { keyOf, listOf, RULES_SECTION } from '../../src/services/rules/records.ts'
 import { expectedOf } from '../chaos/rules/model.ts'
 import { type Call, RuleWorkload } from '../chaos/rules/workload.ts'
 import { TENANT } from '../chaos/streams/workload.ts'
@@ -12,6 +8,7 @@ import { Faults } from './faults.ts'
 import { Violation } from './history.ts'
 import { oneOf, type Plan, planOf } from './plan.ts'
 import type { Counts } from './run.ts'
+import { saveRules } from './save-rules.ts'
 import { settledCluster } from './settled-cluster.ts'
 import { clusterOf, type StreamRunOptions } from './stream-check.ts'
 import type { BrokerWorld } from './world.ts'
@@ -51,7 +48,7 @@ export async function runRules(seed: number, options: RuleRunOptions = {}): Prom
     }
   const workload = new RuleWorkload({
     ...clusterOf(it, () => false),
-    save: (rules) => saveRules(it, rules),
+    save: (rules) => saveRules(it, rules, TENANT),
     calls: { api: counted(callAs(it, 'api')), connector: counted(callAs(it, 'connector')) },
     mayOvertake: ({ late, later }) => late.ways!.some((from) => later.ways!.some((to) => to.node !== from.node)),
   })
@@ -89,21 +86,6 @@ export async function runRules(seed: number, options: RuleRunOptions = {}): Prom
     }
   }
   return { ...it.counts, ...workload.counts }
-}
-
-/** Stores the rules as the API does, and waits until every node has them. */
-export async function saveRules(it: BrokerWorld, rules: readonly object[], tenant: string = TENANT): Promise<void> {
-  const metas = it.up.map(
-    ({ node }) => new MetaSettings({ meta: node!.ranges.metaRanges, local: node!.ranges.meta }, node!.clock),
-  )
-  await metas[0]!.requireGate('rules', 'Cannot store rules yet')
-  const expected = metas[0]!.state.setting(RULES_SECTION, keyOf(tenant))?.version ?? 0
-  await writeList(
-    metas[0]!,
-    { section: RULES_SECTION, tenant: tenant as TenantId, expected },
-    listOf(parseRules(rules)),
-  )
-  await Promise.all(metas.map((meta) => meta.catchUp()))
 }
 
 /** Publishes at the router of a random node, as the API and an inbound connector do. */

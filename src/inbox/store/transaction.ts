@@ -21,7 +21,7 @@ import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
 import { NUMBERS_RECORD, type PublishNumbers } from '../sessions/store/numbers-record.ts'
 import { NO_CONNECTION, SESSION_RECORD, type Session } from '../sessions/store/session-record.ts'
 import { type StoredWill, WILL_RECORD } from '../wills/store/will-record.ts'
-import type { Fenced } from './command.ts'
+import type { Fenced, Keyed } from './command.ts'
 import type { CountEffect, Effect, QueueChange } from './effects.ts'
 import type { RecordKind } from './records.ts'
 import { assignedPrefix, isConnectorStart, nameOf, PART_ENTRY, partStart, withKind } from './schema.ts'
@@ -56,6 +56,16 @@ class Slot<Value extends object> {
     const [own, others] = getMany(this.#reader, [this.#key, other.#key])
     this.#load(own)
     other.#load(others)
+  }
+
+  /** Reads the records that are not loaded yet with one storage call. */
+  static loadAll<Value extends object>(reader: Reader, slots: readonly Slot<Value>[]): void {
+    const missing = slots.filter((slot) => slot.#value === undefined)
+    const values = getMany(
+      reader,
+      missing.map((slot) => slot.#key),
+    )
+    for (let i = 0; i < missing.length; i++) missing[i]!.#load(values[i])
   }
 
   #load(bytes: Uint8Array | undefined): Value | null {
@@ -304,6 +314,14 @@ export class InboxTxn {
     if (inbox.isConnector) this.#countNothing()
     this.#latest = inbox
     return inbox
+  }
+
+  /** Reads the queue records of these inboxes together. The commands that follow must access them in the same order. */
+  loadQueues(inboxes: readonly Keyed[]): void {
+    Slot.loadAll(
+      this.reader,
+      inboxes.map(({ key }) => this.inbox(key).queue),
+    )
   }
 
   /** Returns the stored session if the command comes from the connection that currently owns it, otherwise null. */

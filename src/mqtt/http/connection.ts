@@ -1,6 +1,7 @@
 import { STATUS_CODES } from 'node:http'
 import { RequestPipeline } from '../../base/net/http-pipelining.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import { PUBLISH_CALL_MS_MAX } from '../../model/broadcast.ts'
 import { NO_BYTES } from '../../model/message.ts'
 import type { Transport } from '../listener/index.ts'
 import { LINGER_MS_MAX } from '../listener/socket-transport.ts'
@@ -176,6 +177,8 @@ export class HttpConnection {
   }
 
   #onLate({ request, response }: Exchange): void {
+    if (request.complete && request.method === 'POST' && !response.headersSent)
+      return this.#setDeadline(PUBLISH_CALL_MS_MAX - REQUEST_MS, () => this.stream.destroy())
     if (request.complete || response.headersSent) return void this.stream.destroy()
     this.refuse(new RequestRefused(408, `The body did not arrive within ${REQUEST_MS / 1000} s`))
     // A client that reads nothing would keep the response, and so the close, pending.

@@ -30,6 +30,7 @@ export const EVERY_NODE = 'node'
 
 /** Maximum number of nodes that one service call tries. */
 const ATTEMPTS_MAX = 3
+const LIVENESS_POLL_MS = 1_000
 
 export interface ClientParts {
   /**
@@ -176,12 +177,30 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     for (const { node, legacy, limits } of this.#attempts(targets(method), call, () => failure)) {
       try {
         if (node.self || legacy) return await invokeUnary(this.#invocation(node, { ...call, ...limits }))
+        if (method.endsWithNode) return await this.#whileAlive(node, { ...call, ...limits })
         return await this.#parts.transport.unary(node, method, request, limits)
       } catch (error) {
         failure = error
       }
     }
     throw failure
+  }
+
+  async #whileAlive(node: Member, { method, request, deadlineMs, signal }: Call): Promise<object> {
+    const { clock, transport } = this.#parts
+    const death = new AbortController()
+    const check = () => {
+      if (this.#serving().some(({ id, state }) => id === node.id && state !== 'dead'))
+        cancel = clock.after(LIVENESS_POLL_MS, check)
+      else death.abort(new BrokerError('TIMEOUT', `No response to ${method.name}: node ${node.name} is down`))
+    }
+    let cancel = clock.after(LIVENESS_POLL_MS, check)
+    try {
+      const limits = { deadlineMs, signal: signal ? AbortSignal.any([signal, death.signal]) : death.signal }
+      return await transport.unary(node, method, request, limits)
+    } finally {
+      cancel()
+    }
   }
 
   /**

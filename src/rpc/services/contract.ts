@@ -48,6 +48,8 @@ export interface MethodPolicy<Request = Record<string, unknown>> {
   audited?: boolean
   /** The deadline if the caller sets none, in ms. Default: 3,000 for a unary method, and none for a stream. */
   deadlineMs?: number
+  /** True if a call fails once its node counts as dead. Otherwise a long deadline would be the only way to notice. */
+  endsWithNode?: boolean
 }
 
 type RequestOf<Method> = Method extends (request: infer Request, call: CallContext) => unknown ? Request : never

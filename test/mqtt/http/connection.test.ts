@@ -152,6 +152,15 @@ test('a slow body gets 408, is not published when it completes, and frees its me
   expect([statuses(), seen.bodies, seen.isClosed, memory.used]).toEqual([[408], [], true, 0])
 })
 
+test('a complete publish may wait ten minutes for its outcome', async () => {
+  const { send, expire, seen } = open({ login: new Promise(() => {}) })
+  await send(post('1'))
+  await expire(60_000)
+  expect(seen.isClosed).toBe(false)
+  await expire(540_000)
+  expect(seen.isClosed).toBe(true)
+})
+
 test('a client that does not read its response is not read either, and is then dropped', async () => {
   const { send, expire, seen, memory } = open()
   seen.isBlocked = true
