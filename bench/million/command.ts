@@ -71,11 +71,11 @@ async function run(options: Options): Promise<{ rows: Row[]; notes: string[]; fa
     await untilRoutes(cluster, 2 * sessions, limit)
     let previous: PartName | null = null
     for (const part of PART_NAMES.filter((name) => options.parts.includes(name))) {
-      await connectAll(site, previous === null ? 'arrival' : `return after ${previous}`)
+      if (part !== 'expiry' || previous === null)
+        await connectAll(site, previous === null ? 'arrival' : `return after ${previous}`)
       await PARTS[part](site, options)
       previous = part
     }
-    if (previous === 'restart') await connectAll(site, 'return after restart')
   } catch (error) {
     failure = error
   }
@@ -105,11 +105,11 @@ async function startFilled({ sessions, data, set, nodeOption, limit, log }: Opti
 }
 
 function report({ sessions, devices, nodes, clean }: Options, rows: readonly Row[], notes: readonly string[]): string {
-  const head = ['', 'devices', 'seconds', 'CPU µs each', 'stall ms', 'GC pause ms', 'bystander ms']
+  const head = ['', 'devices', 'seconds', 'CPU µs each', 'stall ms', 'on CPU ms', 'GC pause ms', 'bystander ms']
   head.push('extra MiB', 'extra heap MiB', 'refusals', 'disconnects', 'leader changes')
   const cells = rows.map((row) => {
-    const times = [row.seconds, row.devices > 0 ? row.cpuMicros / row.devices : null, row.stallMs, row.collectionMs]
-    const measured = [...times, row.bystanderMs, row.extraResidentMib, row.extraHeapMib]
+    const times = [row.seconds, row.devices > 0 ? row.cpuMicros / row.devices : null, row.stallMs, row.busyMs]
+    const measured = [...times, row.collectionMs, row.bystanderMs, row.extraResidentMib, row.extraHeapMib]
     return [
       row.problem === null ? row.name : `${row.name} (failed)`,
       String(row.devices),

@@ -28,6 +28,7 @@ const control: Control = {
     fleet.arrive()
   },
   vanish: () => fleet?.vanish(),
+  skipTime: (ms) => node.clock.observe({ rank: node.clock.rank, timeMs: node.clock.now() + ms }),
   counts: () => fleet?.counts ?? emptyCounts(),
   peaks: watchPeaks(),
   async collect() {

@@ -17,6 +17,8 @@ export interface PartOptions {
 const TENANT = '/tenants/default'
 /** The metrics are read less often than the devices' counts, because a scrape has a cost. */
 const SCRAPE_MS = 500
+/** More than the default expiry of a session. */
+const EXPIRY_MS = 8 * 86_400_000
 const COLLECTIONS = 3
 /** The time after a change of settings in which the node applies it to its connections. */
 const APPLY_MS = 2_000
@@ -31,11 +33,12 @@ export const PARTS = {
   suspension,
   restart,
   drain,
+  expiry,
 } satisfies Record<string, (site: Site, options: PartOptions) => Promise<void>>
 
 export type PartName = keyof typeof PARTS
 
-/** Connects the devices that are offline. Every part begins with this. */
+/** Connects the devices that are offline. A part that needs them begins with this. */
 export async function connectAll(site: Site, name: string): Promise<void> {
   const { devices } = site.options
   const offline = devices - (await site.count('online'))
@@ -174,6 +177,19 @@ async function restart(site: Site): Promise<void> {
     await cluster.untilReady()
   }
   await site.measure('restart', site.fleetOf(node!).count, step, other)
+  await connectAll(site, 'return after restart')
+}
+
+/** The devices leave, and cluster time then passes the expiry of all sessions. The bystander's stays connected. */
+async function expiry(site: Site): Promise<void> {
+  const { cluster } = site
+  await Promise.all(cluster.nodes.map((node) => site.call(node, 'vanish')))
+  await untilDetached(site)
+  await site.measure('expiry', await cluster.metric('flockmq_inbox_sessions'), async () => {
+    await site.call(cluster.nodes[0]!, 'skipTime', EXPIRY_MS)
+    await site.until('sessions left', 1, () => cluster.metric('flockmq_inbox_sessions'), SCRAPE_MS)
+    await site.until('routes left', cluster.nodes.length, () => cluster.metric('flockmq_dist_routes'), SCRAPE_MS)
+  })
 }
 
 /** Waits until no session is attached but the bystander's and the back end's. */

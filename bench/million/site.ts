@@ -37,6 +37,7 @@ export interface Row {
   seconds: number
   cpuMicros: number
   stallMs: number
+  busyMs: number
   collectionMs: number
   /** Null if the bystander could not stay connected, because the only node was stopped. */
   bystanderMs: number | null
@@ -172,6 +173,7 @@ export class Site {
       seconds,
       cpuMicros: exited.reduce((sum, report) => sum + report.cpuMicros, cpuMicros),
       stallMs: Math.max(...worst.map(({ stallMs }) => stallMs)),
+      busyMs: Math.max(...worst.map(({ busyMs }) => busyMs)),
       collectionMs: Math.max(...worst.map(({ collectionMs }) => collectionMs)),
       bystanderMs: other?.longestMs ?? null,
       extraResidentMib,

@@ -34,6 +34,8 @@ export interface FleetCounts {
 /** The worst values of a node's process since they were last read. */
 export interface Peaks {
   stallMs: number
+  /** The most CPU time that the event loop's thread used without running a timer. Other processes do not add to it. */
+  busyMs: number
   collectionMs: number
   /** The growth of the JavaScript heap, including garbage. */
   extraHeapBytes: number
@@ -45,6 +47,8 @@ export interface Control {
   arrive(spec: FleetSpec): void
   /** Closes all connections without a DISCONNECT. */
   vanish(): void
+  /** Moves cluster time forward, as a later time from another node does. */
+  skipTime(ms: number): void
   counts(): FleetCounts
   peaks(): Peaks
   /** Runs a major garbage collection, incrementally as V8 does by itself. Resolves with the bytes of the live heap. */
