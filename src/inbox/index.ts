@@ -130,6 +130,7 @@ export function createInbox(options: InboxOptions): Inbox & {
     defer,
     log,
     ports,
+    scheduler: options.scheduler,
     nodeGone: (gone, incarnation) => client.nodeGone(gone, incarnation),
   })
   loadExtensions()

@@ -96,7 +96,8 @@ export class MqttServer implements MetricSource {
   #shed = 0
   #nextConnection = 0
   /** The tenants whose settings have changed and must be applied to their open connections at the next timer tick. */
-  readonly #changed = new Set<TenantId>()
+  #changed = new Set<TenantId>()
+  #isRenewing = false
   #endWatch: () => void = () => {}
 
   constructor(parts: MqttParts, options: MqttOptions) {
@@ -166,16 +167,14 @@ export class MqttServer implements MetricSource {
     this.redirector.reopen()
     admission.close()
     await Promise.all(this.#listeners.map((listener) => listener.close()))
-    const connections = [...this.#connections]
     const timers: (() => void)[] = []
     const after = (ms: number) =>
       new Promise<true>((resolve) => timers.push(this.#parts.clock.after(ms, () => resolve(true))))
     const overdue = after(msMax)
     const answered = this.#http?.stop(overdue)
-    for (const driver of connections) driver.leave(SHUTDOWN)
+    for (const driver of this.#connections) driver.leave(SHUTDOWN)
     this.#leavesWills = (await Promise.race([admission.departuresStarted(), after(msMax * STOP_PACED_SHARE)])) === true
-    const released = connections.map((driver) => driver.disconnect(SHUTDOWN.reasonCode, SHUTDOWN.reason))
-    await Promise.race([Promise.all(released), overdue])
+    await Promise.race([this.#disconnectAll(), overdue])
     await answered
     for (const cancel of timers) cancel()
     admission.stop()
@@ -240,6 +239,15 @@ export class MqttServer implements MetricSource {
     )
   }
 
+  /** Closes the connections in slices, because each takes tens of microseconds. Resolves when all are released. */
+  async #disconnectAll(): Promise<void> {
+    const released: Promise<void>[] = []
+    await this.#services.scheduler.forEach('', this.#connections, (driver) => {
+      released.push(driver.disconnect(SHUTDOWN.reasonCode, SHUTDOWN.reason))
+    })
+    for (const each of released) await each
+  }
+
   #limitConnections(): void {
     const fitting = this.#parts.connectionsFitting?.() ?? Number.POSITIVE_INFINITY
     this.#admission.connectionsMax = Math.min(this.#options.connectionsMax, fitting)
@@ -276,21 +284,27 @@ export class MqttServer implements MetricSource {
   }
 
   /**
-   * Applies changed tenant settings to open connections. To save memory, consecutive connections of a tenant that
-   * shared one settings object also share its replacement.
+   * Applies changed tenant settings to open connections, in slices. A scan in progress is finished first. To save memory,
+   * consecutive connections of a tenant that shared one settings object also share its replacement.
    */
   #renewSettings(): void {
-    if (this.#changed.size === 0) return
+    if (this.#changed.size === 0 || this.#isRenewing) return
+    const changed = this.#changed
+    this.#changed = new Set()
     const last = new Map<TenantSettings, { before: TenantSettings; settings: TenantSettings }>()
-    for (const connection of this.#connections) {
+    const renew = (connection: SessionDriver) => {
       const before = connection.session.settings
-      if (before === null || !this.#changed.has(connection.tenant)) continue
+      if (before === null || !changed.has(connection.tenant)) return
       const now = this.#parts.settings.of(connection.tenant)
       let renewed = last.get(now)
       if (renewed?.before !== before) last.set(now, (renewed = { before, settings: renewedSettings(before, now) }))
       connection.renewSettings(renewed.settings)
     }
-    this.#changed.clear()
+    this.#isRenewing = true
+    void this.#services.scheduler.forEach('', this.#connections, renew).then(() => {
+      this.#isRenewing = false
+      this.#renewSettings()
+    })
   }
 
   /**

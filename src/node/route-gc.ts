@@ -1,8 +1,17 @@
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
+import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import { type Clock, sleep } from '../base/time/clock.ts'
 import type { DistService } from '../dist/index.ts'
 import { firstRouteOf, type LocalTable } from '../mqtt/index.ts'
+
+interface RouteGcParts {
+  dist: DistService
+  table: LocalTable
+  scheduler: Scheduler
+  clock: Clock
+  log: Logger
+}
 
 const RETRY_MS = 1_000
 const SWEEP_MS = 20_000
@@ -12,11 +21,11 @@ const SWEEP_MS = 20_000
  * subscriptions if the cluster removed them because this node's lease expired.
  */
 export class NodeRouteGc {
-  readonly #parts: { dist: DistService; table: LocalTable; clock: Clock; log: Logger }
+  readonly #parts: RouteGcParts
 
   #stopTimer: () => void = () => {}
 
-  constructor(parts: { dist: DistService; table: LocalTable; clock: Clock; log: Logger }) {
+  constructor(parts: RouteGcParts) {
     this.#parts = parts
   }
 
@@ -66,9 +75,9 @@ export class NodeRouteGc {
    * miss no acknowledged message. Those that may have missed one already are disconnected.
    */
   async renew(incarnation: number): Promise<void> {
-    const { dist, table, clock, log } = this.#parts
+    const { dist, table, scheduler, clock, log } = this.#parts
     const resume = dist.suspend()
-    table.routesLost()
+    await table.routesLost(scheduler)
     for (;;) {
       try {
         await table.renew(firstRouteOf(incarnation))

@@ -350,7 +350,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
     reservedTopics: plugins.reservedTopics,
   })
   if (options.matches ?? true) ranges.readiness.require(() => (dist.ready() ? [] : [LOADING_ROUTES]))
-  const nodes = new NodeRouteGc({ dist, table, clock, log })
+  const nodes = new NodeRouteGc({ dist, table, scheduler, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
   for (const service of running) service.start?.(router)
   inbox.start(wills)

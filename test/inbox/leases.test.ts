@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { silentLogger } from '../../src/base/logging.ts'
+import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
 import { InboxLeaseHolder } from '../../src/inbox/leases/lease-holder.ts'
 import { coveringRanges } from '../../src/inbox/leases/range-cover.ts'
 import type { InboxRanges } from '../../src/inbox/ranges.ts'
@@ -7,6 +8,7 @@ import type { Command, Response } from '../../src/inbox/store/tables.ts'
 import { spanAt } from '../../src/kv/engine/bytes.ts'
 import type { LeaseRequest, LeaseResponse, MatchMessage } from '../../src/kv/lease/index.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
+import { Loop } from '../support/scheduler.ts'
 import { TestClock } from './harness.ts'
 
 const at = (key: string | undefined) => (key === undefined ? undefined : Buffer.from(key))
@@ -40,6 +42,9 @@ class Clocks extends TestClock {
 /** One lease-holding node. The test acts as the leader of its ranges. */
 class HolderFixture {
   readonly clock = new Clocks()
+  readonly loop = new Loop()
+  /** The time that the scheduler sees for closing a connection. */
+  closeMs = 0
   readonly requests: { range: string; request: LeaseRequest }[] = []
   readonly commands: Command[] = []
   readonly lost: string[] = []
@@ -55,7 +60,9 @@ class HolderFixture {
   #incarnation = 4
 
   constructor() {
+    const clock = { monotonic: () => this.lost.length * this.closeMs, after: () => () => {} }
     this.leases = new InboxLeaseHolder({
+      scheduler: new Scheduler({ clock, defer: this.loop.defer }),
       node: 'n1',
       clock: this.clock,
       log: silentLogger,
@@ -214,6 +221,25 @@ describe('a lease holder', () => {
     const attach = code(fixture.leases.ready(Buffer.from('x'), 4_000))
     fixture.finishRenewal()
     expect(await attach).toBe('ready')
+  })
+
+  test('that is fenced closes a fleet over many turns, and keeps the rest suspended even with a new lease', () => {
+    const fixture = new HolderFixture()
+    fixture.closeMs = 1
+    fixture.grant()
+    const fleet = Array.from({ length: 50 }, (_, i) => `c${i}`)
+    for (const connection of fleet) fixture.owns(connection, connection)
+    fixture.pass(1_000)
+    fixture.answer({ type: 'refused', reason: 'fenced' })
+    fixture.pass(250)
+    fixture.grant()
+    expect(fixture.lost).toEqual(['c0'])
+    expect([...fixture.suspended]).toEqual(fleet.slice(1))
+    fixture.loop.turn()
+    expect(fixture.lost).toEqual(['c0', 'c1'])
+    while (fixture.loop.planned > 0) fixture.loop.turn()
+    expect(fixture.lost).toEqual(fleet)
+    expect(fixture.leases.closed).toBe(50)
   })
 
   test('whose incarnation is already fenced takes the next one, until one is accepted', () => {

@@ -4,6 +4,7 @@ import type { DistService } from '../../src/dist/index.ts'
 import type { LocalTable } from '../../src/mqtt/index.ts'
 import { NodeRouteGc } from '../../src/node/route-gc.ts'
 import { World } from '../sim/world.ts'
+import { realScheduler } from '../support/scheduler.ts'
 
 test('routes of an earlier incarnation are removed, however late they appear', async () => {
   const world = new World({ seed: 1 })
@@ -17,7 +18,13 @@ test('routes of an earlier incarnation are removed, however late they appear', a
       return 1
     },
   } as unknown as DistService
-  const routes = new NodeRouteGc({ dist, table: state as unknown as LocalTable, clock: world.clock, log: silentLogger })
+  const routes = new NodeRouteGc({
+    dist,
+    table: state as unknown as LocalTable,
+    scheduler: realScheduler(),
+    clock: world.clock,
+    log: silentLogger,
+  })
   routes.sweep('n1')
   await world.run(25_000)
   expect(fenced).toEqual([]) // The routes are still loading.
@@ -49,7 +56,7 @@ test('matching is suspended while a node recreates its routes', async () => {
       if (++tries === 1) throw new Error('no quorum')
     },
   } as unknown as LocalTable
-  const routes = new NodeRouteGc({ dist, table, clock: world.clock, log: silentLogger })
+  const routes = new NodeRouteGc({ dist, table, scheduler: realScheduler(), clock: world.clock, log: silentLogger })
   const done = routes.renew(2)
   await world.run(2_000)
   await done

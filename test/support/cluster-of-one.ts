@@ -4,6 +4,7 @@
  */
 
 import { silentLogger as log } from '../../src/base/logging.ts'
+import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
 import { type Clock, seededRandom } from '../../src/base/time/clock.ts'
 import { type HealthReason, healthFrom } from '../../src/cluster/health.ts'
 import type { LeasePorts } from '../../src/inbox/index.ts'
@@ -81,7 +82,8 @@ export class ClusterOfOne implements RemoteMqttServers {
   /** Returns the session leases for an `InboxStoreClient` that is built without `createInbox`. */
   nodeLeases(): NodeLeases {
     const own = { node: this.peers.node, incarnations: { next: () => this.incarnation }, nodeGone: async () => {} }
-    return new NodeLeases({ ...own, clock: this.#clock, defer: this.#defer, log, ports: LEASE_PORTS })
+    const scheduler = new Scheduler({ clock: this.#clock, defer: this.#defer })
+    return new NodeLeases({ ...own, scheduler, clock: this.#clock, defer: this.#defer, log, ports: LEASE_PORTS })
   }
 
   clientRegistry(): ClientRegistryDriver {

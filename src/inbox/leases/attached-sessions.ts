@@ -1,4 +1,5 @@
 import { backoffMs } from '../../base/scheduling/backoff.ts'
+import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Done } from '../../kv/client/client.ts'
 import type { InboxRanges } from '../ranges.ts'
 import type { DetachCommand } from '../sessions/store/types.ts'
@@ -30,6 +31,8 @@ class TrackedSession implements AttachedSession {
   readonly lost: AttachedSession['lost']
   readonly suspend: AttachedSession['suspend']
   isSuspended: boolean
+  /** True once the connection is to be closed. It is never resumed then. */
+  isLost = false
   readonly #name: string
 
   constructor(session: AttachedSession) {
@@ -64,7 +67,7 @@ const BACKOFF_MS_MAX = 2_000
  * it succeeds or this node loses its lease.
  */
 export class AttachedSessions {
-  readonly #here = new Map<string, AttachedSession>()
+  readonly #here = new Map<string, TrackedSession>()
   /**
    * The uncommitted writes that mark a disconnected client's persistent session as offline, by session, oldest first.
    */
@@ -109,16 +112,25 @@ export class AttachedSessions {
    */
   suspendWhere(isSuspended: (key: Uint8Array) => boolean): void {
     for (const owner of this.#here.values()) {
-      if (owner.isSuspended === isSuspended(owner.key)) continue
+      if (owner.isLost || owner.isSuspended === isSuspended(owner.key)) continue
       owner.isSuspended = !owner.isSuspended
       owner.suspend(owner.isSuspended)
     }
   }
 
-  /** Closes the connections that match the predicate, and returns their count. */
-  closeWhere(mayNot: (owner: AttachedSession) => boolean): number {
-    const gone = [...this.#here.values()].filter(mayNot)
-    for (const owner of gone) owner.lost()
+  /**
+   * Closes the connections that match the predicate, and returns their count. Closing a fleet takes seconds, so those
+   * beyond the first slice are suspended until their turn.
+   */
+  closeWhere(mayNot: (owner: AttachedSession) => boolean, scheduler: Pick<Scheduler, 'forEach'>): number {
+    const gone = [...this.#here.values()].filter((owner) => !owner.isLost && mayNot(owner))
+    for (const owner of gone) owner.isLost = true
+    let closed = 0
+    void scheduler.forEach('', gone, (owner) => {
+      closed++
+      owner.lost()
+    })
+    for (const owner of gone.slice(closed)) if (!owner.isSuspended) owner.suspend((owner.isSuspended = true))
     return gone.length
   }
 

@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
 import { FIRST_KEY, spanAt, within } from '../../kv/engine/bytes.ts'
@@ -16,6 +17,7 @@ export interface InboxLeaseHolderOptions {
   node: string
   incarnations: Incarnations
   clock: Clock
+  scheduler: Pick<Scheduler, 'forEach'>
   log: Logger
   ports: LeasePorts
   /** Returns the ranges that have a replica on this node. The array stays the same until one of them changes. */
@@ -477,7 +479,7 @@ export class InboxLeaseHolder implements LeaseWatch {
   }
 
   #close(isLost: (key: Uint8Array) => boolean): void {
-    const closed = this.owners.closeWhere(({ key }) => isLost(key))
+    const closed = this.owners.closeWhere(({ key }) => isLost(key), this.#options.scheduler)
     if (closed === 0) return
     this.closed += closed
     const message =
@@ -490,9 +492,9 @@ export class InboxLeaseHolder implements LeaseWatch {
    * connections that use a stored session, and continues under a new incarnation number.
    */
   #reincarnate(): void {
-    const { log, node, incarnations } = this.#options
+    const { log, node, incarnations, scheduler } = this.#options
     this.fenced++
-    const closed = this.owners.closeWhere(() => true)
+    const closed = this.owners.closeWhere(() => true, scheduler)
     this.closed += closed
     const incarnation = incarnations.next()
     log.warn(

@@ -5,7 +5,7 @@ import { InboxLeaseGrantor, type InboxLeaseGrantorOptions } from './lease-granto
 import { InboxLeaseHolder, type InboxLeaseHolderOptions } from './lease-holder.ts'
 
 export type NodeLeasesOptions = Omit<InboxLeaseGrantorOptions, 'fastTakeover'> &
-  Pick<InboxLeaseHolderOptions, 'node' | 'incarnations' | 'ports'>
+  Pick<InboxLeaseHolderOptions, 'node' | 'incarnations' | 'ports' | 'scheduler'>
 
 const TICK_MS = 250
 
@@ -20,13 +20,14 @@ export class NodeLeases {
   #stopTick: () => void = () => {}
 
   constructor(options: NodeLeasesOptions) {
-    const { node, incarnations, clock, log, ports } = options
+    const { node, incarnations, clock, log, ports, scheduler } = options
     this.#clock = clock
     this.leaders = new InboxLeaseGrantor({ ...options, fastTakeover: () => ports.fastTakeover() })
     this.holder = new InboxLeaseHolder({
       node,
       incarnations,
       clock,
+      scheduler,
       log,
       ports,
       here: () => this.leaders.localRanges(),

@@ -1,3 +1,4 @@
+import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Dist, Receiver, SharedGroup, SubscriptionOptions } from '../../dist/index.ts'
 import { RepeatFilter } from '../../inbox/index.ts'
 import { FilterIndex } from '../../model/filter-index.ts'
@@ -323,7 +324,7 @@ export class LocalTable {
    * Notifies the subscribers with a QoS 1 or 2 subscription that the cluster has removed this node's routes. A QoS 0
    * subscription has no guarantee of delivery, so its subscriber is not notified.
    */
-  routesLost(): void {
+  routesLost(scheduler: Pick<Scheduler, 'forEach'>): Promise<void> {
     const affected = new Set<Subscriber>()
     for (const { filters, groups } of this.#tenants.values()) {
       for (const { subscribers } of filters.values()) {
@@ -333,7 +334,7 @@ export class LocalTable {
         for (const { subscriber, qos } of members) if (qos > 0) affected.add(subscriber)
       }
     }
-    for (const subscriber of affected) subscriber.onRoutesLost?.()
+    return scheduler.forEach('', affected, (subscriber) => subscriber.onRoutesLost?.())
   }
 
   /**
