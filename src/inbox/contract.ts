@@ -87,6 +87,8 @@ export interface Inbox
  * messages.
  */
 export interface WillPublisher {
+  /** The routes that {@link sessionEnded} has yet to remove. Expiry waits while there are many. */
+  readonly routeRemovals?: number
   /**
    * Calls `done` once the tenant's rates allow a will, synchronously if they do now, or with a temporary error. `done`
    * must call {@link publishWill} before it returns, or not at all. Without this method, no will waits.

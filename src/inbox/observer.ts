@@ -130,6 +130,10 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     this.#watchServer = source
   }
 
+  get routeRemovals(): number {
+    return this.#publisher?.routeRemovals ?? 0
+  }
+
   start(publisher: WillPublisher): void {
     this.#publisher = publisher
     const early = this.#early

@@ -20,6 +20,7 @@ const SENDERS_MAX = 65_536
 
 /** Publishes wills and removes ended sessions' subscriptions from the routing table, on behalf of the session store. */
 export class Wills implements WillPublisher {
+  routeRemovals = 0
   readonly #router: Router
   readonly #routes: SessionRoutes
   readonly #events: EventBus
@@ -96,7 +97,9 @@ export class Wills implements WillPublisher {
 
   sessionEnded(...[key, incarnation, subscriptions, , reason]: Parameters<WillPublisher['sessionEnded']>): void {
     if (!isConnectorInbox(key.inbox)) this.#events.report('session.stopped', key.tenant, key.inbox, 0, { reason })
-    this.#removals.add(this.#routes.removeEnded(key, incarnation, subscriptions))
+    this.routeRemovals += subscriptions.length
+    const removal = this.#routes.removeEnded(key, incarnation, subscriptions)
+    this.#removals.add(removal.then(() => (this.routeRemovals -= subscriptions.length)))
   }
 
   async memberLost(...[key, incarnation, group]: Parameters<WillPublisher['memberLost']>): Promise<void> {
