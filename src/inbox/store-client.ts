@@ -1,5 +1,5 @@
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
-import { type Random, systemRandom } from '../base/time/clock.ts'
+import { type Random, systemRandom, within } from '../base/time/clock.ts'
 import { connectorInboxes } from './connectors/connector-inboxes.ts'
 import type {
   Inbox,
@@ -36,6 +36,9 @@ export interface InboxStoreClientOptions extends LocalFeedsOptions {
   /** Whether the cluster is large enough to divide a group's queue. By default it is not. */
   mayDivide?: () => boolean
 }
+
+/** A shutdown that ran out of time can leave a fleet's feeds open. They are closed in the background after this wait. */
+const CLOSE_MS_MAX = 250
 
 export type InboxStoreClient = InboxNode & InboxNode['calls']
 
@@ -208,8 +211,10 @@ export class InboxNode {
     this.#memberGc.stop()
     this.#scheduler.stop()
     this.#watchServer.stop()
-    for (const feed of [...this.#observer.feeds.values()]) feed.lost('closed')
-    for (const feeds of [...this.#observer.groups.values()]) for (const feed of [...feeds]) feed.lost('closed')
+    const { scheduler, clock } = this.#options
+    const feeds = [...this.#observer.feeds.values(), ...[...this.#observer.groups.values()].flat()]
+    const closed = scheduler.forEach('', feeds, (feed) => feed.lost('closed'))
+    await within(clock, CLOSE_MS_MAX, closed)
   }
 
   #countDropped({ tenant, inbox }: InboxKey, reason: 'expired' | 'offline', count = 1): void {

@@ -175,6 +175,8 @@ export class MqttServer implements MetricSource {
     for (const driver of this.#connections) driver.leave(SHUTDOWN)
     this.#leavesWills = (await Promise.race([admission.departuresStarted(), after(msMax * STOP_PACED_SHARE)])) === true
     await Promise.race([this.#disconnectAll(), overdue])
+    // The node stops renewing its leases, so the connections that are still to be closed may not be served.
+    for (const driver of this.#connections) if (driver.session.state === 'open') driver.suspend(true)
     await answered
     for (const cancel of timers) cancel()
     admission.stop()

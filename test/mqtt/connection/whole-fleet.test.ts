@@ -60,6 +60,22 @@ test('a shutdown that runs out of time for paced departures closes the rest in s
   await stopped
 })
 
+test('a shutdown ends in time, and no longer reads from the connections that it has yet to close', async () => {
+  const { harness, scheduler, devices } = await fleetCounting('disconnect')
+  harness.inbox.detaches.shut()
+  const laterSlices = vi.spyOn(scheduler, 'add').mockImplementation(() => {})
+  const stopped = harness.server.stop(3_000)
+  await harness.pass(3_100)
+  await stopped
+  const open = devices.filter(({ closed }) => !closed)
+  expect(open.length).toBeGreaterThan(DEVICES / 2)
+  expect(open.filter(({ transport }) => !transport.paused)).toEqual([])
+  const steps = [...laterSlices.mock.calls]
+  laterSlices.mockRestore()
+  for (const step of steps) scheduler.add(...step)
+  await harness.until(() => devices.every(({ closed }) => closed))
+})
+
 test('subscribers whose routes were lost are disconnected in slices', async () => {
   const { harness, scheduler, devices, watch } = await fleetCounting('disconnect')
   const [most] = await Promise.all([watch(DEVICES), harness.table.routesLost(scheduler)])
