@@ -6,6 +6,7 @@ import { LOGIN_CASES, type LoginsOptions, loginsText, measureLogins } from './lo
 import { measureSecurityCosts, SECURITY_LEVELS, type SecurityCostOptions, securityCostText } from './security-cost.ts'
 import { SESSION_TRIALS, type SessionsOptions, sessionsText, storedSessions } from './sessions.ts'
 import { PROVIDERS } from './sites.ts'
+import { measureStarts, type StartOptions, startsText } from './start.ts'
 import { FAULTS, type StormOptions, storm } from './storm.ts'
 import { comparisonText, hasPassed, trialsText } from './trials.ts'
 
@@ -90,6 +91,15 @@ export function fleetCommands(program: Command): void {
       const result = await storedSessions({ ...options, log: logOf(options) })
       if (!options.fillOnly) finish(options, result, sessionsText(result))
       if (result.traffic !== null && !hasPassed(result.traffic)) process.exitCode = 1
+    })
+  common(fleet.command('start'))
+    .description('time until a node with many stored sessions is ready, at its first start and at a restart')
+    .option('--sessions <n>', 'stored sessions, each with two routes', atLeast(1), 300_000)
+    .option('--baseline <directory>', 'also run the FlockMQ built in this checkout')
+    .option('--keep <directory>', 'keep the filled data directory here, and reuse it; its sessions expire after a week')
+    .action(async (options: StartOptions & Output) => {
+      const starts = await measureStarts({ ...options, log: logOf(options) })
+      finish(options, starts, startsText(starts))
     })
   securityCommands(fleet)
 }
