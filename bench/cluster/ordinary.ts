@@ -3,8 +3,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Command } from 'commander'
 import { setOnLost } from '../../src/loadgen/link.ts'
+import type { Target } from '../../src/loadgen/spec.ts'
+import { NatsCluster } from '../brokers/nats.ts'
 import { bytesWritten, metricOf } from '../generator/disk-cost.ts'
 import { formatNumber, medianOf, table } from '../report.ts'
+import { untilServing } from '../requests/cases.ts'
 import { BackEnd } from './back-end.ts'
 import { LocalCluster } from './local-cluster.ts'
 import { TimedClient } from './timed-client.ts'
@@ -18,10 +21,21 @@ interface Given {
   seconds: number
   rounds: number
   baseline?: string
+  nats?: boolean
   nodeOption: string[]
 }
 
 type Sample = Record<string, number>
+
+/** The servers of one run. */
+interface Servers {
+  targets: readonly Target[]
+  /** Returns the index of the back end's server. */
+  follower(): Promise<number>
+  cpuMicros(): number
+  metricPages(): Promise<string[]>
+  stop(): Promise<void>
+}
 
 /** For this long after the measurement, a further client publishes one message at a time beside the devices. */
 const SERIAL_MS = 2_000
@@ -37,45 +51,74 @@ export function ordinaryCommand(program: Command): void {
     .option('--seconds <n>', 'duration of each measurement', Number, 10)
     .option('--rounds <n>', 'runs per build; the median is reported', Number, 1)
     .option('--baseline <directory>', 'also measure the FlockMQ built in this checkout, in alternation')
+    .option('--nats', 'also measure three NATS servers, in alternation')
     .option('--node-option <option...>', 'options for Node.js, as in --node-option=--cpu-prof', [])
     .action(async (given: Given) => void process.stdout.write(`${await compare(given)}\n`))
 }
 
 async function compare(given: Given): Promise<string> {
-  const checkouts = given.baseline === undefined ? [undefined] : [undefined, given.baseline]
-  const samples = checkouts.map((): Sample[] => [])
+  const brokers = [{ name: 'current', start: () => startFlockmq(undefined, given), samples: [] as Sample[] }]
+  if (given.baseline !== undefined)
+    brokers.push({ name: 'baseline', start: () => startFlockmq(given.baseline, given), samples: [] })
+  if (given.nats) brokers.push({ name: 'nats', start: startNats, samples: [] })
   for (let round = 0; round < given.rounds; round++) {
-    // Each device publishes at a fixed interval, from a random offset that is the same for both builds.
+    // Each device publishes at a fixed interval, from a random offset that is the same for all brokers.
     const phases = Array.from({ length: given.devices }, Math.random).sort((a, b) => a - b)
-    for (const [i, checkout] of checkouts.entries()) samples[i]!.push(await measure(checkout, phases, given))
+    for (const { start, samples } of brokers) samples.push(await measure(await start(), phases, given))
   }
-  const rows = Object.keys(samples[0]![0]!).map((name) => {
-    const [current, baseline] = samples.map((runs) => medianOf(runs.map((sample) => sample[name]!)))
-    const compared = baseline ? [formatNumber(baseline), (current! / baseline).toFixed(2)] : ['', '']
+  const rows = Object.keys(brokers[0]!.samples[0]!).map((name) => {
+    const [current, ...others] = brokers.map(({ samples }) => medianOf(samples.map((sample) => sample[name]!)))
+    const compared = others.flatMap((other) =>
+      other ? [formatNumber(other), (current! / other).toFixed(2)] : ['', ''],
+    )
     return [name, formatNumber(current!), ...compared]
   })
-  return table(['', 'current', 'baseline', 'ratio'], rows)
+  return table(['', 'current', ...brokers.slice(1).flatMap(({ name }) => [name, 'ratio'])], rows)
 }
 
-async function measure(checkout: string | undefined, phases: readonly number[], given: Given): Promise<Sample> {
+async function startFlockmq(checkout: string | undefined, given: Given): Promise<Servers> {
   const cluster = await LocalCluster.start({ nodes: given.nodes, set: [], nodeOptions: given.nodeOption, checkout })
+  return {
+    targets: cluster.nodes.map(({ target }) => target),
+    async follower() {
+      const { leader } = (await cluster.ranges.list()).find(({ service }) => service === 'inbox')!
+      return cluster.nodes.findIndex(({ name }) => name === leader) + 1
+    },
+    cpuMicros: () => cluster.cpuMicros(),
+    metricPages: () => cluster.metricPages(),
+    stop: () => cluster.stop(),
+  }
+}
+
+async function startNats(): Promise<Servers> {
+  const nats = await NatsCluster.start()
+  return {
+    targets: nats.targets,
+    // NATS creates its streams, and elects their leaders, only for its first client.
+    follower: () => untilServing(nats).then(() => 0),
+    cpuMicros: () => nats.cpuMicros(),
+    metricPages: async () => [],
+    stop: () => nats.stop(),
+  }
+}
+
+async function measure(servers: Servers, phases: readonly number[], given: Given): Promise<Sample> {
   const failure = new Promise<never>((_, reject) => setOnLost(reject))
   try {
-    return await Promise.race([run(cluster, phases, given), failure])
+    return await Promise.race([run(servers, phases, given), failure])
   } finally {
     setOnLost(() => {})
-    await cluster.stop()
+    await servers.stop()
   }
 }
 
-async function run(cluster: LocalCluster, phases: readonly number[], given: Given): Promise<Sample> {
-  const { nodes } = cluster
+async function run(cluster: Servers, phases: readonly number[], given: Given): Promise<Sample> {
+  const { targets } = cluster
   const at = (node: number, clientId: string) => {
-    const { host, port } = nodes[node % nodes.length]!.target
+    const { host, port } = targets[node % targets.length]!
     return { host, port, version: 4, clientId } as const
   }
-  const { leader } = (await cluster.ranges.list()).find(({ service }) => service === 'inbox')!
-  const follower = nodes.findIndex(({ name }) => name === leader) + 1
+  const follower = await cluster.follower()
   const backEnd = new BackEnd({ ...at(follower, 'back-end'), clean: false })
   await backEnd.open()
   await backEnd.subscribe(['data/#'], 1)
@@ -128,9 +171,9 @@ async function run(cluster: LocalCluster, phases: readonly number[], given: Give
   }
 }
 
-async function readCounters(cluster: LocalCluster): Promise<Record<'atMs' | 'bytes' | 'frames' | 'syncs', number>> {
+async function readCounters(cluster: Servers): Promise<Record<'atMs' | 'bytes' | 'frames' | 'syncs', number>> {
   const atMs = performance.now()
-  const bytes = cluster.nodes.reduce((sum, { child }) => sum + (bytesWritten(child.pid) ?? 0), 0)
+  const bytes = cluster.targets.reduce((sum, { pid }) => sum + (bytesWritten(pid!) ?? 0), 0)
   const pages = (await cluster.metricPages()).join('\n')
   const sum = (name: string) => metricOf(pages, name) ?? 0
   return { atMs, bytes, frames: sum('flockmq_rpc_frames_sent_total'), syncs: sum('flockmq_store_syncs_total') }

@@ -113,7 +113,7 @@ function withinLimit(response: Promise<unknown>): Promise<unknown> {
 }
 
 /** Waits until each server accepts a subscription. NATS creates its streams only for its first client. */
-export async function untilServing(site: Site): Promise<void> {
+export async function untilServing(site: Pick<Site, 'targets'>): Promise<void> {
   for (const index of site.targets.keys()) {
     await until('a server accepts a client', async () => {
       const client = new TimedClient(clientOf(site, 'first', index))
@@ -220,7 +220,7 @@ async function connectToEach(site: Site, name: string): Promise<TimedClient[]> {
   return clients
 }
 
-function clientOf({ targets }: Site, name: string, index: number): LinkOptions {
+function clientOf({ targets }: Pick<Site, 'targets'>, name: string, index: number): LinkOptions {
   const { host, port } = targets[index % targets.length]!
   return { host, port, version: 4, clientId: `${name}${index}` }
 }
