@@ -10,6 +10,7 @@ import type { ConfigSource, Launch, RunningNode } from '../../node/contract.ts'
 import { AuthenticationOmitted } from '../../node/data-dir/authentication-file.ts'
 import { LOG_FILE, openDataDirectory } from '../../node/data-dir/data-dir.ts'
 import type { DirectoryLock } from '../../node/data-dir/lock.ts'
+import { optimizeEarly } from '../../node/early-optimization.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
 import { withKubernetesZone } from '../../node/kubernetes-zone.ts'
 import { memoryBytes, memoryPlan } from '../../node/memory-limits.ts'
@@ -89,6 +90,7 @@ async function runNode(
   const starting = startNode(config, { ...context, launch, catchDamage, restarted: publish })
   const node = await Promise.race([starting, stopRequested])
   if (node !== 'stop') {
+    optimizeEarly()
     started(node)
     publish(node)
     if ((await Promise.race([node.admitted(), stopRequested])) !== 'stop') {

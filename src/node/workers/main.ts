@@ -11,6 +11,7 @@ import { createLogger, type LeveledLogger } from '../../telemetry/logging.ts'
 import { MetricReader } from '../../telemetry/metric-reader.ts'
 import type { RunningNode, WorkerControl } from '../contract.ts'
 import { openDataDirectory } from '../data-dir/data-dir.ts'
+import { optimizeEarly } from '../early-optimization.ts'
 import { startNode } from '../index.ts'
 import { version } from '../version.ts'
 import type { WorkerCommand, WorkerMessage, WorkerStart } from './messages.ts'
@@ -130,6 +131,7 @@ class WorkerNode {
         },
       },
     })
+    optimizeEarly()
     node.worker!.setLogLevel(logLevel)
     void node.left.then(() => this.#fail(new BrokerError('CONFLICT', 'Worker process was removed from the cluster')))
     return node
