@@ -1,4 +1,3 @@
-import type { TenantId } from '../../src/model/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
 import { expectedOf } from '../chaos/rules/model.ts'
 import { type Call, RuleWorkload } from '../chaos/rules/workload.ts'
