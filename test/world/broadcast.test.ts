@@ -66,6 +66,12 @@ function publishQos0(client: ScriptedClient, topic: string, payload: string): vo
   client.send({ cmd: 'publish', topic, payload, qos: 0, retain: false, dup: false })
 }
 
+function delayInserts({ node }: Machine, ms: number): void {
+  const { inbox } = node!.services.parts
+  const insert = inbox.insert.bind(inbox)
+  vi.spyOn(inbox, 'insert').mockImplementation((...call) => void node!.clock.after(ms, () => insert(...call)))
+}
+
 describe('on a healthy cluster', () => {
   let it: BrokerWorld
   let first: Machine
@@ -213,6 +219,16 @@ describe('on a healthy cluster', () => {
     await fleet.expectAll(...payloads.slice(0, 2))
   })
 
+  test('waiting broadcasts respect a queue that refuses', async () => {
+    const fleet = await fleetOn(it, { settings: { queueDropPolicy: 'refuse', queueMessagesMax: 3 } })
+    const stuck = fleet.devices.pop()!
+    stuck.leave('disconnect')
+    const backEnd = await fleet.client(first, 'back-end')
+    const acks = await resolve(Promise.all(range(8).map((i) => backEnd.publish(ALL, `${i}`))))
+    expect(acks.map(({ code }) => code)).toEqual([0, 0, 0, ...range(5).map(() => 0x97)])
+    await fleet.expectAll('0', '1', '2')
+  })
+
   test('a session that subscribes meanwhile gets the retained message once, and the later ones in order', async () => {
     const fleet = await fleetOn(it)
     const late = await fleet.client(first, 'z-late', PERSISTENT_SESSION)
@@ -229,16 +245,21 @@ describe('on a healthy cluster', () => {
     const machine = it.machines.find(({ node }) => node!.ranges.led('inbox').length === 0)!
     const will = { topic: ALL, payload: Buffer.from('offline'), qos: 1 } as const
     const backEnd = await fleet.client(machine, 'back-end', { will })
-    const { inbox } = machine.node!.services.parts
-    const insert = inbox.insert.bind(inbox)
-    vi.spyOn(inbox, 'insert').mockImplementation(
-      (...call) => void machine.node!.clock.after(250, () => insert(...call)),
-    )
+    delayInserts(machine, 250)
     void backEnd.publish(ALL, 'online')
     await fleet.midway()
     backEnd.leave('cut')
     await it.world.run(3_000)
     await fleet.expectAll('online', 'offline')
+  })
+
+  test('a publisher needs no ping while its broadcasts are acknowledged', async () => {
+    const fleet = await fleetOn(it)
+    const backEnd = await fleet.client(first, 'back-end', { keepalive: 1 })
+    delayInserts(first, 50)
+    const acks = await resolve(Promise.all(range(6).map(() => backEnd.publish(ALL, 'a'))))
+    expect(acks.map(({ code }) => code)).toEqual(range(6).map(() => 0))
+    expect(acks.at(-1)!.tookMs).toBeGreaterThan(3_000)
   })
 
   test.each([0, 1])("a publisher's QoS 2 retry on node %i adds no copy", async (index) => {

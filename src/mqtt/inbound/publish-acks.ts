@@ -255,6 +255,9 @@ export class PublishAcks {
       this.#pendingBytes -= bytes
       this.#services.counters.pendingPublishBytes -= bytes
       this.#settledMs = this.#services.clock.monotonic()
+      // mqtt.js sends no ping for as long as it receives acknowledgements, which can be minutes for several broadcasts.
+      if (this.#services.router.lanes.isBusy(this.#client.tenant, this.#client.clientId, topic))
+        this.#client.onActivity(this.#settledMs)
       traffic.acknowledged((this.#settledMs - readAtMs) / 1_000)
       let reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
       const isRefused = error instanceof MessageRefused

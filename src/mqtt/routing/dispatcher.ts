@@ -29,6 +29,7 @@ import { SessionReceiver, type SessionReceiverParts } from './session-receiver.t
 import { TenantBackpressure } from './tenant-backpressure.ts'
 import type { Topics } from './topics.ts'
 
+const WAIT: PublishContext = { whenFull: 'wait' }
 const NO_RECEIVERS: readonly Receiver[] = []
 
 export interface DispatcherParts extends SessionReceiverParts {
@@ -275,7 +276,24 @@ export class Dispatcher {
       }
       settle(error)
     }
-    this.#stage.lanes.wait(tenant, { message, mayFail: completion.waits && message.qos > 0, end })
+    const fullQueue = () => this.#fullQueue(tenant, message, completion)
+    this.#stage.lanes.wait(tenant, { message, mayFail: completion.waits && message.qos > 0, fullQueue, end })
+  }
+
+  /** Repeats the check for full queues. The quotas are not checked again, because the message has reserved its space. */
+  #fullQueue(tenant: TenantId, message: Message, { context, hasPublisher, fits }: PublishCompletion): QueueFull | null {
+    if (!hasPublisher || !this.#parts.inbox.fullQueues.watches(tenant)) return null
+    // Only a connection's messages wait for space.
+    const own = Object.assign({}, context, context.source === undefined && context.dedup === undefined ? {} : WAIT)
+    const probe = new PublishCompletion(this.backlog, 'none', () => {}, own)
+    probe.fits = fits
+    const publication = this.#load(message)
+    const refusal = this.#refusal(tenant, publication, this.#topics.match(tenant, message.topic), probe)
+    this.#spare = publication
+    // A client must not wait for its own queue, because its acknowledgements may be unread behind its publishes.
+    if (!(refusal instanceof QueueFull) || (refusal.wait !== null && refusal.owner === message.publisher)) return null
+    // Another output of the same publish may have been delivered.
+    return Object.assign(refusal, { isUndelivered: false })
   }
 
   #deliverNow(

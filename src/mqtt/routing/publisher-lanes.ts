@@ -1,6 +1,7 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
+import type { QueueFull } from '../../model/refusals.ts'
 
 type Sender = Pick<Message, 'publisher' | 'topic'>
 
@@ -9,6 +10,8 @@ export interface WaitingDelivery {
   readonly message: Message
   /** True if its publisher waits for the outcome, and repeats the message after a failure. */
   readonly mayFail: boolean
+  /** Checks its queues again, because those with backpressure may have filled meanwhile. */
+  fullQueue(): QueueFull | null
   /** Delivers the message, or fails it if `error` is not null. It is called once. */
   end(error: Error | null): void
 }
@@ -87,15 +90,21 @@ export class PublisherLanes {
         continue
       }
       let isLater = false
+      const resume = () => {
+        lane.isAwaitingTurn = false
+        if (isLater) this.#drain(lane)
+      }
       lane.isAwaitingTurn = true
       this.#awaitTurn(lane.tenant, first.message, (error) => {
-        if (error !== null) this.fail(lane.tenant, first.message, error)
+        const full = error === null && first.mayFail ? first.fullQueue() : null
+        if (full?.wait) return void full.wait(resume)
+        const failure = error ?? full
+        if (failure !== null) this.fail(lane.tenant, first.message, failure)
         if (lane.waiting.peek() === first) {
           lane.waiting.shift()
           first.end(null)
         }
-        lane.isAwaitingTurn = false
-        if (isLater) this.#drain(lane)
+        resume()
       })
       isLater = true
     }
