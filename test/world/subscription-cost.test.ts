@@ -36,6 +36,17 @@ describe('on three nodes', () => {
     expect(least('frames')).toBeLessThanOrEqual((leads('dist') ? 8 : 10) + (leads('retain') ? 8 : 6))
   })
 
+  test('a sole subscriber that repeats its filter writes nothing, and gets its new QoS', async () => {
+    const client = await connected(it, it.machines[0]!, { id: 'repeater' })
+    await costOf(() => client.subscribe('again', 0), 50)
+    const entries: number[] = []
+    for (let i = 0; i < 5; i++) entries.push((await costOf(() => client.subscribe('again', 1), 50)).entries)
+    expect(Math.min(...entries)).toBe(0)
+    const received = new Promise((resolve) => (client.onPublish = resolve))
+    void (await connected(it, it.machines[1]!, { id: 'sender' })).publish('again', 'hello')
+    expect(await it.world.resolve(received)).toMatchObject({ qos: 1 })
+  })
+
   test('apps that subscribe to five filters and leave share entries, and few of their routes are stored', async () => {
     const apps = 100
     let started = 0

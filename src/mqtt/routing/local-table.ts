@@ -209,6 +209,7 @@ export class LocalTable {
     if (known === undefined) {
       known = { subscribers: new Map(), pending: null, route: new RouteState(), aclGeneration: null }
       table.filters.set(filter, known)
+      known.route.begin()
     }
     if (!known.subscribers.has(client)) this.#count(tenant, table, 1, 0)
     known.subscribers.set(client, options)
@@ -217,7 +218,6 @@ export class LocalTable {
       table.pendingFilters.add(filter, filter)
     }
     this.#dist.touch(tenant, filter)
-    if (known.subscribers.size === 1) known.route.begin()
     known.route.wait(done, (finished) => this.#change('add', { tenant, filter, kind: 'node' }, finished))
   }
 
