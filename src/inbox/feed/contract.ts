@@ -104,6 +104,8 @@ export interface FeedOptions {
   keepAliveSeconds?: number
   /** Whether every entry that was pushed has left this node. Their bytes then cannot block a silent client's feed. */
   isDrained?: () => boolean
+  /** Since when the node has not been reading the client's acknowledgements, or null if it is reading them. */
+  pausedSinceMs?: () => number | null
   /** Called when a session's delivery cannot continue, because the client has omitted the acknowledgement of this id. */
   blocked?: (packetId: number) => void
   /** For an unordered group: after how many ms an unacknowledged QoS 1 message returns to the queue. 0 means never. */

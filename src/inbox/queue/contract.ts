@@ -176,7 +176,7 @@ export type Allowance = 'reserve' | 'any' | 'none'
  */
 export type WhenFull = 'refuse' | 'wait' | 'overfill'
 
-/** What this process knows about queues with backpressure: those of connectors, and those with the policy `refuse`. */
+/** What this process knows about queues with backpressure: congested ones, those of connectors, and those with the policy `refuse`. */
 export interface QueueBackpressure {
   /** False if none of the tenant's queues is known to be near its limits. */
   watches(tenant: TenantId): boolean

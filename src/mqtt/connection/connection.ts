@@ -104,6 +104,8 @@ export interface DeliveryHandler {
   onAck(ack: AckView): void
   /** Called when the socket has sent buffered bytes, so that more output may fit. */
   onDrained(): void
+  /** The number of deliveries that await an acknowledgement. */
+  readonly inFlight: number
 }
 
 /** Writes a PUBACK, PUBREC, PUBREL or PUBCOMP to a client. */
@@ -115,6 +117,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   readonly output: WriteBuffer
   /** Allocated by a hold, and dropped by the periodic check after the last release. */
   backpressure: Backpressure | null = null
+  /** When reads were paused, or null while they are not. */
+  pausedSinceMs: number | null = null
   readonly #transport: Transport
   readonly #reader: FrameReader
   readonly #client: SessionHandler
@@ -325,6 +329,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   pause(): void {
     if (this.#pauses++ > 0) return
+    this.pausedSinceMs = this.#services.clock.monotonic()
     if (!this.#watchesForClose) this.#transport.pause()
     this.output.endIdle()
   }
@@ -353,6 +358,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (this.#client.session.state === 'closed' || --this.#pauses > 0) return
     this.#client.onActivity(this.#services.clock.monotonic())
     this.#pausedChecks = 0
+    this.pausedSinceMs = null
     if (!this.#transportClosed) this.#transport.resume()
     if (!this.#parsing) this.#parse()
   }
@@ -438,26 +444,27 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     scheduler.inputAtMs = nowMs
     // Postpone parsing if the event loop is too busy. CONNECTs are scheduled separately from other packets, because
     // they come in bursts and each costs as much as dozens of messages.
-    const isCongested = scheduler.congested && !this.#isAcknowledging(chunk)
+    const isAcknowledging = this.#isAcknowledging(chunk)
+    const isCongested = scheduler.congested && !isAcknowledging
     if (this.#open ? isCongested : !this.#client.isAdmitted && scheduler.mustDeferArrival(nowMs)) {
       this.#reader.retain()
       return this.#yield()
     }
-    this.#parse()
+    this.#parse(!isAcknowledging)
     this.#services.flushQueue.readEnded()
   }
 
   /**
-   * Whether the input is only a few plain acknowledgements. Those do not wait behind the publishers, because a consumer
-   * with a small window gets nothing until they are read.
+   * Whether the input is only plain acknowledgements, and no more than the deliveries in flight can have. Those do not wait
+   * behind the publishers, because their consumer gets nothing until they are read.
    */
   #isAcknowledging(chunk: Buffer): boolean {
-    if (chunk.length > 4 * PACKETS_PER_CHECK || chunk.length !== this.#reader.bufferedBytes) return false
     for (let at = 0; at < chunk.length; at += 2 + chunk[at + 1]!) {
       const type = chunk[at]! >> 4
       if (type !== PACKET.PUBACK && type !== PACKET.PUBREC && type !== PACKET.PUBCOMP) return false
     }
-    return true
+    const countMax = Math.max(PACKETS_PER_CHECK, this.#deliveries?.inFlight ?? 0)
+    return chunk.length <= 4 * countMax && chunk.length === this.#reader.bufferedBytes
   }
 
   #onClose(error: NodeJS.ErrnoException | null): void {
@@ -481,7 +488,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     return false
   }
 
-  #parse(): void {
+  #parse(mayYield = true): void {
     const { scheduler } = this.#services
     scheduler.begin()
     this.#parsing = true
@@ -501,7 +508,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
         nonPublishes++
       }
       if (++count < nextCheck) continue
-      if (scheduler.exhausted() && (reader.pending() || this.#barrier?.isHolding)) this.#yield()
+      if (mayYield && scheduler.exhausted() && (reader.pending() || this.#barrier?.isHolding)) this.#yield()
       nextCheck = count + this.#chargeRate(count - nonPublishes - charged)
       charged = count - nonPublishes
     }

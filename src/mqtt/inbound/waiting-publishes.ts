@@ -115,7 +115,7 @@ export class WaitingPublishes implements Source {
     if (this.#cancelWait === null) return
     this.#cancelWait()
     this.#cancelWait = null
-    this.#link.release('queue-full', 'waiting')
+    this.#link.release(this.#full!.reason, 'waiting')
   }
 
   #drain(): void {
@@ -161,7 +161,7 @@ export class WaitingPublishes implements Source {
       waits = true
       this.#full = error
       this.#cancelWait = error.wait(this.#retry)
-      this.hold('queue-full', error.owner)
+      this.hold(error.reason, error.owner)
       this.readsPaused()
     })
     if (deferral !== null) this.#await(deferral)

@@ -10,7 +10,7 @@ import type { Feed, FeedEntry } from '../../inbox/index.ts'
 import { type Message, type QoS, remainingExpirySeconds } from '../../model/message.ts'
 import { type AckView, PACKET, type ProtocolVersion, packetName, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
-import type { AckWriter, DeliveryHandler } from '../connection/connection.ts'
+import type { Connection, DeliveryHandler } from '../connection/connection.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import { splitTarget } from '../routing/copies.ts'
@@ -37,6 +37,8 @@ import { WindowedDeliveries } from './windowed-deliveries.ts'
 const REDELIVERY_RETRY_MS = 1_000
 
 export type SenderServices = RetainedServices & Services<'counters' | 'limits' | 'nowMs' | 'stopping' | 'table'>
+
+type SenderLink = Pick<Connection, 'writeAck' | 'pausedSinceMs'>
 
 export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget {
   lastBroadcast = 0
@@ -66,11 +68,11 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   /** Sends the records of stream subscriptions. Null until the client names a stream. */
   #replays: { wake(): void } | null = null
   readonly #client: Client
-  readonly #acks: AckWriter
+  readonly #link: SenderLink
   readonly #services: SenderServices
 
   /** @param resumed true if the client's session existed before this connection */
-  constructor(client: Client, output: WriteBuffer, acks: AckWriter, services: SenderServices, resumed: boolean) {
+  constructor(client: Client, output: WriteBuffer, link: SenderLink, services: SenderServices, resumed: boolean) {
     const { agreement, settings } = client.session
     const { version, clientReceiveMaximum, clientPacketBytesMax, clientTopicAliasMax } = agreement!
     this.version = version
@@ -81,7 +83,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.outputBytesMax = services.limits.outputBytesMax
     this.individual = clientTopicAliasMax > 0
     this.#client = client
-    this.#acks = acks
+    this.#link = link
     this.#services = services
     this.outbound = new Outbound({
       version,
@@ -107,6 +109,15 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   /** Messages dropped for this client since it connected, for example because it was too slow or they were too large. */
   get lostMessages(): number {
     return this.#lostMessages
+  }
+
+  get inFlight(): number {
+    return this.outbound.inFlight
+  }
+
+  /** Since when the client's acknowledgements have not been read, or null. */
+  get pausedSinceMs(): number | null {
+    return this.#link.pausedSinceMs
   }
 
   get window(): WindowedDeliveries {
@@ -249,7 +260,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     else {
       // [MQTT-4.3.3-4]: an unknown PUBREC still gets a PUBREL, so that the client can finish the exchange.
       const unknown = !outbound.onPubrec(packetId, failed) && !failed
-      if (unknown) this.#acks.writeAck(PACKET.PUBREL, packetId, REASON.PACKET_IDENTIFIER_NOT_FOUND)
+      if (unknown) this.#link.writeAck(PACKET.PUBREL, packetId, REASON.PACKET_IDENTIFIER_NOT_FOUND)
     }
   }
 

@@ -146,10 +146,9 @@ export class PublishCompletion {
    * tenants share. Reads from the publisher's socket slow down if its tenant has many pending writes, or if it does not
    * wait for acknowledgements.
    * @param strainsQuota whether the tenant's pending writes have reserved too much of a storage quota
-   * @param congested the name of a congested queue that the write goes to
    * @returns a function to call when the write has finished or failed
    */
-  storing(tenant: TenantId, commands: number, bytes: number, strainsQuota = false, congested?: string): () => void {
+  storing(tenant: TenantId, commands: number, bytes: number, strainsQuota = false): () => void {
     const { source } = this.context
     const backlog = this.#backlog
     this.#writes += commands
@@ -158,9 +157,8 @@ export class PublishCompletion {
     if (source === undefined) return surplus > 0 ? () => backlog.heavy.remove(tenant, surplus) : ignore
     const size = commands + (bytes >> 10)
     let reason: BackpressureReason | null = backlog.add(tenant, size) ? 'tenant-writes' : null
-    if (congested !== undefined) reason = 'queue-congested'
-    else if (strainsQuota) reason = 'storage-quota'
-    if (reason !== null) source.hold(reason, congested)
+    if (strainsQuota) reason = 'storage-quota'
+    if (reason !== null) source.hold(reason)
     if (!this.waits) source.requestBegan(size)
     return () => {
       backlog.remove(tenant, size)

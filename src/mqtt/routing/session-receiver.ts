@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.ts'
 import type { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import { type Clock, type Random, systemRandom } from '../../base/time/clock.ts'
+import { type Random, systemRandom } from '../../base/time/clock.ts'
 import type { MatchedGroup, MatchedInbox, TopicEntry, UnlistedSessions } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
 import { type Allowance, type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
@@ -13,7 +13,6 @@ import { QueueFull } from '../../model/refusals.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import type { LiveBarrier } from '../outbound/live-barrier.ts'
-import { CongestedQueues } from './congested-queues.ts'
 import { addCopyTargets, countCopies } from './copies.ts'
 import type { CurrentLimits } from './current-limits.ts'
 import { hasOverlap } from './fanout.ts'
@@ -41,7 +40,6 @@ const WATCHED_MAX = 16
 
 export interface SessionReceiverParts extends TopicsParts, Omit<BroadcastParts, 'dist'> {
   inbox: Inbox
-  clock: Clock
   traffic: TenantTraffic
   /** Lets a publisher's acknowledgement wait until other nodes confirm that they have received the message. */
   receipts: DeliveryReceipts
@@ -70,7 +68,6 @@ export class SessionReceiver implements Receiver {
   readonly #groups: GroupDelivery
   readonly #limits: CurrentLimits
   readonly #liveBarrier: LiveBarrier
-  readonly #congested: CongestedQueues
   readonly #lanes: PublisherLanes
   readonly #broadcasts: SessionBroadcasts
 
@@ -80,7 +77,6 @@ export class SessionReceiver implements Receiver {
     this.#liveBarrier = liveBarrier
     this.#parts = parts
     this.#topics = topics
-    this.#congested = new CongestedQueues(parts.clock)
     this.#limits = limits
     const { table, node, settings, receipts, others, random = systemRandom } = parts
     const queuesServeAll = () => parts.inbox.acceptsTransientMembers
@@ -312,10 +308,7 @@ export class SessionReceiver implements Receiver {
       message.qos > 0 || this.#parts.settings.of(tenant).queueQos0 || (groups.length > 0 && targets.some(isDeclared))
     const reserved = message.qos > 0 ? bytes : 0
     const mustPause = reserved > 0 && use.totals.persistentSessionBytes.reserve(reserved)
-    const slowedBy = this.#congested.find(tenant, targets, message.publisher)
-    const stored = isLogged
-      ? completion.storing(tenant, copies, message.payload.length, mustPause, slowedBy && ownerNameOf(slowedBy))
-      : null
+    const stored = isLogged ? completion.storing(tenant, copies, message.payload.length, mustPause) : null
     const { receipts } = this.#parts
     // A QoS 0 copy for a persistent session is forwarded to the client's node, and the publisher's acknowledgement
     // waits for that node's confirmation. An `early` acknowledgement, sent before the message is on disk, does not
@@ -376,10 +369,7 @@ export class SessionReceiver implements Receiver {
           reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, targets.length)
           this.#lanes.fail(tenant, message, error)
         }
-        const congested = results?.indexOf('congested') ?? -1
-        const staysPaused = slowedBy !== undefined && congested >= 0 && stored !== null
-        if (congested >= 0) this.#congested.add(tenant, targets[congested]!.inbox, staysPaused ? stored : ignore)
-        if (!staysPaused) stored?.()
+        stored?.()
       },
     )
   }
@@ -437,8 +427,6 @@ export class SessionReceiver implements Receiver {
 function isDeclared(target: InsertTarget): boolean {
   return target.isDeclared === true
 }
-
-function ignore(): void {}
 
 const NO_IDS: readonly number[] = []
 

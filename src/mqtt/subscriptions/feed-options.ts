@@ -32,6 +32,10 @@ export class ClientFeedOptions implements FeedOptions {
     return this.#sender.output.waitingBytes + this.#sender.outbound.queuedMessages === 0
   }
 
+  pausedSinceMs(): number | null {
+    return this.#sender.pausedSinceMs
+  }
+
   /** MQTT allows a retransmission only after a reconnect [MQTT-4.4.0-1]. */
   blocked(packetId: number): void {
     const reason = `Packet id ${packetId} was never acknowledged, and a QoS 2 message needs it: reconnect to continue`

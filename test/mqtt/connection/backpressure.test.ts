@@ -27,9 +27,10 @@ function shut(gate: Gate): () => void {
 
 const stallStorage = ({ inbox }: Harness) => shut(inbox.inserts)
 
-function fillQueue({ inbox }: Harness): () => void {
+function fillQueue({ inbox }: Harness, reason: QueueFull['reason'] = 'queue-full'): () => void {
   const space = new Gate()
   const full = new QueueFull('s0', true)
+  full.reason = reason
   full.wait = (retry) => {
     space.enter(retry)
     return () => {}
@@ -40,17 +41,8 @@ function fillQueue({ inbox }: Harness): () => void {
 
 const CASES: Record<BackpressureReason, Case> = {
   // The client also reaches its in-flight limit, which is only an effect.
-  'queue-full': { count: 20, options: { inFlight3Max: 8 }, queue: 's0', cause: fillQueue },
-  'queue-congested': {
-    count: 5,
-    queue: 's0',
-    async cause({ inbox }, publisher) {
-      inbox.insertResult = 'congested'
-      publisher.publish('t', '', { qos: 1 })
-      await publisher.expect('puback')
-      return () => (inbox.insertResult = 'ok')
-    },
-  },
+  'queue-full': { count: 20, options: { inFlight3Max: 8 }, queue: 's0', cause: (broker: Harness) => fillQueue(broker) },
+  'queue-congested': { count: 5, queue: 's0', cause: (broker) => fillQueue(broker, 'queue-congested') },
   'tenant-rate': { count: 30, settings: { inboundMessagesPerSecondMax: 10 } },
   'client-rate': { count: 30, settings: { publishesPerSecondMax: 10 } },
   authorization: {
@@ -140,7 +132,7 @@ describe.each(BACKPRESSURE_REASONS)('the reason %s', (reason) => {
 })
 
 test('publishes that waited for a queue can be held for another reason, while pings are still read', async () => {
-  const given = { ...CASES['tenant-writes'], cause: fillQueue }
+  const given = { ...CASES['tenant-writes'], cause: (broker: Harness) => fillQueue(broker) }
   const { broker, publisher, relieve, shown } = await provoke(given)
   const resumeStorage = stallStorage(broker)
   relieve!()

@@ -106,6 +106,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   #lazySent: SentEntries | null = null
   /** Null while the backlog is small. */
   #lag: LagAccount | null = null
+  /** Whether the latest trim reported that the client does not keep up. */
+  #isReportedSlow = false
   /** The tail when the backlog was last small, or when the feed opened. */
   #settledTail = 0
   /** The tail when the latest trim was proposed. */
@@ -238,7 +240,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     const { consumer, trims } = this.#sent
     const size = this.#windowSize(nowMs)
     const lowWater = (cursor.tail > cursor.window ? size : Math.min(this.#width, size)) / 2
-    const isTrimDue = cursor.reserved < lowWater || trims.waiting >= TRIM_ENTRIES || this.#lag?.hasChanged
+    const isTrimDue = cursor.reserved < lowWater || trims.waiting >= TRIM_ENTRIES || this.#hasLagChanged
     if (isTrimDue && trims.state === 'idle') this.#trim(nowMs)
     if (consumer.inFlight.size === 0) this.#lag?.starved()
     if (!cursor.hasUnsent) return
@@ -364,11 +366,14 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     return this.#cursor.tail - this.#cursor.next + 1 + this.#sent.consumer.inFlight.size
   }
 
+  get #hasLagChanged(): boolean {
+    return (this.#lag?.keepsUp === false) !== this.#isReportedSlow
+  }
+
   /** Begins a run. Returns true if the backlog is so large that the driver must call {@link sampleLag}. */
   checkLag(): boolean {
     if (this.#state !== 'open' || this.#isIdle || !this.#options.isClient) return false
-    if (this.#backlog >= FIRST_WINDOW || (this.#lag !== null && (!this.#lag.keepsUp || this.#lag.hasChanged)))
-      return true
+    if (this.#backlog >= FIRST_WINDOW) return true
     this.#lag = null
     this.#settledTail = this.#cursor.tail
     return false
@@ -376,7 +381,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
 
   sampleLag(nowMs: number, busyMs: number): void {
     const { inFlight, acknowledgedCount: acknowledged } = this.#sent.consumer
-    const sample = { nowMs, busyMs, tail: this.#cursor.tail, backlog: this.#backlog, acknowledged }
+    const pausedSinceMs = this.#options.pausedSinceMs?.() ?? Number.POSITIVE_INFINITY
+    const sample = { nowMs, busyMs, pausedSinceMs, tail: this.#cursor.tail, backlog: this.#backlog, acknowledged }
     if (this.#lag === null) this.#lag = new LagAccount({ ...sample, tail: this.#settledTail })
     else this.#lag.sample(sample, inFlight.size === 0, this.#messagesMax)
   }
@@ -452,6 +458,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     }
     const command = trims.begin(this.fence, consumer.inFlight.keys().next().value ?? this.#cursor.next, window)
     command.lag = this.#lag?.report() ?? { keepsUp: this.#options.isClient === true, excused: 0 }
+    this.#isReportedSlow = this.#lag?.keepsUp === false
     this.outbox.propose(command)
   }
 
