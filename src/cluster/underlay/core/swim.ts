@@ -183,7 +183,8 @@ export class Swim {
         this.#leave(input.forever, now)
     }
     this.#tick(now)
-    this.#expectedStepMs = this.deadlineMs()
+    // A confirmation can move a suspicion's deadline into the past, which is no stall.
+    this.#expectedStepMs = Math.max(now, this.deadlineMs())
   }
 
   /**
