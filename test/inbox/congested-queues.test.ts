@@ -56,7 +56,7 @@ test('a queue is forgotten when no publisher waits any more', () => {
   const { queues, settle, probe } = setup(1)
   probe()
   settle(false)
-  expect(queues.watches(KEY.tenant)).toBe(true)
+  expect([queues.watches(KEY.tenant), ...queues.watched(KEY.tenant)]).toEqual([true, KEY.inbox])
   probe()
   expect([queues.watches(KEY.tenant), queues.obstacle(KEY)]).toEqual([false, null])
 })

@@ -79,6 +79,10 @@ export class CongestedQueues {
     return this.#windows.size > 0 && this.#windows.has(tenant)
   }
 
+  watched(tenant: TenantId): Iterable<InboxId> {
+    return this.#windows.get(tenant)?.keys() ?? []
+  }
+
   windowOf({ tenant, inbox }: InboxKey): CongestionWindow | undefined {
     return this.#windows.get(tenant)?.get(inbox)
   }

@@ -181,7 +181,7 @@ export interface QueueBackpressure {
   /** False if none of the tenant's queues is known to be near its limits. */
   watches(tenant: TenantId): boolean
   /** Lists those queues. */
-  watched(tenant: TenantId): ReadonlyMap<InboxId, unknown> | undefined
+  watched(tenant: TenantId): InboxId[]
   /** Whether a queue is known to be full. */
   has(key: InboxKey): boolean
   /** Records that a queue has responded `full` or `overfull`. */

@@ -76,8 +76,8 @@ export class FullQueues implements QueueBackpressure {
     return (this.#queues.size > 0 && this.#queues.has(tenant)) || this.congested.watches(tenant)
   }
 
-  watched(tenant: TenantId): ReadonlyMap<InboxId, unknown> | undefined {
-    return this.#queues.get(tenant)
+  watched(tenant: TenantId): InboxId[] {
+    return [...(this.#queues.get(tenant)?.keys() ?? []), ...this.congested.watched(tenant)]
   }
 
   has(key: InboxKey): boolean {

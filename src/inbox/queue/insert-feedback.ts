@@ -55,7 +55,7 @@ export class InsertFeedback {
   }
 
   #resultsOf(tenant: TenantId, { targets, limits, isSlice }: Insert, responses: InsertResponse[]): InsertResult[] {
-    let full = isSlice ? (this.#fullQueues.watched(tenant)?.size ?? 0) : 0
+    let full = isSlice ? this.#fullQueues.watched(tenant).length : 0
     for (let i = 0; i < responses.length; i++) {
       const response = responses[i]!
       if ((typeof response === 'string' ? response : response.result) === 'congested')

@@ -130,7 +130,7 @@ export class SessionReceiver implements Receiver {
     if (publication.qos === 0 || !fullQueues.watches(tenant) || !completion.hasPublisher) return null
     const { whenFull } = completion.context
     const { unlisted } = entry
-    const watched = unlisted && [...fullQueues.watched(tenant)!.keys()].flatMap((inbox) => unlisted.find(inbox) ?? [])
+    const watched = unlisted && fullQueues.watched(tenant).flatMap((inbox) => unlisted.find(inbox) ?? [])
     for (const matched of watched ?? entry.inboxes) {
       const qos = matched.noLocal ? toInsertTarget(matched, publication)?.qos : matched.qos
       const refusal = qos ? fullQueues.refusal({ tenant, inbox: matched.inbox }, whenFull) : null
@@ -317,7 +317,7 @@ export class SessionReceiver implements Receiver {
     const sentTo = confirms ? (node: string) => receipts.wait(node, completion.expect()) : undefined
     const { mayLinger } = completion.context
     const delivered = message.retain && inboxes.length > 0 ? this.#liveBarrier.begin(tenant) : null
-    let watched = isSlice ? (this.#parts.inbox.fullQueues.watched(tenant)?.size ?? 0) : 0
+    let watched = isSlice ? this.#parts.inbox.fullQueues.watched(tenant).length : 0
     let refusal: QueueFull | null = null
     const refused = ({ inbox }: InsertTarget) => {
       if (watched++ < WATCHED_MAX) this.#watchFull(tenant, inbox)

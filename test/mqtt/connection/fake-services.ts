@@ -75,7 +75,7 @@ export class FakeInbox implements Inbox {
   readonly declared = { of: () => undefined, filterOf: () => undefined }
   readonly fullQueues = {
     watches: () => false,
-    watched: () => undefined,
+    watched: () => [],
     has: () => false,
     add(): void {},
     refusal: () => null,
