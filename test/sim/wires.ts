@@ -220,7 +220,9 @@ export class Wires {
   /** Undoes {@link silence}. */
   restore(from: string, to: string): void {
     if (!this.#silenced.delete(`${from}>${to}`)) return
-    for (const wire of this.#wires.keys()) wire.release()
+    for (const [wire, ends] of this.#wires) {
+      if ((ends.from === from && ends.to === to) || (ends.from === to && ends.to === from)) wire.release()
+    }
   }
 
   #connect(from: string, to: string, dialler: WireEvents, accept: AcceptWire): SimWire {

@@ -332,6 +332,7 @@ export const LONG: readonly string[] = [
   'world/readers-speed',
   'world/readiness',
   'world/replacement',
+  'world/sixty-members',
   'world/slow',
   'world/stop-reservations',
   'world/stream-readers',

@@ -1,7 +1,7 @@
 import { Buffer } from 'node:buffer'
 import { type Random, seededRandom } from '../../src/base/time/clock.ts'
 import type { FakeSocket } from './fake-socket.ts'
-import type { Node } from './node.ts'
+import type { Machine, Node } from './node.ts'
 import { packetOf, type RawPacket, splitPackets, stringOf } from './packets.ts'
 import type { BrokerWorld } from './world.ts'
 
@@ -15,6 +15,8 @@ export interface FleetOptions {
   retryMs: readonly [min: number, max: number]
   /** The time between two messages of a device that is online. */
   intervalMs: number
+  /** The machines that the devices try in turn. Default: all. */
+  machines?: readonly Machine[]
 }
 
 const FLEET_DEFAULTS = {
@@ -180,7 +182,8 @@ abstract class RetryingClient {
 
   #connect(): void {
     const { it, counts } = this.fleet
-    const machine = it.machines[this.#nextMachine++ % it.machines.length]!
+    const { machines = it.machines } = this.fleet.options
+    const machine = machines[this.#nextMachine++ % machines.length]!
     const { node } = machine
     counts.attempts++
     if (!node?.isListening || node.stopping) return this.after(REFUSED_MS, () => this.#retry('refused'))

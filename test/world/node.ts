@@ -15,13 +15,14 @@ import { type ShutdownBudget, shutdownBudget } from '../../src/node/shutdown-bud
 import { type Stops, stopInReverse } from '../../src/node/stops.ts'
 import type { NodeAdmin } from '../../src/node/wiring/admin.ts'
 import { reloadSettings } from '../../src/node/wiring/configuration.ts'
+import { workerConfig } from '../../src/node/workers/config.ts'
 import type { ConfiguredSettings } from '../../src/tenant/settings-source.ts'
 import type { SimulatedProcess } from '../sim/world.ts'
 import { Budget, type Costs } from './budget.ts'
 import { SimGossip } from './gossip.ts'
 import { MachineClock } from './machine-clock.ts'
 import { openSimRpc, type SimRpc } from './rpc.ts'
-import { DEFAULT_CONFIG, watchLog } from './setup.ts'
+import { DEFAULT_CONFIG, notSimulated, watchLog } from './setup.ts'
 import type { BrokerWorld } from './world.ts'
 
 const NO_GOSSIP_STATE: SavedState = { clusterName: 'sim', incarnation: 0, cluster: null, peers: [], left: false }
@@ -51,6 +52,8 @@ export class Machine {
   config = DEFAULT_CONFIG
   /** The feature gates that its node declares. Takes effect at the next start. */
   gates = ALL_GATES
+  /** Set if this is a worker process of another machine's node. The test starts and ends it, in place of the pool. */
+  worker: { index: number; parent: Machine } | null = null
   /** The CPU quota that the node can read. What it really gets is `EventLoop.cores`. */
   quotaCores = Number.POSITIVE_INFINITY
   gossipState = NO_GOSSIP_STATE
@@ -114,6 +117,11 @@ function emptyFiles(): Pick<DiskPort, 'succession' | 'usage'> {
     succession,
     usage: { read: () => usage, write: (text) => void (usage = text), remove: () => void (usage = null) },
   }
+}
+
+function workerContext(index: number, parent: Machine): NonNullable<ServingContext['worker']> {
+  const handoff = { role: 'adopts', register: () => {}, notify: () => {} } as const
+  return { index, parent: parent.hostId, ticketSecret: 'sim', handoff, damaged: notSimulated }
 }
 
 /** One incarnation of a node's process. It runs the production assembly, `BrokerNode`, on the ports of its machine. */
@@ -221,6 +229,7 @@ export class Node {
       clock: this.clock.system,
       refuse: fatal,
       onDiskFailure: fatal,
+      ...(machine.worker && { worker: workerContext(machine.worker.index, machine.worker.parent) }),
     }
     const budget: NodeSetup['budget'] = { msFor: (wait) => this.#budget!.msFor(wait) }
     const plugins = await loadPlugins(config, context, { objects: new Map([['object', it.auth]]) })
@@ -242,7 +251,14 @@ export class Node {
   }
 
   #config(): Config {
-    const { config, name, nodeName, zone, demoteWhenSlow } = this.machine
+    const { worker, disk } = this.machine
+    const config = this.#nodeConfig(worker?.parent ?? this.machine)
+    if (worker === null) return config
+    // Every simulated process has its own address, and keeps its port.
+    return { ...workerConfig(config, worker.index, disk, worker.parent.gossipAddress), rpc: config.rpc }
+  }
+
+  #nodeConfig({ config, name, nodeName, zone, demoteWhenSlow }: Machine): Config {
     const { auth } = this.#it
     return {
       ...config,
