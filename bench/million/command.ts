@@ -4,6 +4,8 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { type Command, Option } from 'commander'
 import { setOnLost } from '../../src/loadgen/link.ts'
+import { cores } from '../../src/node/cgroup.ts'
+import { markingThreadFlags } from '../../src/node/launch-settings.ts'
 import { integerFrom } from '../arguments.ts'
 import { removeDirectory, temporaryDirectory } from '../brokers/index.ts'
 import { LocalCluster } from '../cluster/local-cluster.ts'
@@ -98,7 +100,8 @@ async function startFilled({ sessions, data, set, nodeOption, limit, log }: Opti
     mkdirSync(parent, { recursive: true })
     const filling = { sessions, hasUsers: false, commonFilters: [BROADCAST_TOPIC] }
     if (!existsSync(firstData)) await fillDirectory(firstData, filling, common, log)
-    return await LocalCluster.start({ ...common, nodeOptions: nodeOption, program: NODE_PROGRAM, nodes: 1, firstData })
+    const nodeOptions = [...markingThreadFlags(cores()), ...nodeOption]
+    return await LocalCluster.start({ ...common, nodeOptions, program: NODE_PROGRAM, nodes: 1, firstData })
   } finally {
     if (data === undefined) removeDirectory(parent)
   }

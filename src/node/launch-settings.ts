@@ -20,11 +20,16 @@ export function heapFlags(plan: MemoryPlan, nodeOptions = ''): string[] {
     .concat(plan.isTight ? TIGHT_FLAGS : [])
 }
 
+/** V8 marks the heap with four threads. On a small machine, they would leave the event loop only a part of a core. */
+export function markingThreadFlags(cores: number): string[] {
+  return cores > 4 ? [] : [`--concurrent-marking-max-worker-num=${Math.max(1, Math.floor(cores) - 1)}`]
+}
+
 /** Returns the shell commands that the launcher in .build.js evaluates. Variables that are set keep their values. */
-export function launchScript(plan: MemoryPlan, nodeOptions: string): string {
+export function launchScript(plan: MemoryPlan, nodeOptions: string, cores = Number.POSITIVE_INFINITY): string {
   const variables = Object.entries(plan.isTight ? TIGHT_MALLOC : {})
   return [
     ...variables.map(([name, value]) => `export ${name}="\${${name}:-${value}}"`),
-    `heap_flags='${heapFlags(plan, nodeOptions).join(' ')}'`,
+    `heap_flags='${[...heapFlags(plan, nodeOptions), ...markingThreadFlags(cores)].join(' ')}'`,
   ].join('\n')
 }

@@ -6,6 +6,8 @@ import { join } from 'node:path'
 import { afterAll, afterEach, expect, test } from 'vitest'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { diskSpace } from '../../src/kv/engine/disk/disk-space.ts'
+import { cores } from '../../src/node/cgroup.ts'
+import { markingThreadFlags } from '../../src/node/launch-settings.ts'
 import { builtMain } from '../build.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 
@@ -43,7 +45,7 @@ test.skipIf(!hasBusybox && !process.env.CI)(
     const args = ['start', '-m', 'two words', '', '$HOME']
     for (const [program, ...rest] of [[link], ['busybox', 'sh', link], ['build/flockmq']]) {
       const output = execFileSync(program!, [...rest, ...args], { env, encoding: 'utf8' })
-      expect(JSON.parse(output)).toEqual([NODE_FLAGS, args])
+      expect(JSON.parse(output)).toEqual([[...NODE_FLAGS, ...markingThreadFlags(cores())], args])
     }
   },
 )

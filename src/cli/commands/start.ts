@@ -12,6 +12,7 @@ import { LOG_FILE, openDataDirectory } from '../../node/data-dir/data-dir.ts'
 import type { DirectoryLock } from '../../node/data-dir/lock.ts'
 import { optimizeEarly } from '../../node/early-optimization.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
+import { paceGarbageCollection } from '../../node/gc-pacing.ts'
 import { withKubernetesZone } from '../../node/kubernetes-zone.ts'
 import { memoryBytes, memoryPlan } from '../../node/memory-limits.ts'
 import { version } from '../../node/version.ts'
@@ -91,6 +92,7 @@ async function runNode(
   const node = await Promise.race([starting, stopRequested])
   if (node !== 'stop') {
     optimizeEarly()
+    paceGarbageCollection()
     started(node)
     publish(node)
     if ((await Promise.race([node.admitted(), stopRequested])) !== 'stop') {

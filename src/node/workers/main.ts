@@ -12,6 +12,7 @@ import { MetricReader } from '../../telemetry/metric-reader.ts'
 import type { RunningNode, WorkerControl } from '../contract.ts'
 import { openDataDirectory } from '../data-dir/data-dir.ts'
 import { optimizeEarly } from '../early-optimization.ts'
+import { paceGarbageCollection } from '../gc-pacing.ts'
 import { startNode } from '../index.ts'
 import { version } from '../version.ts'
 import type { WorkerCommand, WorkerMessage, WorkerStart } from './messages.ts'
@@ -132,6 +133,7 @@ class WorkerNode {
       },
     })
     optimizeEarly()
+    paceGarbageCollection()
     node.worker!.setLogLevel(logLevel)
     void node.left.then(() => this.#fail(new BrokerError('CONFLICT', 'Worker process was removed from the cluster')))
     return node

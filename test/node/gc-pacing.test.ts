@@ -1,0 +1,32 @@
+import { execFileSync } from 'node:child_process'
+import { expect, test } from 'vitest'
+import { markingFlag } from '../../src/node/gc-pacing.ts'
+import { markingThreadFlags } from '../../src/node/launch-settings.ts'
+
+const GIB = 1024 ** 3
+
+test.each([
+  ['20.19.0', 2, '--no-incremental-marking-task'],
+  ['22.12.0', 2, '--predictable'],
+  ['24.1.0', 64, '--predictable'],
+  ['24.1.0', 1.9, null],
+  ['26.0.0', 64, null],
+])('Node.js %s with %d GiB gets the flag %s', (version, gibibytes, flag) => {
+  expect(markingFlag(version, gibibytes * GIB)).toBe(flag)
+})
+
+test.each([
+  [1, ['--concurrent-marking-max-worker-num=1']],
+  [2, ['--concurrent-marking-max-worker-num=1']],
+  [4, ['--concurrent-marking-max-worker-num=3']],
+  [5, []],
+])('%i cores get the flags %j', (cores, flags) => {
+  expect(markingThreadFlags(cores)).toEqual(flags)
+})
+
+test('this version of Node.js accepts the flags, and its random numbers still differ between processes', () => {
+  const flag = markingFlag(process.versions.node, 2 * GIB) ?? ''
+  const program = `v8.setFlagsFromString('${flag}'), [Math.random(), vm.runInNewContext('Math.random()')].join(' ')`
+  const run = () => execFileSync(process.execPath, [...markingThreadFlags(2), '-p', program], { encoding: 'utf8' })
+  expect(new Set([run(), run()].flatMap((output) => output.trim().split(' ').map(Number))).size).toBe(4)
+})
