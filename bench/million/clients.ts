@@ -8,8 +8,6 @@ import { BROADCAST_TOPIC, REPLY_PREFIX, WILL_PREFIX } from './spec.ts'
 
 const BROADCAST_BYTES = 200
 const BYSTANDER_GAP_MS = 20
-/** The bystander's tenant is the part before the slash. */
-const BYSTANDER_USER = 'bystander/app'
 
 const urlOf = ({ host, port }: Target) => `mqtt://${host}:${port}`
 
@@ -58,7 +56,7 @@ export async function broadcast(target: Target, messages: number, qos: 0 | 1): P
   await Promise.race([Promise.all(publishes), lost]).finally(() => client.endAsync(qos > 0))
 }
 
-/** A client in another tenant that sends QoS 1 messages, one at a time, to its own persistent session. */
+/** A client that sends QoS 1 messages, one at a time, to its own persistent session. */
 export class Bystander {
   readonly #client: MqttClient
   readonly #running: Promise<void>
@@ -80,9 +78,9 @@ export class Bystander {
     this.#running = Promise.race([this.#run(), lost])
   }
 
-  static async start(target: Target): Promise<Bystander> {
+  static async start(target: Target, tenant = 'bystander'): Promise<Bystander> {
     const session = { clientId: 'bystander', clean: false, properties: { sessionExpiryInterval: 30 * 86_400 } }
-    const options = { ...session, username: BYSTANDER_USER, protocolVersion: 5, reconnectPeriod: 0 } as const
+    const options = { ...session, username: `${tenant}/app`, protocolVersion: 5, reconnectPeriod: 0 } as const
     const client = await connectAsync(urlOf(target), options, false)
     await client.subscribeAsync('own', { qos: 1 })
     return new Bystander(client)
@@ -92,7 +90,7 @@ export class Bystander {
   async stop(): Promise<{ longestMs: number; refusals: number; disconnects: number }> {
     this.#isStopped = true
     await this.#running
-    await this.#client.endAsync(!this.#client.connected)
+    await this.#client.endAsync(!this.#client.connected, { properties: { sessionExpiryInterval: 0 } })
     return { longestMs: this.#longestMs, refusals: this.#refusals, disconnects: this.#disconnects }
   }
 

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { untilRoutes } from '../fleet/check-sessions.ts'
 import { formatNumber } from '../report.ts'
-import { BackEnd, broadcast } from './clients.ts'
+import { BackEnd, Bystander, broadcast } from './clients.ts'
 import type { Site } from './site.ts'
 
 export interface PartOptions {
@@ -64,6 +64,7 @@ async function broadcastAndReplies(site: Site, { messages, qos }: PartOptions): 
   const expected = devices * messages
   const backEnd = new BackEnd(nodes.at(-1)!.target)
   await backEnd.start()
+  const neighbour = await Bystander.start(nodes.at(-1)!.target, 'default')
   try {
     await site.measure('broadcast', sessions + devices, async () => {
       const beganMs = performance.now()
@@ -74,12 +75,16 @@ async function broadcastAndReplies(site: Site, { messages, qos }: PartOptions): 
       else site.notes.push(`The broadcast was acknowledged after ${seconds} s.`)
       await site.until('broadcasts received', expected, () => site.count('received'))
     })
-    if (devices === 0) return await checkQueues(site, messages * qos)
-    await site.measure('remaining replies', expected - backEnd.seen.size, async () => {
-      await site.until('replies acknowledged', expected, () => site.count('repliesAcknowledged'))
-      await site.until('replies received', expected, () => backEnd.seen.size)
-    })
+    if (devices > 0)
+      await site.measure('remaining replies', expected - backEnd.seen.size, async () => {
+        await site.until('replies acknowledged', expected, () => site.count('repliesAcknowledged'))
+        await site.until('replies received', expected, () => backEnd.seen.size)
+      })
   } finally {
+    const { longestMs, refusals, disconnects } = await neighbour.stop()
+    site.notes.push(
+      `A bystander in the fleet's own tenant waited up to ${formatNumber(longestMs)} ms, with ${refusals} refusals and ${disconnects} disconnects.`,
+    )
     if (devices > 0) site.notes.push(`The back end received ${backEnd.seen.size} of ${expected} replies.`)
     await backEnd.stop()
   }

@@ -1,9 +1,11 @@
 /** A message to many sessions delays only its publisher. The sizes are lowered, so that 60 devices need 30 slices. */
 
 import { afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
+import type { Step } from '../../src/base/scheduling/scheduler.ts'
 import { StoredSessionWalk } from '../../src/dist/match/session-walk.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
+import { Connection } from '../../src/mqtt/connection/connection.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import type { Machine } from './node.ts'
 import { saveRules } from './save-rules.ts'
@@ -251,6 +253,28 @@ describe('on a healthy cluster', () => {
     backEnd.leave('cut')
     await it.world.run(3_000)
     await fleet.expectAll('online', 'offline')
+  })
+
+  test.each([
+    ['persistent', PERSISTENT_SESSION],
+    ['clean', {}],
+  ])('a broadcast to %s sessions waits behind a crowd of connections', async (_kind, session) => {
+    const fleet = await fleetOn(it, { session, machines: [first] })
+    const backEnd = await fleet.client(first, 'back-end')
+    const { scheduler } = first.node!.services.parts
+    const add = scheduler.add.bind(scheduler)
+    const behindCrowd: Step[] = []
+    vi.spyOn(scheduler, 'isCrowded').mockReturnValue(true)
+    vi.spyOn(scheduler, 'add').mockImplementation((workClass, step) => {
+      if (step.tenant === fleet.tenant && !(step instanceof Connection)) behindCrowd.push(step)
+      else add(workClass, step)
+    })
+    void backEnd.publish(ALL, 'a')
+    await it.world.run(1_000)
+    expect(fleet.reached()).toBeLessThanOrEqual(2)
+    vi.restoreAllMocks()
+    for (const step of behindCrowd) add('live', step)
+    await fleet.expectAll('a')
   })
 
   test('a publisher needs no ping while its broadcasts are acknowledged', async () => {

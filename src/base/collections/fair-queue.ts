@@ -15,6 +15,10 @@ export class TenantFairQueue<Item extends { readonly tenant: string }> {
     this.#queues.set(item.tenant, queue)
   }
 
+  countOf(tenant: string): number {
+    return this.#queues.get(tenant)?.length ?? 0
+  }
+
   /** Removes and returns the next item. The queue must not be empty. */
   take(): Item {
     const [tenant, queue] = this.#queues.entries().next().value!

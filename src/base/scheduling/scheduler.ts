@@ -45,6 +45,10 @@ const FRESH_MS = 0.1
 /** Maximum steps of one queue in a turn. It ends the turn on a simulated clock, which does not advance within it. */
 const STEPS_MAX = 1_024
 const ASYNC_STEPS_MAX = 64
+/** More waiting connections are a crowd. */
+const WAITING_CONNECTIONS_MAX = 512
+/** Input that arrives later in a turn is queued. Pausing a socket has a cost, so this is far above the budget. */
+const INPUT_MS_MAX = 100
 /** A job rests twice as long as it works, so that most live messages find the event loop free. A short job never rests. */
 const PACE = { share: 1 / 3, msMin: 0, msMax: 50, afterMs: 1_000 }
 
@@ -98,7 +102,8 @@ export class Scheduler {
 
   /** Whether new input must wait for a later turn, usually because other live work is already waiting. */
   get congested(): boolean {
-    return this.#queues.live.count > 0 || this.#isOverrun
+    if (this.#queues.live.count > 0 || this.#isOverrun) return true
+    return this.#callbacksNext > 0 && this.#clock.monotonic() - this.#startMs > INPUT_MS_MAX
   }
 
   /**
@@ -125,6 +130,14 @@ export class Scheduler {
     this.#waiting++
     if (step.continuesAsync === true) this.#waitingAsync++
     this.#plan()
+  }
+
+  /**
+   * Whether a crowd of the tenant's connections waits to be read. The next slice of its broadcast then waits behind them, so
+   * that a fleet is not sent a command faster than its replies are read.
+   */
+  isCrowded(tenant: string): boolean {
+    return this.#queues.live.countOf(tenant) > WAITING_CONNECTIONS_MAX
   }
 
   /** Resolves as a step of the tenant. */

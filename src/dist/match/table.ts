@@ -269,7 +269,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
       if (compareBytes(span.start!, span.end!) < 0) parts.push({ reader, span })
     }
     for (const { reader, span } of parts.sort((a, b) => compareBytes(a.span.start!, b.span.start!))) {
-      const cursor = reader.cursor(span)
+      const cursor = reader.cursor({ start: span.start, end: span.end, hasTextKeys: true })
       try {
         while (cursor.next()) if (!visit(cursor.key, cursor.value)) return
       } finally {

@@ -456,11 +456,13 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   /**
    * Whether the input is only plain acknowledgements, and no more than the deliveries in flight can have. Those do not wait
-   * behind the publishers, because their consumer gets nothing until they are read.
+   * behind the publishers, because their consumer gets nothing until they are read. Neither does a lone PINGREQ, whose client
+   * would take the wait for a dead broker.
    */
   #isAcknowledging(chunk: Buffer): boolean {
     for (let at = 0; at < chunk.length; at += 2 + chunk[at + 1]!) {
       const type = chunk[at]! >> 4
+      if (type === PACKET.PINGREQ && chunk.length === 2) break
       if (type !== PACKET.PUBACK && type !== PACKET.PUBREC && type !== PACKET.PUBCOMP) return false
     }
     const countMax = Math.max(PACKETS_PER_CHECK, this.#deliveries?.inFlight ?? 0)
@@ -618,6 +620,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
         this.#services.events.report('client.pinged', this.#client.tenant, this.#client.clientId, 0, {})
         const at = this.output.reserve(2)
         writePingresp(this.output.buffer!, at)
+        // An idle fleet's pings would otherwise each hold a slab until the turn ends.
+        if (this.output.pendingBytes === 2 && !reader.pending()) this.output.flush()
         return
       }
     }

@@ -25,7 +25,7 @@ const BROADCAST_BYTES = 800
 const SUBSCRIBERS_PER_CLOCK_READ = 16
 
 export interface CleanBroadcastParts {
-  scheduler: Pick<Scheduler, 'add' | 'exhausted'>
+  scheduler: Pick<Scheduler, 'add' | 'exhausted' | 'isCrowded'>
   events: Pick<EventBus, 'drop'>
   sizes: { cleanSessionsMax: number; slice: number }
 }
@@ -138,9 +138,9 @@ export class CleanBroadcasts {
         subscriber.output.flush()
         if (visited % SUBSCRIBERS_PER_CLOCK_READ === 0 && scheduler.exhausted()) break
       }
-      scheduler.add('live', step)
+      scheduler.add('live', scheduler.isCrowded(tenant) ? { tenant, resume } : step)
     }
-    // The walks take turns with the tenant's connections, instead of waiting behind all of them.
+    // The walks take turns with the tenant's connections, unless those are a crowd.
     const step = { tenant: `\0broadcasts ${tenant}`, resume }
     scheduler.add('live', step)
   }

@@ -49,12 +49,14 @@ export interface BroadcastParts {
 
 export class SessionBroadcasts {
   readonly #dist: BroadcastParts['dist']
+  readonly #scheduler: Scheduler
   readonly #slice: number
   readonly #window: WriteWindow
   readonly #turns = new TenantFairQueue<Job>()
 
   constructor({ clock, scheduler, dist, broadcastSizes = BROADCAST_SIZES }: BroadcastParts) {
     this.#dist = dist
+    this.#scheduler = scheduler
     this.#slice = broadcastSizes.slice
     this.#window = new WriteWindow(clock, scheduler, ALL_SLICES)
   }
@@ -80,8 +82,12 @@ export class SessionBroadcasts {
       broadcast.ended(job.error)
     } else if (job.inFlight < OWN_SLICES_MAX) {
       job.isWaiting = true
-      this.#turns.push(job)
-      this.#window.wait(WINDOW, this.#takeTurn)
+      const resume = () => {
+        this.#turns.push(job)
+        this.#window.wait(WINDOW, this.#takeTurn)
+      }
+      if (this.#scheduler.isCrowded(job.tenant)) this.#scheduler.add('live', { tenant: job.tenant, resume })
+      else resume()
     }
   }
 

@@ -309,3 +309,31 @@ test('a long job rests only while clients send', async () => {
   expect(await restsMs(1_000, false)).toBe(0)
   expect([await restsMs(10, true), await restsMs(500, true), await restsMs(10, false)]).toEqual([20, 50, 0])
 })
+
+describe('a fleet', () => {
+  function start() {
+    const clock = { now: 0 }
+    const loop = new Loop()
+    return { clock, loop, turn: new Scheduler({ clock: { monotonic: () => clock.now }, defer: loop.defer }) }
+  }
+
+  test('that sends one packet on each connection does not prolong a turn beyond 100 ms', () => {
+    const { clock, loop, turn } = start()
+    const devices = Array.from({ length: 5_000 }, () => new Parser(turn, clock))
+    for (const device of devices) device.data(1)
+    expect(clock.now).toBe(100 + BATCH_MS)
+    while (turn.congested) loop.turn()
+    expect(devices.filter(({ work }) => work > 0)).toEqual([])
+  })
+
+  test('is a crowd while more than 512 of its connections wait', () => {
+    const { loop, turn } = start()
+    const wait = () => turn.add('live', { tenant: 'fleet', resume: () => {} })
+    for (let i = 0; i < 512; i++) wait()
+    expect(turn.isCrowded('fleet')).toBe(false)
+    wait()
+    expect([turn.isCrowded('fleet'), turn.isCrowded('other')]).toEqual([true, false])
+    loop.turn()
+    expect(turn.isCrowded('fleet')).toBe(false)
+  })
+})

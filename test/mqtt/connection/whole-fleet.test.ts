@@ -82,3 +82,13 @@ test('subscribers whose routes were lost are disconnected in slices', async () =
   expect(most).toBeLessThanOrEqual(CALLS_PER_TURN_MAX)
   expect(devices.filter(({ closed }) => !closed)).toEqual([])
 })
+
+test('a ping is answered while the publishes of other connections wait for their turn', async () => {
+  const { scheduler, devices } = await fleetCounting('disconnect')
+  vi.spyOn(scheduler, 'congested', 'get').mockReturnValue(true)
+  const waiting = vi.spyOn(scheduler, 'add').mockImplementation(() => {})
+  devices[0]!.publish('reply')
+  devices[1]!.send({ type: 'pingreq' })
+  await devices[1]!.expect('pingresp')
+  expect(waiting).toHaveBeenCalledTimes(1)
+})
