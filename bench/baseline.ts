@@ -48,6 +48,11 @@ const CASES = {
   'fan-out': { scenario: 'fan-out', mosquitto: true },
   wildcard: { scenario: 'wildcard' },
   offline: { scenario: 'offline-acks' },
+  broadcast: {
+    scenario: 'offline-fan-out',
+    load: { sessions: 30_000, payload: 200, messages: 5, inFlight: 1 },
+    mosquitto: true,
+  },
   connects: { scenario: 'connect', mosquitto: true },
   'cluster-persistent': { scenario: 'persistent-online', load: { inFlight: 16 }, cluster: true },
   'cluster-group': { scenario: 'persistent-shared', load: { inFlight: 16 }, cluster: true },
@@ -81,6 +86,7 @@ const GOALS: Goal[] = [
   { name: 'fan-out', metric: 'perSecond', over: 'baseline', min: 0.95 },
   { name: 'wildcard', metric: 'perSecond', over: 'baseline', min: 0.95 },
   { name: 'offline', metric: 'perSecond', over: 'baseline', min: 0.95 },
+  { name: 'broadcast', metric: 'cpuMicros', over: 'mosquitto', max: 1 / 4 },
   { name: 'connects', metric: 'perSecond', over: 'mosquitto', min: 0.6 },
 ]
 
