@@ -10,7 +10,6 @@ import type { ConfigSource, Launch, RunningNode } from '../../node/contract.ts'
 import { AuthenticationOmitted } from '../../node/data-dir/authentication-file.ts'
 import { LOG_FILE, openDataDirectory } from '../../node/data-dir/data-dir.ts'
 import type { DirectoryLock } from '../../node/data-dir/lock.ts'
-import { optimizeEarly } from '../../node/early-optimization.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
 import { paceGarbageCollection } from '../../node/gc-pacing.ts'
 import { withKubernetesZone } from '../../node/kubernetes-zone.ts'
@@ -91,7 +90,6 @@ async function runNode(
   const starting = startNode(config, { ...context, launch, catchDamage, restarted: publish })
   const node = await Promise.race([starting, stopRequested])
   if (node !== 'stop') {
-    optimizeEarly()
     paceGarbageCollection()
     started(node)
     publish(node)

@@ -11,7 +11,6 @@ import { createLogger, type LeveledLogger } from '../../telemetry/logging.ts'
 import { MetricReader } from '../../telemetry/metric-reader.ts'
 import type { RunningNode, WorkerControl } from '../contract.ts'
 import { openDataDirectory } from '../data-dir/data-dir.ts'
-import { optimizeEarly } from '../early-optimization.ts'
 import { paceGarbageCollection } from '../gc-pacing.ts'
 import { startNode } from '../index.ts'
 import { version } from '../version.ts'
@@ -132,7 +131,6 @@ class WorkerNode {
         },
       },
     })
-    optimizeEarly()
     paceGarbageCollection()
     node.worker!.setLogLevel(logLevel)
     void node.left.then(() => this.#fail(new BrokerError('CONFLICT', 'Worker process was removed from the cluster')))

@@ -16,7 +16,7 @@ import type {
 
 /** The Node.js flags that a worker inherits. Others, such as `--inspect` and `--test`, must apply to one process only. */
 const INHERITED_FLAG =
-  /^--((max|initial|interrupt|concurrent)[-_][\w-]+=|enable-source-maps|(cpu|heap|perf-basic)-prof$|no-logfile-per-isolate$|logfile=\+$)/
+  /^--((max|initial|concurrent)[-_][\w-]+=|enable-source-maps|(cpu|heap|perf-basic)-prof$|no-logfile-per-isolate$|logfile=\+$)/
 
 /** A worker that has missed this many polls (2 s) gets new connections only if no other worker responds. */
 const SLOW_POLLS = 8
