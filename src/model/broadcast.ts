@@ -11,7 +11,7 @@ export interface BroadcastSizes {
   slice: number
 }
 
-export const BROADCAST_SIZES: BroadcastSizes = { sessionsMax: 2_000, cleanSessionsMax: 10_000, slice: 128 }
+export const BROADCAST_SIZES: BroadcastSizes = { sessionsMax: 5_000, cleanSessionsMax: 10_000, slice: 128 }
 
 /**
  * How long an HTTP or gRPC call waits for the outcome of a publish. It must outlast a broadcast. A publish that makes no
