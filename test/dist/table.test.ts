@@ -492,6 +492,23 @@ describe('sessions that are too many to list', () => {
     expect(rest(walk, 1).map(({ inbox }) => inbox)).toEqual(['b', 'c', 'e', 'g'])
   })
 
+  test('a repeated walk reuses its sessions until their routes change', () => {
+    const fixture = fleet(['a', 'b', 'c'])
+    const walk = () => rest(fixture.table.match(TENANT, 'all').unlisted!.walk(), 2)
+    const names = () => walk().map(({ inbox, qos }) => `${inbox}${qos}`)
+    fixture.table.match(TENANT, 'all').unlisted!.walk().next(1)
+    const first = walk()
+    expect(walk().map((session, i) => session === first[i])).toEqual([true, true, true])
+    fixture.apply(onInbox('all', 'd'))
+    expect(names()).toEqual(['a0', 'b0', 'c0', 'd0'])
+    fixture.apply(onInbox('all', 'b', { qos: 1 }))
+    expect(names()).toEqual(['a0', 'b1', 'c0', 'd0'])
+    fixture.apply({ ...onInbox('all', 'a'), op: 'remove' })
+    expect(names()).toEqual(['b1', 'c0', 'd0'])
+    fixture.apply(onInbox('#', 'e'))
+    expect(names()).toEqual(['b1', 'c0', 'd0', 'e0'])
+  })
+
   test('the other receivers are listed, and the entry does not grow with the fleet', () => {
     const connector = connectorInbox({ name: 'c', id: '1' }, 0, 1)
     const bytes = [10, 1_000].map((size) => {

@@ -12,6 +12,7 @@ import { MatchCache } from './cache.ts'
 import { buildEntry, type CachedTopic } from './entry.ts'
 import { GroupQueueIndex } from './group-queues.ts'
 import { Interner, LevelBuffer } from './interner.ts'
+import { LastWalk } from './last-walk.ts'
 import { type ScanRoutes, StoredSessionWalk } from './session-walk.ts'
 import { RouteTrie } from './trie.ts'
 
@@ -87,7 +88,11 @@ export class RouteTable implements RangeObserver<RouteChange> {
   constructor(options: RouteTableOptions) {
     this.#options = options
     const { sessionsMax } = options.broadcastSizes ?? BROADCAST_SIZES
-    this.#listing = { sessionsMax, openWalk: (tenant, filters) => this.#openWalk(tenant, filters) }
+    const last = new LastWalk()
+    this.#listing = {
+      sessionsMax,
+      openWalk: (tenant, filters, owner) => last.walk(owner, () => this.#openWalk(tenant, filters)),
+    }
     this.#clear()
   }
 

@@ -4,7 +4,7 @@ import { unpackOptions } from '../subscription-options.ts'
 import { type MergedInbox, mergeRoute } from './merged-inbox.ts'
 import type { RouteTrie } from './trie.ts'
 
-export type OpenWalk = (tenant: TenantId, filters: readonly string[]) => SessionWalk
+export type OpenWalk = (tenant: TenantId, filters: readonly string[], owner: UnlistedSessions) => SessionWalk
 
 /** The lookup of a route ignores its options. */
 const ANY_OPTIONS = unpackOptions(0)
@@ -44,6 +44,6 @@ export class FilterSessions implements UnlistedSessions {
   }
 
   walk(): SessionWalk {
-    return this.#openWalk(this.#tenant, this.#filters)
+    return this.#openWalk(this.#tenant, this.#filters, this)
   }
 }
