@@ -310,19 +310,19 @@ const RETAINED: readonly Mutation[] = [
 
 const ROUTING: readonly Mutation[] = [
   {
-    file: 'mqtt/routing/fanout.ts',
+    file: 'mqtt/routing/local-targets.ts',
     before: 'target.qos = Math.max(target.qos, options.qos)',
     after: 'target.qos = options.qos',
     caughtBy: 'overlapping subscriptions give one copy with the highest QoS',
   },
   {
-    file: 'mqtt/routing/fanout.ts',
+    file: 'mqtt/routing/local-targets.ts',
     before: 'else target.subscriptionIds.push(options.subscriptionId)',
     after: 'else target.subscriptionIds = [options.subscriptionId]',
     caughtBy: 'the one copy carries the identifiers of all its subscriptions',
   },
   {
-    file: 'mqtt/routing/deliver.ts',
+    file: 'mqtt/routing/local-targets.ts',
     before: 'if (target.noLocal && target.subscriber.clientId === publication.publisher) {',
     after: "if (target.noLocal && target.subscriber.clientId === '') {",
     caughtBy: 'a client gets its own message only through subscriptions without No Local',
