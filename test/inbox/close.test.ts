@@ -17,7 +17,14 @@ test("a stopping node closes a fleet's feeds in slices, and does not wait for al
   const scheduler = new Scheduler({ clock: { ...clock, monotonic: () => closed }, defer: loop.defer })
   const observer = new InboxObserver(log, defer)
   const inbox = createStoreClient({
-    ...{ ranges: {} as never, observer, clock, defer, scheduler, log, node: 'n1', ...readParts(clock, defer) },
+    ranges: {} as never,
+    observer,
+    clock,
+    defer,
+    scheduler,
+    log,
+    node: 'n1',
+    ...readParts(clock, defer),
     others: { peers: cluster.peers, led: () => [] },
     leases: cluster.nodeLeases(),
     isOpen: () => true,
