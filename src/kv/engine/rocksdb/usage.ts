@@ -15,6 +15,12 @@ export interface UsageSource {
   cursor(family: Family): Cursor
 }
 
+/**
+ * A family with more bytes in its files is not counted. A cursor must skip each deleted key until compaction, and those
+ * of 250,000 expiry timers took it 150 ms.
+ */
+const COUNTED_FILE_BYTES_MAX = 4 * 2 ** 20
+
 /** Estimates the size of each RocksDB column family, and reports the compaction backlog. */
 export class Usage {
   readonly #source: UsageSource
@@ -33,14 +39,14 @@ export class Usage {
 
   /**
    * Returns a RocksDB column family's size in bytes, exactly if it is small. Otherwise it is the size of its SST files,
-   * which are compressed below level 1, plus an estimate of its memtables. Takes up to 50 us.
+   * which are compressed below level 1, plus an estimate of its memtables.
    */
   bytes(family: Family): number {
-    const counted = countFirst(() => this.#source.cursor(family))
-    if (counted.all) return counted.bytes
     const inFiles = this.#source.monitor.engineStats.families[family]?.bytes ?? 0
     const inMemory = Math.min(this.#written[FAMILIES.indexOf(family)]!, flushedBytes(this.#source.tuning, family))
-    return Math.max(counted.bytes, inFiles + inMemory)
+    if (inFiles > COUNTED_FILE_BYTES_MAX) return inFiles + inMemory
+    const counted = countFirst(() => this.#source.cursor(family))
+    return counted.all ? counted.bytes : Math.max(counted.bytes, inFiles + inMemory)
   }
 
   /** Whether the family is empty, has no files, and has not been written to since startup. */
