@@ -7,7 +7,8 @@ export interface StoreLimits {
   bytesMax: number
   /**
    * Maximum commands and bytes per Raft log entry. This bounds the duration of a store loop iteration and the delay of
-   * a heartbeat. A single client batch is never split. Default 4,096 and 1 MiB.
+   * a heartbeat. An entry has fewer commands if applying them would take longer than `applyMsMax`. A single client batch is
+   * never split. Default 4,096 and 1 MiB.
    */
   entryCommandsMax: number
   entryBytesMax: number

@@ -118,10 +118,16 @@ export class Proposals {
     this.#queue.push({ type: 'admin', make, answer })
   }
 
-  /** Builds the next log entry from the proposal queue. Returns null if the queue is empty. */
-  next(nowMs: number): Proposal | null {
+  /**
+   * Builds the next log entry from the proposal queue. Returns null if the queue is empty.
+   * @param countMax the commands that can be applied in time. The entry may have a full batch in any case.
+   */
+  next(nowMs: number, countMax: number): Proposal | null {
     while (this.#queue.length > 0) {
-      const proposal = this.#queue.peek()!.type === 'admin' ? this.#nextAdminEntry(nowMs) : this.#nextCommands(nowMs)
+      const proposal =
+        this.#queue.peek()!.type === 'admin'
+          ? this.#nextAdminEntry(nowMs)
+          : this.#nextCommands(nowMs, Math.max(FULL_COMMANDS, countMax))
       if (proposal !== null) return proposal
     }
     return null
@@ -200,14 +206,14 @@ export class Proposals {
     }
   }
 
-  #nextCommands(nowMs: number): Proposal | null {
+  #nextCommands(nowMs: number, countMax: number): Proposal | null {
     const taken: ProposedBatch[] = []
     let count = 0
     let bytes = 0
     for (let head = this.#queue.peek(); head?.type === 'commands'; head = this.#queue.peek()) {
       const { batch, answer } = head
       const { entryCommandsMax, entryBytesMax } = this.#limits
-      const full = count + batch.run.count > entryCommandsMax || bytes + batch.bytes > entryBytesMax
+      const full = count + batch.run.count > Math.min(countMax, entryCommandsMax) || bytes + batch.bytes > entryBytesMax
       if (full && count > 0) break
       this.#queue.shift()
       this.#countWaiting(batch, -1)

@@ -320,7 +320,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
 
   /** Proposes the next log entry to Raft. Returns false if the proposal queue is empty. */
   #propose(nowMs: number): boolean {
-    const proposal = this.#proposals.next(nowMs)
+    const { applyMsMax, entryCommandsMax } = this.#context.limits
+    const proposal = this.#proposals.next(nowMs, this.#applyCost.countWithin(applyMsMax, entryCommandsMax))
     if (proposal === null) return false
     const coprocessor = this.#coprocessor
     const data = encodeEntry(proposal.entry, (commands) => coprocessor.encode(commands))
