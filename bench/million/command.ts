@@ -26,6 +26,8 @@ interface Options extends SiteOptions, PartOptions {
 }
 
 const NODE_PROGRAM = fileURLToPath(new URL('./node.js', import.meta.url))
+/** The heap limit that docs/deployment.md asks for with 250,000 connections. */
+const HEAP_FLAG = '--max-old-space-size=8192'
 const PART_NAMES = Object.keys(PARTS) as PartName[]
 const SCOPE =
   "The devices' connections are in memory, so this leaves out the kernel and TLS. The devices' own work counts as the node's."
@@ -100,7 +102,7 @@ async function startFilled({ sessions, data, set, nodeOption, limit, log }: Opti
     mkdirSync(parent, { recursive: true })
     const filling = { sessions, hasUsers: false, commonFilters: [BROADCAST_TOPIC] }
     if (!existsSync(firstData)) await fillDirectory(firstData, filling, common, log)
-    const nodeOptions = [...markingThreadFlags(cores()), ...nodeOption]
+    const nodeOptions = [...markingThreadFlags(cores()), HEAP_FLAG, ...nodeOption]
     return await LocalCluster.start({ ...common, nodeOptions, program: NODE_PROGRAM, nodes: 1, firstData })
   } finally {
     if (data === undefined) removeDirectory(parent)

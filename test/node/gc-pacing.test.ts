@@ -1,18 +1,18 @@
 import { execFileSync } from 'node:child_process'
 import { expect, test } from 'vitest'
-import { markingFlag } from '../../src/node/gc-pacing.ts'
+import { markingFlags } from '../../src/node/gc-pacing.ts'
 import { markingThreadFlags } from '../../src/node/launch-settings.ts'
 
 const GIB = 1024 ** 3
 
 test.each([
-  ['20.19.0', 2, '--no-incremental-marking-task'],
-  ['22.12.0', 2, '--predictable'],
-  ['24.1.0', 64, '--predictable'],
-  ['24.1.0', 1.9, null],
-  ['26.0.0', 64, null],
-])('Node.js %s with %d GiB gets the flag %s', (version, gibibytes, flag) => {
-  expect(markingFlag(version, gibibytes * GIB)).toBe(flag)
+  ['20.19.0', 2, ['--no-incremental-marking-task']],
+  ['22.12.0', 2, ['--predictable']],
+  ['24.1.0', 64, ['--predictable', '--external-memory-accounted-in-global-limit', '--heap-growing-percent=20']],
+  ['24.1.0', 1.9, []],
+  ['26.0.0', 64, []],
+])('Node.js %s with %d GiB gets the flags %j', (version, gibibytes, flags) => {
+  expect(markingFlags(version, gibibytes * GIB)).toEqual(flags)
 })
 
 test.each([
@@ -25,8 +25,8 @@ test.each([
 })
 
 test('this version of Node.js accepts the flags, and its random numbers still differ between processes', () => {
-  const flag = markingFlag(process.versions.node, 2 * GIB) ?? ''
-  const program = `v8.setFlagsFromString('${flag}'), [Math.random(), vm.runInNewContext('Math.random()')].join(' ')`
+  const flags = markingFlags(process.versions.node, 2 * GIB).join(' ')
+  const program = `v8.setFlagsFromString('${flags}'), [Math.random(), vm.runInNewContext('Math.random()')].join(' ')`
   const run = () => execFileSync(process.execPath, [...markingThreadFlags(2), '-p', program], { encoding: 'utf8' })
   expect(new Set([run(), run()].flatMap((output) => output.trim().split(' ').map(Number))).size).toBe(4)
 })
