@@ -51,3 +51,52 @@ test.each([
   await world.run(5_000)
   expect({ answered, largest: Math.max(...sizes) }).toEqual({ answered: BATCHES + 1, largest })
 })
+
+test('the busy ranges of a lone node take turns, so that their entries do not add up to a stall', async () => {
+  const world = new World({ seed: 1 })
+  const machine = world.process('s1')
+  machine.restart()
+  const [clock, defer] = [machine.clock(), machine.defer()]
+  const busyMs = { total: 0, turn: 0, longest: 0 }
+  const store = new Store({
+    isOpen: () => true,
+    engine: machine.disk('db'),
+    clock: {
+      now: () => clock.now(),
+      after: (ms, callback) => clock.after(ms, callback),
+      monotonic: () => busyMs.total,
+    },
+    defer: (callback) =>
+      defer(() => {
+        busyMs.turn = 0
+        callback()
+      }),
+    random: world.random,
+    storeId: 's1',
+    log: silentLogger,
+    send: () => {},
+  })
+  const toy = new Toy()
+  const mutate = toy.mutate.bind(toy)
+  toy.mutate = (...args) => {
+    busyMs.total += 40
+    busyMs.turn += 40
+    busyMs.longest = Math.max(busyMs.longest, busyMs.turn)
+    return mutate(...args)
+  }
+  const keys = [...'abcdefghijklmnop']
+  const splits = keys.slice(1).map((key) => bytes(`k${key}`))
+  const transport = store.open(toy, new ToyObserver(), { splits, stores: ['s1'] })
+  await world.run(5_000)
+  const answered: string[] = []
+  for (const [i, key] of keys.entries()) {
+    const { id, epoch } = store.ranges()[i]!.descriptor
+    const commands = [{ type: 'append', key, word: 'x' }]
+    const run = { stream: '', answered: 0, previous: 0, first: 1, count: 1 }
+    const batch = { range: id, epochVersion: epoch.version, run, commands, keys: [bytes(`k${key}`)], bytes: 10 }
+    transport.propose('s1', { ...batch, early: false }, (error) => answered.push(error?.message ?? key))
+  }
+  await world.run(5_000)
+  expect(answered).toEqual(keys)
+  expect(busyMs.longest).toBe(80)
+})

@@ -79,6 +79,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   #proposedMs = 0
   /** True if no entry has been proposed for `SLOW_COMMIT_MS`. */
   #isProposalDue = false
+  /** True while this replica keeps its place in the run queue for a later turn. */
+  #isPostponed = false
   /** True from when more entries wait than fit one Ready, until all committed ones are applied. */
   #isCatchingUp = false
   #closed: BrokerError | null = null
@@ -198,10 +200,13 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
 
   advance(nowMs: number, writeBatch: WriteBatch, proposes: boolean): void {
     if (this.#closed !== null) return
-    if (this.group.leads && proposes) {
+    const { limits, runQueue } = this.#context
+    // A sole voter applies an entry as it proposes it, so it waits for the next turn if other ranges have used this one.
+    if (proposes) this.#isPostponed = this.group.singleVoter && runQueue.busyMs > limits.applyMsMax
+    if (this.#isPostponed) runQueue.wake(this)
+    else if (this.group.leads && proposes) {
       // An entry cannot be interrupted, so a full batch of wills would stall every replica of a slow cluster in turn.
-      const { applyMsMax, dueMax } = this.#context.limits
-      const due = this.#scheduled.take(nowMs, this.#applyCost.countWithin(applyMsMax, dueMax))
+      const due = this.#scheduled.take(nowMs, this.#applyCost.countWithin(limits.applyMsMax, limits.dueMax))
       if (due !== null) this.#proposals.pushScheduled(due, this.#scheduled.onCompleted, nowMs)
       this.#isProposalDue = Math.abs(nowMs - this.#proposedMs) >= SLOW_COMMIT_MS
       while (this.#mayPropose && this.#propose(nowMs)) {}
