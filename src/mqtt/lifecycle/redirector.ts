@@ -29,6 +29,10 @@ const TICK_MS = 100
  * still connecting.
  */
 const PASS_MS = 1_000
+/** Maximum redirected clients whose sessions are still being closed. More would only queue before other clients' writes. */
+export const CLOSING_MAX = 1_024
+/** A session stops counting after this time, so that a range without a quorum cannot stop a drain. */
+export const CLOSING_MS_MAX = 3_000
 
 /**
  * Closes connections at a limited rate, so that their clients reconnect to another node. MQTT 5 clients get a reason
@@ -44,6 +48,8 @@ export class Redirector {
   #beganMs = 0
   #candidates: Iterator<Redirectable | null> = [].values()
   #tokens = 0
+  /** The redirected clients whose sessions are being closed, each with the time of its redirect, oldest first. */
+  readonly #closing = new Map<Redirectable, number>()
   #stopTimer: () => void = () => {}
   #moved = 0
   /** The redirect rate and target servers while the node is draining, and null otherwise. */
@@ -136,7 +142,7 @@ export class Redirector {
     const request = this.#request!
     const candidates = this.#candidates
     const untilMs = this.#clock.monotonic() + this.#scheduler.backgroundMs
-    while (this.#tokens >= 1) {
+    while (this.#tokens >= 1 && this.#mayClose()) {
       const next = this.#connections.size <= request.keep || this.#moved >= request.count ? null : candidates.next()
       if (next === null || next.done) return this.#endPass()
       if (next.value !== null) {
@@ -147,7 +153,8 @@ export class Redirector {
         return this.#scheduler.add('background', { tenant: '\0redirects', resume })
       }
     }
-    this.#tokens += (request.perSecond * TICK_MS) / 1_000
+    // Tokens that could not be used are not saved up.
+    this.#tokens = Math.min(this.#tokens, 1) + (request.perSecond * TICK_MS) / 1_000
     this.#stopTimer = this.#clock.after(TICK_MS, () => this.#tick())
   }
 
@@ -156,7 +163,15 @@ export class Redirector {
     this.#moved++
     this.#movedTotal++
     const { reasonCode, reason } = this.#reasonFor(reference)
-    void connection.disconnect(reasonCode, reason, reference)
+    const closed = () => void this.#closing.delete(connection)
+    this.#closing.set(connection, this.#clock.monotonic())
+    connection.disconnect(reasonCode, reason, reference).then(closed, closed)
+  }
+
+  #mayClose(): boolean {
+    if (this.#closing.size < CLOSING_MAX) return true
+    const [oldest, sinceMs] = this.#closing.entries().next().value!
+    return this.#clock.monotonic() - sinceMs >= CLOSING_MS_MAX && this.#closing.delete(oldest)
   }
 
   /** Slowness is a temporary fault, so a client that is given no other address gets a code that it retries. */
