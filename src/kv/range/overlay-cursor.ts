@@ -1,5 +1,6 @@
-import { compareBytes, earlierEnd, laterStart, within } from '../engine/bytes.ts'
+import { compareBytes, earlierEnd, laterStart } from '../engine/bytes.ts'
 import type { Bounds, Cursor } from '../engine/engine.ts'
+import { type KeySpan, spanAt } from './key-spans.ts'
 
 /** A write that is not in the storage engine yet. */
 export interface UnstoredWrite {
@@ -15,18 +16,13 @@ export interface UnstoredWrite {
 export class OverlayCursor implements Cursor {
   readonly #below: Cursor
   readonly #pending: readonly UnstoredWrite[]
-  readonly #deleted: readonly { start: Uint8Array; end: Uint8Array }[]
+  readonly #deleted: readonly KeySpan[]
   readonly #bounds: Bounds
   /** Index of the first pending key at or after the cursor's position. */
   #at = 0
   #state: 'fresh' | 'below' | 'pending' | 'lost' = 'fresh'
 
-  constructor(
-    below: Cursor,
-    pending: readonly UnstoredWrite[],
-    deleted: readonly { start: Uint8Array; end: Uint8Array }[],
-    bounds: Bounds,
-  ) {
+  constructor(below: Cursor, pending: readonly UnstoredWrite[], deleted: readonly KeySpan[], bounds: Bounds) {
     this.#below = below
     this.#pending = pending
     this.#deleted = deleted
@@ -68,7 +64,7 @@ export class OverlayCursor implements Cursor {
         this.#state = 'lost'
         return false
       }
-      if (found === pending ? this.#pending[at]!.value !== null : this.#deletionOf(found) === undefined) {
+      if (found === pending ? this.#pending[at]!.value !== null : spanAt(this.#deleted, found) === undefined) {
         return this.#seekFrom(found)
       }
       end = found
@@ -107,17 +103,13 @@ export class OverlayCursor implements Cursor {
         this.#state = 'lost'
         return false
       }
-      const deletion = this.#deletionOf(this.#below.key)
+      const deletion = spanAt(this.#deleted, this.#below.key)
       if (deletion === undefined) {
         this.#state = 'below'
         return true
       }
       this.#below.seek(deletion.end)
     }
-  }
-
-  #deletionOf(key: Uint8Array): { end: Uint8Array } | undefined {
-    return this.#deleted.find((each) => within(key, each))
   }
 
   #lowerBound(key: Uint8Array): number {

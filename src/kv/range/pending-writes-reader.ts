@@ -1,8 +1,10 @@
-import { compareBytes, equalKeys, hashOfKey, within } from '../engine/bytes.ts'
+import { compareBytes, equalKeys, hashOfKey } from '../engine/bytes.ts'
 import type { Bounds, Cursor, Write } from '../engine/engine.ts'
 import { getMany } from './boundary.ts'
 import type { Reader } from './coprocessor.ts'
+import { addSpan, type KeySpan, spanAt } from './key-spans.ts'
 import { OverlayCursor, type UnstoredWrite } from './overlay-cursor.ts'
+import type { KeyWrite } from './write-set.ts'
 
 interface Pending extends UnstoredWrite {
   /** The next pending write in this hash table bucket, or null at the end of the chain. */
@@ -27,7 +29,8 @@ export class PendingWritesReader implements Reader {
   #indexed = 0
   /** The writes that are not in the storage engine yet, by the hash of their key. */
   #pending = new Map<number, Pending>()
-  #deleted: { start: Uint8Array; end: Uint8Array }[] = []
+  /** The keys that pending writes delete as spans. A change replaces the array, because open cursors read it. */
+  #deleted: readonly KeySpan[] = []
   /**
    * A sorted copy of the writes that are not in the storage engine yet, for use by cursors. When the writes change, a
    * new array is built, so that open cursors are not affected.
@@ -59,7 +62,7 @@ export class PendingWritesReader implements Reader {
     this.#index()
     const pending = this.#find(hashOfKey(key), key)
     if (pending !== null) return pending.value ?? undefined
-    return this.#deleted.some((each) => within(key, each)) ? undefined : this.#below.get(key)
+    return spanAt(this.#deleted, key) ? undefined : this.#below.get(key)
   }
 
   getMany(keys: readonly Uint8Array[]): (Uint8Array | undefined)[] {
@@ -69,7 +72,7 @@ export class PendingWritesReader implements Reader {
     return keys.map((key, i) => {
       const pending = this.#find(hashOfKey(key), key)
       if (pending !== null) return pending.value ?? undefined
-      return this.#deleted.some((each) => within(key, each)) ? undefined : stored[i]
+      return spanAt(this.#deleted, key) ? undefined : stored[i]
     })
   }
 
@@ -82,24 +85,36 @@ export class PendingWritesReader implements Reader {
     if (this.#entries.length === 0) return stored
     this.#index()
     this.#sorted ??= this.#all().sort((a, b) => compareBytes(a.key, b.key))
-    return new OverlayCursor(stored, this.#sorted, this.#deleted.slice(), bounds)
+    return new OverlayCursor(stored, this.#sorted, this.#deleted, bounds)
   }
 
   #index(): void {
     if (this.#indexed === this.#entries.length) return
     this.#sorted = null
-    for (; this.#indexed < this.#entries.length; this.#indexed++) {
-      for (const write of this.#entries[this.#indexed]!.writes) this.#indexWrite(write)
+    // The writes are read backwards, so that each is compared with all later deletions in one search. A mass expiry
+    // deletes a span for every session.
+    const deleted: KeySpan[] = []
+    const kept: KeyWrite[] = []
+    for (let entry = this.#entries.length - 1; entry >= this.#indexed; entry--) {
+      const { writes } = this.#entries[entry]!
+      for (let at = writes.length - 1; at >= 0; at--) {
+        const write = writes[at]!
+        if (write.type === 'deleteRange') addSpan(deleted, write)
+        else if (spanAt(deleted, write.key) === undefined) kept.push(write)
+      }
     }
+    this.#indexed = this.#entries.length
+    if (deleted.length > 0) this.#delete(deleted)
+    for (const write of kept.reverse()) this.#put(write.key, write.type === 'put' ? write.value : null)
   }
 
-  #indexWrite(write: Write): void {
-    if (write.type === 'deleteRange') {
-      this.#deleted.push({ start: write.start, end: write.end })
-      const left = this.#all().filter(({ key }) => !within(key, write))
-      this.#pending = new Map()
-      for (const { key, value } of left) this.#put(key, value)
-    } else this.#put(write.key, write.type === 'put' ? write.value : null)
+  #delete(spans: readonly KeySpan[]): void {
+    const left = this.#all().filter(({ key }) => spanAt(spans, key) === undefined)
+    this.#pending = new Map()
+    for (const { key, value } of left) this.#put(key, value)
+    const all = [...this.#deleted]
+    for (const span of spans) addSpan(all, span)
+    this.#deleted = all
   }
 
   #put(key: Uint8Array, value: Uint8Array | null): void {

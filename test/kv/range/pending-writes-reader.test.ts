@@ -85,6 +85,27 @@ describe('overlay', () => {
     }
   })
 
+  test('the deletions of a mass expiry are not each compared with every other write', () => {
+    const SESSIONS = 1_000
+    let reads = 0
+    const writes = Array.from({ length: SESSIONS }, (_, i): Write[] => [
+      { type: 'put', key: bytes(`${i}/kept`), value: bytes('1') },
+      { type: 'put', key: bytes(`${i}/queue/1`), value: bytes('1') },
+      {
+        type: 'deleteRange',
+        get start() {
+          reads++
+          return bytes(`${i}/queue/`)
+        },
+        end: bytes(`${i}/queue0`),
+      },
+    ])
+    const overlay = new PendingWritesReader(engineReader(new MemoryEngine(), 'inbox'))
+    overlay.add(1, writes.flat())
+    expect([overlay.get(bytes('7/kept')), overlay.get(bytes('7/queue/1'))]).toEqual([bytes('1'), undefined])
+    expect(reads).toBe(SESSIONS)
+  })
+
   test('a cursor is not affected by later entries', () => {
     const overlay = new PendingWritesReader(engineReader(new MemoryEngine(), 'inbox'))
     overlay.add(1, [{ type: 'put', key: bytes('a'), value: bytes('1') }])

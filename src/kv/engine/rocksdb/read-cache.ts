@@ -149,6 +149,8 @@ export class FamilyCache {
   keep(key: Uint8Array, value: Uint8Array | undefined): void {
     const hash = hashOfKey(key)
     if (this.#touched[hash % TOUCHED] === this.#writeNumber) return
+    // Searching the deletions of a mass expiry would cost more than the cache saves.
+    if (this.#changingRanges.length > RANGES_MAX) return
     if (!this.#changingRanges.some((range) => within(key, range))) this.#add(hash, key, value)
   }
 
