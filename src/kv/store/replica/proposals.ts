@@ -122,7 +122,7 @@ export class Proposals {
    * Builds the next log entry from the proposal queue. Returns null if the queue is empty.
    * @param countMax the commands that can be applied in time. The entry may have a full batch in any case.
    */
-  next(nowMs: number, countMax: number): Proposal | null {
+  next(nowMs: number, countMax = Number.POSITIVE_INFINITY): Proposal | null {
     while (this.#queue.length > 0) {
       const proposal =
         this.#queue.peek()!.type === 'admin'
