@@ -9,7 +9,7 @@
  * - V8 begins a collection whenever buffers have grown by 64 MiB, however large the heap is. Until it ends, each new buffer
  *   costs a marking step, and RocksDB returns a buffer for every key and value.
  */
-import { setFlagsFromString } from 'node:v8'
+import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { memoryBytes } from './memory-limits.ts'
 
 /** With less memory the heap is small, and slower marking would keep garbage for which there is no room. */
@@ -23,18 +23,37 @@ const PACED_BY_BYTES = '--predictable'
 /** Counts buffers as part of the heap. The second flag bounds the garbage, which could otherwise be thrice the live data. */
 const BUFFERS_AS_HEAP = ['--external-memory-accounted-in-global-limit', '--heap-growing-percent=20']
 
-/** The flags for each major version of Node.js. Before 24, there is none for buffers. */
-const FLAGS: Readonly<Record<string, readonly string[]>> = {
-  20: ['--no-incremental-marking-task'],
-  22: [PACED_BY_BYTES],
-  24: [PACED_BY_BYTES, ...BUFFERS_AS_HEAP],
+/** A smaller heap is marked quickly. `BUFFERS_AS_HEAP` would only let it keep 300 MiB more garbage. */
+const LARGE_BYTES = 512 * 1024 ** 2
+const CHECK_MS = 5_000
+
+/** The flag for each major version of Node.js. */
+const FLAGS: Readonly<Record<string, string>> = {
+  20: '--no-incremental-marking-task',
+  22: PACED_BY_BYTES,
+  24: PACED_BY_BYTES,
 }
 
-export function markingFlags(nodeVersion: string, memory: number): readonly string[] {
-  return memory < MEMORY_BYTES_MIN ? [] : (FLAGS[Number.parseInt(nodeVersion, 10)] ?? [])
+/** @param usedBytes the size of the heap and its buffers */
+export function markingFlags(nodeVersion: string, memory: number, usedBytes: number): readonly string[] {
+  const major = Number.parseInt(nodeVersion, 10)
+  const flag = FLAGS[major]
+  if (memory < MEMORY_BYTES_MIN || flag === undefined) return []
+  // Older versions have no flag for buffers.
+  return major === 24 && usedBytes >= LARGE_BYTES ? [flag, ...BUFFERS_AS_HEAP] : [flag]
 }
 
-/** Affects the whole process, so only FlockMQ's own programs call it, and the library does not. */
+/** Affects the whole process, so only FlockMQ's own programs call it, and the library does not. A flag stays set. */
 export function paceGarbageCollection(): void {
-  for (const flag of markingFlags(process.versions.node, memoryBytes())) setFlagsFromString(flag)
+  const memory = memoryBytes()
+  const flagsAt = (usedBytes: number) => markingFlags(process.versions.node, memory, usedBytes)
+  const [first, all] = [flagsAt(0), flagsAt(LARGE_BYTES)]
+  for (const flag of first) setFlagsFromString(flag)
+  if (all.length === first.length) return
+  const timer = setInterval(() => {
+    const { used_heap_size, external_memory } = getHeapStatistics()
+    if (used_heap_size + external_memory < LARGE_BYTES) return
+    clearInterval(timer)
+    for (const flag of all) setFlagsFromString(flag)
+  }, CHECK_MS).unref()
 }
