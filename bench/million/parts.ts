@@ -190,7 +190,7 @@ async function expiry(site: Site): Promise<void> {
   const { cluster } = site
   await Promise.all(cluster.nodes.map((node) => site.call(node, 'vanish')))
   await untilDetached(site)
-  await site.measure('expiry', await cluster.metric('flockmq_inbox_sessions'), async () => {
+  await site.measure('expiry', site.options.sessions + site.options.devices, async () => {
     await site.call(cluster.nodes[0]!, 'skipTime', EXPIRY_MS)
     await site.until('sessions left', 1, () => cluster.metric('flockmq_inbox_sessions'), SCRAPE_MS)
     await site.until('routes left', cluster.nodes.length, () => cluster.metric('flockmq_dist_routes'), SCRAPE_MS)
