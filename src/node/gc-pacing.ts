@@ -27,9 +27,11 @@ const BUFFERS_AS_HEAP = ['--external-memory-accounted-in-global-limit', '--heap-
 const LARGE_BYTES = 512 * 1024 ** 2
 const CHECK_MS = 5_000
 
-/** The flag for each major version of Node.js. */
+/**
+ * The flag for each major version of Node.js. Version 20 gets none: with `--no-incremental-marking-task`, an idle process
+ * never finishes the collection that `MemoryGuard` requests.
+ */
 const FLAGS: Readonly<Record<string, string>> = {
-  20: '--no-incremental-marking-task',
   22: PACED_BY_BYTES,
   24: PACED_BY_BYTES,
 }

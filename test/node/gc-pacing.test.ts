@@ -6,7 +6,7 @@ import { markingThreadFlags } from '../../src/node/launch-settings.ts'
 const GIB = 1024 ** 3
 
 test.each([
-  ['20.19.0', 2, 512, ['--no-incremental-marking-task']],
+  ['20.19.0', 2, 512, []],
   ['22.12.0', 2, 512, ['--predictable']],
   ['24.1.0', 64, 511, ['--predictable']],
   ['24.1.0', 64, 512, ['--predictable', '--external-memory-accounted-in-global-limit', '--heap-growing-percent=20']],
