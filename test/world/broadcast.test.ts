@@ -6,6 +6,7 @@ import { StoredSessionWalk } from '../../src/dist/match/session-walk.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
 import { Connection } from '../../src/mqtt/connection/connection.ts'
+import { SessionBroadcasts } from '../../src/mqtt/routing/session-broadcasts.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import type { Machine } from './node.ts'
 import { saveRules } from './save-rules.ts'
@@ -88,6 +89,29 @@ describe('on a healthy cluster', () => {
   beforeAll(async () => {
     it = await cluster()
     first = it.machines[0]!
+  })
+
+  test.each([
+    [false, [1, 32, 7, 2, 1, 1]],
+    [true, range(44).map(() => 1)],
+  ])('waiting QoS 0 messages share a walk unless they are stored (queueQos0: %s)', async (queueQos0, walks) => {
+    const fleet = await fleetOn(it, { settings: { queueQos0 } })
+    const last = fleet.devices.at(-1)!
+    await resolve(last.subscribe('own'))
+    const backEnd = await fleet.client(first, 'back-end')
+    const start = vi.spyOn(SessionBroadcasts.prototype, 'start')
+    const burst = range(40).map(String)
+    for (const payload of burst) publishQos0(backEnd, ALL, payload)
+    publishQos0(backEnd, 'own', 'a')
+    for (const payload of ['b', 'c']) publishQos0(backEnd, ALL, payload)
+    const acknowledged = backEnd.publish(ALL, 'd')
+    publishQos0(backEnd, ALL, 'e')
+    await resolve(acknowledged)
+    await it.world.run(3_000)
+    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual(walks)
+    expect(last.got).toEqual([...burst, 'a', 'b', 'c', 'd', 'e'])
+    fleet.devices.pop()
+    await fleet.expectAll(...burst, 'b', 'c', 'd', 'e')
   })
 
   describe.each([

@@ -2,6 +2,10 @@ import { Fifo } from '../../base/collections/fifo.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import type { QueueFull } from '../../model/refusals.ts'
+import type { BroadcastMessage } from './session-broadcasts.ts'
+
+/** Maximum messages that share one walk. Each slice delivers them all in one step. */
+const SHARING_MAX = 32
 
 type Sender = Pick<Message, 'publisher' | 'topic'>
 
@@ -25,6 +29,8 @@ interface Lane {
   waiting: Fifo<WaitingDelivery | (() => void)>
   isBroadcasting: boolean
   isAwaitingTurn: boolean
+  /** The messages of the running broadcast, if others may share its walk. */
+  shared: BroadcastMessage[] | null
 }
 
 /**
@@ -48,16 +54,28 @@ export class PublisherLanes {
     this.#lanes.get(keyOf(tenant, delivery.message))!.waiting.push(delivery)
   }
 
-  /** Records that a broadcast begins. Call the result in a later turn, when it has ended. */
-  begin(tenant: TenantId, sender: Sender): () => void {
+  /**
+   * Records that a broadcast begins. Call the result in a later turn, when it has ended.
+   * @param shared its messages, if the QoS 0 messages that already wait for the same topic may {@link join} them
+   */
+  begin(tenant: TenantId, sender: Sender, shared: BroadcastMessage[] | null): () => void {
     const key = keyOf(tenant, sender)
     const lane = this.#lanes.get(key) ?? newLane(tenant, key)
     this.#lanes.set(key, lane)
     lane.isBroadcasting = true
+    lane.shared = shared
     return () => {
       lane.isBroadcasting = false
+      lane.shared = null
       this.#drain(lane)
     }
+  }
+
+  /** Adds a message that has left its lane to the broadcast that has just begun there. Returns false if there is none. */
+  join(tenant: TenantId, sender: Sender, message: BroadcastMessage): boolean {
+    const shared = this.#lanes.get(keyOf(tenant, sender))?.shared
+    shared?.push(message)
+    return shared != null
   }
 
   /** Fails the waiting messages after an earlier one has failed. They would otherwise overtake its repeat. */
@@ -103,6 +121,7 @@ export class PublisherLanes {
         if (lane.waiting.peek() === first) {
           lane.waiting.shift()
           first.end(null)
+          releaseSharers(lane, first.message.topic)
         }
         resume()
       })
@@ -111,8 +130,21 @@ export class PublisherLanes {
   }
 }
 
+/**
+ * A session is looked up and written to once for all messages of a walk, so a publisher that is ahead catches up. They
+ * join in the step that began the broadcast, because its sessions are then still theirs.
+ */
+function releaseSharers(lane: Lane, topic: string): void {
+  for (let count = 1; count < SHARING_MAX && lane.shared !== null; count++) {
+    const next = lane.waiting.peek()
+    if (typeof next !== 'object' || next.message.qos > 0 || next.message.retain || next.message.topic !== topic) return
+    lane.waiting.shift()
+    next.end(null)
+  }
+}
+
 function newLane(tenant: TenantId, key: string): Lane {
-  return { tenant, key, waiting: new Fifo(), isBroadcasting: false, isAwaitingTurn: false }
+  return { tenant, key, waiting: new Fifo(), isBroadcasting: false, isAwaitingTurn: false, shared: null }
 }
 
 /** The broker's own messages, and API calls without a client id, have many senders. They keep their order by topic. */

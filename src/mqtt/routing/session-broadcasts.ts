@@ -19,15 +19,22 @@ const OWN_SLICES_MAX = 3
 const ALL_SLICES = { writesMax: 6, stalledMs: SURPLUS_LIMIT.stalledMs }
 const WINDOW = 'broadcasts'
 
+export interface BroadcastMessage {
+  /** Delivers the message to one slice. `done` is called once, possibly before this returns. */
+  send(sessions: readonly MatchedInbox[], done: (error: Error | null) => void): void
+  /** Called once, when no slice is in flight any more. */
+  ended(error: Error | null): void
+}
+
 export interface Broadcast {
   readonly tenant: TenantId
   readonly walk: SessionWalk
   /** True for QoS 1 and 2, whose sessions may be read only from current routes. */
   readonly needsLease: boolean
-  /** Delivers the message to one slice. `done` is called once, possibly before this returns. */
-  send(sessions: readonly MatchedInbox[], done: (error: Error | null) => void): void
-  /** Called once, when no slice is in flight any more. */
-  ended(error: Error | null): void
+  /** Each session gets them in this order. More may be added in the step that starts the broadcast. */
+  readonly messages: readonly BroadcastMessage[]
+  /** Called after all messages have ended. */
+  ended(): void
 }
 
 interface Job {
@@ -79,7 +86,8 @@ export class SessionBroadcasts {
     if (job.isStopped || broadcast.walk.isDone) {
       if (job.inFlight > 0) return
       broadcast.walk.close()
-      broadcast.ended(job.error)
+      for (const message of broadcast.messages) message.ended(job.error)
+      broadcast.ended()
     } else if (job.inFlight < OWN_SLICES_MAX) {
       job.isWaiting = true
       const resume = () => {
@@ -106,12 +114,17 @@ export class SessionBroadcasts {
   #send(job: Job): void {
     job.inFlight++
     this.#window.add(WINDOW, 1)
-    job.broadcast.send(job.broadcast.walk.next(this.#slice), (error) => {
+    const { walk, messages } = job.broadcast
+    const sessions = walk.next(this.#slice)
+    let unfinished = messages.length
+    const done = (error: Error | null) => {
+      this.#record(job, error)
+      if (--unfinished > 0) return
       job.inFlight--
       this.#window.remove(WINDOW, 1)
-      this.#record(job, error)
       this.#continue(job)
-    })
+    }
+    for (const message of messages) message.send(sessions, done)
   }
 
   /**

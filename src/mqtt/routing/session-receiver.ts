@@ -22,7 +22,7 @@ import type { DedupKey, PublishCompletion } from './publish-completion.ts'
 import type { PublisherLanes } from './publisher-lanes.ts'
 import type { DeliveryReceipts } from './remote-route.ts'
 import type { Receiver } from './rows.ts'
-import { type BroadcastParts, SessionBroadcasts } from './session-broadcasts.ts'
+import { type BroadcastMessage, type BroadcastParts, SessionBroadcasts } from './session-broadcasts.ts'
 import { GroupDelivery } from './shared-delivery.ts'
 import type { Topics, TopicsParts } from './topics.ts'
 import { removeStaleRoutes, reportUndelivered } from './undelivered.ts'
@@ -202,11 +202,7 @@ export class SessionReceiver implements Receiver {
       if (amount > 0) total.reserve(-amount)
     }
     if (reserved > 0) total.reserve(reserved)
-    const leaveLane = this.#lanes.begin(tenant, message)
-    this.#broadcasts.start({
-      tenant,
-      walk: unlisted.walk(),
-      needsLease: qos > 0,
+    const own: BroadcastMessage = {
       send: (inboxes, done) => {
         const deletion = this.#topics.deletion(tenant)
         if (deletion !== null) return done(deletion)
@@ -228,9 +224,13 @@ export class SessionReceiver implements Receiver {
           reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, Math.max(1, unfinished))
           this.#lanes.fail(tenant, message, error)
         }
-        leaveLane()
       },
-    })
+    }
+    if (this.#lanes.join(tenant, message, own)) return
+    const messages = [own]
+    const isStored = qos > 0 || this.#parts.settings.of(tenant).queueQos0
+    const ended = this.#lanes.begin(tenant, message, isStored ? null : messages)
+    this.#broadcasts.start({ tenant, walk: unlisted.walk(), needsLease: qos > 0, messages, ended })
   }
 
   /** Returns the topic's cached list of sessions, or null if each message needs its own list. */
