@@ -1,8 +1,8 @@
 import { AWAITED, type Pace, restMs, SCAN_STEP_MS, STEADY } from '../../base/scheduling/rest.ts'
 import { type Clock, sleep } from '../../base/time/clock.ts'
-import { compareBytes, compareStarts } from '../engine/bytes.ts'
+import { compareBytes, compareStarts, keyAfter } from '../engine/bytes.ts'
 import type { Engine } from '../engine/engine.ts'
-import { rowsOf } from '../engine/scan.ts'
+import { PERIODIC_SCAN_MS_MAX, rowsOf, ScanTimeout } from '../engine/scan.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 
 export interface RangeSize {
@@ -26,6 +26,8 @@ interface Scan {
   splitBytes: number
   /** When the scan ended, or null while it runs. */
   endedMs: number | null
+  /** A scan that has timed out rests until this time. */
+  resumeMs: number
 }
 
 /**
@@ -44,6 +46,8 @@ const KEEP_BYTES = 256 * 2 ** 20
  */
 const FAMILY_MS = 1_000
 const SLICE_RECORDS = 512
+/** The pause after a slice has timed out, in which the engine can compact the deleted keys. */
+const TIMEOUT_REST_MS = 10_000
 const SLOW: Pace = { share: 0.005, msMin: 400, msMax: 1_000 }
 /** Writes can outrun a `SLOW` scan. It becomes `STEADY` if the family has grown this much since the range was measured. */
 const GROWTH_BYTES = 64 * 2 ** 20
@@ -174,13 +178,13 @@ export class SizeEstimator {
     this.#stopTimer = null
     this.#oversized = this.#oversized.filter((each) => !this.#isExpired(each))
     const oversized = this.#oversized.find(({ endedMs }) => endedMs === null)
-    if (oversized !== undefined && this.#step(oversized)) this.#end(oversized)
+    if (oversized !== undefined && this.#periodicStep(oversized)) this.#end(oversized)
     const scan = (this.#scan ??= this.#waiting.shift() ?? null)
     if (scan === null && oversized === undefined) return
     // The ranges that wait for this scan count too.
     const isGrowing = scan !== null && [scan, ...this.#waiting].some(({ descriptor }) => this.#hasGrown(descriptor))
     if (scan !== null) {
-      if (this.#step(scan)) this.#end(scan)
+      if (this.#periodicStep(scan)) this.#end(scan)
       if (scan.bytes > scan.splitBytes) this.#oversized.push(scan)
       if (scan.bytes > scan.splitBytes || scan.endedMs !== null) this.#scan = null
     }
@@ -192,17 +196,26 @@ export class SizeEstimator {
     return this.#bytesOf(service) - (this.#baselines.get(id) ?? 0) >= bytes
   }
 
+  #periodicStep(scan: Scan): boolean {
+    if (this.#clock.monotonic() < scan.resumeMs) return false
+    try {
+      return this.#step(scan, PERIODIC_SCAN_MS_MAX)
+    } catch (error) {
+      if (!(error instanceof ScanTimeout)) throw error
+      scan.resumeMs = this.#clock.monotonic() + TIMEOUT_REST_MS
+      return false
+    }
+  }
+
   /** Continues scanning the range's keys for a short, bounded time. Returns true at the end of the range. */
-  #step(scan: Scan): boolean {
+  #step(scan: Scan, msMax?: number): boolean {
     const { service, end } = scan.descriptor
     const untilMs = this.#clock.monotonic() + SCAN_STEP_MS
     let records = 0
-    for (const row of rowsOf(this.#engine.cursor(service, { start: scan.from, end }))) {
-      if (records >= SLICE_RECORDS || (records % 32 === 31 && this.#clock.monotonic() >= untilMs)) {
-        scan.from = new Uint8Array(row.key)
-        return false
-      }
-      this.#count(scan, row.key, row.value.length)
+    for (const { key, value } of rowsOf(this.#engine.cursor(service, { start: scan.from, end }, { msMax }))) {
+      if (records >= SLICE_RECORDS || (records % 32 === 31 && this.#clock.monotonic() >= untilMs)) return false
+      this.#count(scan, key, value.length)
+      scan.from = keyAfter(key)
       records++
     }
     return true
@@ -245,7 +258,16 @@ export class SizeEstimator {
 }
 
 function createScan(descriptor: RangeDescriptor, markEvery: number, splitBytes: number): Scan {
-  return { descriptor, from: descriptor.start, bytes: 0, marks: [], markEvery, splitBytes, endedMs: null }
+  return {
+    descriptor,
+    from: descriptor.start,
+    bytes: 0,
+    marks: [],
+    markEvery,
+    splitBytes,
+    endedMs: null,
+    resumeMs: Number.NEGATIVE_INFINITY,
+  }
 }
 
 function covers(whole: RangeDescriptor, part: RangeDescriptor): boolean {

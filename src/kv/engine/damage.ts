@@ -20,6 +20,11 @@ export interface ReadOptions {
   onSkip?: (damage: Damage) => void
   /** Neither uses nor fills the engine's caches, as far as it can avoid them. Implies `strict` unless `onSkip` is set. */
   verify?: boolean
+  /**
+   * Lets a move of a cursor throw `ScanTimeout` once the cursor has been open for this long. RocksDB must step over each
+   * deleted key until it is compacted, and millions in a row take seconds. After a timeout, the engine compacts them.
+   */
+  msMax?: number | undefined
 }
 
 export const STRICT: ReadOptions = { strict: true }

@@ -1,5 +1,11 @@
 import type { Cursor } from './engine.ts'
 
+/** The `msMax` of periodic scans. They can wait for a compaction, and must not stall the node. */
+export const PERIODIC_SCAN_MS_MAX = 200
+
+/** A cursor has exceeded its `msMax`. Nothing is damaged, and the scan can be repeated later. */
+export class ScanTimeout extends Error {}
+
 export interface Row<Bytes = Uint8Array> {
   key: Bytes
   value: Bytes

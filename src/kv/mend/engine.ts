@@ -63,11 +63,12 @@ export class MendingEngine implements Engine {
 
   cursor(family: Family, bounds: Bounds, options?: ReadOptions): Cursor {
     const verify = options?.verify === true
+    const msMax = options?.msMax
     const open = (mend: (damage: Damage) => void): Cursor => {
       const skip = options?.onSkip
       const onSkip = skip ? (damage: Damage) => (this.#canMend(damage) ? mend : skip)(damage) : mend
-      if (this.#replacing.size > 0) return this.#latest(family, { onSkip, verify }).cursor(bounds)
-      return this.#engine.cursor(family, bounds, { onSkip, verify })
+      if (this.#replacing.size > 0) return this.#latest(family, { onSkip, verify, msMax }).cursor(bounds)
+      return this.#engine.cursor(family, bounds, { onSkip, verify, msMax })
     }
     return new MendingCursor(open, bounds, this)
   }

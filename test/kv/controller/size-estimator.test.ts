@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { SizeEstimator } from '../../../src/kv/controller/size-estimator.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
+import { ScanTimeout } from '../../../src/kv/engine/scan.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { World } from '../../sim/world.ts'
@@ -171,5 +172,25 @@ test('a scan continues soon after a step that stalled for an hour', async () => 
   })
   sizes.of(descriptor(), 1)
   clock.advance(3_600_000 + 4_000)
+  expect(sizes.of(descriptor(), 1).bytes).toBe(KEYS * 40_006)
+})
+
+test('a scan that times out rests, and then counts each row once', async () => {
+  const { world, engine, sizes, descriptor } = await setup(40_000)
+  const open = engine.cursor.bind(engine)
+  const timeouts: number[] = []
+  vi.spyOn(engine, 'cursor').mockImplementation((family, bounds) => {
+    const cursor = open(family, bounds)
+    const next = cursor.next.bind(cursor)
+    cursor.next = () => {
+      const moved = next()
+      if (!moved || timeouts.length === 2 || !key(700).equals(cursor.key)) return moved
+      timeouts.push(world.clock.monotonic())
+      throw new ScanTimeout()
+    }
+    return cursor
+  })
+  await world.runUntil(() => sizes.of(descriptor(), 1).bytes > 0, 60_000)
+  expect(timeouts[1]! - timeouts[0]!).toBeGreaterThanOrEqual(10_000)
   expect(sizes.of(descriptor(), 1).bytes).toBe(KEYS * 40_006)
 })

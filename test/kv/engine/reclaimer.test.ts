@@ -75,3 +75,13 @@ test('a full disk has its log trimmed and its shared values collected, until the
   await run(10, () => reclaimer.hurry())
   expect(passes).toHaveLength(2)
 })
+
+test('a family whose scans time out is checked once a minute, even if it is small and changing', async () => {
+  const { reclaimer, inbox, passes, run } = setUp({ scanMs: 3_600_000, outcome: 'unneeded' })
+  inbox.bytes = MIB
+  await run(150, () => {
+    inbox.bytes++
+    reclaimer.onSlowScan('inbox', { rows: 2, msMax: 200 })
+  })
+  expect(passes).toEqual(['inbox', 'inbox', 'inbox'])
+})

@@ -6,6 +6,7 @@ import { describe, test } from 'vitest'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { reclaimBytesMin } from '../../../src/kv/engine/rocksdb/tuning.ts'
+import { rowsOf, ScanTimeout } from '../../../src/kv/engine/scan.ts'
 import { until } from '../../support/wait.ts'
 import { MEMORY, SMALL } from './disk-engine.ts'
 
@@ -61,6 +62,43 @@ class Database {
 }
 
 describe.concurrent('reclaiming', () => {
+  test('a scan that times out in deleted keys has them compacted', async ({ expect, onTestFinished }) => {
+    const database = await new Database().open()
+    onTestFinished(() => database.remove())
+    const value = Buffer.from('v')
+    const all = range(0, 200_000)
+    await database.write(
+      'dist',
+      all.map((n) => put(n, value)),
+      5_000,
+    )
+    // With this much live data, the family is not compacted for its space.
+    await database.write(
+      'dist',
+      range(300_000, 300_400).map((n) => put(n, randomBytes(50_000))),
+      20,
+    )
+    await database.write('dist', all.slice(1, -1).map(remove), 5_000)
+    const open = (msMax: number) => database.engine.cursor('dist', { end: key(200_000) }, { msMax })
+    const cursor = open(1)
+    expect(() => cursor.next() && cursor.next()).toThrow(ScanTimeout)
+    expect(() => cursor.next()).toThrow(ScanTimeout)
+    cursor.close()
+    const keys = await until(() => Array.from(rowsOf(open(10)), (row) => String(row.key)))
+    expect(keys).toEqual(['k0000000', 'k0199999'])
+  })
+
+  test('large values end a read early, which is no timeout', async ({ expect, onTestFinished }) => {
+    const database = await new Database().open()
+    onTestFinished(() => database.remove())
+    await database.write(
+      'inbox',
+      range(0, 200).map((n) => put(n, randomBytes(500 * n))),
+      10,
+    )
+    expect([...rowsOf(database.engine.cursor('inbox', {}, { msMax: 600_000 }))]).toHaveLength(200)
+  })
+
   test.for([
     ['inbox', 50_000],
     ['inbox', 300],

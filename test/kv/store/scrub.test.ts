@@ -1,6 +1,7 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import type { MetricSink } from '../../../src/base/metrics.ts'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
+import { ScanTimeout } from '../../../src/kv/engine/scan.ts'
 import { appliedKey, descriptorKey, markKey } from '../../../src/kv/range/schema.ts'
 import { entryKey } from '../../../src/kv/store/replica/raft-schema.ts'
 import type { StoreOptions } from '../../../src/kv/store/store.ts'
@@ -92,6 +93,23 @@ describe('the periodic pass', () => {
     await it.untilRemoved(it[role], 70_000)
     expect(it.members()).toHaveLength(2)
     expect(await it.read()).toBe('x')
+  })
+
+  test.each(['leader', 'follower'] as const)('waits for a %s whose reads time out, and halts nothing', async (role) => {
+    const it = await setup()
+    const engine = it.cluster.engine(it[role])
+    const open = engine.cursor.bind(engine)
+    const cursor = vi.spyOn(engine, 'cursor').mockImplementation((family, bounds, options) => {
+      if (options?.msMax !== undefined) throw new ScanTimeout()
+      return open(family, bounds, options)
+    })
+    await it.world.run(130_000)
+    expect(it.metric(it[role], 'age_seconds')).toBeGreaterThan(120)
+    expect(it.members()!.map((name) => it.stats(name)!.halted)).toEqual([null, null, null])
+    expect(await it.read()).toBe('x')
+    cursor.mockRestore()
+    await it.world.run(60_000)
+    expect(it.metric(it[role], 'age_seconds')).toBeLessThan(60)
   })
 
   test('verifies a restarted replica within seconds', async () => {

@@ -52,6 +52,8 @@ declare module 'rocksdb/binding.js' {
     fillCache?: boolean
     ignoreRangeDeletions?: boolean
     highWaterMarkBytes?: number
+    /** After this many ms, the next read from a file ends `iterator_nextv_sync` early. The iterator must not move again. */
+    timeout?: number
   }
 
   const binding: {

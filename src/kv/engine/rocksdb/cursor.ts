@@ -4,6 +4,7 @@ import { assert } from '../../../base/assert.ts'
 import { compareBytes, earlierEnd, keyAfter, laterStart } from '../bytes.ts'
 import { readFailed } from '../disk/errors.ts'
 import type { Bounds, Cursor, CursorBounds } from '../engine.ts'
+import { ScanTimeout } from '../scan.ts'
 
 const NOTHING = new Uint8Array(0)
 /** The number of rows that a cursor reads ahead at first. It is small, because most cursors read only a few rows. */
@@ -29,6 +30,8 @@ export interface CursorSource {
    */
   readAround(bounds: Bounds & { start: Uint8Array }, error: unknown, isScan: boolean): Detour
   fillCache: boolean
+  /** `exceeded` gets the number of rows that the cursor has tried to read. */
+  limit?: { msMax: number; exceeded(rows: number): void } | undefined
 }
 
 export interface Detour {
@@ -59,6 +62,8 @@ export class RocksCursor implements Cursor {
   #carefulReads = 0
   #isScan = true
   #isRetired = false
+  #isTimedOut = false
+  #rowsAsked = 0
   #finished = false
   #rowsNext = ROWS_FIRST
   #state: 'fresh' | 'on' | 'off' | 'closed' = 'fresh'
@@ -118,6 +123,7 @@ export class RocksCursor implements Cursor {
   #beginMove(isScan: boolean): void {
     assert(this.#state !== 'closed', 'A cursor was used after it was closed')
     if (this.#isRetired) throw readFailed(new Error('it was replaced during the scan, to remove a damaged file'))
+    if (this.#isTimedOut) throw new ScanTimeout()
     this.#isScan = isScan
   }
 
@@ -203,6 +209,11 @@ export class RocksCursor implements Cursor {
     if (this.#iterator === null || this.#finished) return this.#invalidate()
     const count = this.#carefulReads-- > 0 ? 1 : this.#rowsNext
     if (this.#isAstray || this.#read(this.#iterator, count) !== null) this.#recover()
+    if (this.#isTimedOut) {
+      this.#invalidate()
+      this.#source.limit!.exceeded(this.#rowsAsked)
+      throw new ScanTimeout()
+    }
     this.#rowsNext = Math.min(ROWS_MAX, this.#rowsNext * 4)
     this.#at = 0
     if (this.#rows.length === 0) return this.#invalidate()
@@ -217,6 +228,8 @@ export class RocksCursor implements Cursor {
       if (this.#bounds.hasTextKeys) encodeKeys(rows)
       this.#rows = rows
       this.#finished = finished
+      this.#rowsAsked += count
+      if (this.#source.limit !== undefined && !finished) this.#isTimedOut ||= isCutShort(rows, count)
       return null
     } catch (error) {
       return error
@@ -268,7 +281,15 @@ export class RocksCursor implements Cursor {
   }
 }
 
-function optionsOf({ column, fillCache }: CursorSource, { start, end, hasTextKeys }: CursorBounds): IteratorOptions {
+/** The binding does not report a timeout. It only returns less than either of a read's limits allows. */
+function isCutShort(rows: readonly Uint8Array[], count: number): boolean {
+  return rows.length < 2 * count && rows.reduce((bytes, part) => bytes + part.length, 0) <= READ_BYTES_MAX
+}
+
+function optionsOf(
+  { column, fillCache, limit }: CursorSource,
+  { start, end, hasTextKeys }: CursorBounds,
+): IteratorOptions {
   const options: IteratorOptions = {
     column,
     keyEncoding: hasTextKeys ? 'utf8' : 'buffer',
@@ -278,6 +299,7 @@ function optionsOf({ column, fillCache }: CursorSource, { start, end, hasTextKey
   }
   if (start !== undefined) options.gte = start
   if (end !== undefined) options.lt = end
+  if (limit !== undefined) options.timeout = limit.msMax
   return options
 }
 

@@ -5,7 +5,7 @@ import type { Column, Columns, Database, OpenOptions } from 'rocksdb/binding.js'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import { type Clock, systemClock } from '../../../base/time/clock.ts'
 import type { Gate } from '../../../cluster/feature-gates.ts'
-import { KEY_SPACE_NAMES } from '../../key-spaces.ts'
+import { isBulk, KEY_SPACE_NAMES } from '../../key-spaces.ts'
 import { type Damage, DamageError, type DamageLog, damagedRecord, type ReadOptions, STRICT } from '../damage.ts'
 import { DiskEngine } from '../disk/disk-engine.ts'
 import { DiskMonitor } from '../disk/disk-monitor.ts'
@@ -202,8 +202,16 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
       files: () => monitor.engineStats,
       shared: this.#valueGc,
       erasures: this.#erasures,
-      runPass: (family, urgent, spans) =>
-        runPassOnThread({ ...pass, family, spans, urgent, unused: this.#unusedKeySpaces(), stop: this.#stopPass }),
+      runPass: (family, urgent, spans, slowScan) =>
+        runPassOnThread({
+          ...pass,
+          family,
+          spans,
+          urgent,
+          slowScan,
+          unused: this.#unusedKeySpaces(),
+          stop: this.#stopPass,
+        }),
     })
     this.lost = parts.opened.lost
   }
@@ -292,8 +300,11 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
 
   cursor(family: Family, bounds: Bounds, options?: ReadOptions): Cursor {
     const meet = (damage: Damage) => this.damage.meet(damage, options)
+    const limit = this.#limitOf(family, bounds, options?.msMax)
     const cursor = this.#openCursor(family, bounds, {
-      fillCache: !options?.verify,
+      // RocksDB checks a time limit only when it reads from a file.
+      fillCache: !options?.verify && limit === undefined,
+      limit,
       resolve: (key, stored) => {
         try {
           return this.#resolve(family, key, stored)
@@ -313,6 +324,13 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     })
     const outer: HoleCursor = new HoleCursor(cursor, family, bounds, { holes: this.#holeList, meet })
     return outer
+  }
+
+  /** A bulk family deletes by range tombstones, which a cursor skips at once. */
+  #limitOf(family: Family, { start, end }: Bounds, msMax: number | undefined): CursorSource['limit'] {
+    if (msMax === undefined || isBulk(family)) return undefined
+    const [gte, lt] = [start, end].map((key) => key && new Uint8Array(key))
+    return { msMax, exceeded: (rows) => this.#reclaimer.onSlowScan(family, { start: gte, end: lt, rows, msMax }) }
   }
 
   storedRows({ family, start, end }: DroppedTable): Cursor {
@@ -431,9 +449,13 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
 
   readonly #holeList = (): readonly Damage[] => this.#holes.list
 
-  #openCursor(family: ColumnName, bounds: Bounds, { resolve, readAround, fillCache }: CursorPolicy): RocksCursor {
+  #openCursor(
+    family: ColumnName,
+    bounds: Bounds,
+    { resolve, readAround, fillCache, limit }: CursorPolicy,
+  ): RocksCursor {
     const column = this.#columns[family]!
-    const source = { binding: this.#binding, database: this.#database, column, resolve, readAround, fillCache }
+    const source = { binding: this.#binding, database: this.#database, column, resolve, readAround, fillCache, limit }
     const released = (cursor: RocksCursor) => void this.#cursors.delete(cursor)
     const cursor = this.#readConsistent(() => new RocksCursor(source, bounds, released))
     this.#cursors.add(cursor)
@@ -551,7 +573,7 @@ interface Parts {
   marker: FileMarker
 }
 
-type CursorPolicy = Pick<CursorSource, 'resolve' | 'readAround' | 'fillCache'>
+type CursorPolicy = Pick<CursorSource, 'resolve' | 'readAround' | 'fillCache' | 'limit'>
 
 /** If their records are damaged, only later compactions remove the deleted data from the disk. */
 function readErasures(parts: Parts): Uint8Array[] {

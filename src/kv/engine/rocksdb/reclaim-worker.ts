@@ -6,7 +6,7 @@
 import { readdir, statfs } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parentPort, workerData } from 'node:worker_threads'
-import binding, { type Columns } from 'rocksdb/binding.js'
+import binding, { type Columns, type IteratorOptions } from 'rocksdb/binding.js'
 import { collectYoungBuffers } from '../../../base/io/buffer-collector.ts'
 import { isBulk } from '../../key-spaces.ts'
 import { keyAfter } from '../bytes.ts'
@@ -19,7 +19,7 @@ import { INTERNAL_FAMILY, PENDING_KEY } from './layout.ts'
 import { Manifest } from './manifest.ts'
 import { findOverlaps } from './overlaps.ts'
 import { Padding } from './padding.ts'
-import type { PassRequest, PassResult } from './reclaimer.ts'
+import type { PassRequest, PassResult, SlowScan } from './reclaimer.ts'
 import {
   ballastBytes,
   COLUMN_NAMES,
@@ -57,7 +57,7 @@ const ALL_KEYS: Span = { start: new Uint8Array(0), end: Buffer.alloc(64, 0xff) }
 
 type Job = 'flushes' | 'compactions'
 
-const { handle, directory, tuning, family, spans, urgent, unused, stop } = workerData as PassRequest
+const { handle, directory, tuning, family, spans, urgent, slowScan, unused, stop } = workerData as PassRequest
 const database = binding.db_init(handle)
 const columns = binding.db_open(database, {}, () => {}) as Columns
 const manifest = new Manifest(directory)
@@ -243,8 +243,32 @@ async function compact(name: ColumnName, bytesMax: number): Promise<boolean> {
   return false
 }
 
+/** Repeats a scan, and returns whether it took at least half of its time limit. */
+function isSlow(name: ColumnName, { start, end, rows, msMax }: SlowScan): boolean {
+  const options: Omit<IteratorOptions, 'keyEncoding' | 'valueEncoding'> = {
+    column: columns[name]!,
+    fillCache: false,
+    values: false,
+  }
+  if (start !== undefined) options.gte = start
+  if (end !== undefined) options.lt = end
+  const startedMs = performance.now()
+  withIterator({ binding, database }, options, (iterator) => binding.iterator_nextv_sync(iterator, rows))
+  return performance.now() - startedMs >= msMax / 2
+}
+
+/** Compacts a family in which deleted keys slow a scan. A cold disk slows only the first of two reads. */
+async function speedUp(name: ColumnName, scan: SlowScan, fileBytes: number): Promise<PassResult | null> {
+  if ((await freeBytes()) < fileBytes + gainMin || !isSlow(name, scan) || !isSlow(name, scan)) return null
+  const compacted = await compact(name, 0)
+  await trimLog()
+  return { scanMs: 0, outcome: compacted ? 'compacted' : 'failed' }
+}
+
 async function reclaim(name: ColumnName): Promise<PassResult> {
   const fileBytes = (await readDatabaseFiles(directory, manifest)).families[name]?.bytes ?? 0
+  const spedUp = slowScan && (await speedUp(name, slowScan, fileBytes))
+  if (spedUp) return spedUp
   const liveMax = Math.min(
     fileBytes * LIVE_SHARE_MAX[urgent ? 'urgent' : 'roomy'],
     fileBytes - garbageBytesMin(tuning, urgent),

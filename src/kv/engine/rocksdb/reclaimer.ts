@@ -2,10 +2,17 @@ import { startWorker } from '../../../base/io/start-worker.ts'
 import { restMs, STEADY } from '../../../base/scheduling/rest.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import { isBulk } from '../../key-spaces.ts'
+import type { Bounds } from '../engine.ts'
 import type { Erasures, FamilySpan } from './erasures.ts'
 import type { DatabaseFiles } from './files.ts'
 import { INTERNAL_FAMILY } from './layout.ts'
 import { COLUMN_NAMES, type ColumnName, garbageBytesMin, reclaimBytesMin, type TuningOptions } from './tuning.ts'
+
+/** A scan that could not read its first `rows` within `msMax`. */
+export interface SlowScan extends Bounds {
+  rows: number
+  msMax: number
+}
 
 /** The `workerData` of `reclaim-worker.ts`. */
 export interface PassRequest {
@@ -16,6 +23,8 @@ export interface PassRequest {
   tuning: TuningOptions
   /** The family to measure and, if enough of it is garbage, to compact. */
   family: ColumnName | null
+  /** If this scan of the family is still slow, the family is compacted however little of it is garbage. */
+  slowScan?: SlowScan | undefined
   /** The spans whose old values must leave the disk. A pass has either these or a family. */
   spans: readonly FamilySpan[]
   /** True if the disk is nearly full. The pass then first trims the write-ahead log. */
@@ -37,7 +46,12 @@ export interface ReclaimerOptions {
   shared: { readonly bytes: number; readonly running: boolean; collect(): void }
   erasures: Pick<Erasures, 'release' | 'isDue' | 'run'>
   /** Resolves to null if the pass had neither a family nor spans, was stopped or threw. Never rejects. */
-  runPass(family: ColumnName | null, urgent: boolean, spans: readonly FamilySpan[]): Promise<PassResult | null>
+  runPass(
+    family: ColumnName | null,
+    urgent: boolean,
+    spans: readonly FamilySpan[],
+    slowScan?: SlowScan,
+  ): Promise<PassResult | null>
 }
 
 const TICK_MS = 1_000
@@ -66,6 +80,8 @@ interface Subject {
   checkedMs: number
   costMs: number
   padded: boolean
+  /** The last scan that has timed out since its last check began. */
+  slowScan?: SlowScan | undefined
 }
 
 /**
@@ -95,6 +111,11 @@ export class Reclaimer {
   onWritten(family: ColumnName): void {
     this.#families.get(family)!.dirty = true
     if (family !== INTERNAL_FAMILY) this.#shared.dirty = true
+    this.#schedule()
+  }
+
+  onSlowScan(family: ColumnName, scan: SlowScan): void {
+    this.#families.get(family)!.slowScan = scan
     this.#schedule()
   }
 
@@ -140,7 +161,12 @@ export class Reclaimer {
     })
   }
 
-  #isDue({ bytes, resizedMs, dirty, checkedMs, costMs, padded }: Subject, nowMs: number, urgent: boolean): boolean {
+  #isDue(
+    { bytes, resizedMs, dirty, checkedMs, costMs, padded, slowScan }: Subject,
+    nowMs: number,
+    urgent: boolean,
+  ): boolean {
+    if (slowScan !== undefined && nowMs - checkedMs >= PACES.roomy.paddedMsMin) return true
     if (bytes < garbageBytesMin(this.#options.tuning, urgent)) return false
     if (!dirty && !(urgent && nowMs - checkedMs >= RECHECK_MS)) return false
     const pace = PACES[urgent ? 'urgent' : 'roomy']
@@ -157,8 +183,10 @@ export class Reclaimer {
 
   async #runPass(family: ColumnName | null, urgent: boolean): Promise<void> {
     const subject = family === null ? newSubject() : this.#families.get(family)!
+    const { slowScan } = subject
     subject.dirty = false
-    const result = await this.#options.runPass(family, urgent, [])
+    subject.slowScan = undefined
+    const result = await this.#options.runPass(family, urgent, [], slowScan)
     subject.checkedMs = this.#options.clock.monotonic()
     subject.costMs = result === null || result.outcome === 'failed' ? FAILURE_COST_MS : result.scanMs
     subject.padded = result?.outcome !== 'unneeded'

@@ -2,12 +2,14 @@ import { murmurStep } from '../../../base/bytes/hash.ts'
 import { earlierEnd, FIRST_KEY, laterStart } from '../../engine/bytes.ts'
 import { type ReadOptions, VERIFY } from '../../engine/damage.ts'
 import { isReadFailure } from '../../engine/disk/errors.ts'
+import { PERIODIC_SCAN_MS_MAX, ScanTimeout } from '../../engine/scan.ts'
 import type { ScrubRequest, Segment, Verdict } from './contract.ts'
 import { type HashedSegment, hashSegment } from './digest.ts'
 import type { ScrubbedReplica, ScrubContext } from './scrub-context.ts'
 
 /** Maximum requests that wait for a lagging replica. Beyond it, the oldest is missed. */
 const WAITING_MAX = 1_024
+const PERIODIC: ReadOptions = { verify: true, msMax: PERIODIC_SCAN_MS_MAX }
 const AROUND_DAMAGE: ReadOptions = { verify: true, onSkip: () => {} }
 const DISPUTE =
   'the stored data of its replicas differs, and no checksum has a majority; start the missing voters, or recover the range'
@@ -87,18 +89,22 @@ export class ScrubVoter {
     if (range.halted !== null) return 'none'
     if (index < range.applied.index) return 'missed'
     const startMs = clock.monotonic()
-    const whole = this.#read(segment, VERIFY, untilMs)
+    const mayWait = !urgent && range.dataDispute === null
+    const whole = this.#read(segment, mayWait ? PERIODIC : VERIFY, untilMs)
     const hashed = whole ?? (group.singleVoter ? this.#read(segment, AROUND_DAMAGE, untilMs) : null)
+    if (hashed === 'missed') {
+      scrubBudget.spend(startMs, 0)
+      return hashed
+    }
     if (hashed === null) return 'none'
     scrubBudget.bytes += hashed.bytes
     if (!urgent) scrubBudget.spend(startMs, hashed.bytes)
-    if (!urgent && range.dataDispute === null)
-      this.resumeKey = hashed.next === null ? FIRST_KEY : segment.spans[0]!.start
-    return whole ?? { ...hashed, hasHoles: true }
+    if (mayWait) this.resumeKey = hashed.next === null ? FIRST_KEY : segment.spans[0]!.start
+    return whole === null ? { ...hashed, hasHoles: true } : hashed
   }
 
-  /** Returns null at damage, which the engine has then reported. */
-  #read(segment: Segment, options: ReadOptions, untilMs: number): HashedSegment | null {
+  /** Returns null at damage, which the engine has then reported, and `missed` after a timeout. */
+  #read(segment: Segment, options: ReadOptions, untilMs: number): HashedSegment | 'missed' | null {
     const { range, group } = this.#replica
     const { service, start, end } = range.latest
     const from = segment.spans[0]!.start
@@ -110,6 +116,7 @@ export class ScrubVoter {
       const isLate = () => this.#context.clock.monotonic() >= untilMs
       return hashSegment(range.deferred.over(stored, bounds), segment, seed, isLate)
     } catch (error) {
+      if (error instanceof ScanTimeout) return 'missed'
       if (!isReadFailure(error)) throw error
       if (!group.singleVoter) this.#halt(`its data cannot be read: ${error.message}`)
       return null
