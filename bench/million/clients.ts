@@ -42,7 +42,7 @@ export class BackEnd extends Link {
   }
 }
 
-/** Publishes the broadcasts numbered from 1 to `messages`. Rejects unless the broker accepts them all. */
+/** Publishes the broadcasts numbered from 1 to `messages`, and waits for their end. Rejects if the broker refuses one. */
 export async function broadcast(target: Target, messages: number, qos: 0 | 1): Promise<void> {
   const client = await connectAsync(urlOf(target), { protocolVersion: 5, reconnectPeriod: 0 }, false)
   const lost = new Promise<never>((_, reject) => {
@@ -53,7 +53,9 @@ export async function broadcast(target: Target, messages: number, qos: 0 | 1): P
     payload.writeUInt32BE(i + 1)
     return client.publishAsync(BROADCAST_TOPIC, payload, { qos })
   })
-  await Promise.race([Promise.all(publishes), lost]).finally(() => client.endAsync(qos > 0))
+  // A later message waits behind the broadcasts, so its PUBACK marks the end of those that have none.
+  if (qos === 0) publishes.push(client.publishAsync('broadcast-end', '', { qos: 1 }))
+  await Promise.race([Promise.all(publishes), lost]).finally(() => client.endAsync(true))
 }
 
 /** A client that sends QoS 1 messages, one at a time, to its own persistent session. */

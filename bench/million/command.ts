@@ -49,7 +49,7 @@ export function millionCommand(program: Command): void {
     .option('--seconds <n>', 'duration of keep-alives', integerFrom(1), 10)
     .option('--arriving <n>', 'devices that connect to a node at a time', integerFrom(1), 5_000)
     .option('--drain-rate <n>', 'clients that the drain disconnects per second', integerFrom(1), 5_000)
-    .option('--limit <seconds>', 'the longest wait for anything', integerFrom(1), 600)
+    .option('--limit <seconds>', 'the longest wait for anything', integerFrom(1), 1_800)
     .option('--set <key=value>', 'FlockMQ setting (repeatable)', repeated, [])
     .option('--node-option <flag>', 'Node.js flag of the nodes, such as --cpu-prof (repeatable)', repeated, [])
     .option('--json <file>', 'also write the results to this file')

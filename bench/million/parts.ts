@@ -70,9 +70,7 @@ async function broadcastAndReplies(site: Site, { messages, qos }: PartOptions): 
       const beganMs = performance.now()
       await broadcast(nodes[0]!.target, messages, qos)
       const seconds = formatNumber((performance.now() - beganMs) / 1000)
-      // Nothing shows when a QoS 0 message has been dropped for the offline sessions.
-      if (qos === 0) await delay(APPLY_MS)
-      else site.notes.push(`The broadcast was acknowledged after ${seconds} s.`)
+      site.notes.push(`The broadcast ${qos === 0 ? 'ended' : 'was acknowledged'} after ${seconds} s.`)
       await site.until('broadcasts received', expected, () => site.count('received'))
     })
     if (devices > 0)
