@@ -17,8 +17,9 @@ test('a broadcast reaches the stored sessions and the in-memory devices, which r
   expect(output).toContain('Each of 300 stored sessions and 100 devices has every broadcast once.')
 }, 120_000)
 
-test.for(['', ' --clean', ' --nodes 3'])('every part completes%s', { tags: 'long', timeout: 300_000 }, async (more) => {
-  const output = await million(`--sessions 300 --devices 100 --seconds 1 --limit 60${more}`)
+test.for(['', ' --clean', ' --nodes 3'])('every part completes%s', { tags: 'long' }, async (more) => {
+  // Balancing three nodes can take two cool-downs of 30 s.
+  const output = await million(`--sessions 300 --devices 100 --seconds 1 --limit 240${more}`)
   for (const part of ['arrival', 'keep-alives', 'gc', 'reload', 'wills', 'suspension', 'restart', 'drain', 'expiry'])
     expect(output).toMatch(new RegExp(`^${part} +\\d`, 'm'))
 })

@@ -140,7 +140,8 @@ test('a range whose writes outrun its scan gets a middle key, and other ranges a
     for (const range of [head, cold]) sizes.of(range, from, splitBytes)
     await world.run(100)
   }
-  const scannedTo = Math.max(...cursor.mock.calls.map(([, bounds]) => Number(String(Buffer.from(bounds?.start ?? [])))))
+  const starts = cursor.mock.calls.map(([, bounds]) => Number(String(Buffer.from(bounds?.start ?? []).subarray(0, 6))))
+  const scannedTo = Math.max(...starts)
   expect(scannedTo).toBeLessThan(100_000)
   const { bytes, middle } = sizes.of(head, 1, splitBytes)
   expect(bytes).toBeGreaterThan(splitBytes)
