@@ -46,6 +46,7 @@ const SHARED_WITH_CONSOLE = [
   ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/model/payload/${name}.ts`),
   'src/admin/users/secrets-csv.ts',
   'src/model/stray-characters.ts',
+  'src/events/describe.ts',
 ]
 /** Folders that are imported through their index.ts. Only `services/NAME/` also sees the other files of NAME. */
 const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']

@@ -2,7 +2,7 @@ import { BrokerError, errorMessage } from '../base/errors.ts'
 import { describeFileError, readListFile } from '../base/io/text-file.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { TenantId } from '../model/ids.ts'
+import { DEFAULT_TENANT, type TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, AwayClient, Identity } from '../plugin/contract.ts'
 import type { LoginWait } from '../plugin/login-wait.ts'
@@ -12,7 +12,14 @@ import { FilePermissions, type FileSubject } from './file-permissions.ts'
 import { FileRuleSet } from './file-rules.ts'
 import { fileWarnings } from './file-warnings.ts'
 import { FileWatch, fingerprint } from './file-watch.ts'
-import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused, userNameReader } from './identity.ts'
+import {
+  type CertificateMapping,
+  NO_CERTIFICATE_MAPPING,
+  NO_PASSWORD,
+  readClaim,
+  refused,
+  userNameReader,
+} from './identity.ts'
 import type { UserDirectory } from './offline-limits.ts'
 import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from './passwords/checker.ts'
 import { isLineFormat, parseAclFile, parseUsersFile, userKey } from './users-file.ts'
@@ -140,7 +147,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
     }
     const guest: FileSubject = { by: 'guest', ...subject }
     if (this.#current.rules.admits(guest)) return this.#accept(guest)
-    if (request.password === null) return BAD_CREDENTIALS
+    if (request.password === null) return NO_PASSWORD
     return this.#checkPassword({ by: 'password', ...subject }, request, wait)
   }
 
@@ -194,8 +201,11 @@ export class FileAuth implements AuthPlugin, MetricSource {
     const { users, slowestMs } = this.#current.rules
     const id = userKey(tenant, user)
     const stored = users.get(id)?.password ?? null
-    return this.#passwords.check({ provider: 'file', tenant, user, stored, slowestMs, request, wait }, () =>
-      this.#current.rules.users.get(id)?.password?.text === stored!.text ? this.#accept(subject) : BAD_CREDENTIALS,
+    const otherTenant = this.#options.tenantFromUser === false ? undefined : () => otherTenantOf(users, user)
+    return this.#passwords.check(
+      { provider: 'file', tenant, user, stored, slowestMs, request, wait, otherTenant },
+      () =>
+        this.#current.rules.users.get(id)?.password?.text === stored!.text ? this.#accept(subject) : BAD_CREDENTIALS,
     )
   }
 
@@ -301,4 +311,16 @@ async function readText(path: string): Promise<string> {
     const why = code === 'ENOENT' ? 'there is no such file; create it with "flockmq passwd"' : describeFileError(cause)
     throw new BrokerError('CONFIG_INVALID', `Cannot read "${path}": ${why}`, { cause })
   }
+}
+
+/** The tenants that have users in each version of the users file. */
+const tenantsByUsers = new WeakMap<object, string[]>()
+
+function otherTenantOf(users: ReadonlyMap<string, unknown>, user: string): string | null {
+  let tenants = tenantsByUsers.get(users)
+  if (tenants === undefined) {
+    tenants = [...new Set(Array.from(users.keys(), (key) => key.slice(0, key.indexOf('\0'))))]
+    tenantsByUsers.set(users, tenants)
+  }
+  return tenants.find((tenant) => tenant !== DEFAULT_TENANT && users.has(userKey(tenant, user))) ?? null
 }

@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import { DEFAULT_TENANT, isTenantName, type TenantId } from '../model/ids.ts'
-import type { AuthRequest, AuthResult, ClientCertificate } from '../plugin/contract.ts'
+import type { AuthRequest, AuthResult, ClientCertificate, LoginDiagnosis } from '../plugin/contract.ts'
 
 /** A field of a certificate's subject (X.509 attribute CN, O or OU). */
 export type CertificateField = 'cn' | 'o' | 'ou' | 'none'
@@ -128,6 +128,13 @@ export function refused(reasonCode: number, reason: string): Extract<AuthResult,
 
 /** The result for both an unknown user and a wrong password. */
 export const BAD_CREDENTIALS = refused(0x86, 'bad user name or password')
+
+/** {@link BAD_CREDENTIALS}, with the cause that only operators see. */
+export function badCredentials(diagnosis: LoginDiagnosis): Extract<AuthResult, { result: 'refused' }> {
+  return Object.assign(refused(BAD_CREDENTIALS.reasonCode, BAD_CREDENTIALS.reason), { diagnosis })
+}
+
+export const NO_PASSWORD = badCredentials({ cause: 'the client sent no password' })
 
 /** The result for a client that names an authentication method, if its provider has none: 0x8C. */
 export const NO_ENHANCED_AUTH = refused(0x8c, 'Enhanced authentication is not enabled')

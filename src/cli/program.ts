@@ -12,6 +12,7 @@ import { addClusterCommands } from './commands/cluster.ts'
 import { configCheck } from './commands/config-check.ts'
 import { configApply, configReload, printRunningConfig } from './commands/config-running.ts'
 import { addConnectors } from './commands/connectors.ts'
+import { addEvents } from './commands/events.ts'
 import { addLimits } from './commands/limits.ts'
 import { members, showMember } from './commands/members.ts'
 import { addMessages } from './commands/messages.ts'
@@ -61,7 +62,19 @@ Exit codes:
 const COMMAND_GROUPS = {
   'Node:': ['init', 'invite', 'start', 'stop', 'status', 'doctor', 'log-level', 'drain', 'safe-to-stop'],
   'Messages:': ['pub', 'sub', 'request', 'retained', 'delayed', 'rules', 'streams', 'connectors', 'bench'],
-  'Clients:': ['sessions', 'queues', 'groups', 'presence', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
+  'Clients:': [
+    'sessions',
+    'queues',
+    'groups',
+    'presence',
+    'subs',
+    'kick',
+    'explain',
+    'events',
+    'trace',
+    'traces',
+    'top',
+  ],
   'Tenants and users:': [
     'tenants',
     'settings',
@@ -116,6 +129,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addTraffic(program, finish)
   addBans(program, finish)
   addAudit(program, finish)
+  addEvents(program, finish)
   addUsage(program, finish)
   addUsers(program, finish)
   addRoles(program, finish)

@@ -113,6 +113,18 @@ export const EVENTS = {
       message: 'string',
     },
   },
+  'handshake.failed': {
+    level: 'debug', // The listener logs a warning itself.
+    sentence: 'TLS, WebSocket or PROXY handshake failed',
+    reasons: ['proxy', 'tls', 'http', 'timeout', 'aborted'],
+    detail: { address: 'string', listener: 'string', message: 'string' },
+  },
+  // This event has no tenant, because the tenant `default` must not learn of other tenants' users.
+  'login.tenant-missing': {
+    level: 'info',
+    sentence: 'User name lacks its tenant: the client must log in as TENANT/USER',
+    detail: { address: 'string', login: 'string' },
+  },
   'client.pinged': { level: 'debug', sentence: 'PINGREQ received' },
   'client.slow': {
     level: 'warn',
@@ -274,6 +286,14 @@ export const EVENTS = {
     sentence: 'Plugin call failed',
     reasons: ['throw', 'timeout', 'shape', 'overload', 'circuit-open'],
     detail: { plugin: 'string', call: 'string', message: 'string' },
+  },
+
+  // Events about the cluster
+  'node.changed': {
+    level: 'debug', // Gossip logs these changes itself.
+    sentence: 'Node joined, failed or returned',
+    reasons: ['joined', 'stopped', 'unreachable', 'cut-off', 'restarted', 'reconnected', 'left'],
+    detail: { member: 'string', memberId: 'string', incarnation: 'number', message: 'string' },
   },
 } as const satisfies { readonly [type: string]: EventSpec }
 

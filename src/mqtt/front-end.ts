@@ -126,6 +126,7 @@ export class MqttServer implements MetricSource {
       clock,
       scheduler,
       logger: log,
+      events: this.#parts.events,
       admission: this.#admission,
       admissionControl: admission,
       connectionRatePerSecond: this.#options.connectionRatePerSecond,
@@ -403,6 +404,7 @@ export class MqttServer implements MetricSource {
       checkAdmission: (tenant, clientId, isTakeover = false) =>
         this.#checkAdmission(flapping, tenant, clientId, isTakeover),
       nowMs: () => parts.clock.now(),
+      listeners: () => this.#listeners,
       stopping: () => this.#stopping,
       leavesWills: () => this.#leavesWills,
       flapping,

@@ -15,6 +15,7 @@ import type { AdmissionControl } from './admission/index.ts'
 import type { ClusterClients } from './client-registry/index.ts'
 import type { FlushQueue } from './connection/flush-queue.ts'
 import type { Exclusions } from './lifecycle/exclusions.ts'
+import type { Listener } from './listener/contract.ts'
 import type { Counters } from './metrics/counters.ts'
 import type { TenantTraffic } from './metrics/tenant-metrics.ts'
 import type { LocalTable } from './routing/local-table.ts'
@@ -70,6 +71,7 @@ export interface MqttServices {
   nextConnectionId(): string
   /** Runs a callback in the next event loop turn. */
   defer(callback: () => void): void
+  listeners(): readonly Pick<Listener, 'name' | 'type' | 'port'>[]
   /** True once the node is shutting down. */
   stopping(): boolean
   /** True if the shutdown has no time left to pace wills. Their sessions are then left for the fence to detach. */

@@ -92,7 +92,15 @@ export type AuthResult =
    * server unavailable. For 0x80, 0x83, 0x88 and 0x89, an MQTT 3.x connection is closed without a CONNACK, so that the
    * client retries.
    */
-  | { result: 'refused'; reasonCode: number; reason: string }
+  | { result: 'refused'; reasonCode: number; reason: string; diagnosis?: LoginDiagnosis }
+
+/** What the log and the events say about a refused login. Unlike its `reason`, the client never gets it. */
+export interface LoginDiagnosis {
+  /** Such as `the password is wrong`. */
+  cause: string
+  /** The user name with its tenant, if the client has left out the tenant. Only the cluster's operators see it. */
+  login?: string
+}
 
 export type { UserLimits }
 
@@ -205,7 +213,7 @@ export interface ExtendedAuthRequest extends AuthRequest {
 export type ExtendedAuthResult =
   | { result: 'continue'; data: Uint8Array | null }
   | { result: 'accepted'; identity: Identity; data: Uint8Array | null }
-  | { result: 'refused'; reasonCode: number; reason: string }
+  | { result: 'refused'; reasonCode: number; reason: string; diagnosis?: LoginDiagnosis }
 
 /**
  * Redirects connecting clients to another server, with MQTT 5 reason code 0x9C (use another server) or 0x9D (server

@@ -38,10 +38,7 @@ test.each([
   ['users create alice', 'users add'],
   ['streams rm a', 'streams delete'],
   ['config show', 'config print'],
-  ...['restart', 'reset', 'test', 'list', 'events', 'update', 'console', 'certs list', 'x'].map((line) => [
-    line,
-    undefined,
-  ]),
+  ...['restart', 'reset', 'test', 'list', 'update', 'console', 'certs list', 'x'].map((line) => [line, undefined]),
 ])('%s suggests %s', async (line, meant) => {
   const [exitCode, text] = await flockmq(line!, 'stderr')
   expect([exitCode, text]).toEqual([2, expect.stringContaining('unknown command')])

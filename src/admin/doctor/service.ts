@@ -56,8 +56,9 @@ export class Doctor implements rpc.DoctorRpc {
   }
 
   async report(): Promise<DoctorReport> {
-    const nodes = await Promise.all(this.#members().map((member) => this.#examineMember(member)))
-    return diagnose(nodes, await this.#parts.sharedNotices(), this.#parts.wall.now())
+    const examined = Promise.all(this.#members().map((member) => this.#examineMember(member)))
+    const [nodes, shared] = await Promise.all([examined, this.#parts.sharedNotices()])
+    return diagnose(nodes, shared, this.#parts.wall.now())
   }
 
   async bundle(): Promise<Bundle> {

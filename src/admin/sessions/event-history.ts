@@ -50,7 +50,7 @@ export class EventHistory {
     const events = page.map(({ node, tenant, event: { sequence, timeMs, ...event } }): HistoryEvent => {
       before[node.id] = Math.min(before[node.id]!, sequence)
       return {
-        id: `${node.id}-${sequence}`,
+        id: event.type === 'node.changed' ? idOfNodeChange(event) : `${node.id}-${sequence}`,
         time: new Date(timeMs).toISOString(),
         node: node.name,
         tenant: tenantOfEvent({ tenant, detail: event.detail }),
@@ -59,6 +59,16 @@ export class EventHistory {
         ...event,
       }
     })
-    return { events, next: cut !== -1 || page.length < merged.length ? writeCursor(before) : null, silent }
+    // Of the nodes that report the same change, the first is kept.
+    const distinct = new Map(events.map((event) => [event.id, event]))
+    return {
+      events: events.filter((event) => distinct.get(event.id) === event),
+      next: cut !== -1 || page.length < merged.length ? writeCursor(before) : null,
+      silent,
+    }
   }
+}
+
+function idOfNodeChange({ detail }: Pick<TraceEventOutput, 'detail'>): string {
+  return `${detail.memberId}-${detail.reason}-${detail.incarnation}`
 }

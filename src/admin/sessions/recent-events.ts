@@ -41,6 +41,8 @@ const NOTABLE = [
   ...(Object.keys(EVENTS) as EventType[]).filter((type): type is LoggedType => EVENTS[type].level !== 'debug'),
   'client.disconnected',
   'will.published',
+  'handshake.failed',
+  'node.changed',
 ] as const
 type LoggedType = { [Type in EventType]: (typeof EVENTS)[Type]['level'] extends 'debug' ? never : Type }[EventType]
 /**
@@ -59,6 +61,8 @@ export const RECENT_EVENT_TYPES = [...NOTABLE, ...ROUTINE].sort()
 
 /** True for a failure, a refusal, or a disconnect that the client did not request. */
 export function isProblem({ type, detail }: Pick<BrokerEvent, 'type' | 'detail'>): boolean {
+  if (type === 'handshake.failed') return true
+  if (type === 'node.changed') return detail.reason === 'unreachable' || detail.reason === 'cut-off'
   // `EVENTS[type]` may be undefined, because a newer node may report an event type that this release does not know.
   return type === 'client.disconnected' ? detail.initiator !== 'client' : EVENTS[type]?.level !== 'debug'
 }
@@ -101,7 +105,7 @@ export class RecentEvents {
    * @param before returns only events with a lower sequence number
    */
   read(query: Omit<ListRecentEventsRequest, 'before'>, before: number): { events: RecentEvent[]; more: boolean } {
-    this.#watch()
+    if (!query.problemsOnly && (query.type === null || ROUTINE.some((type) => type === query.type))) this.#watch()
     const matches = matcherOf(query)
     const events: RecentEvent[] = []
     let bytes = 0
@@ -160,13 +164,15 @@ export class RecentEvents {
   /**
    * Frees space in the event history by evicting old events. Each tenant may keep the same number of bytes, filled with
    * its newest events. All unauthenticated clients count as one tenant, because they can claim to belong to any tenant.
+   * The events about nodes count as another.
    */
   #evict(): void {
     const tenants = new Map<string, { bytes: number; clients: Map<string, number> }>()
     const candidates: { event: RecentEvent; bytes: number; newerBytes: number }[] = []
     for (const event of this.#events.reverse()) {
-      let usage = tenants.get(event.tenant)
-      if (usage === undefined) tenants.set(event.tenant, (usage = { bytes: 0, clients: new Map() }))
+      const owner = event.type === 'node.changed' ? '\0nodes' : event.tenant
+      let usage = tenants.get(owner)
+      if (usage === undefined) tenants.set(owner, (usage = { bytes: 0, clients: new Map() }))
       const count = usage.clients.get(event.clientId) ?? 0
       if (count === CLIENT_EVENTS_MAX) continue
       usage.clients.set(event.clientId, count + 1)

@@ -1,4 +1,5 @@
-import type { RecordKey, RecordReader } from '../../kv/records/index.ts'
+import type { RecordKey, RecordPosition, RecordReader } from '../../kv/records/index.ts'
+import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { ClientLimits } from '../../tenant/user-limits.ts'
 import type { ClientAcl } from '../acl.ts'
 import type { FileRules, FileSubject } from '../file-permissions.ts'
@@ -46,6 +47,7 @@ function accountKey(tenant: string, name: string, certificateRole?: string): str
   return certificateRole === undefined ? userKey(tenant, name) : `${userKey(tenant, name)}\0${certificateRole}`
 }
 
+const SEARCHED_TENANTS_MAX = 100
 const DELETED = new UserRules(null, null)
 
 /** The current access rules of one user. All of that user's connections on this node share this object. */
@@ -134,6 +136,19 @@ export class Accounts {
   find(tenant: string, name: string): User | null {
     const record = this.records.get({ table: 'users', tenant, name })
     return record && decodeUser(record)
+  }
+
+  /** Returns a tenant other than `default` that has a user of this name, among the first {@link SEARCHED_TENANTS_MAX}. */
+  otherTenantOf(name: string): string | null {
+    let after: RecordPosition | null = null
+    for (let left = SEARCHED_TENANTS_MAX; left > 0 && this.records.loaded; left--) {
+      const tenant: string | undefined = this.records.scan({ table: 'users', after, limit: 1 }).records[0]?.tenant
+      if (tenant === undefined) break
+      if (tenant !== DEFAULT_TENANT && this.find(tenant, name) !== null) return tenant
+      // No tenant name has this character, so the position is behind all of the tenant's users.
+      after = { tenant: `${tenant}\x01`, name: '' }
+    }
+    return null
   }
 
   /** Rises with every change of the tenant's users and roles, connected or not. */

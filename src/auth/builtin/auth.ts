@@ -10,6 +10,7 @@ import {
   type CertificateMapping,
   type ClaimedLogin,
   NO_CERTIFICATE_MAPPING,
+  NO_PASSWORD,
   readClaim,
   refused,
 } from '../identity.ts'
@@ -88,7 +89,7 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
       if (user === null) return admitByCertificate(accounts, certified, request.certificate!, mapping)
       return admit(accounts, user, certified)
     }
-    if (request.password === null) return BAD_CREDENTIALS
+    if (request.password === null) return NO_PASSWORD
     return this.#checkPassword(accounts, { by: 'password', ...subject }, request, wait)
   }
 
@@ -133,6 +134,7 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
       slowestMs: DEFAULT_COST_MS,
       request,
       wait,
+      otherTenant: this.#options.tenantFromUser === false ? undefined : () => accounts.otherTenantOf(name),
     } as const
     return this.#passwords.check(check, () => {
       if (!accounts.records.loaded) return NOT_LOADED

@@ -1,11 +1,13 @@
 import { setBounded } from '../../base/collections/bounded-map.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import { type Clock, sleep, within } from '../../base/time/clock.ts'
+import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { AuthRequest, AuthResult } from '../../plugin/contract.ts'
 import type { LoginWait } from '../../plugin/login-wait.ts'
 import { isGeneratedSecret } from '../generated-secret.ts'
-import { BAD_CREDENTIALS, refused } from '../identity.ts'
+import { badCredentials, refused } from '../identity.ts'
 import { costMs, parseStoredPassword, type StoredPassword, verifyIfFast, verifyPassword } from '../password.ts'
 import { WorkPool } from '../work-pool.ts'
 import { type Credential, credentialOf, type PasswordUser, significantBytes } from './credential.ts'
@@ -32,6 +34,8 @@ export interface PasswordProviderOptions extends PasswordCheckerOptions {
 }
 
 export interface PasswordCheck extends PasswordUser {
+  /** Finds a tenant other than `default` that has this user. Absent if a user name cannot select a tenant. */
+  otherTenant?: (() => string | null) | undefined
   /** Null if the user is unknown or has no password. */
   stored: StoredPassword | null
   /** The cost of the provider's slowest hash, which the time of a refusal must hide. */
@@ -39,7 +43,7 @@ export interface PasswordCheck extends PasswordUser {
   /** Identifies the user to the guess limit, if several names may select it. */
   account?: string | undefined
   /** A login that has a password. */
-  request: Pick<AuthRequest, 'password' | 'address' | 'clientId'>
+  request: Pick<AuthRequest, 'password' | 'address' | 'clientId'> & Partial<Pick<AuthRequest, 'username'>>
   wait: LoginWait | undefined
 }
 
@@ -51,6 +55,8 @@ interface Attempt extends Guess, TriedPassword, Pick<PasswordCheck, 'stored' | '
 /** Each kind has its own queue, so that the others do not wait behind a fleet's first logins. */
 type HashKind = 'first' | 'returning' | 'guess' | 'recheck'
 
+/** Maximum refused logins per second for which the other tenants are searched. */
+const SEARCHES_PER_SECOND = 5
 /** A login is refused as busy after waiting this long, so that a client with the usual timeout of 30 s learns why. */
 const LOGIN_WAIT_MS_MAX = 20_000
 const HASHES_MAX = 2
@@ -91,6 +97,7 @@ export class PasswordChecker {
   #hashesTotal = 0
   #guessesTotal = 0
   #isStopped = false
+  #searches: TokenBucket | null = null
 
   constructor({ clock, hashesMax, hashesWaitingMax, verify = verifyPassword }: PasswordCheckerOptions) {
     this.#clock = clock
@@ -131,7 +138,7 @@ export class PasswordChecker {
     })
     if (outcome === true) return accept()
     check.wait?.begin()
-    return this.#refusalOf(outcome, startedMs, slowestMs).then((refusal) => refusal ?? accept())
+    return this.#refusalOf(outcome, startedMs, check).then((refusal) => refusal ?? accept())
   }
 
   /** Creates the verifier of a password that has just been set, so that its first login needs no hash. */
@@ -281,14 +288,27 @@ export class PasswordChecker {
   async #refusalOf(
     outcome: false | Promise<boolean>,
     startedMs: number,
-    slowestMs: number,
+    check: PasswordCheck,
   ): Promise<AuthResult | null> {
     const isRight = outcome && (await within(this.#clock, LOGIN_WAIT_MS_MAX, outcome).catch(nullIfOverloaded))
     if (isRight) return null
-    const refusalMs = Math.min(REFUSAL.msMax, Math.max(REFUSAL.msMin, REFUSAL.factor * slowestMs))
+    const refusalMs = Math.min(REFUSAL.msMax, Math.max(REFUSAL.msMin, REFUSAL.factor * check.slowestMs))
+    // The diagnosis precedes the wait, so that the time of the refusal does not reveal it.
+    const refusal = isRight === null ? BUSY : this.#diagnose(check)
     // A busy node also makes its clients wait, because their retries would take the CPU from the hashes.
     await this.#sleepUntil(startedMs + (isRight === null ? LOGIN_WAIT_MS_MAX : refusalMs))
-    return isRight === null ? BUSY : BAD_CREDENTIALS
+    return refusal
+  }
+
+  #diagnose({ tenant, user, stored, request, otherTenant }: PasswordCheck): AuthResult {
+    if (stored !== null) return badCredentials({ cause: 'the password is wrong' })
+    const cause = `tenant ${tenant} has no such user, or none with a password`
+    if (otherTenant === undefined || request.username !== user || tenant !== DEFAULT_TENANT)
+      return badCredentials({ cause })
+    const nowMs = this.#clock.monotonic()
+    const other = (this.#searches ??= new TokenBucket(SEARCHES_PER_SECOND, nowMs)).tryTake(nowMs) ? otherTenant() : null
+    const hint = `${cause}; another tenant's user must log in as TENANT/USER`
+    return badCredentials(other === null ? { cause: hint } : { cause: hint, login: `${other}/${user}` })
   }
 
   async #sleepUntil(dueMs: number): Promise<void> {

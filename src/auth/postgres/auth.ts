@@ -6,7 +6,7 @@ import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, Permissions } from '../../plugin/contract.ts'
 import { DEADLINE_MS, type GuardOptions, PluginGuard } from '../../plugin/guard.ts'
 import type { LoginWait } from '../../plugin/login-wait.ts'
-import { BAD_CREDENTIALS, type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused } from '../identity.ts'
+import { type CertificateMapping, NO_CERTIFICATE_MAPPING, NO_PASSWORD, readClaim, refused } from '../identity.ts'
 import { ALL_PERMISSIONS } from '../none.ts'
 import { costMs, DEFAULT_COST_MS, type StoredPassword } from '../password.ts'
 import { type PasswordCheck, PasswordChecker } from '../passwords/checker.ts'
@@ -87,7 +87,7 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
     const claim = readClaim(request, this.#context.certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING, false)
     if (!claim.ok) return refused(0x86, claim.reason)
     const password = claim.proven ? null : request.password
-    if (!claim.proven && password === null) return BAD_CREDENTIALS
+    if (!claim.proven && password === null) return NO_PASSWORD
     const bindings = {
       // A name that the login query does not check is unproven, so it must not select rules.
       username: claim.proven || this.#login.parameters.includes('username') ? (claim.user ?? '') : '',

@@ -47,7 +47,7 @@ function addSessions(program: Command, finish: Finish): void {
     )
     .action(async (flags) => finish(await listSessions(flags)))
   withTenant(command.command('show'), TENANT_HELP)
-    .description('Show a session: its node, queue and subscriptions.')
+    .description('Show a session with its node, queue and subscriptions, and what recently happened to its client.')
     .argument('<client>', 'client id')
     .option(...WATCH)
     .addHelpText('after', examples('flockmq sessions show meter-17', 'flockmq sessions show meter-17 --json'))

@@ -1,8 +1,12 @@
+import type { Problem } from '../../api/problems.ts'
 import type { Result } from '../../api-client/client.ts'
+import { escapeLines } from '../../base/text/escape.ts'
 import { apiRequest } from '../api-client.ts'
 import { type TenantFlags, withTenantTitle } from '../common-options.ts'
+import { formatClientEvents, type RecentEvent } from '../event-tables.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
+import { printFailure } from '../report-error.ts'
 import { formatSession, formatSessions, formatSubscriptions, type SessionList } from '../session-tables.ts'
 import { formatLine } from '../table.ts'
 import { fetchSubscriptions } from './subscriptions.ts'
@@ -19,6 +23,8 @@ interface ListFlags extends TenantFlags, WatchFlags {
 }
 
 const PAGE = 1_000
+/** Maximum events that `sessions show` lists. */
+const EVENTS_MAX = 10
 const EXPIRE_MS_MAX = 60_000
 
 export async function listSessions(flags: ListFlags): Promise<number> {
@@ -48,20 +54,53 @@ async function fetchSessions(flags: ListFlags): Promise<SessionList> {
   return { sessions, next, silent: [...silent.values()] }
 }
 
-/** Prints one session with its subscriptions. */
+/** Prints one session with its subscriptions and recent events. Without a session, the events follow the error. */
 export async function showSession(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
   const query = async () => {
     const session = await apiRequest(flags, 'GET /tenants/{tenant}/sessions/{client}', {
       to: 'show a session',
       params: { tenant: flags.tenant, client },
     })
-    return { session, ...(await fetchSubscriptions(client, flags)) }
+    const [subscriptions, events] = await Promise.all([fetchSubscriptions(client, flags), clientEvents(client, flags)])
+    return { session, ...subscriptions, events }
   }
-  const format = ({ session, subscriptions }: Awaited<ReturnType<typeof query>>) => {
-    return `${formatSession(session, Date.now())}\n${formatSubscriptions({ subscriptions })}`
+  const format = ({ session, subscriptions, events }: Awaited<ReturnType<typeof query>>) => {
+    const history = events.length === 0 ? '' : `\n${formatClientEvents(events, Date.now())}`
+    return `${formatSession(session, Date.now())}\n${formatSubscriptions({ subscriptions })}${history}`
   }
-  await watch(flags, { query, format })
-  return EXIT.ok
+  try {
+    await watch(flags, { query, format })
+    return EXIT.ok
+  } catch (error) {
+    const isAbsent = error instanceof CommandError && (error.cause as Problem | undefined)?.code === 'NOT_FOUND'
+    const events = isAbsent && !flags.json ? await clientEvents(client, flags, true) : []
+    if (events.length === 0) throw error
+    printFailure(`${(error as Error).message}. These are its recent events:`)
+    process.stderr.write(escapeLines(formatClientEvents(events, Date.now())))
+    return EXIT.failed
+  }
+}
+
+/**
+ * Returns a client's latest problems and disconnects, newest first. It leaves out what the token may not read.
+ * @param mayLackTenant also looks for logins without their tenant, which belong to no tenant's events
+ */
+async function clientEvents(client: string, flags: TenantFlags, mayLackTenant = false): Promise<RecentEvent[]> {
+  const list = (
+    scope: string | undefined,
+    only: { problems: true } | { type: 'client.disconnected' | 'login.tenant-missing' },
+  ) =>
+    apiRequest(flags, 'GET /events', { to: 'list events', scope, query: { client, limit: EVENTS_MAX, ...only } }).then(
+      ({ events }) => events,
+      (error) => (error instanceof CommandError ? [] : Promise.reject(error)),
+    )
+  const lists = await Promise.all([
+    list(flags.tenant, { problems: true }),
+    list(flags.tenant, { type: 'client.disconnected' }),
+    mayLackTenant ? list(undefined, { type: 'login.tenant-missing' }) : [],
+  ])
+  const distinct = new Map(lists.flat().map((event) => [event.id, event]))
+  return [...distinct.values()].sort((a, b) => Date.parse(b.time) - Date.parse(a.time)).slice(0, EVENTS_MAX)
 }
 
 /** Disconnects a client. With `remove`, also deletes its session. */

@@ -30,6 +30,7 @@ import type { Transport } from '../listener/index.ts'
 import type { Services } from '../services.ts'
 import { Backpressure, type BackpressureControl, type BackpressureReason, type HoldScope } from './backpressure.ts'
 import type { Client } from './client-info.ts'
+import { type ForeignProtocol, foreignProtocolOf } from './foreign-protocol.ts'
 import { ClientRateLimiter } from './rate-limiter.ts'
 import type { ReadControl, RequestLimit } from './read-control.ts'
 import { type AliasSource, SubscribeBarrier } from './subscribe-barrier.ts'
@@ -84,6 +85,7 @@ export interface SessionHandler extends Client {
   readonly isAdmitted: boolean
   onPacket(packet: Packet): void
   onDecodeError(error: DecodeError): void
+  onForeignProtocol(protocol: ForeignProtocol): void
   /** Restarts the keep-alive interval: bytes have arrived from the client, or reads have resumed after a pause. */
   onActivity(nowMs: number): void
   /** Called when the socket has closed. `violation` says what was wrong if the client's data caused that. */
@@ -485,8 +487,11 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    */
   #mayBeConnect(chunk: Buffer): boolean {
     this.#hasInput = true
-    if (chunk.length === 0 || chunk[0]! >> 4 === PACKET.CONNECT) return true
-    this.#client.fail(REASON.PROTOCOL_ERROR, 'The first packet must be CONNECT') // [MQTT-3.1.0-1]
+    if (chunk.length === 0 || chunk[0] === PACKET.CONNECT << 4) return true
+    const protocol = foreignProtocolOf(chunk)
+    if (protocol !== null) this.#client.onForeignProtocol(protocol)
+    else if (chunk[0]! >> 4 === PACKET.CONNECT) return true
+    else this.#client.fail(REASON.PROTOCOL_ERROR, 'The first packet must be CONNECT') // [MQTT-3.1.0-1]
     return false
   }
 

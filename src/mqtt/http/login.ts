@@ -3,6 +3,7 @@ import { currentLimits, loginReader, userNameReader, withSparkplugPermissions } 
 import { BrokerError } from '../../base/errors.ts'
 import { wallClock } from '../../base/time/clock.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
+import type { LoginDiagnosis } from '../../plugin/contract.ts'
 import type { AuthRequest, AuthResult, Identity, TenantSettings } from '../../plugin/index.ts'
 import { LoginWait } from '../../plugin/login-wait.ts'
 import { withoutToken } from '../../rpc/access/token-masking.ts'
@@ -269,7 +270,11 @@ export class ConnectionLogin {
     return refusedAs(refusal)
   }
 
-  #report({ socket, clientId, username }: Claim, identity: Identity | null, { reasonCode, reason }: Refusal): void {
+  #report(
+    { socket, clientId, username }: Claim,
+    identity: Identity | null,
+    { reasonCode, reason, diagnosis }: Refusal & { diagnosis?: LoginDiagnosis },
+  ): void {
     const session = { identity, connect: { username, properties: {} } }
     const client = {
       tenant: identity?.tenant ?? ('' as TenantId),
@@ -278,7 +283,7 @@ export class ConnectionLogin {
       socket,
       session,
     } as const
-    this.#services.clientEvents.refused(client, { reasonCode, reason, initiator: 'broker' })
+    this.#services.clientEvents.refused(client, { reasonCode, reason, initiator: 'broker' }, diagnosis)
   }
 }
 

@@ -1,4 +1,5 @@
 import { splitLogin } from '../../auth/index.ts'
+import type { LoginDiagnosis } from '../../plugin/contract.ts'
 import type { LoginWait } from '../../plugin/login-wait.ts'
 import { type Applicant, type ArrivingClient, BUSY, type Claim, type LaneKey, type Ticket } from '../admission/index.ts'
 import { REASON } from '../codec/index.ts'
@@ -49,6 +50,8 @@ export interface ArrivalReads extends ReadControl {
 export class Arrival implements Applicant {
   /** True while the connection waits for admission or its login, and if it ended that way. Its close then gets no event or log line. */
   isWaiting = false
+  /** Why the login was refused, for its event. */
+  diagnosis: LoginDiagnosis | undefined
   readonly #client: Arriving
   readonly #reads: ArrivalReads
   readonly #services: ArrivalServices

@@ -20,6 +20,7 @@ import {
 } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import { Connection, type ConnectionServices, type SessionHandler } from '../connection/connection.ts'
+import { describeForeignProtocol, type ForeignProtocol } from '../connection/foreign-protocol.ts'
 import { pauseUntil } from '../connection/read-control.ts'
 import { Inbound, type InboundServices } from '../inbound/inbound.ts'
 import { type ConnectionInfo, postponementMs, type Transport } from '../listener/index.ts'
@@ -55,7 +56,7 @@ type Close = Extract<Effect, { type: 'close' }>
  * that it creates.
  */
 export type DriverServices = Services<
-  'assignClientId' | 'auth' | 'counters' | 'exclusions' | 'leavesWills' | 'settings' | 'table' | 'traffic'
+  'assignClientId' | 'auth' | 'counters' | 'exclusions' | 'leavesWills' | 'listeners' | 'settings' | 'table' | 'traffic'
 > &
   ArrivalServices &
   AttachServices &
@@ -327,6 +328,12 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#clientId = packet.clientId === '' ? (certified ?? this.#services.assignClientId()) : packet.clientId
   }
 
+  onForeignProtocol(protocol: ForeignProtocol): void {
+    // A TLS record begins like a CONNECT.
+    const reasonCode = protocol === 'TLS' ? REASON.MALFORMED_PACKET : REASON.PROTOCOL_ERROR
+    this.fail(reasonCode, describeForeignProtocol(protocol, this.#services.listeners()))
+  }
+
   onDecodeError(error: DecodeError): void {
     this.#services.counters.malformed++
     if (this.#session.state !== 'new' || error.connackVersion === 0) {
@@ -519,7 +526,10 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       if (this.#session.state !== 'closed') return done(result)
       // A guesser must not stay out of the log by closing its connection before the refusal.
       if (wait.hasBegun && result.result === 'refused' && result.reasonCode !== REASON.SERVER_BUSY) {
-        this.#reportRefusal({ reasonCode: result.reasonCode, reason: result.reason, initiator: 'broker' })
+        this.#reportRefusal(
+          { reasonCode: result.reasonCode, reason: result.reason, initiator: 'broker' },
+          result.diagnosis,
+        )
       }
     })
     const loginEnded = this.#arrival!.duringLogin(wait)
@@ -539,6 +549,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #authenticated(response: ExtendedAuthResult): void {
     const result = applyCertificate(response, this.socket)
     if (result.result !== 'continue') this.#exchange = null
+    if (response.result === 'refused' && this.#arrival !== null) this.#arrival.diagnosis = response.diagnosis
     if (result.result !== 'accepted') {
       return this.step({ type: 'authenticated', result, settings: null, assignedClientId: this.#clientId })
     }
@@ -659,12 +670,15 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     return detach.discardWill && this.#willDelaySeconds !== null
   }
 
-  #reportRefusal(refusal: Pick<Close, 'reasonCode' | 'reason' | 'initiator'>): void {
+  #reportRefusal(
+    refusal: Pick<Close, 'reasonCode' | 'reason' | 'initiator'>,
+    diagnosis = this.#arrival?.diagnosis,
+  ): void {
     const { counters, clientEvents } = this.#services
     if (refusal.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || refusal.reasonCode === REASON.NOT_AUTHORIZED) {
       this.#arrival?.loginFailed()
     }
-    clientEvents.refused(this, refusal)
+    clientEvents.refused(this, refusal, diagnosis)
     if (isForTenantState(refusal)) counters.refusedSuspended++
     else counters.refused(refusal.reasonCode)
   }

@@ -19,6 +19,8 @@ import {
 import { logMissing, type MissingInternals } from '../../base/io/node-internals/missing.ts'
 import { type Logger, silentLogger } from '../../base/logging.ts'
 import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
+import type { EventBus, EventDetail } from '../../events/index.ts'
+import type { TenantId } from '../../model/ids.ts'
 import type { AdmissionControl, Ticket } from '../admission/index.ts'
 import type { Admission } from './admission.ts'
 import { type CertificateClaims, claimsOf } from './certificate-claims.ts'
@@ -53,15 +55,15 @@ const nothing = () => {}
 const immediately = (accept: () => void) => accept()
 
 /**
- * Log messages for failed handshakes. Each kind of failure has its own text, so that the log's rate limit for one kind
+ * Log messages and event reasons for failed handshakes. Each kind of failure has its own text, so that the log's rate limit for one kind
  * does not hide the others.
  */
-const FAILURE_MESSAGES: Record<HandshakeFailure, string> = {
-  proxyMalformed: 'PROXY protocol handshake failed',
-  tlsFailed: 'TLS handshake failed',
-  httpRefused: 'WebSocket handshake failed',
-  handshakeTimeouts: 'Handshake timed out',
-  handshakeAborted: 'Handshake aborted',
+const FAILURES: Record<HandshakeFailure, [text: string, reason: EventDetail<'handshake.failed'>['reason']]> = {
+  proxyMalformed: ['PROXY protocol handshake failed', 'proxy'],
+  tlsFailed: ['TLS handshake failed', 'tls'],
+  httpRefused: ['WebSocket handshake failed', 'http'],
+  handshakeTimeouts: ['Handshake timed out', 'timeout'],
+  handshakeAborted: ['Handshake aborted', 'aborted'],
 }
 
 export interface ListenerContext extends StageContext {
@@ -70,6 +72,7 @@ export interface ListenerContext extends StageContext {
    * limited.
    */
   logger: Logger
+  events?: Pick<EventBus, 'report'>
   /** The limit on open connections, which all listeners of the process share. */
   admission: Admission
   /** Decides when a connection may begin its TLS handshake or be passed to a worker. By default, it need not wait. */
@@ -521,7 +524,10 @@ export class OpenListener implements Listener {
     this.counters.handshaking--
     this.counters[failure]++
     if (reason === null || this.#closed) return
-    this.#context.logger.warn({ listener: this.name, address, reason }, FAILURE_MESSAGES[failure])
+    const [text, eventReason] = FAILURES[failure]
+    this.#context.logger.warn({ listener: this.name, address, reason }, text)
+    const detail = { reason: eventReason, address, listener: this.name, message: `${text}: ${reason}` }
+    this.#context.events?.report('handshake.failed', '' as TenantId, '', 0, detail)
   }
 
   #handOver(

@@ -1,7 +1,9 @@
 import { loginReader, type UserNameReader } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { type EventDetail, eventFailureReason } from '../../events/index.ts'
+import type { TenantId } from '../../model/ids.ts'
 import { MessageRefused } from '../../model/refusals.ts'
+import type { LoginDiagnosis } from '../../plugin/contract.ts'
 import { withoutToken } from '../../rpc/access/token-masking.ts'
 import { type Connect, REASON, reasonName } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
@@ -53,6 +55,7 @@ export class ClientEvents {
   refused(
     client: RefusedClient,
     effect: Pick<Extract<Effect, { type: 'close' }>, 'reasonCode' | 'reason' | 'initiator'>,
+    diagnosis?: LoginDiagnosis,
   ): void {
     const { events } = this.#services
     const { tenant, clientId, session } = client
@@ -61,6 +64,10 @@ export class ClientEvents {
     const eventReason = initiator === 'broker' ? brokerReason(refusalEventReason(reasonCode)) : 'connection-lost'
     if (eventReason === 'bad-credentials' || eventReason === 'not-authorized')
       this.#services.traffic.authFailed(claimedTenant(client, readName))
+    if (typeof diagnosis?.login === 'string') {
+      const detail = { address: client.socket.remoteAddress, login: diagnosis.login }
+      events.report('login.tenant-missing', '' as TenantId, clientId, reasonCode, detail)
+    }
     if (!events.enabled('client.refused')) return
     const method = session.connect?.properties.authenticationMethod
     const aborted = method !== undefined && session.identity === null && initiator === 'network'
@@ -71,7 +78,9 @@ export class ClientEvents {
       ...login(client, readName),
       reason: aborted ? 'auth-aborted' : eventReason,
       initiator,
-      message: withReasonName(effect.reason, reasonCode),
+      message:
+        withReasonName(effect.reason, reasonCode) +
+        (typeof diagnosis?.cause === 'string' ? `: ${diagnosis.cause}` : ''),
     })
   }
 

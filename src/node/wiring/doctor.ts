@@ -1,8 +1,11 @@
+import { diagnosticsClient } from '../../admin/diagnostics-service/client.ts'
+import { clientNotices } from '../../admin/doctor/clients.ts'
 import { healthNotices } from '../../admin/doctor/diagnose.ts'
 import { warning } from '../../admin/doctor/report.ts'
 import { DOCTOR_SERVICE, Doctor } from '../../admin/doctor/service.ts'
 import type { NodeStatus } from '../../admin/node-service/status.ts'
 import { PAGE_MAX } from '../../admin/ranges/range-collector.ts'
+import { EventHistory } from '../../admin/sessions/event-history.ts'
 import type { Api, ApiRoute } from '../../api/index.ts'
 import { doctorRoutes } from '../../api/v1/doctor.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
@@ -55,6 +58,7 @@ export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
   }
   const alerts = openAlerts(parts, sources.metrics)
   stops.push(async () => alerts.stop())
+  const history = new EventHistory(diagnosticsClient(cluster.services, cluster.control))
   const doctor = new Doctor({
     doctors: cluster.services.client(DOCTOR_SERVICE),
     members: cluster.members,
@@ -62,7 +66,8 @@ export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
     sharedNotices: async () => {
       const hidden = new HiddenAddresses(parts)
       const messages = await addressRuleWarnings(hidden, parts.config, parts.ranges.records, civilNow(clock))
-      return [...sharedNotices(status()), ...messages.map((message) => warning('addresses', message))]
+      const addresses = messages.map((message) => warning('addresses', message))
+      return [...sharedNotices(status()), ...addresses, ...(await clientNotices(history, clock.now()))]
     },
     facts: async () => {
       await sources.certificates?.catchUp()

@@ -5,6 +5,7 @@ import {
 } from '../../admin/diagnostics-service/client.ts'
 import { serveLegacyDiagnostics } from '../../admin/diagnostics-service/legacy.ts'
 import { DiagnosticsServer } from '../../admin/diagnostics-service/server.ts'
+import { reportNodeEvents } from '../../admin/members/node-events.ts'
 import type { ApiPublisher } from '../../admin/messages/publisher.ts'
 import { QueueAdmin } from '../../admin/queues/queue-admin.ts'
 import { EventHistory } from '../../admin/sessions/event-history.ts'
@@ -35,7 +36,7 @@ import {
   serveLegacyMqtt,
 } from '../../mqtt/index.ts'
 import { startDist, startInbox } from './data-services.ts'
-import type { NodeParts } from './parts.ts'
+import { hasCurrentMetadata, type NodeParts } from './parts.ts'
 
 export interface SessionParts extends NodeParts {
   mqttClient: MqttServiceClient
@@ -68,6 +69,9 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
     gossiped: () => ranges.storeReports.ranges().filter(({ descriptor }) => descriptor.service === 'inbox'),
   })
   const nodes = startDiagnostics(parts)
+  const hasJoined = () => hasCurrentMetadata(parts)
+  const stopNodeEvents = reportNodeEvents({ underlay: cluster.underlay, events: parts.plugins.events, hasJoined })
+  parts.stops.push(async () => stopNodeEvents())
   const traces = new Traces({ nodes, clock: civilClock(clock), random: parts.random })
   const top = new TopClients(mqtt)
   const tenants = new TenantLister(mqtt, nodes)

@@ -23,6 +23,13 @@ export function eventsTests(harness: Harness): void {
     await page.getByRole('searchbox', { name: 'Search events' }).fill('polite')
     await page.getByText('No matching events').waitFor()
 
+    await page.getByRole('link', { name: 'Nodes', exact: true }).click()
+    await page
+      .getByRole('row', { name: /has joined the cluster/ })
+      .first()
+      .waitFor()
+    await harness.checkAccessibility(page)
+
     await page.getByRole('link', { name: 'Audit log' }).click()
     await page.getByRole('button', { name: 'This tenant' }).click()
     const entry = page.getByRole('row', { name: /DELETE .*sessions.*<img src=x.*Done/ })

@@ -1,4 +1,5 @@
 import type { VNode } from 'preact'
+import { describeEvent } from '../../../events/describe.ts'
 import { can, usePoll, useTenant } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration, plural, UNKNOWN } from '../../format.ts'
 import { href, useRoute } from '../../router.ts'
@@ -17,7 +18,7 @@ import {
   Text,
   Time,
 } from '../../ui/index.ts'
-import { causeOf, eventColumns } from '../events/event-table.tsx'
+import { eventColumns } from '../events/event-table.tsx'
 import { ClientActions } from './actions.tsx'
 import { Elapsed, useLastSeen } from './presence.tsx'
 import { Queue } from './queue.tsx'
@@ -92,7 +93,7 @@ function Absence({ of: { tenant, client }, hasSession }: { of: ClientKey; hasSes
   const isSame =
     last?.type === 'client.disconnected' &&
     Math.abs(new Date(last.time).getTime() - (lastSeen?.timeMs ?? 0)) < SAME_DISCONNECT_MS
-  const detail = isSame ? causeOf(last.detail) : null
+  const detail = isSame ? describeEvent(last.detail) : null
   return (
     <Notice
       tone={last?.problem ? 'warn' : 'info'}
@@ -107,10 +108,25 @@ function Absence({ of: { tenant, client }, hasSession }: { of: ClientKey; hasSes
       {last && (lastSeen === null || last.type === 'client.refused') && (
         <>
           {last.type === 'client.refused' ? 'Refused' : 'Disconnected'} <Time at={last.time} />:{' '}
-          <Text value={causeOf(last.detail) ?? UNKNOWN} max={500} />.
+          <Text value={describeEvent(last.detail) ?? UNKNOWN} max={500} />.
         </>
       )}
+      {!hasSession && can('GET /events') && <MissingTenant client={client} />}
     </Notice>
+  )
+}
+
+/** A login without its tenant is no tenant's event, so only the cluster's operators see it. */
+function MissingTenant({ client }: Pick<ClientKey, 'client'>): VNode | null {
+  const found = usePoll('GET /events', { query: { client, type: 'login.tenant-missing', limit: 1 } })
+  const last = found.data?.events[0]
+  if (last === undefined) return null
+  return (
+    <>
+      {' '}
+      Its user name lacked the tenant <Time at={last.time} />: it must log in as{' '}
+      <Text value={String(last.detail.login)} mono />.
+    </>
   )
 }
 

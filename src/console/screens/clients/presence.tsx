@@ -1,9 +1,9 @@
 import type { VNode } from 'preact'
+import { describeEvent } from '../../../events/describe.ts'
 import { type Input, type Result, usePoll, useTenant } from '../../api/index.ts'
 import { formatDateTime, formatDuration, plural, UNKNOWN } from '../../format.ts'
 import { href, setQuery, useRoute } from '../../router.ts'
 import { Card, type Column, Empty, Loaded, Loading, Pager, SearchField, Select, Table, Text } from '../../ui/index.ts'
-import { causeOf } from '../events/event-table.tsx'
 import { describeScan, PresenceCounts, presenceSettingsOf, settingsHref } from './presence-counts.tsx'
 import { type ClientKey, OnlineBadge } from './session.tsx'
 
@@ -188,5 +188,5 @@ function usePresenceSettings(tenant: string): ReturnType<typeof presenceSettings
 }
 
 function reasonOf({ reason }: Presence): string {
-  return reason === undefined ? UNKNOWN : (REASONS[reason] ?? causeOf({ reason })!)
+  return reason === undefined ? UNKNOWN : (REASONS[reason] ?? describeEvent({ reason })!)
 }

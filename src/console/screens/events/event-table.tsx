@@ -1,4 +1,5 @@
 import type { VNode } from 'preact'
+import { describeEvent } from '../../../events/describe.ts'
 import type { Result } from '../../api/index.ts'
 import { formatBytes, formatDateTime, formatDuration, UNKNOWN } from '../../format.ts'
 import { href } from '../../router.ts'
@@ -8,17 +9,11 @@ export type RecentEvent = Result<'GET /events'>['events'][number]
 type Detail = RecentEvent['detail']
 
 const PROTOCOLS: Readonly<Record<string, string>> = { 3: '3.1', 4: '3.1.1', 5: '5.0' }
-const DISCONNECTS: Readonly<Record<string, string>> = {
-  'by-client': 'The client sent DISCONNECT',
-  'connection-lost': 'The network connection was lost',
-  'keep-alive': 'The keep-alive interval passed without a packet',
-  'taken-over': 'Another connection used the same client id',
-}
 /**
  * The event fields that are not listed among an event's details, because the table already shows them in the summary
  * line or in a column.
  */
-const SUMMARIZED = ['reason', 'message', 'initiator', 'claimedTenant']
+const SUMMARIZED = ['reason', 'message', 'initiator', 'claimedTenant', 'member', 'memberId', 'incarnation']
 
 /**
  * Shows the time of an event, with the date unless it is today. Milliseconds are included, because related events are
@@ -69,14 +64,8 @@ function describeField(name: string, value: unknown): [label: string, text: stri
   return [label, String(value)]
 }
 
-/** Says why an event occurred, or returns null if it has no reason. */
-export function causeOf({ reason, message }: Detail): string | null {
-  if (reason === undefined) return message === undefined ? null : String(message)
-  return DISCONNECTS[String(reason)] ?? String(message ?? reason)
-}
-
 export function EventDetails({ detail }: { detail: Detail }): VNode {
-  const cause = causeOf(detail)
+  const cause = describeEvent(detail)
   return (
     <>
       {cause !== null && (

@@ -19,6 +19,7 @@ import {
 } from '../../ui/index.ts'
 import { AuditLog } from './audit.tsx'
 import { eventColumns } from './event-table.tsx'
+import { NodeEvents } from './nodes.tsx'
 
 type EventType = NonNullable<NonNullable<Input<'GET /events'>['query']>['type']>
 
@@ -30,6 +31,8 @@ const TYPES: Record<EventType, string> = {
   'client.authenticated-again': 'Re-authenticated',
   'client.slow': 'Slow consumer',
   'client.banned': 'Banned for flapping',
+  'handshake.failed': 'Handshake failed',
+  'login.tenant-missing': 'Login without its tenant',
   'http.refused': 'HTTP request refused',
   'session.stopped': 'Session ended',
   'subscribe.acknowledged': 'Subscribed',
@@ -49,17 +52,18 @@ const TYPES: Record<EventType, string> = {
   'tenant.quota': 'Quota exceeded',
   'settings.changed': 'Settings changed',
   'plugin.failed': 'Plugin failed',
+  'node.changed': 'Node joined, failed or returned',
 }
 
 export function EventsScreen(): VNode {
   const tenant = useTenant()
   const { path, query } = useRoute()
-  const tab = path[1] === 'audit' ? 'audit' : 'events'
   const mayWiden = can('GET /events')
+  const tab = path[1] === 'audit' ? 'audit' : path[1] === 'nodes' && mayWiden ? 'nodes' : 'events'
   // By default, show the audit log for the whole cluster, because operations on nodes and ranges belong to no tenant.
   const scope = query.scope ?? (tab === 'audit' ? 'all' : 'tenant')
   const only = mayWiden && scope === 'all' ? null : tenant
-  const scopes = mayWiden && (
+  const scopes = mayWiden && tab !== 'nodes' && (
     <Segmented
       label="Scope"
       value={scope}
@@ -71,16 +75,17 @@ export function EventsScreen(): VNode {
     />
   )
   return (
-    <Page title="Events" description="What happened to clients, and who changed what." actions={scopes}>
+    <Page title="Events" description="What happened to clients and nodes, and who changed what." actions={scopes}>
       <Tabs
         label="Logs"
         current={tab}
         tabs={[
           { id: 'events', label: 'Recent events', href: href(['events']) },
+          mayWiden && { id: 'nodes', label: 'Nodes', href: href(['events', 'nodes']) },
           can('GET /tenants/{tenant}/audit') && { id: 'audit', label: 'Audit log', href: href(['events', 'audit']) },
         ]}
       />
-      {tab === 'audit' ? <AuditLog tenant={only} /> : <RecentEvents tenant={only} />}
+      {tab === 'audit' ? <AuditLog tenant={only} /> : tab === 'nodes' ? <NodeEvents /> : <RecentEvents tenant={only} />}
     </Page>
   )
 }

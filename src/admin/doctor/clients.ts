@@ -1,0 +1,60 @@
+import type { Notice } from '../../rpc/generated/doctor.ts'
+import type { EventHistory, HistoryPage } from '../sessions/event-history.ts'
+import { groupsOf, listed, warning } from './report.ts'
+
+type HistoryEvent = HistoryPage['events'][number]
+
+const RECENT_MINUTES = 15
+/** A device on a bad network also takes over its own session, but rarely. */
+const TAKEOVERS_MIN = 5
+/** Maximum events of each kind that are examined. */
+const EVENTS_MAX = 1_000
+/** Maximum clients that a warning names. */
+const NAMED_MAX = 5
+const NAME_CHARACTERS_MAX = 64
+
+/** Warns of faults that clients are not told of, or that look like a bad network to them. It reads all nodes' recent events. */
+export async function clientNotices(history: Pick<EventHistory, 'list'>, nowMs: number): Promise<Notice[]> {
+  const recent = async (type: string, text: string) => {
+    const query = { tenant: null, clientId: null, type, text, problemsOnly: true, limit: EVENTS_MAX, after: '' }
+    const { events } = await history.list(query)
+    return events.filter(({ time }) => nowMs - Date.parse(time) <= RECENT_MINUTES * 60_000)
+  }
+  const [ended, denied] = await Promise.all([recent('client.disconnected', 'taken-over'), recent('publish.denied', '')])
+  const takeovers = byClient(ended.filter(({ detail }) => detail.reason === 'taken-over')).filter(
+    ({ length }) => length >= TAKEOVERS_MIN,
+  )
+  const notices: Notice[] = []
+  if (takeovers.length > 0) {
+    const clients = name(takeovers, (own) => `from ${listed(own.map(({ detail }) => String(detail.address)))}`)
+    const remedy = 'Devices that share a client id disconnect each other: give each its own'
+    notices.push(warning('clients', `Taken over in the last ${RECENT_MINUTES} minutes: ${clients}. ${remedy}`))
+  }
+  if (denied.length > 0) {
+    const clients = name(byClient(denied), ([last]) => `last to ${quoted(last!.detail.topic)}`)
+    const remedy = 'A client with MQTT 3 or QoS 0 is not told: correct its topic, or allow that in its role or ACL'
+    notices.push(warning('clients', `Publishes denied in the last ${RECENT_MINUTES} minutes: ${clients}. ${remedy}`))
+  }
+  return notices
+}
+
+/** Groups events by their client. The client with the most comes first. */
+function byClient(events: readonly HistoryEvent[]): HistoryEvent[][] {
+  return groupsOf(events, ({ tenant, clientId }) => [tenant, clientId]).sort((a, b) => b.length - a.length)
+}
+
+function name(clients: readonly HistoryEvent[][], describe: (own: HistoryEvent[]) => string): string {
+  const named = clients.slice(0, NAMED_MAX).map((own) => {
+    const { tenant, clientId } = own[0]!
+    const times = own.length === 1 ? 'once' : `${own.length} times`
+    return `client ${quoted(clientId)} of tenant ${tenant} (${times}, ${describe(own)})`
+  })
+  const more =
+    clients.length > NAMED_MAX ? ` and ${clients.length - NAMED_MAX} more in \`flockmq events --problems\`` : ''
+  return named.join(', ') + more
+}
+
+function quoted(text: unknown): string {
+  const whole = String(text)
+  return JSON.stringify(whole.length > NAME_CHARACTERS_MAX ? `${whole.slice(0, NAME_CHARACTERS_MAX)}...` : whole)
+}

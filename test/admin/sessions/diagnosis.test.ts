@@ -1,0 +1,146 @@
+/** "Why does my device not work?" Each answer takes one command, on another node than the client's. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { connect as connectTls } from 'node:tls'
+import mqtt, { type IClientOptions } from 'mqtt'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { builtMain } from '../../build.ts'
+import { Fleet } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
+import { until } from '../../support/wait.ts'
+
+const fleet = new Fleet()
+let asked: NodeProcess
+let used: NodeProcess
+const secrets = new Map<string, string>()
+
+beforeAll(async () => {
+  ;[asked, used] = (await fleet.star(2, ['--set', 'plugins.auth=builtin'])) as [NodeProcess, NodeProcess]
+  await fleet.gatesOpen()
+  for (const [tenant, user] of [
+    ['default', 'dev'],
+    ['acme', 'alice'],
+  ] as const) {
+    await asked.runUntilOk('roles', 'set', 'device', 'allow both public/#', '--tenant', tenant)
+    const { stdout } = await asked.runUntilOk(
+      'users',
+      'add',
+      user,
+      '--role',
+      'device',
+      '--generate',
+      '--tenant',
+      tenant,
+    )
+    secrets.set(user, /fmq\w{24}/.exec(stdout)![0])
+  }
+  await until(async () =>
+    (await connect('first', { username: 'acme/alice', password: secrets.get('alice')! })).endAsync(),
+  )
+})
+
+afterAll(() => fleet.end())
+
+async function connect(clientId: string, options: IClientOptions = {}, node = used) {
+  const login = { username: 'dev', password: secrets.get('dev')! }
+  const client = await mqtt.connectAsync(node.mqttUrl, { clientId, reconnectPeriod: 0, ...login, ...options }, false)
+  return client.on('error', () => {})
+}
+
+async function flockmq(...args: string[]): Promise<string> {
+  const { stdout, stderr } = await asked.run(...args)
+  return stderr + stdout
+}
+
+test('a client without a session has its connects and disconnects shown', async () => {
+  await (await connect('gone')).endAsync()
+  ;(await connect('gone')).stream.destroy()
+  await until(async () => {
+    const { code, stderr } = await asked.run('sessions', 'show', 'gone')
+    expect(code).toBe(1)
+    expect(stderr.split('\n').map((line) => line.replace(/^.* ago +\S+ +/, ''))).toEqual([
+      'flockmq: There is no session of client "gone". These are its recent events:',
+      expect.stringMatching(/^WHEN/),
+      expect.stringMatching(/^client.connected +Stayed for/),
+      expect.stringMatching(/^client.disconnected +The client sent DISCONNECT \[user dev, address 127.0.0.1/),
+      expect.stringMatching(/^client.connected/),
+      expect.stringMatching(/^client.disconnected +The network connection was lost/),
+      '',
+    ])
+  })
+})
+
+test('the operator learns why a login failed, and the client does not', async () => {
+  const logins = {
+    unknown: { username: 'nobody', password: 'x' },
+    wrong: { username: 'dev', password: 'x' },
+    forgetful: { username: 'alice', password: secrets.get('alice')! },
+  }
+  const refusals = Object.entries(logins).map(async ([clientId, login]) => {
+    const client = mqtt.connect(used.mqttUrl, { clientId, protocolVersion: 5, reconnectPeriod: 0, ...login })
+    const connack = await new Promise((resolve) => client.on('error', () => {}).on('packetreceive', resolve))
+    await client.endAsync(true)
+    return connack
+  })
+  for (const connack of await Promise.all(refusals))
+    expect(connack).toMatchObject({ reasonCode: 0x86, properties: { reasonString: 'bad user name or password' } })
+  const all = await flockmq('events', '--problems')
+  expect(all).toMatch(/ unknown +client.refused .*: tenant default has no such user/)
+  expect(all).toMatch(/ wrong +client.refused .*: the password is wrong/)
+  expect(all.match(/.*login.tenant-missing.*/g)).toEqual([expect.stringMatching(/ forgetful .*login acme\/alice/)])
+  expect(await flockmq('sessions', 'show', 'forgetful')).toContain('login acme/alice')
+  expect(await flockmq('events', '--tenant', 'default', '--json')).not.toContain('acme')
+})
+
+test('doctor names clients that share an id, or whose publishes are denied', async () => {
+  expect(await flockmq('doctor')).not.toContain('clients:')
+  for (let i = 0; i < 5; i++) {
+    const first = await connect('twin', { clean: false })
+    const closed = once(first, 'close')
+    const second = await connect('twin', { clean: false }, i % 2 === 0 ? asked : used)
+    await closed
+    await second.endAsync()
+  }
+  const client = await connect('old')
+  await client.publishAsync('private/x', 'x', { qos: 1 })
+  await client.endAsync()
+  const report = await flockmq('doctor')
+  expect(report).toMatch(/warning +clients: Taken over .* client "twin" of tenant default \(5 times, from 127.0.0.1\)/)
+  expect(report).toMatch(
+    /warning +clients: Publishes denied .* client "old" of tenant default \(once, last to "private\/x"\)/,
+  )
+})
+
+test('TLS and WebSocket on the plain port are named, and events can be followed', async () => {
+  const args = [await builtMain(), 'events', '--follow', '--limit', '1', '--data', asked.data]
+  const follower = spawn(process.execPath, args)
+  onTestFinished(() => void follower.kill())
+  let followed = ''
+  follower.stdout.on('data', (chunk) => (followed += chunk))
+  await until('the last event is printed', () => followed !== '')
+  await once(connectTls({ host: '127.0.0.1', port: used.mqttPort }), 'error')
+  await connect('ws', {}, { mqttUrl: `ws://127.0.0.1:${used.mqttPort}/mqtt` } as NodeProcess).catch(() => {})
+  await connect('raw', {}, { mqttUrl: `mqtt://127.0.0.1:${used.port('ws')}` } as NodeProcess).catch(() => {})
+  await until(() => expect(followed).toMatch(/handshake.failed +WebSocket handshake failed/))
+  expect(followed.match(/The client sent .* expects MQTT: [^(]*\w\b/g)).toEqual([
+    'The client sent TLS to a listener that expects MQTT: add a listener of type tls',
+    'The client sent WebSocket to a listener that expects MQTT: use listener ws',
+  ])
+  expect(followed).toContain(`(ws, port ${used.port('ws')})`)
+})
+
+test('the events say when a node joined, failed and returned', async () => {
+  const changes = async () => {
+    const { events } = (await asked.get('/api/v1/events?type=node.changed')) as {
+      events: { node: string; detail: Record<string, string> }[]
+    }
+    return events
+      .filter(({ detail }) => detail.member === used.name)
+      .map(({ detail }) => detail.reason)
+      .reverse()
+  }
+  await used.kill()
+  await until(async () => expect(await changes()).toEqual(['joined', 'unreachable']))
+  await used.start()
+  await until(async () => expect(await changes()).toEqual(['joined', 'unreachable', 'restarted']))
+})
