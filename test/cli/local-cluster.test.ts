@@ -1,3 +1,4 @@
+import { spawn, spawnSync } from 'node:child_process'
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
@@ -7,9 +8,10 @@ import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { BASE_PORT_MAX, howToConnect, NODES_MAX, planNodes } from '../../src/cli/local-cluster/plan.ts'
+import { builtMain } from '../build.ts'
 import { isFree } from '../support/free-ports.ts'
 import { freeBase, portsOf } from './cluster-ports.ts'
-import { type CliProcess, endAll, runCli, spawnCli } from './run-cli.ts'
+import { CliProcess, endAll, runCli, spawnCli, spawnCommand } from './run-cli.ts'
 
 const clusters: CliProcess[] = []
 /** The temporary directory of the commands under test. */
@@ -142,6 +144,31 @@ test('when one node dies, the launcher stops the others and exits with code 1', 
   expect(stdout).toContain('n2 ended (SIGKILL)')
   expect(stdout).toMatch(/^n1 \| .*Stopped/m)
 })
+
+// `script` gives the command a terminal.
+test.skipIf(spawnSync('script', ['--version']).status !== 0)(
+  'on a terminal, the printed command brings a killed node back, and Ctrl-C stops it too',
+  async () => {
+    const basePort = await freeBase(3)
+    const command = `exec ${await builtMain()} cluster 3 --base-port ${basePort}`
+    const env = { PATH: process.env.PATH, TMPDIR: scratch, NO_COLOR: '1' }
+    const terminal = new CliProcess(spawn('script', ['-qec', command, '/dev/null'], { env }))
+    clusters.push(terminal)
+    // The first node is the hardest case, because it has no seed.
+    const [, pid] = await terminal.waitFor(/^n1 \| (?:ready|started) .* pid (\d+),/m)
+    await terminal.waitFor(/\| ready: 3 nodes/)
+    process.kill(Number(pid), 'SIGKILL')
+    const [, restart] = await terminal.waitFor(/To bring n1 back, run this in another terminal: (.*)\r/)
+    expect(terminal.stdout).toContain('n1 ended (SIGKILL); the other nodes keep running')
+    expect(await spawnCommand(['sh', '-c', restart!]).finished).toMatchObject({ code: 0 })
+    await terminal.waitFor(/ready again: 3 of 3 nodes/)
+    terminal.child.stdin!.write('\u0003')
+    const { stdout } = await terminal.finished
+    expect(stdout.match(/(?<=stopping )n\d/g)).toEqual(['n3', 'n2', 'n1'])
+    expect(await Promise.all(portsOf(basePort, 3).map(isFree))).not.toContain(false)
+    expect(readdirSync(scratch)).toEqual([])
+  },
+)
 
 async function startCluster(nodes: number, ...flags: string[]): Promise<{ cluster: CliProcess; basePort: number }> {
   const basePort = await freeBase(nodes)

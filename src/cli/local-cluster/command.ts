@@ -3,6 +3,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join, relative, resolve } from 'node:path'
+import { isatty } from 'node:tty'
 import type { Command } from 'commander'
 import { collect, examples, integerBetween } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -20,6 +21,7 @@ interface Flags {
 
 const NOTES = `
 Counting from 0, node i listens on 1883+i (MQTT), 8083+i (WebSocket), 8091+i (HTTP), 7946+2i (gossip) and 7947+2i (RPC).
+On a terminal, or with --keep-going, the other nodes keep running when one exits, and SIGUSR2 starts that node again.
 The exit code is 0 after Ctrl-C or SIGTERM, and 1 if a node died or had to be killed. A second Ctrl-C kills the nodes.`
 
 export function addLocalCluster(program: Command, finish: (exitCode: number) => void): void {
@@ -35,7 +37,7 @@ export function addLocalCluster(program: Command, finish: (exitCode: number) => 
     )
     .option('--data <directory>', 'directory that keeps the data between runs (default: a temporary directory)')
     .option('--set <key=value>', 'set a configuration key on all nodes; may be repeated', collect)
-    .option('--keep-going', 'keep the other nodes running when one exits')
+    .option('--keep-going', 'keep the other nodes running when one exits, even without a terminal')
     .addHelpText('after', NOTES)
     .addHelpText(
       'after',
@@ -53,7 +55,8 @@ async function runCluster(nodes: number, { basePort, data, set = [], keepGoing =
 
   const directory = data === undefined ? temporaryDirectory() : resolve(data)
   const plans = planIn(directory)
-  const supervisor = new Supervisor({ keepGoing, token: configs[0]!.config.api.token })
+  const isInteractive = isatty(0) && isatty(1)
+  const supervisor = new Supervisor({ keepGoing, isInteractive, token: configs[0]!.config.api.token })
   try {
     const clean = await supervisor.run(plans, (count, seconds) => [
       `ready: ${count} ${count === 1 ? 'node' : 'nodes'} in ${seconds.toFixed(1)} s, state in ${directory}`,

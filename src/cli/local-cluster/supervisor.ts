@@ -1,12 +1,15 @@
-/** Starts the nodes of a local cluster, prefixes their output, and stops them on a signal or when one of them exits. */
+/** Starts the nodes of a local cluster, prefixes their output, and restarts or stops them on a signal. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { styleText } from 'node:util'
+import { listed } from '../../base/text/phrases.ts'
 import { type Ended, NodeProcess } from './node-process.ts'
 import type { NodePlan } from './plan.ts'
 
 export interface SupervisorOptions {
   /** If true, the exit of one node does not stop the other nodes of the local cluster. */
   keepGoing: boolean
+  /** If true, the same applies once the cluster has been ready. A failed start still stops all nodes. */
+  isInteractive: boolean
   /** The API token for readiness checks. */
   token: string | null
 }
@@ -16,10 +19,14 @@ type ReadyText = (nodes: number, seconds: number) => readonly string[]
 
 const COLORS = ['cyan', 'yellow', 'green', 'magenta', 'blue', 'red', 'white', 'gray'] as const
 const POLL_MS = 100
+/** Windows has no signal with which to request a restart. */
+const CAN_RESTART = process.platform !== 'win32'
 
 export class Supervisor {
   readonly #options: SupervisorOptions
   readonly #running = new Set<NodeProcess>()
+  #plans: readonly NodePlan[] = []
+  #wasReady = false
   #stopping = false
   #failed = false
   #wake: () => void = () => {}
@@ -34,16 +41,12 @@ export class Supervisor {
       this.#wake = resolve
     })
     this.#watchProcess()
-    plans.forEach((plan, i) => {
-      const prefix = styleText(COLORS[i % COLORS.length]!, plan.name, { stream: process.stdout })
-      const node = new NodeProcess(plan, (line) => process.stdout.write(`${prefix} | ${line}\n`))
-      this.#running.add(node)
-      void node.ended.then((end) => this.#onEnded(node, end))
-    })
+    this.#plans = plans
+    this.#startMissing()
     void this.#announceWhenReady(readyText)
     await stopRequested
     // The nodes stop one at a time in reverse order, so that the seed node stops last.
-    for (const node of [...this.#running].reverse()) {
+    for (const node of [...this.#running].sort((a, b) => plans.indexOf(b.plan) - plans.indexOf(a.plan))) {
       print(`stopping ${node.plan.name}`)
       node.kill('SIGTERM')
       await node.ended
@@ -51,7 +54,30 @@ export class Supervisor {
     return !this.#failed
   }
 
+  #missing(): NodePlan[] {
+    return this.#plans.filter((plan) => ![...this.#running].some((node) => node.plan === plan))
+  }
+
+  #startMissing(): void {
+    for (const plan of this.#missing()) {
+      const color = COLORS[this.#plans.indexOf(plan) % COLORS.length]!
+      const prefix = styleText(color, plan.name, { stream: process.stdout })
+      const node = new NodeProcess(plan, (line) => process.stdout.write(`${prefix} | ${line}\n`))
+      this.#running.add(node)
+      void node.ended.then((end) => this.#onEnded(node, end))
+    }
+  }
+
+  /** Restarts the nodes that have exited. As children of this process, they keep its environment, log and Ctrl-C. */
+  #restart(): void {
+    if (this.#stopping || this.#missing().length === 0) return
+    for (const { name } of this.#missing()) print(`starting ${name}`)
+    this.#startMissing()
+    void this.#announceWhenReady((nodes) => [`ready again: ${nodes} of ${this.#plans.length} nodes`])
+  }
+
   #watchProcess(): void {
+    if (CAN_RESTART) process.on('SIGUSR2', () => this.#restart())
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
       process.on(signal, () => (this.#stopping ? this.#killAll() : this.#stop()))
     }
@@ -79,9 +105,14 @@ export class Supervisor {
     this.#running.delete(node)
     this.#failed ||= failed || !this.#stopping
     if (this.#stopping) return
-    const continues = this.#options.keepGoing && this.#running.size > 0
+    const { keepGoing, isInteractive } = this.#options
+    const continues = (keepGoing || (isInteractive && this.#wasReady)) && this.#running.size > 0
     print(`${name} ended (${how})${continues ? '; the other nodes keep running' : ''}`)
     if (!continues) this.#stop()
+    else if (CAN_RESTART) {
+      const names = listed(this.#missing().map((plan) => plan.name))
+      print(`To bring ${names} back, run this in another terminal: kill -USR2 ${process.pid}`)
+    }
   }
 
   async #announceWhenReady(readyText: ReadyText): Promise<void> {
@@ -93,6 +124,7 @@ export class Supervisor {
       if (this.#stopping) return
       ready = results.every(Boolean)
     }
+    this.#wasReady = true
     for (const line of readyText(this.#running.size, (performance.now() - startedMs) / 1_000)) print(line)
   }
 }
