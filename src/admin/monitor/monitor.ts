@@ -3,7 +3,6 @@ import { toCivil } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Member, MemberList } from '../../cluster/member-list.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
-import type { BalancingProgress } from '../../kv/balance/index.ts'
 import type { SlowNode } from '../../kv/controller/slow-nodes.ts'
 import type { NodeId, TenantId } from '../../model/ids.ts'
 import type { MonitorRpc, Vitals } from '../../rpc/generated/monitor.ts'
@@ -13,6 +12,7 @@ import { SLOT_MS } from '../../telemetry/history.ts'
 import type { NodeNames } from '../node-names.ts'
 import type { DamageStatus, NodeStatus } from '../node-service/status.ts'
 import type { StoreInfo } from '../ranges/stores.ts'
+import type { ClusterBalancing } from './balancing.ts'
 import { type ClusterHealth, clusterHealth, isUp, type NodeCondition } from './cluster-health.ts'
 import { type MergedHistory, mergeHistories } from './history.ts'
 import type { ClusterTolerance } from './tolerance.ts'
@@ -30,7 +30,7 @@ export interface MonitorOptions {
   /** Returns the failures that the cluster tolerates in addition to those of the nodes in `down`. */
   tolerance(down: readonly string[]): ClusterTolerance
   isCutOff(): boolean
-  balancing(): BalancingProgress
+  balancing(): ClusterBalancing
   clock: Clock
 }
 
@@ -57,7 +57,7 @@ interface DiskSize {
 export interface ClusterOverview extends ClusterHealth {
   name: string
   tolerance: ClusterTolerance
-  balancing: BalancingProgress
+  balancing: ClusterBalancing
   settings: SettingsComparison
   nodes: NodeOverview[]
 }

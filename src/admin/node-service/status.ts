@@ -1,6 +1,6 @@
 import type { Health } from '../../cluster/health.ts'
-import type { BalancingProgress } from '../../kv/balance/index.ts'
 import type * as proto from '../../rpc/generated/node.ts'
+import type { ClusterBalancing } from '../monitor/balancing.ts'
 import type { ClusterTolerance } from '../monitor/tolerance.ts'
 
 /** A node's status, as `GET /status` shows it. Nodes of older releases omit the optional fields. */
@@ -13,7 +13,7 @@ export interface NodeStatus
 
   health: Omit<Health, 'degraded'> & { degraded?: boolean | undefined }
   tolerance?: ClusterTolerance | undefined
-  balancing?: BalancingProgress | undefined
+  balancing?: ClusterBalancing | undefined
   damage?: DamageStatus | undefined
   backup?: proto.BackupStatus | undefined
   encryption?: proto.EncryptionStatus | undefined

@@ -90,6 +90,16 @@ const BALANCING = object({
   ),
   pendingRanges: COUNT,
   pending: list(TEXT, 'Up to 10 ranges for which a change is in progress or planned.'),
+  notLeading: Type.Optional(
+    list(
+      object({
+        nodes: list(TEXT, 'The names of up to 10 nodes.'),
+        cause: field('string', '`planned`, `unfit`, `follower`, `learner` or `spare`.'),
+        message: field('string', 'The reason, and when the nodes get ranges, for an operator to read.'),
+      }),
+      'The live nodes with a storage role that lead no range, grouped by the reason.',
+    ),
+  ),
 })
 
 export const STATUS = partial(

@@ -123,6 +123,7 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
       lines.push(`  demoted    ${formatLine(message).trimEnd()}`)
   }
   if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
+  for (const { message } of balancing?.notLeading ?? []) lines.push(`             ${formatLine(message).trimEnd()}`)
   const { differing = 0, differences = [], stored = [], storedCount = 0 } = details.settings ?? {}
   for (const { message } of differences) lines.push(`  differs    ${formatLine(message).trimEnd()}`)
   if (differing > differences.length) lines.push(`             and ${differing - differences.length} more settings`)

@@ -16,7 +16,7 @@ import { maySplit } from './split-merge-balancer.ts'
 import { swapStep } from './spread-balancer.ts'
 
 /** A node is short of CPU from this pressure on. */
-const SHORT_PERCENT = 70
+export const SHORT_PERCENT = 70
 /** A leader alone is saturated if it has at least the first pressure, and its followers at most the second. */
 const SATURATED_PERCENT = 90
 const SPARE_PERCENT = 40

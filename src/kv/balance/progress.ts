@@ -1,6 +1,6 @@
 import { balance } from './balance.ts'
 import { ClusterView } from './cluster-view.ts'
-import type { ClusterState } from './contract.ts'
+import type { ClusterState, Proposal } from './contract.ts'
 import { responsibleBalancer } from './replica-balancer.ts'
 import type { Rules } from './rules.ts'
 
@@ -23,9 +23,7 @@ const LISTED_MAX = 10
  * counts even if its next change must first wait for a cool-down period or a storm to end.
  */
 export function balancingProgress(state: ClusterState, nowMs: number, rules: Rules): BalancingProgress {
-  const unlimited: Rules = { ...rules, coolDownMs: 0, loadCoolDownMs: 0, proposalsMax: Number.POSITIVE_INFINITY }
-  const stores = state.stores.map((store) => ({ ...store, storm: false }))
-  const pending = new Set(balance({ ...state, stores, self: null }, nowMs, unlimited).map(({ range }) => range))
+  const pending = new Set(upcomingChanges(state, nowMs, rules).map(({ range }) => range))
   const view = new ClusterView(state, nowMs, rules)
   for (const range of view.ranges) {
     // Right after a range was split, merged or otherwise changed, its load is only an estimate. Count the range as
@@ -38,4 +36,11 @@ export function balancingProgress(state: ClusterState, nowMs: number, rules: Rul
     pendingRanges: pending.size,
     pending: [...pending].sort().slice(0, LISTED_MAX),
   }
+}
+
+/** Returns the next change of each range, including those that wait for a cool-down period or a storm to end. */
+export function upcomingChanges(state: ClusterState, nowMs: number, rules: Rules): Proposal[] {
+  const unlimited: Rules = { ...rules, coolDownMs: 0, loadCoolDownMs: 0, proposalsMax: Number.POSITIVE_INFINITY }
+  const stores = state.stores.map((store) => ({ ...store, storm: false }))
+  return balance({ ...state, stores, self: null }, nowMs, unlimited)
 }

@@ -53,6 +53,11 @@ export function spreadCauses(view: SpreadView, services: readonly string[]): Map
 
 /** Returns a service's size, divided by the size from which it is spread. */
 function sizeRatio(view: SpreadView, ranges: readonly RangeView[], home: readonly string[]): number {
+  return sum(ranges, ({ sizeBytes }) => sizeBytes) / Math.max(1, spreadBytes(view, ranges, home))
+}
+
+/** Returns the size from which the service with these ranges is spread. */
+export function spreadBytes(view: SpreadView, ranges: readonly RangeView[], home: readonly string[]): number {
   let bytesMax = SPLIT_SIZES_MAX * view.service(ranges[0]!).splitBytes
   for (const id of home) {
     const store = view.store(id)
@@ -60,7 +65,7 @@ function sizeRatio(view: SpreadView, ranges: readonly RangeView[], home: readonl
     const held = sum(view.ranges, (range) => (holds(range, id) ? range.sizeBytes : 0))
     bytesMax = Math.min(bytesMax, (store.freeBytes + held) * DISK_FRACTION_MAX)
   }
-  return sum(ranges, ({ sizeBytes }) => sizeBytes) / Math.max(1, bytesMax)
+  return bytesMax
 }
 
 /** Returns the peak request rate of a service with several ranges, divided by what one range may have (`splitLoad`). */

@@ -1,4 +1,5 @@
 import type { Replacement } from '../../admin/members/replacement.ts'
+import { clusterBalancing } from '../../admin/monitor/balancing.ts'
 import { clusterTolerance } from '../../admin/monitor/tolerance.ts'
 import type { NodeStatus } from '../../admin/node-service/status.ts'
 import { Rebalance } from '../../admin/rebalance/rebalance.ts'
@@ -57,7 +58,7 @@ function statusOf(parts: NodeParts, health: Health): Omit<NodeStatus, 'listeners
     cluster: cluster.summary(),
     health,
     tolerance: clusterTolerance(ranges, cluster.names, notAlive),
-    balancing: ranges.balanceController.progress(),
+    balancing: clusterBalancing(ranges, cluster.names, parts.clock.now()),
     slowNodes: ranges.slowNodes.list(),
     encryption: cluster.encryption(),
     settings: settingsStatus(parts),

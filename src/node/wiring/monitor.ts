@@ -1,3 +1,4 @@
+import { clusterBalancing } from '../../admin/monitor/balancing.ts'
 import { Monitor } from '../../admin/monitor/monitor.ts'
 import { MONITOR_SERVICE, MonitorServer } from '../../admin/monitor/service.ts'
 import { clusterTolerance } from '../../admin/monitor/tolerance.ts'
@@ -18,7 +19,7 @@ export function startMonitor(
   { stores }: RangeAdminServices,
 ): { routes: ApiRoute[]; usage: MonitorServer['usage'] } {
   const { cluster, ranges, services, plugins, clock, stops } = parts
-  const { readiness, storeReports, balanceController } = ranges
+  const { readiness, storeReports } = ranges
   const history = new History({
     traffic: services.parts.traffic,
     drops: plugins.events.drops,
@@ -48,7 +49,7 @@ export function startMonitor(
     slowNodes: () => ranges.slowNodes.list(),
     tolerance: (down) => clusterTolerance(ranges, cluster.names, down),
     isCutOff: () => readiness.isCutOff(),
-    balancing: () => balanceController.progress(),
+    balancing: () => clusterBalancing(ranges, cluster.names, clock.now()),
     clock,
   })
   return { routes: monitorRoutes(monitor), usage: () => server.usage() }

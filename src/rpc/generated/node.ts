@@ -307,6 +307,18 @@ export interface BalancingProgress {
   pendingRanges: number
   /** The ids of up to 10 ranges for which a change is in progress or planned. */
   pending: readonly string[]
+  /** The live nodes with a storage role that lead no range, grouped by the reason. Empty from an older release. */
+  notLeading: readonly NotLeading[]
+}
+
+/** Nodes that lead no range for the same reason. */
+export interface NotLeading {
+  /** The names of up to 10 of them. */
+  nodes: readonly string[]
+  /** `planned`, `unfit`, `follower`, `learner` or `spare`. */
+  cause: string
+  /** The reason, and when the nodes get ranges, for an operator to read. */
+  message: string
 }
 
 /**

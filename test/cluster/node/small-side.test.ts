@@ -53,6 +53,7 @@ test.skipIf(reason !== null)(
     const { stdout } = await first.runUntilOk('status', ...first.args)
     expect(stdout).toContain(`In any split in two, the side with 2 of ${deciders.join(', ')} serves all clients`)
     expect(stdout).toContain('to tolerate 2 node failures: flockmq balancers set voters 5')
+    expect(stdout).toContain(`lead no range. The data stays on ${deciders[0]}, ${deciders[1]} and ${deciders[2]}`)
 
     const small = nodes.filter(({ name }) => deciders.slice(1).includes(name))
     const large = nodes.filter((node) => !small.includes(node))

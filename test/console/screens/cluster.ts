@@ -41,6 +41,29 @@ export function clusterTests(harness: Harness): void {
     await button(page, 'Drain').waitFor()
   })
 
+  test('with five nodes, says why two lead nothing, and the ranges fit 1,366 pixels', async () => {
+    const page = await harness.open('/cluster', { width: 1366 })
+    await page.route('**/api/v1/overview', async (route) => {
+      const response = await route.fetch()
+      const json = await response.json()
+      for (const name of ['n4', 'n5']) json.nodes.push({ ...json.nodes[0], id: name, name, self: false })
+      json.balancing.notLeading = [{ nodes: ['n4', 'n5'], cause: 'spare', message: `${MARKUP} leads no range` }]
+      await route.fulfill({ response, json })
+    })
+    await page.route('**/api/v1/ranges?*', async (route) => {
+      const response = await route.fetch()
+      const json = await response.json()
+      const [{ replicas }] = json.ranges
+      for (const id of ['n4', 'n5']) replicas.push({ ...replicas[0], id, node: id, kind: 'learner', role: 'learner' })
+      await route.fulfill({ response, json })
+    })
+    await page.getByText(`${MARKUP} leads no range`).waitFor()
+    const table = page.getByRole('table', { name: 'Ranges by node' })
+    await table.locator('td:nth-child(6) .cluster-replica').waitFor()
+    expect(await table.evaluate(({ parentElement: box }) => box!.scrollWidth - box!.clientWidth)).toBe(0)
+    await page.unrouteAll({ behavior: 'ignoreErrors' })
+  })
+
   test('offers no actions to a reader, and shows an unknown range id as text', async () => {
     const token = await cluster.createToken('cluster-reader', 'read')
     const page = await harness.open('/cluster/ranges/inbox-1', { token, width: 390, colorScheme: 'dark' })

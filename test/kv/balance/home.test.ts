@@ -4,6 +4,7 @@ import {
   balance,
   balancingProgress,
   firstVoters,
+  notLeading,
   type Proposal,
   type Rules,
   type RuleText,
@@ -47,6 +48,49 @@ describe.each(ZONES)('with the zones "%s", all ranges get the same voters', (zon
     expect(world.tolerance.cause).toBe('moving')
     world.settle()
     world.expectTogether(3)
+  })
+})
+
+describe('nodes that lead no range', () => {
+  const reportOf = ({ cluster, rules }: QuietWorld) =>
+    notLeading(cluster.clusterState(), cluster.nowMs, rules, (id) => id)
+  const causesOf = (world: QuietWorld) => reportOf(world).map(({ nodes, cause }) => `${nodes.join()} ${cause}`)
+
+  test('are explained while a cluster grows, and when a spare replaces a dead node', () => {
+    const world = new QuietWorld(2)
+    expect(causesOf(world)).toEqual(['n2 learner'])
+    expect(causesOf(world.addNodes(1))).toEqual(['n2,n3 planned'])
+    world.settle()
+    expect(causesOf(world)).toEqual([])
+    expect(causesOf(world.addNodes(2))).toEqual(['n4,n5 spare'])
+    expect(causesOf(world.change('n5', { freeBytes: 0 }))).toEqual(['n4 spare', 'n5 unfit'])
+    world.change('n2', { alive: false, deadForMs: 3_600_000 }).cluster.pass(30_000)
+    expect(causesOf(world)).toEqual(['n4 planned', 'n5 unfit'])
+    world.set(['enabled.leader-spread', 'false']).settle()
+    expect(causesOf(world)).toEqual(['n4 follower', 'n5 unfit'])
+  })
+
+  test('get data at the size that the report names', () => {
+    const world = new QuietWorld(5)
+    expect(reportOf(world)[0]!.message).toBe(
+      'n4 and n5 lead no range. The data stays on n1, n2 and n3 until it needs more nodes. A spare node gets data ' +
+        'when a service such as inbox holds more than 8 GiB, when it has 1000 writes a second (spreadLoad) and a ' +
+        'voter is 70 % busy, or when a voter has been dead for 15 minutes (replaceDeadAfterMs)',
+    )
+    world.set(['enabled.size-split', 'false'])
+    const inbox = world.ranges.filter(({ descriptor }) => descriptor.service === 'inbox')
+    for (const range of inbox) range.sizeBytes = (8 * GIB) / inbox.length
+    expect(world.settle()).toEqual([])
+    inbox[0]!.sizeBytes++
+    expect(causesOf(world).join()).toContain('planned')
+  })
+
+  test.each<[RuleText, string]>([
+    [['spreadLoad', '50'], 'when it has 50 writes a second (spreadLoad), or'],
+    [['services.inbox.splitLoad', '70'], 'more than 70 requests a second (splitLoad)'],
+    [['enabled.range-spread', 'false'], 'range-spread is off. A spare node gets data when a voter has been dead'],
+  ])('are explained with the rule %j', (rule, text) => {
+    expect(reportOf(new QuietWorld(4).set(rule))[0]!.message).toContain(text)
   })
 })
 

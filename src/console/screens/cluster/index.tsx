@@ -63,7 +63,7 @@ function Version({ version }: { version: string }): VNode {
   )
 }
 
-function Nodes({ overview: { nodes } }: { overview: Overview }): VNode {
+function Nodes({ overview: { nodes, balancing } }: { overview: Overview }): VNode {
   const versions = new Set(nodes.map(({ version }) => version)).size
   const mixed = versions > 1 && <Badge tone="warn">{plural(versions, 'version')}</Badge>
   return (
@@ -111,6 +111,11 @@ function Nodes({ overview: { nodes } }: { overview: Overview }): VNode {
           },
         ]}
       />
+      {balancing.notLeading?.map(({ message }) => (
+        <p key={message} class="cluster-not-leading muted">
+          <Text value={message} max={2000} />.
+        </p>
+      ))}
     </Card>
   )
 }

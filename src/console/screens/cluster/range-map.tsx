@@ -12,6 +12,8 @@ type Plan = Result<'GET /balancers'>['plan']
 
 const PAGE = 50
 const CHANGES_MAX = 12
+/** With more nodes, the table needs the whole width of a laptop's screen, so the other cards go below it. */
+const NODES_BESIDE_MAX = 3
 /** How long a replica stays highlighted after it has changed. */
 const HIGHLIGHT_MS = 6000
 export const SERVICES: Readonly<Record<string, string>> = {
@@ -63,7 +65,7 @@ export function RangeMap({ overview, children }: { overview: Overview; children:
     </>
   )
   return (
-    <div class={nodes.length > 5 ? 'stack' : 'cluster-columns'}>
+    <div class={nodes.length > NODES_BESIDE_MAX ? 'stack' : 'cluster-columns'}>
       <Card title="Ranges" description="Each range is a Raft group. Lag is in log entries." actions={actions} flush>
         <Loaded resource={page}>
           {({ ranges, next }) => (
