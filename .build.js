@@ -48,6 +48,8 @@ const NODE_ON_WINDOWS = 'node --max-semi-space-size=32 --initial-heap-size=256'
 const PLAN = `NODE_OPTIONS= NODE_EXTRA_CA_CERTS= node --no-warnings -e 'require(path.join(fs.realpathSync(process.argv[1]), "../node/launch-main.js"))' -- "$0" "$NODE_OPTIONS"`
 /** Only long-running commands repay that extra process. For the others, V8 starts with a small heap. */
 const SET_HEAP_FLAGS = `heap_flags=--max-semi-space-size=32; case $1 in start|cluster|backup|restore|bench) eval "$(${PLAN})";; esac`
+/** A request to reload must not kill a node that is starting. Node.js resets the signal, so src/main.ts does this again. */
+const IGNORE_RELOAD = `if [ "$1" = start ] && [ ! -t 1 ]; then trap '' HUP; fi`
 /** Debian's /bin/sh drops variables with `-` or `.` in their names. This passes them on to src/main.ts, from Linux's copy. */
 const KEEP_VARIABLES = `LAUNCHER_FLOCKMQ_VARIABLES="$(exec 2>/dev/null; grep -z '^FLOCKMQ_[^=]*[^A-Za-z0-9_=][^=]*=' /proc/$$/environ | base64)"`
 /**
@@ -57,7 +59,7 @@ const KEEP_VARIABLES = `LAUNCHER_FLOCKMQ_VARIABLES="$(exec 2>/dev/null; grep -z 
  */
 const LAUNCHER = IS_WINDOWS
   ? `#!/usr/bin/env -S ${NODE_ON_WINDOWS}`
-  : `#!/bin/sh\n':' //; ${SET_HEAP_FLAGS}; ${KEEP_VARIABLES} exec node $heap_flags -- "$0" "$@"`
+  : `#!/bin/sh\n':' //; ${IGNORE_RELOAD}; ${SET_HEAP_FLAGS}; ${KEEP_VARIABLES} exec node $heap_flags -- "$0" "$@"`
 
 /**
  * build/index.cjs, the entry for `require('flockmq')`. It loads the ES module with Node.js's own loader, so both entries
@@ -128,7 +130,7 @@ function startupChunks() {
     }
     const eager = (module) => module?.importedIds ?? []
     const all = (module) => [...eager(module), ...(module?.dynamicallyImportedIds ?? [])]
-    const [, ...startup] = reachable('src/main.ts', eager)
+    const [, ...startup] = reachable('src/cli/index.ts', eager)
     const others = Object.values(OTHER_ENTRIES).map((entry) => reachable(entry, all))
     const usersOf = (id) => others.reduce((bits, ids) => 2 * bits + Number(ids.has(id)), 0)
     return new Map(startup.map((id) => [id, `startup-${usersOf(id).toString(16)}`]))

@@ -1,5 +1,9 @@
-import { EXIT } from './cli/exit.ts'
-import { run } from './cli/index.ts'
+// Without a terminal, SIGHUP requests a reload. Ignore it until `start` has read the configuration and handles it. This
+// comes before all imports, because loading them takes most of the time until then.
+if (process.argv[2] === 'start' && !process.argv.includes('--daemon') && !process.stdout.isTTY)
+  process.on('SIGHUP', () => {})
+
+const { EXIT, run } = await import('./cli/index.ts')
 
 // The `flockmq` command starts through /bin/sh, which may drop environment variables with `-` or `.` in their names. To
 // preserve them, the launcher script (see .build.js) encodes them into a single variable. Restore them from it.

@@ -6,6 +6,8 @@ import { createProgram } from './program.ts'
 import { describeFailure, printFailure } from './report-error.ts'
 import { refuseUnknownCommand } from './unknown-command.ts'
 
+export { EXIT }
+
 /** Runs one command line; resolves with the exit code. */
 export async function run(args: readonly string[]): Promise<number> {
   let exitCode: number = EXIT.ok

@@ -12,7 +12,7 @@ import { createProgram } from '../../src/cli/program.ts'
 import { builtMain } from '../build.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { until } from '../support/wait.ts'
-import { ANY_PORTS, CliProcess, endAll, runCli, spawnCli } from './run-cli.ts'
+import { ANY_PORTS, CliProcess, endAll, runCli, spawnCli, spawnCommand } from './run-cli.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-cli-'))
 let count = 0
@@ -89,6 +89,25 @@ describe('start, status, stop', () => {
     await node.waitFor(/SIGHUP ignored: .* signal=SIGHUP/)
     const [, api] = /^listening {2}api \(http\) (http:\S+)$/m.exec(node.stdout)!
     await untilReady(api!)
+  })
+
+  test('SIGHUP kills neither the launcher nor a node that is loading its modules', async () => {
+    const bin = newPath()
+    mkdirSync(bin)
+    // The launcher calls `node -e` first. The loader hook then runs before the program's modules load.
+    const hook = `export function load(url, context, next) {
+      if (url.includes('/startup-')) process.kill(process.pid, 'SIGHUP')
+      return next(url, context)
+    }`
+    writeFileSync(join(bin, 'hook.mjs'), hook)
+    const wrapper = `#!/bin/sh
+      if [ "$2" = -e ]; then kill -HUP "$LAUNCHER"; exit; fi
+      exec ${process.execPath} --no-warnings --loader ${bin}/hook.mjs "$@"`
+    writeFileSync(join(bin, 'node'), wrapper, { mode: 0o755 })
+    const prefix = ['sh', '-c', 'LAUNCHER=$$ exec "$0" "$@"']
+    const env = { PATH: `${bin}:${process.env.PATH}` }
+    const start = spawnCommand([await builtMain(), 'start', '-c', join(bin, 'missing.yml')], { prefix, env })
+    expect(await start.finished).toMatchObject({ code: 2, stderr: expect.stringContaining('missing.yml') })
   })
 
   test.each(['pretty', 'json'])('a closed log pipe (%s) does not stop the node', async (format) => {

@@ -1,9 +1,11 @@
 import { spawnSync } from 'node:child_process'
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
-import { afterAll, afterEach, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, describe, expect, onTestFinished, test } from 'vitest'
 import { WORKERS_MAX } from '../../src/config/schema.ts'
-import { endAll, runCli } from '../cli/run-cli.ts'
+import { builtMain } from '../build.ts'
+import { ANY_PORTS, endAll, runCli, spawnCommand } from '../cli/run-cli.ts'
 import {
   configOf,
   type Document,
@@ -265,6 +267,21 @@ describe('systemd', () => {
     expect(args).toEqual(['start', '-c', '/etc/flockmq/flockmq.yml'])
     expect(lines('RestartPreventExitStatus')).toEqual(['2'])
     expect(await runCli(['start', '-c', '/nonexistent/flockmq.yml'])).toMatchObject({ code: 2 })
+  })
+
+  test('the service comes back from any number of failed starts, and from SIGHUP', () => {
+    expect([lines('StartLimitIntervalSec'), lines('RestartForceExitStatus')]).toEqual([['0'], ['SIGHUP']])
+  })
+
+  test.runIf(process.platform === 'linux')('reloads at any moment of the start leave the node running', async () => {
+    const data = mkdtempSync(join(tmpdir(), 'flockmq-reload-'))
+    onTestFinished(() => endAll().then(() => rmSync(data, { recursive: true })))
+    const node = spawnCommand([await builtMain(), 'start', '--data', data, ...ANY_PORTS])
+    const [, script] = /^\/bin\/sh -c '(.*)'$/.exec(lines('ExecReload')[0]!)!
+    const env = { MAINPID: String(node.child.pid) }
+    while (node.exitReport === null && !node.stdout.includes('SIGHUP ignored'))
+      expect(await spawnCommand(['sh', '-c', script!], { env }).finished).toMatchObject({ code: 0 })
+    expect(node.exitReport).toBeNull()
   })
 
   test.skipIf(!hasSystemd)(

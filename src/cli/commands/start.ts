@@ -15,6 +15,7 @@ import { paceGarbageCollection } from '../../node/gc-pacing.ts'
 import { withKubernetesZone } from '../../node/kubernetes-zone.ts'
 import { memoryBytes, memoryPlan } from '../../node/memory-limits.ts'
 import { version } from '../../node/version.ts'
+import type { LeveledLogger } from '../../telemetry/logging.ts'
 import { notifyParent } from '../daemon.ts'
 import { nodeListeningAt } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -30,13 +31,16 @@ const JOIN_MS_MAX = 10_000
 /** Runs a node in this process until a signal stops it. Resolves with the exit code. */
 export async function start(flags: ConfigFlags): Promise<number> {
   const startedMs = performance.now()
+  // Nothing is awaited between reading the configuration and `watchSignals`, so no request to reload it is lost.
+  const { createLogger } = await import('../../telemetry/logging.ts')
   const configSource = configSourceOf(flags)
   const dataDir = openDataDirectory(configSource.initial.config.node.data)
   // Hold the data directory lock until the process exits: after a crash or a shutdown timeout, the storage engine may
   // still be writing.
   process.once('exit', dataDir.lock.removePidFile)
   try {
-    const exitCode = await runNode(configSource, launchOf(flags), dataDir, startedMs)
+    const log = createLogger(configSource.initial.config.log)
+    const exitCode = await runNode(configSource, launchOf(flags), dataDir, log, startedMs)
     if (exitCode === EXIT.ok) dataDir.lock.release()
     return exitCode
   } catch (error) {
@@ -63,10 +67,9 @@ async function runNode(
   configured: ConfigSource,
   launch: Launch,
   dataDir: ReturnType<typeof openDataDirectory>,
+  log: LeveledLogger,
   startedMs: number,
 ): Promise<number> {
-  const { createLogger } = await import('../../telemetry/logging.ts')
-  const log = createLogger(configured.initial.config.log)
   // Ignore write errors on standard output. The log is written there, and a failed log write must not stop the node.
   // See createLogger.
   process.stdout.removeAllListeners('error').on('error', () => {})
