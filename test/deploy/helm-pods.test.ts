@@ -1,6 +1,6 @@
 /** Runs three storage nodes and a client-facing node with two workers, as the Helm chart configures them. */
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createConnection } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -161,5 +161,19 @@ describe.skipIf(!canRun && !process.env.CI)('the pods of the chart (skipped with
     const device = await repeatIfAllowed(resume, ['DISCONNECTED'])
     await until(() => expect([...queued]).toEqual(['first', 'second', 'third']))
     await device.endAsync()
+  })
+
+  test("the manual's way out stops a node whose hook waits", { tags: 'long' }, async () => {
+    const [lowest, , highest] = pods.all as [Pod, Pod, Pod]
+    await stop(lowest, 'SIGKILL')
+    const hook = highest.preStop()
+    await hook.waitFor(/^Stopping flockmq-2 leaves .* without a quorum/m)
+    const [, wayOut] = /^kubectl exec flockmq-2 -- (flockmq stop .*)$/m.exec(
+      readFileSync('docs/kubernetes.md', 'utf8'),
+    )!
+    expect(await highest.exec(wayOut!).finished).toMatchObject({ code: 0 })
+    await running.get(highest)!.finished
+    // In a container, the hook ends with the node. Here it ends once its checks have failed.
+    expect((await hook.finished).code).toBe(0)
   })
 })
