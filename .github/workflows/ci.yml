@@ -28,14 +28,14 @@ jobs:
       image: node:20-bookworm
       options: --init --privileged
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The rolling upgrades build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Let git read the checkout, which belongs to another user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
 

@@ -4,6 +4,7 @@ import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, wri
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
+import { parse } from 'yaml'
 import { type Finished, spawnCommand } from '../cli/run-cli.ts'
 import { INSTALL_MS_MAX } from './packed-release.ts'
 import { skipsWithout } from './programs.ts'
@@ -139,6 +140,26 @@ describe.skipIf(process.platform !== 'linux')('.ci/release', () => {
       })
     }
   })
+})
+
+test('the workflow pushes both images under one tag, and only to a configured registry', async () => {
+  const { run } = parse(readFileSync('.github/workflows/release.yml', 'utf8')).jobs.image.steps.at(-1)
+  const github = { GITHUB_REF_NAME: 'v1.2.3', GITHUB_REPOSITORY: 'Acme/FlockMQ', GITHUB_ACTOR: 'ann', TOKEN: 'secret' }
+  const push = (REGISTRY: string) =>
+    spawnCommand(['bash', '-ec', `docker() { echo "$*"; }\n${run}`], { env: { ...github, REGISTRY } }).finished
+  const image = 'localhost/acme/flockmq:1.2.3'
+  expect((await push('localhost')).stdout.trim().split('\n')).toEqual([
+    'login localhost --username ann --password-stdin',
+    ...['amd64', 'arm64'].flatMap((arch) => [
+      `load --input flockmq-image-1.2.3-${arch}.tar.gz`,
+      `tag flockmq:1.2.3 ${image}-${arch}`,
+      `push ${image}-${arch}`,
+    ]),
+    `buildx imagetools create --tag ${image} ${image}-amd64 ${image}-arm64`,
+  ])
+  const refused = await push('')
+  expect(refused).toMatchObject({ stdout: '', stderr: expect.stringContaining('IMAGE_REGISTRY') })
+  expect(refused.code).not.toBe(0)
 })
 
 test('actionlint accepts every workflow, and shellcheck the release script and the hook', { tags: 'long' }, async ({
