@@ -136,7 +136,8 @@ export async function issueDevice(
 
 /**
  * Returns `pem` with its first certificate renewed, by default for as long as before. The key, the subject and the
- * extensions stay, as does the rest of the text. Only an IPv6 address that release 0.5.0 listed as a DNS name is dropped.
+ * extensions stay, as does the rest of the text. Only an IPv6 address that release 0.5.0 listed as a DNS name is dropped,
+ * and a missing subject key identifier is added.
  */
 export async function renew(
   authority: KeyedCertificate,
@@ -201,6 +202,7 @@ async function sign(signer: Signer, template: Template, days: number, nowMs = Da
   const extensions = [
     new BasicConstraintsExtension(false, undefined, true),
     new KeyUsagesExtension(KeyUsageFlags.digitalSignature | encipherment, true),
+    await SubjectKeyIdentifierExtension.create(publicKey),
     ...template.extensions,
     new AuthorityKeyIdentifierExtension(caId.keyId),
   ]

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as x509 from '@peculiar/x509'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { createAuthority, issueServer, renew } from '../../../src/admin/pki/issue.ts'
+import { createAuthority, issueDevice, issueServer, renew } from '../../../src/admin/pki/issue.ts'
 import * as atomicFile from '../../../src/base/io/atomic-file.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
@@ -348,7 +348,7 @@ test('the end of the CA is reported, and causes no repeated renewals', async () 
   expect(node.problems()).toMatch(/api.tls.ca: the CA "CN=FlockMQ server CA \w+" expires/)
 })
 
-test('no IPv6 address is a DNS name, even in the renewal of a certificate of 0.5.0', async () => {
+test('the key has an identifier, and no IPv6 address is a DNS name, even in the renewal of a certificate of 0.5.0', async () => {
   const { cert } = await issueServer(authority, ['::1'])
   const { subject, issuer, publicKey } = new x509.X509Certificate(new X509Certificate(cert).raw)
   const der = createPrivateKey(authority.key).export({ type: 'pkcs8', format: 'der' })
@@ -368,5 +368,18 @@ test('no IPv6 address is a DNS name, even in the renewal of a certificate of 0.5
   })
   for (const pem of [cert, await renew(authority, old.toString('pem'))]) {
     expect(new X509Certificate(pem).subjectAltName).toBe('IP Address:0:0:0:0:0:0:0:1')
+    await expectKeyIdentifier(pem)
   }
 })
+
+test("a device's certificate has a subject key identifier, and its renewal keeps it", async () => {
+  const devices = await createAuthority('devices')
+  const { cert } = await issueDevice(devices, { user: 'meter', tenant: 'acme' })
+  for (const pem of [cert, await renew(devices, cert)]) await expectKeyIdentifier(pem)
+})
+
+async function expectKeyIdentifier(pem: string): Promise<void> {
+  const leaf = new x509.X509Certificate(new X509Certificate(pem).raw)
+  const keyId = Buffer.from(await leaf.publicKey.getKeyIdentifier()).toString('hex')
+  expect(leaf.getExtensions(x509.SubjectKeyIdentifierExtension).map((each) => each.keyId)).toEqual([keyId])
+}
