@@ -13,7 +13,7 @@ import type { Connect, Will } from '../mqtt/codec/index.ts'
 import { MqttClient, type OnPublish } from '../mqtt-client/client.ts'
 import { openSocket, parseAddress, type TransportOptions } from '../mqtt-client/transport.ts'
 import { apiRequestTo } from './api-client.ts'
-import { findTarget } from './default-ports.ts'
+import { type Announce, findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { promptHidden } from './prompt.ts'
 import { printFailure } from './report-error.ts'
@@ -142,8 +142,8 @@ export async function unlessLost<Result>(client: MqttClient, work: Promise<Resul
 }
 
 /** Returns the URL of a listener of the local node, preferring listeners without TLS. */
-export async function localAddress(flags: NodeFlags): Promise<string> {
-  const target = await findTarget(flags)
+export async function localAddress(flags: NodeFlags, announce?: Announce): Promise<string> {
+  const target = await findTarget(flags, announce)
   const address = await apiRequestTo(target, 'GET /status', { to: 'list the listeners' }).then(
     ({ listeners }) => addressOf(listeners),
     (error) => {

@@ -1,4 +1,5 @@
 /** Commands that select no node. The default ports are replaced through the environment with those of a test node. */
+import { mkdirSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
@@ -34,6 +35,22 @@ test.each([
   expect(status).toMatchObject({ code: 0, stdout: expect.stringContaining(`ready, api ${node().api}\n`) })
   expect(await runElsewhere(env, 'pub', '-t', 'a', '-m', 'hello', '-q', '1', '-r')).toMatchObject({ code: 0 })
   expect(await runElsewhere(env, 'sub', '-t', 'a', '-C', '1')).toEqual({ code: 0, stdout: 'hello\n', stderr: '' })
+})
+
+test("in a stopped node's directory, a command names the cluster that it uses instead", async () => {
+  const cwd = temporaryFolder()
+  mkdirSync(`${cwd}/data`)
+  const bench = ['bench', 'idle', '-n', '1', '--seconds', '1', '--quiet', '--json']
+  const { cluster } = (await (await fetch(`${open.api}/api/v1/status`)).json()) as { cluster: { name: string; id: string } }
+  const notice = `flockmq: No node is running on ./data: using the cluster "${cluster.name}" (${cluster.id}) at ${open.api}\n`
+  const commands = [['doctor', '--json'], bench, ['status', '--json']]
+  for (const { stdout, stderr } of await Promise.all(
+    commands.map((args) => runCli(args, { cwd, env: portsOf(open) })),
+  )) {
+    expect(stderr).toBe(notice)
+    expect(JSON.parse(stdout)).toBeTypeOf('object')
+  }
+  expect((await runElsewhere(portsOf(withToken), 'doctor')).stderr).toContain(`using the cluster at ${withToken.api}\n`)
 })
 
 test('there is no fallback if a data directory or a configuration file is given', async () => {

@@ -90,7 +90,7 @@ export function checkPrefixes({ topicPrefix, idPrefix }: BenchFlags): void {
 }
 
 export async function endpointsOf(flags: BenchFlags): Promise<Endpoint[]> {
-  const urls = (flags.url ?? [await localAddress(flags)]).map(parseBrokerUrl)
+  const urls = (flags.url ?? [await localAddress(flags, 'always')]).map(parseBrokerUrl)
   if (urls.length > URLS_MAX) throw usageError(`--url may be given at most ${URLS_MAX} times`)
   if ((flags.cert === undefined) !== (flags.key === undefined))
     throw usageError('--cert and --key must be used together')

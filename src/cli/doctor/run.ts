@@ -43,7 +43,7 @@ async function examine(flags: DoctorFlags): Promise<Examination> {
     await (await import('./local.ts')).examineLocally(flags, why, health)
   let target: Target
   try {
-    target = await findTarget(flags)
+    target = await findTarget(flags, 'always')
   } catch (error) {
     if (!(error instanceof CommandError) || apiUrlOf(flags) !== null) throw error
     if (error.exitCode !== EXIT.notRunning && inspectFlags(flags).problems.length === 0) throw error
