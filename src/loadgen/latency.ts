@@ -13,6 +13,9 @@ const significantDigits = 3
 const Float64Histogram = constructorFromBucketSize(64)
 
 export class LatencyRecorder {
+  /** A message with a higher latency counts as late. */
+  lateMicros = 1_000_000
+  #late = 0
   readonly #histogram = createHistogram()
   /** The latencies since the last `takeInterval`. Null unless `trackIntervals` was called. */
   #interval: Histogram | null = null
@@ -46,6 +49,13 @@ export class LatencyRecorder {
   reset(): void {
     this.#take()
     this.#histogram.reset()
+    this.#late = 0
+  }
+
+  /** Returns the number of late messages since the last `reset`. */
+  countLate(): number {
+    this.#take()
+    return this.#late
   }
 
   summary(): Latency | null {
@@ -72,6 +82,7 @@ export class LatencyRecorder {
     if (this.#count === 0) return
     // A message's send time may be slightly later than the recorded receive time. Such a negative latency counts as 0.
     const micros = Math.min(Math.max(0, (this.#now - this.#sent) | 0), microsMax)
+    if (micros > this.lateMicros) this.#late += this.#count
     this.#histogram.recordValueWithCount(micros, this.#count)
     this.#interval?.recordValueWithCount(micros, this.#count)
     this.#count = 0

@@ -167,6 +167,10 @@ export interface Latency {
 
 /** The results that the load generator measured in one benchmark run. */
 export interface Measured {
+  /** Messages that arrived late: see `LatencyRecorder.lateMicros`. Only a steady flow counts them. */
+  late?: number
+  /** The part of `lost` that no later message has overtaken. If absent, that is unknown for all of them. */
+  possiblyLate?: number
   /**
    * The number of messages received during the measurement period. The scenarios `connect`, `idle` and `start` count
    * connections instead.

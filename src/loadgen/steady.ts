@@ -72,8 +72,15 @@ export async function measureTraffic(context: Context, traffic: Traffic, rate: n
     unacknowledged: sum((publisher) => publisher.unacknowledged),
     missing: sum((publisher, p) => trackers.reduce((total, streams) => total + publisher.missing(streams[p]!), 0)),
   }
+  // Count the late messages before `finalLatency` records the missing ones.
+  const arrivedLate = meter.latency.countLate()
+  const possiblyLate = sum((publisher, p) =>
+    trackers.reduce((total, streams) => total + publisher.possiblyLate(streams[p]!), 0),
+  )
   return {
     ...window,
+    late: arrivedLate,
+    possiblyLate,
     latency: meter.finalLatency(shortfalls.missing),
     ...account(flow.publishers, trackers),
     extra: {

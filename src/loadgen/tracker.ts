@@ -27,6 +27,8 @@ export interface Tracker {
 export interface PublisherTracker extends Tracker {
   /** Whether a message is known to have arrived. */
   has(sequence: number): boolean
+  /** The broker has passed every message below this sequence number, so a missing one is not merely delayed. */
+  readonly passed: number
 }
 
 /**
@@ -69,6 +71,10 @@ export class OrderedTracker implements PublisherTracker {
 
   lost(sent: number): number {
     return sent - this.received
+  }
+
+  get passed(): number {
+    return this.#highest + 1
   }
 
   has(sequence: number): boolean {
@@ -160,6 +166,11 @@ export class SharedTracker implements PublisherTracker {
 
   lost(sent: number): number {
     return sent - this.received
+  }
+
+  /** Any member may still get a message that follows its own last one. */
+  get passed(): number {
+    return this.#highest.reduce((lowest, each) => Math.min(lowest, each)) + 1
   }
 
   has(sequence: number): boolean {

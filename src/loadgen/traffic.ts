@@ -145,6 +145,11 @@ export class Publisher extends Link {
     return Math.max(0, lost)
   }
 
+  /** Returns how many of the lost messages no later one has overtaken. A stalled broker may still have those. */
+  possiblyLate(tracker: PublisherTracker): number {
+    return Math.min(this.lost(tracker), Math.max(0, this.sent - tracker.passed))
+  }
+
   /** Returns how many messages were due, and have neither arrived nor been refused. */
   missing(tracker: PublisherTracker): number {
     let missing = tracker.lost(this.sent)

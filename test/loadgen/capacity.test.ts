@@ -1,9 +1,12 @@
 /** Tests the search of `flockmq bench capacity` on models of a broker. */
 import { expect, test } from 'vitest'
 import { capacityHtml } from '../../src/loadgen/capacity/html-report.ts'
+import { stepCells } from '../../src/loadgen/capacity/result.ts'
 import { boundsOf, failedStep, limitOf, measuredStep, nextRate, type Step } from '../../src/loadgen/capacity/search.ts'
 import { noMessages } from '../../src/loadgen/context.ts'
+import { LatencyRecorder } from '../../src/loadgen/latency.ts'
 import type { Measured } from '../../src/loadgen/spec.ts'
+import { OrderedTracker, SharedTracker } from '../../src/loadgen/tracker.ts'
 
 const GOAL = { rate: 250, maxRate: 3000, targetMs: 100 }
 const latencyOf = (p99: number) => ({ p50: 0, p99, p999: p99, max: p99 })
@@ -44,6 +47,31 @@ test.each<[Partial<Measured>, string]>([
 
 test('one slow step does not end the search', () => {
   expect(search((_, step) => (step === 0 ? SLOW : {}))).toMatchObject({ held: 3000, limit: 'max-rate' })
+})
+
+test('the upper bound is tested again, and the search goes on if it then holds', () => {
+  const cold = search((_, step) => (step < 2 ? SLOW : {}))
+  expect(cold.rates).toEqual([250, 250, 125, 188, 219, 235, 250, 500, 1000, 2000, 3000])
+  expect(cold).toMatchObject({ held: 3000, limit: 'max-rate' })
+  const warm = search((rate) => (rate >= 2000 ? SLOW : {}))
+  expect(warm.rates.slice(3)).toEqual([2000, 2000, 1500, 1750, 1875, 2000])
+  expect(warm).toMatchObject({ held: 1875, limit: 'broker' })
+  // The second test of 125 holds, which leaves the first miss of 250 as the upper bound.
+  expect(search((rate, step) => (step < 4 || rate > 1300 ? SLOW : {})).held).toBe(1250)
+})
+
+test('a missed step tells late messages from lost ones', () => {
+  const resultOf = (measured: Partial<Measured>) => stepCells(search(() => measured).steps[0]!).at(-1)
+  expect(resultOf({ ...SLOW, late: 7 })).toBe('missed: p99 was 100 ms (7 late, 0 lost)')
+  expect(resultOf({ lost: 5, possiblyLate: 2, extra: { missing: 9 } })).toBe(
+    'missed: 9 messages never arrived (3 lost, 2 lost or over 10 s late, 4 not accepted by the broker)',
+  )
+  const latency = new LatencyRecorder()
+  for (const now of [1_000_000, 1_000_001, 1_000_001]) latency.record(0, now)
+  expect(latency.countLate()).toBe(2)
+  const [ordered, shared] = [new OrderedTracker(), new SharedTracker(2, 16)]
+  for (const [member, sequence] of [1, 4].entries()) for (const each of [ordered, shared]) each.accept(sequence, member)
+  expect([ordered.passed, shared.passed]).toEqual([5, 2])
 })
 
 test('a missed first rate is halved three times, unless nothing arrives', () => {

@@ -63,7 +63,7 @@ describe.concurrent('a faulty broker', () => {
 
     test(`${line}: a stall beyond the end of the window is in the latency`, options, async (context) => {
       const { latencyMicros, timeline, ...result } = await bench(context, line, stallAt('publish', 3))
-      context.expect(result).toMatchObject({ lost: 0, missing: 0, duplicated: 0 })
+      context.expect(result).toMatchObject({ lost: 0, possiblyLate: 0, missing: 0, duplicated: 0 })
       context.expect(latencyMicros?.max).toBeGreaterThan(STALL_MICROS_MIN)
       context.expect(Math.max(...timeline.map((sample) => sample.latencyMicros?.max ?? 0))).toBe(latencyMicros?.max)
       context.expect(result.stderr.includes(NOT_REACHED)).toBe(line.includes('--rate'))

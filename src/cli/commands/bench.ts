@@ -135,6 +135,8 @@ function resultOf(
     latencyMicros: latency,
     sent,
     lost,
+    possiblyLate: measured.possiblyLate ?? lost,
+    late: measured.late ?? null,
     duplicated,
     outOfOrder,
     rejected: extra.refused ?? 0,

@@ -1,5 +1,5 @@
 /** The result of `flockmq bench capacity`, which `--json` prints unchanged, and its text form. */
-import { type BenchRun, formatCount, formatLatency, formatMicros } from '../remote/result.ts'
+import { type BenchRun, describeMissing, formatCount, formatLatency, formatMicros } from '../remote/result.ts'
 import { boundsOf, type Limit, type Step } from './search.ts'
 
 export interface CapacityResult extends BenchRun<'capacity'> {
@@ -26,8 +26,16 @@ export function capacityRows({ steps, devices, targetMs, limit }: CapacityResult
     rows.push(['held', `${formatCount(held.rate)} messages/s, or ${each} per device`])
     if (held.latencyMicros !== null) rows.push(['latency', formatLatency(held.latencyMicros)])
   }
-  if (missed !== undefined) rows.push(['missed', `${formatCount(missed.rate)} messages/s: ${missed.miss}`])
+  if (missed !== undefined) rows.push(['missed', `${formatCount(missed.rate)} messages/s: ${describeMiss(missed)}`])
+  // A rate can hold on its second test, which must not hide what the first one lost.
+  const lost = steps.reduce((sum, step) => sum + (step.lost ?? 0), 0)
+  const possiblyLate = steps.reduce((sum, step) => sum + (step.possiblyLate ?? 0), 0)
+  if (lost > 0) rows.push(['all steps', describeMissing({ missing: lost, lost, possiblyLate })])
   return [...rows, ['limit', describeLimit(limit, missed)]]
+}
+
+function describeMiss({ miss, complete, late }: Step): string {
+  return complete ? `${miss} (${formatCount(late ?? 0)} late, 0 lost)` : `${miss}`
 }
 
 function describeLimit(limit: Limit | null, missed: Step | undefined): string {
@@ -48,7 +56,8 @@ export function stepCells(step: Step): string[] {
     receivedPerSecond === null ? '-' : formatCount(receivedPerSecond),
     ...(['p50', 'p99', 'max'] as const).map((name) => (latency === null ? '-' : formatMicros(latency[name]))),
     cpu === null ? '-' : `${cpu.toFixed(0)} % CPU`,
-    (miss === null ? 'held' : `missed: ${miss}`) + (duplicated ? ` (${formatCount(duplicated)} duplicated)` : ''),
+    (miss === null ? 'held' : `missed: ${describeMiss(step)}`) +
+      (duplicated ? ` (${formatCount(duplicated)} duplicated)` : ''),
   ]
 }
 

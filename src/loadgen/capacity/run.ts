@@ -43,6 +43,7 @@ async function runSteps(test: CapacityTest, search: Search): Promise<void> {
     test.onStep(step)
   }
   const scenario: Scenario = async (context) => {
+    context.meter.latency.lateMicros = goal.targetMs * 1000
     const traffic = await openTraffic(context, planDevices(context.spec, context.run))
     context.signal?.throwIfAborted()
     rate = nextRate(search.steps, goal)!

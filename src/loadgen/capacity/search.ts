@@ -1,5 +1,5 @@
 /** The rules of `flockmq bench capacity`: whether a step held, which rate comes next, and what the limit was. */
-import { formatCount, formatMicros, GENERATOR_BUSY_PERCENT, isRateReached } from '../remote/result.ts'
+import { describeMissing, formatCount, formatMicros, GENERATOR_BUSY_PERCENT, isRateReached } from '../remote/result.ts'
 import type { Latency, Measured } from '../spec.ts'
 
 /** The search ends when the lowest missed rate is at most this factor above the highest that held. */
@@ -26,6 +26,12 @@ export interface Step {
   complete: boolean
   receivedPerSecond: number | null
   latencyMicros: Latency | null
+  /** Messages that arrived, but later than the target. */
+  late: number | null
+  /** Messages that the broker accepted, and that never arrived. */
+  lost: number | null
+  /** The part of `lost` that no later message has overtaken. */
+  possiblyLate: number | null
   duplicated: number | null
   generatorCpuPercent: number | null
   /** The p99 of how far the generator was behind its schedule. */
@@ -42,6 +48,9 @@ export function measuredStep(rate: number, measured: Measured, { targetMs }: Goa
     complete: failure === null,
     receivedPerSecond: measured.receivedPerSecond,
     latencyMicros: measured.latency,
+    late: measured.late ?? 0,
+    lost: measured.lost,
+    possiblyLate: measured.possiblyLate ?? measured.lost,
     duplicated: measured.duplicated,
     generatorCpuPercent: measured.generatorCpuPercent,
     generatorLagMicros: measured.extra.sentLateP99Us ?? 0,
@@ -55,14 +64,19 @@ export function failedStep(rate: number, error: string): Step {
     complete: false,
     receivedPerSecond: null,
     latencyMicros: null,
+    late: null,
+    lost: null,
+    possiblyLate: null,
     duplicated: null,
     generatorCpuPercent: null,
     generatorLagMicros: null,
   }
 }
 
-function failureOf({ extra: { missing, refused, unacknowledged } }: Measured): string | null {
-  if (missing) return `${formatCount(missing)} messages never arrived`
+function failureOf({ lost, possiblyLate = lost, extra }: Measured): string | null {
+  const { missing, refused, unacknowledged } = extra
+  if (missing)
+    return `${formatCount(missing)} messages never arrived (${describeMissing({ missing, lost, possiblyLate })})`
   if (refused) return `${formatCount(refused)} messages were rejected`
   return unacknowledged ? `${formatCount(unacknowledged)} messages were not acknowledged` : null
 }
@@ -75,12 +89,17 @@ function slownessOf(rate: number, { latency, received, seconds }: Measured, targ
 
 /** Returns the step with the highest rate that held, and the last step at the lowest rate above it. */
 export function boundsOf(steps: readonly Step[]): { held: Step | undefined; missed: Step | undefined } {
-  // Every rate lies between the bounds so far, so later steps are closer.
+  // No step goes below a rate that held, so the last one that held is the highest.
   const held = steps.findLast(({ miss }) => miss === null)
-  return { held, missed: steps.findLast(({ rate }) => rate > (held?.rate ?? 0)) }
+  const above = steps.filter(({ rate }) => rate > (held?.rate ?? 0))
+  const lowest = Math.min(...above.map(({ rate }) => rate))
+  return { held, missed: above.findLast(({ rate }) => rate === lowest) }
 }
 
-/** Doubles the rate until it is missed, or halves it until it holds, and then bisects. Returns null when the search has ended. */
+/**
+ * Doubles the rate until it is missed, or halves it until it holds, and then bisects. Returns null when the search has
+ * ended. It ends only on a miss at the upper bound, because an earlier miss may have been a cold start.
+ */
 export function nextRate(steps: readonly Step[], goal: Goal): number | null {
   const last = steps.at(-1)
   if (last === undefined) return goal.rate
@@ -93,7 +112,8 @@ export function nextRate(steps: readonly Step[], goal: Goal): number | null {
     return isHopeless || last.rate <= Math.ceil(goal.rate * LOWEST_SHARE) ? null : Math.ceil(last.rate / 2)
   }
   if (missed === undefined) return held.rate < goal.maxRate ? Math.min(2 * held.rate, goal.maxRate) : null
-  return missed.rate > Math.ceil(held.rate * RESOLUTION) ? Math.round((held.rate + missed.rate) / 2) : null
+  if (missed.rate > Math.ceil(held.rate * RESOLUTION)) return Math.round((held.rate + missed.rate) / 2)
+  return last === missed ? null : missed.rate
 }
 
 /** Returns what ended the search, or null if it has not ended. */

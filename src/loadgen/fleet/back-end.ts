@@ -11,6 +11,8 @@ export interface BackEndCounts {
   received: number
   /** Data messages that the broker acknowledged, and that did not arrive in their order. */
   lost: number
+  /** The part of `lost` that no later message of its device has overtaken. */
+  possiblyLate: number
   /** Data messages that arrived again, or after a later one of their device. QoS 1 allows them after a reconnect. */
   duplicated: number
   /** "online" messages and wills. */
@@ -23,7 +25,7 @@ export class BackEnd extends ReconnectingClient {
   isOnline = false
   /** The reason for the last failure. */
   reason = 'timed out'
-  readonly #counts: BackEndCounts = { received: 0, lost: 0, duplicated: 0, statuses: 0, disconnects: 0 }
+  readonly #counts = { received: 0, lost: 0, duplicated: 0, statuses: 0, disconnects: 0 }
   /** The next sequence number that is expected from each device. */
   readonly #next: Uint32Array
   /** The packet ids to acknowledge at the end of the current read. */
@@ -53,7 +55,8 @@ export class BackEnd extends ReconnectingClient {
   }
 
   counts(acknowledged: Uint32Array): BackEndCounts {
-    return { ...this.#counts, lost: this.#counts.lost + this.outstanding(acknowledged) }
+    const possiblyLate = this.outstanding(acknowledged)
+    return { ...this.#counts, lost: this.#counts.lost + possiblyLate, possiblyLate }
   }
 
   override onPublish(_head: number, packetId: number, payload: number, end: number): void {

@@ -1,6 +1,13 @@
 /** The result of `flockmq bench fleet`, which `--json` prints unchanged, and its text and HTML forms. */
 import { htmlPage, latencyPlot, type Plot } from '../remote/html-report.ts'
-import { type BenchRun, formatCount, formatLatency, formatMicros, isRateReached } from '../remote/result.ts'
+import {
+  type BenchRun,
+  describeMissing,
+  formatCount,
+  formatLatency,
+  formatMicros,
+  isRateReached,
+} from '../remote/result.ts'
 import type { Latency } from '../spec.ts'
 import type { BackEndCounts } from './back-end.ts'
 import type { FleetSample, Outage } from './recorder.ts'
@@ -33,8 +40,8 @@ export interface FleetMeasurement extends Counts {
 
 export type FleetResult = BenchRun<'fleet'> & FleetMeasurement
 
-/** @param lost the number of acknowledged messages that did not reach the back end */
-export function fleetWarnings(counts: Counts, lost: number): string[] {
+export function fleetWarnings(counts: Counts, backEnd?: BackEndCounts): string[] {
+  const { lost = 0, possiblyLate = 0 } = backEnd ?? {}
   const { acknowledged, rejected, unacknowledged, unsent, overdue, localErrors } = counts
   const due = acknowledged + rejected + unacknowledged + unsent
   const warnings: string[] = []
@@ -42,7 +49,10 @@ export function fleetWarnings(counts: Counts, lost: number): string[] {
     const share = `${formatCount(acknowledged - overdue)} of ${formatCount(due)} messages`
     warnings.push(`The requested rate was not reached: ${share} were acknowledged during the run`)
   }
-  if (lost > 0) warnings.push(`${formatCount(lost)} acknowledged messages never arrived at the back end`)
+  if (lost > 0) {
+    const fates = describeMissing({ missing: lost, lost, possiblyLate })
+    warnings.push(`${formatCount(lost)} acknowledged messages never arrived at the back end (${fates})`)
+  }
   if (localErrors > 0) {
     warnings.push(
       `${formatCount(localErrors)} attempts found no free port or file on this machine: add a --source-address`,

@@ -117,7 +117,7 @@ export async function measurementOf(
     backEnd: backEnd?.counts(acknowledged) ?? null,
     processes: cpuMicros.length,
     generatorCpuPercent: Math.max(...cpuMicros) / seconds / 10_000,
-    warnings: fleetWarnings(recorder.counts, backEnd?.counts(acknowledged).lost ?? 0),
+    warnings: fleetWarnings(recorder.counts, backEnd?.counts(acknowledged)),
     timeline: recorder.timeline,
   }
 }

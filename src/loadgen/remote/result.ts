@@ -1,4 +1,5 @@
 /** The result of `flockmq bench`, which `--json` prints unchanged, and its text form. It holds no credentials. */
+import { SILENCE_MS_MAX } from '../context.ts'
 import type { Latency, ScenarioName } from '../spec.ts'
 import type { Sample } from './timeline.ts'
 
@@ -32,6 +33,10 @@ export interface BenchResult extends BenchRun<ScenarioName> {
    */
   sent: number
   lost: number
+  /** The part of `lost` that no later message has overtaken, and that a stalled broker may still deliver. */
+  possiblyLate: number
+  /** Messages that arrived, but after more than 1 s. Null in a scenario without a steady flow. */
+  late: number | null
   duplicated: number
   outOfOrder: number
   /** Publishes that an MQTT 5 broker acknowledged with an error. */
@@ -75,10 +80,21 @@ export function warningsOf(result: Omit<BenchResult, 'warnings'>): string[] {
   }
   if (missing > 0) {
     warnings.push(
-      `${formatCount(missing)} messages never arrived: the latency counts them with the time that the run waited`,
+      `${formatCount(missing)} messages never arrived (${describeMissing(result)}): the latency counts them with the time that the run waited`,
     )
   }
   return warnings
+}
+
+/** Divides the messages that never arrived by what is known about them. */
+export function describeMissing(counts: Pick<BenchResult, 'missing' | 'lost' | 'possiblyLate'>): string {
+  const { missing, lost, possiblyLate } = counts
+  const parts = [
+    [lost - possiblyLate, 'lost'],
+    [possiblyLate, `lost or over ${SILENCE_MS_MAX / 1000} s late`],
+    [missing - lost, 'not accepted by the broker'],
+  ] as const
+  return parts.flatMap(([count, fate]) => (count > 0 ? `${formatCount(count)} ${fate}` : [])).join(', ')
 }
 
 export function countsConnections(scenario: ScenarioName): boolean {
@@ -98,6 +114,7 @@ export function summaryRows(result: BenchResult): [string, string][] {
   if (!connects) {
     const { sent, lost, duplicated, outOfOrder, rejected } = result
     const counts = Object.entries({ sent, lost, duplicated, 'out of order': outOfOrder, rejected })
+    if (result.late) counts.push(['over 1 s late', result.late])
     if (result.unacknowledged > 0) counts.push(['unacknowledged', result.unacknowledged])
     if (result.unsent > 0) counts.push(['never sent', result.unsent])
     rows.push(['messages', counts.map(([name, count]) => `${formatCount(count)} ${name}`).join(', ')])
