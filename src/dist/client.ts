@@ -13,7 +13,12 @@ const READ = { access: ROLE_OF['GET /tenants/{tenant}/explain'], tenantField: 't
 export const DIST_SERVICE: ServiceDefinition<DistRpc> = {
   proto: DIST_PROTO,
   role: 'dist',
-  methods: { match: READ, listRoutes: { ...READ, deadlineMs: LIST_DEADLINE_MS }, watchRoutes: READ },
+  methods: {
+    match: READ,
+    listRoutes: { ...READ, deadlineMs: LIST_DEADLINE_MS },
+    watchRoutes: READ,
+    findNearMisses: { access: 'node', idempotent: true },
+  },
 }
 
 export type DistClient = ServiceClient<DistRpc>

@@ -231,6 +231,19 @@ export interface MatchedPlugin {
   incarnation: number
 }
 
+/** A route that would match a topic, were it not for its tenant or the differences named here. */
+export interface NearMiss {
+  route: Route
+  leadingSlash: boolean
+  letterCase: boolean
+}
+
+export interface NearMisses {
+  readonly found: readonly NearMiss[]
+  /** False if the search reached one of its limits. */
+  readonly complete: boolean
+}
+
 export interface DistStats {
   routes: number
   filters: number

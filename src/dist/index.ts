@@ -3,7 +3,7 @@ import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { ServeOptions } from '../kv/store/options.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { Holder } from '../rpc/access/fair-pool.ts'
-import type { Dist, GroupQueues, RouteChange, RouteWatch } from './contract.ts'
+import type { Dist, GroupQueues, NearMisses, RouteChange, RouteWatch } from './contract.ts'
 import { RouteTable, type RouteTableOptions } from './match/table.ts'
 import { MatchBarrier, type RouteLeases } from './match-barrier.ts'
 import type { RouteCommand } from './store/codec.ts'
@@ -59,6 +59,8 @@ export interface DistService extends Dist {
   watch(tenant: TenantId, holder?: Holder): RouteWatch
   /** Returns the tenants that have a filter which begins with `level` and a slash. Fails unless all routes are current. */
   tenantsUnder(level: string): Promise<TenantId[]>
+  /** Returns some of the routes that almost match a topic. Only with `otherTenants` does it read those of other tenants. */
+  nearMisses(tenant: TenantId, topic: string, otherTenants: boolean): NearMisses
   /**
    * Removes the subscription routes that `node` created before `incarnation`, such as before a restart. Resolves with
    * the number removed.

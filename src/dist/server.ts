@@ -6,7 +6,7 @@ import { type Holder, holderOf } from '../rpc/access/fair-pool.ts'
 import type * as proto from '../rpc/generated/dist.ts'
 import type { CallContext, Stub } from '../rpc/index.ts'
 import { invalidField, pageLimit } from '../rpc/services/validate.ts'
-import type { Dist, GroupMember, MatchedInbox, Route, RouteWatch, UnlistedSessions } from './contract.ts'
+import type { Dist, GroupMember, MatchedInbox, NearMisses, Route, RouteWatch, UnlistedSessions } from './contract.ts'
 
 const PAGE_MAX = 1_000
 /**
@@ -18,12 +18,15 @@ const MATCH_TEXT_MAX = 1024 * 1024
 const PAGE_BYTES = 1024 * 1024
 
 export interface DistServerParts {
-  dist: Pick<Dist, 'match' | 'hasMatchLease' | 'routes'> & { watch(tenant: TenantId, holder?: Holder): RouteWatch }
+  dist: Pick<Dist, 'match' | 'hasMatchLease' | 'routes'> & {
+    watch(tenant: TenantId, holder?: Holder): RouteWatch
+    nearMisses(tenant: TenantId, topic: string, otherTenants: boolean): NearMisses
+  }
   /** The id of this node. */
   node: string
   /**
    * Null if this node has its own copy of the routing table. Otherwise, the RPC client through which it forwards the
-   * calls that read that table (Match and WatchRoutes) to a node that has one.
+   * calls that read that table (all but ListRoutes) to a node that has one.
    */
   forwardTo: Stub<proto.DistRpc> | null
 }
@@ -77,6 +80,20 @@ export class DistServer implements proto.DistRpc {
       ),
     }
     return { nodeId, complete: dist.hasMatchLease(tenant), ...receivers, more }
+  }
+
+  async findNearMisses(
+    request: proto.FindNearMissesRequest,
+    { signal }: CallContext,
+  ): Promise<proto.FindNearMissesResponse> {
+    const { dist, forwardTo } = this.#parts
+    if (!isValidTopicName(request.topic)) throw invalidField('topic', 'a topic without wildcards')
+    if (forwardTo !== null) return await forwardTo.findNearMisses(request, { signal })
+    const { found, complete } = dist.nearMisses(request.tenant as TenantId, request.topic, request.otherTenants)
+    const nearMisses = found.map(({ route, ...differences }) => {
+      return { tenant: route.tenant, route: routeOf(route), ...differences }
+    })
+    return { nearMisses, complete }
   }
 
   async listRoutes({ tenant, after, limit }: proto.ListRoutesRequest): Promise<proto.ListRoutesResponse> {

@@ -3,7 +3,17 @@ import type { RangeClient } from '../kv/client/client.ts'
 import { DEFAULT_TENANT, type TenantId } from '../model/ids.ts'
 import { isShared, isValidTopicFilter } from '../model/topic.ts'
 import type { Holder } from '../rpc/access/fair-pool.ts'
-import type { Dist, DistStats, GroupQueues, Receiver, Route, RouteChange, RouteWatch, TopicEntry } from './contract.ts'
+import type {
+  Dist,
+  DistStats,
+  GroupQueues,
+  NearMisses,
+  Receiver,
+  Route,
+  RouteChange,
+  RouteWatch,
+  TopicEntry,
+} from './contract.ts'
 import type { RouteTable } from './match/table.ts'
 import type { MatchBarrier } from './match-barrier.ts'
 import { type RouteCommand, routeCommand } from './store/codec.ts'
@@ -126,6 +136,10 @@ export class DistStoreClient implements Dist {
       'UNAVAILABLE',
       'Cannot stream subscription changes: this node is still loading its routing table; retry later',
     )
+  }
+
+  nearMisses(tenant: TenantId, topic: string, otherTenants: boolean): NearMisses {
+    return this.#table.nearMisses(tenant, topic, otherTenants)
   }
 
   async tenantsUnder(level: string): Promise<TenantId[]> {

@@ -26,6 +26,7 @@ function cluster(filters: string[] = []) {
         streams: [],
       }) as unknown as TopicEntry,
     hasMatchLease: () => true,
+    nearMisses: () => ({ found: [], complete: true }),
     routes: async (_: TenantId, { after }: { after?: string }) =>
       after === undefined ? { routes: [added('a')], next: 'b' } : { routes: [added(after)], next: null },
     watch: (of: TenantId) => watches.open(of),

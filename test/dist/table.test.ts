@@ -522,3 +522,52 @@ describe('sessions that are too many to list', () => {
     expect(bytes[1]).toBe(bytes[0])
   })
 })
+
+describe('near misses', () => {
+  function tableOf(own: readonly string[]): Fixture {
+    const fixture = new Fixture()
+    fixture.open(ALL)
+    for (const filter of own) fixture.apply(onNode(filter))
+    return fixture
+  }
+
+  test.each([
+    ['a/b', '/a/b', 'slash'],
+    ['/a/b', 'a/#', 'slash'],
+    ['dev/deviceId/é', 'Dev/deviceID/É', 'case'],
+    ['a/1/b', '+/1/B/#', 'case'],
+    ['a/b', '/A/+', 'slash case'],
+    ['a/b', 'a/+', null],
+    ['a/b', '+/+/+', null],
+    ['a/b', 'A/bc', null],
+    ['a/b', 'A/b/c', null],
+    ['$a/b', '+/B', null],
+  ])('of topic %s: the filter %s differs in %s', (topic, filter, expected) => {
+    const { found, complete } = tableOf([filter]).table.nearMisses(TENANT, topic, false)
+    const names = found.map((each) => `${each.leadingSlash ? 'slash' : ''} ${each.letterCase ? 'case' : ''}`.trim())
+    expect([names, complete]).toEqual([expected === null ? [] : [expected], true])
+  })
+
+  test('other tenants affect the result only on request', () => {
+    const fixture = tableOf(['a/b'])
+    for (let i = 0; i < 7; i++) fixture.apply({ ...onNode('a/+'), tenant: `t1${i}` as TenantId })
+    expect(fixture.table.nearMisses(TENANT, 'a/b', false)).toMatchObject({ found: [], complete: true })
+    const { found, complete } = fixture.table.nearMisses(TENANT, 'a/b', true)
+    expect([found.map(({ route }) => route.tenant), complete]).toEqual([['t10', 't11', 't12', 't13', 't14'], false])
+  })
+
+  test('the work does not grow with the routes, and is limited if many spellings exist', () => {
+    const searchOf = (own: string[], topic: string) => {
+      const fixture = tableOf(own)
+      fixture.cursors = 0
+      return { complete: fixture.table.nearMisses(TENANT, topic, false).complete, seeks: fixture.cursors }
+    }
+    const devices = (count: number) => Array.from({ length: count }, (_, i) => `Device/${i}/in`)
+    expect(searchOf(devices(2_000), 'device/7/in')).toEqual(searchOf(devices(10), 'device/7/in'))
+    const spellings = Array.from({ length: 1_024 }, (_, i) =>
+      i.toString(2).padStart(10, '0').replaceAll('0', 'a').replaceAll('1', 'A'),
+    )
+    expect(searchOf(spellings, 'a'.repeat(10))).toEqual({ complete: false, seeks: 1_000 })
+    expect(searchOf([], 'a'.repeat(1_025))).toEqual({ complete: false, seeks: 0 })
+  })
+})

@@ -5,7 +5,7 @@ import { leasesCover } from '../../kv/lease/index.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../../kv/range/coprocessor.ts'
 import { BROADCAST_SIZES, type BroadcastSizes } from '../../model/broadcast.ts'
 import type { TenantId } from '../../model/ids.ts'
-import type { DistStats, Receiver, Route, RouteChange, SessionWalk, TopicEntry } from '../contract.ts'
+import type { DistStats, NearMisses, Receiver, Route, RouteChange, SessionWalk, TopicEntry } from '../contract.ts'
 import { RouteWatches } from '../route-watch.ts'
 import { LAST_KEY, readRoute, routeKey } from '../store/schema.ts'
 import { MatchCache } from './cache.ts'
@@ -13,6 +13,7 @@ import { buildEntry, type CachedTopic } from './entry.ts'
 import { GroupQueueIndex } from './group-queues.ts'
 import { Interner, LevelBuffer } from './interner.ts'
 import { LastWalk } from './last-walk.ts'
+import { NearMissSearch } from './near-misses.ts'
 import { type ScanRoutes, StoredSessionWalk } from './session-walk.ts'
 import { RouteTrie } from './trie.ts'
 
@@ -112,6 +113,20 @@ export class RouteTable implements RangeObserver<RouteChange> {
 
   tenantsUnder(level: string): TenantId[] {
     return this.#trie.tenantsUnder(level)
+  }
+
+  nearMisses(tenant: TenantId, topic: string, otherTenants: boolean): NearMisses {
+    const search = new NearMissSearch(this.#scan)
+    search.addSpellings(tenant, topic)
+    if (!otherTenants) return search
+    const trie = this.#trie
+    this.#levels.levelsOf(topic, this.#buffer)
+    const filtersOf = function* (other: TenantId, levels: LevelBuffer) {
+      const count = other === tenant ? 0 : trie.match(other, topic, levels)
+      for (let i = 0; i < count; i++) yield trie.filterOf(trie.matched[i]!)
+    }
+    search.addTenants(trie.tenants(), (other) => filtersOf(other, this.#buffer))
+    return search
   }
 
   addCacheCost(entry: TopicEntry, bytes: number): void {

@@ -138,6 +138,10 @@ export class RouteTrie {
     return this.#tenants.get(node)!
   }
 
+  tenants(): Iterable<TenantId> {
+    return this.#roots.keys()
+  }
+
   /** Returns the tenants that have a filter which begins with `level` and a slash. */
   tenantsUnder(level: string): TenantId[] {
     this.#levels.levelsOf(level, this.#buffer)

@@ -14,6 +14,8 @@ export interface DistRpc {
    * snapshot.
    */
   watchRoutes(request: WatchRoutesRequest, call: CallContext): AsyncIterable<WatchRoutesResponse>
+  /** Returns some routes that almost match a topic. Only nodes may call it. */
+  findNearMisses(request: FindNearMissesRequest, call: CallContext): Promise<FindNearMissesResponse>
 }
 
 export const DIST_PROTO: ProtoService<DistRpc> = {
@@ -23,7 +25,32 @@ export const DIST_PROTO: ProtoService<DistRpc> = {
     match: 'unary',
     listRoutes: 'unary',
     watchRoutes: 'stream',
+    findNearMisses: 'unary',
   },
+}
+
+export interface FindNearMissesRequest {
+  tenant: string
+  /** A topic name, without wildcards. */
+  topic: string
+  /** If true, other tenants' routes that match the topic are returned too. */
+  otherTenants: boolean
+}
+
+export interface FindNearMissesResponse {
+  nearMisses: readonly NearMiss[]
+  /** False if the search reached one of its limits. */
+  complete: boolean
+}
+
+/** A route that would match the topic, were it not for its tenant or the differences named here. */
+export interface NearMiss {
+  tenant: string
+  route: Route
+  /** Only one of the filter and the topic begins with a slash. */
+  leadingSlash: boolean
+  /** The filter spells some letters in another case. */
+  letterCase: boolean
 }
 
 export interface MatchRequest {
