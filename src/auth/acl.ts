@@ -19,6 +19,15 @@ export interface Acl {
    * and delivers only the allowed topics.
    */
   partialSubscriptions?: 'refuse' | 'filter'
+  names?: AclNames
+}
+
+/** How explanations refer to an ACL that consists of roles. */
+interface AclNames {
+  /** Such as `role "viewer"`. */
+  whole: string
+  /** For each rule, such as `rule 2 of role "viewer"`. */
+  rules: readonly string[]
 }
 
 export interface AclRule {
@@ -50,6 +59,7 @@ export interface AclMode {
   denyMatchesDollar: boolean
   /** Whether a client whose will is denied connects without it, instead of being refused. */
   dropsDeniedWill: boolean
+  names?: AclNames | undefined
 }
 
 export interface AclEntry {
@@ -64,6 +74,10 @@ const SUBSTITUTED_CHARS_MAX = 16 * 1024 * 1024
 /** Replaces the names beyond that limit. With empty names, an allow pattern matches nothing and a deny pattern any name. */
 const NO_NAMES: AclSubject = { tenant: '', user: '', clientId: '' }
 
+/** An explanation quotes at most this many patterns, and this many characters of each. */
+const QUOTED_PATTERNS_MAX = 3
+const QUOTED_CHARS_MAX = 200
+
 /** Indexes ACL rules by user name, so that an ACL with thousands of per-user rules stays cheap to evaluate. */
 export class AclIndex {
   readonly #mode: AclMode
@@ -77,6 +91,7 @@ export class AclIndex {
       subscriptions: acl.partialSubscriptions === 'filter' ? 'partial' : 'full',
       denyMatchesDollar: true,
       dropsDeniedWill: false,
+      names: acl.names,
     }
     this.#rules = acl.rules
     for (const [order, rule] of acl.rules.entries()) {
@@ -131,11 +146,13 @@ export class ClientAcl {
   readonly #publish: Decisions
   readonly #subscribe: Decisions
   readonly #grants: AclMode['subscriptions']
+  readonly #names: AclNames | undefined
 
   constructor(publish: readonly AclEntry[], subscribe: readonly AclEntry[], mode: AclMode) {
     this.#publish = new Decisions(publish, mode)
     this.#subscribe = new Decisions(subscribe, mode)
     this.#grants = mode.subscriptions
+    this.#names = mode.names
     this.dropsDeniedWill = mode.dropsDeniedWill
   }
 
@@ -158,6 +175,18 @@ export class ClientAcl {
 
   receive(topic: string): boolean {
     return this.#subscribe.decide(topic)
+  }
+
+  /** Names the rule by which {@link receive} denies a topic. */
+  whyWithheld(topic: string): string {
+    const quote = ({ filter }: AclEntry) =>
+      filter.length > QUOTED_CHARS_MAX ? `${filter.slice(0, QUOTED_CHARS_MAX)}...` : filter
+    const entry = this.#subscribe.find(topic)
+    if (entry !== undefined) return `${this.#names?.rules[entry.order] ?? 'an ACL rule'} denies ${quote(entry)}`
+    const allowed = this.#subscribe.inOrder.filter(({ allow }) => allow)
+    const quoted = allowed.slice(0, QUOTED_PATTERNS_MAX).map(quote).join(', ')
+    const more = allowed.length > QUOTED_PATTERNS_MAX ? ` and ${allowed.length - QUOTED_PATTERNS_MAX} more` : ''
+    return `no rule of ${this.#names?.whole ?? 'the ACL'} allows it${quoted && ` (allowed: ${quoted}${more})`}`
   }
 
   /**
@@ -215,14 +244,19 @@ class Decisions {
   }
 
   decide(topic: string): boolean {
+    return this.find(topic)?.allow ?? this.#byDefault
+  }
+
+  /** Returns the first rule that matches the topic. */
+  find(topic: string): AclEntry | undefined {
     const literal = this.#literals.get(topic)
     const before = literal === undefined ? Number.MAX_SAFE_INTEGER : literal.order
     for (let i = 0; i < this.#patterns.length; i++) {
       const entry = this.#patterns[i]!
       if (entry.order > before) break
-      if (topicMatches(entry.filter, this.#maskDollar(entry, topic))) return entry.allow
+      if (topicMatches(entry.filter, this.#maskDollar(entry, topic))) return entry
     }
-    return literal === undefined ? this.#byDefault : literal.allow
+    return literal
   }
 
   decideFilter(filter: string): boolean {

@@ -90,6 +90,11 @@ export class FilePermissions implements Permissions {
     return this.#admitted && (this.#acl === null || this.#acl.receive(topic))
   }
 
+  whyWithheld(topic: string): string | undefined {
+    if (this.#rules !== this.#current.rules) this.#refresh()
+    return this.#admitted ? this.#acl?.whyWithheld(topic) : 'its user may no longer log in'
+  }
+
   #refresh(): void {
     const { rules } = this.#current
     this.#rules = rules

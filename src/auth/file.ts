@@ -60,6 +60,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
   readonly directory: UserDirectory = {
     revision: () => this.#generation,
     limitsOf: (tenant, user) => this.#current.rules.users.get(userKey(tenant, user))?.limits,
+    permissionsOf: (client) => this.#offlinePermissions(client),
   }
   readonly #passwords: PasswordChecker
   #options: FileAuthOptions
@@ -152,15 +153,19 @@ export class FileAuth implements AuthPlugin, MetricSource {
   }
 
   /**
-   * Authorizes the will of an offline client, whose authentication method is no longer known. A user without a password
-   * in the users file is assumed to have used a certificate, if certificate logins are enabled.
+   * The authentication method of an offline client is no longer known. A user without a password in the users file is
+   * assumed to have used a certificate, if certificate logins are enabled.
    */
-  mayPublishWill({ tenant, user, clientId }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
+  #offlinePermissions({ tenant, user, clientId }: AwayClient): FilePermissions {
     const hasPassword = (this.#current.rules.users.get(userKey(tenant, user))?.password ?? null) !== null
     const isCertified = !hasPassword && this.#options.certificateUsers !== false
     const isGuest = this.#current.rules.admits({ tenant, user, clientId, by: 'guest' })
     const by = user === '' ? 'anonymous' : isGuest ? 'guest' : isCertified ? 'certificate' : 'password'
-    return new FilePermissions(this.#current, { tenant, user, clientId, by }).publish(topic)
+    return new FilePermissions(this.#current, { tenant, user, clientId, by })
+  }
+
+  mayPublishWill(client: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
+    return this.#offlinePermissions(client).publish(topic)
   }
 
   hasUsersOf(tenant: string): boolean {

@@ -17,3 +17,4 @@ export {
 export { hashPassword } from './password.ts'
 export { withSparkplugPermissions } from './sparkplug-permissions.ts'
 export { deleteUser, setPassword, type UserName } from './users-edit.ts'
+export { describeWithheld, withholdingRule } from './withheld.ts'

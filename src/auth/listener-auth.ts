@@ -7,11 +7,13 @@ import type {
   ExtendedAuthRequest,
   ExtendedAuthResult,
   Identity,
+  Permissions,
 } from '../plugin/contract.ts'
 import type { LoginWait } from '../plugin/login-wait.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import type { ClientAuth, GuardedAuth } from './guard.ts'
 import { type ClaimedLogin, NO_ENHANCED_AUTH } from './identity.ts'
+import { ALL_PERMISSIONS } from './none.ts'
 import { OfflineLimits } from './offline-limits.ts'
 import type { PasswordChecker } from './passwords/checker.ts'
 
@@ -95,6 +97,15 @@ export class ListenerAuth implements ClientAuth {
     return (
       provider?.mayPublishWill(certificateRole === undefined ? client : { certificateRole, ...client }, will) ?? true
     )
+  }
+
+  /**
+   * Returns the current permissions of an offline client. They are unknown if only a login yields them, or if the
+   * listeners have different providers.
+   */
+  offlinePermissions(client: AwayClient): Permissions | undefined {
+    if (!this.verifiesUsers) return ALL_PERMISSIONS
+    return this.providers.length === 1 ? this.providers[0]!.directory?.permissionsOf?.(client) : undefined
   }
 
   /** Reports each series once. Providers of the same kind have the same series, whose values are added up. */

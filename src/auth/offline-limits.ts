@@ -5,7 +5,7 @@
  *     JSON object                               the queue limits of the login, which cannot be looked up again
  *     provider 0x00 listener [0x00 role]        the user's current limits; see `ClientAuth.storedListener`
  */
-import type { Identity } from '../plugin/contract.ts'
+import type { AwayClient, Identity, Permissions } from '../plugin/contract.ts'
 import type { ClientLimits } from '../tenant/user-limits.ts'
 
 /** `unavailable`: this node has not loaded the users. `unknown`: it has no way to find the limits. */
@@ -16,6 +16,8 @@ export interface UserDirectory {
   /** Rises whenever the limits of one of the tenant's users may have changed. */
   revision(tenant: string): number
   limitsOf(tenant: string, user: string, certificateRole?: string): FoundLimits | 'no-user'
+  /** Returns the current permissions of an offline client, or undefined if its user is not known here. */
+  permissionsOf?(client: AwayClient): Permissions | undefined
 }
 
 interface Provider {

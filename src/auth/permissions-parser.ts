@@ -54,6 +54,7 @@ function permissionsOf(acl: Acl, subject: AclSubject, warnings: readonly string[
     subscribe: (filter) => compiled.subscribe(filter),
     replay: (stream, filter) => compiled.replay(stream, filter),
     receive: (topic) => compiled.receive(topic),
+    whyWithheld: (topic) => compiled.whyWithheld(topic),
   }
 }
 

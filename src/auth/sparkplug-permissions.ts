@@ -76,6 +76,10 @@ class SparkplugPermissions implements Permissions, EveryMember {
     const original = originalFilter(topic)
     return original === null || this.granted.receive(original, isShared)
   }
+
+  whyWithheld(topic: string): string | undefined {
+    return this.granted.whyWithheld?.(this.granted.receive(topic) ? (originalFilter(topic) ?? topic) : topic)
+  }
 }
 
 /** Decides on a filter, and then on its original filter if it has one. The first refusal is the result. */

@@ -219,7 +219,7 @@ export const EVENTS = {
     level: 'debug', // Dropped messages are logged as periodic totals, not one by one: see DropCounters.
     sentence: 'Message dropped',
     reasons: DROP_REASONS,
-    detail: { ...TOPIC_AND_QOS, count: 'number' },
+    detail: { ...TOPIC_AND_QOS, count: 'number', rule: 'string' },
   },
 
   // Subscription events

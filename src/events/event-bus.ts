@@ -92,7 +92,17 @@ export class EventBus implements MetricSource {
     detail: EventDetail<Type>,
   ): void {
     const plugins = this.#byType.get(type)!
-    if (plugins.length === 0) return
+    if (plugins.length > 0) this.#emit(plugins, type, tenant, clientId, reasonCode, detail)
+  }
+
+  #emit<Type extends EventType>(
+    plugins: readonly EventPlugin[],
+    type: Type,
+    tenant: TenantId,
+    clientId: string,
+    reasonCode: number,
+    detail: EventDetail<Type>,
+  ): void {
     const event: BrokerEvent = {
       type,
       tenant: maskTokens(tenant) as TenantId,
@@ -109,14 +119,34 @@ export class EventBus implements MetricSource {
    * takes plain arguments instead of a detail object. `clientId` is the subscriber's, or the publisher's if no
    * subscriber gets the message.
    */
-  drop(reason: DropReason, tenant: TenantId, clientId: string, topic: string, qos: QoS, count = 1): void {
+  drop(
+    reason: DropReason,
+    tenant: TenantId,
+    clientId: string,
+    topic: string,
+    qos: QoS,
+    count = 1,
+    rule?: string,
+  ): void {
     this.drops.add(tenant, reason, count)
     if (reason === 'queue-full') {
       this.queueDrops.add(tenant, clientId, count)
       this.drops.overflows.add(tenant, maskTokens(clientId), count)
     }
     if (this.#byType.get('message.dropped')!.length === 0) return
-    this.report('message.dropped', tenant, clientId, DROP_REASON_CODES[reason] ?? 0, { reason, topic, qos, count })
+    const detail = rule === undefined ? { reason, topic, qos, count } : { reason, topic, qos, count, rule }
+    this.report('message.dropped', tenant, clientId, DROP_REASON_CODES[reason] ?? 0, detail)
+  }
+
+  /**
+   * Reports that `rule` keeps a message from a subscriber whose filter is only partly allowed. That is routine, so it
+   * is not counted as a drop, and reaches only the listeners that also follow every delivery, such as traces.
+   */
+  withhold(tenant: TenantId, clientId: string, topic: string, qos: QoS, rule: string): void {
+    const followers = this.#byType.get('deliver.sent')!
+    const plugins = this.#byType.get('message.dropped')!.filter((plugin) => followers.includes(plugin))
+    const detail = { reason: 'not-authorized', topic, qos, count: 1, rule } as const
+    this.#emit(plugins, 'message.dropped', tenant, clientId, DROP_REASON_CODES['not-authorized']!, detail)
   }
 
   collect(sink: MetricSink): void {

@@ -2,11 +2,12 @@ import { BrokerError } from '../base/errors.ts'
 import type { Member } from '../cluster/member-list.ts'
 import type { NodeId, TenantId } from '../model/ids.ts'
 import type {
+  ListLocalSubscribersRequest,
+  ListLocalSubscribersResponse,
   ListLocalTenantsResponse,
   ListSubscriptionsResponse,
   MqttRpc,
   PublishResponse,
-  Subscribers,
 } from '../rpc/generated/mqtt.ts'
 import type { BroadcastResult, ServiceClient, ServiceHost, Stub, UnreachableNode } from '../rpc/index.ts'
 import type { LegacyControl } from '../rpc/legacy-control.ts'
@@ -120,19 +121,13 @@ export class MqttServiceClient {
     })
   }
 
-  /**
-   * Asks one node for its clean-session subscribers to each of the topic filters. In the result, `subscribers` is null
-   * if the node did not respond.
-   */
+  /** Asks one node for its subscribers. In the result, `found` is null if the node did not respond. */
   async subscribers(
     node: NodeId,
-    tenant: TenantId,
-    filters: readonly string[],
-    limit: number,
-  ): Promise<{ subscribers: readonly Subscribers[] | null; silent: UnreachableNode[] }> {
-    const request = { tenant, filters, limit }
+    request: Partial<ListLocalSubscribersRequest>,
+  ): Promise<{ found: ListLocalSubscribersResponse | null; silent: UnreachableNode[] }> {
     const { answers, silent } = await this.#client.all((stub) => stub.listLocalSubscribers(request), { only: node })
-    return { subscribers: answers[0]?.answer.subscribers ?? null, silent }
+    return { found: answers[0]?.answer ?? null, silent }
   }
 
   /** Asks every node for one page of the tenants that have clients connected to it. */

@@ -90,7 +90,10 @@ export function legacyMqttAdapter(control: Pick<LegacyControl, 'request'>): Lega
         send('session-subscribe', { tenant, client, wish: { ...subscription, retainHandling } }, call),
       unsubscribeLocal: ({ tenant, clientId: client, filter }, call) =>
         send('session-unsubscribe', { tenant, client, filter }, call),
-      listLocalSubscribers: (request, call) => send('subscribers', request, call),
+      listLocalSubscribers: async ({ tenant, filters, limit }, call) => {
+        const { subscribers } = await send('subscribers', { tenant, filters, limit }, call)
+        return { subscribers, withheld: [], checked: 0 }
+      },
       listLocalTenants: (request, call) => send('tenants', request, call),
       sampleLocalTraffic: async (request, call) => toSample(await send('busiest', request, call)),
       publishBatch: async ({ tenant, messages }, call) => ({ outcomes: await publish(tenant, messages, call) }),
@@ -134,7 +137,7 @@ export function serveLegacyMqtt(control: Pick<LegacyControl, 'handle'>, local: S
   on('session-unsubscribe', ({ tenant, client: clientId, filter }) =>
     local.unsubscribeLocal({ tenant, clientId, filter }),
   )
-  on('subscribers', (fields) => local.listLocalSubscribers(fields))
+  on('subscribers', async (fields) => ({ subscribers: (await local.listLocalSubscribers(fields)).subscribers }))
   on('tenants', (fields) => local.listLocalTenants(fields))
   on('busiest', async (fields) => fromSample(await local.sampleLocalTraffic(fields)))
   on('publish', async ({ tenant, messages: given }) => ({

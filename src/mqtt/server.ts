@@ -148,9 +148,11 @@ export class MqttServiceServer implements rpc.MqttRpc {
   async listLocalSubscribers(request: rpc.ListLocalSubscribersRequest): Promise<rpc.ListLocalSubscribersResponse> {
     const [tenant, limit] = [checkTenant(request.tenant), checkLimit(request.limit)]
     if (request.filters.length > PAGE_MAX) throw invalidField('filters', `at most ${PAGE_MAX} filters`)
+    if (request.sessions.length > PAGE_MAX) throw invalidField('sessions', `at most ${PAGE_MAX} client ids`)
     const { sessions } = this.#parts
     return {
       subscribers: request.filters.map((filter) => sessions.subscribers(tenant, checkString('filters', filter), limit)),
+      ...(request.topic === '' ? { withheld: [], checked: 0 } : sessions.withheld(tenant, request)),
     }
   }
 

@@ -197,6 +197,8 @@ export interface Permissions {
    * `isShared` is true if the message arrives through a shared subscription.
    */
   receive(topic: string, isShared?: boolean): boolean
+  /** Names the rule by which {@link receive} denies a topic. The broker calls it only for its built-in providers. */
+  whyWithheld?(topic: string): string | undefined
 }
 
 export interface ExtendedAuthRequest extends AuthRequest {

@@ -1,3 +1,5 @@
+import { withholdingRule } from '../../auth/index.ts'
+import type { ListenerAuth } from '../../auth/listener-auth.ts'
 import { type DeclaredGroups, groupInbox, type InboxClient, inboxStart } from '../../inbox/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import { within } from '../../kv/engine/bytes.ts'
@@ -5,30 +7,44 @@ import { keepsOrder } from '../../model/group-order.ts'
 import type { InboxId, NodeId, TenantId } from '../../model/ids.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
 import type { DistRpc, MatchedGroup, MatchedNode, MatchedSession } from '../../rpc/generated/dist.ts'
+import type { ListLocalSubscribersRequest, ListLocalSubscribersResponse } from '../../rpc/generated/mqtt.ts'
 import type { Stub, UnreachableNode } from '../../rpc/index.ts'
 import type { LegacyControl } from '../../rpc/legacy-control.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import type { NodeNames } from '../node-names.ts'
+import { findNearMisses, type NearMisses } from './near-misses.ts'
 
 export interface ExplainOptions {
   control: LegacyControl
   mqtt: Pick<MqttServiceClient, 'subscribers'>
   names: NodeNames
   settings: Pick<SettingsSource, 'of'>
-  dist: Pick<Stub<DistRpc>, 'match'>
+  dist: Pick<Stub<DistRpc>, 'match' | 'findNearMisses'>
+  auth: Pick<ListenerAuth, 'offlinePermissions'>
   inbox: Pick<InboxClient, 'head' | 'groupQueue'>
   declared?: DeclaredGroups
   /** Returns the status of each range that stores persistent sessions, as gossiped by the range's leader. */
   gossiped(): readonly ReportedRange[]
 }
 
-/**
- * What `flockmq explain` needs to describe a topic's subscribers: the tenant, and the status of the ranges that store
- * their queued messages.
- */
+/** The state of one explanation while its parts are collected. */
 interface Context {
   tenant: TenantId
+  topic: string
+  /** The status of the ranges that store the queued messages. */
   ranges: readonly ReportedRange[]
+  /** By node name. */
+  silent: Map<string, UnreachableNode>
+  /** By client id. */
+  withheld: Map<string, Withheld>
+  unchecked: number
+}
+
+/** A client whose subscription matches, but whose permissions deny the topic. `node` is null if it is offline. */
+interface Withheld {
+  client: string
+  node: string | null
+  rule: string
 }
 
 /** The size and location of the message queue of a persistent session or shared subscription. */
@@ -70,7 +86,7 @@ interface GroupPart {
   members: number | null
 }
 
-export interface Explanation {
+export interface Explanation extends NearMisses {
   topic: string
   /** The node that produced this explanation, by matching the topic against its own copy of the subscriptions. */
   node: string
@@ -82,6 +98,9 @@ export interface Explanation {
   receivers: Receiver[]
   /** The number of matching subscribers that were left out because the list reached its limit. */
   more: number
+  withheld: Withheld[]
+  /** The number of clients in `receivers` whose permissions are not known, or were not checked because of a limit. */
+  unchecked: number
   silent: UnreachableNode[]
 }
 
@@ -105,14 +124,17 @@ export class Explain {
     options.control.handle('explain', ({ tenant, topic }) => this.topic(tenant as TenantId, String(topic)))
   }
 
-  async topic(tenant: TenantId, topic: string): Promise<Explanation> {
+  /** @param otherTenants whether the caller may see the subscribers of other tenants */
+  async topic(tenant: TenantId, topic: string, otherTenants = false): Promise<Explanation> {
     const { dist, names, gossiped } = this.#options
-    const match = await dist.match({ tenant, topic, limit: RECEIVERS_MAX })
-    const context = { tenant, ranges: gossiped() }
-    const silent: UnreachableNode[] = []
+    const [match, nearMisses] = await Promise.all([
+      dist.match({ tenant, topic, limit: RECEIVERS_MAX }),
+      findNearMisses(this.#options, { tenant, topic, otherTenants }),
+    ])
+    const context: Context = { tenant, topic, ranges: gossiped(), silent: new Map(), withheld: new Map(), unchecked: 0 }
     const receivers = await Promise.all([
-      ...match.nodes.map((node) => this.#clients(tenant, node, silent)),
-      ...match.sessions.map((session) => this.#session(context, session)),
+      ...match.nodes.map((node) => this.#clients(context, node)),
+      this.#sessions(context, match.sessions),
       ...match.groups.map((group) => this.#group(context, group)),
       ...match.connectors.map(({ name: connector, partition, subscriptions }) =>
         subscriptions.map(({ filter, qos }): Receiver => ({ kind: 'connector', filter, qos, connector, partition })),
@@ -123,33 +145,77 @@ export class Explain {
       ...match.plugins.map(({ broker, receiver, filter }): Receiver => ({ kind: 'plugin', broker, receiver, filter })),
     ])
     const { nodeId, complete, more } = match
-    return { topic, node: names.of(nodeId), complete, receivers: receivers.flat(), more, silent }
+    return {
+      topic,
+      node: names.of(nodeId),
+      complete,
+      receivers: receivers.flat(),
+      more,
+      withheld: [...context.withheld.values()].sort((a, b) => (a.client < b.client ? -1 : 1)),
+      unchecked: context.unchecked,
+      silent: [...context.silent.values()],
+      ...nearMisses,
+    }
   }
 
-  async #clients(
-    tenant: TenantId,
-    { nodeId: node, filters }: MatchedNode,
-    silent: UnreachableNode[],
-  ): Promise<Receiver[]> {
-    const { mqtt, names } = this.#options
-    const found = await mqtt.subscribers(node as NodeId, tenant, filters, CLIENTS_MAX)
-    silent.push(...found.silent)
+  async #clients(context: Context, { nodeId, filters }: MatchedNode): Promise<Receiver[]> {
+    const found = await this.#check(context, nodeId, { filters })
+    const node = this.#options.names.of(nodeId)
     return filters.map((filter, index) => {
-      const { total = null, clients = [] } = found.subscribers?.[index] ?? {}
-      return { kind: 'clients', filter, node: names.of(node), total, clients: [...clients] }
+      const { total = null, clients = [] } = found?.subscribers[index] ?? {}
+      context.unchecked += total ?? 0
+      return { kind: 'clients', filter, node, total, clients: [...clients] }
     })
   }
 
-  async #session(context: Context, { clientId, subscriptions }: MatchedSession): Promise<Receiver[]> {
-    const client = clientId as InboxId
+  async #sessions(context: Context, sessions: readonly MatchedSession[]): Promise<Receiver[]> {
     const { tenant } = context
     const { inbox, names } = this.#options
-    const head = await inbox.head({ tenant, inbox: client }, HEAD_MS).catch(() => null)
-    const { queuedMessages = null, queuedBytes = null, node = null } = head ?? {}
-    const queue = { ...this.#locateQueue(context, client), queuedMessages, queuedBytes }
-    return subscriptions.map(({ filter, qos }) => {
-      return { kind: 'session', filter, qos, client, node: node === null ? null : names.of(node), ...queue }
+    const heads = await Promise.all(
+      sessions.map(({ clientId }) => inbox.head({ tenant, inbox: clientId as InboxId }, HEAD_MS).catch(() => null)),
+    )
+    context.unchecked += sessions.length
+    const online = new Map<string, string[]>()
+    const receivers = sessions.flatMap(({ clientId: client, subscriptions }, index) => {
+      const { queuedMessages = null, queuedBytes = null, node = null, user } = heads[index] ?? {}
+      if (node !== null) online.set(node, [...(online.get(node) ?? []), client])
+      else if (user !== undefined) this.#checkOffline(context, client, user)
+      const queue = { ...this.#locateQueue(context, client as InboxId), queuedMessages, queuedBytes }
+      return subscriptions.map(({ filter, qos }): Receiver => {
+        return { kind: 'session', filter, qos, client, node: node === null ? null : names.of(node), ...queue }
+      })
     })
+    await Promise.all([...online].map(([node, clients]) => this.#check(context, node, { sessions: clients })))
+    return receivers
+  }
+
+  /** Lets a node check the permissions of its clients, which only it has. Returns null if it does not respond. */
+  async #check(
+    context: Context,
+    nodeId: string,
+    clients: Partial<Pick<ListLocalSubscribersRequest, 'filters' | 'sessions'>>,
+  ): Promise<ListLocalSubscribersResponse | null> {
+    const { mqtt, names } = this.#options
+    const { tenant, topic } = context
+    const { found, silent } = await mqtt.subscribers(nodeId as NodeId, {
+      tenant,
+      topic,
+      limit: CLIENTS_MAX,
+      ...clients,
+    })
+    for (const each of silent) context.silent.set(each.node, each)
+    context.unchecked -= found?.checked ?? 0
+    for (const { clientId: client, rule } of found?.withheld ?? [])
+      context.withheld.set(client, { client, node: names.of(nodeId), rule })
+    return found
+  }
+
+  #checkOffline(context: Context, client: string, user: string): void {
+    const permissions = this.#options.auth.offlinePermissions({ tenant: context.tenant, user, clientId: client })
+    if (permissions === undefined) return
+    context.unchecked--
+    const rule = withholdingRule(permissions, context.topic)
+    if (rule !== null) context.withheld.set(client, { client, node: null, rule })
   }
 
   async #group(context: Context, { group, filter, ordered, members }: MatchedGroup): Promise<Receiver> {

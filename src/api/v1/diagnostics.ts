@@ -46,9 +46,9 @@ export function diagnosticRoutes(parts: { explain: Explain; traces: Traces; top:
       query: { topic: field('string') },
       requiredQuery: ['topic'],
       result: EXPLANATION,
-      handle: ({ params, query: { topic = '' } }) => {
+      handle: ({ params, holder, query: { topic = '' } }) => {
         if (!isValidTopicName(topic)) throw invalid('topic', 'a topic without wildcards')
-        return explain.topic(params.tenant, topic)
+        return explain.topic(params.tenant, topic, holder.isOperator)
       },
     }),
     route('GET /tenants/{tenant}/traces', {

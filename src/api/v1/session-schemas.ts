@@ -1,6 +1,7 @@
 /** Response schemas of the session routes. */
 
 import { type TProperties, Type } from '@sinclair/typebox'
+import { DIFFERENCES, NEAR_MISS_KINDS } from '../../admin/sessions/near-misses.ts'
 import { TENANT_STATES } from '../../tenant/index.ts'
 import { choice, field, list, nullable, object, orNull, record, TEXT } from '../schema.ts'
 
@@ -163,5 +164,28 @@ export const EXPLANATION = object({
   ),
   receivers: list(Type.Union(RECEIVERS)),
   more: field('integer', 'Number of matching subscribers omitted from `receivers`.'),
+  withheld: list(
+    object({
+      client: TEXT,
+      node: orNull('string', 'The node that the client is connected to. null if it is offline.'),
+      rule: field('string', 'Names the rule that denies the topic.'),
+    }),
+    'Clients of `receivers` that do not get the message, because their permissions deny the topic.',
+  ),
+  unchecked: field('integer', 'Number of clients of `receivers` whose permissions could not be checked.'),
+  nearMisses: list(
+    object({
+      tenant: TEXT,
+      filter: TEXT,
+      differences: list(choice(DIFFERENCES)),
+      kind: choice(NEAR_MISS_KINDS),
+      name: field('string', 'The client id, or the name of the receiver. Empty for an HTTP subscriber.'),
+    }),
+    "Subscribers whose filters almost match. A tenant's token sees only those of its tenant.",
+  ),
+  nearMissesComplete: field(
+    'boolean',
+    'If false, there may be more near misses. The search lists 10 routes of the tenant and 5 of others, makes 1,000 seeks, visits 10,000 tenants, and finds other spellings only for topics of up to 1,024 characters.',
+  ),
   silent: SILENT,
 })

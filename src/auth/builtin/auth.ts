@@ -39,6 +39,11 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
   readonly directory: UserDirectory = {
     revision: (tenant) => this.#accounts?.revision(tenant) ?? 0,
     limitsOf: (...user) => (this.#accounts?.records.loaded ? this.#accounts.limitsOf(...user) : 'unavailable'),
+    permissionsOf: ({ tenant, user, clientId }) => {
+      const accounts = this.#accounts
+      if (!accounts?.records.loaded || accounts.find(tenant, user) === null) return undefined
+      return new FilePermissions(accounts.open(tenant, user), { tenant, user, clientId, by: 'password' })
+    },
   }
   readonly #options: BuiltinAuthOptions
   readonly #passwords: PasswordChecker

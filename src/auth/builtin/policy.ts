@@ -63,14 +63,21 @@ export class TenantPolicies {
 
   #compile(roles: readonly string[]): Policy {
     const rules: AclRule[] = []
+    const whole = `${roles.length === 1 ? 'role' : 'roles'} ${roles.map((name) => `"${name}"`).join(', ')}`
+    const names = { whole, rules: [] as string[] }
+    const indexOf = (byDefault: 'allow' | 'deny') =>
+      new AclIndex({ byDefault, rules, partialSubscriptions: 'filter', names })
     for (const name of roles) {
       const role = this.#role(name)
-      if (role !== null && !role.initial) rules.push(...role.rules.map(toAclRule))
+      if (role !== null && !role.initial) {
+        rules.push(...role.rules.map(toAclRule))
+        names.rules.push(...role.rules.map((_, index) => `rule ${index + 1} of role "${name}"`))
+      }
       // A user's roles are evaluated in order. If the default role has no stored definition, it allows everything that
       // the user's earlier roles have not denied.
-      else if (name === DEFAULT_ROLE) return rules.length === 0 ? null : indexOf(rules, 'allow')
+      else if (name === DEFAULT_ROLE) return rules.length === 0 ? null : indexOf('allow')
     }
-    return indexOf(rules, 'deny')
+    return indexOf('deny')
   }
 }
 
@@ -81,10 +88,6 @@ function clientLimitsOf({ limits, cappedLimits }: Limited): ClientLimits | undef
 function overriding(first: ClientLimits, second: ClientLimits): ClientLimits {
   const capped = [...(first.capped ?? []), ...(second.capped ?? []).filter((name) => !(name in first))]
   return { ...second, ...first, capped }
-}
-
-function indexOf(rules: readonly AclRule[], byDefault: 'allow' | 'deny'): AclIndex {
-  return new AclIndex({ byDefault, rules, partialSubscriptions: 'filter' })
 }
 
 function toAclRule({ effect, action, topics }: RoleRule): AclRule {

@@ -9,6 +9,8 @@ import { formatBytes, formatLine, formatTable } from '../table.ts'
 type Explanation = Result<'GET /tenants/{tenant}/explain'>
 type Receiver = Explanation['receivers'][number]
 
+const HTTP_SUBSCRIBER = '(HTTP subscriber)'
+
 /** Prints the subscriptions that match a topic. */
 export async function explain(topic: string, flags: TenantFlags & WatchFlags): Promise<number> {
   const query = () =>
@@ -21,20 +23,40 @@ export async function explain(topic: string, flags: TenantFlags & WatchFlags): P
   return complete ? EXIT.ok : EXIT.notReady
 }
 
-export function formatExplanation({ topic, node, complete, receivers, more, silent }: Explanation): string {
+export function formatExplanation(explanation: Explanation): string {
+  const { topic, node, complete, receivers, more, silent } = explanation
+  // A node of an older release reports none of these.
+  const { withheld = [], unchecked = 0, nearMisses = [], nearMissesComplete = true } = explanation
   const header = ['FILTER', 'RECEIVER', 'WHERE', 'QUEUED', 'BYTES', 'RANGE', 'LEADER']
-  const table = formatTable([header, ...receivers.map(rowOf)], new Set(['QUEUED', 'BYTES']))
+  const denied = new Set(withheld.map(({ client }) => client))
+  const nameOf = (client: string) => (denied.has(client) ? `${client} (withheld)` : client || HTTP_SUBSCRIBER)
+  const rows = receivers.map((receiver) => rowOf(receiver, nameOf))
+  const table = formatTable([header, ...rows], new Set(['QUEUED', 'BYTES']))
   const lines = [
     receivers.length === 0 ? formatLine(`No subscription matches ${topic}.`) : table,
+    ...withheld.map(({ client, rule }) => formatLine(`The message is withheld from ${client}: ${rule}.`)),
+    unchecked > 0 ? `The permissions of ${unchecked} of these clients could not be checked.\n` : '',
     more === 0 ? '' : `${more} more subscribers are not shown.\n`,
     complete
       ? ''
       : `Node ${node} cannot confirm that its subscriptions are current (no match lease): this list may be incomplete, and its QoS 1 and 2 publishes are waiting.\n`,
+    ...nearMisses.map(formatNearMiss),
+    nearMissesComplete ? '' : 'The search for near misses was incomplete.\n',
   ]
   return `${lines.join('')}${formatUnreachableNodes(silent)}`
 }
 
-function rowOf(receiver: Receiver): string[] {
+function formatNearMiss({ tenant, filter, differences, kind, name }: Explanation['nearMisses'][number]): string {
+  const texts = {
+    tenant: `in tenant ${tenant}`,
+    'leading-slash': 'the leading slash differs',
+    'letter-case': 'the letter case differs',
+  }
+  const why = differences.map((difference) => texts[difference]).join(', ')
+  return formatLine(`Near miss: ${kind} ${name || HTTP_SUBSCRIBER} subscribes to ${filter} (${why}).`)
+}
+
+function rowOf(receiver: Receiver, nameOf: (client: string) => string): string[] {
   const { filter } = receiver
   switch (receiver.kind) {
     case 'connector':
@@ -44,9 +66,9 @@ function rowOf(receiver: Receiver): string[] {
     case 'plugin':
       return [filter, `plugin ${receiver.broker}: ${receiver.receiver}`, '-', '-', '-', '-', '-']
     case 'clients':
-      return [filter, clientsOf(receiver), receiver.node, '-', '-', '-', '-']
+      return [filter, clientsOf(receiver, nameOf), receiver.node, '-', '-', '-', '-']
     case 'session':
-      return [filter, receiver.client, receiver.node ?? 'offline', ...queueOf(receiver)]
+      return [filter, nameOf(receiver.client), receiver.node ?? 'offline', ...queueOf(receiver)]
     case 'group': {
       const members = receiver.members.map(({ node, members }) => (node === null ? 'stored' : `${node} (${members})`))
       return [filter, `shared group ${receiver.group}`, members.join(', '), ...queueOf(receiver)]
@@ -54,9 +76,12 @@ function rowOf(receiver: Receiver): string[] {
   }
 }
 
-function clientsOf({ total, clients }: Extract<Receiver, { kind: 'clients' }>): string {
+function clientsOf(
+  { total, clients }: Extract<Receiver, { kind: 'clients' }>,
+  nameOf: (client: string) => string,
+): string {
   if (total === null) return 'clients'
-  const named = clients.map((client) => (client === '' ? '(HTTP subscriber)' : client)).join(', ')
+  const named = clients.map(nameOf).join(', ')
   return total > clients.length ? `${named} and ${total - clients.length} more` : named
 }
 

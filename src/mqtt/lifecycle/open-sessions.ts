@@ -1,3 +1,4 @@
+import { withholdingRule } from '../../auth/index.ts'
 import { sortsAfter, TopKStrings } from '../../base/collections/top-k.ts'
 import { toCivil } from '../../base/time/civil-time.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -43,6 +44,10 @@ export type TenantPage = proto.ListLocalTenantsResponse
 
 /** The server reference sent to an MQTT 5 client that is redirected. */
 export type RedirectTarget = proto.Redirect
+
+/** One call of `withheld` checks at most this many clean sessions, and stops when it has found this many. */
+const CHECKED_MAX = 2_000
+const WITHHELD_MAX = 100
 
 /**
  * Lets operators list and manage the sessions that are open on this node. Sessions are listed in order of client id,
@@ -93,6 +98,32 @@ export class OpenSessions {
       clients.push(clientId)
     }
     return { total: subscribers?.size ?? 0, clients }
+  }
+
+  /** Finds the clients that may not receive a topic, among the named ones and the clean sessions on `filters`. */
+  withheld(
+    tenant: TenantId,
+    { topic, filters, sessions }: Pick<proto.ListLocalSubscribersRequest, 'topic' | 'filters' | 'sessions'>,
+  ): Pick<proto.ListLocalSubscribersResponse, 'withheld' | 'checked'> {
+    const withheld: proto.WithheldClient[] = []
+    let checked = 0
+    for (const clientId of sessions) {
+      const driver = this.#open(tenant, clientId)
+      if (driver === null) continue
+      checked++
+      const rule = withholdingRule(driver.session.identity!.permissions, topic)
+      if (rule !== null) withheld.push({ clientId, rule })
+    }
+    const [checkedMax, withheldMax] = [checked + CHECKED_MAX, withheld.length + WITHHELD_MAX]
+    for (const filter of filters) {
+      for (const subscriber of this.#services.table.subscribers(tenant, filter)?.keys() ?? []) {
+        if (checked === checkedMax || withheld.length === withheldMax) return { withheld, checked }
+        checked++
+        if (subscriber.mayReceive?.(topic) === false)
+          withheld.push({ clientId: subscriber.clientId, rule: subscriber.whyWithheld!(topic) })
+      }
+    }
+    return { withheld, checked }
   }
 
   /** Returns up to `limit` sessions whose client ids start with `prefix` and sort after `after`. */

@@ -6,6 +6,7 @@
  * of them, to avoid lookups through other objects (bench: `fan-out`).
  */
 
+import { describeWithheld } from '../../auth/index.ts'
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
 import { type Message, type QoS, remainingExpirySeconds } from '../../model/message.ts'
 import { type AckView, PACKET, type ProtocolVersion, packetName, REASON } from '../codec/index.ts'
@@ -161,6 +162,15 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     return permissions.all || permissions.receive(topic, isShared)
   }
 
+  whyWithheld(topic: string): string {
+    return describeWithheld(this.#client.session.identity!.permissions, topic)
+  }
+
+  reportWithheld(topic: string, qos: number): void {
+    const { events } = this.#services
+    if (events.messages) events.withhold(this.#client.tenant, this.clientId, topic, qos as QoS, this.whyWithheld(topic))
+  }
+
   deliver(message: Publication, target: LocalTarget): void {
     if (target.isPending) return this.#collect(message.message(), target)
     // Check the ACL here only for shared subscriptions, because their subscriber is chosen per message. Other
@@ -211,13 +221,15 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     if (message === null || this.mayReceive(message.topic, queue === 'shared')) return entry
     if (dup && qos === 2 && packetId !== 0) return { ...entry, message: null, released: true }
     if (queue === 'shared') this.reportDenied(message.topic, qos)
+    else this.reportWithheld(message.topic, qos)
     if (qos > 0) feed.acknowledge(sequence)
     return []
   }
 
   /** Reports that a shared subscription's message was dropped, because no member that was tried may receive it. */
   reportDenied(topic: string, qos: number): void {
-    this.#services.events.drop('not-authorized', this.#client.tenant, this.clientId, topic, qos as QoS)
+    const rule = this.#client.session.identity?.permissions.whyWithheld?.(topic)
+    this.#services.events.drop('not-authorized', this.#client.tenant, this.clientId, topic, qos as QoS, 1, rule)
   }
 
   #reportSent(packet: SentPacket): void {

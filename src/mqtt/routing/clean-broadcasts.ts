@@ -121,7 +121,9 @@ export class CleanBroadcasts {
       if (number <= subscriber.lastBroadcast) continue
       subscriber.lastBroadcast = number
       const target = targetOf(this.#table, tenant, walk.filters, subscriber)
-      if (target !== null && subscriber.mayReceive?.(publication.topic) !== false) deliverTo(publication, target)
+      if (target === null) continue
+      if (subscriber.mayReceive?.(publication.topic) !== false) deliverTo(publication, target)
+      else subscriber.reportWithheld?.(publication.topic, publication.qos)
     }
   }
 

@@ -19,6 +19,8 @@ export function deliverLocal(publication: Publication, fanout: Fanout, publisher
   if (identity !== null && fanout.localCount > 0 && !fanout.repeats.admit(fanout.tenant, identity, CLEAN_SESSIONS))
     return
   if (fanout.broadcastFilters !== null) return broadcast(publication, fanout, fanout.broadcastFilters, publisher)
+  if (fanout.watch.messages)
+    for (const subscriber of fanout.withheld) subscriber.reportWithheld?.(publication.topic, publication.qos)
   if (!mayFanOut(fanout, publication.payloadBytes, 1, publication.topic, publication.qos)) return
   if (publication.qos !== 0 || publication.retain || fanout.watch.messages) {
     const targets = fanout.targets

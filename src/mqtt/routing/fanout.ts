@@ -18,6 +18,7 @@ export type FanoutEntry = Omit<TopicEntry, 'alive' | 'derived'>
 const FANOUT_BYTES = 400
 const TARGET_BYTES = 110
 const OVERLAPPING_BYTES = 24
+const WITHHELD_BYTES = 12
 
 /**
  * A topic with at least this many subscribers and other receivers counts as expensive to deliver to ({@link
@@ -46,6 +47,8 @@ export class Fanout {
    * their own.
    */
   targets: readonly LocalTarget[] = NONE
+  /** The subscribers whose ACL denies the topic. They are listed only for traces. */
+  withheld: readonly Subscriber[] = NONE
   /** The matching filters, if their subscribers on this node are too many to list. The lists above are then empty. */
   broadcastFilters: readonly string[] | null = null
   /** The number of subscribers on this node. In a broadcast, each counts once for each of its matching filters. */
@@ -168,7 +171,11 @@ export class Fanout {
   }
 
   #addTarget(target: LocalTarget, topic: string): void {
-    if (target.subscriber.mayReceive?.(topic) === false) return
+    if (target.subscriber.mayReceive?.(topic) === false) {
+      this.withheld = appended(this.withheld, target.subscriber)
+      this.bytes += WITHHELD_BYTES
+      return
+    }
     this.targets = appended(this.targets, target)
     this.localCount++
     this.bytes += TARGET_BYTES + (target.overlapping?.length ?? 0) * OVERLAPPING_BYTES

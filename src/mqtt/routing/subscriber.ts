@@ -35,6 +35,10 @@ export interface Subscriber {
    * list of subscribers. If the method is absent, the subscriber receives every topic.
    */
   mayReceive?(topic: string, isShared?: boolean): boolean
+  /** Names the rule by which {@link mayReceive} is false. */
+  whyWithheld?(topic: string): string
+  /** Shows in the subscriber's trace that {@link mayReceive} has kept a message from it. */
+  reportWithheld?(topic: string, qos: number): void
   noteLive(topic: string, timestamp: number): void
   /**
    * Counts dropped messages: the client reads too slowly, the packet is too large for it, or its tenant exceeded a

@@ -107,7 +107,7 @@ export function withoutDenied(
   if (permissions.all || permissions.atHand !== true) return entries
   return entries.filter(({ message, dup, qos, sequence }) => {
     if (message === null || (dup && qos === 2) || permissions.receive(message.topic)) return true
-    events.drop('not-authorized', tenant, clientId, message.topic, qos)
+    events.drop('not-authorized', tenant, clientId, message.topic, qos, 1, permissions.whyWithheld?.(message.topic))
     if (qos > 0) feed.acknowledge(sequence)
     return false
   })

@@ -187,7 +187,7 @@ export class TransientSubscriptions implements Subscriptions {
   #deliver({ message, target }: Collected): void {
     const expirySeconds = remainingExpirySeconds(message, this.#services.clock.now())
     if (expirySeconds === 0) return this.#sender.dropped(1, 'expired', message.topic, message.qos)
-    if (!this.#sender.mayReceive(message.topic)) return
+    if (!this.#sender.mayReceive(message.topic)) return this.#sender.reportWithheld(message.topic, message.qos)
     const publication = new Publication()
     publication.fromMessage(message, expirySeconds)
     this.#sender.deliver(publication, { ...target, isPending: false })

@@ -63,6 +63,7 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
     mqtt,
     names,
     inbox,
+    auth: parts.plugins.auth,
     settings: parts.plugins.settings,
     declared: parts.services.parts.inbox.declared,
     dist: startDist(parts).any,

@@ -315,11 +315,25 @@ export interface ListLocalSubscribersRequest {
   filters: readonly string[]
   /** The maximum number of client ids per filter, at most 1,000. The default is 100. */
   limit: number
+  /** If not empty, the subscribers' permissions are checked for this topic. */
+  topic: string
+  /** The client ids of at most 1,000 persistent sessions whose permissions are checked too. */
+  sessions: readonly string[]
 }
 
 export interface ListLocalSubscribersResponse {
   /** One entry per filter, in request order. */
   subscribers: readonly Subscribers[]
+  /** The checked clients that may not receive the topic. */
+  withheld: readonly WithheldClient[]
+  /** How many were checked: the persistent sessions that are connected here, and the subscribers of each filter. */
+  checked: number
+}
+
+export interface WithheldClient {
+  clientId: string
+  /** Names the rule that denies the topic. */
+  rule: string
 }
 
 /** The clean sessions on one node that subscribe to one filter. */

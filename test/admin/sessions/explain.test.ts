@@ -1,5 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { Explain } from '../../../src/admin/sessions/explain.ts'
+import { ALL_PERMISSIONS } from '../../../src/auth/none.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { formatExplanation } from '../../../src/cli/commands/explain.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
@@ -38,11 +39,12 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
     streams: [],
     ...entry,
   })
-  const dist = { hasMatchLease: () => sure, match } as unknown as DistService
+  const nearMisses = () => ({ found: [], complete: true })
+  const dist = { hasMatchLease: () => sure, match, nearMisses } as unknown as DistService
   const inbox = {
     head: async ({ inbox: client }: InboxKey) => {
       if (client.startsWith('x')) throw new Error('no quorum')
-      return { queuedMessages: 3, queuedBytes: 2048, node: client === 'here' ? 'id-n1' : null } as InboxHead
+      return { queuedMessages: 3, queuedBytes: 2048, user: '', node: client === 'here' ? 'id-n1' : null } as InboxHead
     },
     groupQueue: async ({ tenant }: GroupKey, msMax?: number) => {
       if (tenant === acme) return { queuedMessages: 7, queuedBytes: 70 }
@@ -56,6 +58,9 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
       { descriptor: { id: 'inbox-2', start: bytes('acme\0m') }, leader: 'id-n2' },
     ] as unknown as ReportedRange[]
   const subscribers = () => ({ total: clients.length, clients: clients.slice(0, 2) })
+  const withheld = (_: string, { filters, sessions }: { filters: string[]; sessions: string[] }) => {
+    return { withheld: [], checked: filters.length * clients.length + sessions.length }
+  }
   for (const { control } of nodes) {
     control.handle('subscribers', ({ filters }) => ({ subscribers: (filters as string[]).map(subscribers) }))
   }
@@ -69,8 +74,18 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
       hub,
       legacyDist(control, (name) => `id-${name}`),
     )
-    const mqtt = serveMqtt({ ...node, services: hub }, { subscribers })
-    return new Explain({ settings: { of: defaultSettings }, control, mqtt, names, inbox, gossiped, dist: client.any })
+    const mqtt = serveMqtt({ ...node, services: hub }, { subscribers, withheld })
+    const auth = { offlinePermissions: () => ALL_PERMISSIONS }
+    return new Explain({
+      auth,
+      settings: { of: defaultSettings },
+      control,
+      mqtt,
+      names,
+      inbox,
+      gossiped,
+      dist: client.any,
+    })
   })
   return { nodes, explains }
 }
@@ -112,7 +127,8 @@ test('lists clients, sessions, groups and plugins, each with its filter and queu
   )
   const explanation = await explains[0]!.topic(acme, 'a/b')
   expect(explanation).toMatchObject({ topic: 'a/b', node: 'n1', complete: true, more: 0, silent: [] })
-  expect(await explains[1]!.topic(acme, 'a/b')).toEqual(explanation)
+  // Each node takes the other for an older release, which checks no permissions and finds no near misses.
+  expect(await explains[1]!.topic(acme, 'a/b')).toEqual({ ...explanation, unchecked: 2, nearMissesComplete: false })
   expect(formatExplanation(explanation)).toBe(
     [
       'FILTER  RECEIVER                         WHERE           QUEUED    BYTES  RANGE    LEADER',
@@ -124,6 +140,7 @@ test('lists clients, sessions, groups and plugins, each with its filter and queu
       'a/b     x1                               offline              -        -  inbox-2  n2',
       'a/b     shared group g                   n1 (2), stored       7     70 B  inbox-1  n1',
       'a/b     plugin kafka: r                  -                    -        -  -        -',
+      'The permissions of 7 of these clients could not be checked.',
       '',
     ].join('\n'),
   )

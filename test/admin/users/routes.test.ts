@@ -262,3 +262,69 @@ test("a tenant's token can name its own user as TENANT/NAME", async () => {
   const words = ['users', 'add', 'own/u', '--no-password', '--api', broker.api]
   expect((await runCli(words, { env: { FLOCKMQ_API_TOKEN: String(token) } })).stdout).toBe('created own/u\n')
 })
+
+test('explain and the trace name the rule that withholds a message, and explain names near misses', async () => {
+  const rules = [
+    { effect: 'deny', action: 'subscribe', topics: ['public/secret'] },
+    { effect: 'allow', action: 'subscribe', topics: ['public/#'] },
+  ]
+  const password = 'correct horse battery'
+  expect((await call('PUT /tenants/why/roles/viewer', { rules })).status).toBe(200)
+  for (const [tenant, roles] of [
+    ['why', ['viewer']],
+    ['next-door', []],
+  ] as const)
+    expect((await call(`POST /tenants/${tenant}/users`, { name: 'u', password, roles })).status).toBe(200)
+  const subscribe = async (username: string, clientId: string, filter: string, clean = true) => {
+    const options = { username, password, clientId, clean, reconnectPeriod: 0 }
+    const client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, options)
+    onTestFinished(() => client.endAsync(true))
+    await client.subscribeAsync(filter, { qos: 1 })
+    return client
+  }
+  await subscribe('why/u', 'clean', '#')
+  await subscribe('why/u', 'stored', '#', false)
+  await (await subscribe('why/u', 'offline', '#', false)).endAsync()
+  await subscribe('next-door/u', 'slash', '/private/+')
+  await subscribe('next-door/u', 'case', 'Private/X', false)
+  const explain = async (topic: string, tenant = 'why') => (await cli('explain', topic, '--tenant', tenant))[1]
+  const rule = 'no rule of role "viewer" allows it (allowed: public/#)'
+  await until(async () => {
+    const withheld = [
+      ['clean', expect.any(String)],
+      ['offline', null],
+      ['stored', expect.any(String)],
+    ]
+    expect((await call('GET /tenants/why/explain?topic=private/x')).json).toMatchObject({
+      withheld: withheld.map(([client, node]) => ({ client, node, rule })),
+      unchecked: 0,
+    })
+  })
+  expect(await explain('private/x')).toMatch(/\n# +clean \(withheld\) /)
+  expect(await explain('public/secret')).toContain(
+    'withheld from offline: rule 1 of role "viewer" denies public/secret.\n',
+  )
+  expect(await explain('public/x')).not.toContain('withheld')
+
+  const { id } = (await call('POST /tenants/why/traces', { topic: 'private/#' })).json
+  for (const qos of [0, 1]) await call('POST /tenants/why/publish', { topic: 'private/x', payload: 'x', qos })
+  await until(async () => {
+    const events = (await call(`GET /tenants/why/traces/${id}`)).json.events as { detail: { rule?: string } }[]
+    const dropped = (clientId: string, qos: number) =>
+      expect.objectContaining({ type: 'message.dropped', clientId, detail: expect.objectContaining({ rule, qos }) })
+    const expected = ['clean', 'stored'].flatMap((client) => [dropped(client, 0), dropped(client, 1)])
+    expect(events).toEqual(expect.arrayContaining(expected))
+  })
+  await call(`DELETE /tenants/why/traces/${id}`)
+  expect(await (await fetch(`${broker.api}/metrics`)).text()).not.toMatch(
+    /dropped(?=.*not-authorized)(?=.*"why").* [1-9]/,
+  )
+
+  const nearMisses = await explain('private/x', 'next-door')
+  expect(nearMisses).toContain('Near miss: client case subscribes to Private/X (the letter case differs).\n')
+  expect(nearMisses).toContain('Near miss: client slash subscribes to /private/+ (the leading slash differs).\n')
+  expect(nearMisses).toContain('Near miss: client clean subscribes to # (in tenant why).\n')
+  const token = await tokenOf('next-door', { role: 'read' })
+  const { json } = await call('GET /tenants/next-door/explain?topic=private/x', undefined, token)
+  expect(json).toMatchObject({ nearMisses: [{ name: 'case' }, { name: 'slash' }], nearMissesComplete: true })
+})

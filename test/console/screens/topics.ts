@@ -106,6 +106,10 @@ export function topicsTests(harness: Harness): void {
     await harness.checkAccessibility(page)
 
     await page.getByRole('link', { name: 'Receivers' }).click()
+    await page.getByLabel('Topic', { exact: true }).fill('/Jobs/1')
+    await button(page, 'Find receivers').click()
+    const nearMiss = page.getByRole('table', { name: 'Near misses' }).getByRole('row', { name: 'listener' })
+    await nearMiss.getByText('Leading slash, Letter case').waitFor()
     await page.getByLabel('Topic', { exact: true }).fill('jobs/1')
     await button(page, 'Find receivers').click()
     await page.getByRole('link', { name: 'listener' }).waitFor()

@@ -31,7 +31,7 @@ const READ = { access: 'read', idempotent: true } as const
 const MATCH = methodsOf<DistRpc>({
   proto: DIST_PROTO,
   role: 'dist',
-  methods: { match: READ, listRoutes: READ, watchRoutes: READ },
+  methods: { match: READ, listRoutes: READ, watchRoutes: READ, findNearMisses: READ },
 })[0]!
 
 type Settings = Partial<RpcOptions>

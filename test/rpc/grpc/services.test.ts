@@ -43,6 +43,7 @@ const SERVICE: ServiceDefinition<DistRpc> = {
     match: { access: 'publish', tenantField: 'tenant', idempotent: true, deadlineMs: WAIT_MS_MAX },
     listRoutes: { access: 'read', idempotent: false, deadlineMs: WAIT_MS_MAX },
     watchRoutes: { access: 'node', idempotent: true },
+    findNearMisses: { access: 'node', idempotent: true },
   },
 }
 const [MATCH, LIST, WATCH] = ['Match', 'ListRoutes', 'WatchRoutes'].map((name) => `/flockmq.dist.v1.Dist/${name}`) as [

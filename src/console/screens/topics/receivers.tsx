@@ -6,7 +6,10 @@ import { topicProblem } from '../../name-problems.ts'
 import { href, useQueryParam } from '../../router.ts'
 import { Badge, Button, Card, Empty, Loaded, Notice, SilentNodes, Table, Text, TextField } from '../../ui/index.ts'
 
-type Receiver = Result<'GET /tenants/{tenant}/explain'>['receivers'][number]
+type Explanation = Result<'GET /tenants/{tenant}/explain'>
+type Receiver = Explanation['receivers'][number]
+type Withheld = Explanation['withheld'][number]
+type NearMiss = Explanation['nearMisses'][number]
 
 const KINDS = {
   clients: 'Clean session',
@@ -16,6 +19,8 @@ const KINDS = {
   stream: 'Stream',
   plugin: 'Plugin',
 }
+
+const DIFFERENCES = { tenant: 'Tenant', 'leading-slash': 'Leading slash', 'letter-case': 'Letter case' }
 
 export function ReceiverSearch(): VNode {
   const [topic, setTopic] = useQueryParam('topic')
@@ -60,7 +65,16 @@ export function Receivers({ topic }: { topic: string }): VNode {
   const explanation = usePoll('GET /tenants/{tenant}/explain', { params: { tenant }, query: { topic } })
   return (
     <Loaded resource={explanation}>
-      {({ receivers, complete, more, silent }) => (
+      {({
+        receivers,
+        complete,
+        more,
+        silent,
+        withheld = [],
+        unchecked = 0,
+        nearMisses = [],
+        nearMissesComplete = true,
+      }) => (
         <>
           <SilentNodes nodes={silent} />
           {!complete && (
@@ -80,7 +94,7 @@ export function Receivers({ topic }: { topic: string }): VNode {
                 header: 'Receiver',
                 cell: (row) => (
                   <>
-                    {nameOf(row)}
+                    {nameOf(row, withheld)}
                     <small>{KINDS[row.kind]}</small>
                   </>
                 ),
@@ -95,9 +109,55 @@ export function Receivers({ topic }: { topic: string }): VNode {
             ]}
           />
           {more > 0 && <div class="pager muted">{plural(more, 'further receiver')} not listed.</div>}
+          {unchecked > 0 && (
+            <div class="pager muted">The permissions of {plural(unchecked, 'client')} could not be checked.</div>
+          )}
+          {withheld.length > 0 && <WithheldClients rows={withheld} />}
+          {nearMisses.length > 0 && <NearMisses rows={nearMisses} />}
+          {!nearMissesComplete && <div class="pager muted">The search for near misses was incomplete.</div>}
         </>
       )}
     </Loaded>
+  )
+}
+
+function WithheldClients({ rows }: { rows: readonly Withheld[] }): VNode {
+  return (
+    <Table<Withheld>
+      label="Withheld"
+      empty={null}
+      rows={rows}
+      rowKey={({ client }) => client}
+      columns={[
+        { header: 'Withheld from', cell: ({ client }) => <ClientLink client={client} /> },
+        { header: 'Reason', cell: ({ rule }) => <Text value={rule} /> },
+      ]}
+    />
+  )
+}
+
+function NearMisses({ rows }: { rows: readonly NearMiss[] }): VNode {
+  return (
+    <Table<NearMiss>
+      label="Near misses"
+      empty={null}
+      rows={rows}
+      rowKey={(_, index) => index}
+      columns={[
+        {
+          header: 'Near miss',
+          cell: ({ kind, name }) => (
+            <>
+              <Text mono value={name || 'HTTP subscriber'} />
+              <small>{kind === 'client' ? 'Client' : KINDS[kind]}</small>
+            </>
+          ),
+        },
+        { header: 'Filter', cell: ({ filter }) => <Text mono value={filter} /> },
+        { header: 'Tenant', cell: ({ tenant }) => <Text value={tenant} /> },
+        { header: 'Differs in', cell: ({ differences }) => differences.map((each) => DIFFERENCES[each]).join(', ') },
+      ]}
+    />
   )
 }
 
@@ -109,23 +169,27 @@ export function ClientLink({ client }: { client: string }): VNode {
   )
 }
 
-function nameOf(receiver: Receiver): ComponentChildren {
+function nameOf(receiver: Receiver, withheld: readonly Withheld[]): ComponentChildren {
+  const linkTo = (client: string) => (
+    <span key={client}>
+      <ClientLink client={client} />{' '}
+      {withheld.some((each) => each.client === client) && <Badge tone="warn">Withheld</Badge>}
+    </span>
+  )
   switch (receiver.kind) {
     case 'clients': {
       const { clients, total } = receiver
       const unnamed = (total ?? 0) - clients.length
       return (
         <div class="topics-names">
-          {clients.filter(Boolean).map((client) => (
-            <ClientLink key={client} client={client} />
-          ))}
+          {clients.filter(Boolean).map(linkTo)}
           {clients.includes('') && <span>HTTP subscriber</span>}
           {unnamed > 0 && <span class="muted">and {formatCount(unnamed)} more</span>}
         </div>
       )
     }
     case 'session':
-      return <ClientLink client={receiver.client} />
+      return linkTo(receiver.client)
     case 'group':
       return (
         <a href={href(['topics', 'groups'])}>

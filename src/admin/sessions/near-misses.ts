@@ -1,0 +1,67 @@
+/** Names the subscribers whose filters almost match a topic, for `flockmq explain`. */
+import { BrokerError } from '../../base/errors.ts'
+import type { NodeId } from '../../model/ids.ts'
+import type { MqttServiceClient } from '../../mqtt/index.ts'
+import type { DistRpc, FindNearMissesRequest, Route } from '../../rpc/generated/dist.ts'
+import type { Stub } from '../../rpc/index.ts'
+
+export const DIFFERENCES = ['tenant', 'leading-slash', 'letter-case'] as const
+export const NEAR_MISS_KINDS = ['client', 'group', 'connector', 'stream', 'plugin'] as const
+
+interface NearMiss {
+  tenant: string
+  filter: string
+  differences: (typeof DIFFERENCES)[number][]
+  kind: (typeof NEAR_MISS_KINDS)[number]
+  /** Empty for an HTTP subscriber. */
+  name: string
+}
+
+export interface NearMisses {
+  nearMisses: NearMiss[]
+  /** False if there may be more: the search reached a limit, or a node did not take part. */
+  nearMissesComplete: boolean
+}
+
+interface Services {
+  dist: Pick<Stub<DistRpc>, 'findNearMisses'>
+  mqtt: Pick<MqttServiceClient, 'subscribers'>
+}
+
+/** Maximum clean sessions that are named for one filter on one node. */
+const CLIENTS_MAX = 3
+
+export async function findNearMisses({ dist, mqtt }: Services, request: FindNearMissesRequest): Promise<NearMisses> {
+  // A node of an older release lacks the method, which must not fail the rest of the explanation.
+  const response = await dist.findNearMisses(request).catch((error) => {
+    if (error instanceof BrokerError) return { nearMisses: [], complete: false }
+    throw error
+  })
+  let { complete } = response
+  const clientsOf = async (node: string, tenant: string, filter: string) => {
+    const { found } = await mqtt.subscribers(node as NodeId, { tenant, filters: [filter], limit: CLIENTS_MAX })
+    const { total = Number.POSITIVE_INFINITY, clients = [] } = found?.subscribers[0] ?? {}
+    if (total > clients.length) complete = false
+    return clients.map((name) => ({ kind: 'client', name }) as const)
+  }
+  const named = await Promise.all(
+    response.nearMisses.map(async ({ tenant, route, leadingSlash, letterCase }): Promise<NearMiss[]> => {
+      const { filter, node } = route!
+      const applies = { tenant: tenant !== request.tenant, 'leading-slash': leadingSlash, 'letter-case': letterCase }
+      const differences = DIFFERENCES.filter((difference) => applies[difference])
+      const receivers = node === null ? [receiverOf(route!)] : await clientsOf(node.nodeId, tenant, filter)
+      return receivers.map((receiver) => ({ tenant, filter, differences, ...receiver }))
+    }),
+  )
+  // A group has a route for each node, and a connector for each partition.
+  const distinct = new Map(named.flat().map((each) => [JSON.stringify(each), each]))
+  return { nearMisses: [...distinct.values()], nearMissesComplete: complete }
+}
+
+function receiverOf({ session, group, connector, stream, plugin }: Route): Pick<NearMiss, 'kind' | 'name'> {
+  if (session !== null) return { kind: 'client', name: session.clientId }
+  if (group !== null) return { kind: 'group', name: group.group }
+  if (connector !== null) return { kind: 'connector', name: connector.name }
+  if (stream !== null) return { kind: 'stream', name: stream.name }
+  return { kind: 'plugin', name: `${plugin?.broker}: ${plugin?.receiver}` }
+}
