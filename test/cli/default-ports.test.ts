@@ -41,7 +41,9 @@ test("in a stopped node's directory, a command names the cluster that it uses in
   const cwd = temporaryFolder()
   mkdirSync(`${cwd}/data`)
   const bench = ['bench', 'idle', '-n', '1', '--seconds', '1', '--quiet', '--json']
-  const { cluster } = (await (await fetch(`${open.api}/api/v1/status`)).json()) as { cluster: { name: string; id: string } }
+  const { cluster } = (await (await fetch(`${open.api}/api/v1/status`)).json()) as {
+    cluster: { name: string; id: string }
+  }
   const notice = `flockmq: No node is running on ./data: using the cluster "${cluster.name}" (${cluster.id}) at ${open.api}\n`
   const commands = [['doctor', '--json'], bench, ['status', '--json']]
   for (const { stdout, stderr } of await Promise.all(
