@@ -65,7 +65,7 @@ const launchers: Partial<Record<BrokerName, (launch: Launch) => Promise<Launched
 
 const directories = new Set<string>()
 process.once('exit', () => {
-  for (const directory of directories) rmSync(directory, { recursive: true, force: true })
+  for (const directory of directories) rmSync(directory, { recursive: true, force: true, maxRetries: 5 })
 })
 const listenTimeoutMs = 15_000
 

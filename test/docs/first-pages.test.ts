@@ -1,8 +1,8 @@
-/** Runs the worked examples of the pages on installation, concepts, clustering, deployment and load testing. */
+/** Runs the worked examples of the README, and of the pages on installation, concepts, clustering, deployment and load testing. */
 import { readFileSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
 import { Network } from '../support/network.ts'
-import { runPage, Terminal } from './run-page.ts'
+import { blocksOf, runPage, Terminal } from './run-page.ts'
 
 const LONG = { tags: ['long'], timeout: 600_000 }
 const TLS_PORT = { FLOCKMQ_MQTT_LISTENERS_TLS_PORT: 8883 }
@@ -14,6 +14,19 @@ function sectionsOf(page: string, ...headings: string[]): string {
   expect(found).not.toContain(undefined)
   return found.join('')
 }
+
+test('the README starts nodes from one seed, adds one, load-tests them, and survives a silent node', LONG, async () => {
+  const terminal = await Terminal.open({ shell: 'bash' })
+  onTestFinished(async () => {
+    await terminal.run('for node in n?; do kill -9 $(head -n 1 $node/flockmq.pid) || true; done')
+  })
+  // The first block installs the command. The others run in one shell, because they share a function.
+  const [, ...blocks] = blocksOf(terminal.withPorts(readFileSync('README.md', 'utf8')))
+  const { stdout } = await terminal.run(blocks.map(({ content }) => content).join(''))
+  expect(stdout).toMatch(/^n4 .* alive /m)
+  expect(stdout).toMatch(/^back end +[1-9][\d,]* received, 0 lost/m)
+  expect(stdout).toMatch(/^n3 .* dead [\s\S]*^good morning$/m)
+})
 
 test('the check of an installation passes', LONG, () => runPage(sectionsOf('installation', 'Check that it works')))
 

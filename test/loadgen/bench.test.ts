@@ -97,7 +97,7 @@ describe.concurrent('against FlockMQ', () => {
     expect(result.allOnlineSeconds).toBeGreaterThan(0.8)
     expect(result.timeline.at(-1)).toMatchObject({ online: 6 })
     const html = readFileSync(report, 'utf8')
-    expect(html.match(/<path class="s\d" d="M[\d. HLM]+"/g)).toHaveLength(7)
+    expect(html.match(/<path class="s\d" d="M[\d. HLM]+"/g)).toHaveLength(8)
     expect(html + JSON.stringify(result)).not.toContain(PASSWORD)
     expect(await listing('retained')).not.toContain(result.topicPrefix)
     await until(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))

@@ -1,5 +1,5 @@
 /** The result of `flockmq bench fleet`, which `--json` prints unchanged, and its text and HTML forms. */
-import { htmlPage, latencyPlot, type Plot } from '../remote/html-report.ts'
+import { htmlPage, latencyPlot, type Mark, type Plot } from '../remote/html-report.ts'
 import {
   type BenchRun,
   describeMissing,
@@ -114,7 +114,7 @@ export function formatFleetSample(sample: FleetSample): string {
   ].join('  ')
 }
 
-export function fleetHtml(result: FleetResult): string {
+export function fleetHtml(result: FleetResult, marks: readonly Mark[] = []): string {
   const samples = result.timeline.map((sample, i) => {
     const previous = result.timeline[i - 1]
     return { ...sample, previous, seconds: sample.at - (previous?.at ?? 0) }
@@ -123,6 +123,7 @@ export function fleetHtml(result: FleetResult): string {
   const rate = (name: keyof Counts) => (step: Step) => (step[name] - (step.previous?.[name] ?? 0)) / step.seconds
   const plots: Plot<Step>[] = [
     { title: 'Devices', lines: { online: (step) => step.online }, format: formatCount },
+    { title: 'Messages per second', lines: { acknowledged: rate('acknowledged') }, format: formatCount },
     {
       title: 'Attempts per second',
       lines: { all: rate('attempts'), refused: rate('refusals'), 'timed out': rate('timeouts') },
@@ -130,7 +131,7 @@ export function fleetHtml(result: FleetResult): string {
     },
     latencyPlot,
   ]
-  return htmlPage(result, fleetRows(result), plots, samples)
+  return htmlPage(result, fleetRows(result), plots, samples, marks)
 }
 
 function formatOutage({ at, seconds, onlineMin }: Outage): string {

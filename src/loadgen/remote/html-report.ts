@@ -16,6 +16,10 @@ import type { Sample } from './timeline.ts'
 export const WIDTH = 880
 const HEIGHT = 250
 export const MARGIN = { left: 76, right: 24, top: 12, bottom: 28 }
+/** The height of one row of the marks' labels. They alternate between two rows above a plot, to keep neighbours apart. */
+const LABEL_HEIGHT = 16
+/** The width that a label may need. Closer to the right edge, it is written to the left of its line. */
+const LABEL_WIDTH = 100
 
 const STYLE = `
 :root { color-scheme: light dark; --grid: #8884; --s0: #2a78d6; --s1: #e07b1a; --s2: #9467bd }
@@ -32,6 +36,13 @@ line.mark { stroke: currentColor; stroke-dasharray: 2 4 } .steps { overflow-x: a
 
 /** One interval of a plot's time axis. */
 type Interval = Pick<Sample, 'at' | 'seconds'> & Partial<Pick<Sample, 'phase'>>
+
+/** An event that every plot shows as a labelled vertical line. */
+export interface Mark {
+  /** Seconds since the run began. */
+  at: number
+  label: string
+}
 
 export interface Plot<Step = Sample> {
   title: string
@@ -57,10 +68,13 @@ export function htmlPage<Step extends Interval>(
   summary: readonly [string, string][],
   plots: readonly Plot<Step>[],
   samples: readonly Step[],
+  marks: readonly Mark[] = [],
 ): string {
   const isShaded = samples.some(({ phase }) => phase === 'measuring')
   const note = isShaded ? '<p>The shaded part of each plot is the measured window.</p>' : ''
-  return htmlDocument(result, summary, [note, ...plots.map((plot) => renderPlot(plot, samples))].join('\n'))
+  const events = marks.map(({ at, label }) => `${at.toFixed(0)} s: ${label}`).join('; ')
+  const rows: readonly [string, string][] = marks.length === 0 ? summary : [...summary, ['events', events]]
+  return htmlDocument(result, rows, [note, ...plots.map((plot) => renderPlot(plot, samples, marks))].join('\n'))
 }
 
 /** @param body the HTML that follows the summary, with its text already escaped */
@@ -104,7 +118,11 @@ function plotsOf({ scenario }: BenchResult): Plot[] {
   ]
 }
 
-function renderPlot<Step extends Interval>({ title, lines, format }: Plot<Step>, samples: readonly Step[]): string {
+function renderPlot<Step extends Interval>(
+  { title, lines, format }: Plot<Step>,
+  samples: readonly Step[],
+  marks: readonly Mark[],
+): string {
   const readers = Object.values(lines)
   const highest = samples.reduce((most, sample) => Math.max(most, ...readers.map((read) => read(sample) ?? 0)), 5)
   const yTicks = ticks(highest)
@@ -138,12 +156,23 @@ function renderPlot<Step extends Interval>({ title, lines, format }: Plot<Step>,
     })
     return `<path class="s${i}" d="${steps.join('')}"/>`
   })
+  const events = marks.map(({ at, label }, i) => renderMark(label, x(Math.min(at, seconds)), i % 2))
+  const headroom = Math.min(marks.length, 2) * LABEL_HEIGHT
   const legend = Object.keys(lines).map((name, i) => `<span class="s${i}">${i === 1 ? '╌' : '━'} ${name}</span>`)
   return `<h2>${title}</h2>
 <p class="legend">${legend.join('')}</p>
-<svg viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img" aria-label="${title}">
-${[...shading, ...yAxis, ...xAxis, ...paths].join('\n')}
+<svg viewBox="0 ${-headroom} ${WIDTH} ${HEIGHT + headroom}" role="img" aria-label="${title}">
+${[...shading, ...yAxis, ...xAxis, ...events, ...paths].join('\n')}
 </svg>`
+}
+
+function renderMark(label: string, x: number, row: number): string {
+  const top = -(row + 1) * LABEL_HEIGHT
+  const [offset, anchor] = x > WIDTH - LABEL_WIDTH ? [-5, 'end'] : [5, 'start']
+  return (
+    `<line class="mark" x1="${x}" x2="${x}" y1="${top}" y2="${HEIGHT - MARGIN.bottom}"/>` +
+    `<text x="${round(x + offset)}" y="${top + 12}" text-anchor="${anchor}">${escapeHtml(label)}</text>`
+  )
 }
 
 /** Returns round axis values from 0 to at least `highest`, in about five steps of 1, 2 or 5 times a power of ten. */
