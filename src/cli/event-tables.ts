@@ -9,7 +9,11 @@ const SHOWN_FIELDS = ['user', 'login', 'address', 'listener', 'topic', 'filter',
 
 function detailsOf({ detail, description }: RecentEvent): string {
   const fields = SHOWN_FIELDS.filter((name) => (detail[name] ?? '') !== '').map((name) => `${name} ${detail[name]}`)
-  return (describeEvent(detail) ?? description) + (fields.length > 0 ? ` [${fields.join(', ')}]` : '')
+  const cause = describeEvent(detail) ?? description
+  return (
+    (cause === detail.reason ? `${description}: ${cause}` : cause) +
+    (fields.length > 0 ? ` [${fields.join(', ')}]` : '')
+  )
 }
 
 function rowOf(event: RecentEvent): string[] {

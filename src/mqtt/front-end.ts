@@ -404,7 +404,11 @@ export class MqttServer implements MetricSource {
       checkAdmission: (tenant, clientId, isTakeover = false) =>
         this.#checkAdmission(flapping, tenant, clientId, isTakeover),
       nowMs: () => parts.clock.now(),
-      listeners: () => this.#listeners,
+      // A worker's listeners are bound to no port.
+      listeners: () =>
+        this.#options.listeners.map(({ name, type, port }) => {
+          return { name, type, port: this.#listeners.find((open) => open.name === name)?.port || port }
+        }),
       stopping: () => this.#stopping,
       leavesWills: () => this.#leavesWills,
       flapping,

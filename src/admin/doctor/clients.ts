@@ -13,12 +13,21 @@ const EVENTS_MAX = 1_000
 const NAMED_MAX = 5
 const NAME_CHARACTERS_MAX = 64
 
-/** Warns of faults that clients are not told of, or that look like a bad network to them. It reads all nodes' recent events. */
-export async function clientNotices(history: Pick<EventHistory, 'list'>, nowMs: number): Promise<Notice[]> {
+/**
+ * Warns of faults that clients are not told of, or that look like a bad network to them. It reads all nodes' recent events.
+ * @param checked the names of the nodes that doctor has reached. The others have findings of their own.
+ */
+export async function clientNotices(
+  history: Pick<EventHistory, 'list'>,
+  nowMs: number,
+  checked: Promise<readonly string[]>,
+): Promise<Notice[]> {
+  const silent = new Set<string>()
   const recent = async (type: string, text: string) => {
     const query = { tenant: null, clientId: null, type, text, problemsOnly: true, limit: EVENTS_MAX, after: '' }
-    const { events } = await history.list(query)
-    return events.filter(({ time }) => nowMs - Date.parse(time) <= RECENT_MINUTES * 60_000)
+    const page = await history.list(query)
+    for (const { node } of page.silent) silent.add(node)
+    return page.events.filter(({ time }) => nowMs - Date.parse(time) <= RECENT_MINUTES * 60_000)
   }
   const [ended, denied] = await Promise.all([recent('client.disconnected', 'taken-over'), recent('publish.denied', '')])
   const takeovers = byClient(ended.filter(({ detail }) => detail.reason === 'taken-over')).filter(
@@ -35,6 +44,14 @@ export async function clientNotices(history: Pick<EventHistory, 'list'>, nowMs: 
     const remedy = 'A client with MQTT 3 or QoS 0 is not told: correct its topic, or allow that in its role or ACL'
     notices.push(warning('clients', `Publishes denied in the last ${RECENT_MINUTES} minutes: ${clients}. ${remedy}`))
   }
+  const missed = (await checked).filter((node) => silent.has(node))
+  if (missed.length > 0)
+    notices.push(
+      warning(
+        'clients',
+        `The clients of ${listed(missed)} were not checked, because their events did not arrive: run doctor again`,
+      ),
+    )
   return notices
 }
 

@@ -23,8 +23,8 @@ export interface DoctorParts {
   doctors: Pick<ServiceClient<rpc.DoctorRpc>, 'on'>
   members(): readonly Member[]
   facts(): Promise<rpc.NodeFacts>
-  /** Returns the notices about the whole cluster, which every node has alike. */
-  sharedNotices(): Promise<rpc.Notice[]>
+  /** Returns the notices about the whole cluster, which every node has alike. `checked` names the nodes that responded. */
+  sharedNotices(checked: Promise<readonly string[]>): Promise<rpc.Notice[]>
   bundlePart(): Promise<BundlePart>
   /** Returns the cluster's ranges, stores and feature gates. */
   clusterPart(): Promise<BundlePart>
@@ -57,7 +57,11 @@ export class Doctor implements rpc.DoctorRpc {
 
   async report(): Promise<DoctorReport> {
     const examined = Promise.all(this.#members().map((member) => this.#examineMember(member)))
-    const [nodes, shared] = await Promise.all([examined, this.#parts.sharedNotices()])
+    const checked = examined.then(
+      (all) => all.flatMap(({ name, state }) => (state === 'checked' ? name : [])),
+      () => [],
+    )
+    const [nodes, shared] = await Promise.all([examined, this.#parts.sharedNotices(checked)])
     return diagnose(nodes, shared, this.#parts.wall.now())
   }
 

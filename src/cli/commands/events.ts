@@ -4,6 +4,7 @@ import type { Input, Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerBetween, withNode } from '../common-options.ts'
 import { formatEventLine, formatEvents, type RecentEvent } from '../event-tables.ts'
+import { EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatUnreachableNodes } from '../session-tables.ts'
 import { formatJson } from '../table.ts'
@@ -66,6 +67,7 @@ function formatPage({ events, next, silent }: EventPage): string {
 
 /** Nodes' clocks differ, so an event is recognized by its id instead of its time. */
 async function follow(flags: EventFlags): Promise<never> {
+  process.once('SIGINT', () => process.exit(EXIT.ok))
   const seen = new Set<string>()
   const missing = new Set<string>()
   const print = (events: readonly RecentEvent[]) => {

@@ -73,9 +73,15 @@ export async function showSession(client: string, flags: TenantFlags & WatchFlag
     return EXIT.ok
   } catch (error) {
     const isAbsent = error instanceof CommandError && (error.cause as Problem | undefined)?.code === 'NOT_FOUND'
-    const events = isAbsent && !flags.json ? await clientEvents(client, flags, true) : []
-    if (events.length === 0) throw error
-    printFailure(`${(error as Error).message}. These are its recent events:`)
+    if (!isAbsent || flags.json) throw error
+    const events = await clientEvents(client, flags, true)
+    const absent = (error as Error).message
+    if (events.length === 0)
+      throw new CommandError(
+        EXIT.failed,
+        `${absent}, and no recent event in tenant ${flags.tenant}. Select another with --tenant`,
+      )
+    printFailure(`${absent}. These are its recent events:`)
     process.stderr.write(escapeLines(formatClientEvents(events, Date.now())))
     return EXIT.failed
   }

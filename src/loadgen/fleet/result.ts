@@ -86,7 +86,7 @@ export function fleetRows(result: Omit<FleetMeasurement, 'cleanedUp'>): [string,
     ['reasons', list(Object.fromEntries(reasons))],
     ['messages', list({ acknowledged, rejected, unacknowledged, 'never sent': unsent })],
     ['latency', latencyMicros && formatLatency(latencyMicros)],
-    ['back end', backEnd && list({ ...backEnd })],
+    ['back end', backEnd && formatBackEnd(backEnd)],
     [
       'generator',
       `${result.generatorCpuPercent.toFixed(0)} % of a core` +
@@ -143,4 +143,9 @@ function list(counts: Record<string, number>): string {
   return Object.entries(counts)
     .map(([name, count]) => `${formatCount(count)} ${name}`)
     .join(', ')
+}
+
+/** The verdict says which of the lost messages may only be late. */
+function formatBackEnd({ possiblyLate: _, ...counts }: NonNullable<FleetResult['backEnd']>): string {
+  return list(counts)
 }

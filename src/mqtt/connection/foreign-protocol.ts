@@ -30,7 +30,7 @@ export function describeForeignProtocol(
   const types = SERVED_BY[protocol]
   const right = listeners
     .filter(({ type }) => types.includes(type))
-    .map(({ name, type, port }) => `listener ${name} (${type}, port ${port})`)
+    .map(({ name, type, port }) => `listener ${name} (${type}${port === 0 ? '' : `, port ${port}`})`)
   const remedy = right.length > 0 ? `use ${right.join(' or ')}` : `add a listener of type ${types[0]}`
   return `The client sent ${protocol} to a listener that expects MQTT: ${remedy}`
 }

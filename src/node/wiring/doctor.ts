@@ -63,11 +63,11 @@ export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
     doctors: cluster.services.client(DOCTOR_SERVICE),
     members: cluster.members,
     wall: wallClock(clock),
-    sharedNotices: async () => {
+    sharedNotices: async (checked) => {
       const hidden = new HiddenAddresses(parts)
       const messages = await addressRuleWarnings(hidden, parts.config, parts.ranges.records, civilNow(clock))
       const addresses = messages.map((message) => warning('addresses', message))
-      return [...sharedNotices(status()), ...addresses, ...(await clientNotices(history, clock.now()))]
+      return [...sharedNotices(status()), ...addresses, ...(await clientNotices(history, clock.now(), checked))]
     },
     facts: async () => {
       await sources.certificates?.catchUp()
