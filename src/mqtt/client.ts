@@ -33,6 +33,11 @@ interface Page {
   limit: number
 }
 
+interface NodeSubscribers extends Omit<ListLocalSubscribersResponse, 'subscribers'> {
+  subscribers: ListLocalSubscribersResponse['subscribers'] | null
+  silent: UnreachableNode[]
+}
+
 /**
  * The client of the gRPC service `Mqtt`, usable on every node whatever its roles. It finds the node that an MQTT client
  * is connected to.
@@ -121,13 +126,22 @@ export class MqttServiceClient {
     })
   }
 
-  /** Asks one node for its subscribers. In the result, `found` is null if the node did not respond. */
+  /**
+   * Asks one node for its clean-session subscribers to each of the topic filters. In the result, `subscribers` is null
+   * if the node did not respond.
+   * @param check a topic, to find which of those subscribers and of the named sessions may not receive it
+   */
   async subscribers(
     node: NodeId,
-    request: Partial<ListLocalSubscribersRequest>,
-  ): Promise<{ found: ListLocalSubscribersResponse | null; silent: UnreachableNode[] }> {
+    tenant: TenantId,
+    filters: readonly string[],
+    limit: number,
+    check?: Pick<ListLocalSubscribersRequest, 'topic' | 'sessions'>,
+  ): Promise<NodeSubscribers> {
+    const request = { tenant, filters, limit, ...check }
     const { answers, silent } = await this.#client.all((stub) => stub.listLocalSubscribers(request), { only: node })
-    return { found: answers[0]?.answer ?? null, silent }
+    const { subscribers = null, withheld = [], checked = 0 } = answers[0]?.answer ?? {}
+    return { subscribers, withheld, checked, silent }
   }
 
   /** Asks every node for one page of the tenants that have clients connected to it. */

@@ -197,17 +197,14 @@ export class Explain {
   ): Promise<ListLocalSubscribersResponse | null> {
     const { mqtt, names } = this.#options
     const { tenant, topic } = context
-    const { found, silent } = await mqtt.subscribers(nodeId as NodeId, {
-      tenant,
-      topic,
-      limit: CLIENTS_MAX,
-      ...clients,
-    })
+    const { filters = [], sessions = [] } = clients
+    const found = await mqtt.subscribers(nodeId as NodeId, tenant, filters, CLIENTS_MAX, { topic, sessions })
+    const { subscribers, withheld, checked, silent } = found
     for (const each of silent) context.silent.set(each.node, each)
-    context.unchecked -= found?.checked ?? 0
-    for (const { clientId: client, rule } of found?.withheld ?? [])
+    context.unchecked -= checked
+    for (const { clientId: client, rule } of withheld)
       context.withheld.set(client, { client, node: names.of(nodeId), rule })
-    return found
+    return subscribers && { subscribers, withheld, checked }
   }
 
   #checkOffline(context: Context, client: string, user: string): void {

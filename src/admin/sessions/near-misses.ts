@@ -1,6 +1,6 @@
 /** Names the subscribers whose filters almost match a topic, for `flockmq explain`. */
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId, TenantId } from '../../model/ids.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
 import type { DistRpc, FindNearMissesRequest, Route } from '../../rpc/generated/dist.ts'
 import type { Stub } from '../../rpc/index.ts'
@@ -39,8 +39,8 @@ export async function findNearMisses({ dist, mqtt }: Services, request: FindNear
   })
   let { complete } = response
   const clientsOf = async (node: string, tenant: string, filter: string) => {
-    const { found } = await mqtt.subscribers(node as NodeId, { tenant, filters: [filter], limit: CLIENTS_MAX })
-    const { total = Number.POSITIVE_INFINITY, clients = [] } = found?.subscribers[0] ?? {}
+    const { subscribers } = await mqtt.subscribers(node as NodeId, tenant as TenantId, [filter], CLIENTS_MAX)
+    const { total = Number.POSITIVE_INFINITY, clients = [] } = subscribers?.[0] ?? {}
     if (total > clients.length) complete = false
     return clients.map((name) => ({ kind: 'client', name }) as const)
   }
