@@ -155,10 +155,13 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
   test('an unknown user, a locked one and a wrong password get the same refusal', async () => {
     await Promise.all([addUser('locked', '!'), addUser('null', null)])
     const { logIn } = provider()
-    const wrong = await logIn('alice', 'wrong')
-    expect(codeOf(wrong)).toBe(0x86)
+    const refusal = (cause: string) => {
+      return { result: 'refused', reasonCode: 0x86, reason: 'bad user name or password', diagnosis: { cause } }
+    }
+    expect(await logIn('alice', 'wrong')).toEqual(refusal('the password is wrong'))
+    // Only operators see the diagnosis.
     for (const name of ['unknown', 'locked', 'null', "' OR '1'='1", 'acme/alice'])
-      expect(await logIn(name)).toEqual(wrong)
+      expect(await logIn(name)).toEqual(refusal('tenant default has no such user, or none with a password'))
   })
 
   test('a name with quotes and wildcards is text', async () => {
