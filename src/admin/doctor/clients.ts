@@ -14,7 +14,7 @@ const NAMED_MAX = 5
 const NAME_CHARACTERS_MAX = 64
 
 /**
- * Warns of faults that clients are not told of, or that look like a bad network to them. It reads all nodes' recent events.
+ * Warns of shared client ids and denied publishes, for which a client may get no error. It reads all nodes' recent events.
  * @param checked the names of the nodes that doctor has reached. The others have findings of their own.
  */
 export async function clientNotices(
