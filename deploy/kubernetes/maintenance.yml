@@ -28,7 +28,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: flockmq
-          image: flockmq:0.6.0
+          image: flockmq:0.7.0
           command: [ sleep, infinity ]
           env:
             - name: FLOCKMQ_API_URL
