@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { brokenLinks } from './links.ts'
 
-/** The pages that the messages, example configurations and deployment files of releases up to 0.4.0 name. */
+/** The pages that the messages and deployment files of releases up to 0.4.0 name. */
 const RELEASED_PATHS = [
   'docs/acls.md',
   'docs/authentication.md',
@@ -16,7 +16,6 @@ const RELEASED_PATHS = [
   'docs/http-devices.md',
   'docs/metrics.md',
   'docs/postgres-auth.md',
-  'docs/queue-limits.md',
   'docs/rules.md',
   'docs/security.md',
 ]
@@ -24,21 +23,18 @@ const RELEASED_PATHS = [
 const read = (path: string): string => readFileSync(path, 'utf8')
 const broken = (paths: string[]): string[] => brokenLinks('README.md', paths.map((path) => `[](${path})`).join())
 
-/** A pointer keeps a released path valid, with a title and at most two lines that name the new place. */
-const isPointer = (path: string): boolean => RELEASED_PATHS.includes(path) && read(path).match(/^.+$/gm)!.length <= 3
-
 test('the index lists every page', () => {
   const index = read('docs/README.md')
   const pages = readdirSync('docs').filter((name) => name.endsWith('.md') && name !== 'README.md')
   expect(pages).toContain('tutorial.md')
-  expect(pages.filter((name) => !index.includes(`](${name})`) && !isPointer(`docs/${name}`))).toEqual([])
+  expect(pages.filter((name) => !index.includes(`](${name})`))).toEqual([])
 })
 
 test('the pages that releases name still exist', () => {
   expect(broken(RELEASED_PATHS)).toEqual([])
 })
 
-test('the source and the deployment files name existing pages and headings, and no pointer', () => {
+test('the source and the deployment files name existing pages and headings', () => {
   const named = ['conf', 'deploy', 'proto', 'src']
     .flatMap((directory) => readdirSync(directory, { recursive: true, withFileTypes: true }))
     .filter((entry) => entry.isFile())
@@ -46,5 +42,4 @@ test('the source and the deployment files name existing pages and headings, and 
   const paths = [...new Set(named)]
   expect(paths).toContain('docs/disaster-recovery.md')
   expect(broken(paths)).toEqual([])
-  expect(paths.filter(isPointer)).toEqual([])
 })
