@@ -1,5 +1,5 @@
 # The configuration of all three nodes behind HAProxy. Node names and secrets come from the environment in compose.yml.
-# conf/cluster.yml lists the other keys with their defaults.
+# `flockmq config example` prints the other keys with their defaults.
 cluster:
   host: 0.0.0.0
   seeds: [ node-1:7946, node-2:7946, node-3:7946 ]

@@ -22,8 +22,8 @@ import { STORE_OPTIONS } from './schema-store.ts'
 export const WORKERS_MAX = 32
 
 /**
- * The single definition of every configuration key. The type {@link Config}, validation, the JSON Schema, `conf/*.yml`,
- * the configuration reference and `config print` are derived from it.
+ * The single definition of every configuration key. The type {@link Config}, validation, the JSON Schema, the
+ * configuration reference, `config example` and `config print` are derived from it.
  */
 export const SCHEMA = {
   node: {

@@ -9,6 +9,7 @@ import { parse } from 'yaml'
 import { parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 import { run } from '../../src/cli/index.ts'
 import { createProgram } from '../../src/cli/program.ts'
+import { exampleFile } from '../../src/config/index.ts'
 import { builtMain } from '../build.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { until } from '../support/wait.ts'
@@ -460,8 +461,8 @@ describe('config and help', () => {
     expect(print.stdout).not.toContain('hush')
     expect(JSON.parse((await runCli(['config', 'print', '--json', '--data', '/x'])).stdout).config.node.data).toBe('/x')
     expect(JSON.parse((await runCli(['config', 'schema'])).stdout).properties.api).toBeTruthy()
-    expect((await runCli(['config', 'example', '--cluster'])).stdout).toBe(readFileSync('conf/cluster.yml', 'utf8'))
-    expect((await runCli(['config', 'example'])).stdout).toBe(readFileSync('conf/standalone.yml', 'utf8'))
+    expect((await runCli(['config', 'example', '--cluster'])).stdout).toBe(exampleFile('cluster'))
+    expect((await runCli(['config', 'example'])).stdout).toBe(exampleFile())
     expect(await runCli(['config', 'check', '-c', 'conf/standalone.yml'])).toMatchObject({ code: 0 })
   })
 

@@ -478,13 +478,8 @@ test('rpc.host defaults to cluster.host', () => {
   expect(load({ set: [...set, 'rpc.host=127.0.0.1'] }).config.rpc.host).toBe('127.0.0.1')
 })
 
-test('the files in conf are in step with the schema', () => {
-  expect(readFileSync('conf/standalone.yml', 'utf8')).toBe(exampleFile())
-  expect(readFileSync('conf/cluster.yml', 'utf8')).toBe(exampleFile('cluster'))
-})
-
 test('conf/cluster.yml needs only a secret', () => {
-  const yaml = exampleFile('cluster')
+  const yaml = readFileSync('conf/cluster.yml', 'utf8')
   expect(problems({ yaml })).toEqual([
     expect.stringContaining('cluster.host: "0.0.0.0" is not a loopback address: set cluster.secret'),
   ])

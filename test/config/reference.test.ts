@@ -1,4 +1,4 @@
-/** Generates conf/*.yml and docs/configuration-reference.md from the schema. Run this file with `-u` to update them. */
+/** Generates docs/configuration-reference.md from the schema. Run this file with `-u` to update it. */
 import { expect, test } from 'vitest'
 import {
   type GroupOption,
@@ -9,7 +9,6 @@ import {
   type ScalarOption,
 } from '../../src/base/options/option.ts'
 import { formatInteger } from '../../src/base/options/option-value.ts'
-import { exampleFile } from '../../src/config/index.ts'
 import { INPUT_ROOT } from '../../src/config/input-schema.ts'
 import { isScalar } from '../../src/config/keys.ts'
 import { scalar } from '../../src/config/print.ts'
@@ -134,8 +133,4 @@ test('docs/configuration-reference.md is current', async () => {
   const sections = new Sections()
   const body = Object.entries(INPUT_ROOT.options).flatMap(([key, spec]) => sections.of(key, spec as GroupOption))
   await expect(`${[INTRODUCTION, ...body].join('\n\n')}\n`).toMatchFileSnapshot('../../docs/configuration-reference.md')
-})
-
-test.each(['standalone', 'cluster'] as const)('conf/%s.yml is current', async (name) => {
-  await expect(exampleFile(name)).toMatchFileSnapshot(`../../conf/${name}.yml`)
 })

@@ -40,6 +40,7 @@ export const QUICK: readonly string[] = [
   'cluster/underlay/shell/reachability',
   'cluster/underlay/shell/state-file',
   'cluster/underlay/shell/transport',
+  'config/example-files',
   'config/reload',
   'config/retention',
   'conformance/connect',
