@@ -26,7 +26,14 @@ async function run(filter: readonly string[], environment: NodeJS.ProcessEnv = {
   rmSync(output, { force: true })
   const child = spawn(
     process.execPath,
-    ['node_modules/vitest/vitest.mjs', 'run', ...filter, '--reporter=json', `--outputFile=${output}`],
+    [
+      'node_modules/vitest/vitest.mjs',
+      'run',
+      '--config=test/vitest.config.ts',
+      ...filter,
+      '--reporter=json',
+      `--outputFile=${output}`,
+    ],
     { cwd: directory, env: { ...process.env, ...environment }, stdio: 'ignore' },
   )
   await once(child, 'close')
@@ -65,8 +72,8 @@ beforeAll(() => {
 afterAll(() => rmSync(directory, { recursive: true, force: true }))
 
 test('all named tests pass without a mutation', async () => {
-  const statuses = await run(['test/conformance', '--exclude=**/mutations/**'])
   const titles = [...new Set(MUTATIONS.map(({ caughtBy }) => caughtBy))]
+  const statuses = await run([...new Set(titles.map((title) => `test/conformance/${tests.get(title)!.file}`))])
   expect(titles.filter((title) => statuses.get(title) !== 'passed')).toEqual([])
 })
 
