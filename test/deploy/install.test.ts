@@ -75,6 +75,7 @@ describe('the tarball, installed globally', () => {
   test('has no dead link', () => {
     const pages = files.filter((path) => path.endsWith('.md'))
     expect(pages).toContain('docs/embedding.md')
+    expect(pages).toContain('deploy/README.md')
     const broken = pages.flatMap((page) => {
       return brokenLinks(join(root, page), readFileSync(join(root, page), 'utf8')).map((link) => `${page}: ${link}`)
     })
