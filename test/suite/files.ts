@@ -196,6 +196,7 @@ export const SIMULATIONS: readonly string[] = [
   'stream/store/model',
   'stream/store/stamps',
   'stream/store/store',
+  'suite/all',
   'suite/stages',
   'tenant/count-quotas',
   'world/changed',
