@@ -138,14 +138,16 @@ async function ownNotices({ status, reloader, listening, api }: Sources): Promis
 }
 
 function sharedNotices({ settings, tolerance }: NodeStatus): Notice[] {
-  const notices =
-    settings?.differences.map(({ key, message }) =>
-      isTrustError(key) ? { isError: true, part: 'trust', message } : warning('settings', message),
-    ) ?? []
+  // One key gets one finding, even if the files differ in it and a change of it waits.
+  const messages = new Map(settings?.differences.map(({ key, message }) => [key, message]))
   for (const { key, source, differing, waitsFor, message } of settings?.stored ?? []) {
-    const isNew = source === 'file' && differing.length > 0 && !settings!.differences.some((each) => each.key === key)
-    if (isNew || waitsFor.length > 0) notices.push(warning('settings', message))
+    const difference = messages.get(key)
+    if (waitsFor.length > 0) messages.set(key, difference === undefined ? message : `${difference}. ${message}`)
+    else if (source === 'file' && differing.length > 0) messages.set(key, difference ?? message)
   }
+  const notices = [...messages].map(([key, message]) =>
+    isTrustError(key) ? { isError: true, part: 'trust', message } : warning('settings', message),
+  )
   const splits = tolerance?.networkSplits
   if (splits?.tolerates === 'not-every-split' && splits.cause !== 'moving')
     notices.push(warning('partitions', splits.message))
