@@ -59,7 +59,7 @@ export const LIMIT_OPTIONS = {
     min: 0,
     max: 16,
     unit: 'count',
-    sentence: 'Has no effect since 0.6.0. To spread TLS handshakes over several cores, set `node.workers`.',
+    sentence: 'Has no effect. To spread TLS handshakes over several cores, set `node.workers`.',
   },
   passwordHashesMax: {
     type: 'integer',

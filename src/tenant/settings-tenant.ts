@@ -223,7 +223,7 @@ export const TENANT_SETTINGS = {
     gate: 'session-owners',
     live: true,
     sentence:
-      "Who may resume a stored session: only its 'user', or with 'client-id' any user who may use its client id and its subscriptions. Use 'client-id' if a client's user name changes between logins. It is the default in a cluster from before 0.4.0.",
+      "Who may resume a stored session: only its 'user', or with 'client-id' any user who may use its client id and its subscriptions. Use 'client-id' if a client's user name changes between logins. An upgraded cluster may have that as its default.",
   },
   overlappingSubscriptions: {
     type: 'choice',

@@ -57,7 +57,7 @@ export class ListenerMetrics implements MetricSource {
 
 /** Keeps the series that dashboards of older releases query. */
 function collectRetired(sink: MetricSink): void {
-  const help = 'Always 0: TLS helper processes were removed in 0.6.0'
+  const help = 'Always 0: a node starts no TLS helper processes'
   sink.gauge('flockmq_tls_processes', help, 0)
   sink.gauge('flockmq_tls_process_connections', help, 0)
   sink.counter('flockmq_tls_process_handovers_total', help, 0)
