@@ -25,17 +25,19 @@ afterEach(() => {
 })
 
 test('[MQTT-6.0.0-1] [v3:MQTT-6.0.0-1] a text frame closes the connection', async () => {
+  // Only the close code shows the cause, because the same bytes in a binary frame would be a malformed packet.
+  const expectUnsupportedData = async (socket: WebSocket) => expect((await once(socket, 'close'))[0]).toBe(1003)
   await inBoth(async (version) => {
     const socket = await open()
     const client = clientOf(socket, version)
     client.send(wire.connect({ version, clientId: name('c') }))
     await client.expect('connack', { reasonCode: 0 })
     socket.send('text')
-    await once(socket, 'close')
+    await expectUnsupportedData(socket)
   })
   const early = await open()
   early.send('text')
-  await once(early, 'close')
+  await expectUnsupportedData(early)
 })
 
 test('[MQTT-6.0.0-1] the broker sends binary frames', async () => {
