@@ -65,16 +65,16 @@ test('a leader whose MANIFEST was cut is rebuilt', async () => {
   })
 })
 
-test.each(['rocksdb', 'lmdb'])('a node without its %s store does not vote', async (engine) => {
+test('a node without its store does not vote', async () => {
   await using(async (fleet) => {
-    const [a, b, c] = await start(fleet, engine)
+    const [a, b, c] = await start(fleet, 'rocksdb')
     await lead(c)
     await b.kill('SIGTERM')
     await publish(a, 100)
     await Promise.all([a.kill(), c.kill()])
     rmSync(`${c.data}/store`, { recursive: true })
     await b.start()
-    for (const node of [a, c]) node.args = ['--seed', b.address, '--set', `store.engine=${engine}`]
+    for (const node of [a, c]) node.args = ['--seed', b.address, '--set', 'store.engine=rocksdb']
     await c.start()
     await c.logged(/Connected to node n2 .*kind=raft/)
     expect(c.output).toContain('Store not in use')

@@ -71,7 +71,7 @@ function checkWhole(engine: Engine, acknowledged: number): number {
   return last
 }
 
-describe.each(['rocksdb', 'rocksdb', 'lmdb', 'lmdb'] as const)('kill -9 of %s', (kind) => {
+describe.each(['rocksdb', 'lmdb'] as const)('kill -9 of %s', (kind) => {
   test('five crashes lose no acknowledged batch and leave no partial one', async () => {
     const path = newDirectory()
     let last = 0
