@@ -122,7 +122,10 @@ function optionsOf(
   }
   const valueLabels = (_: UPlot, splits: number[]) => {
     const labels = splits.map((value) => (props().format ?? formatCompact)(value))
-    return labels.map((text, i) => (text === labels[i - 1] ? '' : text))
+    // A format that rounds would put the label "1" at 0.5, so only whole numbers get a label then.
+    const isRounded = new Set(labels).size < labels.length
+    const kept = labels.map((text, i) => (isRounded && !Number.isInteger(splits[i]) ? '' : text))
+    return kept.map((text, i) => (text === kept[i - 1] ? '' : text))
   }
   const range: UPlot.Range.Function = (_, min: number | null, max: number | null) => {
     if (min === null || max === null) return [0, 1]
