@@ -312,7 +312,9 @@ function formatReport(report: RestoreReport, { format, flags, backup, contents, 
   if (!dryRun && !startConnectors && counts.restored.connector + counts.replaced.connector > 0) {
     notes.push('The restored connectors are paused. Start each with `flockmq connectors resume NAME`.')
   }
-  const title = dryRun ? 'Dry run: nothing was changed. A restore would have this result.' : 'The restore is complete.'
+  const done =
+    plan.result().leftOut.length > 0 ? 'The restore has left out the tenants below.' : 'The restore is complete.'
+  const title = dryRun ? 'Dry run: nothing was changed. A restore would have this result.' : done
   const table = formatTable([['RECORDS', ...OUTCOMES.map((outcome) => outcome.toUpperCase())], ...rows])
   return `${title}\n${formatContents(backup.summary.header, contents)}\n${table}${notes.map((line) => `${line}\n`).join('')}`
 }

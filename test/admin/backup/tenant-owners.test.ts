@@ -77,13 +77,13 @@ async function backUp(tenants: string[], claimed: { createdAtMs?: number; tenant
   return file
 }
 
-/** Returns what the command reports about tenants. */
-async function run(file: string, flags: Partial<RestoreFlags> = {}): Promise<object> {
+/** Returns what the command reports about tenants, or its text. */
+async function run(file: string, flags: Partial<RestoreFlags> = {}): Promise<object | string> {
   let output = ''
   const write = vi.spyOn(process.stdout, 'write').mockImplementation((text) => Boolean((output += text)))
   const all = { api: broker.addresses.api!, tokenFile, onConflict: 'skip', timeout: 20, json: true, ...flags } as const
   await restore(file, all).finally(() => write.mockRestore())
-  return JSON.parse(output).tenants
+  return all.json ? JSON.parse(output).tenants : output
 }
 
 test('one tenant comes back with its usage, and a former owner only if it is named', async () => {
@@ -103,6 +103,7 @@ test('one tenant comes back with its usage, and a former owner only if it is nam
   expect([await admits('oops', oops), await messagesIn('oops')]).toEqual([true, 2])
 
   expect(await run(file)).toEqual({ ...predicted, broughtBack: [] })
+  expect(await run(file, { json: false })).toMatch(/^The restore has left out the tenants below\..*"acme" is left out/s)
   expect(await json('GET', '/tenants/late/state')).toMatchObject({ state: 'active' })
   expect(await run(file, { onConflict: 'replace' })).toEqual({ ...NONE, leftOut: ['acme'], suspended: ['late'] })
   expect(await json('GET', '/tenants/late/state')).toMatchObject({ state: 'suspended' })
