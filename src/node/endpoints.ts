@@ -14,7 +14,6 @@ import { waitForAdmission } from './cluster-admission.ts'
 import type { ListenerInfo, NodeRun } from './contract.ts'
 import { apiTokens } from './options.ts'
 import type { Repair } from './repair/repair.ts'
-import { applyAgreedValues } from './settings/agreed-values.ts'
 import type { TrustDigests } from './trust/trust-digests.ts'
 import type { NodeAdmin } from './wiring/admin.ts'
 import { backupFreshness } from './wiring/backup.ts'
@@ -24,6 +23,7 @@ import { wireDoctor } from './wiring/doctor.ts'
 import { startMonitor } from './wiring/monitor.ts'
 import { createReloader } from './wiring/reload.ts'
 import { nodeRoutes } from './wiring/routes.ts'
+import { applyAgreed } from './wiring/settings.ts'
 import { startMetrics } from './wiring/telemetry.ts'
 import { withDeletionRoutes } from './wiring/tenant-deletion.ts'
 import { startTrustDigests } from './wiring/trust.ts'
@@ -64,7 +64,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
     const routes = [
       ...clusterRoutes(cluster, admin.status),
       ...nodeRoutes(node, admin.rangeAdmin),
-      ...configRoutes(reloader, () => applyAgreedValues(node.ranges.metaSettings)),
+      ...configRoutes(reloader, (dryRun) => applyAgreed(node, dryRun)),
       ...rebalanceRoutes(admin.rebalance),
       ...[node.traffic, admin, connectors].flatMap((each) => each.routes),
       ...wireBans(node, node.bans, listening),

@@ -1,6 +1,6 @@
 import { type Static, Type } from '@sinclair/typebox'
 import { route } from '../define-route.ts'
-import { field, list, object, record } from '../schema.ts'
+import { choice, field, list, object, record } from '../schema.ts'
 
 /** The configuration of the node that serves the request. */
 export interface NodeConfiguration {
@@ -36,11 +36,16 @@ const RELOADED = object({
   restartRequired,
   warnings: strings('Settings that are valid but probably not what was meant.'),
 })
+const APPLIED = object({
+  subjects: field('integer', 'The number of streams, tenants and so on that change.'),
+  changes: strings('The first 100 values, each with what was in force and what the files have.'),
+})
 
+export type ApplyResult = Static<typeof APPLIED>
 export type RunningConfig = Static<typeof RUNNING>
 export type ReloadResult = Static<typeof RELOADED>
 
-export function configRoutes(configuration: NodeConfiguration, applyAgreed: () => Promise<number>) {
+export function configRoutes(configuration: NodeConfiguration, applyAgreed: (dryRun: boolean) => Promise<ApplyResult>) {
   return [
     route('GET /config', {
       tag: 'cluster',
@@ -51,8 +56,9 @@ export function configRoutes(configuration: NodeConfiguration, applyAgreed: () =
     route('POST /config/apply', {
       tag: 'cluster',
       summary: "Apply the values that all nodes' files have, but that are not in force. This can delete data.",
-      result: object({ subjects: field('integer', 'The number of streams, tenants and so on that change.') }),
-      handle: async () => ({ subjects: await applyAgreed() }),
+      query: { dryRun: choice(['true', 'false'], { type: 'string', description: 'Only list the changes.' }) },
+      result: APPLIED,
+      handle: ({ query }) => applyAgreed(query.dryRun === 'true'),
     }),
     route('POST /config/reload', {
       tag: 'cluster',

@@ -16,13 +16,16 @@ export async function configReload(flags: ShowFlags): Promise<number> {
   return show(flags, result, formatReload)
 }
 
-export async function configApply(flags: ShowFlags): Promise<number> {
-  const result = await apiRequest(flags, 'POST /config/apply', { to: 'apply the configuration' })
-  return show(flags, result, ({ subjects }) =>
-    subjects === 0
-      ? 'Nothing to apply: every value on which all files agree is in force\n'
-      : 'The nodes now apply the values on which all files agree: check the result with `flockmq status`\n',
-  )
+export async function configApply(flags: ShowFlags & { dryRun?: boolean }): Promise<number> {
+  const query = flags.dryRun ? ({ dryRun: 'true' } as const) : {}
+  const result = await apiRequest(flags, 'POST /config/apply', { query, to: 'apply the configuration' })
+  return show(flags, result, ({ subjects, changes }) => {
+    if (subjects === 0) return 'Nothing to apply: every value on which all files agree is in force\n'
+    const outcome = flags.dryRun
+      ? 'Dry run: nothing was changed. Without --dry-run, the values of the files apply'
+      : 'The nodes now apply the values of the files: check the result with `flockmq status`'
+    return [...changes, outcome].map((line) => `${line}\n`).join('')
+  })
 }
 
 export async function printRunningConfig(flags: ShowFlags): Promise<number> {

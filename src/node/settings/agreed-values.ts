@@ -36,17 +36,17 @@ export function agreedFields(state: MetaState, kind: string, record: FileRecord)
   })
 }
 
-/**
- * Records each agreed value as a waiting edit of all files, which the first running node then applies.
- * Returns the number of subjects, such as streams or tenants, that have such a value.
- */
-export async function applyAgreedValues(meta: MetaSettings): Promise<number> {
+/** Returns the subjects, such as streams or tenants, that have an agreed value in the current metadata. */
+export async function agreedSubjects(meta: MetaSettings): Promise<{ kind: string; key: string }[]> {
   await meta.requireGate('stored-settings', 'The cluster does not record configuration files yet')
   if (!(await meta.catchUp()))
     throw new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is behind")
-  const subjects = [...allRecords(meta.state)].filter(
-    ({ kind, record }) => agreedFields(meta.state, kind, record).length > 0,
-  )
+  return [...allRecords(meta.state)].filter(({ kind, record }) => agreedFields(meta.state, kind, record).length > 0)
+}
+
+/** Records each agreed value as a waiting edit of all files, which the first running node applies. Returns the number of subjects. */
+export async function applyAgreedValues(meta: MetaSettings): Promise<number> {
+  const subjects = await agreedSubjects(meta)
   for (let at = 0; at < subjects.length; at += META_LIMITS.changesMax) {
     const batch = subjects.slice(at, at + META_LIMITS.changesMax)
     for (let attempt = 1; ; attempt++) {

@@ -96,6 +96,30 @@ export function soleValues(node: string, parts: InForceParts): string[] {
   return more === 0 ? sentences : [...sentences, `${more} more values stay`]
 }
 
+/** Returns a sentence for each value that `flockmq config apply` would change. */
+export function agreedChanges(parts: InForceParts): string[] {
+  const { state } = parts
+  const values = [...allRecords(state)].flatMap(({ kind, key, record }) => {
+    const fields = agreedFields(state, kind, record)
+    return valuesOfRecord(kind, key, record).flatMap((each) =>
+      fields.includes(each.field) ? asListed(each, state) : [],
+    )
+  })
+  const sentences = values.slice(0, VALUES_MAX).map((each) => {
+    const { key, value, override } = subjectOf(each, parts)
+    const files = allFilesText(fileRecord(state, each.kind, each.key)!, each.field)
+    if (override) return `${key} stays ${textOf(value)}, set by ${override === 'command' ? 'a command' : 'the plugin'}`
+    return `${key} is ${textOf(value) || 'stored'}, and all files ${files}`
+  })
+  const more = values.length - sentences.length
+  return more === 0 ? sentences : [...sentences, `and ${more} more values`]
+}
+
+function allFilesText({ files }: FileRecord, field: string): string {
+  const wanted = Object.values(files)[0]?.[field]
+  return wanted === undefined ? 'omit it' : `have ${textOf(shown(wanted)) || 'another value'}`
+}
+
 function firstValues(state: MetaState, tenants: StoredTenantIndex): { values: ValueInForce[]; count: number } {
   const [cached, version] = [cache.get(state), filesVersion(state)]
   if (cached?.version === version) return cached
@@ -164,8 +188,7 @@ function describe(stored: ValueInForce, parts: InForceParts): StoredValue {
     message += `: make the same edit there and ${[REPLICAS_KIND, USAGE_KIND].includes(stored.kind) ? 'restart' : 'reload'}`
     message += command ? `, or run \`flockmq ${command}\`` : ', or decommission a node that is gone'
   } else if (!override && agreedFields(parts.state, stored.kind, record).includes(stored.field)) {
-    const wanted = Object.values(record.files)[0]?.[stored.field]
-    message += `. All files ${wanted === undefined ? 'omit it' : `have ${textOf(shown(wanted)) || 'another value'}`}`
+    message += `. All files ${allFilesText(record, stored.field)}`
     message += ': copy the value in force into them, or apply them with `flockmq config apply`'
   } else if (differing.length > 0 && !override) {
     message += `. The file differs on ${listed(differing, ', ')}: configure the same value on every node`

@@ -1,6 +1,8 @@
+import type { ApplyResult } from '../../api/v1/config.ts'
 import type { MqttParts } from '../../mqtt/index.ts'
 import type { SettingsComparison } from '../../rpc/generated/node.ts'
-import { type InForceParts, storedValues } from '../settings/in-force.ts'
+import { agreedSubjects, applyAgreedValues } from '../settings/agreed-values.ts'
+import { agreedChanges, type InForceParts, storedValues } from '../settings/in-force.ts'
 import type { NodeParts } from './parts.ts'
 
 type Parts = Pick<NodeParts, 'cluster' | 'ranges' | 'plugins'>
@@ -24,4 +26,12 @@ export function settingsStatus(parts: Parts): SettingsComparison {
 
 export function inForceParts({ cluster, ranges, plugins }: Parts): InForceParts {
   return { state: ranges.meta.state, settings: plugins.settings, nameOf: (node) => cluster.names.of(node) }
+}
+
+/** Serves `flockmq config apply`. */
+export async function applyAgreed(parts: Parts, dryRun: boolean): Promise<ApplyResult> {
+  const { metaSettings } = parts.ranges
+  const { length } = await agreedSubjects(metaSettings)
+  const changes = agreedChanges(inForceParts(parts))
+  return { subjects: dryRun ? length : await applyAgreedValues(metaSettings), changes }
 }

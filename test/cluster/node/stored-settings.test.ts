@@ -89,7 +89,10 @@ test('a retention that one file has raised stays when its node is decommissioned
     const { stdout } = await first.runUntilOk('decommission', 'n3', '--yes')
     expect(stdout).toContain('streams.log.retentionMs stays 7200000')
     await until(async () => /is 7200000.* All files have 3600000.*`flockmq config apply`/.test(await status()))
-    await first.runUntilOk('config', 'apply')
+    const change = 'streams.log.retentionMs is 7200000, and all files have 3600000\n'
+    for (const _ of ['the first dry run', 'one that shows that nothing has changed'])
+      expect((await first.runUntilOk('config', 'apply', '--dry-run')).stdout).toContain(`${change}Dry run`)
+    expect((await first.runUntilOk('config', 'apply')).stdout).toContain(`${change}The nodes now apply`)
     await until(async () => !(await status()).includes('retentionMs'))
     expect((await first.run('streams', 'show', 'log', '--json')).stdout).toMatch(/"retentionMs": ?3600000/)
   }),

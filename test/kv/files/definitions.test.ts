@@ -5,7 +5,7 @@ import { decodeFileRecord, encodeFileRecord, valuesInForce } from '../../../src/
 import { GATE_HOLD } from '../../../src/kv/meta/index.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { applyAgreedValues } from '../../../src/node/settings/agreed-values.ts'
-import { soleValues, storedValues } from '../../../src/node/settings/in-force.ts'
+import { agreedChanges, soleValues, storedValues } from '../../../src/node/settings/in-force.ts'
 import { StoredTenantIndex } from '../../../src/node/settings/stored-index.ts'
 import { FakeCluster } from '../../connectors/manager/cluster.ts'
 import { type File, type FileNode, KINDS, type Kind, queuedJobs } from './kinds.ts'
@@ -32,6 +32,7 @@ async function threeNodes(kind: Kind, closed: Gate[] = []) {
       const [setting] = cluster.state.settings.get(kind.section)!.values()
       return Number(kind[part]!.exec(Buffer.from(setting!.value).toString())![1])
     },
+    changes: () => agreedChanges(parts),
     sole: (name: string) => soleValues(name, parts),
     disputed() {
       const { stored } = storedValues(parts, new StoredTenantIndex({ watch: () => () => {} }))
@@ -94,14 +95,15 @@ describe.each(KINDS)('$section', (kind) => {
   })
 
   test('the removal of the only node with an edit changes nothing, until a command applies the other files', async () => {
-    const { reload, start, remove, stored, sole, disputed, applyAgreed } = await threeNodes(kind)
+    const { reload, start, remove, stored, sole, disputed, changes, applyAgreed } = await threeNodes(kind)
     await reload('a', NEW)
     await start('d', OLD)
     expect([sole('a'), sole('b'), await applyAgreed()]).toEqual([[expect.stringContaining(' stays ')], [], 0])
     await remove('a')
     for (const name of 'be') await start(name, OLD)
     expect([stored(), disputed()]).toEqual([2, [expect.stringMatching(/All files have .*`flockmq config apply`/)]])
-    expect([await applyAgreed(), stored(), disputed()]).toEqual([1, 1, []])
+    expect(changes()).toEqual([expect.stringMatching(/ is .*, and all files have /)])
+    expect([await applyAgreed(), stored(), disputed(), changes()]).toEqual([1, 1, [], []])
   })
 
   test("a new node's new value applies once the running nodes agree", async () => {
