@@ -1,6 +1,6 @@
 /**
  * `compare --baseline`: runs device-like traffic against this build and the build of another checkout. The builds
- * alternate and every goal is a ratio of medians within one run, so the speed of the machine cancels out.
+ * alternate and are compared by ratios of medians within one run, so the speed of the machine cancels out.
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { cpuMicros } from '../src/loadgen/proc.ts'
@@ -64,32 +64,6 @@ const CASES = {
 type CaseName = keyof typeof CASES
 export const caseNames = Object.keys(CASES) as CaseName[]
 
-/**
- * A bound on a metric of the current build, divided by that of another build or case. `queue-fill` has none, because its
- * writes per byte grow with `--queue-bytes`.
- */
-type Goal = { name: CaseName; metric: Metric; over: Build | CaseName } & ({ min: number } | { max: number })
-
-const GOALS: Goal[] = [
-  { name: 'group', metric: 'perSecond', over: 'persistent', min: 0.8 },
-  { name: 'cluster-group', metric: 'perSecond', over: 'cluster-persistent', min: 0.8 },
-  { name: 'persistent-single', metric: 'cpuMicros', over: 'clean-single', max: 1.4 },
-  { name: 'persistent', metric: 'perSecond', over: 'baseline', min: 2 },
-  { name: 'cluster-persistent', metric: 'perSecond', over: 'baseline', min: 2 },
-  { name: 'cluster-2000', metric: 'cpuMicros', over: 'baseline', max: 1 / 2 },
-  { name: 'cluster-2000', metric: 'p50Micros', over: 'baseline', max: 1 / 2 },
-  { name: 'cluster-100', metric: 'cpuMicros', over: 'baseline', max: 1 / 3 },
-  { name: 'cluster-idle', metric: 'cpuPercent', over: 'baseline', max: 1 / 3 },
-  { name: 'clean-qos1', metric: 'perSecond', over: 'baseline', min: 1.5 },
-  { name: 'clean-qos0', metric: 'perSecond', over: 'baseline', min: 0.95 },
-  { name: 'single-qos0', metric: 'cpuMicros', over: 'baseline', max: 1.05 },
-  { name: 'fan-out', metric: 'perSecond', over: 'baseline', min: 0.95 },
-  { name: 'wildcard', metric: 'perSecond', over: 'baseline', min: 0.95 },
-  { name: 'offline', metric: 'perSecond', over: 'baseline', min: 0.95 },
-  { name: 'broadcast', metric: 'cpuMicros', over: 'mosquitto', max: 1 / 4 },
-  { name: 'connects', metric: 'perSecond', over: 'mosquitto', min: 0.6 },
-]
-
 /** The default warm-up, which is long enough for V8 to optimize the broker's hot paths. */
 const WARMUP_SECONDS = 3
 /** Three nodes take longer to warm up, because they compile more code on the same cores. */
@@ -127,7 +101,7 @@ export async function compareWithBaseline(options: BaselineOptions): Promise<{ r
     const builds: Build[] = mosquitto ? [...own, 'mosquitto'] : own
     return builds.map((build): Series => ({ name, build, runs: [], problems: [] }))
   })
-  // Each round runs every case, because some goals compare two cases.
+  // Each round runs every case, so that a slow period of the machine does not affect all runs of one.
   for (let round = 1; round <= rounds; round++) {
     for (const { name, build, runs, problems } of results) {
       const label = `${round}/${rounds} ${name} ${build}`
@@ -191,35 +165,28 @@ function sampleOf(result: Result): Sample {
   }
 }
 
-/** Formats the median of each metric, and then the goals whose cases were run. */
+/** Formats the median of each metric, and then the ratios of the current build's medians to the others'. */
 export function baselineText(results: readonly Series[]): string {
   const metrics = Object.keys(METRICS) as Metric[]
   const median = (name: string, build: string, metric: Metric) => {
     const runs = results.find((series) => series.name === name && series.build === build)?.runs ?? []
     return medianOf(runs.flatMap((run) => run[metric] ?? []))
   }
-  const cell = (value: number) => (Number.isNaN(value) ? '' : formatNumber(value))
+  const cell = (value: number) => (Number.isFinite(value) ? formatNumber(value) : '')
   const rows = results.map(({ name, build, runs, problems }) => [
     name,
     build,
     `${runs.length}/${runs.length + problems.length}`,
     ...metrics.map((metric) => cell(median(name, build, metric))),
   ])
-  const goals = GOALS.flatMap((goal) => {
-    const { name, metric, over } = goal
-    const of = (build: Build) => {
-      const value = median(name, build, metric)
-      return value / (over in CASES ? median(over, build, metric) : median(name, over, metric))
-    }
-    const value = of('current')
-    if (Number.isNaN(value)) return []
-    const [bound, met] =
-      'min' in goal ? [`>= ${cell(goal.min)}`, value >= goal.min] : [`<= ${cell(goal.max)}`, value <= goal.max]
-    const title = `${name}: ${METRICS[metric]}, relative to ${over}`
-    return [[title, cell(of('baseline')), cell(value), bound, met ? 'met' : 'missed']]
-  })
-  return [
-    table(['scenario', 'build', 'runs', ...Object.values(METRICS)], rows),
-    table(['goal', 'baseline', 'current', 'bound', 'result'], goals),
-  ].join('\n\n')
+  const ratios = results
+    .filter(({ build }) => build !== 'current')
+    .map(({ name, build }) => [
+      name,
+      build,
+      ...metrics.map((metric) => cell(median(name, 'current', metric) / median(name, build, metric))),
+    ])
+  const medians = table(['scenario', 'build', 'runs', ...Object.values(METRICS)], rows)
+  if (ratios.length === 0) return medians
+  return `${medians}\n\n${table(['scenario', 'current divided by', ...Object.values(METRICS)], ratios)}`
 }

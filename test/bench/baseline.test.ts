@@ -11,20 +11,21 @@ function rowsOf(results: Series[]): string[][] {
     .map((line) => line.trim().split(/ {2,}/))
 }
 
-test('goals are ratios of medians, against the baseline or against another scenario of the same build', () => {
+test('the ratios divide the median of the current build by that of each other build', () => {
   const rows = rowsOf([
-    series('persistent', 'current', [9000, 100, 400, 500, 300]),
-    series('persistent', 'baseline', [150, 250]),
-    series('group', 'current', [300]),
-    series('group', 'baseline', [60]),
+    series('connects', 'current', [9000, 100, 400, 500, 300]),
+    series('connects', 'baseline', [150, 250]),
+    series('connects', 'mosquitto', [800]),
   ])
-  expect(rows).toContainEqual(['persistent', 'current', '5/5', '400'])
-  expect(rows).toContainEqual(['persistent: per second, relative to baseline', '1', '2', '>= 2', 'met'])
-  expect(rows).toContainEqual(['group: per second, relative to persistent', '0.3', '0.75', '>= 0.8', 'missed'])
+  expect(rows).toContainEqual(['connects', 'current', '5/5', '400'])
+  expect(rows.slice(-2)).toEqual([
+    ['connects', 'baseline', '2'],
+    ['connects', 'mosquitto', '0.5'],
+  ])
 })
 
-test('failed runs are counted, and a goal without a result gets no verdict', () => {
+test('failed runs are counted, and a build without a result gets no ratio', () => {
   const rows = rowsOf([series('persistent', 'current', [400]), series('persistent', 'baseline', [], ['no start'])])
   expect(rows).toContainEqual(['persistent', 'baseline', '0/1'])
-  expect(rows.flat().filter((cell) => cell === 'met' || cell === 'missed')).toEqual([])
+  expect(rows.at(-1)).toEqual(['persistent', 'baseline'])
 })
