@@ -23,6 +23,7 @@ import { clusterCommands } from './cluster/commands.ts'
 import { distanceCommand } from './cluster/distance.ts'
 import { idleNodesCommand } from './cluster/idle.ts'
 import { ordinaryCommand } from './cluster/ordinary.ts'
+import { securedCommand } from './cluster/secured.ts'
 import { compare } from './compare.ts'
 import { connectorCommands } from './connectors/commands.ts'
 import { consoleCommand } from './console/command.ts'
@@ -164,6 +165,7 @@ rangesCommands(program)
 clusterCommands(program)
 idleNodesCommand(program)
 ordinaryCommand(program)
+securedCommand(program)
 requestsCommand(program)
 distanceCommand(program)
 consumersCommand(program)

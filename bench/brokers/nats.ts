@@ -5,6 +5,7 @@ import { cpuMicros } from '../../src/loadgen/proc.ts'
 import type { Target } from '../../src/loadgen/spec.ts'
 import { freePort } from '../../test/support/free-ports.ts'
 import { until } from '../cluster/until.ts'
+import { type Accounts, DEVICE_RULES } from '../fleet/security.ts'
 import { type Child, startPinned } from './child.ts'
 import { removeDirectory, temporaryDirectory } from './index.ts'
 
@@ -21,13 +22,20 @@ interface JetStreamPage {
   }[]
 }
 
+export interface NatsOptions {
+  /** Requires these logins, and TLS for clients and between the servers. */
+  accounts?: Accounts
+  /** Syncs every write before it is acknowledged. By default, NATS syncs every two minutes. */
+  syncsAlways?: boolean
+}
+
 export class NatsCluster {
   readonly #servers: { child: Child; target: Target }[] = []
 
-  static async start(): Promise<NatsCluster> {
+  static async start(options: NatsOptions = {}): Promise<NatsCluster> {
     const nats = new NatsCluster()
     try {
-      await nats.#start()
+      await nats.#start(options)
       return nats
     } catch (cause) {
       const output = nats.#servers.map(({ child }) => child.output()).join('\n')
@@ -77,7 +85,8 @@ export class NatsCluster {
     for (const { target } of this.#servers) removeDirectory(target.directory!)
   }
 
-  async #start(): Promise<void> {
+  async #start({ accounts, syncsAlways }: NatsOptions): Promise<void> {
+    const tls = accounts && { cert_file: accounts.setup.cert, key_file: accounts.setup.key, ca_file: accounts.setup.ca }
     const routePorts: number[] = []
     while (routePorts.length < SERVERS) routePorts.push(await freePort())
     for (const [i, routePort] of routePorts.entries()) {
@@ -88,9 +97,10 @@ export class NatsCluster {
         server_name: `nats${i + 1}`,
         listen: `${HOST}:${clientPort}`,
         http: `${HOST}:${apiPort}`,
-        jetstream: { store_dir: directory },
-        cluster: { name: 'bench', listen: `${HOST}:${routePort}`, routes },
-        mqtt: { listen: `${HOST}:${port}`, stream_replicas: SERVERS },
+        jetstream: { store_dir: directory, sync_interval: syncsAlways ? 'always' : undefined },
+        cluster: { name: 'bench', listen: `${HOST}:${routePort}`, routes, tls },
+        mqtt: { listen: `${HOST}:${port}`, stream_replicas: SERVERS, tls },
+        authorization: accounts && { users: natsUsers(accounts) },
       }
       const file = join(directory, 'nats.conf')
       writeFileSync(file, JSON.stringify(config, null, 2))
@@ -110,4 +120,23 @@ export class NatsCluster {
     }
     return Promise.all(this.#servers.map(({ target }) => pageOf(target).catch(() => null)))
   }
+}
+
+/**
+ * Returns the users of a NATS configuration, with the devices' rules as permissions. The passwords are in plain text,
+ * because NATS's only hash is bcrypt, which costs far more than FlockMQ's check of a generated secret.
+ */
+export function natsUsers({ devices, backEnd }: Pick<Accounts, 'devices' | 'backEnd'>): object[] {
+  const users = devices.map(({ clientId, username, password }) => {
+    const subjects = (wanted: string) =>
+      DEVICE_RULES.filter(({ action }) => action === wanted).flatMap(({ filter }) => {
+        const subject = filter.replace('%c', clientId).replaceAll('/', '.')
+        // An MQTT "#" also matches its parent level, and a NATS ">" does not.
+        return subject.endsWith('.#') ? [subject.replace('#', '>'), subject.slice(0, -2)] : [subject]
+      })
+    // NATS delivers QoS 1 messages through subjects of its own.
+    const permissions = { publish: subjects('publish'), subscribe: [...subjects('subscribe'), '$MQTT.sub.>'] }
+    return { user: username, password, permissions }
+  })
+  return [...users, { user: backEnd.username, password: backEnd.password.toString() }]
 }

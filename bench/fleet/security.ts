@@ -39,7 +39,7 @@ export interface Accounts {
 }
 
 /**
- * Runs `flockmq init --tls` for a cluster, which gives it a secret, stored users, and TLS for clients and between nodes.
+ * Runs `flockmq init --tls` for a cluster, which gives it a secret, stored users, and TLS for clients.
  * The harness chooses the addresses, and reads the API on the loopback interface without TLS or a token.
  */
 export async function initSecure(checkout?: string): Promise<SecureSetup> {
