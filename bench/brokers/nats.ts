@@ -97,7 +97,12 @@ export class NatsCluster {
         server_name: `nats${i + 1}`,
         listen: `${HOST}:${clientPort}`,
         http: `${HOST}:${apiPort}`,
-        jetstream: { store_dir: directory, sync_interval: syncsAlways ? 'always' : undefined },
+        jetstream: {
+          store_dir: directory,
+          sync_interval: syncsAlways ? 'always' : undefined,
+          // Each QoS 1 subscription is a consumer of one stream, and NATS allows only 1,000 by default.
+          limits: { default_max_consumers: -1 },
+        },
         cluster: { name: 'bench', listen: `${HOST}:${routePort}`, routes, tls },
         mqtt: { listen: `${HOST}:${port}`, stream_replicas: SERVERS, tls },
         authorization: accounts && { users: natsUsers(accounts) },
