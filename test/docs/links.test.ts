@@ -22,6 +22,12 @@ test('every relative link and anchor resolves', () => {
   expect(broken).toEqual([])
 })
 
+test('the pages of the package link to no folder that it lacks', () => {
+  const packaged = FILES.filter((file) => !/^(bench|src|test)\b/.test(file))
+  const outside = (file: string) => readFileSync(file, 'utf8').match(/\]\((\.\.\/)*(bench|src|test)\/[^)]*/g) ?? []
+  expect(packaged.flatMap(outside)).toEqual([])
+})
+
 test('missing files and missing or ambiguous anchors are reported, and code and external links are ignored', () => {
   const markdown = [
     '# The `first` heading, twice',
