@@ -17,7 +17,7 @@ const MEMORY_BYTES_MIN = 2 * 1024 ** 3
 
 /**
  * Paces marking by the bytes allocated instead of the time. It must never be on the command line, where it implies a single
- * thread and a fixed random seed. When it is set later, V8 applies none of its implications.
+ * thread and a fixed random seed. When it is set later, Node.js 24 applies none of its implications.
  */
 const PACED_BY_BYTES = '--predictable'
 /** Counts buffers as part of the heap. The second flag bounds the garbage, which could otherwise be thrice the live data. */
@@ -28,21 +28,14 @@ const LARGE_BYTES = 512 * 1024 ** 2
 const CHECK_MS = 5_000
 
 /**
- * The flag for each major version of Node.js. Version 20 gets none: with `--no-incremental-marking-task`, an idle process
- * never finishes the collection that `MemoryGuard` requests.
+ * Only Node.js 24 gets flags. Version 22 does apply the implications of `PACED_BY_BYTES`, and aborts in its next major
+ * collection. On version 20, `--no-incremental-marking-task` keeps an idle process from finishing the collection that
+ * `MemoryGuard` requests.
+ * @param usedBytes the size of the heap and its buffers
  */
-const FLAGS: Readonly<Record<string, string>> = {
-  22: PACED_BY_BYTES,
-  24: PACED_BY_BYTES,
-}
-
-/** @param usedBytes the size of the heap and its buffers */
 export function markingFlags(nodeVersion: string, memory: number, usedBytes: number): readonly string[] {
-  const major = Number.parseInt(nodeVersion, 10)
-  const flag = FLAGS[major]
-  if (memory < MEMORY_BYTES_MIN || flag === undefined) return []
-  // Older versions have no flag for buffers.
-  return major === 24 && usedBytes >= LARGE_BYTES ? [flag, ...BUFFERS_AS_HEAP] : [flag]
+  if (memory < MEMORY_BYTES_MIN || Number.parseInt(nodeVersion, 10) !== 24) return []
+  return usedBytes >= LARGE_BYTES ? [PACED_BY_BYTES, ...BUFFERS_AS_HEAP] : [PACED_BY_BYTES]
 }
 
 /** Affects the whole process, so only FlockMQ's own programs call it, and the library does not. A flag stays set. */

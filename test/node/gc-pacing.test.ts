@@ -7,7 +7,7 @@ const GIB = 1024 ** 3
 
 test.each([
   ['20.19.0', 2, 512, []],
-  ['22.12.0', 2, 512, ['--predictable']],
+  ['22.12.0', 2, 512, []],
   ['24.1.0', 64, 511, ['--predictable']],
   ['24.1.0', 64, 512, ['--predictable', '--external-memory-accounted-in-global-limit', '--heap-growing-percent=20']],
   ['24.1.0', 1.9, 512, []],
