@@ -161,7 +161,7 @@ export class BalancerAdmin {
     const others = textsOf(state()).filter(([other]) => other !== name)
     const texts: RuleText[] = [...others, [name, value]]
     rulesFromTexts(replication(), texts)
-    await this.#write(name, new TextEncoder().encode(value), state().setting(BALANCER_SECTION, name)?.version ?? 0)
+    await this.#write(name, new TextEncoder().encode(value), await this.#versionOf(name))
     const shown = this.#allRules().find((rule) => rule.name === name)!
     return { ...shown, value, source: 'set' }
   }
@@ -169,21 +169,24 @@ export class BalancerAdmin {
   /** Resets a balancer rule to its configured or default value. */
   async unset(name: string): Promise<RuleInfo> {
     this.#checkName(name)
-    const { replication, state, meta } = this.#options
+    const { replication, state } = this.#options
     rulesFromTexts(
       replication(),
       textsOf(state()).filter(([other]) => other !== name),
     )
-    // Deleting the balancer rule needs its current version. Ask the leader of the cluster metadata for it, because a
-    // rule that was just set may not have reached this node's copy yet.
-    const response = await meta.query(ANY_KEY, { type: 'setting', section: BALANCER_SECTION, name })
-    const current = response.type === 'setting' ? response.setting : null
-    if (current !== null) await this.#write(name, null, current.version)
+    const version = await this.#versionOf(name)
+    if (version !== 0) await this.#write(name, null, version)
     const shown = this.#allRules().find((rule) => rule.name === name)!
     const source = configuredTexts(replication(), textsOf(state())).some(([other]) => other === name)
       ? 'configuration'
       : 'default'
     return { ...shown, value: shown.otherwise, source }
+  }
+
+  /** Returns 0 for a rule that is not set. It queries the leader, because this node's copy may lack a rule that was just set. */
+  async #versionOf(name: string): Promise<number> {
+    const response = await this.#options.meta.query(ANY_KEY, { type: 'setting', section: BALANCER_SECTION, name })
+    return (response.type === 'setting' ? response.setting?.version : undefined) ?? 0
   }
 
   async #write(name: string, value: Uint8Array | null, expected: number): Promise<void> {

@@ -87,12 +87,13 @@ test('the demotion of slow nodes can be turned off only once its gate is open', 
   expect(balancerAdmin.list().balancers).toContainEqual({ name: 'slow-nodes', enabled: false, source: 'set' })
 })
 
-test('a rule just set through another node can be unset', async () => {
+test('a rule just set through another node can be set again, and unset', async () => {
   const { balancerAdmin, state } = world({ late: true })
   state.apply({
     type: 'setting',
     setting: { section: BALANCER_SECTION, name: 'services.inbox.voters', value: Buffer.from('3'), version: 4 },
   })
+  expect(await balancerAdmin.set('services.inbox.voters', '5')).toMatchObject({ value: '5', source: 'set' })
   await balancerAdmin.unset('services.inbox.voters')
   expect(state.setting(BALANCER_SECTION, 'services.inbox.voters')).toBeNull()
 })
