@@ -1,4 +1,4 @@
-import { randomBytes } from 'node:crypto'
+import { randomBytes, randomFillSync } from 'node:crypto'
 import binding, { type Column, type Database } from 'rocksdb/binding.js'
 
 /** No stored key contains these bytes. The 0xff bytes sort the key after all that are scanned. */
@@ -51,6 +51,26 @@ export class Padding {
       key.writeUInt32BE(this.#tombstones++, key.length - 4)
       binding.batch_del(this.#batch, key, options)
       if (done % WRITE_TOMBSTONES_MAX === 0 || done === count) await this.#write()
+    }
+  }
+
+  /**
+   * Like {@link addTombstones} behind all keys, but the tombstones keep their weight until the oldest run is rewritten.
+   *
+   * RocksDB drops tombstones when it merges files that overlap no older file, so each write also deletes a key before all
+   * others. And it multiplies their weight by the compression ratio of all files that it has written, which tombstones
+   * would lower faster than their number grows. A random tail of `tailBytes` on each key keeps that ratio up.
+   */
+  async addLastingTombstones(column: Column, count: number, tailBytes: number): Promise<void> {
+    const options = { column }
+    const first = Buffer.concat([Buffer.alloc(8), this.#infix])
+    const key = Buffer.concat([BALLAST_KEY, this.#infix, Buffer.alloc(4 + tailBytes)])
+    for (let done = 1; done <= count; done++) {
+      randomFillSync(key, key.writeUInt32BE(this.#tombstones++, key.length - tailBytes - 4))
+      binding.batch_del(this.#batch, key, options)
+      if (done % WRITE_TOMBSTONES_MAX !== 0 && done !== count) continue
+      binding.batch_del(this.#batch, first, options)
+      await this.#write()
     }
   }
 

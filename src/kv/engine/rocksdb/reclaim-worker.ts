@@ -40,6 +40,12 @@ const READ_BYTES = 256 * 1024
 const ROUNDS_MAX = 32
 /** The tombstones of the first round. Their number doubles in each round, up to what fills the family's memtables. */
 const FIRST_TOMBSTONES = 2_048
+/**
+ * Universal compaction rewrites the oldest run once the others weigh twice as much. If the disk has room for
+ * `spareFamilies` copies of the family, a round may therefore add this share of its size. The tombstones' tail starts
+ * empty, because it costs space and the first rounds usually suffice.
+ */
+const LASTING = { spareFamilies: 3, share: 1 / 8, tailBytesPerRound: 2 }
 /** What a tombstone occupies in a memtable, in addition to its anchor. */
 const TOMBSTONE_BYTES = 64
 /** The pause after each write, which limits padding to 64 MiB a second. */
@@ -236,8 +242,14 @@ async function compact(name: ColumnName, bytesMax: number): Promise<boolean> {
     const anchors = isUniversal(name) ? null : left.map(([, { firstKey }]) => firstKey)
     const anchorBytes = anchors === null ? 0 : anchors.reduce((sum, key) => sum + key.length, 0) / anchors.length
     const fitting = Math.ceil(ballastBytes(tuning, name) / (TOMBSTONE_BYTES + anchorBytes))
-    if ((await freeBytes()) < 3 * ballastBytes(tuning, name)) return false
-    await padding.addTombstones(columns[name]!, Math.min(FIRST_TOMBSTONES * 2 ** round, fitting), anchors)
+    const spareBytes = (await freeBytes()) - 3 * ballastBytes(tuning, name)
+    if (spareBytes < 0) return false
+    const { bytes } = families[name]!
+    const wanted = FIRST_TOMBSTONES * 2 ** round
+    if (isUniversal(name) && spareBytes >= LASTING.spareFamilies * bytes) {
+      const countMax = Math.max(fitting, Math.ceil((bytes * LASTING.share) / TOMBSTONE_BYTES))
+      await padding.addLastingTombstones(columns[name]!, Math.min(wanted, countMax), round * LASTING.tailBytesPerRound)
+    } else await padding.addTombstones(columns[name]!, Math.min(wanted, fitting), anchors)
     await flush(name)
   }
   return false
