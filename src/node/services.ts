@@ -192,7 +192,7 @@ export interface RangeLayer extends MetricSource, ServiceRanges {
    */
   matchLeases: MatchLeases
   /** Determines whether this node is ready, from the state of the cluster. */
-  readiness: Pick<Readiness, 'require' | 'health'> & Partial<Pick<Readiness, 'linksDown'>>
+  readiness: Pick<Readiness, 'require' | 'health'> & Partial<Pick<Readiness, 'isUnreachable' | 'linksDown'>>
   /** Whether a member has no clients because it is slow. By default, none is. */
   isWithdrawn?(member: string): boolean
   /** For how many disjoint sets of a service's voters the cluster has nodes, rounded up. By default, one. */
@@ -226,7 +226,7 @@ export function startServices(options: ServiceOptions): Services {
 /** The nodes that a new subscription waits for. */
 function awaitedNodes({ peers, watchAlive }: Omit<OtherNodes, 'isSkipped'>, ranges: RangeLayer): OtherNodes {
   const isSkipped = (member: string): boolean =>
-    ranges.isWithdrawn?.(member) === true || ranges.readiness.linksDown?.().some((id) => id === member) === true
+    ranges.isWithdrawn?.(member) === true || ranges.readiness.isUnreachable?.(member) === true
   return { peers, watchAlive, isSkipped }
 }
 

@@ -149,6 +149,13 @@ export class Readiness implements MetricSource {
     return [...this.#linkDownSinceMs].flatMap(([id, sinceMs]) => (nowMs - sinceMs >= forMs ? id : []))
   }
 
+  /** Whether a link to the node is down, and either has been for a while or gossip suspects the node too. */
+  isUnreachable(host: string): boolean {
+    if (!this.#isLinkDown(host as NodeId)) return false
+    const isSuspect = this.#options.underlay.members().some(({ id, state }) => id === host && state === 'suspect')
+    return isSuspect || this.linksDown().includes(host as NodeId)
+  }
+
   /** @param down nodes to count as failed, even if gossip has not declared them dead yet */
   tolerance(down: readonly string[] = []): FailureTolerance {
     return this.#availability().without(down).tolerance()
