@@ -127,7 +127,7 @@ describe('a planted bug is caught', { tags: 'long' }, () => {
       /dead letter: /,
       blameWholeWindow,
       // Only the first job to use up its attempts becomes a dead letter, so good ones must be ahead of the bad one.
-      group({ declared: DECLARED, badJob: 3, consumers: [{ ...WORKER, workMs: 10, batch: 8 }] }),
+      group({ declared: DECLARED, badJob: 5, consumers: [{ ...WORKER, workMs: 10, batch: 8 }] }),
     ],
   ])('%s', async (_, violation, plant, where) => {
     onTestFinished(() => void vi.restoreAllMocks())
