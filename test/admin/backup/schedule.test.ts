@@ -44,10 +44,9 @@ afterAll(async () => {
 test('a failed schedule, a pipe and a backup of a tenant are no success', async () => {
   const [first] = nodes as [Broker]
   expect(await run(first, 'flockmq backup - > piped.backup')).toMatchObject({ code: 0 })
-  expect(await run(first, `FLOCKMQ_API_TOKEN=${ACME} flockmq backup acme --keep 1 --tenant acme`)).toMatchObject({
-    code: 0,
-    stderr: '',
-  })
+  // Without --quiet, a slow backup prints its progress. Warnings are printed either way.
+  const ofTenant = await run(first, `FLOCKMQ_API_TOKEN=${ACME} flockmq backup acme --keep 1 --tenant acme --quiet`)
+  expect(ofTenant).toMatchObject({ code: 0, stderr: '' })
   expect(await timesOf(first)).toEqual({})
   expect(await run(first, 'flockmq backup none/backups --keep 2')).toMatchObject({
     code: 1,
