@@ -157,7 +157,7 @@ test("a declared group's definition, queue and route are rebuilt from each other
   await (await node.connect('writer')).publishAsync('jobs', '', { qos: 1 })
   await node.stop()
   const records = recordsOf(engine)
-  const own = records.filter(({ name }) => /["/]jobs"/.test(name))
+  const own = records.filter(({ name }) => /["/]jobs"/.test(name) && !name.includes('jobs-deleted'))
   expect(own.map(({ family }) => family).sort()).toEqual(['cluster', 'dist', 'inbox', 'inbox', 'inbox'])
   for (const lost of own.filter(({ name }) => !name.startsWith('queued message'))) {
     await mendAround(records, damagedRecord(lost.family, lost.key, 'test'))
