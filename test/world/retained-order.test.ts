@@ -24,6 +24,7 @@ let runs = 0
 beforeAll(async () => {
   it = await spreadCluster(1)
   ;[origin, far, between] = it.machines as [Machine, Machine, Machine]
+  await until(it, () => between.node!.ranges.led('retain').length > 0 && far.node!.ranges.led('inbox').length > 0)
   it.wires.slow(origin.rpcAddress, far.rpcAddress, { delayMs: 40, lossPercent: 0 })
   it.wires.slow(far.rpcAddress, origin.rpcAddress, { delayMs: 40, lossPercent: 0 })
 })
