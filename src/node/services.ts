@@ -226,7 +226,9 @@ export function startServices(options: ServiceOptions): Services {
 /** The nodes that a new subscription waits for. */
 function awaitedNodes({ peers, watchAlive }: Omit<OtherNodes, 'isSkipped'>, ranges: RangeLayer): OtherNodes {
   const isSkipped = (member: string): boolean =>
-    ranges.isWithdrawn?.(member) === true || ranges.readiness.isUnreachable?.(member) === true
+    ranges.isWithdrawn?.(member) === true ||
+    // A range layer that was written for an earlier release has only `linksDown`.
+    (ranges.readiness.isUnreachable?.(member) ?? ranges.readiness.linksDown?.().some((id) => id === member) ?? false)
   return { peers, watchAlive, isSkipped }
 }
 
