@@ -122,7 +122,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   const { clock, defer, log, node, incarnations, leases: ports } = options
   const { scheduler, beforeScanStep = (proceed) => proceed() } = options
   const scheduleScan = (resume: () => void) => beforeScanStep(() => scheduler.add('background', { tenant: '', resume }))
-  const observer = new InboxObserver(log, scheduleScan)
+  const observer = new InboxObserver(log, scheduleScan, clock)
   const leases = new NodeLeases({
     node,
     incarnations,

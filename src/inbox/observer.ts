@@ -1,4 +1,5 @@
 import type { Logger } from '../base/logging.ts'
+import type { Clock } from '../base/time/clock.ts'
 import { equalKeys, subtract, within } from '../kv/engine/bytes.ts'
 import type { Bounds } from '../kv/engine/engine.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
@@ -83,9 +84,9 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   presenceChanged: (effect: Extract<Effect, { type: 'presence' }>) => void = () => {}
   #early: LeaderEffect[] = []
 
-  constructor(log: Logger, scheduleScan: ScheduleScan) {
+  constructor(log: Logger, scheduleScan: ScheduleScan, clock: Pick<Clock, 'after'>) {
     this.#log = log
-    this.wills = new WillAttempts(log)
+    this.wills = new WillAttempts(log, clock)
     this.#scheduleScan = scheduleScan
   }
 

@@ -26,7 +26,9 @@ const NAMES = ['a', 'c', 'j', 'k', 'q', 's', 'x']
 const startOf = (name: string) => inboxStart(TENANT, name as InboxId)
 
 function chaosOf(seed: number, options: Options) {
-  const observer = new InboxObserver(silentLogger, (callback) => callback())
+  const observer = new InboxObserver(silentLogger, (callback) => callback(), {
+    after: (ms, callback) => chaos.world.clock.after(ms, callback),
+  })
   const chaos = chaosWorld<Command, Response, Query, InboxQueryResult, Effect>({
     seed,
     coprocessor: () => ({ ...inboxCoprocessor }),
@@ -77,7 +79,7 @@ const apart: Setup = ({ chaos, observer }, watcher) => {
     leases: new ClusterOfOne('store', clock, defer).nodeLeases(),
     isOpen: () => true,
   })
-  const mqttNode = new InboxObserver(silentLogger, defer)
+  const mqttNode = new InboxObserver(silentLogger, defer, clock)
   const fleet = new Fleet(world, client, mqttNode, watcher, { ...others('n1'), led: () => [] })
   back.start(fleet)
   fleet.inbox.start(fleet)

@@ -15,7 +15,7 @@ test("a stopping node closes a fleet's feeds in slices, and does not wait for al
   let closed = 0
   // Closing a feed takes 1 ms.
   const scheduler = new Scheduler({ clock: { ...clock, monotonic: () => closed }, defer: loop.defer })
-  const observer = new InboxObserver(log, defer)
+  const observer = new InboxObserver(log, defer, clock)
   const inbox = createStoreClient({
     ranges: {} as never,
     observer,

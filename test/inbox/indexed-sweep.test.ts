@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../src/base/logging.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { withIndexedSweep } from '../../src/inbox/fencing/indexed-sweep.ts'
 import { readNodes } from '../../src/inbox/fencing/store/fencing.ts'
 import type { Holder } from '../../src/inbox/fencing/store/holders.ts'
@@ -37,7 +38,7 @@ class Store {
   readonly #engine = new MemoryEngine()
   readonly #reports: (() => void)[] = []
   readonly #scans: (() => void)[] = []
-  readonly observer = new InboxObserver(silentLogger, (step) => void this.#scans.push(step))
+  readonly observer = new InboxObserver(silentLogger, (step) => void this.#scans.push(step), systemClock)
   readonly #leader = withIndexedSweep(inboxCoprocessor, this.observer, () => this.isGateOpen)
 
   constructor() {

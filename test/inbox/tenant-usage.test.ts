@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../src/base/logging.ts'
+import { systemClock } from '../../src/base/time/clock.ts'
 import { InboxObserver } from '../../src/inbox/observer.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
 import { inboxStart } from '../../src/inbox/store/schema.ts'
@@ -42,7 +43,7 @@ test('tenants without usage do not count towards the limit of named tenants', ()
 
 test('a session attached right after a merge is counted once', () => {
   const engine = new MemoryEngine()
-  const observer = new InboxObserver(silentLogger, () => {})
+  const observer = new InboxObserver(silentLogger, () => {}, systemClock)
   const epoch = { version: 1, confVersion: 1 }
   const rangeOf = (id: string, bounds: Pick<RangeDescriptor, 'start' | 'end'>): RangeDescriptor => {
     return { id, service: 'inbox', epoch, replicas: [], ...bounds }

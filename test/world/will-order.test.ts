@@ -1,7 +1,9 @@
 /** A will precedes the messages of its client's next connection, whatever delays the will. */
 import type { IConnectPacket } from 'mqtt-packet'
 import { afterEach, describe, expect, test, vi } from 'vitest'
+import { sleep } from '../../src/base/time/clock.ts'
 import { FIRING_MS } from '../../src/inbox/wills/store/will.ts'
+import { WILL_WAIT_MS } from '../../src/inbox/wills/will-order.ts'
 import { Wills } from '../../src/node/wills.ts'
 import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
@@ -90,6 +92,56 @@ test("a client follows its will if the leader's attempt never ends", async () =>
   await loseDevice(it, near)
   await returnOnline(it, near, {})
   await expectOnline(it, near, watchers)
+})
+
+describe("a will follows its client's earlier will", () => {
+  const FIRST = { will: { ...WILL, payload: Buffer.from('first') } }
+  const SECOND = { will: { ...WILL, payload: Buffer.from('second') } }
+
+  async function expectInOrder(it: BrokerWorld, watchers: readonly ScriptedClient[], withinMs: number): Promise<void> {
+    for (const ms of [withinMs, 2 * FIRING_MS]) {
+      await it.world.run(ms)
+      for (const { got } of watchers) expect(got).toEqual(['first', 'second'])
+    }
+  }
+
+  test.each([
+    ['fails', 1_000, 1_000],
+    ['is still in flight after the wait', FIRING_MS, WILL_WAIT_MS + 500],
+  ])('if the attempt to publish that one %s', async (_, failsAfterMs, withinMs) => {
+    const { it, near, watchers } = await cluster()
+    vi.spyOn(Wills.prototype, 'publishWill').mockImplementationOnce(async () => {
+      await sleep(it.world.clock, failsAfterMs)
+      throw new Error('no lease')
+    })
+    await loseDevice(it, near, FIRST)
+    await loseDevice(it, near, SECOND)
+    await expectInOrder(it, watchers, withinMs)
+  })
+
+  test('if that one fails again as the later one becomes due', async () => {
+    const { it, near, watchers } = await cluster()
+    const failure = new Error('no lease')
+    // The attempts begin with the first loss, the return and the second loss.
+    const publishWill = vi.spyOn(Wills.prototype, 'publishWill')
+    publishWill.mockRejectedValueOnce(failure).mockRejectedValueOnce(failure).mockRejectedValueOnce(failure)
+    await loseDevice(it, near, FIRST)
+    await loseDevice(it, near, SECOND)
+    await expectInOrder(it, watchers, 500)
+  })
+
+  test('and neither is published twice, if the earlier one is only slow', async () => {
+    const { it, near, watchers } = await cluster()
+    const { publishWill } = Wills.prototype
+    const attempts = vi.spyOn(Wills.prototype, 'publishWill').mockImplementationOnce(async function (...args) {
+      await sleep(it.world.clock, 2_000)
+      return publishWill.apply(this, args)
+    })
+    await loseDevice(it, near, FIRST)
+    await loseDevice(it, near, SECOND)
+    await expectInOrder(it, watchers, 2_000)
+    expect(attempts).toHaveBeenCalledTimes(2)
+  })
 })
 
 test("a subscriber's range without a quorum stops no client, and gets the will first when it is back", async () => {

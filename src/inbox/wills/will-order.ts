@@ -17,7 +17,7 @@ import { AWAITED_MAX } from './store/will.ts'
 import { decodeWill, type StoredWill } from './store/will-record.ts'
 import type { ConfirmWill } from './will-attempts.ts'
 
-/** How long a returning client's node leaves the pending wills to the leader. */
+/** How long a client's packets, or its next will, wait for the leader's attempts to publish its earlier wills. */
 export const WILL_WAIT_MS = 5_000
 /** Minimum and maximum interval in ms between polls that check whether the leader has confirmed the wills. */
 const POLL_MS_MIN = 4
