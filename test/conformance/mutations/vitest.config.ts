@@ -6,6 +6,7 @@ export default defineConfig({
     root: process.cwd(),
     include: ['test/conformance/mutations/run.ts'],
     testTimeout: 600_000,
+    hookTimeout: 300_000,
     reporters: 'verbose',
   },
 })
