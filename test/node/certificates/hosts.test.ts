@@ -16,6 +16,8 @@ async function serveFrom(day: number, hosts: readonly Host[]): Promise<void> {
         const socket = connect({ host: address, port, rejectUnauthorized: false })
         await once(socket, 'secureConnect')
         const { validTo } = socket.getPeerX509Certificate()!
+        // The node may be stopped before it has closed the connection.
+        socket.on('error', () => {})
         socket.end().resume()
         return Math.round((Date.parse(validTo) - Date.now()) / DAY_MS) === day + 823
       })
@@ -108,8 +110,11 @@ describe.skipIf(Hosts.unavailableReason(OPTIONS))('a good certificate stays', { 
       expect(alpha.output).not.toMatch(/Cannot reload TLS/)
       await serveFrom(600, [alpha])
 
+      // The clock may have been corrected, so a lone node follows it, and keeps the later certificate.
       await bootOn(10)
-      await alpha.logged(/is not valid before/)
+      await alpha.logged(/serving an earlier TLS certificate/)
+      await serveFrom(0, [alpha])
+      await bootOn(900)
       await serveFrom(600, [alpha])
     }, OPTIONS))
 })
