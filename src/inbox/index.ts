@@ -76,7 +76,7 @@ export { storableLimits } from './store/older-releases.ts'
 export { groupInbox, inboxStart, isSessionName, ownerNameOf } from './store/schema.ts'
 export { WILL_HANDOVER_MS } from './wills/orphaned-wills.ts'
 export { FIRING_MS } from './wills/store/will.ts'
-export { WILL_WAIT_MS } from './wills/will-order.ts'
+export { WILL_WAIT_MS } from './wills/will-attempts.ts'
 
 const NO_DIVISION: DivisionPolicy = { copysets: () => 1, busyLoad: () => 0, partitionsMax: () => 1 }
 

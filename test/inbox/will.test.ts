@@ -207,7 +207,8 @@ describe('a will', () => {
     expect([willPending, payloads(world)]).toEqual([true, ['first', 'first']])
     await world.detach(owner)
     await world.settle()
-    expect(payloads(world).slice(2)).toEqual(['first', 'second'])
+    // The next will waits for one attempt. That one fails too, so the first will is repeated just before the next.
+    expect(payloads(world).slice(2)).toEqual(['first', 'first', 'second'])
   })
 
   test('is pending once its session has expired, even if the timer has not run yet', async () => {

@@ -7,7 +7,9 @@ import type { WillOwner, WillPublisher } from '../contract.ts'
 import type { WillEffect } from '../store/effects.ts'
 import { nameOf, parseStart } from '../store/schema.ts'
 import { AWAITED_MAX } from './store/will.ts'
-import { WILL_WAIT_MS } from './will-order.ts'
+
+/** How long a client's packets, or its next will, wait for the leader's attempts to publish its earlier wills. */
+export const WILL_WAIT_MS = 5_000
 
 /** Records in the stored session that its will has been published. The promise never rejects. */
 export type ConfirmWill = (key: Uint8Array, number: number) => Promise<void>

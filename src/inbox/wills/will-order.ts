@@ -15,10 +15,8 @@ import { type InboxRanges, inboxKey, queryAt } from '../ranges.ts'
 import type { OpenGates } from '../store/older-releases.ts'
 import { AWAITED_MAX } from './store/will.ts'
 import { decodeWill, type StoredWill } from './store/will-record.ts'
-import type { ConfirmWill } from './will-attempts.ts'
+import { type ConfirmWill, WILL_WAIT_MS } from './will-attempts.ts'
 
-/** How long a client's packets, or its next will, wait for the leader's attempts to publish its earlier wills. */
-export const WILL_WAIT_MS = 5_000
 /** Minimum and maximum interval in ms between polls that check whether the leader has confirmed the wills. */
 const POLL_MS_MIN = 4
 const POLL_MS_MAX = 250
