@@ -185,11 +185,17 @@ async function overProxy(commonName: string, fields: string, reasonCode: number)
   return client
 }
 
+/** Waits for every node, because each learns of a difference by gossip, and `doctor` asks the first. */
 async function expectDifferences(...keys: string[]): Promise<string> {
   return await until(async () => {
-    const { settings } = (await (await call('GET', '/status')).json()) as { settings: SettingsComparison }
-    expect(settings.differences.map(({ key }) => key)).toEqual(keys.map((key) => `trust/${key}`))
-    return JSON.stringify(settings)
+    const all: SettingsComparison[] = []
+    for (const { api } of nodes) {
+      const response = await fetch(`${api}/api/v1/status`, { headers: { authorization: 'Bearer root-secret' } })
+      const { settings } = (await response.json()) as { settings: SettingsComparison }
+      expect(settings.differences.map(({ key }) => key)).toEqual(keys.map((key) => `trust/${key}`))
+      all.push(settings)
+    }
+    return JSON.stringify(all)
   })
 }
 
