@@ -11,6 +11,7 @@ import type { RestoreCommand, RestoreResponse } from '../../src/inbox/backup/sto
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
 import { inboxStart, timerHeadKey } from '../../src/inbox/store/schema.ts'
 import type { Command } from '../../src/inbox/store/tables.ts'
+import { encodeHead } from '../../src/inbox/timers/store/timer-head.ts'
 import type { Batch, Bounds, Engine } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { rowsOf } from '../../src/kv/engine/scan.ts'
@@ -91,8 +92,8 @@ function restore(
   }
   // The head of the time index is the only stored record that the restore of a new session depends on.
   const key = timerHeadKey(undefined)
-  const value = engine.get('inbox', key)
-  if (value === undefined) throw new Error('The node stopped before it had initialized its inbox range')
+  // A node may stop before it has written the head. It has no sessions then, so its empty index is complete.
+  const value = engine.get('inbox', key) ?? encodeHead({ incarnation: 0, covered: null, sweeping: false })
   memory.apply({ writes: [{ family: 'inbox', write: { type: 'put', key, value } }], sync: false })
 
   const commands = devices.map((device) =>
