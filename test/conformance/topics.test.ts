@@ -186,6 +186,19 @@ test('[paho5:test_shared_subscriptions] [MQTT-4.8.2-1] each message goes to one 
   }
 })
 
+test('members without a backlog take turns', async () => {
+  const topic = name()
+  const members: RawClient[] = []
+  for (let i = 0; i < 3; i++) members.push(await h.subscriber(`$share/g/${topic}`, 0))
+  const publisher = await h.connect()
+  const counts = [0, 0, 0]
+  for (let i = 0; i < 6; i++) {
+    await publisher.publish(topic, `${i}`)
+    for (const [at, list] of (await spread(members, 1)).entries()) counts[at]! += list.length
+  }
+  expect(counts).toEqual([2, 2, 2])
+})
+
 test('a member with a plain subscription as well gets both copies', async () => {
   const topic = name()
   const client = await h.subscriber(`$share/g/${topic}`, 1)

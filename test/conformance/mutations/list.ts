@@ -343,7 +343,7 @@ const ROUTING: readonly Mutation[] = [
     file: 'mqtt/routing/shared-selection.ts',
     before: 'group.next = (chosen + 1) % members.length',
     after: 'group.next = chosen % members.length',
-    caughtBy: 'each message goes to one member of a group, and to every plain subscriber',
+    caughtBy: 'members without a backlog take turns',
   },
   {
     file: 'inbox/groups/store/group-entries.ts',
