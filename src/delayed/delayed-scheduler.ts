@@ -4,16 +4,13 @@ import type { QueueingDelay } from '../base/scheduling/queueing-delay.ts'
 import { TaskTracker } from '../base/scheduling/task-tracker.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { TenantId } from '../model/ids.ts'
+import { crossed, thresholds } from '../model/thresholds.ts'
 import { BatchPublisher, type DelayedOutlet } from './batch-publisher.ts'
 import { claimTime, nextDueMs } from './due-time.ts'
 import type { DelayedObserver } from './observer.ts'
 import { type DelayedRanges, mutate, read } from './ranges.ts'
 import { toMessage } from './store-client.ts'
 
-/** The bounds of a batch. Its size also bounds the duplicates that a clean session gets when a leader fails. */
-const BATCH_MIN = 8
-const BATCH_MAX = 256
-const BATCH_BYTES_MAX = 256 * 1024
 /** Maximum tenants that are served at a time. One whose turn takes longer than `STALLED_MS` makes way for another. */
 const ACTIVE_MAX = 4
 const STALLED_MS = 500
@@ -69,7 +66,7 @@ export class DelayedScheduler {
   /** The monotonic time at which each turn in progress began. */
   readonly #turns = new Map<TenantId, number>()
   #turnCount = 0
-  #batchSize = BATCH_MIN
+  #batchSize = thresholds.delayedBatchMin
   #pausedUntilMs = 0
   /** How late the last timer fired, which is the delay of the event loop. */
   #lateMs = 0
@@ -147,7 +144,7 @@ export class DelayedScheduler {
   }
 
   #newLane(tenant: TenantId): Lane {
-    const batchMax = this.#parts.outlet.hasRates(tenant) ? 1 : BATCH_MAX
+    const batchMax = this.#parts.outlet.hasRates(tenant) ? 1 : thresholds.delayedBatchMax
     return { turn: this.#turnCount, notBeforeMs: 0, batch: null, batchMax }
   }
 
@@ -175,7 +172,7 @@ export class DelayedScheduler {
       const hasCivil = [...observer.ranges.values()].some((tenants) => tenants.get(tenant)?.civilDueMs !== undefined)
       const now = hasCivil ? claimTime(clock) : undefined
       const messagesMax = Math.min(this.#batchSize, lane.batchMax)
-      const claim = { type: 'claim', tenant, messagesMax, bytesMax: BATCH_BYTES_MAX, now } as const
+      const claim = { type: 'claim', tenant, messagesMax, bytesMax: thresholds.delayedBatchBytesMax, now } as const
       const { outcome, firstNumber } = await mutate(ranges, claim)
       if (outcome === 'none-due') return
       lane.batch = new BatchPublisher(firstNumber, outlet, outcome === 'unfinished')
@@ -188,18 +185,22 @@ export class DelayedScheduler {
     const { rows } = await read(ranges, { type: 'batch', tenant, firstNumber })
     await lane.batch.attempt(rows.map(toMessage))
     await mutate(ranges, { type: 'finish', tenant, firstNumber })
-    lane.batchMax = lane.batch.wasThrottled ? Math.ceil(rows.length / 2) : Math.min(BATCH_MAX, 2 * lane.batchMax)
+    lane.batchMax = lane.batch.wasThrottled
+      ? Math.ceil(rows.length / 2)
+      : Math.min(thresholds.delayedBatchMax, 2 * lane.batchMax)
     lane.batch = null
     this.#pace(rows.length)
   }
 
   /** Doubles the batch size while full batches delay nothing. Otherwise halves it, and pauses for twice the delay. */
   #pace(published: number): void {
+    if (published >= thresholds.delayedBatchMin) crossed('delayedBatchMin')
+    if (published >= thresholds.delayedBatchMax) crossed('delayedBatchMax')
     const nowMs = this.#parts.clock.monotonic()
     const delayMs = Math.max(this.#lateMs, this.#parts.delay.longestMs(nowMs))
     if (delayMs > DELAY_TARGET_MS) {
-      this.#batchSize = Math.max(BATCH_MIN, this.#batchSize / 2)
+      this.#batchSize = Math.max(thresholds.delayedBatchMin, this.#batchSize / 2)
       this.#pausedUntilMs = nowMs + Math.min(2 * delayMs, PAUSE_MS_MAX)
-    } else if (published >= this.#batchSize) this.#batchSize = Math.min(BATCH_MAX, this.#batchSize * 2)
+    } else if (published >= this.#batchSize) this.#batchSize = Math.min(thresholds.delayedBatchMax, this.#batchSize * 2)
   }
 }

@@ -1,17 +1,27 @@
+import { thresholds } from './thresholds.ts'
+
 /**
  * A broadcast is a message whose receivers are too many to list. It is delivered in slices, between other work. The
- * simulator lowers these sizes, so that its few clients take the same path.
+ * simulator lowers these sizes, so that its few clients take the same path. `thresholds.ts` describes them.
  */
 export interface BroadcastSizes {
-  /** A message is a broadcast if one of its filters has more persistent sessions than this. */
   sessionsMax: number
-  /** The same for one process's clean sessions. They cost less, because nothing is stored for them. */
   cleanSessionsMax: number
-  /** Maximum receivers in one slice. */
   slice: number
 }
 
-export const BROADCAST_SIZES: BroadcastSizes = { sessionsMax: 5_000, cleanSessionsMax: 10_000, slice: 128 }
+/** The sizes in the table of thresholds. They apply unless a node is given its own. */
+export const BROADCAST_SIZES: Readonly<BroadcastSizes> = {
+  get sessionsMax() {
+    return thresholds.broadcastSessionsMax
+  },
+  get cleanSessionsMax() {
+    return thresholds.broadcastCleanSessionsMax
+  },
+  get slice() {
+    return thresholds.broadcastSlice
+  },
+}
 
 /**
  * How long an HTTP or gRPC call waits for the outcome of a publish. It must outlast a broadcast. A publish that makes no

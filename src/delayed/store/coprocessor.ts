@@ -12,6 +12,7 @@ import {
   withTenantRemoval,
 } from '../../kv/range/tenant-removal.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { crossed } from '../../model/thresholds.ts'
 import type { CancelOutcome, DelayedUsage } from '../contract.ts'
 import {
   type AddCommand,
@@ -184,7 +185,11 @@ class Entry {
       bytes += value.length
       const dueMs = dueMsOf(id)
       const isDue = dueMs < CIVIL_DUE ? dueMs <= this.#nowMs : dueMs - CIVIL_DUE <= now!.civilMs
-      if (!isDue || ids.length === messagesMax || (ids.length > 0 && bytes > bytesMax)) break
+      if (!isDue || ids.length === messagesMax) break
+      if (ids.length > 0 && bytes > bytesMax) {
+        crossed('delayedBatchBytesMax')
+        break
+      }
       ids.push(id)
     }
     if (ids.length === 0) return { type: 'claim', outcome: 'none-due', firstNumber: 0 }

@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { crossed } from '../../model/thresholds.ts'
 import { hasWildcard } from '../../model/topic.ts'
 import type { CachedTopic } from './entry.ts'
 import type { Interner, LevelBuffer } from './interner.ts'
@@ -159,7 +160,10 @@ export class MatchCache {
       const entry = this.#ring[this.#hand++]
       if (entry === null || entry === undefined || entry === kept) continue
       if (entry.used) entry.used = false
-      else this.#remove(entry)
+      else {
+        crossed('matchCacheBytesMax')
+        this.#remove(entry)
+      }
     }
   }
 

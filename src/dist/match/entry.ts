@@ -1,6 +1,7 @@
 import { isConnectorInbox, partitionOf, queuesTopic } from '../../model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import { isStreamInbox, parseStreamInbox } from '../../model/stream-inbox.ts'
+import { crossed } from '../../model/thresholds.ts'
 import type {
   GroupMember,
   MatchedGroup,
@@ -108,6 +109,7 @@ export function buildEntry(
     merger.read(trie.head(list), trie.filterOf(list), !isBroadcast)
   }
   if (isBroadcast) {
+    crossed('broadcastSessionsMax')
     const lists = [...trie.matched.subarray(0, count)].filter((list) => trie.routes.sessions(trie.head(list)) > 0)
     entry.unlisted = new FilterSessions(trie, tenant, lists, openWalk)
   }

@@ -1,7 +1,5 @@
+import { exceeds } from '../../model/thresholds.ts'
 import type { MatchedInbox, SessionWalk, UnlistedSessions } from '../contract.ts'
-
-/** Maximum subscriptions of a walk that is kept. Their sessions take about 5 MB. */
-const SUBSCRIPTIONS_MAX = 25_000
 
 /**
  * Keeps the sessions that the process's last walk has read. A series of messages to one topic would otherwise spend more time
@@ -15,7 +13,7 @@ export class LastWalk {
   walk(owner: UnlistedSessions, open: () => SessionWalk): SessionWalk {
     if (owner === this.#owner) return replay(this.#sessions)
     const walk = open()
-    if (owner.subscriptions > SUBSCRIPTIONS_MAX) return walk
+    if (exceeds('keptWalkSubscriptionsMax', owner.subscriptions)) return walk
     const sessions: MatchedInbox[] = []
     return {
       get isDone() {

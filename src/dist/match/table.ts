@@ -5,6 +5,7 @@ import { leasesCover } from '../../kv/lease/index.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../../kv/range/coprocessor.ts'
 import { BROADCAST_SIZES, type BroadcastSizes } from '../../model/broadcast.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { thresholds } from '../../model/thresholds.ts'
 import type { DistStats, NearMisses, Receiver, Route, RouteChange, SessionWalk, TopicEntry } from '../contract.ts'
 import { RouteWatches } from '../route-watch.ts'
 import { LAST_KEY, readRoute, routeKey } from '../store/schema.ts'
@@ -254,7 +255,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     this.groupQueues.clear()
     this.#levels = new Interner(seed)
     this.#trie = new RouteTrie(this.#levels, seed)
-    this.#cache = new MatchCache(this.#levels, cacheBytesMax, defer)
+    this.#cache = new MatchCache(this.#levels, Math.min(cacheBytesMax, thresholds.matchCacheBytesMax), defer)
   }
 
   #matchNew(tenant: TenantId, topic: string): TopicEntry {

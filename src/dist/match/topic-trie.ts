@@ -1,3 +1,4 @@
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { type Interner, LevelBuffer } from './interner.ts'
 
@@ -42,11 +43,7 @@ const ONE = -1
 const MANY = -2
 const NOWHERE = -1
 
-/**
- * Limits the work of one search for the topics that match a filter. It may visit `VISITS_MAX` trie nodes (about 0.2
- * ms), plus `VISITS_PER_FOUND` more for each topic that it finds.
- */
-const VISITS_MAX = 4_096
+/** A search may visit this many trie nodes for each topic that it finds, besides `thresholds.invalidationVisitsMax`. */
 const VISITS_PER_FOUND = 16
 
 const DOLLAR = 0x24
@@ -158,7 +155,8 @@ export class TopicTrie {
     this.#visited = 0
     stack.push(root, 0)
     while (stack.length > 0) {
-      if (++this.#visited > VISITS_MAX + VISITS_PER_FOUND * (names.length - before)) {
+      if (++this.#visited > thresholds.invalidationVisitsMax + VISITS_PER_FOUND * (names.length - before)) {
+        crossed('invalidationVisitsMax')
         stack.length = 0
         return false
       }

@@ -5,6 +5,7 @@ import type { Clock } from '../../base/time/clock.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { ReadBudget } from '../../kv/flow/read-budget.ts'
 import type { ReadScheduler } from '../../kv/flow/read-scheduler.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { InboxKey } from '../contract.ts'
 import type { LeaseWatch } from '../leases/contract.ts'
 import type { InboxRanges } from '../ranges.ts'
@@ -52,11 +53,6 @@ export interface FeedSchedulerOptions {
   isOpen: (gate: Gate) => boolean
 }
 
-/**
- * The longest time in ms for which a client's acknowledgements are collected before one command deletes their queue
- * entries. The timer is aligned with Raft's tick, so that it needs no wake-up of its own.
- */
-const TRIM_MS = 100
 /** Delay in ms before a failed request is retried. */
 const RETRY_MS = 500
 
@@ -138,8 +134,9 @@ export class FeedScheduler {
 
   tickLater(lazy: DelayedWriter): void {
     this.#ticking.add(lazy)
-    this.#stopTick ??= atNextPeriod(this.options.clock, TRIM_MS, () => {
+    this.#stopTick ??= atNextPeriod(this.options.clock, thresholds.trimMs, () => {
       this.#stopTick = null
+      crossed('trimMs')
       this.tickAll()
     })
   }

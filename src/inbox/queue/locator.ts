@@ -1,3 +1,4 @@
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { InboxRanges } from '../ranges.ts'
 import type { InboxRef } from '../store/command.ts'
 import type { InboxQueryResult } from '../store/tables.ts'
@@ -17,8 +18,6 @@ export interface Lookup extends InboxRef {
   located(location: Location | null): void
 }
 
-/** Maximum number of sessions whose location is looked up in one query: about 2 ms of reads on the range leader. */
-const BATCH_MAX = 256
 /**
  * Timeout of one query for the node that a persistent session's client is connected to. It is short, so that a QoS 0
  * message does not wait long for a range that is electing a leader or has no quorum.
@@ -61,8 +60,10 @@ export class Locator {
       if (batch === undefined) byRange.set(range, [lookup])
       else batch.push(lookup)
     }
+    const size = thresholds.locateBatchMax
     for (const lookups of byRange.values()) {
-      for (let i = 0; i < lookups.length; i += BATCH_MAX) this.#query(lookups.slice(i, i + BATCH_MAX))
+      if (lookups.length > size) crossed('locateBatchMax')
+      for (let i = 0; i < lookups.length; i += size) this.#query(lookups.slice(i, i + size))
     }
   }
 

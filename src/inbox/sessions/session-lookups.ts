@@ -1,8 +1,8 @@
 import type { Clock } from '../../base/time/clock.ts'
+import { reaches, THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
 import type { InboxRanges } from '../ranges.ts'
 
-/** Maximum sessions in one query. */
-export const LOOKUPS_MAX = 256
+export const LOOKUPS_MAX = THRESHOLD_DEFAULTS.sessionLookupsMax
 /** Maximum time that a lookup waits for the previous query to its range, which may be stuck. */
 export const HOLD_MS_MAX = 50
 
@@ -49,7 +49,7 @@ export class SessionLookups {
       let lookups = this.#byRange.get(range)
       if (lookups === undefined) this.#byRange.set(range, (lookups = { inFlight: 0, waiting: [], cancelHold: null }))
       const waiting = lookups.waiting.push({ key, untilMs, resolve, reject })
-      if (lookups.inFlight === 0 || waiting === LOOKUPS_MAX) this.#send(range, lookups)
+      if (lookups.inFlight === 0 || reaches('sessionLookupsMax', waiting)) this.#send(range, lookups)
       else if (waiting === 1) lookups.cancelHold = this.#clock.after(HOLD_MS_MAX, this.#send.bind(this, range, lookups))
     })
   }

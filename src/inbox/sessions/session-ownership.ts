@@ -2,6 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import { WriteWindow } from '../../kv/flow/write-window.ts'
+import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import type { AttachRequest, InboxHead } from '../contract.ts'
 import type { InboxLeaseHolder } from '../leases/lease-holder.ts'
 import type { InboxRanges } from '../ranges.ts'
@@ -9,11 +10,7 @@ import { nameOf } from '../store/schema.ts'
 import type { Response } from '../store/tables.ts'
 import type { AttachCommand, AttachResponse, DetachCommand } from './store/types.ts'
 
-/**
- * Maximum detaches that one process has in flight. A leader applies this many in about 20 ms. A fleet that disconnects
- * together would otherwise queue tens of thousands there, ahead of publishes and lease renewals.
- */
-export const DETACHES_IN_FLIGHT_MAX = 512
+export const DETACHES_IN_FLIGHT_MAX = THRESHOLD_DEFAULTS.detachesInFlightMax
 const DETACHES = '\0detaches'
 
 export interface SessionOwnershipOptions {
@@ -78,7 +75,7 @@ export class SessionOwnership {
 
   constructor(options: SessionOwnershipOptions) {
     this.#options = options
-    this.#window = new WriteWindow(options.clock, options.scheduler, { writesMax: DETACHES_IN_FLIGHT_MAX })
+    this.#window = new WriteWindow(options.clock, options.scheduler, { writesMax: thresholds.detachesInFlightMax })
   }
 
   async attach(command: Omit<AttachCommand, 'nodeIncarnation'>, connecting: Connecting): Promise<AttachResponse> {
@@ -146,6 +143,7 @@ export class SessionOwnership {
     const session = nameOf(command.key)
     this.#startDetach(session)
     if (this.#window.isFull(DETACHES) || this.#window.hasWaiting(DETACHES)) {
+      crossed('detachesInFlightMax')
       this.#window.wait(DETACHES, () => this.#startDetach(session))
       await new Promise<void>((start) => this.#detaches.set(session, start))
     } else this.#window.add(DETACHES, 1)

@@ -1,9 +1,9 @@
 import type { Clock } from '../../base/time/clock.ts'
+import { reaches, THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
 import type { InboxCoprocessor } from '../store/coprocessor.ts'
 
-/** No timed commands are proposed while this node is publishing this many wills. */
-export const WILLS_IN_FLIGHT_MAX = 64
-/** Nor while it is removing this many routes of ended sessions. */
+export const WILLS_IN_FLIGHT_MAX = THRESHOLD_DEFAULTS.willsInFlightMax
+/** No timed commands are proposed while this node is removing this many routes of ended sessions. */
 export const ROUTE_REMOVALS_MAX = 4_096
 /** One batch of timed commands is proposed at this interval in any case, so that they cannot starve. */
 export const FORCED_MS = 1_000
@@ -23,7 +23,7 @@ export function withPacedTimers(
   clock: Pick<Clock, 'monotonic' | 'now'>,
 ): InboxCoprocessor {
   let proposedAtMs = Number.NEGATIVE_INFINITY
-  const isBehind = () => pending.wills() >= WILLS_IN_FLIGHT_MAX || pending.routeRemovals() >= ROUTE_REMOVALS_MAX
+  const isBehind = () => reaches('willsInFlightMax', pending.wills()) || pending.routeRemovals() >= ROUTE_REMOVALS_MAX
   const isHeld = () => isBehind() && clock.monotonic() - proposedAtMs < FORCED_MS
   const nextDueMs: InboxCoprocessor['nextDueMs'] = (reader, boundary) => {
     const dueMs = coprocessor.nextDueMs(reader, boundary)

@@ -7,6 +7,7 @@
  */
 
 import type { Step } from '../../base/scheduling/scheduler.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { DecodeError, Packet } from '../codec/index.ts'
 import {
   ACK_BYTES_MAX,
@@ -37,16 +38,6 @@ import { type AliasSource, SubscribeBarrier } from './subscribe-barrier.ts'
 import { ThrottledWriter } from './throttled-writer.ts'
 import { WriteBuffer } from './write-buffer.ts'
 
-/** Number of packets parsed between two checks of the parsing time that is left in the current event loop turn. */
-const PACKETS_PER_CHECK = 64
-
-/**
- * Maximum storage requests that one client may have pending, such as subscription changes, PUBRELs and writes that need
- * no acknowledgement. Above it, reading from the client pauses, so that it cannot fill the Raft proposal queue that all
- * clients share.
- */
-const REQUESTS_MAX = 1_000
-
 /**
  * A client counts as a slow consumer when its unsent output reaches this fraction of its limit, because the next
  * message for it may be dropped.
@@ -62,11 +53,6 @@ const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
  */
 const DISCONNECT_SEARCH_MS = 1_000
 
-/**
- * When reads have been paused for this many periodic checks (1 s), the connection reads ahead to answer pings. During a
- * shorter pause, a PINGRESP keeps its place behind the responses to earlier packets.
- */
-const READ_AHEAD_AFTER_CHECKS = 4
 /** A paused connection reads ahead only while it holds fewer bytes of input than this. */
 const READ_AHEAD_BYTES_MAX = 16 * 1024
 
@@ -131,7 +117,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #open = false
   /** Number of outstanding requests to pause reading from the client. Nothing is read while it is above 0. */
   #pauses = 0
-  /** Number of periodic checks since reads were paused, up to `READ_AHEAD_AFTER_CHECKS`. */
+  /** Number of periodic checks since reads were paused, up to `thresholds.readAheadAfterChecks`. */
   #pausedChecks = 0
   /** True if the client's close was read ahead. It is reported once the input before it has been handled. */
   #closeIsDeferred = false
@@ -214,7 +200,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    */
   answerPings(): void {
     if (this.#pauses === 0 || !this.#open || this.#transportClosed) return
-    if (this.#pausedChecks < READ_AHEAD_AFTER_CHECKS && ++this.#pausedChecks < READ_AHEAD_AFTER_CHECKS) return
+    if (this.#pausedChecks < thresholds.readAheadAfterChecks && ++this.#pausedChecks < thresholds.readAheadAfterChecks)
+      return
+    crossed('readAheadAfterChecks')
     const { output } = this
     const { clock, events, inbox } = this.#services
     inbox.lease.check(clock.monotonic())
@@ -236,7 +224,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    * until the will's removal is stored.
    */
   #mayReadAhead(): boolean {
-    if (this.#pausedChecks < READ_AHEAD_AFTER_CHECKS) return false
+    if (this.#pausedChecks < thresholds.readAheadAfterChecks) return false
     return this.#reader.bufferedBytes < READ_AHEAD_BYTES_MAX && !this.#reader.holdsDisconnect()
   }
 
@@ -408,12 +396,14 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   requestBegan(size: number): void {
     this.#pendingRequests += size
-    if (this.#pendingRequests >= REQUESTS_MAX && !this.backpressure?.has('client-writes')) this.hold('client-writes')
+    if (this.#pendingRequests < thresholds.clientRequestsMax || this.backpressure?.has('client-writes')) return
+    crossed('clientRequestsMax')
+    this.hold('client-writes')
   }
 
   requestEnded(size: number): void {
     this.#pendingRequests -= size
-    if (this.#pendingRequests <= REQUESTS_MAX / 2 && this.backpressure?.has('client-writes'))
+    if (this.#pendingRequests <= thresholds.clientRequestsMax / 2 && this.backpressure?.has('client-writes'))
       this.release('client-writes')
   }
 
@@ -467,7 +457,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       if (type === PACKET.PINGREQ && chunk.length === 2) break
       if (type !== PACKET.PUBACK && type !== PACKET.PUBREC && type !== PACKET.PUBCOMP) return false
     }
-    const countMax = Math.max(PACKETS_PER_CHECK, this.#deliveries?.inFlight ?? 0)
+    const countMax = Math.max(thresholds.packetsPerCheck, this.#deliveries?.inFlight ?? 0)
     return chunk.length <= 4 * countMax && chunk.length === this.#reader.bufferedBytes
   }
 
@@ -476,7 +466,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     const code = String(error?.code)
     if (TRANSPORT_VIOLATION.test(code))
       return this.#client.onTransportClosed(`The client sent invalid WebSocket or TLS data: ${code}`)
-    const isReadAhead = this.#open && this.#pausedChecks === READ_AHEAD_AFTER_CHECKS && error === null
+    const isReadAhead = this.#open && this.#pausedChecks === thresholds.readAheadAfterChecks && error === null
     if (isReadAhead || this.#barrier?.isHolding) this.#closeIsDeferred = true
     else this.#client.onTransportClosed()
   }
@@ -515,6 +505,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
         nonPublishes++
       }
       if (++count < nextCheck) continue
+      if (count >= thresholds.packetsPerCheck) crossed('packetsPerCheck')
       if (mayYield && scheduler.exhausted() && (reader.pending() || this.#barrier?.isHolding)) this.#yield()
       nextCheck = count + this.#chargeRate(count - nonPublishes - charged)
       charged = count - nonPublishes
@@ -563,9 +554,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    * limit must be checked again.
    */
   #chargeRate(publishes: number): number {
-    if (this.#rateLimiter === null) return PACKETS_PER_CHECK
+    if (this.#rateLimiter === null) return thresholds.packetsPerCheck
     const left = this.#rateLimiter.published(publishes)
-    if (left >= 1) return Math.min(PACKETS_PER_CHECK, left)
+    if (left >= 1) return Math.min(thresholds.packetsPerCheck, left)
     this.#overRate = true
     return 1
   }

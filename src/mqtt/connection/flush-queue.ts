@@ -1,20 +1,11 @@
+import { crossed, thresholds } from '../../model/thresholds.ts'
+
 /** The part of a connection's write buffer that the flush queue needs. */
 export interface Flushable {
   /** True while this write buffer is waiting in the flush queue. Only the flush queue sets it. */
   queued: boolean
   flush(): void
 }
-
-/**
- * Maximum bytes in the write buffers of all connections together. Above it, they are flushed without waiting for the
- * end of the event loop turn.
- */
-const BUFFERED_BYTES_MAX = 32 * 1024 * 1024
-/**
- * The load counts as low if an event loop turn has at most this many socket reads. Output is then written after each
- * read, for low latency, instead of once per turn.
- */
-const QUIET_READS = 3
 
 /**
  * The write buffers that have pending output. Under load they are flushed once per event loop turn, after all readable
@@ -58,12 +49,15 @@ export class FlushQueue {
       this.#counting = true
       if (!this.#scheduled) this.#schedule()
     }
-    if (this.#quiet || this.pendingBytes > BUFFERED_BYTES_MAX) this.flush()
+    if (this.#quiet) this.flush()
+    else this.flushIfFull()
   }
 
   /** Flushes all write buffers early if handling a single socket read has produced too much output. */
   flushIfFull(): void {
-    if (this.pendingBytes > BUFFERED_BYTES_MAX) this.flush()
+    if (this.pendingBytes <= thresholds.bufferedBytesMax) return
+    crossed('bufferedBytesMax')
+    this.flush()
   }
 
   flush(): void {
@@ -85,7 +79,8 @@ export class FlushQueue {
   #turn(): void {
     this.#scheduled = false
     this.#counting = false
-    this.#quiet = this.#reads <= QUIET_READS
+    this.#quiet = this.#reads <= thresholds.quietReadsMax
+    if (!this.#quiet) crossed('quietReadsMax')
     this.#reads = 0
     this.flush()
   }

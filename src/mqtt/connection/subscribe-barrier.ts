@@ -1,15 +1,14 @@
 import { Fifo } from '../../base/collections/fifo.ts'
+import { exceeds, reaches, THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
 import { hasWildcard, parseSharedFilter, topicMatches } from '../../model/topic.ts'
 import { STREAM_PREFIX } from '../../stream/index.ts'
 import { FrameReader, PACKET, PublishView, parsePublish, type Subscribe } from '../codec/index.ts'
 import type { Topics } from '../routing/topics.ts'
 import type { ClientInfo } from './client-info.ts'
 
-/** Limits on the packets that one client may have held. Beyond them, its reads pause. */
-export const HELD_PACKETS_MAX = 1_000
-export const HELD_BYTES_MAX = 256 * 1024
-/** A SUBSCRIBE with more wildcard filters passes no publish, because each is compared with every held topic. */
-export const PASSING_WILDCARDS_MAX = 32
+export const HELD_PACKETS_MAX = THRESHOLD_DEFAULTS.heldPacketsMax
+export const HELD_BYTES_MAX = THRESHOLD_DEFAULTS.heldBytesMax
+export const PASSING_WILDCARDS_MAX = THRESHOLD_DEFAULTS.passingWildcardsMax
 /** Comparing filters with this many characters of topics takes a few milliseconds at most. */
 const COMPARED_PER_CHECK = 1_000_000
 
@@ -109,7 +108,9 @@ export class SubscribeBarrier {
     const type = reader.first >> 4
     if (type !== PACKET.PUBLISH && (!this.isHolding || type === PACKET.SUBSCRIBE || type === PACKET.PINGREQ))
       return false
-    const fits = this.#held.length < HELD_PACKETS_MAX && this.heldBytes + reader.end - reader.start <= HELD_BYTES_MAX
+    const fits =
+      !reaches('heldPacketsMax', this.#held.length) &&
+      !exceeds('heldBytesMax', this.heldBytes + reader.end - reader.start)
     if (fits && type >= PACKET.PUBLISH && type <= PACKET.PUBCOMP) this.#hold(reader)
     else this.block(reader)
     return true
@@ -125,7 +126,7 @@ export class SubscribeBarrier {
       const filter = parseSharedFilter(subscription.filter)?.filter ?? subscription.filter
       if (topics.has(filter) || filter.startsWith(STREAM_PREFIX)) return false
       if (!hasWildcard(filter)) continue
-      if (++wildcards > PASSING_WILDCARDS_MAX) return false
+      if (exceeds('passingWildcardsMax', ++wildcards)) return false
       for (const topic of topics.keys()) {
         this.#compared += topic.length
         if (topicMatches(filter, topic)) return false

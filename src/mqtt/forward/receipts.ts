@@ -1,8 +1,8 @@
+import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import type { DeliveryReceipts } from '../routing/remote-route.ts'
 import { BatchWriter, HEADER_BYTES } from './batch-writer.ts'
 
-/** A node that takes longer than this to confirm receipt of a batch of forwarded messages counts as lagging. */
-export const RECEIPT_MS_MAX = 500
+export const RECEIPT_MS_MAX = THRESHOLD_DEFAULTS.receiptMsMax
 
 export interface ReceiptPorts {
   /**
@@ -71,8 +71,11 @@ export class Receipts implements DeliveryReceipts {
     const waiting = this.#waiting
     this.#waiting = new Map()
     for (const [node, callbacks] of waiting) {
-      this.#ports.request(node, this.#emptyBatch, RECEIPT_MS_MAX, (error) => {
-        if (error !== null && !this.#lagging.has(node) && this.#ports.isFlowing(node)) this.#lagging.set(node, false)
+      this.#ports.request(node, this.#emptyBatch, thresholds.receiptMsMax, (error) => {
+        if (error !== null && !this.#lagging.has(node) && this.#ports.isFlowing(node)) {
+          crossed('receiptMsMax')
+          this.#lagging.set(node, false)
+        }
         for (const done of callbacks) done(null)
       })
     }
@@ -85,7 +88,7 @@ export class Receipts implements DeliveryReceipts {
 
   #probe(node: string): void {
     this.#lagging.set(node, true)
-    this.#ports.request(node, this.#emptyBatch, RECEIPT_MS_MAX, (error) => {
+    this.#ports.request(node, this.#emptyBatch, thresholds.receiptMsMax, (error) => {
       if (error === null) this.#lagging.delete(node)
       else if (this.#lagging.has(node)) this.#lagging.set(node, false)
     })

@@ -11,6 +11,7 @@ import type { DropReason } from '../../events/index.ts'
 import { orderOf } from '../../model/group-order.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { NO_BYTES, NO_EXPIRY, type QoS } from '../../model/message.ts'
+import { exceeds, thresholds } from '../../model/thresholds.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { checkTopicName, FRAME_READY, FrameReader, PACKET, PublishView, parsePublish } from '../codec/index.ts'
 import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
@@ -28,8 +29,6 @@ import { ByteCache } from './byte-cache.ts'
 /** Sizes of the caches for the topics and publishers decoded from forwarded messages. Both must be powers of two. */
 const TOPICS = 1 << 15
 const PUBLISHERS = 1 << 12
-/** Maximum memory in bytes of the per-topic subscriber lists that are cached. Above it, the cache is cleared. */
-const CACHE_BYTES_MAX = 64 * 1024 * 1024
 /** The size in bytes of the largest packet that MQTT can encode. */
 const PACKET_BYTES_MAX = 268_435_460
 
@@ -198,8 +197,8 @@ export class Receiver {
    * One list counts for at most a quarter of the limit, so that a huge list does not clear the cache every time.
    */
   readonly #found = (bytes: number): void => {
-    this.#cacheBytes += Math.min(bytes, CACHE_BYTES_MAX / 4)
-    if (this.#cacheBytes <= CACHE_BYTES_MAX) return
+    this.#cacheBytes += Math.min(bytes, thresholds.forwardCacheBytesMax / 4)
+    if (!exceeds('forwardCacheBytesMax', this.#cacheBytes)) return
     this.#cacheBytes = 0
     this.#topics.clear()
   }

@@ -3,6 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
 import { LINGER_MS } from '../../kv/client/client.ts'
 import { MessageRefused, QueueFull } from '../../model/refusals.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import { encodeWithin, type FrameReader, PACKET, REASON } from '../codec/index.ts'
 import type { BackpressureControl } from '../connection/backpressure.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -33,10 +34,9 @@ const CLOSE_DELAY_MS = 500
 const CLOSE_DELAYS_MAX = 10
 
 /**
- * A burst pauses after this many publishes until the first has its outcome, or for `BURST_WAIT_MS`. That outcome shows
- * whether their queue has space for the rest. A burst begins after `BURST_GAP_MS` without an outcome.
+ * The longest pause of a burst that has reached `thresholds.burstPublishes`. A burst begins after `BURST_GAP_MS`
+ * without an outcome.
  */
-const BURST_PUBLISHES = 32
 const BURST_WAIT_MS = 1_000
 const BURST_GAP_MS = 1_000
 
@@ -167,8 +167,9 @@ export class PublishAcks {
    */
   isOverLimit(reader: FrameReader): boolean {
     if (this.#queueFull !== null) return true
-    if (this.#isBurstNew && this.#pendingPublishes >= BURST_PUBLISHES && this.waiting?.isEmpty !== false) {
+    if (this.#isBurstNew && this.#pendingPublishes >= thresholds.burstPublishes && this.waiting?.isEmpty !== false) {
       reader.unread()
+      crossed('burstPublishes')
       this.#link.hold('burst')
       this.#cancelBurstWait = this.#services.clock.after(BURST_WAIT_MS, () => this.#continueBurst())
       return true

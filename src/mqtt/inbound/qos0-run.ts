@@ -2,6 +2,7 @@
  * Hot path: consecutive QoS 0 packets for the same subscribers are batched as a "run" and forwarded as one byte range,
  * without allocating. That lowers the cost per message from 0.19 to 0.07 µs (bench: `pairs`, `fan-out`).
  */
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import { mayFanOut, sendQos0 } from '../routing/deliver.ts'
 import type { Fanout } from '../routing/fanout.ts'
@@ -9,9 +10,6 @@ import type { Publication, PublicationSource } from '../routing/publication.ts'
 import type { TopicSlot } from '../routing/topic-cache.ts'
 import type { Services } from '../services.ts'
 import { type PacketLoader, view } from './packet-loader.ts'
-
-/** Maximum size of a run that is forwarded to another node, so that it fits in an RPC frame with other messages. */
-const REMOTE_RUN_BYTES_MAX = 16 * 1024
 
 type RunServices = Services<'clock' | 'hlc' | 'router' | 'userProperties'>
 
@@ -44,8 +42,10 @@ export class Qos0Run implements PublicationSource {
     // An expiry interval must be reduced by the time that the message waits to be sent to another node.
     if (remote && view.messageExpirySeconds >= 0) return false
     const joins = this.#fanout === fanout && this.#end === view.frameStart && this.#buffer === view.buffer
-    const full = this.#count >= this.#client.quota.runMax || (remote && view.end - this.#start > REMOTE_RUN_BYTES_MAX)
+    const full =
+      this.#count >= this.#client.quota.runMax || (remote && view.end - this.#start > thresholds.remoteRunBytesMax)
     if (!joins || full) {
+      if (joins && this.#count < this.#client.quota.runMax) crossed('remoteRunBytesMax')
       this.deliver()
       this.#slot = slot
       this.#fanout = fanout

@@ -1,7 +1,7 @@
 import type { Message } from '../../model/message.ts'
+import { exceeds, THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
 
-/** Maximum number of topics that are tracked for one subscriber, besides those of the pages that wait. */
-export const LIVE_TOPICS_MAX = 10_000
+export const LIVE_TOPICS_MAX = THRESHOLD_DEFAULTS.liveTopicsMax
 
 /**
  * The timestamp of the latest live message on each topic, while a subscriber receives retained messages. It keeps an
@@ -17,7 +17,7 @@ export class LiveTopics extends Map<string, number> {
   note(topic: string, timestamp: number): string | null {
     if (timestamp <= (this.get(topic) ?? 0)) return null
     this.#setNewest(topic, timestamp)
-    if (this.size <= LIVE_TOPICS_MAX) return null
+    if (!exceeds('liveTopicsMax', this.size)) return null
     for (let left = this.size; left > 0; left--) {
       const [oldest, itsTimestamp] = this.entries().next().value!
       if (!this.#isKept(oldest)) {

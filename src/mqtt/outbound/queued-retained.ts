@@ -1,10 +1,9 @@
 import type { Message } from '../../model/message.ts'
+import { exceeds, reaches } from '../../model/thresholds.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 
-/** The bounds of the number of waiting messages. Between them, it follows the client's rate. */
+/** The number of waiting messages follows the client's rate, from this up to `thresholds.queuedRetainedMessagesMax`. */
 const MESSAGES_MIN = 128
-const MESSAGES_MAX = 4_096
-const BYTES_MAX = 8 * 1024 * 1024
 /** They may fill this part of the queue, so that they displace neither each other nor live messages. */
 const QUEUE_SHARE = 1 / 4
 /** Approximate size of a stored entry's fixed fields. */
@@ -39,10 +38,10 @@ export class QueuedRetained {
     if (this.length === 0) return true
     const [messages, bytes] = [queueMessagesMax * QUEUE_SHARE, queueBytesMax * QUEUE_SHARE]
     if (this.#others.messages >= messages || this.#others.bytes >= bytes) return true
-    return (
-      this.length < Math.min(Math.max(MESSAGES_MIN, window), MESSAGES_MAX, messages) &&
-      this.#bytes + bytesOf(message) <= Math.min(BYTES_MAX, bytes)
-    )
+    if (reaches('queuedRetainedMessagesMax', this.length)) return false
+    if (this.length >= Math.min(Math.max(MESSAGES_MIN, window), messages)) return false
+    const totalBytes = this.#bytes + bytesOf(message)
+    return !exceeds('queuedRetainedBytesMax', totalBytes) && totalBytes <= bytes
   }
 
   add(message: Message, filter: string): QueuedMessage {

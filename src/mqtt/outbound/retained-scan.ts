@@ -1,11 +1,13 @@
 import type { Message } from '../../model/message.ts'
+import { crossed, exceeds, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 
 /** Pages double from the first size to the largest, which is small enough that a read does not delay other clients. */
-export const FIRST_PAGE = { messagesMax: 256, bytesMax: 128 * 1024 }
+export const FIRST_PAGE = {
+  messagesMax: THRESHOLD_DEFAULTS.retainedPageMessages,
+  bytesMax: THRESHOLD_DEFAULTS.retainedPageBytes,
+}
 const LARGEST_PAGE = { messagesMax: 500, bytesMax: 512 * 1024 }
-/** The size of a first page that is read while an earlier filter is still being served. */
-const PREVIEW_BYTES = 16 * 1024
 
 export interface ScanSource {
   read(request: RetainPageRequest): Promise<RetainPage>
@@ -19,7 +21,7 @@ export class RetainedScan {
   hasMore = true
   readonly #source: ScanSource
   #left: number
-  #size = FIRST_PAGE
+  #size = { messagesMax: thresholds.retainedPageMessages, bytesMax: thresholds.retainedPageBytes }
   #after: Uint8Array | null = null
   #ahead: { page: Promise<RetainPage | null>; isRecent(): boolean } | null = null
 
@@ -39,8 +41,8 @@ export class RetainedScan {
     const isPreview = this.#after === null
     if (!isPreview) this.#grow()
     // A page has at least one message of any size, and many filters may wait. A large preview is therefore read again.
-    const page = this.#read(isPreview ? PREVIEW_BYTES : this.#size.bytesMax).then((read) =>
-      isPreview && (read.messages[0]?.payload.length ?? 0) > PREVIEW_BYTES ? null : read,
+    const page = this.#read(isPreview ? thresholds.retainedPreviewBytes : this.#size.bytesMax).then((read) =>
+      isPreview && exceeds('retainedPreviewBytes', read.messages[0]?.payload.length ?? 0) ? null : read,
     )
     // `next` reports a failure, unless the subscription ends first.
     page.catch(() => {})
@@ -54,6 +56,7 @@ export class RetainedScan {
     this.#after = next
     this.#left -= messages.length
     this.hasMore = next !== null && this.#left > 0
+    if (this.hasMore && messages.length >= thresholds.retainedPageMessages) crossed('retainedPageMessages')
     return messages
   }
 

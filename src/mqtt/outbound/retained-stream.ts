@@ -4,6 +4,7 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import { type Feed, type FeedEntry, StorageWindow } from '../../inbox/index.ts'
 import type { Message, QoS } from '../../model/message.ts'
 import { QueueFull } from '../../model/refusals.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import { topicMatches } from '../../model/topic.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 import type { RateQuota } from '../../tenant/index.ts'
@@ -13,12 +14,10 @@ import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { Services } from '../services.ts'
 import type { Outbound } from '../session/outbound.ts'
 import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
-import { LIVE_TOPICS_MAX, LiveTopics } from './live-topics.ts'
+import { LiveTopics } from './live-topics.ts'
 import { QueuedRetained } from './queued-retained.ts'
 import { FIRST_PAGE, RetainedScan } from './retained-scan.ts'
 
-/** Maximum waiting filters whose first page is read ahead. */
-const FILTERS_AHEAD_MAX = 32
 /**
  * Longest pause between retries of reading or queueing retained messages. The retries end when the subscription or the
  * connection does.
@@ -264,7 +263,8 @@ export class RetainedStream {
     for (const [filter, job] of this.#jobs) {
       this.#jobs.delete(filter)
       this.#current = filter
-      this.#readFiltersAhead(Math.min(finished++, FILTERS_AHEAD_MAX))
+      if (Math.min(finished, this.#jobs.size) > thresholds.filtersAheadMax) crossed('filtersAheadMax')
+      this.#readFiltersAhead(Math.min(finished++, thresholds.filtersAheadMax))
       try {
         await this.#stream(job)
       } catch (error) {
@@ -291,7 +291,7 @@ export class RetainedStream {
     const read = (request: RetainPageRequest) => this.#readPage(job, request)
     // A page may be sent only while all live messages that have followed its read are still tracked.
     const watch = () => {
-      const updatesMax = this.#liveUpdates + LIVE_TOPICS_MAX / 2
+      const updatesMax = this.#liveUpdates + thresholds.liveTopicsMax / 2
       return () => this.#liveUpdates < updatesMax
     }
     job.scan = new RetainedScan(

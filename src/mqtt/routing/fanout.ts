@@ -1,6 +1,7 @@
 import { countQueues, countStored, type MatchedInbox, type TopicEntry } from '../../dist/index.ts'
 import type { InsertTarget, RepeatFilter } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { crossed, reaches } from '../../model/thresholds.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import type { CleanBroadcasts } from './clean-broadcasts.ts'
 import type { LocalTable, MessageWatch } from './local-table.ts'
@@ -19,12 +20,6 @@ const FANOUT_BYTES = 400
 const TARGET_BYTES = 110
 const OVERLAPPING_BYTES = 24
 const WITHHELD_BYTES = 12
-
-/**
- * A topic with at least this many subscribers and other receivers counts as expensive to deliver to ({@link
- * Fanout.wide}).
- */
-const WIDE = 1_000
 
 /** The empty list that all topics share. A fleet has several topics per device, and most of their lists are empty. */
 const NONE: readonly never[] = []
@@ -131,7 +126,7 @@ export class Fanout {
     this.localOnly = !remote && this.transientOnly
     this.mayForward = remote || entry.groups.length > 0 || countQueues(entry) > 0
     this.empty = this.localOnly && this.targets.length === 0
-    this.wide = this.localCount + countQueues(entry) + entry.groups.length >= WIDE
+    this.wide = reaches('wideFanout', this.localCount + countQueues(entry) + entry.groups.length)
     this.overlaps = entry.inboxes.some(hasOverlap)
     const same = entry.groups.length === 0 && !entry.inboxes.some(({ noLocal }) => noLocal)
     this.inserts = same ? [null, null, null, null, null, null] : null
@@ -140,6 +135,7 @@ export class Fanout {
   #addLocal(entry: FanoutEntry, filters: readonly string[], table: LocalTable): void {
     const sizeOf = (filter: string) => table.subscribers(entry.tenant, filter)?.size ?? 0
     if (filters.some((filter) => sizeOf(filter) > (table.broadcasts?.listedMax ?? Infinity))) {
+      crossed('broadcastCleanSessionsMax')
       this.broadcastFilters = filters
       this.localCount = filters.reduce((sum, filter) => sum + sizeOf(filter), 0)
       return

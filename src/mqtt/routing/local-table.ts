@@ -4,6 +4,7 @@ import { RepeatFilter } from '../../inbox/index.ts'
 import { FilterIndex } from '../../model/filter-index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { QoS } from '../../model/message.ts'
+import { reaches } from '../../model/thresholds.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
 import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.ts'
 import { type CleanBroadcastParts, CleanBroadcasts } from './clean-broadcasts.ts'
@@ -23,11 +24,6 @@ export function firstRouteOf(nodeIncarnation: number): number {
  * then adds them again, this many at a time.
  */
 const RENEW_SLICE = 1_000
-/**
- * Maximum concurrent route removals. Thousands of clients may disconnect together, and new subscriptions must not wait
- * behind them.
- */
-const REMOVALS_MAX = 500
 
 /**
  * Reports whether any event listener wants an event for every delivered message. The event bus implements this
@@ -410,7 +406,7 @@ export class LocalTable {
    * failure is retried later.
    */
   #updateInBackground(route: NodeRouteName): void {
-    if (this.#removalsInFlight >= REMOVALS_MAX) {
+    if (reaches('routeRemovalsMax', this.#removalsInFlight)) {
       this.#deferred.set(routeName(route), route)
       return
     }

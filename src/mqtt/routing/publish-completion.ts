@@ -1,9 +1,9 @@
 import type { Dedup, WhenFull } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainReservation } from '../../retain/index.ts'
 import type { BackpressureReason } from '../connection/backpressure.ts'
-import { LIGHT_WRITES_MAX } from './heavy-publishes.ts'
 import type { ReadResult, StoredSizes } from './retain-admission.ts'
 import type { TenantBackpressure } from './tenant-backpressure.ts'
 
@@ -152,8 +152,11 @@ export class PublishCompletion {
     const { source } = this.context
     const backlog = this.#backlog
     this.#writes += commands
-    const surplus = Math.min(commands, this.#writes - LIGHT_WRITES_MAX)
-    if (surplus > 0) backlog.heavy.add(tenant, surplus)
+    const surplus = Math.min(commands, this.#writes - thresholds.lightWritesMax)
+    if (surplus > 0) {
+      crossed('lightWritesMax')
+      backlog.heavy.add(tenant, surplus)
+    }
     if (source === undefined) return surplus > 0 ? () => backlog.heavy.remove(tenant, surplus) : ignore
     const size = commands + (bytes >> 10)
     let reason: BackpressureReason | null = backlog.add(tenant, size) ? 'tenant-writes' : null

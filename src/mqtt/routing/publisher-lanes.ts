@@ -2,10 +2,8 @@ import { Fifo } from '../../base/collections/fifo.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import type { QueueFull } from '../../model/refusals.ts'
+import { reaches } from '../../model/thresholds.ts'
 import type { BroadcastMessage } from './session-broadcasts.ts'
-
-/** Maximum messages that share one walk. Each slice delivers them all in one step. */
-const SHARING_MAX = 32
 
 type Sender = Pick<Message, 'publisher' | 'topic'>
 
@@ -135,9 +133,10 @@ export class PublisherLanes {
  * join in the step that began the broadcast, because its sessions are then still theirs.
  */
 function releaseSharers(lane: Lane, topic: string): void {
-  for (let count = 1; count < SHARING_MAX && lane.shared !== null; count++) {
+  for (let count = 1; lane.shared !== null; count++) {
     const next = lane.waiting.peek()
     if (typeof next !== 'object' || next.message.qos > 0 || next.message.retain || next.message.topic !== topic) return
+    if (reaches('walkMessagesMax', count)) return
     lane.waiting.shift()
     next.end(null)
   }

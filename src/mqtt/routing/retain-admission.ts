@@ -3,11 +3,10 @@ import { type BrokerError, errorMessage } from '../../base/errors.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { MessageBarred } from '../../model/refusals.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import { type Retain, RetainFull, type RetainStats, retainedBytes } from '../../retain/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 
-/** A process may have this part of a tenant's free space in flight without reading the store. */
-const UNCHECKED_PART = 0.01
 const TENANTS_MAX = 65_536
 
 /** The bytes that topics take in the store, by topic. A topic that is absent counts as new. */
@@ -55,7 +54,8 @@ export class RetainAdmission {
     read.storedSizes = undefined
     if (storedSizes instanceof Error) return storedSizes
     if (storedSizes !== undefined) return this.#excess(tenant, messages, storedSizes) ?? storedSizes
-    if (this.#exceeded(tenant, messages, ALL_NEW, UNCHECKED_PART) === null) return ALL_NEW
+    if (this.#exceeded(tenant, messages, ALL_NEW, thresholds.uncheckedQuotaPart) === null) return ALL_NEW
+    crossed('uncheckedQuotaPart')
     return this.#read(tenant, messages).then(
       (sizes) => {
         read.storedSizes = sizes

@@ -21,6 +21,7 @@ import { WriteWindow } from '../../kv/flow/write-window.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { MessageBarred } from '../../model/refusals.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { PublishDecision } from '../../plugin/index.ts'
 import type { Retain, RetainResult } from '../../retain/index.ts'
 import { publishRates, storageRates } from '../../tenant/index.ts'
@@ -33,7 +34,7 @@ import { DeferredPublishes } from './deferred-publishes.ts'
 import { deliverLocal } from './deliver.ts'
 import { Dispatcher, type DispatcherParts, type MessageTap } from './dispatcher.ts'
 import type { Fanout } from './fanout.ts'
-import { LIGHT_WRITES_MAX, SURPLUS_LIMIT } from './heavy-publishes.ts'
+import { SURPLUS_LIMIT } from './heavy-publishes.ts'
 import { ORIGINS, type Origin, type OriginName } from './origins.ts'
 import { asOrdinary, ownerOf } from './owned-prefixes.ts'
 import { Publication, type PublicationSource, packetBytes } from './publication.ts'
@@ -101,7 +102,10 @@ export class Router {
     this.topics = new Topics(parts)
     this.limits = new CurrentLimits(parts)
     this.#rules = new RuleRunner(parts, this.topics)
-    this.#heavy = new WriteWindow(parts.clock, parts.scheduler, SURPLUS_LIMIT)
+    this.#heavy = new WriteWindow(parts.clock, parts.scheduler, {
+      ...SURPLUS_LIMIT,
+      writesMax: thresholds.surplusWritesMax,
+    })
     this.checkRuled = this.#rules.check
     this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
     this.liveBarrier = new LiveBarrier(parts.clock, parts.cluster)
@@ -236,13 +240,16 @@ export class Router {
   /** Holds a publisher, and returns true, if its next message is heavy and must wait for earlier writes. */
   holdsBack(tenant: TenantId, topic: string, source: Source): boolean {
     if (!this.#heavy.isFull(tenant) || !this.#isHeavy(tenant, topic)) return false
+    crossed('surplusWritesMax')
     source.hold('heavy-publish')
     this.#heavy.wait(tenant, () => source.release('heavy-publish'))
     return true
   }
 
   #isHeavy(tenant: TenantId, topic: string): boolean {
-    return this.topics.hasRules(tenant, topic) || countStored(this.topics.match(tenant, topic)) > LIGHT_WRITES_MAX
+    return (
+      this.topics.hasRules(tenant, topic) || countStored(this.topics.match(tenant, topic)) > thresholds.lightWritesMax
+    )
   }
 
   collect(sink: MetricSink): void {

@@ -5,10 +5,11 @@ import type { EventBus } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { MessageRefused } from '../../model/refusals.ts'
+import { thresholds } from '../../model/thresholds.ts'
 import { type Publication, packetBytes } from './publication.ts'
 import type { PublishContext } from './publish-completion.ts'
 import type { MessageCheck, Ruling } from './rows.ts'
-import { type CachedMove, TOPIC_BYTES_MAX, type TopicSlot } from './topic-cache.ts'
+import type { CachedMove, TopicSlot } from './topic-cache.ts'
 import type { Topics, TopicsParts } from './topics.ts'
 
 /** An upper bound on the bytes of a PUBLISH packet besides its topic, forwarded properties and payload. */
@@ -63,7 +64,7 @@ export class RuleRunner {
     this.#countTime(tenant, startMs)
     // A pooled buffer would keep its whole pool alive in the cache.
     const bytes = new Uint8Array(Buffer.from(move.topic))
-    return bytes.length > TOPIC_BYTES_MAX ? null : { topic: move.topic, count: move.count, bytes }
+    return bytes.length > thresholds.cachedTopicBytesMax ? null : { topic: move.topic, count: move.count, bytes }
   }
 
   #packetBytesMax(tenant: TenantId): number {

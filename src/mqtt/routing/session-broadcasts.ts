@@ -11,12 +11,9 @@ import { WriteWindow } from '../../kv/flow/write-window.ts'
 import { BROADCAST_SIZES, type BroadcastSizes } from '../../model/broadcast.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { isOverQuota, QueueFull } from '../../model/refusals.ts'
+import { crossed, reaches, thresholds } from '../../model/thresholds.ts'
 import { SURPLUS_LIMIT } from './heavy-publishes.ts'
 
-/** The slices in flight of one broadcast. A second one is replicated while the first is applied. */
-const OWN_SLICES_MAX = 3
-/** The slices in flight of all broadcasts. Their writes stay below the limit that holds back heavy publishes. */
-const ALL_SLICES = { writesMax: 6, stalledMs: SURPLUS_LIMIT.stalledMs }
 const WINDOW = 'broadcasts'
 
 export interface BroadcastMessage {
@@ -65,7 +62,10 @@ export class SessionBroadcasts {
     this.#dist = dist
     this.#scheduler = scheduler
     this.#slice = broadcastSizes.slice
-    this.#window = new WriteWindow(clock, scheduler, ALL_SLICES)
+    this.#window = new WriteWindow(clock, scheduler, {
+      writesMax: thresholds.allSlicesMax,
+      stalledMs: SURPLUS_LIMIT.stalledMs,
+    })
   }
 
   /** Its first slice is sent in a later step. */
@@ -88,9 +88,10 @@ export class SessionBroadcasts {
       broadcast.walk.close()
       for (const message of broadcast.messages) message.ended(job.error)
       broadcast.ended()
-    } else if (job.inFlight < OWN_SLICES_MAX) {
+    } else if (!reaches('ownSlicesMax', job.inFlight)) {
       job.isWaiting = true
       const resume = () => {
+        if (this.#window.isFull(WINDOW)) crossed('allSlicesMax')
         this.#turns.push(job)
         this.#window.wait(WINDOW, this.#takeTurn)
       }
@@ -116,6 +117,7 @@ export class SessionBroadcasts {
     this.#window.add(WINDOW, 1)
     const { walk, messages } = job.broadcast
     const sessions = walk.next(this.#slice)
+    if (!walk.isDone) crossed('broadcastSlice')
     let unfinished = messages.length
     const done = (error: Error | null) => {
       this.#record(job, error)

@@ -5,9 +5,11 @@
  * (bench/micro/codec.ts). The cache is four-way set-associative, and a miss takes the slow path. It holds only topics
  * that passed {@link checkTopicName}, so a hit needs no validation.
  */
+
 import { hashBytes } from '../../base/bytes/hash.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { exceeds, THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
 import { hasControlCharacters } from '../codec/index.ts'
 import type { Move, TopicPrefix } from './rows.ts'
 
@@ -15,8 +17,7 @@ import type { Move, TopicPrefix } from './rows.ts'
 const SLOTS = 1 << 15
 const WAYS = 4
 const SET_MASK = (SLOTS - 1) & ~(WAYS - 1)
-/** Maximum length in bytes of a cached topic. Longer topics are not cached. */
-export const TOPIC_BYTES_MAX = 256
+export const TOPIC_BYTES_MAX = THRESHOLD_DEFAULTS.cachedTopicBytesMax
 
 export interface CachedMove extends Move {
   bytes: Uint8Array
@@ -90,7 +91,7 @@ export class TopicCache {
       move: undefined,
       hasControlCharacters: hasControlCharacters(entry.topic),
     }
-    if (end - start > TOPIC_BYTES_MAX) return slot
+    if (exceeds('cachedTopicBytesMax', end - start)) return slot
     const hash = hashBytes(buffer, start, end)
     const set = hash & SET_MASK
     let at = set + (this.misses & (WAYS - 1))

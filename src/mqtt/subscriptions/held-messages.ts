@@ -1,9 +1,9 @@
 import { FilterIndex } from '../../model/filter-index.ts'
 import type { Message } from '../../model/message.ts'
+import { THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
 import { type Collected, collectedBytes } from './pending-subscriptions.ts'
 
-/** Maximum time that live messages wait for the retained messages of their subscription. */
-export const HOLD_MS_MAX = 250
+export const HOLD_MS_MAX = THRESHOLD_DEFAULTS.retainedHoldMsMax
 
 export interface HoldOwner {
   deliver(collected: Collected): void

@@ -2,6 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import { remainingExpirySeconds } from '../../model/message.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import { isShared } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
@@ -11,7 +12,7 @@ import { Publication } from '../routing/publication.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { FilterMap } from './filter-map.ts'
-import { HeldMessages, HOLD_MS_MAX } from './held-messages.ts'
+import { HeldMessages } from './held-messages.ts'
 import { type Collected, PendingSubscriptions } from './pending-subscriptions.ts'
 import { type MembershipServices, QueueMembership } from './queue-membership.ts'
 import { groupOf } from './session-routes.ts'
@@ -169,7 +170,10 @@ export class TransientSubscriptions implements Subscriptions {
         this.#activate(filters)
       },
     })
-    this.#cancelHoldTimer = this.#services.clock.after(HOLD_MS_MAX, () => held.release())
+    this.#cancelHoldTimer = this.#services.clock.after(thresholds.retainedHoldMsMax, () => {
+      crossed('retainedHoldMsMax')
+      held.release()
+    })
     this.#sender.held = held
     return held
   }

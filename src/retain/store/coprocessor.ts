@@ -10,6 +10,7 @@ import { isTenantRemoval, type TenantRemoval, withTenantRemoval } from '../../kv
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { isPresenceState } from '../../model/presence.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import {
   type ClearCommand,
   decodeCommands,
@@ -92,14 +93,11 @@ export type RetainQueryResult =
 export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>
 
 /**
- * Limits the work of one query for retained messages, so that it takes about 3 ms on RocksDB for any filter, or 1 ms in
- * memory (bench/micro/retain.ts). Work is counted in units: 1 for stepping to the next key, 1 for returning a message,
- * and {@link SEEK_COST} for a seek. On RocksDB a step takes 3 us and a seek 30 us.
+ * The work of a query is counted in units, up to `thresholds.retainQueryCostMax`: 1 for stepping to the next key, 1 for
+ * returning a message, and {@link SEEK_COST} for a seek. On RocksDB a step takes 3 us and a seek 30 us.
  */
-const QUERY_COST_MAX = 1_000
 const MESSAGE_COST = 1
 const SEEK_COST = 12
-const ANSWER_MESSAGES_MAX = 500
 const ANSWER_BYTES_MAX = 1024 * 1024
 /** Maximum number of stored topics that one command scans while it clears a tenant's retained messages. */
 const PURGE_SLOTS_MAX = 250
@@ -405,7 +403,7 @@ function match(
   let counted = 0
   const page = (next: Uint8Array | null): RetainQueryResult =>
     count ? { type: 'page', messages, next, counted } : { type: 'page', messages, next }
-  const messagesMax = Math.min(request.messagesMax, ANSWER_MESSAGES_MAX)
+  const messagesMax = Math.min(request.messagesMax, thresholds.retainQueryMessagesMax)
   const bytesMax = Math.min(request.bytesMax, ANSWER_BYTES_MAX)
   let bytes = 0
   let cost = 0
@@ -414,7 +412,10 @@ function match(
     try {
       for (let found = cursor.next(); found; ) {
         const { key } = cursor
-        if (cost >= QUERY_COST_MAX) return page(key.slice())
+        if (cost >= thresholds.retainQueryCostMax) {
+          crossed('retainQueryCostMax')
+          return page(key.slice())
+        }
         const behind = afterUsageIndex(key)
         const verdict = behind === null ? matcher.visit(key) : 'seek'
         if (verdict === 'done') return page(null)
@@ -427,10 +428,16 @@ function match(
         if (isMatch && count) counted++
         else if (isMatch) {
           bytes += slotBytes(key, cursor.value)
-          if (messages.length > 0 && bytes > bytesMax) return page(key.slice())
+          if (messages.length > 0 && bytes > bytesMax) {
+            if (bytes > thresholds.retainedPageBytes) crossed('retainedPageBytes')
+            return page(key.slice())
+          }
           messages.push(readSlotMessage(key, cursor.value))
           cost += MESSAGE_COST
-          if (messages.length >= messagesMax) return page(keyAfter(key))
+          if (messages.length >= messagesMax) {
+            if (messagesMax < request.messagesMax) crossed('retainQueryMessagesMax')
+            return page(keyAfter(key))
+          }
           const sibling = levels?.afterChild(key) ?? null
           if (sibling !== null) {
             found = cursor.seek(sibling)

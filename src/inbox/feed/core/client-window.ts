@@ -1,9 +1,9 @@
+import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../../model/thresholds.ts'
 import { ClientActivity, STALL_MS } from './client-activity.ts'
 
 /** A message should wait about this many ms at the client before its job begins. */
 const WAIT_MS = 2_000
-/** The limit of a new connection. */
-export const FIRST_LIMIT = 32
+export const FIRST_LIMIT = THRESHOLD_DEFAULTS.firstWindowLimit
 const LIMIT_MIN = 4
 /** The largest factor by which one measurement raises the limit. */
 const GROWTH_MAX = 16
@@ -53,7 +53,7 @@ export class ClientWindow {
   opening: (typeof OPENING)['alone']
   /** While the queue is filling: the ms of work that the client may hold. Otherwise 0. */
   pressedMs = 0
-  #limit = FIRST_LIMIT
+  #limit = thresholds.firstWindowLimit
   /** The raised limit during a probe, or 0. */
   #probed = 0
   #probedMs = 0
@@ -73,6 +73,7 @@ export class ClientWindow {
   /** @param inFlight includes this message */
   sent(id: number, inFlight: number, nowMs: number): void {
     this.activity.sent(id, inFlight, nowMs)
+    if (inFlight === thresholds.firstWindowLimit) crossed('firstWindowLimit')
     if (inFlight < Math.max(this.#limit, this.activity.batch)) return
     this.#timed ??= new Map()
     this.#timed.set(id, { sentMs: nowMs, inFlight, acknowledged: this.#acknowledged })
@@ -118,7 +119,7 @@ export class ClientWindow {
   #factor({ inFlight, acknowledged }: Timed, latencyMs: number, jobMs: number): number {
     // Long jobs vary by more than `WAIT_MS`, and that must not count as waiting.
     const targetMs = jobMs + Math.max(WAIT_MS, jobMs)
-    const growth = 2 * inFlight <= FIRST_LIMIT ? 2 : this.opening.growth
+    const growth = 2 * inFlight <= thresholds.firstWindowLimit ? 2 : this.opening.growth
     const hasOvertaken = this.#acknowledged - acknowledged < inFlight / 2
     // One short job that has overtaken most of the window does not make the client fast.
     const factorMax = latencyMs < WAIT_MS / 2 && !hasOvertaken ? GROWTH_MAX : growth

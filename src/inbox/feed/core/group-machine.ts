@@ -12,10 +12,12 @@
  *
  * Hot path (benchmark: `consumers drain-group`): `assigned` and `acknowledge` allocate no effect.
  */
+
 import { assert } from '../../../base/assert.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { BY_PUBLISHER, type OrderBy } from '../../../model/group-order.ts'
 import type { Message, QoS } from '../../../model/message.ts'
+import { crossed } from '../../../model/thresholds.ts'
 import type { DeclineReason, FeedEntry, SessionHandle } from '../../contract.ts'
 import type { FailedDelivery, MemberFailCommand } from '../../dead-letters/store/types.ts'
 import { conflict } from '../../errors.ts'
@@ -255,7 +257,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (!this.isOnline) return
     if (timer === 'check') this.#checkDemand(nowMs)
     else if (timer === 'silence') this.#checkSilence()
-    else this.#batch.release(Number.POSITIVE_INFINITY)
+    else {
+      crossed('groupQos0HoldMsMax')
+      this.#batch.release(Number.POSITIVE_INFINITY)
+    }
   }
 
   // Opening

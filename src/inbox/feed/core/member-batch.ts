@@ -1,12 +1,7 @@
+import { thresholds } from '../../../model/thresholds.ts'
 import type { FeedEntry } from '../../contract.ts'
 import type { Outbox } from './effects.ts'
 import { HeldQos0 } from './held-qos0.ts'
-
-/**
- * Maximum time in ms that a QoS 0 message waits for an earlier queued message to be delivered. The wait is bounded
- * because that message may have been reassigned to another group member.
- */
-const HOLD_MS_MAX = 2_000
 
 /** The entries that a member sends next, in order. Unstored QoS 0 messages join them behind the entries they follow. */
 export class MemberBatch {
@@ -34,6 +29,6 @@ export class MemberBatch {
       this.#outbox.wantsRun = true
       this.#outbox.stopTimer('hold')
     }
-    if (this.qos0.length > 0) this.#outbox.startTimer('hold', HOLD_MS_MAX)
+    if (this.qos0.length > 0) this.#outbox.startTimer('hold', thresholds.groupQos0HoldMsMax)
   }
 }

@@ -1,3 +1,4 @@
+import { crossed, thresholds } from '../../../model/thresholds.ts'
 import { ASSIGN_MAX } from '../../groups/store/group-entries.ts'
 import type { MemberDemand } from '../../groups/store/types.ts'
 import { AckTimeout } from './ack-timeout.ts'
@@ -6,11 +7,6 @@ import type { Consumer } from './consumer.ts'
 import type { FeedEnvironment, FeedSettings } from './machine.ts'
 import { MemberWindow } from './member-window.ts'
 
-/**
- * The number of acknowledged messages at which they are deleted from the queue without waiting for the timer, unless
- * more are still unacknowledged. They are also deleted early once they reach a quarter of the member's credit.
- */
-const TRIM_MIN = 64
 /** A trim assigns a bounded number of new entries, so it never waits for more than this many acknowledgements. */
 const TRIM_MAX = 512
 /** Interval in ms at which a member that holds messages is checked for a change of speed. */
@@ -113,7 +109,10 @@ export class Demand {
     if (count === 0) return false
     // A commit costs as much as hundreds of entries, so a member that has enough of them waits for a full batch.
     if (this.window.fetched.length >= ASSIGN_MAX) return count >= ASSIGN_MAX
-    return (count >= TRIM_MIN && count >= this.#assigned.size / 2) || count >= Math.min(TRIM_MAX, this.credit / 4)
+    if (count >= Math.min(TRIM_MAX, this.credit / 4)) return true
+    if (count < thresholds.memberTrimMin || count < this.#assigned.size / 2) return false
+    crossed('memberTrimMin')
+    return true
   }
 
   /** Returns the delay until the next check, or null for an idle member, which has no timer. */

@@ -1,10 +1,10 @@
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
 import { messageBytes } from '../../../model/message.ts'
+import { thresholds } from '../../../model/thresholds.ts'
 import type { FeedEntry } from '../../contract.ts'
 import type { MemberDemand } from '../../groups/store/types.ts'
 import { SEQUENCES_MAX } from '../../queue/store/queue-entry-codec.ts'
 import { STALL_MS } from './client-activity.ts'
-import { FIRST_LIMIT } from './client-window.ts'
 import type { Consumer } from './consumer.ts'
 import { availableBytes, ENTRY_BYTES, ReadAhead } from './read-ahead.ts'
 
@@ -54,7 +54,7 @@ export class MemberWindow {
   takeSurplus(nowMs: number, isOrdered: boolean): number[] {
     if (isOrdered && !this.#isSilent(nowMs)) return []
     const ahead = this.#ahead(nowMs)
-    const tolerated = this.#isSilent(nowMs) ? 0 : 4 * ahead + FIRST_LIMIT
+    const tolerated = this.#isSilent(nowMs) ? 0 : 4 * ahead + thresholds.firstWindowLimit
     return this.fetched.length > tolerated ? this.fetched.truncate(ahead) : []
   }
 

@@ -1,9 +1,8 @@
 import { Fifo } from '../../../base/collections/fifo.ts'
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
+import { thresholds } from '../../../model/thresholds.ts'
 import type { FeedEntry } from '../../contract.ts'
 
-/** Maximum memory of the entries that one feed holds ahead of its consumer. It is at most a quarter of the budget. */
-const FEED_BYTES_MAX = 8 * 1024 * 1024
 /** Approximate memory of a decoded entry, without its stored bytes. */
 export const ENTRY_BYTES = 400
 
@@ -18,7 +17,7 @@ export interface SizedEntry {
  */
 export function availableBytes(budget: ReadBudget, heldBytes: number, window: number): number {
   const sharedMax = window > 0 ? budget.queueBytesMax : budget.queueBytesMax / 2
-  return Math.min(Math.min(FEED_BYTES_MAX, budget.bytesMax / 4) - heldBytes, sharedMax - budget.queueBytes)
+  return Math.min(Math.min(thresholds.feedBytesMax, budget.bytesMax / 4) - heldBytes, sharedMax - budget.queueBytes)
 }
 
 /** Entries that wait in memory for a consumer, and count against the budget. */

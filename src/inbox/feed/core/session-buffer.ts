@@ -1,8 +1,6 @@
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
+import { crossed, thresholds } from '../../../model/thresholds.ts'
 import { availableBytes, ReadAhead, type SizedEntry } from './read-ahead.ts'
-
-/** A feed may always keep this many newly appended entries, if the budget allows. That saves reading a burst back. */
-const APPENDED_MIN = 1_024
 
 /**
  * The unsent entries of a session's queue that are in memory.
@@ -33,8 +31,9 @@ export class SessionBuffer {
   offer(sized: SizedEntry, window: number): void {
     const { length, bytes } = this.#appended
     if (length > 0 && sized.entry.sequence !== this.firstAppended + length) return
-    if (length >= Math.max(APPENDED_MIN, window)) return
+    if (length >= Math.max(thresholds.feedAppendedMin, window)) return crossed('feedAppendedMin')
     if (sized.bytes <= availableBytes(this.#budget, bytes + this.ready.bytes, window)) this.#appended.push(sized)
+    else if (sized.bytes + bytes + this.ready.bytes > thresholds.feedBytesMax) crossed('feedBytesMax')
   }
 
   /** Makes the appended entries ready that follow `loadedUpTo`, up to `window`. Returns the new `loadedUpTo`. */

@@ -13,7 +13,9 @@
  * Hot path (benchmark: `persistent`, online): a message that was just queued is passed on without a storage read.
  * `grown` and `acknowledge` allocate no effect.
  */
+
 import { assert } from '../../../base/assert.ts'
+import { crossed, thresholds } from '../../../model/thresholds.ts'
 import type { FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
 import type { TrimCommand } from '../../queue/store/types.ts'
@@ -37,21 +39,6 @@ import {
 import { QueueCursor } from './queue-cursor.ts'
 import { availableBytes, ENTRY_BYTES, type SizedEntry } from './read-ahead.ts'
 import { SentEntries } from './sent-entries.ts'
-import { STORAGE_WINDOW_MAX } from './storage-window.ts'
-
-/** Maximum number of entries and of bytes in one read from a session's stored queue. */
-const PAGE_ENTRIES = 1_024
-const PAGE_BYTES = 1024 * 1024
-/** Another node may always push this many entries of a session ahead of their delivery to the client. */
-const PUSHED_ENTRIES = 512
-/**
- * This many acknowledged messages are deleted without waiting for the timer. The sooner a message is deleted, the less
- * likely it is to be written to the queue on disk.
- */
-const TRIM_ENTRIES = 64
-
-/** After a client has been silent for this many ms, the feed frees the memory of its read-ahead. */
-const PAUSED_MS = 2_000
 
 type State =
   /** The feed waits for the queue's position. */
@@ -227,9 +214,10 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
 
   /** Ends a run of a feed whose updates come from another node. */
   allowPushes(nowMs: number): void {
-    const ahead = Math.max(PUSHED_ENTRIES, this.#lazySent?.consumer.storage.size(nowMs) ?? 0)
+    const ahead = Math.max(thresholds.feedPushedEntries, this.#lazySent?.consumer.storage.size(nowMs) ?? 0)
     const upTo = this.#cursor.next - 1 + ahead
     if (this.#state !== 'open' || upTo - this.#allowed < ahead / 2) return
+    if (this.#allowed > 0 && this.#cursor.tail > this.#allowed) crossed('feedPushedEntries')
     this.#allowed = upTo
     this.outbox.push({ type: 'allow', upTo })
   }
@@ -240,8 +228,11 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     const { consumer, trims } = this.#sent
     const size = this.#windowSize(nowMs)
     const lowWater = (cursor.tail > cursor.window ? size : Math.min(this.#width, size)) / 2
-    const isTrimDue = cursor.reserved < lowWater || trims.waiting >= TRIM_ENTRIES || this.#hasLagChanged
-    if (isTrimDue && trims.state === 'idle') this.#trim(nowMs)
+    const isTrimDue = cursor.reserved < lowWater || trims.waiting >= thresholds.trimEntries || this.#hasLagChanged
+    if (isTrimDue && trims.state === 'idle') {
+      if (trims.waiting >= thresholds.trimEntries) crossed('trimEntries')
+      this.#trim(nowMs)
+    }
     if (consumer.inFlight.size === 0) this.#lag?.starved()
     if (!cursor.hasUnsent) return
     // A silent client's exemption is left to the slower timer.
@@ -272,17 +263,20 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     const ahead = Math.max(FIRST_WINDOW, window)
     if (to < from || ready.length > ahead / 2 || this.#isPaused(nowMs)) return null
     const credit = ready.length === 0 && this.#sent.hasCredit() ? limit - inFlight.size : 0
-    if (availableBytes(this.#environment.budget, ready.bytes, window) >= PAGE_BYTES + PAGE_ENTRIES * ENTRY_BYTES) {
-      return { from, to, limit: Math.min(PAGE_ENTRIES, credit + ahead - ready.length), bytesMax: PAGE_BYTES }
+    const { feedPageEntries, feedPageBytes } = thresholds
+    const available = availableBytes(this.#environment.budget, ready.bytes, window)
+    if (available >= feedPageBytes + feedPageEntries * ENTRY_BYTES) {
+      return { from, to, limit: Math.min(feedPageEntries, credit + ahead - ready.length), bytesMax: feedPageBytes }
     }
-    const bytesMax = Math.min(PAGE_BYTES, this.#sent.freeBytes)
-    return credit === 0 ? null : { from, to, limit: Math.min(PAGE_ENTRIES, credit), bytesMax }
+    const bytesMax = Math.min(feedPageBytes, this.#sent.freeBytes)
+    return credit === 0 ? null : { from, to, limit: Math.min(feedPageEntries, credit), bytesMax }
   }
 
   pageRead(response: InboxQueryResult, nowMs: number): void {
     this.#cursor.isReading = false
     if (this.#state !== 'open' || !isResult(response, 'entries')) return
     const dropped = this.#cursor.load(response)
+    countFullPage(response.values)
     // Without the feature gate, the window crosses dropped entries in steps. Counting them makes the steps grow.
     if (!this.#environment.isOpen('delivery-windows')) this.#sent.consumer.storage.consumed(dropped, nowMs)
     this.outbox.push({ type: 'run' })
@@ -404,7 +398,9 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   }
 
   #isPaused(nowMs: number): boolean {
-    return !this.#sent.hasCredit() && this.#sent.consumer.client.silenceMs(nowMs) >= PAUSED_MS
+    if (this.#sent.hasCredit() || this.#sent.consumer.client.silenceMs(nowMs) < thresholds.feedPausedMs) return false
+    crossed('feedPausedMs')
+    return true
   }
 
   // Acknowledging and trimming
@@ -445,7 +441,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   #windowSize(nowMs: number): number {
     const { storage, usualLimit } = this.#sent.consumer
     const wanted = Math.max(FIRST_WINDOW, 2 * usualLimit, storage.size(nowMs))
-    return Math.min(wanted, STORAGE_WINDOW_MAX, reservableOf(this.#messagesMax))
+    if (Math.min(wanted, this.#backlog) > thresholds.storageWindowMax) crossed('storageWindowMax')
+    return Math.min(wanted, thresholds.storageWindowMax, reservableOf(this.#messagesMax))
   }
 
   #trim(nowMs: number): void {
@@ -517,4 +514,12 @@ function isResult<Type extends string>(
   type: Type,
 ): result is Extract<InboxQueryResult, { type: Type }> {
   return typeof result === 'object' && result !== null && 'type' in result && result.type === type
+}
+
+/** Counts a page of the queue that has ended at one of its limits. */
+function countFullPage(values: readonly Uint8Array[]): void {
+  if (values.length >= thresholds.feedPageEntries) crossed('feedPageEntries')
+  let bytes = 0
+  for (const value of values) bytes += value.length
+  if (bytes >= thresholds.feedPageBytes) crossed('feedPageBytes')
 }

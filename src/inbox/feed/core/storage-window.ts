@@ -1,5 +1,6 @@
-/** Maximum entries that a feed takes from its range ahead of the consumer. */
-export const STORAGE_WINDOW_MAX = 8_192
+import { THRESHOLD_DEFAULTS, thresholds } from '../../../model/thresholds.ts'
+
+export const STORAGE_WINDOW_MAX = THRESHOLD_DEFAULTS.storageWindowMax
 /** The window holds the consumption of this many periods, so an exhausted window also grows by this factor. */
 const PERIODS = 8
 /** A period lasts two commits and this many ms, up to the maximum. */
@@ -44,7 +45,7 @@ export class StorageWindow {
   /** One entry in a period shows no rate, so the size is 0 for an idle or very slow consumer. */
   size(nowMs: number): number {
     this.#advance(nowMs)
-    return Math.min(STORAGE_WINDOW_MAX, Math.floor(PERIODS * (Math.max(1, this.#count, this.#peak) - 1)))
+    return Math.min(thresholds.storageWindowMax, Math.floor(PERIODS * (Math.max(1, this.#count, this.#peak) - 1)))
   }
 
   #advance(nowMs: number): void {

@@ -1,13 +1,8 @@
 import type { NodeId } from '../../../model/ids.ts'
+import { crossed, thresholds } from '../../../model/thresholds.ts'
 import type { Peers } from '../../../rpc/index.ts'
 import { WATCH } from './channels.ts'
 import { type ForwardedQos0, WatchRequestWriter } from './codec.ts'
-
-/**
- * QoS 0 messages for another node are sent in batches. A batch that reaches this many bytes is sent immediately,
- * without waiting for the next flush.
- */
-const BATCH_BYTES = 256 * 1024
 
 /**
  * Forwards QoS 0 messages to the nodes that their subscribers are connected to, without retries. Messages for the same
@@ -40,7 +35,9 @@ export class Qos0Forwarder {
     if (own === undefined) this.#writers.set(node, (own = { writer: new WatchRequestWriter(), messages: [] }))
     own.writer.write(0, message)
     own.messages.push(message)
-    if (own.writer.length >= BATCH_BYTES) this.#flush(node)
+    if (own.writer.length < thresholds.qos0BatchBytes) return
+    crossed('qos0BatchBytes')
+    this.#flush(node)
   }
 
   /** Hands all buffered QoS 0 messages to the RPC links to their destination nodes. */

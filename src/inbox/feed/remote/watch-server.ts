@@ -4,6 +4,7 @@ import { within } from '../../../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../../../kv/range/coprocessor.ts'
 import type { TenantFences } from '../../../kv/remote/tenant-fence.ts'
 import type { NodeId } from '../../../model/ids.ts'
+import { crossed, thresholds } from '../../../model/thresholds.ts'
 import type { Peers, StreamSink } from '../../../rpc/index.ts'
 import { tenantOf } from '../../backlog/backlog-index.ts'
 import type { Effect } from '../../store/effects.ts'
@@ -44,11 +45,6 @@ interface Watch {
   stream: Stream
 }
 
-/**
- * Session queue updates for another node are buffered and sent at the end of the event loop turn, or as soon as the
- * buffer holds this many bytes.
- */
-const CHUNK_BYTES = 256 * 1024
 /**
  * Maximum bytes of session queue updates buffered for a node that is not reading them. Above it, the RPC stream to that
  * node is closed.
@@ -356,7 +352,10 @@ class Stream {
 
   #wrote(): void {
     if (this.#writer.length > HELD_BYTES_MAX) this.end()
-    if (this.#writer.length >= CHUNK_BYTES) this.#flush()
+    if (this.#writer.length >= thresholds.feedChunkBytes) {
+      crossed('feedChunkBytes')
+      this.#flush()
+    }
     if (!this.#stalled) this.#flushSoon()
   }
 
