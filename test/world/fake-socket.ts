@@ -69,6 +69,12 @@ export class FakeSocket {
     })
   }
 
+  /** Calls `done` when everything sent so far has reached the node's machine, or has been lost. */
+  afterArrival(done: () => void): void {
+    const { clock } = this.#world
+    clock.after(this.#arrivals[0] - clock.monotonic(), done)
+  }
+
   /** Closes the client's side gracefully, after the data already sent has arrived. */
   end(): void {
     if (!this.#open) return

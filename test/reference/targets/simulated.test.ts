@@ -1,0 +1,29 @@
+import { expect, onTestFinished, test } from 'vitest'
+import { checkCluster } from './contract.ts'
+import { simulatedTarget } from './simulated.ts'
+import type { Shape } from './target.ts'
+
+const SHAPES: Shape[] = [
+  { nodes: 1, workers: 0, thresholds: {} },
+  { nodes: 1, workers: 2, thresholds: {} },
+  { nodes: 3, workers: 0, thresholds: {} },
+  { nodes: 3, workers: 2, thresholds: {} },
+]
+
+/** Runs the contract, and returns the nodes' logs with their times. */
+async function logOf(shape: Shape): Promise<string[]> {
+  const lines: string[] = []
+  const target = await simulatedTarget(shape, 1, { onLogLine: (line) => lines.push(line) })
+  await checkCluster(target, shape).finally(() => target.close())
+  return [...lines, `${target.nowMs()} end`]
+}
+
+test.each(SHAPES)('$nodes nodes with $workers workers keep the contract, and a seed repeats its run', async (shape) => {
+  expect(await logOf(shape)).toEqual(await logOf(shape))
+})
+
+test('work that never ends fails its run', async () => {
+  const target = await simulatedTarget(SHAPES[0]!, 1)
+  onTestFinished(() => target.close())
+  await expect(target.run(() => new Promise(() => {}))).rejects.toThrow('has not ended after 1800000 simulated ms')
+})
