@@ -134,16 +134,20 @@ class Pool {
   }
 
   async stop(msMax: number): Promise<void> {
-    const stop = async (node: Node) => {
-      await node.stop(msMax / 1_000)
-      this.#it.kill(node.machine)
-    }
-    await Promise.all(this.#nodes.map(stop))
+    await Promise.all(this.#nodes.map((node) => stopProcess(this.#it, node, msMax / 1_000)))
   }
 
   get #nodes(): Node[] {
     return this.machines.flatMap(({ node }) => (node?.isListening ? node : []))
   }
+}
+
+/** Stops a process as SIGTERM does. Its machine stays up, so its unsynced writes are kept. */
+export async function stopProcess(it: BrokerWorld, node: Node, secondsMax?: number): Promise<void> {
+  const { machine } = node
+  await node.stop(secondsMax)
+  await machine.process.disk(machine.disk).write({ writes: [], sync: true })
+  it.kill(machine)
 }
 
 /** Whether a process is ready, and has all routes and metadata. A pool waits for this before it uses a worker. */

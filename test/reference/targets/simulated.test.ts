@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { checkCluster } from './contract.ts'
+import { checkCluster, NO_SETUP } from './contract.ts'
 import { simulatedTarget } from './simulated.ts'
 import type { Shape } from './target.ts'
 
@@ -18,7 +18,7 @@ async function logOf(shape: Shape): Promise<string[]> {
   return [...lines, `${target.nowMs()} end`]
 }
 
-test.each(SHAPES)('$nodes nodes with $workers workers keep the contract, and a seed repeats its run', async (shape) => {
+test.each(SHAPES)('the contract holds, and a seed repeats its run: %j', async (shape) => {
   expect(await logOf(shape)).toEqual(await logOf(shape))
 })
 
@@ -26,4 +26,17 @@ test('work that never ends fails its run', async () => {
   const target = await simulatedTarget(SHAPES[0]!, 1)
   onTestFinished(() => target.close())
   await expect(target.run(() => new Promise(() => {}))).rejects.toThrow('has not ended after 1800000 simulated ms')
+})
+
+test('an exception in an event fails this run and all later ones', async () => {
+  const target = await simulatedTarget(SHAPES[0]!, 1)
+  onTestFinished(() => target.close())
+  const work = async () => {
+    const tenant = await target.createTenant(NO_SETUP)
+    const socket = await tenant.dial(0, { data: () => {}, closed: () => expect.unreachable('planted') })
+    socket!.reset()
+    await target.sleep(1_000)
+  }
+  await expect(target.run(work)).rejects.toThrow('planted')
+  await expect(target.run(async () => {})).rejects.toThrow('planted')
 })

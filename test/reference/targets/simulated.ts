@@ -6,7 +6,7 @@ import { balancerAdminOf, votersOf } from '../../world/spread-cluster.ts'
 import { BrokerWorld } from '../../world/world.ts'
 import { crossings, useThresholds } from '../thresholds.ts'
 import { type ApiCall, type OperatedCluster, Operator } from './operator.ts'
-import { Api, hasStarted, MainProcess } from './simulated-node.ts'
+import { Api, hasStarted, MainProcess, stopProcess } from './simulated-node.ts'
 import { dialSimulated } from './simulated-socket.ts'
 import type { Shape, Target } from './target.ts'
 
@@ -90,8 +90,7 @@ class Cluster implements OperatedCluster {
 
   async restart(node: number): Promise<void> {
     const main = this.#mains[node]!
-    await main.node!.stop()
-    this.it.kill(main)
+    await stopProcess(this.it, main.node!)
     await this.#start([main])
   }
 
