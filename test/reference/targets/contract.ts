@@ -83,7 +83,7 @@ export async function checkBatchAndRule(target: Target): Promise<void> {
   const subscriber = await Client.open(tenant, 5, 's', 'new')
   expect(await tenant.publishBatch(1, [message('old', 'moved')])).toEqual(['accepted'])
   expect(await subscriber.next()).toMatchObject({ topic: 'new', payload: Buffer.from('moved') })
-  // The message is not acknowledged, so it fills the queue.
+  // The unacknowledged message fills the queue. Another node would not know that yet, and would accept one more.
   expect(await tenant.publishBatch(1, [message('old', 'full'), message('other', 'x')])).toEqual(['refused', 'accepted'])
   subscriber.socket.end()
 }
