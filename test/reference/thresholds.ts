@@ -66,13 +66,27 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   delayedBatchBytesMax: [64, 700],
 }
 
-/** The thresholds beyond which the manual weakens a promise, each with what a client may then see. */
-export const LIMITS: Readonly<Partial<Record<ThresholdName, string>>> = {
-  receiptMsMax: 'A message may overtake one that was acknowledged before it was sent, at a subscriber on another node.',
-  groupQos0HoldMsMax: "A QoS 0 message may overtake earlier messages in a shared group's queue.",
-  liveTopicsMax: 'A new subscriber may get a retained message after a newer message on its topic.',
-  retainedHoldMsMax:
-    'A new clean subscriber may get live messages before its retained ones, and then no retained one on their topics.',
+/** The thresholds beyond which the manual weakens a promise, each with the kinds of difference that it then explains. */
+export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>> = {
+  // "An acknowledgement waits up to 500 ms for the subscriber's node to confirm the message."
+  receiptMsMax: [
+    'out of order on one topic',
+    'out of order across topics',
+    'will out of order',
+    'delayed messages out of order',
+    'message without a subscription',
+    'retained message before an earlier live one',
+  ],
+  // "A QoS 0 message waits up to 2 s for the earlier messages in a group's queue."
+  groupQos0HoldMsMax: ['out of order in an ordered group'],
+  // "On a topic that was forgotten, the retained message can follow a newer message."
+  liveTopicsMax: [
+    'retained message after a newer one',
+    'retained message after a later live one',
+    'live message again as a retained one',
+  ],
+  // "That wait ends after 250 ms."
+  retainedHoldMsMax: ['missing retained message', 'retained message after a later live one'],
 }
 
 const NAMES = Object.keys(THRESHOLD_DEFAULTS) as ThresholdName[]

@@ -1,0 +1,217 @@
+/**
+ * Draws programs and cluster shapes from seeds. Each program uses only a few features, so that their steps meet each
+ * other often (swarm testing).
+ */
+import { seededRandom } from '../../src/base/time/clock.ts'
+import type { QoS, Settings } from './model/session.ts'
+import type { Program, Step } from './program.ts'
+import type { Shape } from './targets/target.ts'
+import { drawThresholds } from './thresholds.ts'
+
+/** The share of programs that use each feature. Those of `FLOCKMQ` need more than plain MQTT. */
+const PLAIN = {
+  pipelining: 0.8,
+  unsubscribes: 0.5,
+  retained: 0.5,
+  options: 0.3,
+  reconnects: 0.5,
+  wills: 0.3,
+  expiry: 0.2,
+  bursts: 0.6,
+  slowConsumers: 0.25,
+  groups: 0.2,
+  crowd: 0.25,
+  sleeps: 0.4,
+}
+const FLOCKMQ = {
+  batches: 0.25,
+  delayed: 0.12,
+  moves: 0.12,
+  durability: 0.2,
+  queueLimit: 0.2,
+  storageQuota: 0.1,
+  rateQuota: 0.12,
+  maintenance: 0.1,
+}
+
+export type Feature = keyof typeof PLAIN | keyof typeof FLOCKMQ
+
+const TOPICS = ['t/a', 't/b', 't/c/d', 't/c/e', 't/f', 't/g']
+const WILDCARDS = ['t/#', 't/#', 't/+', 't/c/+']
+const OLD_TOPIC = 't/old'
+const CLIENTS = ['a', 'b', 'c', 'd', 'e']
+
+class Dice {
+  readonly #random: ReturnType<typeof seededRandom>
+
+  constructor(...seeds: number[]) {
+    this.#random = seededRandom(seeds.reduce((sum, seed) => Math.imul(sum ^ (sum >>> 15), 0x9e3779b1) + seed, 1) >>> 0)
+  }
+
+  readonly float = (): number => this.#random.float()
+  chance = (share: number): boolean => this.float() < share
+  between = (min: number, max: number): number => min + this.#random.below(max - min + 1)
+  pick = <T>(...choices: T[]): T => choices[this.#random.below(choices.length)]!
+}
+
+export function drawShape(seed: number): Shape {
+  const dice = new Dice(seed)
+  return { nodes: dice.pick(1, 3), workers: dice.pick(0, 0, 2), thresholds: drawThresholds(dice.float) }
+}
+
+/** @param isPlain leaves out everything that is not plain MQTT */
+export function drawProgram(seed: number, index: number, isPlain = false): Program {
+  return new Generator(new Dice(seed, index), isPlain).program()
+}
+
+class Generator {
+  readonly #dice: Dice
+  readonly #has: Partial<Record<Feature, boolean>>
+  readonly #clients: string[]
+  readonly #topics: string[]
+  readonly #filters: string[]
+  readonly #levels: QoS[]
+  readonly #subscribed = new Map<string, string[]>()
+  readonly #connects = new Map<string, Step>()
+
+  constructor(dice: Dice, isPlain: boolean) {
+    const shares = Object.entries(isPlain ? PLAIN : { ...PLAIN, ...FLOCKMQ })
+    this.#dice = dice
+    this.#has = Object.fromEntries(shares.map(([feature, share]) => [feature, dice.chance(share)]))
+    this.#clients = CLIENTS.slice(0, dice.between(2, 5))
+    this.#topics = TOPICS.slice(0, dice.pick(1, 2, 2, 3, 6))
+    this.#filters = [...this.#topics.slice(0, 3), dice.pick(...WILDCARDS), dice.pick(...WILDCARDS)]
+    const group = dice.pick('$share/g/', isPlain ? '$share/h/' : '$oshare/g/') + dice.pick('t/a', 't/#')
+    if (this.#has.groups) this.#filters.push(...this.#filters.map(() => group))
+    if (this.#has.moves) this.#topics.push(OLD_TOPIC)
+    this.#levels = dice.pick<QoS[]>([0], [1], [1], [2], [0, 1], [0, 1, 2], [0, 1, 2])
+  }
+
+  program(): Program {
+    const { between, pick, chance } = this.#dice
+    const steps: Step[] = []
+    const crowd = { topic: pick('t/a', 't/#'), qos: pick<QoS>(1, 1, 0), count: pick(3, 6, 12, 30) }
+    if (this.#has.crowd) steps.push({ who: 'crowd', does: 'crowd', ...crowd })
+    for (const who of this.#clients) {
+      steps.push(this.#connect(who))
+      if (chance(0.6)) steps.push(this.#subscribe(who))
+    }
+    const length = steps.length + between(6, 36)
+    const maintenanceAt = this.#has.maintenance ? between(steps.length, length - 1) : Infinity
+    for (let who = 'a', isMaintained = false; steps.length < length; ) {
+      if (chance(0.55)) who = pick(...this.#clients)
+      const wait = this.#has.pipelining ? pick('all', 'self', 'self', 'no', 'no') : pick('all', 'self')
+      steps.push({ wait, ...this.#step(who) })
+      if (isMaintained || steps.length <= maintenanceAt) continue
+      steps.push({ who: 'operator', does: pick('drain', 'restart'), at: between(0, 2), wait: pick('all', 'self') })
+      isMaintained = true
+    }
+    return { settings: this.#settings(), steps }
+  }
+
+  #settings(): Settings {
+    const { pick } = this.#dice
+    const has = this.#has
+    const policy = pick('oldest', 'newest', 'refuse', 'refuse') as Settings['queueDropPolicy'] & string
+    const storage = pick<Settings>(
+      { retainTopicsMax: pick(1, 2, 100) },
+      { persistentSessionBytesMax: pick(2_000, 20_000) },
+    )
+    const rate = pick<Settings>(
+      { inboundMessagesPerSecondMax: 40 },
+      { persistentFanoutBytesPerSecondMax: pick(10_000, 40_000) },
+    )
+    return {
+      ...(has.durability && { durability: pick('none', 'none', 'quorum-mem') }),
+      ...(has.queueLimit && { queueMessagesMax: pick(2, 4, 10), queueDropPolicy: policy }),
+      ...(has.storageQuota && storage),
+      ...(has.rateQuota && rate),
+      ...(has.moves && { moves: { [OLD_TOPIC]: 't/a' } }),
+    }
+  }
+
+  #step(who: string): Step {
+    const { pick, between } = this.#dice
+    const has = this.#has
+    const choices: [weight: number, isOn: boolean | undefined, () => Step][] = [
+      [8, true, () => ({ who, does: 'publish', ...this.#messages() })],
+      [4, true, () => this.#subscribe(who)],
+      [1, true, () => ({ who, does: 'ping' })],
+      [
+        3,
+        has.unsubscribes,
+        () => ({ who, does: 'unsubscribe', topic: pick(...(this.#subscribed.get(who) ?? this.#filters)) }),
+      ],
+      [2, has.reconnects || has.wills, () => this.#connect(who)],
+      [
+        2,
+        has.reconnects || has.wills || has.queueLimit,
+        () => ({ who, does: 'leave', how: pick('disconnect', 'disconnect', 'close', 'reset') }),
+      ],
+      [2, has.slowConsumers, () => ({ who, does: pick('stop-acks', 'stop-acks', 'stop-reads', 'resume') })],
+      [3, has.batches, () => ({ who: 'http', does: 'batch', at: between(0, 2), ...this.#messages(), ms: 0 })],
+      [2, has.sleeps, () => ({ who, does: 'sleep', ms: pick(1, 3, 10, 30, 200) })],
+      [
+        1,
+        has.expiry || has.delayed || has.queueLimit || has.storageQuota,
+        () => ({ who, does: 'sleep', ms: pick(1_200, 2_500), wait: 'all' }),
+      ],
+    ]
+    return pick(...choices.flatMap(([weight, isOn, step]) => Array.from({ length: isOn ? weight : 0 }, () => step)))()
+  }
+
+  /** A client mostly returns as it was, but often on another node. */
+  #connect(who: string): Step {
+    const { pick, chance, between } = this.#dice
+    const has = this.#has
+    const fresh: Step = {
+      who,
+      does: 'connect',
+      version: pick(4, 5, 5),
+      session: pick(0, 0, 600, 600, has.expiry ? 1 : 600),
+      receiveMaximum: pick(0, 0, has.slowConsumers ? 1 : 0, has.slowConsumers ? 3 : 20),
+    }
+    const base = chance(0.8) ? (this.#connects.get(who) ?? fresh) : fresh
+    this.#connects.set(who, base)
+    const { topic, qos, retain, expiry } = this.#messages()
+    const will = { will: topic.split(',')[0]!, qos, retain, expiry, delay: pick(0, 0, 0, 1) }
+    return { ...base, at: between(0, 5), cleanStart: chance(0.1), ...(has.wills && chance(0.6) && will) }
+  }
+
+  #subscribe(who: string): Step {
+    const { pick, chance, between } = this.#dice
+    const filters = [...new Set(Array.from({ length: pick(1, 1, 1, 2, 3) }, () => pick(...this.#filters)))]
+    this.#subscribed.set(who, [...(this.#subscribed.get(who) ?? []), ...filters])
+    const options = {
+      noLocal: chance(0.3),
+      retainAsPublished: chance(0.3),
+      retainHandling: pick<0 | 1 | 2>(0, 0, 1, 2),
+      id: between(0, 3),
+    }
+    return {
+      who,
+      does: 'subscribe',
+      topic: filters.join(),
+      qos: pick(...this.#levels, 1),
+      ...(this.#has.options && options),
+    }
+  }
+
+  #messages() {
+    const { pick, chance } = this.#dice
+    const has = this.#has
+    const count = has.bursts ? pick(1, 1, 1, 2, 4, 8, 20) : 1
+    const retain = !!has.retained && chance(0.5)
+    return {
+      topic: Array.from({ length: count > 1 ? pick(1, 1, 2, 4) : 1 }, () => pick(...this.#topics)).join(),
+      qos: pick(...this.#levels),
+      retain,
+      empty: retain && chance(0.1),
+      expiry: has.expiry ? pick(0, 1, 2, 60) : 0,
+      delay: has.delayed && chance(0.4) ? 1 : 0,
+      count,
+      bytes: pick(0, 0, 0, 100, 600),
+      ms: count > 1 ? pick(0, 0, 0, 2) : 0,
+    }
+  }
+}

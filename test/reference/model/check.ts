@@ -1,0 +1,27 @@
+import type { Difference, History } from './history.ts'
+import { checkLimits } from './limits.ts'
+import { checkGroups, checkLive, checkRetained, checkRetransmissions } from './missing.ts'
+import { checkAgreement, checkOrder } from './order.ts'
+import { checkConnections, checkRefusals } from './responses.ts'
+import { Run } from './run.ts'
+import { checkGroupCopies, explainArrivals } from './surplus.ts'
+
+/** Returns everything in a history that a broker which does one thing at a time could not have done. */
+export function check(history: History): Difference[] {
+  const run = new Run(history)
+  const bySubscriber = run.subscribers.map((subscriber) => {
+    const deliveries = explainArrivals(run, subscriber)
+    checkLive(run, subscriber, deliveries)
+    checkRetained(run, subscriber, deliveries)
+    checkRetransmissions(run, subscriber, deliveries)
+    checkOrder(run, subscriber, deliveries)
+    checkConnections(run, subscriber)
+    return deliveries
+  })
+  checkGroups(run, bySubscriber.flat())
+  checkGroupCopies(run, bySubscriber.flat())
+  checkAgreement(run, bySubscriber)
+  checkRefusals(run)
+  checkLimits(run, bySubscriber)
+  return run.differences
+}

@@ -1,0 +1,139 @@
+/** Every message that all of a subscriber's possible states match arrives, and in time. */
+import { type Delivery, isMember, isReplacedBefore } from './causes.ts'
+import { comesFirst, type Event, type Published, precedes } from './events.ts'
+import type { Connection } from './history.ts'
+import { mayBeDropped, mayGroupDrop, mayNotBeRetained } from './limits.ts'
+import { mayPass } from './order.ts'
+import { isSame, nameOf, type Run } from './run.ts'
+import { copyFor, isShared, liveCopy, matches, wantsRetained } from './session.ts'
+import type { Change, State, Subscriber } from './subscriber.ts'
+import { arrivesByMs } from './waiting.ts'
+
+const certain = (run: Run): Published[] => run.messages.filter(({ happens }) => happens === 'surely')
+
+/** A retransmitted message may have taken effect at its first transmission. */
+const spanOf = (message: Published): Event =>
+  message.firstSentMs === message.sentMs ? message : { ...message, sentMs: message.firstSentMs, line: null }
+
+const hasExpired = ({ firstSentMs, expirySeconds }: Published, atMs: number): boolean =>
+  expirySeconds < Infinity && atMs > firstSentMs + (expirySeconds - 1) * 1_000
+
+export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery[]): void {
+  const live = deliveries.filter(({ causes }) => causes.some(({ way }) => way === 'live'))
+  for (const message of certain(run)) {
+    const copies = subscriber.statesMet(spanOf(message)).map((state) => liveCopy(state, message))
+    if (copies.includes(null)) continue
+    const qos = Math.max(...copies.map((copy) => copy!.qos))
+    const dueMs = arrivesByMs(run, subscriber, message.sentMs, qos)
+    // A new subscriber may get the message as a retained one, if it was still subscribing.
+    const delivery = live.find((each) => isSame(each, message))
+    if (delivery !== undefined) {
+      if (delivery.atMs > dueMs) reportLate(run, delivery, message.sentMs, `late ${labelOf(message, qos)}`)
+      continue
+    }
+    if (hasExpired(message, dueMs) || (qos > 0 && mayBeDropped(run, subscriber, message))) continue
+    // An UNSUBSCRIBE, or the end of a connection, may discard what has not been sent yet.
+    const untilMs = subscriber.passesUntilMs(spanOf(message), (state) => liveCopy(state, message) !== null)
+    const later = live.find(
+      (each) =>
+        each.atMs < untilMs &&
+        each.causes.every((cause) => cause.way === 'live' && comesFirst(message, cause.message)) &&
+        !mayPass(subscriber, each, { qos, sentMs: message.sentMs }),
+    )
+    if (untilMs < dueMs && untilMs < Infinity && later === undefined) continue
+    const detail = `did not get ${nameOf(message)}${later ? `, but got ${nameOf(later)}` : ''}`
+    run.report(`missing ${labelOf(message, message.qos)}`, subscriber.client, detail, later === undefined)
+  }
+}
+
+function labelOf({ origin }: Published, qos: number): string {
+  if (origin === 'will' || origin === 'delayed') return origin === 'will' ? 'will' : 'delayed message'
+  return qos === 0 ? 'message at QoS 0' : 'message'
+}
+
+function reportLate(run: Run, delivery: Delivery, sinceMs: number, kind: string): void {
+  run.report(
+    kind,
+    delivery.connection.client,
+    `got ${nameOf(delivery)} after ${Math.round(delivery.atMs - sinceMs)} ms`,
+  )
+}
+
+/** A new subscription gets the retained value of each topic, or a newer one. It may get that as a live message. */
+export function checkRetained(run: Run, subscriber: Subscriber, deliveries: Delivery[]): void {
+  for (const change of subscriber.changes) {
+    const { subscription } = change
+    if (subscription === undefined || change.happens !== 'surely') continue
+    if (!subscriber.statesBefore(change).every((state) => wantsRetained(state, subscription))) continue
+    const stored = certain(run).filter(
+      (each) =>
+        each.retain &&
+        matches(subscription.filter, each.topic) &&
+        precedes(each, change) &&
+        !mayNotBeRetained(run, each),
+    )
+    for (const topic of new Set(stored.map((each) => each.topic)))
+      checkValue(run, subscriber, deliveries, change, topic)
+  }
+}
+
+function checkValue(run: Run, subscriber: Subscriber, deliveries: Delivery[], change: Change, topic: string): void {
+  const subscription = change.subscription!
+  const values = run.possible.filter(
+    (each) => each.retain && each.topic === topic && !isReplacedBefore(run, each, change),
+  )
+  const levels = values.filter((each) => !precedes(change, each)).map((each) => copyFor([subscription], each).qos)
+  const dueMs = arrivesByMs(run, subscriber, change.sentMs, Math.max(...levels))
+  const first = deliveries.find((each) => each.atMs > change.sentMs && values.some((value) => isSame(value, each)))
+  if (first !== undefined) {
+    if (first.atMs > dueMs && first.causes.every((cause) => cause.change === change))
+      reportLate(run, first, change.sentMs, 'late retained message')
+    return
+  }
+  // The subscriber gets no newer value if it is a deletion, or if No Local withholds it.
+  const isWithheld = (each: Published) =>
+    each.payload === '' || (subscription.noLocal && each.publisher === subscriber.client)
+  if (values.some((each) => (each.sentMs < dueMs && isWithheld(each)) || hasExpired(each, dueMs))) return
+  if (Math.max(...levels) > 0 && mayBeDropped(run, subscriber, change)) return
+  const isServed = (state: State) => isMember(subscription.filter)(state) && (state.isOnline || Math.min(...levels) > 0)
+  const subscribed = { ...change, sentMs: change.sentMs + 1e-7 }
+  const untilMs = subscriber.passesUntilMs(subscribed, isServed)
+  if (untilMs < dueMs && untilMs < Infinity) return
+  run.report('missing retained message', subscriber.client, `got no value of ${topic} for ${subscription.filter}`, true)
+}
+
+/** A resumed session is sent again what it had not acknowledged. */
+export function checkRetransmissions(run: Run, subscriber: Subscriber, deliveries: Delivery[]): void {
+  const last = subscriber.connections.at(-1)!
+  for (const delivery of deliveries) {
+    const { qos, acknowledgedMs, connection, causes } = delivery
+    if (qos === 0 || acknowledgedMs < Infinity || causes.some(({ way }) => isShared(way))) continue
+    if (connection === last || !isOpen(last) || !subscriber.continues(connection, last)) continue
+    if (causes.some(({ message }) => hasExpired(message, run.history.endMs))) continue
+    if (!subscriber.arrivals.some((each) => each.atMs > delivery.atMs && isSame(each, delivery)))
+      run.report('missing retransmission', subscriber.client, `did not get ${nameOf(delivery)} again`, true)
+  }
+}
+
+const isOpen = ({ result, leftMs, closedMs }: Connection): boolean =>
+  result === 'accepted' && Math.min(leftMs, closedMs) === Infinity
+
+/** A group with a member that stays gets every message, unless another member can have left with it. */
+export function checkGroups(run: Run, deliveries: Delivery[]): void {
+  const filters = run.subscribers.flatMap(({ changes }) =>
+    changes.map(({ subscription }) => subscription?.filter ?? ''),
+  )
+  for (const group of new Set(filters.filter(isShared))) {
+    for (const message of certain(run).filter(({ topic }) => matches(group, topic))) {
+      const members = run.subscribers.map((each) => each.statesSince(spanOf(message), Infinity))
+      const stays = (states: State[]) => states.every((state) => state.isOnline && isMember(group)(state))
+      // The group takes back what a member has not acknowledged at QoS 1, but not at QoS 0 or 2.
+      const returns = ({ subscriptions }: State) =>
+        subscriptions.every((own) => own.filter !== group || copyFor([own], message).qos === 1)
+      if (!members.some(stays) || !members.every((states) => stays(states) || states.every(returns))) continue
+      if (hasExpired(message, run.history.endMs) || mayGroupDrop(run, group, message)) continue
+      const copies = deliveries.filter((each) => isSame(each, message) && each.causes.some(({ way }) => way === group))
+      if (copies.length === 0) run.report('missing in a group', group, `no member got ${nameOf(message)}`, true)
+    }
+  }
+}

@@ -1,0 +1,121 @@
+/** Messages arrive in an order in which they can have taken effect. */
+import { type Cause, type Delivery, isMember } from './causes.ts'
+import { comesFirst, type Published, precedes } from './events.ts'
+import type { Arrival } from './history.ts'
+import { mayNotBeRetained } from './limits.ts'
+import { nameOf, type Run } from './run.ts'
+import { liveCopy } from './session.ts'
+import type { Subscriber } from './subscriber.ts'
+
+/** The broker counts a message as unacknowledged until the acknowledgement has reached it and been handled. */
+const ACKNOWLEDGEMENT_MS = 100
+
+/** A QoS 0 message may pass a queued one that waits for the subscriber's acknowledgements. */
+export function mayPass(
+  { arrivals }: Subscriber,
+  { qos, connection, atMs }: Arrival,
+  queued: { qos: number; sentMs: number },
+): boolean {
+  if (qos > 0 || queued.qos === 0) return false
+  const { receiveMaximum } = connection
+  const open = arrivals
+    .filter((each) => each.connection === connection || (each.qos === 2 && each.completedMs < Infinity))
+    .filter((each) => each.qos > 0 && each.atMs < atMs && each.completedMs + ACKNOWLEDGEMENT_MS > queued.sentMs)
+  // Without a Receive Maximum, the broker estimates a window, which may be any size.
+  return open.length >= (receiveMaximum === Infinity ? 1 : receiveMaximum)
+}
+
+export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Delivery[]): void {
+  for (const [i, first] of deliveries.entries()) {
+    for (const second of deliveries.slice(i + 1)) {
+      const sentMs = Math.min(...second.causes.map(({ message }) => message.firstSentMs))
+      const faults = first.causes.flatMap((a) => second.causes.map((b) => faultOf(run, subscriber, a, b)))
+      if (faults.includes(null) || mayPass(subscriber, first, { qos: second.qos, sentMs })) continue
+      run.report(faults[0]!, subscriber.client, `got ${nameOf(first)} before ${nameOf(second)}`)
+    }
+  }
+}
+
+/** Returns what is wrong if a subscriber gets `a` before `b`, or null. */
+function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause): string | null {
+  const isOneTopic = a.message.topic === b.message.topic
+  const isOneMessage = a.message.sentMs === b.message.sentMs
+  if (a.way === 'live' && b.way === 'live')
+    return comesFirst(b.message, a.message) ? disorderOf(b.message, a.message) : null
+  if (a.way === 'retained' && b.way === 'live') {
+    if (isOneMessage) return 'retained message again as a live one'
+    const isEarlier = b.message.doneMs < a.change!.sentMs || (isOneTopic && comesFirst(b.message, a.message))
+    return isEarlier ? 'retained message before an earlier live one' : null
+  }
+  if (a.way === 'live' && b.way === 'retained') {
+    if (isOneTopic && a.message.retain && comesFirst(b.message, a.message) && !mayNotBeRetained(run, a.message))
+      return 'retained message after a newer one'
+    // The live message followed the SUBSCRIBE if no earlier state of the session matches it.
+    const earlier = subscriber.changes.slice(0, subscriber.changes.indexOf(b.change!) + 1)
+    const wasMatched = earlier.some((each) => subscriber.statesBefore(each).some((state) => liveCopy(state, a.message)))
+    if (wasMatched && !precedes(b.change!, a.message)) return null
+    if (isOneMessage) return 'live message again as a retained one'
+    // The subscriber may get a newer value than that of the moment of its SUBSCRIBE.
+    return precedes(b.message, b.change!) ? 'retained message after a later live one' : null
+  }
+  if (a.way === b.way && a.way.startsWith('$oshare/') && a.message.publisher === b.message.publisher) {
+    const isSteady = (each: Subscriber) =>
+      new Set(each.statesSince(b.message, Infinity).map((state) => isMember(a.way)(state) && state.connection)).size ===
+      1
+    if (a.message.sentTopic !== b.message.sentTopic || a.message.qos !== b.message.qos) return null
+    if (comesFirst(b.message, a.message) && run.subscribers.every(isSteady)) return 'out of order in an ordered group'
+  }
+  return null
+}
+
+function disorderOf(earlier: Published, later: Published): string {
+  if (earlier.origin === 'will' || later.origin === 'will') return 'will out of order'
+  if (earlier.origin === 'delayed' && later.origin === 'delayed') return 'delayed messages out of order'
+  if (earlier.origin === 'http' && earlier.line === later.line) return 'batch out of order'
+  return earlier.topic === later.topic ? 'out of order on one topic' : 'out of order across topics'
+}
+
+/** All subscribers, and the retained store, see publishes in one order if these have one topic, QoS and process. */
+export function checkAgreement(run: Run, bySubscriber: Delivery[][]): void {
+  const sole = ({ causes }: Delivery, way: string): Published | null =>
+    causes.every((each) => each.way === way && each.message === causes[0]!.message) ? causes[0]!.message : null
+  const isBound = (a: Published, b: Published) =>
+    a.process !== null && a.process === b.process && a.sentTopic === b.sentTopic && a.qos === b.qos
+  /** Maps two messages to a client that got them in this order. */
+  const seen = new Map<string, string>()
+  const keyOf = (a: Published, b: Published) => `${a.payload} ${b.payload}`
+  for (const deliveries of bySubscriber) {
+    const live = deliveries.flatMap((each) => (sole(each, 'live') ? { ...each, message: sole(each, 'live')! } : []))
+    for (const [i, a] of live.entries()) {
+      for (const b of live.slice(i + 1)) {
+        if (a.qos !== b.qos || !isBound(a.message, b.message) || isRepeated(run, a.message, b.message)) continue
+        const { client } = a.connection
+        const other = seen.get(keyOf(b.message, a.message))
+        if (other === undefined) seen.set(keyOf(a.message, b.message), client)
+        else if (other !== client && !comesFirst(a.message, b.message) && !comesFirst(b.message, a.message))
+          run.report(
+            'subscribers disagree on the order',
+            client,
+            `got ${nameOf(a)} before ${nameOf(b)}, unlike ${other}`,
+          )
+      }
+    }
+  }
+  for (const delivery of bySubscriber.flat()) {
+    const kept = sole(delivery, 'retained')
+    for (const later of kept === null ? [] : run.messages.filter(({ retain }) => retain)) {
+      const client = seen.get(keyOf(kept!, later))
+      if (client === undefined || later.topic !== kept!.topic || mayNotBeRetained(run, later)) continue
+      if (delivery.causes.every(({ change }) => precedes(later, change!)))
+        run.report(
+          'the retained store disagrees on the order',
+          client,
+          `got ${nameOf(later)} after ${nameOf(kept!)}, which stayed retained`,
+          true,
+        )
+    }
+  }
+}
+
+const isRepeated = (run: Run, a: Published, b: Published): boolean =>
+  run.messages.some(({ request, payload }) => request?.repeats && [a.payload, b.payload].includes(payload))

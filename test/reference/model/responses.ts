@@ -1,0 +1,78 @@
+/** Every request gets the right response in time, and the broker closes no connection without a reason. */
+import type { Published } from './events.ts'
+import { type Connection, endingMs, maintenanceMs } from './history.ts'
+import { mayBeRefused } from './limits.ts'
+import { nameOf, type Run } from './run.ts'
+import type { Subscriber } from './subscriber.ts'
+import { answeredByMs } from './waiting.ts'
+
+export function checkConnections(run: Run, { client, connections }: Subscriber): void {
+  for (const [i, connection] of connections.entries()) {
+    const { node, sentMs, leftMs, leftBy, closedMs, result } = connection
+    const isServed = maintenanceMs(run.history, node, { fromMs: sentMs, untilMs: closedMs }) === Infinity
+    const mayRefuse = (message: Published) =>
+      connection.requests.includes(message.request!) &&
+      message.qos > 0 &&
+      message.request!.result === null &&
+      mayBeRefused(run, message)
+    // MQTT 3.1.1 refuses a publish by closing the connection.
+    const isRefusal = connection.version === 4 && run.messages.some(mayRefuse)
+    if (closedMs < leftMs && isServed && !isRefusal)
+      run.report(result === 'accepted' ? 'disconnected' : 'connection refused', client, `on node ${node}`)
+    if (leftBy === 'takeover' && closedMs === Infinity)
+      run.report('two connections of one client', client, 'kept its older connection', true)
+    if (result === 'accepted') checkSessionPresent(run, connection, connections.slice(0, i))
+    checkResponses(run, connection)
+  }
+}
+
+function checkSessionPresent(run: Run, connection: Connection, earlier: Connection[]): void {
+  const { client, cleanStart, sessionPresent, sentMs, answeredMs } = connection
+  const last = earlier.at(-1)
+  // A CONNECT without a CONNACK may have created or deleted a session.
+  if (last !== undefined && last.result !== 'accepted' && !cleanStart) return
+  const keptMs = cleanStart || last === undefined ? 0 : last.sessionSeconds * 1_000
+  const patienceMs = run.history.timing?.patienceMs ?? Infinity
+  const isKept =
+    keptMs > 0 && answeredMs < endingMs(run.history, last!) + keptMs - (run.history.sendsOneCopy ? 0 : 1_000)
+  const isGone =
+    keptMs === 0 ||
+    (run.history.maintenance.length === 0 && sentMs > Math.min(last!.leftMs, last!.closedMs) + keptMs + patienceMs)
+  if (isKept && !sessionPresent) run.report('session lost', client, 'got no Session Present')
+  if (isGone && sessionPresent) run.report('session that had ended', client, 'got Session Present')
+}
+
+function checkResponses(run: Run, connection: Connection): void {
+  const { client, requests, stalls, leftMs, closedMs } = connection
+  const unread = stalls.filter(({ of }) => of === 'reads')
+  const untilMs = Math.min(leftMs, closedMs)
+  for (const request of [{ ...connection, type: 'connect' } as const, ...requests]) {
+    const { type, sentMs, answeredMs } = request
+    if (type === 'publish' && request.message.qos === 0) continue
+    const what = type === 'publish' ? nameOf(request.message) : `its ${type}`
+    const waitedMs = Math.min(answeredMs, untilMs)
+    if (waitedMs === Infinity) run.report(`no response to a ${type}`, client, `waits for ${what}`, true)
+    else if (waitedMs > answeredByMs(run, type, sentMs, unread))
+      run.report(`late response to a ${type}`, client, `waited ${Math.round(waitedMs - sentMs)} ms for ${what}`)
+    if (type !== 'publish' && type !== 'connect' && request.result !== null && request.result !== 'accepted')
+      run.report(`${type} refused`, client, 'got a negative response')
+  }
+  for (const qos of [1, 2]) {
+    const publishes = requests.filter((each) => each.type === 'publish' && each.message.qos === qos)
+    if (publishes.some((each, i) => i > 0 && each.answeredMs < publishes[i - 1]!.answeredMs))
+      run.report('acknowledgements out of order', client, `at QoS ${qos}`)
+  }
+}
+
+/** Only a limit refuses a publish. One may also fail while its node stops. */
+export function checkRefusals(run: Run): void {
+  for (const message of run.messages) {
+    const { request, publisher } = message
+    if (request === null || request.result === null || request.result === 'accepted') continue
+    const { node } = [...run.history.connections, ...run.history.batches].find(({ requests }) =>
+      requests.includes(request),
+    )!
+    if (maintenanceMs(run.history, node, { fromMs: request.sentMs, untilMs: request.answeredMs }) < Infinity) continue
+    if (!mayBeRefused(run, message)) run.report('refused without a limit', publisher, nameOf(message))
+  }
+}

@@ -1,0 +1,35 @@
+/** A history, prepared for the checks. */
+import { messagesOf, type Published } from './events.ts'
+import type { Difference, History } from './history.ts'
+import { Subscriber } from './subscriber.ts'
+
+export class Run {
+  readonly history: History
+  /** In the order in which they were sent. */
+  readonly messages: Published[]
+  readonly subscribers: Subscriber[]
+  readonly differences: Difference[] = []
+
+  constructor(history: History) {
+    this.history = history
+    this.messages = messagesOf(history)
+    const clients = new Set(history.connections.map(({ client }) => client))
+    this.subscribers = [...clients].map((client) => new Subscriber(history, client))
+  }
+
+  /** The messages that can have taken effect. */
+  get possible(): Published[] {
+    return this.messages.filter(({ happens }) => happens !== 'never')
+  }
+
+  report(kind: string, client: string, detail: string, isPending = false): void {
+    this.differences.push({ kind, client, detail, isPending })
+  }
+}
+
+export const nameOf = ({ payload, topic }: { payload: string; topic: string }): string =>
+  `${payload === '' ? 'the deletion' : payload.replace(/\.+$/, '')} on ${topic}`
+
+/** Whether two messages or arrivals are copies of one publish. */
+export const isSame = (a: { payload: string; topic: string }, b: { payload: string; topic: string }): boolean =>
+  a.payload === b.payload && a.topic === b.topic

@@ -1,0 +1,101 @@
+/** Every message that arrives has a cause of its own. */
+import { type Cause, causesOf, type Delivery, isCopy } from './causes.ts'
+import { type Arrival, endingMs } from './history.ts'
+import { isSame, nameOf, type Run } from './run.ts'
+import { isShared } from './session.ts'
+import type { Subscriber } from './subscriber.ts'
+import { readByMs } from './waiting.ts'
+
+/** Reports the arrivals without a cause, and returns the others, without retransmissions. */
+export function explainArrivals(run: Run, subscriber: Subscriber): Delivery[] {
+  const deliveries: Delivery[] = []
+  for (const arrival of subscriber.arrivals) {
+    checkWindow(run, arrival)
+    if (isRetransmission(subscriber, arrival)) continue
+    const near = causesOf(run, subscriber, arrival)
+    const delivery = { ...arrival, causes: near.filter(({ copy }) => isCopy(copy, arrival)) }
+    const report = (kind: string) => run.report(kind, subscriber.client, describe(arrival))
+    if (delivery.causes.length === 0) report(faultOf(run, arrival, near))
+    else if (!haveOwnSlots([...deliveries.filter((each) => isSame(each, arrival)), delivery])) report('duplicate')
+    else deliveries.push(delivery)
+    const faults = delivery.causes.map((cause) => expiryFault(run, arrival, cause))
+    if (faults.length > 0 && !faults.includes(null)) report(faults[0]!)
+  }
+  return deliveries
+}
+
+const describe = (arrival: Arrival): string =>
+  `got ${nameOf(arrival)} at QoS ${arrival.qos}${arrival.retain ? ' with RETAIN' : ''}` +
+  (arrival.ids.length > 0 ? `, identifiers ${arrival.ids}` : '') +
+  (arrival.expirySeconds < Infinity ? `, expiring in ${arrival.expirySeconds} s` : '')
+
+/** A resumed session is sent again what was in flight. At QoS 2, the client recognizes the packet id. */
+function isRetransmission(subscriber: Subscriber, arrival: Arrival): boolean {
+  if (!arrival.dup || (arrival.qos === 2 && !arrival.isKnown)) return false
+  return subscriber.arrivals.some(
+    (first) =>
+      isSame(first, arrival) &&
+      first.qos === arrival.qos &&
+      first.connection !== arrival.connection &&
+      subscriber.continues(first.connection, arrival.connection),
+  )
+}
+
+function faultOf(run: Run, arrival: Arrival, near: Cause[]): string {
+  const sent = run.messages.filter((message) => isSame(message, arrival))
+  if (sent.length === 0) return 'message that was never published'
+  if (sent.every(({ happens }) => happens === 'never'))
+    return sent[0]!.origin === 'will' ? 'will that was withdrawn' : 'message that was refused'
+  if (sent.every(({ sentMs }) => sentMs > arrival.atMs)) return 'message before it was due'
+  if (near.some(({ copy }) => copy.retain === arrival.retain)) return 'wrong QoS or identifiers'
+  if (near.length > 0) return 'wrong RETAIN flag'
+  return arrival.retain ? 'retained message that was replaced or not requested' : 'message without a subscription'
+}
+
+/** Whether each delivery can be given a slot that no other one has. Few copies of one message ever arrive. */
+function haveOwnSlots([first, ...others]: Delivery[], taken: string[] = []): boolean {
+  if (first === undefined) return true
+  const free = new Set(first.causes.map(({ slot }) => slot).filter((slot) => !taken.includes(slot)))
+  return [...free].some((slot) => haveOwnSlots(others, [...taken, slot]))
+}
+
+function checkWindow(run: Run, { connection, atMs, qos }: Arrival): void {
+  const inFlight = connection.arrivals.filter((each) => each.qos > 0 && each.atMs <= atMs && each.completedMs > atMs)
+  if (qos > 0 && inFlight.length > connection.receiveMaximum)
+    run.report('Receive Maximum exceeded', connection.client, `had ${inFlight.length} messages in flight`)
+}
+
+/** A message's expiry runs from its arrival at the broker. The interval is sent in whole seconds. */
+function expiryFault(run: Run, arrival: Arrival, { message, change }: Cause): string | null {
+  const { connection, atMs, expirySeconds, dup } = arrival
+  if (message.expirySeconds === Infinity) return expirySeconds === Infinity ? null : 'wrong expiry interval'
+  const transitMs = run.history.timing?.transitMs ?? Infinity
+  const isRead = !connection.stalls.some(({ of, fromMs }) => of === 'reads' && fromMs < atMs)
+  const leftMs = Math.max(connection.sentMs, change?.sentMs ?? 0, isRead ? atMs - transitMs : 0)
+  const leastSeconds = Math.max(0, leftMs - readByMs(run, message)) / 1_000
+  const mostSeconds = (atMs - message.sentMs) / 1_000
+  // A delivery that has begun is completed.
+  if (dup) return null
+  if (leastSeconds > message.expirySeconds + (run.history.sendsOneCopy ? 0 : 1)) return 'message after its expiry'
+  if (connection.version === 4) return null
+  const waited = message.expirySeconds - expirySeconds
+  return waited > leastSeconds - 1 && waited < mostSeconds + 1 ? null : 'wrong expiry interval'
+}
+
+/** A group gives a message to a second member only at QoS 1, when the connection of the first has ended. */
+export function checkGroupCopies(run: Run, deliveries: Delivery[]): void {
+  const onlyGroup = ({ causes }: Delivery) => causes.every(({ way }) => isShared(way) && way === causes[0]!.way)
+  const copies = deliveries.filter(onlyGroup).sort((a, b) => a.atMs - b.atMs)
+  for (const copy of copies) {
+    const kept = copies.filter(
+      (earlier) =>
+        earlier.atMs < copy.atMs &&
+        isSame(earlier, copy) &&
+        earlier.causes[0]!.way === copy.causes[0]!.way &&
+        (earlier.qos !== 1 || endingMs(run.history, earlier.connection) > copy.atMs),
+    )
+    const published = new Set(run.possible.filter((message) => isSame(message, copy)).map(({ sentMs }) => sentMs))
+    if (kept.length >= published.size)
+      run.report('duplicate in a group', copy.connection.client, `and ${kept[0]!.connection.client} ${describe(copy)}`)
+  }
+}

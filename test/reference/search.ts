@@ -1,0 +1,139 @@
+/** Runs the programs of many seeds, collects the differences by kind, and shrinks them. */
+import { THRESHOLD_DEFAULTS, type ThresholdName } from '../../src/model/thresholds.ts'
+import { drawProgram, drawShape } from './generate.ts'
+import type { Difference } from './model/history.ts'
+import type { Case, Program } from './program.ts'
+import { type Conditions, type Outcome, runProgram } from './runner.ts'
+import { plainerPrograms, shorterPrograms, shrink, withoutParts } from './shrink.ts'
+import type { Shape, Target } from './targets/target.ts'
+import { LIMITS } from './thresholds.ts'
+
+/** A kind of target, and how to judge it. */
+export interface Venue {
+  open(shape: Shape, seed: number): Promise<Target>
+  conditions(shape: Shape): Conditions
+  /** True if it runs only plain MQTT, and has no shape. */
+  isPlain?: boolean
+}
+
+export interface Finding extends Case {
+  seed: number
+  index: number
+  difference: Difference
+}
+
+export interface Report {
+  programs: number
+  /** For each kind of difference, its first occurrence in each program. */
+  findings: Map<string, Finding[]>
+  /** The differences that a stated limit explains, by its threshold. */
+  excused: Record<string, number>
+  crossings: Record<string, number>
+}
+
+export const PLAIN_SHAPE: Shape = { nodes: 1, workers: 0, thresholds: {} }
+
+/** The broker steps of the simulator take up to 5 ms each, and a message at QoS 2 needs about eight. */
+export function simulatedConditions({ nodes, thresholds }: Shape): Conditions {
+  const { broadcastSlice } = { ...THRESHOLD_DEFAULTS, ...thresholds }
+  const timing = { transitMs: 6, patienceMs: 1_000, messageMs: 40, copyMs: 20 / broadcastSlice }
+  return { nodes, timing, sendsOneCopy: true, waitMsMax: 60_000 }
+}
+
+export const newReport = (): Report => ({ programs: 0, findings: new Map(), excused: {}, crossings: {} })
+
+/** Runs one program, and counts what it crossed. A difference that a crossed limit explains is counted, and left out. */
+export async function judge(
+  venue: Venue,
+  target: Target,
+  { shape, program }: Case,
+  report = newReport(),
+): Promise<Outcome> {
+  const before = await target.crossings()
+  const { history, differences } = await runProgram(target, program, venue.conditions(shape))
+  const limits: ThresholdName[] = []
+  for (const [name, count] of Object.entries(await target.crossings()) as [ThresholdName, number][]) {
+    report.crossings[name] = (report.crossings[name] ?? 0) + count - before[name]!
+    if (count > before[name]! && name in LIMITS) limits.push(name)
+  }
+  report.programs++
+  const unexplained = differences.filter(({ kind }) => {
+    const limit = limits.find((name) => LIMITS[name]!.includes(kind))
+    if (limit !== undefined) report.excused[limit] = (report.excused[limit] ?? 0) + 1
+    return limit === undefined
+  })
+  return { history, differences: unexplained }
+}
+
+/** Runs a seed's programs one after another on its cluster, each in its own tenant. Returns the last one. */
+export async function runSeed(venue: Venue, seed: number, programs: number, report: Report): Promise<Case & Outcome> {
+  const shape = venue.isPlain ? PLAIN_SHAPE : drawShape(seed)
+  return await using(venue, shape, seed, async (target) => {
+    for (let index = 1; ; index++) {
+      const program = drawProgram(seed, index, venue.isPlain)
+      const outcome = await judge(venue, target, { shape, program }, report).catch((cause: Error) => {
+        throw new Error(`Program ${index} of seed ${seed} failed: ${cause.message}`, { cause })
+      })
+      for (const difference of new Map(outcome.differences.toReversed().map((each) => [each.kind, each])).values()) {
+        const findings = report.findings.get(difference.kind) ?? []
+        report.findings.set(difference.kind, [...findings, { seed, index, shape, program, difference }])
+      }
+      if (index === programs) return { shape, program, ...outcome }
+    }
+  })
+}
+
+export async function using<T>(
+  venue: Venue,
+  shape: Shape,
+  seed: number,
+  act: (target: Target) => Promise<T>,
+): Promise<T> {
+  const target = await venue.open(shape, seed)
+  return await act(target).finally(() => target.close())
+}
+
+/** Runs a program until it shows a difference that passes the test. Each run has another timing. */
+export async function provoke(
+  venue: Venue,
+  target: Target,
+  given: Case,
+  isWanted: (difference: Difference) => boolean,
+  tries: number,
+): Promise<Outcome | null> {
+  for (let i = 0; i < tries; i++) {
+    const outcome = await judge(venue, target, given)
+    if (outcome.differences.some(isWanted)) return outcome
+  }
+  return null
+}
+
+/** Returns a small case that shows the same kind of difference, or the given one if that is too rare to repeat. */
+export async function shrinkCase(venue: Venue, given: Case, kind: string, tries: number): Promise<Case> {
+  const shows = async (target: Target, each: Case, count = tries) =>
+    (await provoke(venue, target, each, (difference) => difference.kind === kind, count)) !== null
+  const shrinkProgram = ({ shape, program }: Case, smaller: (program: Program) => Program[]) =>
+    using(venue, shape, 1, async (target) => ({
+      shape,
+      program: await shrink(program, smaller, (each) => shows(target, { shape, program: each })),
+    }))
+  if (!(await using(venue, given.shape, 1, (target) => shows(target, given, 5 * tries)))) return given
+  const { program } = await shrinkProgram(given, shorterPrograms)
+  const fails = (shape: Shape) => using(venue, shape, 1, (target) => shows(target, { shape, program }, 2 * tries))
+  const shape = venue.isPlain ? given.shape : await shrink(given.shape, plainerShapes, fails)
+  return await shrinkProgram({ shape, program }, plainerPrograms)
+}
+
+function plainerShapes(shape: Shape): Shape[] {
+  const small = Object.entries(shape.thresholds).filter(
+    ([name, value]) => value !== THRESHOLD_DEFAULTS[name as ThresholdName],
+  )
+  return [
+    ...(shape.workers > 0 ? [{ ...shape, workers: 0 } as const] : []),
+    ...(shape.nodes > 1 ? [{ ...shape, nodes: 1 } as const] : []),
+    ...[...(small.length > 1 ? [[]] : []), ...withoutParts(small)].map((kept) => ({
+      ...shape,
+      thresholds: Object.fromEntries(kept),
+    })),
+  ]
+}
