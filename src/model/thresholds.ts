@@ -170,6 +170,8 @@ const DEFAULTS = {
   feedPausedMs: 2_000,
   /** The estimated window of a new connection: the number of queued messages that it may have in flight. */
   firstWindowLimit: 32,
+  /** The estimated window of a new client that is silent soon grows to this size, which fits a batch of a thousand. */
+  batchWindowLimit: 1_024,
   /**
    * Maximum time in ms that a QoS 0 message waits for an earlier queued message to be delivered. The wait is bounded
    * because that message may have been reassigned to another group member.

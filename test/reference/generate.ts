@@ -18,7 +18,7 @@ const PLAIN = {
   wills: 0.3,
   expiry: 0.2,
   bursts: 0.6,
-  slowConsumers: 0.25,
+  slowConsumers: 0.35,
   groups: 0.2,
   crowd: 0.25,
   sleeps: 0.4,
@@ -56,7 +56,12 @@ class Dice {
 
 export function drawShape(seed: number): Shape {
   const dice = new Dice(seed)
-  return { nodes: dice.pick(1, 3), workers: dice.pick(0, 0, 2), thresholds: drawThresholds(dice.float) }
+  return {
+    nodes: dice.pick(1, 3),
+    workers: dice.pick(0, 0, 2),
+    diskMs: dice.pick(1, 5, 40, 40),
+    thresholds: drawThresholds(dice.float),
+  }
 }
 
 /** @param isPlain leaves out everything that is not plain MQTT */
@@ -169,7 +174,7 @@ class Generator {
       does: 'connect',
       version: pick(4, 5, 5),
       session: pick(0, 0, 600, 600, has.expiry ? 1 : 600),
-      receiveMaximum: pick(0, 0, has.slowConsumers ? 1 : 0, has.slowConsumers ? 3 : 20),
+      receiveMaximum: pick(0, 0, 0, has.slowConsumers ? 1 : 0, has.slowConsumers ? 3 : 20),
     }
     const base = chance(0.8) ? (this.#connects.get(who) ?? fresh) : fresh
     this.#connects.set(who, base)

@@ -31,12 +31,16 @@ export interface Report {
   crossings: Record<string, number>
 }
 
-export const PLAIN_SHAPE: Shape = { nodes: 1, workers: 0, thresholds: {} }
+/** Ends the kind of a difference in a program that had a broadcast to persistent sessions. */
+export const BROADCAST = ', with a broadcast'
 
-/** The broker steps of the simulator take up to 5 ms each, and a message at QoS 2 needs about eight. */
-export function simulatedConditions({ nodes, thresholds }: Shape): Conditions {
+export const PLAIN_SHAPE: Shape = { nodes: 1, workers: 0, diskMs: 5, thresholds: {} }
+
+/** A packet travels for up to 5 ms. A message at QoS 2 needs two round trips and two commits, and a slice one commit. */
+export function simulatedConditions({ nodes, diskMs, thresholds }: Shape): Conditions {
   const { broadcastSlice } = { ...THRESHOLD_DEFAULTS, ...thresholds }
-  const timing = { transitMs: 6, patienceMs: 1_000, messageMs: 40, copyMs: 20 / broadcastSlice }
+  const commitMs = 10 + diskMs
+  const timing = { transitMs: 6, patienceMs: 1_000, messageMs: 20 + 2 * commitMs, copyMs: commitMs / broadcastSlice }
   return { nodes, timing, sendsOneCopy: true, waitMsMax: 60_000 }
 }
 
@@ -57,12 +61,16 @@ export async function judge(
     if (count > before[name]! && name in LIMITS) limits.push(name)
   }
   report.programs++
+  const isBroadcast = (await target.crossings()).broadcastSessionsMax !== before.broadcastSessionsMax
   const unexplained = differences.filter(({ kind }) => {
     const limit = limits.find((name) => LIMITS[name]!.includes(kind))
     if (limit !== undefined) report.excused[limit] = (report.excused[limit] ?? 0) + 1
     return limit === undefined
   })
-  return { history, differences: unexplained }
+  return {
+    history,
+    differences: unexplained.map((each) => (isBroadcast ? { ...each, kind: each.kind + BROADCAST } : each)),
+  }
 }
 
 /** Runs a seed's programs one after another on its cluster, each in its own tenant. Returns the last one. */
@@ -130,6 +138,7 @@ function plainerShapes(shape: Shape): Shape[] {
   )
   return [
     ...(shape.workers > 0 ? [{ ...shape, workers: 0 } as const] : []),
+    ...(shape.diskMs !== PLAIN_SHAPE.diskMs ? [{ ...shape, diskMs: PLAIN_SHAPE.diskMs }] : []),
     ...(shape.nodes > 1 ? [{ ...shape, nodes: 1 } as const] : []),
     ...[...(small.length > 1 ? [[]] : []), ...withoutParts(small)].map((kept) => ({
       ...shape,

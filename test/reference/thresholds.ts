@@ -13,7 +13,7 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   heldBytesMax: [64, 700],
   passingWildcardsMax: [0, 1],
   burstPublishes: [1, 2, 5],
-  remoteRunBytesMax: [32, 700],
+  remoteRunBytesMax: [16, 200],
   cachedTopicBytesMax: [0, 3],
   matchCacheBytesMax: [4_000, 20_000],
   invalidationVisitsMax: [0, 2],
@@ -24,7 +24,7 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   uncheckedQuotaPart: [1e-9, 0.001],
   broadcastSessionsMax: [0, 2, 10],
   broadcastCleanSessionsMax: [0, 1, 2],
-  broadcastSlice: [1, 2, 7],
+  broadcastSlice: [1, 1, 2, 7],
   ownSlicesMax: [1, 2],
   allSlicesMax: [1, 2],
   walkMessagesMax: [1, 2],
@@ -52,6 +52,7 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   storageWindowMax: [2, 8],
   feedPausedMs: [50, 300],
   firstWindowLimit: [4, 8],
+  batchWindowLimit: [4, 8],
   groupQos0HoldMsMax: [1, 20],
   trimEntries: [1, 3],
   memberTrimMin: [1, 3],
@@ -91,16 +92,18 @@ export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>>
 
 const NAMES = Object.keys(THRESHOLD_DEFAULTS) as ThresholdName[]
 
-/** The probability that a threshold keeps its default. A crossed limit excuses differences, so few runs lower one. */
-const DEFAULT_PROBABILITY = { limit: 0.85, other: 0.5 }
+/** A draw lowers one of these shares of the thresholds. A crossed limit excuses differences, so few draws lower one. */
+const LOWERED_SHARES = [0, 0.5, 0.5, 0.9, 0.9]
+const LIMIT_WEIGHT = 0.15
 
 /**
  * Returns a value for every threshold.
  * @param random returns a number from 0 up to but excluding 1
  */
 export function drawThresholds(random: () => number): Record<string, number> {
+  const share = LOWERED_SHARES[Math.floor(random() * LOWERED_SHARES.length)]!
   const draw = (name: ThresholdName): number => {
-    if (random() < DEFAULT_PROBABILITY[name in LIMITS ? 'limit' : 'other']) return THRESHOLD_DEFAULTS[name]
+    if (random() >= share * (name in LIMITS ? LIMIT_WEIGHT : 1)) return THRESHOLD_DEFAULTS[name]
     const values = SMALL_VALUES[name]
     return values[Math.floor(random() * values.length)]!
   }

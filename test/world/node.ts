@@ -236,7 +236,8 @@ export class Node {
     // The process was killed before its first event.
     if (machine.node !== this) return await plugins.stop()
     stops.push(() => plugins.stop(budget.msFor('plugins')))
-    plugins.events.add({ name: 'sim', types: null, report: (event) => it.heard(machine.name, event) })
+    if (it.reportsEvents)
+      plugins.events.add({ name: 'sim', types: null, report: (event) => it.heard(machine.name, event) })
     machine.budget?.chargeLogins(plugins.auth)
     this.broker = await BrokerNode.open({ config, context, plugins, stops, budget }, this.#ports())
     this.broker.cluster.watchAlive('mqtt', (alive) => it.nodeLosses.sees(machine, alive))

@@ -32,6 +32,8 @@ export class BrokerWorld {
   broadcastSizes = BROADCAST_SIZES
   /** The nodes that have stopped because they were decommissioned. */
   readonly departed: NodeId[] = []
+  /** False if the nodes that start from now on have no event sink. A sink for all events turns the QoS 0 shortcut off. */
+  reportsEvents = true
   /** Events of all nodes. */
   onEvent: (node: string, event: BrokerEvent) => void = () => {}
   /** Called for each new incarnation of a node, once its components exist. */

@@ -27,8 +27,9 @@ export interface Published extends Message, Event {
   process: string | null
   /** Null for a will. */
   request: Publish | null
-  /** When its first transmission was sent. A retransmission is an event of its own, with the same payload. */
+  /** When its first transmission and this one were sent. A retransmission is an event of its own, with the same payload. */
   firstSentMs: number
+  lastSentMs: number
   /** True if its publisher waited for the outcome, so that a limit refuses it instead of dropping it. */
   isRefusable: boolean
   /** True if it may have waited for space in a queue, so that later requests of its connection could pass it. */
@@ -100,6 +101,7 @@ function published(history: History, line: Connection | Batch, request: Publish)
     line: delayMs > 0 ? null : line,
     sentMs: request.sentMs + delayMs,
     firstSentMs: request.sentMs + delayMs,
+    lastSentMs: request.sentMs + delayMs,
     doneMs: isDone ? request.answeredMs : Math.max(history.restMs, request.sentMs + delayMs),
     happens: result === 'refused' ? 'never' : isSure ? 'surely' : 'perhaps',
     isRefusable: delayMs === 0 && message.qos > 0 && durability !== 'none',
@@ -146,6 +148,7 @@ function willOf(history: History, line: Connection): Published[] {
     line: null,
     sentMs,
     firstSentMs: sentMs,
+    lastSentMs: Math.max(sentMs, Math.min(line.leftMs, line.closedMs) + delayMs),
     doneMs: Math.max(history.restMs, sentMs),
     happens: isNever ? 'never' : isSure ? 'surely' : 'perhaps',
     isRefusable: false,

@@ -3,7 +3,7 @@ import type { Delivery } from './causes.ts'
 import { type Event, type Published, precedes } from './events.ts'
 import { endingMs } from './history.ts'
 import { isSame, nameOf, type Run } from './run.ts'
-import { isShared, liveCopy, matches } from './session.ts'
+import { liveCopy, matches } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
 
 /** A queued message counts with its topic, its properties and a header. */
@@ -36,11 +36,8 @@ export const mayStore = (subscriber: Subscriber, message: Published): boolean =>
   subscriber.statesMet(message).some((state) => state.connection?.sessionSeconds && liveCopy(state, message)?.qos)
 
 /** A group has a queue of its own, with the same limits. */
-function perhapsInGroups(run: Run, event: Event): Published[][] {
-  const filters = run.subscribers.flatMap(({ changes }) =>
-    changes.map(({ subscription }) => subscription?.filter ?? ''),
-  )
-  return [...new Set(filters.filter(isShared))].map((group) =>
+function perhapsInGroups(run: Run, event: Event, groups = run.groups): Published[][] {
+  return groups.map((group) =>
     run.possible.filter((each) => each !== event && each.sentMs < event.doneMs && matches(group, each.topic)),
   )
 }
@@ -91,11 +88,17 @@ function mayLackTopics(run: Run, message: Published): boolean {
 export const mayNotBeRetained = (run: Run, message: Published): boolean =>
   !message.isRefusable && mayLackTopics(run, message)
 
-/** Whether a queue with the policy `refuse` may have been full, so that the publish waits or is refused. */
-export function mayMeetFullQueue(run: Run, event: Event): boolean {
+/** Whether one of the message's queues has the policy `refuse` and may have been full, so that it waits or is refused. */
+export function mayMeetFullQueue(run: Run, message: Published): boolean {
   const { queueMessagesMax = Infinity, queueDropPolicy } = run.history.settings
   if (queueDropPolicy !== 'refuse') return false
-  const queues = [...run.subscribers.map((each) => perhapsQueued(run, each, event)), ...perhapsInGroups(run, event)]
+  const sessions = run.subscribers.filter((each) => mayStore(each, message))
+  const groups = perhapsInGroups(
+    run,
+    message,
+    run.groups.filter((group) => matches(group, message.topic)),
+  )
+  const queues = [...sessions.map((each) => perhapsQueued(run, each, message)), ...groups]
   return queues.some(({ length }) => length >= queueMessagesMax)
 }
 
@@ -123,38 +126,47 @@ export function checkLimits(run: Run, bySubscriber: Delivery[][]): void {
     settings.persistentFanoutBytesPerSecondMax,
     (each) => copiesOf(each).length * each.payload.length,
   )
-  if ((settings.queueMessagesMax ?? settings.persistentSessionBytesMax ?? settings.retainTopicsMax) === undefined)
-    return
-  /** For each session, the messages that it was sent only on a later connection than that of their time. */
+  if (settings.queueMessagesMax ?? settings.persistentSessionBytesMax) checkQueues(run, accepted, bySubscriber)
+  checkRetainedTopics(run, bySubscriber.flat())
+}
+
+/** A message was in a session's queue from its acknowledgement until the start of the connection that received it. */
+function checkQueues(run: Run, accepted: Published[], bySubscriber: Delivery[][]): void {
+  const { queueMessagesMax = Infinity, persistentSessionBytesMax = Infinity, queueDropPolicy } = run.history.settings
   const backlogs = bySubscriber.map((deliveries) =>
-    accepted.flatMap((message) => {
-      const own = deliveries.find(
-        (each) => !each.dup && each.causes.every((cause) => cause.way === 'live' && cause.message === message),
-      )
-      return own?.qos && message.doneMs < own.connection.sentMs ? { message, connection: own.connection } : []
+    deliveries.flatMap(({ causes, qos, dup, connection }) => {
+      const { message } = causes[0]!
+      const isSure = causes.every((cause) => cause.way === 'live' && cause.message === message)
+      return isSure && qos > 0 && !dup && accepted.includes(message) ? { message, untilMs: connection.sentMs } : []
     }),
   )
-  for (const message of accepted) {
-    const isFound = (backlog: (typeof backlogs)[number]) => backlog.find((each) => each.message === message)
-    const before = backlogs.map((backlog) =>
-      backlog
-        .filter(
-          (each) => each.message.doneMs + ADAPTATION_MS < message.sentMs && each.connection.sentMs > message.doneMs,
-        )
-        .map((each) => each.message),
+  const queuedAt = (backlog: (typeof backlogs)[number], { sentMs, doneMs }: Published): Published[] =>
+    backlog.flatMap(({ message, untilMs }) =>
+      message.doneMs + ADAPTATION_MS < sentMs && untilMs > doneMs ? message : [],
     )
-    const full = backlogs.findIndex(
-      (each, i) => isFound(each) && before[i]!.length >= (settings.queueMessagesMax ?? Infinity),
-    )
-    if (full >= 0)
-      run.report('queue limit exceeded', run.subscribers[full]!.client, `got ${nameOf(message)} from a full queue`)
+  for (const [i, backlog] of backlogs.entries()) {
+    const stored = backlog.flatMap(({ message, untilMs }) => (message.doneMs < untilMs ? message : []))
+    const excess = stored.filter((message) => queuedAt(backlog, message).length >= queueMessagesMax)
+    for (const message of stored) {
+      // A process learns that a queue refuses messages from the first one that it adds above the limit.
+      const isWarned = (earlier: Published) =>
+        earlier.process && earlier.process === message.process && earlier.doneMs < message.sentMs
+      if (excess.includes(message) && (queueDropPolicy !== 'refuse' || excess.some(isWarned)))
+        run.report('queue limit exceeded', run.subscribers[i]!.client, `got ${nameOf(message)} from a full queue`)
+    }
+  }
+  for (const message of new Set(
+    backlogs.flat().flatMap((each) => (each.message.doneMs < each.untilMs ? each.message : [])),
+  )) {
     if (
-      backlogs.some(isFound) &&
-      bytesOf(before.flat(), 0) > (settings.persistentSessionBytesMax ?? Infinity) * ACCURACY
+      bytesOf(
+        backlogs.flatMap((each) => queuedAt(each, message)),
+        0,
+      ) >
+      persistentSessionBytesMax * ACCURACY
     )
       run.report('storage quota exceeded', message.publisher, `had ${nameOf(message)} accepted`)
   }
-  checkRetainedTopics(run, bySubscriber.flat())
 }
 
 /** Each publisher may overdraw a rate by one message. */

@@ -1,7 +1,7 @@
 /** Every message that all of a subscriber's possible states match arrives, and in time. */
 import { type Delivery, isMember, isReplacedBefore } from './causes.ts'
 import { comesFirst, type Event, type Published, precedes } from './events.ts'
-import type { Connection } from './history.ts'
+import type { Arrival, Connection } from './history.ts'
 import { mayBeDropped, mayGroupDrop, mayNotBeRetained } from './limits.ts'
 import { mayPass } from './order.ts'
 import { isSame, nameOf, type Run } from './run.ts'
@@ -18,19 +18,23 @@ const spanOf = (message: Published): Event =>
 const hasExpired = ({ firstSentMs, expirySeconds }: Published, atMs: number): boolean =>
   expirySeconds < Infinity && atMs > firstSentMs + (expirySeconds - 1) * 1_000
 
+/** These arrivals have been reported already, so a message that came in a wrong form is not also missing. */
+const unexplained = ({ arrivals }: Subscriber, deliveries: Delivery[]): Arrival[] =>
+  arrivals.filter(({ atMs, dup }) => !dup && !deliveries.some((each) => each.atMs === atMs))
+
 export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery[]): void {
   const live = deliveries.filter(({ causes }) => causes.some(({ way }) => way === 'live'))
   for (const message of certain(run)) {
     const copies = subscriber.statesMet(spanOf(message)).map((state) => liveCopy(state, message))
     if (copies.includes(null)) continue
     const qos = Math.max(...copies.map((copy) => copy!.qos))
-    const dueMs = arrivesByMs(run, subscriber, message.sentMs, qos)
-    // A new subscriber may get the message as a retained one, if it was still subscribing.
+    const dueMs = arrivesByMs(run, subscriber, message.lastSentMs, qos)
     const delivery = live.find((each) => isSame(each, message))
     if (delivery !== undefined) {
-      if (delivery.atMs > dueMs) reportLate(run, delivery, message.sentMs, `late ${labelOf(message, qos)}`)
+      if (delivery.atMs > dueMs) reportLate(run, delivery, message.lastSentMs, `late ${labelOf(message, qos)}`)
       continue
     }
+    if (unexplained(subscriber, deliveries).some((each) => isSame(each, message))) continue
     if (hasExpired(message, dueMs) || (qos > 0 && mayBeDropped(run, subscriber, message))) continue
     // An UNSUBSCRIBE, or the end of a connection, may discard what has not been sent yet.
     const untilMs = subscriber.passesUntilMs(spanOf(message), (state) => liveCopy(state, message) !== null)
@@ -42,13 +46,19 @@ export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery
     )
     if (untilMs < dueMs && untilMs < Infinity && later === undefined) continue
     const detail = `did not get ${nameOf(message)}${later ? `, but got ${nameOf(later)}` : ''}`
-    run.report(`missing ${labelOf(message, message.qos)}`, subscriber.client, detail, later === undefined)
+    run.report(missingKindOf(message), subscriber.client, detail, later === undefined)
   }
 }
 
 function labelOf({ origin }: Published, qos: number): string {
   if (origin === 'will' || origin === 'delayed') return origin === 'will' ? 'will' : 'delayed message'
   return qos === 0 ? 'message at QoS 0' : 'message'
+}
+
+function missingKindOf(message: Published): string {
+  const { line, request, qos } = message
+  const hasLeft = request?.result === null && line !== null && 'leftBy' in line && line.leftBy !== null
+  return hasLeft ? 'missing message of a publisher that has left' : `missing ${labelOf(message, qos)}`
 }
 
 function reportLate(run: Run, delivery: Delivery, sinceMs: number, kind: string): void {
@@ -90,6 +100,7 @@ function checkValue(run: Run, subscriber: Subscriber, deliveries: Delivery[], ch
       reportLate(run, first, change.sentMs, 'late retained message')
     return
   }
+  if (unexplained(subscriber, deliveries).some((each) => each.topic === topic)) return
   // The subscriber gets no newer value if it is a deletion, or if No Local withholds it.
   const isWithheld = (each: Published) =>
     each.payload === '' || (subscription.noLocal && each.publisher === subscriber.client)
@@ -120,10 +131,7 @@ const isOpen = ({ result, leftMs, closedMs }: Connection): boolean =>
 
 /** A group with a member that stays gets every message, unless another member can have left with it. */
 export function checkGroups(run: Run, deliveries: Delivery[]): void {
-  const filters = run.subscribers.flatMap(({ changes }) =>
-    changes.map(({ subscription }) => subscription?.filter ?? ''),
-  )
-  for (const group of new Set(filters.filter(isShared))) {
+  for (const group of run.groups) {
     for (const message of certain(run).filter(({ topic }) => matches(group, topic))) {
       const members = run.subscribers.map((each) => each.statesSince(spanOf(message), Infinity))
       const stays = (states: State[]) => states.every((state) => state.isOnline && isMember(group)(state))

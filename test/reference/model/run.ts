@@ -1,6 +1,7 @@
 /** A history, prepared for the checks. */
 import { messagesOf, type Published } from './events.ts'
 import type { Difference, History } from './history.ts'
+import { isShared } from './session.ts'
 import { Subscriber } from './subscriber.ts'
 
 export class Run {
@@ -8,6 +9,10 @@ export class Run {
   /** In the order in which they were sent. */
   readonly messages: Published[]
   readonly subscribers: Subscriber[]
+  /** The messages that can have taken effect. */
+  readonly possible: Published[]
+  /** The filters of all shared subscriptions. */
+  readonly groups: string[]
   readonly differences: Difference[] = []
 
   constructor(history: History) {
@@ -15,11 +20,11 @@ export class Run {
     this.messages = messagesOf(history)
     const clients = new Set(history.connections.map(({ client }) => client))
     this.subscribers = [...clients].map((client) => new Subscriber(history, client))
-  }
-
-  /** The messages that can have taken effect. */
-  get possible(): Published[] {
-    return this.messages.filter(({ happens }) => happens !== 'never')
+    this.possible = this.messages.filter(({ happens }) => happens !== 'never')
+    const filters = this.subscribers.flatMap(({ changes }) =>
+      changes.map(({ subscription }) => subscription?.filter ?? ''),
+    )
+    this.groups = [...new Set(filters.filter(isShared))]
   }
 
   report(kind: string, client: string, detail: string, isPending = false): void {

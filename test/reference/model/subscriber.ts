@@ -44,7 +44,7 @@ export class Subscriber {
 
   /** Returns the states from the first that a message may have met, until `beforeMs`. */
   statesSince(message: Event, beforeMs: number): State[] {
-    return this.#states(message, ({ sentMs }) => sentMs > beforeMs)
+    return this.#states(message, (each) => each.sentMs > beforeMs && !precedes(each, message))
   }
 
   /** Returns the states in which the session can have been just before one of its changes. */

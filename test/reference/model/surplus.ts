@@ -1,6 +1,6 @@
 /** Every message that arrives has a cause of its own. */
 import { type Cause, causesOf, type Delivery, isCopy } from './causes.ts'
-import { type Arrival, endingMs } from './history.ts'
+import { type Arrival, endingMs, type Request } from './history.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { isShared } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
@@ -48,7 +48,7 @@ function faultOf(run: Run, arrival: Arrival, near: Cause[]): string {
     return sent[0]!.origin === 'will' ? 'will that was withdrawn' : 'message that was refused'
   if (sent.every(({ sentMs }) => sentMs > arrival.atMs)) return 'message before it was due'
   if (near.some(({ copy }) => copy.retain === arrival.retain)) return 'wrong QoS or identifiers'
-  if (near.length > 0) return 'wrong RETAIN flag'
+  if (near.some(({ way }) => way !== 'retained')) return 'wrong RETAIN flag'
   return arrival.retain ? 'retained message that was replaced or not requested' : 'message without a subscription'
 }
 
@@ -82,7 +82,16 @@ function expiryFault(run: Run, arrival: Arrival, { message, change }: Cause): st
   return waited > leastSeconds - 1 && waited < mostSeconds + 1 ? null : 'wrong expiry interval'
 }
 
-/** A group gives a message to a second member only at QoS 1, when the connection of the first has ended. */
+/** A group takes a QoS 1 message back if the member's connection ends, or if it unsubscribes without acknowledging. */
+function mayReturn(run: Run, { qos, connection, causes, acknowledgedMs }: Delivery, beforeMs: number): boolean {
+  const isLeaving = (request: Request) =>
+    request.type === 'unsubscribe' &&
+    request.filters.includes(causes[0]!.way) &&
+    request.sentMs < Math.min(acknowledgedMs, beforeMs)
+  return qos === 1 && (endingMs(run.history, connection) < beforeMs || connection.requests.some(isLeaving))
+}
+
+/** A group gives a message to one member. */
 export function checkGroupCopies(run: Run, deliveries: Delivery[]): void {
   const onlyGroup = ({ causes }: Delivery) => causes.every(({ way }) => isShared(way) && way === causes[0]!.way)
   const copies = deliveries.filter(onlyGroup).sort((a, b) => a.atMs - b.atMs)
@@ -92,7 +101,7 @@ export function checkGroupCopies(run: Run, deliveries: Delivery[]): void {
         earlier.atMs < copy.atMs &&
         isSame(earlier, copy) &&
         earlier.causes[0]!.way === copy.causes[0]!.way &&
-        (earlier.qos !== 1 || endingMs(run.history, earlier.connection) > copy.atMs),
+        !mayReturn(run, earlier, copy.atMs),
     )
     const published = new Set(run.possible.filter((message) => isSame(message, copy)).map(({ sentMs }) => sentMs))
     if (kept.length >= published.size)

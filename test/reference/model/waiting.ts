@@ -1,7 +1,7 @@
 /** How long things may take in simulated time. On a real clock, all these times are Infinity. */
 import type { Published } from './events.ts'
 import { endingMs, type Interval, successorOf } from './history.ts'
-import { mayMeetFullQueue, mayStore } from './limits.ts'
+import { mayStore } from './limits.ts'
 import type { Run } from './run.ts'
 import type { Subscriber } from './subscriber.ts'
 
@@ -60,9 +60,10 @@ function absencesOf(run: Run, { connections }: Subscriber, qos: number): Interva
 
 /** With the policy `refuse`, a slow consumer holds up the publishers. */
 function backpressure(run: Run): Interval[] {
-  const whole = { sentMs: 0, doneMs: Infinity, line: null, happens: 'surely' } as const
-  if (!mayMeetFullQueue(run, whole)) return []
-  return run.history.connections.flatMap(({ stalls }) => stalls)
+  const { settings, connections } = run.history
+  const mayBeFull =
+    settings.queueDropPolicy === 'refuse' && run.messages.length > (settings.queueMessagesMax ?? Infinity)
+  return mayBeFull ? connections.flatMap(({ stalls }) => stalls) : []
 }
 
 export function arrivesByMs(run: Run, subscriber: Subscriber, sentMs: number, qos: number): number {
@@ -88,6 +89,6 @@ export function readByMs(run: Run, message: Published): number {
   const isSent = message.origin === 'client' || message.origin === 'http'
   return Math.min(
     latestMs,
-    isSent ? message.sentMs + timing.patienceMs / 4 : finishesByMs(run, message.sentMs, [], 'ms'),
+    isSent ? message.lastSentMs + timing.patienceMs / 4 : finishesByMs(run, message.lastSentMs, [], 'ms'),
   )
 }

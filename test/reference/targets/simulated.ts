@@ -46,8 +46,8 @@ export async function simulatedTarget(shape: Shape, seed: number, options: Simul
           return machine && dialSimulated(it, machine, events)
         },
       }),
-      drain: (place) => operator.drain(place),
-      restart: (place) => operator.restart(place),
+      drain: (place) => operator.drain(place).then(() => cluster.settle()),
+      restart: (place) => operator.restart(place).then(() => cluster.settle()),
       crossings: async () => crossings(),
       close: async () => restoreThresholds(),
     }
@@ -65,13 +65,15 @@ class Cluster implements OperatedCluster {
   readonly #mains: Machine[]
   readonly #running = new Map<Machine, MainProcess>()
 
-  constructor({ nodes, workers }: Shape, seed: number) {
+  constructor({ nodes, workers, diskMs }: Shape, seed: number) {
     const it = new BrokerWorld({ seed, nodes: nodes * (1 + workers) })
     this.it = it
+    it.reportsEvents = false
     this.#mains = it.machines.slice(0, nodes)
     this.names = this.#mains.map(({ name }) => name)
     const config = configOf([`node.workers=${Math.max(1, workers)}`])
     for (const main of this.#mains) main.config = config
+    for (const { process } of it.machines) process.writeMsMax = diskMs
     for (const [i, machine] of it.machines.slice(nodes).entries())
       machine.worker = { index: 1 + Math.floor(i / nodes), parent: this.#mains[i % nodes]! }
     it.onStart = (node) => {
@@ -85,7 +87,12 @@ class Cluster implements OperatedCluster {
   async start(): Promise<void> {
     await this.#start(this.#mains.slice(0, 1))
     await this.#start(this.#mains.slice(1))
-    await this.until('the cluster has settled', () => this.#isSettled())
+    await this.settle()
+  }
+
+  /** Waits for the balancers, because a new leader delays SUBACKs until the former leader's leases have expired. */
+  settle(): Promise<void> {
+    return this.until('the cluster has settled', () => this.#isSettled())
   }
 
   async restart(node: number): Promise<void> {

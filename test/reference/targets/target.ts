@@ -71,6 +71,8 @@ export interface Shape {
   nodes: 1 | 3
   /** Worker processes of each node. */
   workers: 0 | 2
+  /** The longest time that a simulated disk takes for a write. Slow disks let clients act while a commit is pending. */
+  diskMs: number
   /** The values that differ from the defaults in `src/model/thresholds.ts`. */
   thresholds: Record<string, number>
 }

@@ -1,4 +1,4 @@
-import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../../model/thresholds.ts'
+import { crossed, reaches, THRESHOLD_DEFAULTS, thresholds } from '../../../model/thresholds.ts'
 import { ClientActivity, STALL_MS } from './client-activity.ts'
 
 /** A message should wait about this many ms at the client before its job begins. */
@@ -9,8 +9,7 @@ const LIMIT_MIN = 4
 const GROWTH_MAX = 16
 /** The factor by which a filling queue raises the limit of a client that runs its whole window in parallel. */
 const PRESSED_GROWTH = 8
-/** A new client that is silent soon gets this many messages, which fit a batch of a thousand. */
-export const BATCH_LIMIT = 1_024
+export const BATCH_LIMIT = THRESHOLD_DEFAULTS.batchWindowLimit
 /** The longest silence that counts as the time for a job. It bounds the wait for a probe. */
 const JOB_MS_MAX = 30_000
 
@@ -110,9 +109,9 @@ export class ClientWindow {
     const isBatchUnknown = this.#jobMs === null || (this.pressedMs > 0 && this.activity.hasFlushed)
     const mayBatch = isBatchUnknown && silenceMs >= batchMs
     const mayDouble = silenceMs >= usualMs || (mayBatch && this.#jobMs === null)
-    const isOpening = mayBatch && this.limit < BATCH_LIMIT
+    const isOpening = mayBatch && !reaches('batchWindowLimit', this.limit)
     if (!(isOpening || mayDouble) || nowMs - this.#probedMs < (isOpening ? stepMs : silenceMs / 2)) return
-    this.#probed = isOpening ? Math.min(step * this.limit, BATCH_LIMIT) : 2 * this.limit
+    this.#probed = isOpening ? Math.min(step * this.limit, thresholds.batchWindowLimit) : 2 * this.limit
     this.#probedMs = nowMs
   }
 
