@@ -31,7 +31,7 @@ const FLOCKMQ = {
   queueLimit: 0.2,
   storageQuota: 0.1,
   rateQuota: 0.12,
-  maintenance: 0.1,
+  maintenance: 0.15,
 }
 
 export type Feature = keyof typeof PLAIN | keyof typeof FLOCKMQ
@@ -108,7 +108,7 @@ class Generator {
       const wait = this.#has.pipelining ? pick('all', 'self', 'self', 'no', 'no') : pick('all', 'self')
       steps.push({ wait, ...this.#step(who) })
       if (isMaintained || steps.length <= maintenanceAt) continue
-      steps.push({ who: 'operator', does: pick('drain', 'restart'), at: between(0, 2), wait: pick('all', 'self') })
+      steps.push({ who: 'operator', does: pick('drain', 'restart', 'restart', 'rebalance'), at: between(0, 5), wait: pick('all', 'self', 'self') })
       isMaintained = true
     }
     return { settings: this.#settings(), steps }

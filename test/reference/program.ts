@@ -39,7 +39,7 @@ export type Fields = typeof DEFAULTS
 
 const VERBS = [
   ...['connect', 'leave', 'subscribe', 'unsubscribe', 'publish', 'ping', 'stop-acks', 'stop-reads', 'resume'],
-  ...['batch', 'crowd', 'drain', 'restart', 'sleep'],
+  ...['batch', 'crowd', 'drain', 'restart', 'rebalance', 'sleep'],
 ] as const
 
 export interface Step extends Partial<Fields> {

@@ -86,6 +86,7 @@ class Runner {
         return await target.sleep(step.ms)
       case 'drain':
       case 'restart':
+      case 'rebalance':
         return await this.#maintain(step.does, step.at)
       case 'crowd':
         return await this.#gatherCrowd(step)
@@ -189,9 +190,9 @@ class Runner {
     return this.#connect(client, { ...last, cleanStart: last.sessionSeconds === 0, will: null })
   }
 
-  async #maintain(how: 'drain' | 'restart', at: number): Promise<void> {
+  async #maintain(how: 'drain' | 'restart' | 'rebalance', at: number): Promise<void> {
     const { target, history, nodes, tick } = this.#stage
-    const interval = { node: at % nodes, fromMs: tick(), untilMs: Infinity }
+    const interval = { node: how === 'rebalance' ? null : at % nodes, fromMs: tick(), untilMs: Infinity }
     history.maintenance.push(interval)
     await target[how](at)
     interval.untilMs = tick()

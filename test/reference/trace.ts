@@ -30,13 +30,15 @@ export function printHistory({ connections, batches, maintenance }: History): st
   }
   for (const { requests } of batches) for (const request of requests) exchange('http', request)
   for (const { node, fromMs, untilMs } of maintenance)
-    lines.push([fromMs, `maintenance of node ${node} begins`], [untilMs, `maintenance of node ${node} ends`])
+    lines.push([fromMs, `maintenance of ${nameOfNode(node)} begins`], [untilMs, `maintenance of ${nameOfNode(node)} ends`])
   return lines
     .filter(([atMs]) => atMs < Infinity)
     .sort(([a], [b]) => a - b)
     .map(([atMs, text]) => `${atMs.toFixed(1).padStart(9)} ms  ${text}`)
     .join('\n')
 }
+
+const nameOfNode = (node: number | null): string => (node === null ? 'the ranges' : `node ${node}`)
 
 const flagsOf = ({ qos, retain, expirySeconds }: { qos: number; retain: boolean; expirySeconds: number }): string =>
   `QoS ${qos}${retain ? ' RETAIN' : ''}${expirySeconds < Infinity ? ` expiry ${expirySeconds} s` : ''}`

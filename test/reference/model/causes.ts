@@ -12,6 +12,8 @@ export interface Cause {
   way: string
   /** The SUBSCRIBE that asked for a retained message. */
   change?: Change
+  /** True if the message may have been sent before, on a connection that has ended. */
+  isRepeat?: boolean
   copy: Copy
   /** The model sends at most one message for each slot. */
   slot: string
@@ -69,7 +71,11 @@ function retainedCauses(run: Run, subscriber: Subscriber, arrival: Arrival, mess
     if (!subscriber.continues(line as State['connection'], arrival.connection)) return []
     if (!subscriber.statesBefore(change).some((state) => wantsRetained(state, subscription))) return []
     if (isReplacedBefore(run, message, change)) return []
-    return { message, way: 'retained', change, copy: retainedCopy(subscription, message), slot: `retained ${i}` }
+    const copy = retainedCopy(subscription, message)
+    // The retained messages of a SUBSCRIBE were in flight if its connection has ended, and QoS 1 allows a repeat.
+    const isRepeat = copy.qos === 1 && line !== arrival.connection
+    const slot = `retained ${i} ${isRepeat ? [arrival.connection.sentMs, arrival.dup] : ''}`
+    return { message, way: 'retained', change, copy, slot, isRepeat }
   })
 }
 

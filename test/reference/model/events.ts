@@ -50,9 +50,8 @@ export function comesFirst(a: Published, b: Published): boolean {
   if (a.doneMs < b.sentMs) return true
   if (a.turnMs >= b.turnMs) return false
   if (a.origin === 'delayed' || b.origin === 'delayed') {
-    // Delayed messages are published in the order of their due times.
-    if (a.origin !== b.origin || a.sentTopic.split('/')[1] !== b.sentTopic.split('/')[1]) return false
-    return a.request!.answeredMs < b.request!.sentMs || (a.publisher !== '' && isOneSeries(a, b))
+    // Delayed messages are published in the order of their due times, but without waiting for each other.
+    return a.sentTopic === b.sentTopic && a.qos === b.qos && (a.request!.answeredMs < b.request!.sentMs || (a.publisher !== '' && a.publisher === b.publisher))
   }
   if (a.origin === 'http' || b.origin === 'http') return a.line === b.line
   // A retransmission at QoS 2 has the turn of its first transmission, but may take effect after that connection's will.

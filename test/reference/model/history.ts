@@ -14,8 +14,8 @@ export interface History {
   /** In the order of their CONNECTs. */
   connections: Connection[]
   batches: Batch[]
-  /** The drains and orderly restarts. */
-  maintenance: (Interval & { node: number })[]
+  /** The drains and orderly restarts of a node, and the changes of ranges, which concern no node's clients. */
+  maintenance: (Interval & { node: number | null })[]
   /** By this time, the program had ended and every request should have taken effect. */
   restMs: number
   endMs: number

@@ -1,7 +1,7 @@
 /** Queue policies and quotas: when they may drop or refuse a message, and when they must. */
 import type { Delivery } from './causes.ts'
 import { type Event, type Published, precedes } from './events.ts'
-import { endingMs } from './history.ts'
+import { type Connection, endingMs } from './history.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { liveCopy, matches } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
@@ -33,7 +33,11 @@ function perhapsQueued(run: Run, subscriber: Subscriber, event: Event): Publishe
 }
 
 export const mayStore = (subscriber: Subscriber, message: Published): boolean =>
-  subscriber.statesMet(message).some((state) => state.connection?.sessionSeconds && liveCopy(state, message)?.qos)
+  subscriber.statesMet(message).some((state) => isStored(state.connection) && liveCopy(state, message)?.qos)
+
+/** A session that was resumed stays stored until its connection ends, even if it has no expiry interval any more. */
+const isStored = (connection: Connection | null): boolean =>
+  connection !== null && (connection.sessionSeconds > 0 || connection.sessionPresent)
 
 /** A group has a queue of its own, with the same limits. */
 function perhapsInGroups(run: Run, event: Event, groups = run.groups): Published[][] {

@@ -37,7 +37,9 @@ export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery
     if (unexplained(subscriber, deliveries).some((each) => isSame(each, message))) continue
     if (hasExpired(message, dueMs) || (qos > 0 && mayBeDropped(run, subscriber, message))) continue
     // An UNSUBSCRIBE, or the end of a connection, may discard what has not been sent yet.
-    const untilMs = subscriber.passesUntilMs(spanOf(message), (state) => liveCopy(state, message) !== null)
+    const isStored = copies.every((copy) => copy!.qos > 0)
+    const isServed = (state: State) => liveCopy(state, message) !== null && (isStored || state.isOnline)
+    const untilMs = subscriber.passesUntilMs(spanOf(message), isServed)
     const later = live.find(
       (each) =>
         each.atMs < untilMs &&
@@ -46,7 +48,7 @@ export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery
     )
     if (untilMs < dueMs && untilMs < Infinity && later === undefined) continue
     const detail = `did not get ${nameOf(message)}${later ? `, but got ${nameOf(later)}` : ''}`
-    run.report(missingKindOf(message), subscriber.client, detail, later === undefined)
+    run.report(missingKindOf(run, message), subscriber.client, detail, later === undefined)
   }
 }
 
@@ -55,9 +57,9 @@ function labelOf({ origin }: Published, qos: number): string {
   return qos === 0 ? 'message at QoS 0' : 'message'
 }
 
-function missingKindOf(message: Published): string {
-  const { line, request, qos } = message
-  const hasLeft = request?.result === null && line !== null && 'leftBy' in line && line.leftBy !== null
+function missingKindOf(run: Run, message: Published): string {
+  const { request, qos } = message
+  const hasLeft = request?.result === null && run.history.connections.some(({ requests, leftBy }) => leftBy !== null && requests.includes(request))
   return hasLeft ? 'missing message of a publisher that has left' : `missing ${labelOf(message, qos)}`
 }
 

@@ -48,6 +48,7 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause): string |
     return isEarlier ? 'retained message before an earlier live one' : null
   }
   if (a.way === 'live' && b.way === 'retained') {
+    if (isOneMessage && b.isRepeat) return null
     if (isOneTopic && a.message.retain && comesFirst(b.message, a.message) && !mayNotBeRetained(run, a.message))
       return 'retained message after a newer one'
     // The live message followed the SUBSCRIBE if no earlier state of the session matches it.

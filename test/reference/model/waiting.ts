@@ -1,7 +1,7 @@
 /** How long things may take in simulated time. On a real clock, all these times are Infinity. */
 import type { Published } from './events.ts'
 import { endingMs, type Interval, successorOf } from './history.ts'
-import { mayStore } from './limits.ts'
+
 import type { Run } from './run.ts'
 import type { Subscriber } from './subscriber.ts'
 
@@ -15,8 +15,7 @@ function workOf(run: Run) {
   const { timing, settings } = run.history
   const { inboundMessagesPerSecondMax = Infinity, persistentFanoutBytesPerSecondMax = Infinity } = settings
   const of = (message: Published) => {
-    const copies = run.subscribers.filter((each) => mayStore(each, message)).length
-    const bytes = (copies + 1) * (message.payload.length + 100)
+    const bytes = (run.subscribers.length + run.groups.length) * message.payload.length
     const rateMs = RATE_SHARES * 1_000 * (1 / inboundMessagesPerSecondMax + bytes / persistentFanoutBytesPerSecondMax)
     return { sentMs: message.sentMs, rateMs, ms: timing!.messageMs + run.subscribers.length * timing!.copyMs + rateMs }
   }
@@ -89,6 +88,6 @@ export function readByMs(run: Run, message: Published): number {
   const isSent = message.origin === 'client' || message.origin === 'http'
   return Math.min(
     latestMs,
-    isSent ? message.lastSentMs + timing.patienceMs / 4 : finishesByMs(run, message.lastSentMs, [], 'ms'),
+    isSent ? message.lastSentMs + timing.patienceMs : finishesByMs(run, message.lastSentMs, [], 'ms'),
   )
 }

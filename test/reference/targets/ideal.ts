@@ -28,6 +28,7 @@ export function idealTarget(seed: number, Model = Broker): Target {
     // The model is one node, so it takes maintenance without closing a connection.
     drain: async () => {},
     restart: async () => {},
+    rebalance: async () => {},
     crossings: async () => ({}),
     close: async () => {},
   }

@@ -48,6 +48,7 @@ export async function simulatedTarget(shape: Shape, seed: number, options: Simul
       }),
       drain: (place) => operator.drain(place).then(() => cluster.settle()),
       restart: (place) => operator.restart(place).then(() => cluster.settle()),
+      rebalance: async () => {},
       crossings: async () => crossings(),
       close: async () => restoreThresholds(),
     }
@@ -86,6 +87,7 @@ class Cluster implements OperatedCluster {
 
   async start(): Promise<void> {
     await this.#start(this.#mains.slice(0, 1))
+    await balancerAdminOf(this.#mains[0]!.node!).set('coolDownMs', '500')
     await this.#start(this.#mains.slice(1))
     await this.settle()
   }

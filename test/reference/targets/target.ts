@@ -11,6 +11,8 @@ export interface Target {
   drain(place: number): Promise<void>
   /** Stops node `place % nodes` as SIGTERM does, starts it again, and waits until all nodes are ready. */
   restart(place: number): Promise<void>
+  /** Moves leaders, and splits or merges ranges inside the latest tenant's keys. Resolves when the cluster has settled. */
+  rebalance(choice: number): Promise<void>
   /** How often the processes have crossed each threshold so far. */
   crossings(): Promise<Record<string, number>>
   close(): Promise<void>
