@@ -1,10 +1,13 @@
 /** The checks that every target must pass, as far as it supports them. */
 import mqtt, { type Packet } from 'mqtt-packet'
 import { expect } from 'vitest'
+import { type ClusterTarget, type Range, SERVICES } from './operator.ts'
 import type { BatchMessage, Shape, Socket, Target, Tenant } from './target.ts'
 
 export const NO_SETUP = { settings: {}, moves: {} }
 const V5 = { protocolVersion: 5 }
+/** A balancer may be faster than a range operation, but not this often in a row. */
+const REBALANCE_TRIES_MAX = 3
 
 /** An MQTT 5 client whose packets are read one at a time. */
 class Client {
@@ -106,10 +109,45 @@ export async function checkDrainAndRestart(target: Target, { nodes }: Shape): Pr
   subscriber.socket.end()
 }
 
-export async function checkCluster(target: Target, shape: Shape): Promise<void> {
+export async function checkRebalance(target: ClusterTarget, { nodes }: Shape): Promise<void> {
+  const allRanges = () => Promise.all(SERVICES.map((service) => target.ranges(service)))
+  for (const choice of [0, 2, 1, 3, 4, 5]) {
+    const tenant = await target.createTenant(NO_SETUP)
+    const subscriber = await Client.open(tenant, 0, 'e', 't/g')
+    const before = await allRanges()
+    const name = tenant.login.username!.split('/')[0]!
+    const isInTenant = ({ start }: Range) => new RegExp(`^${name}\\W.`).test(Buffer.from(start!, 'hex').toString())
+    const isDone = (ranges: Range[], service: number): boolean => {
+      // The balancer may move a leader back, but the term still shows the transfer.
+      if (choice < 2) return nodes === 1 || ranges.every(({ term }, i) => term > before[service]![i]!.term)
+      return choice === 5 ? ranges.length === 1 : ranges.length === 2 && isInTenant(ranges[1]!)
+    }
+    for (let tries = 1; ; tries++) {
+      await target.rebalance(choice)
+      const after = await allRanges()
+      if (after.every(isDone)) break
+      expect(tries, `Choice ${choice} has left ${JSON.stringify(after)}`).toBeLessThan(REBALANCE_TRIES_MAX)
+    }
+    expect(await tenant.publishBatch(1, [message('t/g', 'routed')])).toEqual(['accepted'])
+    await subscriber.receives('t/g', 'routed')
+    subscriber.socket.end()
+  }
+}
+
+/** Returns the time from a new connection to its SUBACK. */
+export async function subscribeMs(target: Target, place: number): Promise<number> {
+  const tenant = await target.createTenant(NO_SETUP)
+  const startMs = target.nowMs()
+  const { socket } = await Client.open(tenant, place, 's', 'a')
+  socket.end()
+  return target.nowMs() - startMs
+}
+
+export async function checkCluster(target: ClusterTarget, shape: Shape): Promise<void> {
   await target.run(() => checkSockets(target))
   await target.run(() => checkBatchAndRule(target))
   await target.run(() => checkDrainAndRestart(target, shape))
+  await target.run(() => checkRebalance(target, shape))
 }
 
 function message(topic: string, payload: string): BatchMessage {

@@ -2,15 +2,15 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Fleet } from '../../support/fleet.ts'
 import { until } from '../../support/wait.ts'
 import { readCrossings, thresholdEnvironment } from '../thresholds.ts'
-import { Operator } from './operator.ts'
-import type { Shape, Target } from './target.ts'
+import { type ClusterTarget, Operator } from './operator.ts'
+import type { Shape } from './target.ts'
 import { Dialer } from './tcp.ts'
 
 /** Two of the intervals at which a main process polls its workers. */
 const REPORT_LAG_MS = 500
 
 /** Starts a cluster of real nodes on loopback, and resolves when its ranges are replicated and its gates are open. */
-export async function processTarget(shape: Shape): Promise<Target> {
+export async function processTarget(shape: Shape): Promise<ClusterTarget> {
   // The fleet's default engine would lose the node's data in a restart.
   const fleet = new Fleet({ engine: 'auto', workers: Math.max(1, shape.workers), keepsPorts: true })
   const { nodes, directory } = fleet
@@ -69,6 +69,8 @@ export async function processTarget(shape: Shape): Promise<Target> {
     }),
     drain: (place) => operator.drain(place),
     restart: (place) => operator.restart(place),
+    rebalance: (choice) => operator.rebalance(choice),
+    ranges: (service) => operator.ranges(service),
     crossings: async () => readCrossings(directory),
     close: async () => {
       dialer.close()

@@ -31,6 +31,7 @@ test.runIf(canRunMosquitto)('mosquitto at a URL keeps the contract of sockets', 
   onTestFinished(() => target.close())
   await target.run(() => checkSockets(target))
   await expect(target.createTenant({ settings: {}, moves: { a: 'b' } })).rejects.toThrow('does not support')
+  await expect(target.rebalance(0)).rejects.toThrow('does not support')
 })
 
 test.each([

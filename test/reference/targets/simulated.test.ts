@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { checkCluster, NO_SETUP } from './contract.ts'
+import { checkCluster, NO_SETUP, subscribeMs } from './contract.ts'
 import { simulatedTarget } from './simulated.ts'
 import type { Shape } from './target.ts'
 
@@ -20,6 +20,20 @@ async function logOf(shape: Shape): Promise<string[]> {
 
 test.each(SHAPES)('the contract holds, and a seed repeats its run: %j', async (shape) => {
   expect(await logOf(shape)).toEqual(await logOf(shape))
+})
+
+test.each(SHAPES.slice(2))('no balancer acts and no SUBACK waits after a step has settled: %j', async (shape) => {
+  const lines: string[] = []
+  const target = await simulatedTarget(shape, 1, { onLogLine: (line) => lines.push(line) })
+  onTestFinished(() => target.close())
+  const rebalances = [2, 0, 5].map((choice) => () => target.rebalance(choice))
+  for (const step of [async () => {}, () => target.drain(1), () => target.restart(0), ...rebalances]) {
+    await target.run(step)
+    lines.length = 0
+    expect(await target.run(() => subscribeMs(target, 1))).toBeLessThan(200)
+    await target.run(() => target.sleep(5_000))
+    expect(lines.filter((line) => line.includes('Rebalancing range'))).toEqual([])
+  }
 })
 
 test('work that never ends fails its run', async () => {

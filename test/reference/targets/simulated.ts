@@ -1,14 +1,15 @@
 import { BrokerError } from '../../../src/base/errors.ts'
+import { upcomingChanges } from '../../../src/kv/balance/progress.ts'
 import type { World } from '../../sim/world.ts'
 import type { Machine } from '../../world/node.ts'
 import { configOf } from '../../world/setup.ts'
 import { balancerAdminOf, votersOf } from '../../world/spread-cluster.ts'
 import { BrokerWorld } from '../../world/world.ts'
 import { crossings, useThresholds } from '../thresholds.ts'
-import { type ApiCall, type OperatedCluster, Operator } from './operator.ts'
+import { type ApiCall, type ClusterTarget, type OperatedCluster, Operator } from './operator.ts'
 import { Api, hasStarted, MainProcess, stopProcess } from './simulated-node.ts'
 import { dialSimulated } from './simulated-socket.ts'
-import type { Shape, Target } from './target.ts'
+import type { Shape } from './target.ts'
 
 const RUN_MS_MAX = 30 * 60_000
 const WAIT_MS_MAX = 5 * 60_000
@@ -17,6 +18,8 @@ const POLL_MS = 50
 const HTTP_MS_MAX = 2
 /** A range has settled when it has kept its replicas and its leader for this long. */
 const QUIET_MS = 1_500
+/** Gossip brings a change of a range or a store to the first node within this time. */
+const GOSSIP_MS = 1_000
 /** The ranges of a new cluster. */
 const RANGES = 4
 const EVENTS_PER_TURN = 1_000
@@ -27,7 +30,11 @@ export interface SimulatedOptions {
 }
 
 /** Starts a simulated cluster, and resolves when it has settled. The thresholds are global, so close it before the next. */
-export async function simulatedTarget(shape: Shape, seed: number, options: SimulatedOptions = {}): Promise<Target> {
+export async function simulatedTarget(
+  shape: Shape,
+  seed: number,
+  options: SimulatedOptions = {},
+): Promise<ClusterTarget> {
   const restoreThresholds = useThresholds(shape.thresholds)
   try {
     const cluster = new Cluster(shape, seed)
@@ -48,7 +55,8 @@ export async function simulatedTarget(shape: Shape, seed: number, options: Simul
       }),
       drain: (place) => operator.drain(place).then(() => cluster.settle()),
       restart: (place) => operator.restart(place).then(() => cluster.settle()),
-      rebalance: async () => {},
+      rebalance: (choice) => operator.rebalance(choice).then(() => cluster.settle()),
+      ranges: (service) => operator.ranges(service),
       crossings: async () => crossings(),
       close: async () => restoreThresholds(),
     }
@@ -94,7 +102,13 @@ class Cluster implements OperatedCluster {
 
   /** Waits for the balancers, because a new leader delays SUBACKs until the former leader's leases have expired. */
   settle(): Promise<void> {
-    return this.until('the cluster has settled', () => this.#isSettled())
+    const { world } = this.it
+    let sinceMs = world.elapsedMs
+    // Right after a change, the first node still sees the settled state from before it.
+    return this.until('the cluster has settled', () => {
+      if (!this.#isSettled()) sinceMs = world.elapsedMs
+      return world.elapsedMs - sinceMs >= GOSSIP_MS
+    })
   }
 
   async restart(node: number): Promise<void> {
@@ -148,6 +162,8 @@ class Cluster implements OperatedCluster {
   }
 
   #isSettled(): boolean {
+    // Another step may be restarting a node.
+    if (!this.it.machines.every(({ node }) => node?.isListening)) return false
     const first = this.#mains[0]!.node!
     const ranges = first.ranges.storeReports.ranges()
     return (
@@ -155,7 +171,8 @@ class Cluster implements OperatedCluster {
       ranges.every(({ descriptor }) => votersOf(descriptor).length === this.#mains.length) &&
       ranges.every(({ changedForMs, ledForMs }) => Math.min(changedForMs, ledForMs) > QUIET_MS) &&
       this.it.machines.every(({ node, gates }) => gates.every((gate) => node!.ranges.isOpen(gate))) &&
-      balancerAdminOf(first).list().plan.length === 0
+      // The balancers' plan would omit the changes that wait for the end of a storm of connections.
+      upcomingChanges(first.ranges.balanceController.clusterState(null), 0, first.ranges.rules()).length === 0
     )
   }
 

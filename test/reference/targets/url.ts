@@ -29,6 +29,7 @@ export function urlTarget(url: string): Target {
     },
     drain: () => Promise.reject(unsupported('a drain')),
     restart: () => Promise.reject(unsupported('a restart')),
+    rebalance: () => Promise.reject(unsupported('range operations')),
     crossings: async () => ({}),
     close: async () => dialer.close(),
   }
