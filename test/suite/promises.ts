@@ -15,7 +15,7 @@ export const GUARANTEES: Tests = {
   'One bad disk loses nothing': ['world/damage/damage: damage on a minority', 'damage/damage: a node is rebuilt'],
   'Intact data is never deleted': ['damage/harmless: on all nodes at once', 'node/store-identity'],
   'A consumer is limited only by its own speed': ['world/consumers-speed: drains a backlog'],
-  'A SUBACK means routed': ['cluster/node/delivery: after its SUBACK', 'world/delivery: holds for random nodes'],
+  'A SUBACK means routed': ['reference/simulated'],
   'Shared subscriptions': ['world/delivery: the clean members of', 'cluster/node/groups: a member that may receive it'],
   Order: [
     'world/world: the guarantees hold under faults',

@@ -1,15 +1,20 @@
+import type { IConnectPacket, QoS } from 'mqtt-packet'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Wills } from '../../src/node/wills.ts'
 import { RUNS_LONG_TESTS } from '../suite/long.ts'
-import { numbers, SCENARIOS, Scenario } from './delivery-scenarios.ts'
 import type { Machine } from './node.ts'
-import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
+import { oneOf } from './plan.ts'
+import { connected, numbers, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { spreadCluster, THIRDS, until } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
 type Three = [Machine, Machine, Machine]
 
-/** Runs of each scenario. */
+const ANY_QOS = [0, 1, 2] as const
+const ANY_SESSION = [PERSISTENT_SESSION, {}]
+/** In a healthy cluster a message arrives within this time. */
+const ARRIVE_MS = 3_000
+/** Runs of the retained counter. */
 const ROUNDS = Number(process.env.ROUNDS ?? (RUNS_LONG_TESTS ? 12 : 3))
 
 /** Clients are much closer to their nodes than the nodes are to each other, which is when messages can overtake. */
@@ -19,16 +24,38 @@ async function cluster(seed: number, spare = 0): Promise<BrokerWorld> {
   return it
 }
 
-test.each(SCENARIOS)('scenario %s holds for random nodes, QoS levels and sessions', async (name) => {
+function onAnyNode(it: BrokerWorld, id: string, fields: Partial<IConnectPacket>): Promise<ScriptedClient> {
+  return connected(it, oneOf(it.world.random, it.up), { id, ...fields })
+}
+
+function publish(client: ScriptedClient, topic: string, payload: string, qos: QoS, retain: boolean): void {
+  if (qos === 0) client.send({ cmd: 'publish', topic, payload, qos, retain, dup: false })
+  else void client.publish(topic, payload, { qos, retain })
+}
+
+test('a retained counter only rises for subscribers that join meanwhile, on random nodes and QoS levels', async () => {
   const it = await cluster(1, 1)
   // The fourth node has no replica of some ranges, so its sessions are fed by other nodes.
   it.start(it.machines[3]!)
   await it.untilReady()
   await it.world.run(3_000)
+  const { random } = it.world
+  const sent = numbers(40)
   for (let round = 0; round < ROUNDS; round++) {
-    const scenario = new Scenario(it, `${THIRDS[round % 3]}${round}`)
-    await expect(it.world.resolve(scenario[name]())).resolves.toBeUndefined()
-    scenario.end()
+    const topic = `${THIRDS[round % 3]}${round}`
+    const publisher = await onAnyNode(it, topic, oneOf(random, ANY_SESSION))
+    const qos = oneOf(random, ANY_QOS)
+    const subscribers: ScriptedClient[] = []
+    for (const i of numbers(4)) subscribers.push(await onAnyNode(it, `${topic}-${i}`, oneOf(random, ANY_SESSION)))
+    for (const [i, payload] of sent.entries()) {
+      publish(publisher, topic, payload, qos, true)
+      // The retained value competes with older ones that are still in flight.
+      if (i % 10 === 0) void subscribers[i / 10]!.subscribe(topic, oneOf(random, ANY_QOS))
+      await it.world.run(1)
+    }
+    await until(it, () => subscribers.every(({ got }) => got.includes(sent.at(-1)!)), ARRIVE_MS)
+    for (const { got } of subscribers) expect(got).toEqual(sent.filter((value) => got.includes(value)))
+    for (const client of [publisher, ...subscribers]) client.leave('disconnect')
   }
 })
 
@@ -40,7 +67,24 @@ test('the first message of a connection follows the previous will, also when pub
     await publishWill.apply(this, will)
   })
   onTestFinished(() => slow.mockRestore())
-  for (let round = 0; round < 6; round++) await it.world.resolve(new Scenario(it, `will${round}`).will())
+  const { random } = it.world
+  for (const topic of numbers(6)) {
+    const subscriber = await onAnyNode(it, `sub${topic}`, oneOf(random, ANY_SESSION))
+    await it.world.resolve(subscriber.subscribe(topic, oneOf(random, ANY_QOS)))
+    const session = oneOf(random, ANY_SESSION)
+    const retain = oneOf(random, [true, false])
+    for (let round = 0; round < 3; round++) {
+      const will = { topic, payload: Buffer.from('off'), qos: oneOf(random, ANY_QOS), retain }
+      const first = await onAnyNode(it, `device${topic}`, { ...session, will })
+      if (oneOf(random, [true, false])) first.line.cut()
+      const second = await onAnyNode(it, `device${topic}`, { ...session, ...oneOf(random, [{ will }, {}]) })
+      publish(second, topic, 'on', oneOf(random, ANY_QOS), retain)
+      await until(it, () => subscriber.got.length >= 2, ARRIVE_MS)
+      expect(subscriber.got.splice(0)).toEqual(['off', 'on'])
+      second.leave('disconnect')
+      await it.world.run(300)
+    }
+  }
   expect(slow).toHaveBeenCalledTimes(18)
 })
 

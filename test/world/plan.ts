@@ -38,8 +38,6 @@ export interface Plan {
   actMs: number
   /** The keys at which the inbox ranges are split before the run. */
   splits: readonly string[]
-  /** Whether delivery scenarios run next to the workload. By default they do unless the caller chooses the faults. */
-  probes: boolean
   /** Whether further devices come and go in a tenant that has presence. By default they do in a third of the seeds. */
   presence: boolean
   /** Whether the queues of groups are divided, whatever their load. By default they are not. */
@@ -105,7 +103,6 @@ export function planOf(seed: number, given: Partial<Plan> = {}): Plan {
     nodes: oneOf(random, [3, 3, 3, 4, 5]),
     durationMs: 4_000 + random.below(5_000),
     patience: 1,
-    probes: given.meanMs === undefined,
     presence: given.meanMs === undefined && seed % 3 === 0,
     meanMs,
     delayMsMax: oneOf(random, [2, 5, 20]),

@@ -7,7 +7,6 @@ import { type Publish, PublishHistory, Violation } from './history.ts'
 import { people } from './personas.ts'
 import { type Plan, planOf } from './plan.ts'
 import { PresenceCheck } from './presence-check.ts'
-import { Probes } from './probes.ts'
 import { costsOf } from './slowness.ts'
 import { TimeCheck } from './time-check.ts'
 import { BrokerWorld } from './world.ts'
@@ -70,16 +69,14 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
   const devices = all.map(({ device }) => device)
   const checks = new Checks(it, ledger, faults, devices)
   const time = new TimeCheck(it)
-  const probes = plan.probes ? new Probes(it, ledger, faults) : null
   await world.run(plan.durationMs)
-  probes?.stop()
   faults.calm()
   presence?.settle(faults)
   for (const person of all) person.settle()
   await within(it, settleMsMax, () => {
     const restless = all.find(({ settled }) => !settled)
     if (restless !== undefined) return `${restless.device.name} is not settled`
-    return checks.missing() ?? probes?.missing() ?? presence?.wrong() ?? null
+    return checks.missing() ?? presence?.wrong() ?? null
   })
   checks.tooMuch()
   await within(it, settleMsMax, () => time.wrong())

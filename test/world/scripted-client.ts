@@ -157,3 +157,8 @@ export async function connected(
   if (codes.some((code) => code >= 0x80)) throw new Error(`Client "${id}" is refused at ${machine.name}: ${codes}`)
   return caller
 }
+
+/** Returns the payloads "0", "1" and so on. */
+export function numbers(count: number): string[] {
+  return Array.from({ length: count }, (_, n) => String(n))
+}

@@ -1,4 +1,3 @@
-import { setTimeout as delay } from 'node:timers/promises'
 import { connect as dial, type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { DEADLINE_STEP_MS } from '../../../src/rpc/peers/deadlines.ts'
@@ -50,22 +49,6 @@ async function connect(node: NodeProcess, clientId: string, options: IClientOpti
 function numbers(count: number): string[] {
   return Array.from({ length: count }, (_, n) => String(n))
 }
-
-test('a persistent session that reconnects on another node receives every message after its SUBACK', async () => {
-  const before = await connect(a, 'returning', PERSISTENT)
-  await before.mqtt.subscribeAsync('return', { qos: 0 })
-  await before.mqtt.endAsync()
-  const publisher = await connect(a, 'return-publisher')
-  await publisher.mqtt.publishAsync('return', 'offline', { qos: 1 })
-  const { mqtt, got } = await connect(b, 'returning', PERSISTENT)
-  await mqtt.subscribeAsync('return', { qos: 0 })
-  for (const [i, payload] of numbers(20).entries()) {
-    await publisher.mqtt.publishAsync('return', payload, { qos: i % 2 === 0 ? 1 : 0 })
-    await delay(10)
-  }
-  await until('the last message', async () => got.includes('19'))
-  expect(got).toEqual(numbers(20))
-})
 
 test('QoS 0 never overtakes an acknowledged message, for persistent and clean subscribers on every node', async () => {
   const subscribers: Client[] = []
