@@ -237,6 +237,9 @@ export class Client {
         this.#finish(outgoing, `${packet.granted}` === `${wanted}` ? 0 : 0x80)
         break
       }
+      case 'pubcomp':
+        if (outgoing?.request.type === 'publish') outgoing.request.completedMs = this.#stage.tick()
+        break
       case 'puback':
       case 'unsuback':
         this.#finish(outgoing, code)

@@ -58,7 +58,7 @@ export function drawShape(seed: number): Shape {
   const dice = new Dice(seed)
   return {
     nodes: dice.pick(1, 3),
-    workers: dice.pick(0, 0, 2),
+    workers: dice.pick(0, 0, 0, 2),
     diskMs: dice.pick(1, 5, 40, 40),
     thresholds: drawThresholds(dice.float),
   }
@@ -72,6 +72,8 @@ export function drawProgram(seed: number, index: number, isPlain = false): Progr
 class Generator {
   readonly #dice: Dice
   readonly #has: Partial<Record<Feature, boolean>>
+  /** Plain MQTT 3.1.1 has no shared subscriptions. */
+  readonly #hasOnlyVersion5: boolean
   readonly #clients: string[]
   readonly #topics: string[]
   readonly #filters: string[]
@@ -82,7 +84,11 @@ class Generator {
   constructor(dice: Dice, isPlain: boolean) {
     const shares = Object.entries(isPlain ? PLAIN : { ...PLAIN, ...FLOCKMQ })
     this.#dice = dice
-    this.#has = Object.fromEntries(shares.map(([feature, share]) => [feature, dice.chance(share)]))
+    const factor = dice.pick(0.6, 1, 1, 2.2)
+    this.#has = Object.fromEntries(shares.map(([feature, share]) => [feature, dice.chance(factor * share)]))
+    // Only bursts reach a limit or build a backlog.
+    this.#has.bursts ||= this.#has.rateQuota || this.#has.queueLimit || this.#has.slowConsumers || false
+    this.#hasOnlyVersion5 = isPlain && !!this.#has.groups
     this.#clients = CLIENTS.slice(0, dice.between(2, 5))
     this.#topics = TOPICS.slice(0, dice.pick(1, 2, 2, 3, 6))
     this.#filters = [...this.#topics.slice(0, 3), dice.pick(...WILDCARDS), dice.pick(...WILDCARDS)]
@@ -108,7 +114,12 @@ class Generator {
       const wait = this.#has.pipelining ? pick('all', 'self', 'self', 'no', 'no') : pick('all', 'self')
       steps.push({ wait, ...this.#step(who) })
       if (isMaintained || steps.length <= maintenanceAt) continue
-      steps.push({ who: 'operator', does: pick('drain', 'restart', 'restart', 'rebalance'), at: between(0, 5), wait: pick('all', 'self', 'self') })
+      steps.push({
+        who: 'operator',
+        does: pick('drain', 'restart', 'restart', 'rebalance'),
+        at: between(0, 5),
+        wait: pick('all', 'self', 'self'),
+      })
       isMaintained = true
     }
     return { settings: this.#settings(), steps }
@@ -124,7 +135,7 @@ class Generator {
     )
     const rate = pick<Settings>(
       { inboundMessagesPerSecondMax: 40 },
-      { persistentFanoutBytesPerSecondMax: pick(10_000, 40_000) },
+      { persistentFanoutBytesPerSecondMax: pick(2_000, 8_000) },
     )
     return {
       ...(has.durability && { durability: pick('none', 'none', 'quorum-mem') }),
@@ -172,7 +183,7 @@ class Generator {
     const fresh: Step = {
       who,
       does: 'connect',
-      version: pick(4, 5, 5),
+      version: this.#hasOnlyVersion5 ? 5 : pick(4, 5, 5),
       session: pick(0, 0, 600, 600, has.expiry ? 1 : 600),
       receiveMaximum: pick(0, 0, 0, has.slowConsumers ? 1 : 0, has.slowConsumers ? 3 : 20),
     }
@@ -205,7 +216,7 @@ class Generator {
   #messages() {
     const { pick, chance } = this.#dice
     const has = this.#has
-    const count = has.bursts ? pick(1, 1, 1, 2, 4, 8, 20) : 1
+    const count = has.bursts ? pick(1, 1, 1, 2, 4, 10, 20) : 1
     const retain = !!has.retained && chance(0.5)
     return {
       topic: Array.from({ length: count > 1 ? pick(1, 1, 2, 4) : 1 }, () => pick(...this.#topics)).join(),
@@ -215,7 +226,7 @@ class Generator {
       expiry: has.expiry ? pick(0, 1, 2, 60) : 0,
       delay: has.delayed && chance(0.4) ? 1 : 0,
       count,
-      bytes: pick(0, 0, 0, 100, 600),
+      bytes: has.rateQuota ? 100 : pick(0, 0, 0, 100, 600),
       ms: count > 1 ? pick(0, 0, 0, 2) : 0,
     }
   }

@@ -5,6 +5,7 @@ import { KNOWN_KINDS } from './known.ts'
 import { type Case, parseCase, printCase } from './program.ts'
 import type { Outcome } from './runner.ts'
 import { judge, newReport, type Report, runSeed, shrinkCase, using, type Venue } from './search.ts'
+import { brokenStatements, excusing } from './statements.ts'
 import { printHistory } from './trace.ts'
 import { IDEAL, PROCESSES, SIMULATED, urlVenue } from './venues.ts'
 
@@ -96,6 +97,13 @@ async function search(venue: Venue, known: readonly string[]): Promise<boolean> 
   return [...report.findings.keys()].every((kind) => known.includes(kind))
 }
 
+async function examine(venue: Venue): Promise<Venue> {
+  if (given.file !== undefined) return venue
+  const broken = await brokenStatements(venue)
+  for (const { id, says } of broken) console.log(`The broker breaks ${id}: ${says}`)
+  return excusing(venue, broken)
+}
+
 function printIndented(shrunk: Case): void {
   console.log(`\n${printCase(shrunk).replace(/^/gm, '    ')}`)
 }
@@ -103,14 +111,21 @@ function printIndented(shrunk: Case): void {
 function printPaths({ crossings, excused }: Report): void {
   const counts = Object.entries(crossings)
   const list = (entries: [string, number][]) => entries.map(([name, count]) => `${name} ${count}`).join(', ') || 'none'
+  console.log(`differences that a limit or a broken statement explains: ${list(Object.entries(excused))}`)
   if (counts.length === 0) return
   console.log(`thresholds crossed: ${list(counts.filter(([, count]) => count > 0))}`)
   console.log(`never crossed: ${counts.flatMap(([name, count]) => (count === 0 ? name : [])).join(', ') || 'none'}`)
-  console.log(`differences that a crossed limit explains: ${list(Object.entries(excused))}`)
 }
 
 try {
-  const venue = given.url !== undefined ? urlVenue(given.url) : given.real ? PROCESSES : given.ideal ? IDEAL : SIMULATED
+  const venue =
+    given.url !== undefined
+      ? await examine(urlVenue(given.url))
+      : given.real
+        ? PROCESSES
+        : given.ideal
+          ? IDEAL
+          : SIMULATED
   const known = given.url !== undefined || given.ideal ? [] : KNOWN_KINDS
   const passed = given.file ? replay(venue, given.file) : given.show ? show(venue, given.show) : search(venue, known)
   process.exit((await passed) ? 0 : 1)

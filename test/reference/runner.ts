@@ -2,16 +2,20 @@
 import { Client, type Options, type Stage, unanswered } from './client.ts'
 import { check } from './model/check.ts'
 import type { Difference, History, Publish, Timing } from './model/history.ts'
+import { Run } from './model/run.ts'
 import { destinationOf, type Message } from './model/session.ts'
+import { restsByMs } from './model/waiting.ts'
 import { DEFAULTS, type Fields, type Program, type Step } from './program.ts'
 import type { Target } from './targets/target.ts'
 
 export interface Conditions {
   nodes: number
   timing: Timing | null
-  sendsOneCopy: boolean
+  isAnyBroker: boolean
   /** How long to wait at the end for what is still missing. */
   waitMsMax: number
+  /** Whether a kind of difference is known, so that it is not worth that wait on a real clock. */
+  isKnown?(kind: string): boolean
 }
 
 export interface Outcome {
@@ -54,12 +58,12 @@ class Runner {
   #lastPacketMs = 0
 
   constructor(target: Target, tenant: Stage['tenant'], program: Program, conditions: Conditions) {
-    const { nodes, timing, sendsOneCopy } = conditions
+    const { nodes, timing, isAnyBroker } = conditions
     const startMs = target.nowMs()
     let lastMs = 0
     const tick = () => (lastMs = Math.max(target.nowMs() - startMs, lastMs + 1e-5))
     const lists = { connections: [], batches: [], maintenance: [] }
-    const history = { settings: program.settings, timing, sendsOneCopy, ...lists, restMs: 0, endMs: 0 }
+    const history = { settings: program.settings, timing, isAnyBroker, ...lists, restMs: Infinity, endMs: Infinity }
     this.#stage = { target, tenant, history, nodes, tick, onPacket: () => void (this.#lastPacketMs = tick()) }
     this.#program = program
     this.#conditions = conditions
@@ -231,8 +235,10 @@ class Runner {
     for (const client of clients) client.resume()
     const delaysMs = this.#program.steps.map(({ delay = 0 }) => delay * 1_000)
     await target.sleep(Math.max(0, ...delaysMs))
-    const untilMs = tick() + this.#conditions.waitMsMax
-    for (let pauseMs = QUIET_MS; ; pauseMs *= 2) {
+    const { waitMsMax, isKnown } = this.#conditions
+    const untilMs = Math.min(tick() + waitMsMax, restsByMs(new Run(history), tick()))
+    const mayPass = ({ kind, isPending, client }: Difference) => (isPending || client === AUDITOR) && !isKnown?.(kind)
+    for (let pauseMs = QUIET_MS; ; pauseMs = Math.min(2 * pauseMs, Math.max(QUIET_MS, untilMs - tick()))) {
       await this.#quiet(pauseMs)
       const absent = clients.filter(
         ({ id, connection }) => connection === null && this.#options.get(id)?.sessionSeconds,
@@ -243,8 +249,7 @@ class Runner {
       await this.#audit()
       history.endMs = tick()
       const differences = check(history)
-      if (tick() > untilMs || !differences.some(({ isPending, client }) => isPending || client === AUDITOR))
-        return differences
+      if (tick() > untilMs || !differences.some(mayPass)) return differences
     }
   }
 

@@ -1,7 +1,7 @@
 /** Runs the programs of many seeds, collects the differences by kind, and shrinks them. */
 import { THRESHOLD_DEFAULTS, type ThresholdName } from '../../src/model/thresholds.ts'
 import { drawProgram, drawShape } from './generate.ts'
-import type { Difference } from './model/history.ts'
+import type { Difference, History } from './model/history.ts'
 import type { Case, Program } from './program.ts'
 import { type Conditions, type Outcome, runProgram } from './runner.ts'
 import { plainerPrograms, shorterPrograms, shrink, withoutParts } from './shrink.ts'
@@ -14,6 +14,8 @@ export interface Venue {
   conditions(shape: Shape): Conditions
   /** True if it runs only plain MQTT, and has no shape. */
   isPlain?: boolean
+  /** Names a statement of MQTT that the broker breaks and that the program depends on, if there is one. */
+  explain?(history: History): string | undefined
 }
 
 export interface Finding extends Case {
@@ -41,7 +43,7 @@ export function simulatedConditions({ nodes, diskMs, thresholds }: Shape): Condi
   const { broadcastSlice } = { ...THRESHOLD_DEFAULTS, ...thresholds }
   const commitMs = 10 + diskMs
   const timing = { transitMs: 6, patienceMs: 1_000, messageMs: 20 + 2 * commitMs, copyMs: commitMs / broadcastSlice }
-  return { nodes, timing, sendsOneCopy: true, waitMsMax: 60_000 }
+  return { nodes, timing, isAnyBroker: false, waitMsMax: 900_000 }
 }
 
 export const newReport = (): Report => ({ programs: 0, findings: new Map(), excused: {}, crossings: {} })
@@ -63,7 +65,7 @@ export async function judge(
   report.programs++
   const isBroadcast = (await target.crossings()).broadcastSessionsMax !== before.broadcastSessionsMax
   const unexplained = differences.filter(({ kind }) => {
-    const limit = limits.find((name) => LIMITS[name]!.includes(kind))
+    const limit = venue.explain?.(history) ?? limits.find((name) => LIMITS[name]!.includes(kind))
     if (limit !== undefined) report.excused[limit] = (report.excused[limit] ?? 0) + 1
     return limit === undefined
   })

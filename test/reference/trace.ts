@@ -30,7 +30,10 @@ export function printHistory({ connections, batches, maintenance }: History): st
   }
   for (const { requests } of batches) for (const request of requests) exchange('http', request)
   for (const { node, fromMs, untilMs } of maintenance)
-    lines.push([fromMs, `maintenance of ${nameOfNode(node)} begins`], [untilMs, `maintenance of ${nameOfNode(node)} ends`])
+    lines.push(
+      [fromMs, `maintenance of ${nameOfNode(node)} begins`],
+      [untilMs, `maintenance of ${nameOfNode(node)} ends`],
+    )
   return lines
     .filter(([atMs]) => atMs < Infinity)
     .sort(([a], [b]) => a - b)

@@ -50,7 +50,7 @@ function liveCauses(run: Run, subscriber: Subscriber, arrival: Arrival, message:
   return states.flatMap((state) => {
     const copy = liveCopy(state, message)
     if (copy === null) return []
-    const separate = run.history.sendsOneCopy ? [] : matching(state, message)
+    const separate = run.history.isAnyBroker ? matching(state, message) : []
     return [
       { message, way: 'live', copy, slot: `${slot} ${separate[0]?.filter}` },
       ...separate.map((own) => ({

@@ -1,6 +1,6 @@
 import type { Difference, History } from './history.ts'
 import { checkLimits } from './limits.ts'
-import { checkGroups, checkLive, checkRetained, checkRetransmissions } from './missing.ts'
+import { checkDelays, checkGroups, checkLive, checkRetained, checkRetransmissions } from './missing.ts'
 import { checkAgreement, checkOrder } from './order.ts'
 import { checkConnections, checkRefusals } from './responses.ts'
 import { Run } from './run.ts'
@@ -14,6 +14,7 @@ export function check(history: History): Difference[] {
     checkLive(run, subscriber, deliveries)
     checkRetained(run, subscriber, deliveries)
     checkRetransmissions(run, subscriber, deliveries)
+    checkDelays(run, subscriber, deliveries)
     checkOrder(run, subscriber, deliveries)
     checkConnections(run, subscriber)
     return deliveries

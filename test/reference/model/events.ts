@@ -32,7 +32,7 @@ export interface Published extends Message, Event {
   lastSentMs: number
   /** True if its publisher waited for the outcome, so that a limit refuses it instead of dropping it. */
   isRefusable: boolean
-  /** True if it may have waited for space in a queue, so that later requests of its connection could pass it. */
+  /** True if it may have waited for space in a queue or for its PUBREL, so that later requests of its connection could pass it. */
   mayWait: boolean
   /** Its place among its publisher's messages. A will is between those of two connections. */
   turnMs: number
@@ -51,7 +51,11 @@ export function comesFirst(a: Published, b: Published): boolean {
   if (a.turnMs >= b.turnMs) return false
   if (a.origin === 'delayed' || b.origin === 'delayed') {
     // Delayed messages are published in the order of their due times, but without waiting for each other.
-    return a.sentTopic === b.sentTopic && a.qos === b.qos && (a.request!.answeredMs < b.request!.sentMs || (a.publisher !== '' && a.publisher === b.publisher))
+    return (
+      a.sentTopic === b.sentTopic &&
+      a.qos === b.qos &&
+      (a.request!.answeredMs < b.request!.sentMs || (a.publisher !== '' && a.publisher === b.publisher))
+    )
   }
   if (a.origin === 'http' || b.origin === 'http') return a.line === b.line
   // A retransmission at QoS 2 has the turn of its first transmission, but may take effect after that connection's will.
@@ -83,7 +87,9 @@ export function messagesOf(history: History): Published[] {
 }
 
 function published(history: History, line: Connection | Batch, request: Publish): Published {
-  const { message, result } = request
+  const { message, completedMs } = request
+  const awaitsRelease = history.isAnyBroker && message.qos === 2
+  const result = awaitsRelease && completedMs === undefined ? null : request.result
   const { topic, delayMs } = destinationOf(message.topic, history.settings)
   const isHttp = !('client' in line)
   // With a lower durability, an acknowledgement promises the delivery, but not that it has happened.
@@ -101,10 +107,14 @@ function published(history: History, line: Connection | Batch, request: Publish)
     sentMs: request.sentMs + delayMs,
     firstSentMs: request.sentMs + delayMs,
     lastSentMs: request.sentMs + delayMs,
-    doneMs: isDone ? request.answeredMs : Math.max(history.restMs, request.sentMs + delayMs),
+    doneMs: isDone
+      ? awaitsRelease
+        ? completedMs!
+        : request.answeredMs
+      : Math.max(history.restMs, request.sentMs + delayMs),
     happens: result === 'refused' ? 'never' : isSure ? 'surely' : 'perhaps',
     isRefusable: delayMs === 0 && message.qos > 0 && durability !== 'none',
-    mayWait: !isHttp && message.qos > 0 && history.settings.queueDropPolicy === 'refuse',
+    mayWait: awaitsRelease || (!isHttp && message.qos > 0 && history.settings.queueDropPolicy === 'refuse'),
     turnMs: request.sentMs,
     keepsTurn: false,
   }

@@ -9,8 +9,11 @@ export interface History {
   settings: Settings
   /** Null on a real clock, where no result may depend on how long something took. */
   timing: Timing | null
-  /** False for other brokers, which MQTT lets send one copy for each overlapping subscription. */
-  sendsOneCopy: boolean
+  /**
+   * True if the broker may use the choices that MQTT leaves and FlockMQ does not use: it may route a QoS 2 message at its
+   * PUBREL, send one copy for each overlapping subscription, and count expiry in whole seconds.
+   */
+  isAnyBroker: boolean
   /** In the order of their CONNECTs. */
   connections: Connection[]
   batches: Batch[]
@@ -43,7 +46,14 @@ export interface Exchange {
   result: 'accepted' | 'refused' | 'failed' | null
 }
 
-export type Publish = Exchange & { type: 'publish'; message: Message; repeats: Publish | null }
+export interface Publish extends Exchange {
+  type: 'publish'
+  message: Message
+  /** The earlier transmission, if this is a retransmission. */
+  repeats: Publish | null
+  /** When the PUBCOMP arrived. */
+  completedMs?: number
+}
 
 export type Request =
   | Publish

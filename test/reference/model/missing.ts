@@ -1,5 +1,5 @@
 /** Every message that all of a subscriber's possible states match arrives, and in time. */
-import { type Delivery, isMember, isReplacedBefore } from './causes.ts'
+import { type Cause, type Delivery, isMember, isReplacedBefore } from './causes.ts'
 import { comesFirst, type Event, type Published, precedes } from './events.ts'
 import type { Arrival, Connection } from './history.ts'
 import { mayBeDropped, mayGroupDrop, mayNotBeRetained } from './limits.ts'
@@ -25,15 +25,11 @@ const unexplained = ({ arrivals }: Subscriber, deliveries: Delivery[]): Arrival[
 export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery[]): void {
   const live = deliveries.filter(({ causes }) => causes.some(({ way }) => way === 'live'))
   for (const message of certain(run)) {
+    if (live.some((each) => isSame(each, message))) continue
     const copies = subscriber.statesMet(spanOf(message)).map((state) => liveCopy(state, message))
     if (copies.includes(null)) continue
     const qos = Math.max(...copies.map((copy) => copy!.qos))
     const dueMs = arrivesByMs(run, subscriber, message.lastSentMs, qos)
-    const delivery = live.find((each) => isSame(each, message))
-    if (delivery !== undefined) {
-      if (delivery.atMs > dueMs) reportLate(run, delivery, message.lastSentMs, `late ${labelOf(message, qos)}`)
-      continue
-    }
     if (unexplained(subscriber, deliveries).some((each) => isSame(each, message))) continue
     if (hasExpired(message, dueMs) || (qos > 0 && mayBeDropped(run, subscriber, message))) continue
     // An UNSUBSCRIBE, or the end of a connection, may discard what has not been sent yet.
@@ -59,16 +55,24 @@ function labelOf({ origin }: Published, qos: number): string {
 
 function missingKindOf(run: Run, message: Published): string {
   const { request, qos } = message
-  const hasLeft = request?.result === null && run.history.connections.some(({ requests, leftBy }) => leftBy !== null && requests.includes(request))
+  const hasLeft =
+    request?.result === null &&
+    run.history.connections.some(({ requests, leftBy }) => leftBy !== null && requests.includes(request))
   return hasLeft ? 'missing message of a publisher that has left' : `missing ${labelOf(message, qos)}`
 }
 
-function reportLate(run: Run, delivery: Delivery, sinceMs: number, kind: string): void {
-  run.report(
-    kind,
-    delivery.connection.client,
-    `got ${nameOf(delivery)} after ${Math.round(delivery.atMs - sinceMs)} ms`,
-  )
+/** What arrives, arrives in time. A group's message may also have waited for its other members. */
+export function checkDelays(run: Run, subscriber: Subscriber, deliveries: Delivery[]): void {
+  const sentMsOf = ({ message, change }: Cause) => Math.max(message.lastSentMs, change?.sentMs ?? 0)
+  for (const delivery of deliveries) {
+    const { causes, atMs, qos } = delivery
+    const waitedMs = atMs - Math.max(...causes.map(sentMsOf))
+    if (waitedMs <= (run.history.timing?.patienceMs ?? Infinity)) continue
+    if (causes.some((cause) => isShared(cause.way) || atMs <= arrivesByMs(run, subscriber, sentMsOf(cause), qos)))
+      continue
+    const what = causes[0]!.way === 'retained' ? 'retained message' : labelOf(causes[0]!.message, qos)
+    run.report(`late ${what}`, subscriber.client, `got ${nameOf(delivery)} after ${Math.round(waitedMs)} ms`)
+  }
 }
 
 /** A new subscription gets the retained value of each topic, or a newer one. It may get that as a live message. */
@@ -96,12 +100,7 @@ function checkValue(run: Run, subscriber: Subscriber, deliveries: Delivery[], ch
   )
   const levels = values.filter((each) => !precedes(change, each)).map((each) => copyFor([subscription], each).qos)
   const dueMs = arrivesByMs(run, subscriber, change.sentMs, Math.max(...levels))
-  const first = deliveries.find((each) => each.atMs > change.sentMs && values.some((value) => isSame(value, each)))
-  if (first !== undefined) {
-    if (first.atMs > dueMs && first.causes.every((cause) => cause.change === change))
-      reportLate(run, first, change.sentMs, 'late retained message')
-    return
-  }
+  if (deliveries.some((each) => each.atMs > change.sentMs && values.some((value) => isSame(value, each)))) return
   if (unexplained(subscriber, deliveries).some((each) => each.topic === topic)) return
   // The subscriber gets no newer value if it is a deletion, or if No Local withholds it.
   const isWithheld = (each: Published) =>
@@ -136,11 +135,16 @@ export function checkGroups(run: Run, deliveries: Delivery[]): void {
   for (const group of run.groups) {
     for (const message of certain(run).filter(({ topic }) => matches(group, topic))) {
       const members = run.subscribers.map((each) => each.statesSince(spanOf(message), Infinity))
-      const stays = (states: State[]) => states.every((state) => state.isOnline && isMember(group)(state))
+      const serves = (state: State) => state.isOnline && isMember(group)(state)
+      const leaves = (states: State[]) => states.some((state, i) => i > 0 && serves(states[i - 1]!) && !serves(state))
       // The group takes back what a member has not acknowledged at QoS 1, but not at QoS 0 or 2.
       const returns = ({ subscriptions }: State) =>
         subscriptions.every((own) => own.filter !== group || copyFor([own], message).qos === 1)
-      if (!members.some(stays) || !members.every((states) => stays(states) || states.every(returns))) continue
+      const isSafe = (states: State[]) =>
+        run.history.isAnyBroker
+          ? states.every(serves) || !states.some(isMember(group))
+          : !leaves(states) || states.every(returns)
+      if (!members.some((states) => states.every(serves)) || !members.every(isSafe)) continue
       if (hasExpired(message, run.history.endMs) || mayGroupDrop(run, group, message)) continue
       const copies = deliveries.filter((each) => isSame(each, message) && each.causes.some(({ way }) => way === group))
       if (copies.length === 0) run.report('missing in a group', group, `no member got ${nameOf(message)}`, true)

@@ -34,7 +34,7 @@ function checkSessionPresent(run: Run, connection: Connection, earlier: Connecti
   const keptMs = cleanStart || last === undefined ? 0 : last.sessionSeconds * 1_000
   const patienceMs = run.history.timing?.patienceMs ?? Infinity
   const isKept =
-    keptMs > 0 && answeredMs < endingMs(run.history, last!) + keptMs - (run.history.sendsOneCopy ? 0 : 1_000)
+    keptMs > 0 && answeredMs < endingMs(run.history, last!) + keptMs - (run.history.isAnyBroker ? 1_000 : 0)
   const isGone =
     keptMs === 0 ||
     (run.history.maintenance.length === 0 && sentMs > Math.min(last!.leftMs, last!.closedMs) + keptMs + patienceMs)

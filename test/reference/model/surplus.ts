@@ -76,7 +76,7 @@ function expiryFault(run: Run, arrival: Arrival, { message, change }: Cause): st
   const mostSeconds = (atMs - message.sentMs) / 1_000
   // A delivery that has begun is completed.
   if (dup) return null
-  if (leastSeconds > message.expirySeconds + (run.history.sendsOneCopy ? 0 : 1)) return 'message after its expiry'
+  if (leastSeconds > message.expirySeconds + (run.history.isAnyBroker ? 1 : 0)) return 'message after its expiry'
   if (connection.version === 4) return null
   const waited = message.expirySeconds - expirySeconds
   return waited > leastSeconds - 1 && waited < mostSeconds + 1 ? null : 'wrong expiry interval'

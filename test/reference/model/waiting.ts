@@ -8,35 +8,47 @@ import type { Subscriber } from './subscriber.ts'
 /** A process gets only a share of a rate, until the nodes have redistributed it. */
 const RATE_SHARES = 3
 
-const work = new WeakMap<Run, { sentMs: number; ms: number; rateMs: number }[]>()
+/** A message that occupies a broker which does one thing at a time. */
+interface Task {
+  sentMs: number
+  ms: number
+}
 
-/** Returns how long each message occupies a broker that does one thing at a time. */
-function workOf(run: Run) {
-  const { timing, settings } = run.history
+/** Returns how long the rate quotas make later requests wait for each message. */
+function rateTasks({ history: { settings }, messages, subscribers, groups }: Run): Task[] {
   const { inboundMessagesPerSecondMax = Infinity, persistentFanoutBytesPerSecondMax = Infinity } = settings
-  const of = (message: Published) => {
-    const bytes = (run.subscribers.length + run.groups.length) * message.payload.length
-    const rateMs = RATE_SHARES * 1_000 * (1 / inboundMessagesPerSecondMax + bytes / persistentFanoutBytesPerSecondMax)
-    return { sentMs: message.sentMs, rateMs, ms: timing!.messageMs + run.subscribers.length * timing!.copyMs + rateMs }
-  }
-  if (!work.has(run)) work.set(run, run.messages.filter(({ sentMs }) => sentMs < Infinity).map(of))
-  return work.get(run)!
+  return messages.map(({ sentMs, payload }) => {
+    const bytes = (subscribers.length + groups.length) * payload.length
+    return {
+      sentMs,
+      ms: RATE_SHARES * 1_000 * (1 / inboundMessagesPerSecondMax + bytes / persistentFanoutBytesPerSecondMax),
+    }
+  })
+}
+
+/** Adds the time for delivering each message, unless it was done before `sinceMs`. */
+function allTasks(run: Run, sinceMs = 0): Task[] {
+  const { messageMs = 0, copyMs = 0 } = run.history.timing ?? {}
+  const deliveryMs = messageMs + run.subscribers.length * copyMs
+  return rateTasks(run).map(({ sentMs, ms }, i) => ({
+    sentMs,
+    ms: ms + (run.messages[i]!.doneMs < sinceMs ? 0 : deliveryMs),
+  }))
 }
 
 /**
  * Returns when something that began at `sentMs` must be finished. It may wait for the pauses, and for every message that
  * is published before it finishes.
  */
-function finishesByMs(run: Run, sentMs: number, pauses: Interval[], cost: 'ms' | 'rateMs' | null): number {
+function finishesByMs(run: Run, sentMs: number, pauses: Interval[], tasks: Task[]): number {
   const { timing, maintenance } = run.history
   if (timing === null) return Infinity
-  const tasks = cost === null ? [] : workOf(run)
   let resumedMs = 0
   for (;;) {
     let freeMs = resumedMs
     for (const task of tasks) {
       if (task.sentMs > Math.max(sentMs, freeMs) + timing.patienceMs) break
-      freeMs = Math.max(freeMs, task.sentMs) + task[cost!]
+      freeMs = Math.max(freeMs, task.sentMs) + task.ms
     }
     const dueMs = Math.max(sentMs, freeMs) + timing.patienceMs
     const overlaps = ({ fromMs, untilMs }: Interval) => fromMs < dueMs && untilMs > resumedMs
@@ -66,14 +78,28 @@ function backpressure(run: Run): Interval[] {
 }
 
 export function arrivesByMs(run: Run, subscriber: Subscriber, sentMs: number, qos: number): number {
-  return finishesByMs(run, sentMs, [...absencesOf(run, subscriber, qos), ...backpressure(run)], 'ms')
+  const stalls = subscriber.connections.flatMap((connection) => connection.stalls)
+  // A QoS 0 message does not wait for a backlog that its subscriber does not acknowledge.
+  const passes =
+    qos === 0 &&
+    stalls.some(({ fromMs, untilMs }) => fromMs < sentMs && untilMs > sentMs + (run.history.timing?.patienceMs ?? 0))
+  return finishesByMs(
+    run,
+    sentMs,
+    [...absencesOf(run, subscriber, qos), ...backpressure(run)],
+    allTasks(run, passes ? sentMs : 0),
+  )
 }
 
 /** A CONNECT waits for no message, and a ping only while a rate quota pauses the reads. */
 export function answeredByMs(run: Run, type: string, sentMs: number, stalls: Interval[]): number {
-  if (type === 'connect') return finishesByMs(run, sentMs, [], null)
-  return finishesByMs(run, sentMs, [...stalls, ...backpressure(run)], type === 'ping' ? 'rateMs' : 'ms')
+  if (type === 'connect') return finishesByMs(run, sentMs, [], [])
+  return finishesByMs(run, sentMs, [...stalls, ...backpressure(run)], type === 'ping' ? rateTasks(run) : allTasks(run))
 }
+
+/** Returns when everything must have arrived, if no client has been stalled or absent since `sinceMs`. */
+export const restsByMs = (run: Run, sinceMs: number): number =>
+  finishesByMs(run, sinceMs, [{ fromMs: 0, untilMs: sinceMs }], allTasks(run))
 
 /** Returns the latest time from which the broker may count a message's expiry. */
 export function readByMs(run: Run, message: Published): number {
@@ -88,6 +114,6 @@ export function readByMs(run: Run, message: Published): number {
   const isSent = message.origin === 'client' || message.origin === 'http'
   return Math.min(
     latestMs,
-    isSent ? message.lastSentMs + timing.patienceMs : finishesByMs(run, message.lastSentMs, [], 'ms'),
+    isSent ? message.lastSentMs + timing.patienceMs : finishesByMs(run, message.lastSentMs, [], allTasks(run)),
   )
 }
