@@ -35,6 +35,14 @@ const FLOCKMQ = {
 }
 
 export type Feature = keyof typeof PLAIN | keyof typeof FLOCKMQ
+export const FEATURES = Object.keys({ ...PLAIN, ...FLOCKMQ }) as Feature[]
+
+export interface Scope {
+  /** Leaves out everything that is not plain MQTT. */
+  isPlain?: boolean
+  /** The features that every program uses. */
+  features?: readonly Feature[]
+}
 
 const TOPICS = ['t/a', 't/b', 't/c/d', 't/c/e', 't/f', 't/g']
 const WILDCARDS = ['t/#', 't/#', 't/+', 't/c/+']
@@ -64,9 +72,8 @@ export function drawShape(seed: number): Shape {
   }
 }
 
-/** @param isPlain leaves out everything that is not plain MQTT */
-export function drawProgram(seed: number, index: number, isPlain = false): Program {
-  return new Generator(new Dice(seed, index), isPlain).program()
+export function drawProgram(seed: number, index: number, scope: Scope = {}): Program {
+  return new Generator(new Dice(seed, index), scope).program()
 }
 
 class Generator {
@@ -81,11 +88,13 @@ class Generator {
   readonly #subscribed = new Map<string, string[]>()
   readonly #connects = new Map<string, Step>()
 
-  constructor(dice: Dice, isPlain: boolean) {
+  constructor(dice: Dice, { isPlain = false, features = [] }: Scope) {
     const shares = Object.entries(isPlain ? PLAIN : { ...PLAIN, ...FLOCKMQ })
     this.#dice = dice
-    const factor = dice.pick(0.6, 1, 1, 2.2)
-    this.#has = Object.fromEntries(shares.map(([feature, share]) => [feature, dice.chance(factor * share)]))
+    const factor = dice.pick(0.6, 1, 1, 2.6)
+    this.#has = Object.fromEntries(
+      shares.map(([feature, share]) => [feature, dice.chance(factor * share) || features.includes(feature as Feature)]),
+    )
     // Only bursts reach a limit or build a backlog.
     this.#has.bursts ||= this.#has.rateQuota || this.#has.queueLimit || this.#has.slowConsumers || false
     this.#hasOnlyVersion5 = isPlain && !!this.#has.groups
@@ -101,28 +110,45 @@ class Generator {
   program(): Program {
     const { between, pick, chance } = this.#dice
     const steps: Step[] = []
-    const crowd = { topic: pick('t/a', 't/#'), qos: pick<QoS>(1, 1, 0), count: pick(3, 6, 12, 30) }
-    if (this.#has.crowd) steps.push({ who: 'crowd', does: 'crowd', ...crowd })
+    const crowd = {
+      topic: pick('t/a', 't/#', this.#filters.find((filter) => /[+#]/.test(filter))!),
+      qos: pick<QoS>(1, 1, 0),
+      count: pick(3, 6, 12, 24),
+    }
+    if (this.#has.crowd) steps.push({ who: 'away', does: 'crowd', ...crowd })
+    const wait = pick('all', 'self')
     for (const who of this.#clients) {
-      steps.push(this.#connect(who))
+      steps.push({ ...this.#connect(who), wait })
       if (chance(0.6)) steps.push(this.#subscribe(who))
     }
     const length = steps.length + between(6, 36)
-    const maintenanceAt = this.#has.maintenance ? between(steps.length, length - 1) : Infinity
-    for (let who = 'a', isMaintained = false; steps.length < length; ) {
+    for (let who = 'a'; steps.length < length; ) {
       if (chance(0.55)) who = pick(...this.#clients)
-      const wait = this.#has.pipelining ? pick('all', 'self', 'self', 'no', 'no') : pick('all', 'self')
-      steps.push({ wait, ...this.#step(who) })
-      if (isMaintained || steps.length <= maintenanceAt) continue
-      steps.push({
-        who: 'operator',
-        does: pick('drain', 'restart', 'restart', 'rebalance'),
-        at: between(0, 5),
-        wait: pick('all', 'self', 'self'),
-      })
-      isMaintained = true
+      for (const step of [this.#step(who)].flat())
+        steps.push({
+          wait: this.#has.pipelining ? pick('all', 'self', 'self', 'no', 'no') : pick('all', 'self'),
+          ...step,
+        })
     }
+    if (this.#has.maintenance) this.#addMaintenance(steps)
     return { settings: this.#settings(), steps }
+  }
+
+  /** Maintenance mostly begins right after a publish, on the publisher's node, when the broker has work in flight. */
+  #addMaintenance(steps: Step[]): void {
+    const { pick, between } = this.#dice
+    const busy = steps.flatMap(({ does, count = 1 }, i) =>
+      does === 'publish' ? Array.from({ length: count }, () => i) : [],
+    )
+    const after = pick(between(0, steps.length - 1), ...busy)
+    const own = steps.findLast(({ who, does }, i) => i <= after && does === 'connect' && who === steps[after]!.who)
+    const does = pick('drain', 'restart', 'restart', 'rebalance')
+    steps.splice(after + 1, 0, {
+      who: 'operator',
+      does,
+      at: pick(own?.at ?? 0, between(0, 5)),
+      wait: pick('all', 'self', 'self'),
+    })
   }
 
   #settings(): Settings {
@@ -146,18 +172,16 @@ class Generator {
     }
   }
 
-  #step(who: string): Step {
+  #step(who: string): Step | Step[] {
     const { pick, between } = this.#dice
     const has = this.#has
-    const choices: [weight: number, isOn: boolean | undefined, () => Step][] = [
+    const choices: [weight: number, isOn: boolean | undefined, () => Step | Step[]][] = [
       [8, true, () => ({ who, does: 'publish', ...this.#messages() })],
       [4, true, () => this.#subscribe(who)],
       [1, true, () => ({ who, does: 'ping' })],
-      [
-        3,
-        has.unsubscribes,
-        () => ({ who, does: 'unsubscribe', topic: pick(...(this.#subscribed.get(who) ?? this.#filters)) }),
-      ],
+      [2, has.unsubscribes, () => this.#unsubscribe(who)],
+      // The client changes its filter without a gap.
+      [2, has.unsubscribes, () => [this.#unsubscribe(who), this.#subscribe(who)].reverse()],
       [2, has.reconnects || has.wills, () => this.#connect(who)],
       [
         2,
@@ -211,6 +235,10 @@ class Generator {
       qos: pick(...this.#levels, 1),
       ...(this.#has.options && options),
     }
+  }
+
+  #unsubscribe(who: string): Step {
+    return { who, does: 'unsubscribe', topic: this.#dice.pick(...(this.#subscribed.get(who) ?? this.#filters)) }
   }
 
   #messages() {

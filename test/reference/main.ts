@@ -1,6 +1,7 @@
 /** `npm run model`: runs random programs against a broker, and prints how it differs from the model. */
 import { readFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
+import { FEATURES, type Feature } from './generate.ts'
 import { KNOWN_KINDS } from './known.ts'
 import { type Case, parseCase, printCase } from './program.ts'
 import type { Outcome } from './runner.ts'
@@ -13,6 +14,7 @@ interface Given {
   seeds: number
   from: number
   programs: number
+  with?: Feature[]
   real?: true
   ideal?: true
   url?: string
@@ -34,6 +36,7 @@ const given = new Command('model')
   .option('--seeds <count>', 'number of seeds, each with its own cluster', integer, 20)
   .option('--from <seed>', 'first seed', integer, 1)
   .option('--programs <count>', 'programs for each seed', integer, 25)
+  .addOption(new Option('--with <features...>', 'use these features in every program').choices(FEATURES))
   .addOption(new Option('--real', 'start real nodes in place of the simulator').conflicts(['url', 'ideal']))
   .addOption(
     new Option('--url <url>', 'run plain MQTT against the broker at mqtt[s]://[user:password@]host:port').conflicts(
@@ -111,14 +114,14 @@ function printIndented(shrunk: Case): void {
 function printPaths({ crossings, excused }: Report): void {
   const counts = Object.entries(crossings)
   const list = (entries: [string, number][]) => entries.map(([name, count]) => `${name} ${count}`).join(', ') || 'none'
-  console.log(`differences that a limit or a broken statement explains: ${list(Object.entries(excused))}`)
+  console.log(`programs that a limit or a broken statement excuses: ${list(Object.entries(excused))}`)
   if (counts.length === 0) return
   console.log(`thresholds crossed: ${list(counts.filter(([, count]) => count > 0))}`)
   console.log(`never crossed: ${counts.flatMap(([name, count]) => (count === 0 ? name : [])).join(', ') || 'none'}`)
 }
 
 try {
-  const venue =
+  const chosen =
     given.url !== undefined
       ? await examine(urlVenue(given.url))
       : given.real
@@ -126,6 +129,7 @@ try {
         : given.ideal
           ? IDEAL
           : SIMULATED
+  const venue = { ...chosen, features: given.with ?? [] }
   const known = given.url !== undefined || given.ideal ? [] : KNOWN_KINDS
   const passed = given.file ? replay(venue, given.file) : given.show ? show(venue, given.show) : search(venue, known)
   process.exit((await passed) ? 0 : 1)

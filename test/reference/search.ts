@@ -1,6 +1,6 @@
 /** Runs the programs of many seeds, collects the differences by kind, and shrinks them. */
 import { THRESHOLD_DEFAULTS, type ThresholdName } from '../../src/model/thresholds.ts'
-import { drawProgram, drawShape } from './generate.ts'
+import { drawProgram, drawShape, type Scope } from './generate.ts'
 import type { Difference, History } from './model/history.ts'
 import type { Case, Program } from './program.ts'
 import { type Conditions, type Outcome, runProgram } from './runner.ts'
@@ -9,11 +9,9 @@ import type { Shape, Target } from './targets/target.ts'
 import { LIMITS } from './thresholds.ts'
 
 /** A kind of target, and how to judge it. */
-export interface Venue {
+export interface Venue extends Scope {
   open(shape: Shape, seed: number): Promise<Target>
   conditions(shape: Shape): Conditions
-  /** True if it runs only plain MQTT, and has no shape. */
-  isPlain?: boolean
   /** Names a statement of MQTT that the broker breaks and that the program depends on, if there is one. */
   explain?(history: History): string | undefined
 }
@@ -28,7 +26,7 @@ export interface Report {
   programs: number
   /** For each kind of difference, its first occurrence in each program. */
   findings: Map<string, Finding[]>
-  /** The differences that a stated limit explains, by its threshold. */
+  /** The numbers of programs with a difference that a stated limit or a broken statement explains. */
   excused: Record<string, number>
   crossings: Record<string, number>
 }
@@ -64,11 +62,11 @@ export async function judge(
   }
   report.programs++
   const isBroadcast = (await target.crossings()).broadcastSessionsMax !== before.broadcastSessionsMax
-  const unexplained = differences.filter(({ kind }) => {
-    const limit = venue.explain?.(history) ?? limits.find((name) => LIMITS[name]!.includes(kind))
-    if (limit !== undefined) report.excused[limit] = (report.excused[limit] ?? 0) + 1
-    return limit === undefined
-  })
+  const excuseOf = ({ kind }: Difference) =>
+    venue.explain?.(history) ?? limits.find((name) => LIMITS[name]!.includes(kind))
+  for (const excuse of new Set(differences.flatMap((each) => excuseOf(each) ?? [])))
+    report.excused[excuse] = (report.excused[excuse] ?? 0) + 1
+  const unexplained = differences.filter((each) => excuseOf(each) === undefined)
   return {
     history,
     differences: unexplained.map((each) => (isBroadcast ? { ...each, kind: each.kind + BROADCAST } : each)),
@@ -80,7 +78,7 @@ export async function runSeed(venue: Venue, seed: number, programs: number, repo
   const shape = venue.isPlain ? PLAIN_SHAPE : drawShape(seed)
   return await using(venue, shape, seed, async (target) => {
     for (let index = 1; ; index++) {
-      const program = drawProgram(seed, index, venue.isPlain)
+      const program = drawProgram(seed, index, venue)
       const outcome = await judge(venue, target, { shape, program }, report).catch((cause: Error) => {
         throw new Error(`Program ${index} of seed ${seed} failed: ${cause.message}`, { cause })
       })
@@ -119,17 +117,22 @@ export async function provoke(
 }
 
 /** Returns a small case that shows the same kind of difference, or the given one if that is too rare to repeat. */
-export async function shrinkCase(venue: Venue, given: Case, kind: string, tries: number): Promise<Case> {
+export async function shrinkCase(venue: Venue, given: Case, kind: string, triesMax: number): Promise<Case> {
+  let tries = triesMax
   const shows = async (target: Target, each: Case, count = tries) =>
     (await provoke(venue, target, each, (difference) => difference.kind === kind, count)) !== null
   const shrinkProgram = ({ shape, program }: Case, smaller: (program: Program) => Program[]) =>
-    using(venue, shape, 1, async (target) => ({
-      shape,
-      program: await shrink(program, smaller, (each) => shows(target, { shape, program: each })),
-    }))
-  if (!(await using(venue, given.shape, 1, (target) => shows(target, given, 5 * tries)))) return given
+    using(venue, shape, 1, async (target) => {
+      // The more often a program fails, the fewer runs show that a smaller one does not.
+      let hits = 0
+      for (let i = 0; i < triesMax; i++) hits += Number(await shows(target, { shape, program }, 1))
+      tries = Math.min(triesMax, Math.ceil((2 * triesMax) / hits))
+      if (hits === 0) return { shape, program }
+      return { shape, program: await shrink(program, smaller, (each) => shows(target, { shape, program: each })) }
+    })
   const { program } = await shrinkProgram(given, shorterPrograms)
   const fails = (shape: Shape) => using(venue, shape, 1, (target) => shows(target, { shape, program }, 2 * tries))
+  if (!(await fails(given.shape))) return { shape: given.shape, program }
   const shape = venue.isPlain ? given.shape : await shrink(given.shape, plainerShapes, fails)
   return await shrinkProgram({ shape, program }, plainerPrograms)
 }

@@ -47,7 +47,7 @@ export const STATEMENTS: Statement[] = [
     id: 'MQTT-3.3.2-6',
     says: 'A message is sent with the rest of its Message Expiry Interval.',
     program: `
-      crowd crowd topic=t/a qos=1
+      away crowd topic=t/a qos=1
       a publish topic=t/a qos=1 expiry=1 count=5 ms=300`,
     appliesTo: ({ connections }) =>
       connections.some((each) =>

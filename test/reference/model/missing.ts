@@ -58,7 +58,9 @@ function missingKindOf(run: Run, message: Published): string {
   const hasLeft =
     request?.result === null &&
     run.history.connections.some(({ requests, leftBy }) => leftBy !== null && requests.includes(request))
-  return hasLeft ? 'missing message of a publisher that has left' : `missing ${labelOf(message, qos)}`
+  if (hasLeft) return 'missing message of a publisher that has left'
+  const isMaintained = run.history.maintenance.some(({ node, untilMs }) => node !== null && untilMs > message.sentMs)
+  return `missing ${labelOf(message, qos)}${isMaintained ? ' after a drain or restart' : ''}`
 }
 
 /** What arrives, arrives in time. A group's message may also have waited for its other members. */

@@ -3,7 +3,7 @@ import { type Cause, type Delivery, isMember } from './causes.ts'
 import { comesFirst, type Published, precedes } from './events.ts'
 import type { Arrival } from './history.ts'
 import { mayNotBeRetained } from './limits.ts'
-import { nameOf, type Run } from './run.ts'
+import { isSame, nameOf, type Run } from './run.ts'
 import { liveCopy } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
 
@@ -39,7 +39,7 @@ export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Deliver
 /** Returns what is wrong if a subscriber gets `a` before `b`, or null. */
 function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause): string | null {
   const isOneTopic = a.message.topic === b.message.topic
-  const isOneMessage = a.message.sentMs === b.message.sentMs
+  const isOneMessage = isSame(a.message, b.message) && a.message.sentMs === b.message.sentMs
   if (a.way === 'live' && b.way === 'live')
     return comesFirst(b.message, a.message) ? disorderOf(b.message, a.message) : null
   if (a.way === 'retained' && b.way === 'live') {

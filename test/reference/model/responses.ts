@@ -1,7 +1,6 @@
 /** Every request gets the right response in time, and the broker closes no connection without a reason. */
-import type { Published } from './events.ts'
 import { type Connection, endingMs, maintenanceMs } from './history.ts'
-import { mayBeRefused } from './limits.ts'
+import { mayBeRefused, mayLackBytes } from './limits.ts'
 import { nameOf, type Run } from './run.ts'
 import type { Subscriber } from './subscriber.ts'
 import { answeredByMs } from './waiting.ts'
@@ -10,20 +9,27 @@ export function checkConnections(run: Run, { client, connections }: Subscriber):
   for (const [i, connection] of connections.entries()) {
     const { node, sentMs, leftMs, leftBy, closedMs, result } = connection
     const isServed = maintenanceMs(run.history, node, { fromMs: sentMs, untilMs: closedMs }) === Infinity
-    const mayRefuse = (message: Published) =>
-      connection.requests.includes(message.request!) &&
-      message.qos > 0 &&
-      message.request!.result === null &&
-      mayBeRefused(run, message)
-    // MQTT 3.1.1 refuses a publish by closing the connection.
-    const isRefusal = connection.version === 4 && run.messages.some(mayRefuse)
-    if (closedMs < leftMs && isServed && !isRefusal)
-      run.report(result === 'accepted' ? 'disconnected' : 'connection refused', client, `on node ${node}`)
+    if (closedMs < leftMs && isServed) checkClose(run, connection)
     if (leftBy === 'takeover' && closedMs === Infinity)
       run.report('two connections of one client', client, 'kept its older connection', true)
     if (result === 'accepted') checkSessionPresent(run, connection, connections.slice(0, i))
     checkResponses(run, connection)
   }
+}
+
+function checkClose(run: Run, connection: Connection): void {
+  const { client, node, version, requests, result, sentMs, closedMs, sessionSeconds } = connection
+  const pending = run.messages.filter(
+    ({ request, qos }) => qos > 0 && request?.result === null && requests.includes(request),
+  )
+  if (result !== 'accepted') {
+    // A tenant whose queues are at their quota gets no new persistent session.
+    if (sessionSeconds === 0 || !mayLackBytes(run, { sentMs, doneMs: closedMs, line: null, happens: 'surely' }))
+      run.report('connection refused', client, `on node ${node}`)
+  } else if (version === 5 || pending.length === 0) run.report('disconnected', client, `on node ${node}`)
+  // MQTT 3.1.1 refuses a publish by closing the connection.
+  else if (!pending.some((message) => mayBeRefused(run, message)))
+    run.report('refused without a limit', client, nameOf(pending[0]!))
 }
 
 function checkSessionPresent(run: Run, connection: Connection, earlier: Connection[]): void {

@@ -57,7 +57,7 @@ const REBALANCES: readonly Rebalance[] = [
   { transferBy: 1 },
   { transferBy: 2 },
   { cut: { topic: 't/b', clientId: 'b' } },
-  { cut: { topic: 't/c', clientId: 'crowd2' } },
+  { cut: { topic: 't/c', clientId: 'away2' } },
   { cut: { topic: 't/e', clientId: 'd' } },
   { cut: null },
 ]
