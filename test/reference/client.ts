@@ -263,12 +263,12 @@ export class Client {
   /** Retransmits the unfinished publishes of a resumed session, and forgets everything else. */
   #continueSession(link: Link): void {
     const { sessionPresent, version } = link.connection
+    const fits = ({ message }: Publish) => version === 5 || message.expirySeconds === Infinity
     if (!sessionPresent) this.#incoming.clear()
     for (const [messageId, { request, transmissions, isReleased }] of [...this.#outgoing]) {
       if (sessionPresent && isReleased) this.#send(link, { cmd: 'pubrel', messageId })
-      else if (sessionPresent && request.type === 'publish' && transmissions <= RETRANSMISSIONS_MAX) {
-        const message = version === 5 ? request.message : { ...request.message, expirySeconds: Infinity }
-        const repeat = { ...request, ...unanswered(this.#stage.tick()), message, repeats: request }
+      else if (sessionPresent && request.type === 'publish' && transmissions <= RETRANSMISSIONS_MAX && fits(request)) {
+        const repeat = { ...request, ...unanswered(this.#stage.tick()), repeats: request }
         void this.#request(repeat, messageId, transmissions + 1)
       } else this.#outgoing.delete(messageId)
     }

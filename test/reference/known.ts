@@ -1,1 +1,399 @@
-export const KNOWN_KINDS: string[] = []
+/** The ways in which the broker is known to differ from the model. Each is a fault, and its program shows it. */
+import { BROADCAST } from './search.ts'
+
+export interface Known {
+  kind: string
+  cause: string
+  program: string
+}
+
+/** With these thresholds, a message to three sessions is a broadcast that takes one slow commit for each session. */
+const SLOW = 'diskMs=40 broadcastSessionsMax=2 broadcastSlice=1 ownSlicesMax=1'
+
+export const KNOWN: Known[] = [
+  {
+    kind: 'message without a subscription',
+    cause: "a publish does not wait for its client's UNSUBSCRIBE",
+    program: `
+      a connect session=600
+      a subscribe topic=t/a
+      a unsubscribe topic=t/a wait=no
+      a publish topic=t/a`,
+  },
+  {
+    kind: 'duplicate',
+    cause: 'the same, beside a shared subscription',
+    program: `
+      a connect session=600
+      a subscribe topic=t/a,$share/g/t/a
+      a unsubscribe topic=t/a wait=no
+      a publish topic=t/a`,
+  },
+  {
+    kind: 'wrong QoS or identifiers',
+    cause: 'the same, beside an overlapping subscription',
+    program: `
+      a connect session=600
+      a subscribe topic=t/a
+      a subscribe topic=t/# qos=1
+      a unsubscribe topic=t/# wait=no
+      a publish topic=t/a qos=1`,
+  },
+  {
+    kind: 'wrong RETAIN flag',
+    cause: 'the same, with Retain As Published',
+    program: `
+      a connect session=600
+      a subscribe topic=t/a
+      a subscribe topic=t/# retainAsPublished
+      a unsubscribe topic=t/# wait=no
+      a publish topic=t/a retain empty`,
+  },
+  {
+    kind: 'missing message of a publisher that has left',
+    cause: "a takeover discards the publishes that wait behind a client's SUBSCRIBE",
+    program: `
+      cluster diskMs=40
+      b subscribe topic=t/a
+      a subscribe topic=t/b wait=no
+      a publish topic=t/a
+      a leave
+      a connect`,
+  },
+  {
+    kind: 'retained message that was replaced or not requested',
+    cause: 'the same, with RETAIN',
+    program: `
+      cluster diskMs=40
+      a publish topic=t/a qos=1 retain
+      a subscribe topic=t/b wait=no
+      a publish topic=t/a retain
+      a leave
+      a connect`,
+  },
+  {
+    kind: 'missing message while filters change',
+    cause: "a clean session's UNSUBSCRIBE takes effect before its earlier SUBSCRIBE",
+    program: `
+      cluster nodes=3
+      b connect at=1
+      a subscribe topic=t/# qos=1
+      a subscribe topic=t/a qos=1 wait=no
+      a unsubscribe topic=t/# wait=no
+      b publish topic=t/a qos=1 count=4 ms=2`,
+  },
+  {
+    kind: 'out of order across topics',
+    cause: "a clean session's new subscriptions release their messages filter by filter",
+    program: `
+      cluster nodes=3
+      a connect
+      b publish topic=t/a qos=1 wait=self
+      a subscribe topic=t/a wait=no
+      a subscribe topic=t/b wait=no
+      b publish topic=t/b qos=1 wait=self
+      b publish topic=t/a qos=1 wait=self
+      b publish topic=t/b qos=1`,
+  },
+  {
+    kind: 'batch out of order',
+    cause: 'the same, in a batch',
+    program: `
+      cluster diskMs=40
+      a subscribe topic=t/a
+      a subscribe topic=t/b wait=no
+      http batch topic=t/b,t/a count=2`,
+  },
+  {
+    kind: 'missing retained message',
+    cause: 'a live message without RETAIN displaces the retained one',
+    program: `
+      a publish topic=t/a qos=1 retain
+      a subscribe topic=t/a wait=no
+      a publish topic=t/a`,
+  },
+  {
+    kind: 'retained message after a later live one',
+    cause: 'live messages on other topics do not wait for the retained ones',
+    program: `
+      a connect session=600
+      a publish topic=t/a qos=1 retain
+      a subscribe topic=t/+ qos=1 wait=no
+      a publish topic=t/b`,
+  },
+  {
+    kind: 'late retained message',
+    cause: 'at QoS 0, it waits for a backlog that an estimated window holds back',
+    program: `
+      cluster firstWindowLimit=4 batchWindowLimit=4
+      a connect session=600
+      a subscribe topic=t/a qos=1
+      a stop-acks
+      b publish topic=t/b retain
+      b publish topic=t/a qos=1 count=20
+      a subscribe topic=t/b`,
+  },
+  {
+    kind: 'late message at QoS 0',
+    cause: 'the same, for a live message',
+    program: `
+      cluster firstWindowLimit=4 batchWindowLimit=4
+      a connect session=600
+      a subscribe topic=t/a qos=1
+      a stop-acks
+      b publish topic=t/a qos=1 count=20
+      b publish topic=t/a`,
+  },
+  {
+    kind: 'live message again as a retained one',
+    cause: 'a resumed session is sent the retained messages of a SUBSCRIBE that it had completed',
+    program: `
+      a connect session=600
+      a subscribe topic=t/a qos=2
+      a publish topic=t/a qos=2 retain
+      a connect session=600`,
+  },
+  {
+    kind: 'missing message under a queue limit',
+    cause: 'the same, and the retained message displaces a queued one before it is skipped',
+    program: `
+      cluster nodes=3 workers=2
+      tenant queueMessagesMax=4
+      away crowd topic=t/a qos=1 count=6
+      b publish topic=t/a qos=1 retain count=3
+      b publish topic=t/a qos=1`,
+  },
+  {
+    kind: 'retained message again as a live one',
+    cause: 'a retransmission at QoS 2 is routed again, and reaches a new subscriber that got it as retained',
+    program: `
+      cluster diskMs=40
+      b connect session=600
+      b publish topic=t/a qos=2 retain wait=no
+      b sleep ms=40
+      b leave how=reset
+      b sleep ms=200
+      a subscribe topic=t/a
+      b connect session=600`,
+  },
+  {
+    kind: 'retained message before an earlier live one',
+    cause: 'the same, with two messages',
+    program: `
+      cluster diskMs=40
+      b connect session=600
+      b publish topic=t/a qos=2 retain count=2 wait=no
+      b sleep ms=40
+      b leave how=reset
+      b sleep ms=200
+      a subscribe topic=t/a
+      b connect session=600`,
+  },
+  {
+    kind: 'retained message after a newer one',
+    cause: 'a retransmission at QoS 2 is retained again, in place of a later message',
+    program: `
+      cluster diskMs=40
+      a subscribe topic=t/a
+      b connect session=600
+      b stop-reads
+      b publish topic=t/a qos=2 retain count=20
+      b sleep ms=300
+      b connect session=600
+      a subscribe topic=t/a wait=no
+      a sleep ms=10
+      a subscribe topic=t/a wait=no
+      a sleep ms=10
+      a subscribe topic=t/a`,
+  },
+  {
+    kind: 'the retained store disagrees on the order',
+    cause: "a persistent session's QoS 2 message waits for its number, but keeps its earlier timestamp",
+    program: `
+      cluster diskMs=40
+      c subscribe topic=t/a
+      b connect
+      a connect session=600
+      a publish topic=t/a qos=2 retain wait=no
+      b publish topic=t/a qos=2 retain`,
+  },
+  {
+    kind: 'duplicate in a group',
+    cause: 'an UNSUBSCRIBE returns a message that the member has just acknowledged',
+    program: `
+      cluster nodes=3
+      a connect session=600 at=1
+      a subscribe topic=$share/g/t/a qos=1
+      b subscribe topic=$share/g/t/a qos=1
+      a publish topic=t/a qos=1 count=2
+      a sleep ms=10
+      a unsubscribe topic=$share/g/t/a`,
+  },
+  {
+    kind: 'rate quota exceeded',
+    cause: "a persistent session's QoS 2 messages are charged only after they have all been admitted",
+    program: `
+      tenant persistentFanoutBytesPerSecondMax=2000
+      away crowd topic=t/a qos=1 count=3
+      a connect session=600
+      a publish topic=t/a qos=2 count=20 bytes=100`,
+  },
+  {
+    kind: 'rate quota exceeded by a batch',
+    cause: 'the same, for the heavy messages of a batch',
+    program: `
+      cluster lightWritesMax=2 surplusWritesMax=1
+      tenant persistentFanoutBytesPerSecondMax=2000
+      away crowd topic=t/a qos=1 count=3
+      http batch topic=t/a qos=1 count=20 bytes=100`,
+  },
+  {
+    kind: `rate quota exceeded by a batch${BROADCAST}`,
+    cause: 'the same, for broadcasts',
+    program: `
+      cluster broadcastSessionsMax=2
+      tenant persistentFanoutBytesPerSecondMax=2000
+      away crowd topic=t/a qos=1 count=3
+      http batch topic=t/a qos=1 count=20 bytes=100`,
+  },
+  {
+    kind: `missing message while filters change${BROADCAST}`,
+    cause: 'a broadcast skips the new subscription, and reaches the old one too late',
+    program: `
+      cluster ${SLOW}
+      away crowd topic=t/# qos=1 count=6
+      c connect session=600
+      c subscribe topic=t/# qos=1
+      b publish topic=t/a qos=1 wait=no
+      c sleep ms=10
+      c subscribe topic=t/a qos=1
+      c unsubscribe topic=t/#`,
+  },
+  {
+    kind: `missing message after a drain or restart${BROADCAST}`,
+    cause: 'an orderly stop abandons the broadcasts that it has acknowledged',
+    program: `
+      cluster ${SLOW}
+      tenant durability=none
+      away crowd topic=t/a qos=1 count=12
+      b publish topic=t/a qos=1 count=10
+      operator restart`,
+  },
+  {
+    kind: `missing message${BROADCAST}`,
+    cause: "a retransmission at QoS 2 is acknowledged after a later message's number has reached the queue",
+    program: `
+      cluster nodes=3 ${SLOW}
+      tenant durability=none
+      away crowd topic=t/a qos=1 count=6
+      a connect session=600
+      a publish topic=t/a qos=2 count=20
+      a connect session=600 at=1
+      a publish topic=t/a qos=2`,
+  },
+  {
+    kind: `batch out of order${BROADCAST}`,
+    cause: 'a batch waits only for a broadcast on the same topic',
+    program: `
+      cluster broadcastSessionsMax=0
+      a connect session=600
+      a subscribe topic=t/#
+      http batch topic=t/a,t/a,t/b count=3`,
+  },
+  {
+    kind: `the retained store disagrees on the order${BROADCAST}`,
+    cause: "a message on the same topic passes another publisher's broadcasts",
+    program: `
+      cluster nodes=3 ${SLOW}
+      away crowd topic=t/a count=3
+      c connect session=600
+      c subscribe topic=t/a
+      b publish topic=t/a retain count=20
+      b ping
+      a publish topic=t/a retain`,
+  },
+  {
+    kind: `out of order on one topic${BROADCAST}`,
+    cause: "a client's next connection on another node does not wait for its broadcasts",
+    program: `
+      cluster nodes=3 ${SLOW}
+      away crowd topic=t/a qos=1 count=12
+      b publish topic=t/a qos=1 count=8 wait=no
+      b ping
+      b connect at=1
+      b publish topic=t/a qos=1`,
+  },
+  {
+    kind: `will out of order${BROADCAST}`,
+    cause: "the same, for that connection's will",
+    program: `
+      cluster nodes=3 ${SLOW}
+      away crowd topic=t/# qos=1 count=12
+      b publish topic=t/a qos=1 count=8 wait=no
+      b ping
+      b connect at=1 will=t/b qos=1
+      b leave how=reset`,
+  },
+  {
+    kind: `delayed messages out of order${BROADCAST}`,
+    cause: "a delayed message passes another publisher's, which waits behind a broadcast",
+    program: `
+      cluster ${SLOW}
+      away crowd topic=t/a qos=1 count=3
+      a publish topic=t/a qos=1 delay=1 count=4
+      b publish topic=t/a qos=1 delay=1`,
+  },
+  {
+    kind: `late response to a connect${BROADCAST}`,
+    cause: "a CONNECT waits for the broadcasts of the client's previous connection",
+    program: `
+      cluster ${SLOW}
+      away crowd topic=t/a qos=1 count=6
+      b connect will=t/b
+      b publish topic=t/a qos=1 count=20 wait=no
+      b ping
+      b connect`,
+  },
+  {
+    kind: `late response to a ping${BROADCAST}`,
+    cause: 'reads stay paused behind broadcasts',
+    program: `
+      cluster ${SLOW} clientRequestsMax=2
+      tenant durability=none
+      away crowd topic=t/a qos=1 count=6
+      b publish topic=t/a qos=1 count=20 wait=no
+      b unsubscribe topic=t/b wait=no
+      b ping`,
+  },
+  {
+    kind: `message after its expiry${BROADCAST}`,
+    cause: 'the time behind a broadcast does not count',
+    program: `
+      cluster ${SLOW}
+      away crowd topic=t/a qos=1 count=12
+      a subscribe topic=t/a qos=1
+      b publish topic=t/a qos=1 expiry=1 count=12`,
+  },
+  {
+    kind: `wrong expiry interval${BROADCAST}`,
+    cause: 'the same, with a longer interval',
+    program: `
+      cluster ${SLOW}
+      away crowd topic=t/a qos=1 count=12
+      a subscribe topic=t/a qos=1
+      b publish topic=t/a qos=1 expiry=60 count=12`,
+  },
+  {
+    kind: `refused without a limit${BROADCAST}`,
+    cause: 'a full queue also refuses the messages on other topics that wait behind a broadcast',
+    program: `
+      cluster broadcastSessionsMax=0
+      tenant queueMessagesMax=2 queueDropPolicy=refuse
+      away crowd topic=t/a qos=1
+      b publish topic=t/a,t/b qos=1 count=10`,
+  },
+]
+
+/** A kind that is known without a broadcast is known with one too. */
+export const isKnown = (kind: string): boolean =>
+  KNOWN.some((each) => [each.kind, each.kind + BROADCAST].includes(kind))

@@ -37,6 +37,24 @@ export const DEFAULTS = {
 
 export type Fields = typeof DEFAULTS
 
+const CHOICES: Partial<Record<keyof Fields, unknown[]>> = {
+  wait: ['all', 'self', 'no'],
+  version: [4, 5],
+  how: ['disconnect', 'close', 'reset'],
+  qos: [0, 1, 2],
+  retainHandling: [0, 1, 2],
+}
+
+const SETTINGS: (keyof Settings)[] = [
+  'durability',
+  'queueMessagesMax',
+  'queueDropPolicy',
+  'persistentSessionBytesMax',
+  'retainTopicsMax',
+  'inboundMessagesPerSecondMax',
+  'persistentFanoutBytesPerSecondMax',
+]
+
 const VERBS = [
   ...['connect', 'leave', 'subscribe', 'unsubscribe', 'publish', 'ping', 'stop-acks', 'stop-reads', 'resume'],
   ...['batch', 'crowd', 'drain', 'restart', 'rebalance', 'sleep'],
@@ -80,11 +98,18 @@ export function parseProgram(text: string): Program {
   for (const line of text.split('\n')) {
     const [who, ...words] = line.trim().split(/\s+/) as [string, ...string[]]
     if (who === '' || who.startsWith('#')) continue
-    if (who === 'tenant') Object.assign(program.settings, parseFields(words))
+    if (who === 'tenant') Object.assign(program.settings, parseSettings(words, line.trim()))
     else if (who === 'move') program.settings.moves = { ...program.settings.moves, [words[0]!]: words[1]! }
     else program.steps.push(parseStep(who, words, line.trim()))
   }
   return program
+}
+
+function parseSettings(words: string[], line: string): Settings {
+  const settings = parseFields(words)
+  const unknown = Object.keys(settings).find((name) => !SETTINGS.includes(name as keyof Settings))
+  if (unknown !== undefined) throw new Error(`Cannot read "${line}": the model has no setting "${unknown}"`)
+  return settings
 }
 
 function parseStep(who: string, [verb, ...words]: string[], line: string): Step {
@@ -95,7 +120,12 @@ function parseStep(who: string, [verb, ...words]: string[], line: string): Step 
     if (!(name in DEFAULTS)) throw new Error(`Cannot read "${line}": a step has no field "${name}"`)
     const type = typeof DEFAULTS[name as keyof Fields]
     if (typeof value !== type) throw new Error(`Cannot read "${line}": "${name}" must be a ${type}`)
+    const choices = CHOICES[name as keyof Fields]
+    if (choices && !choices.includes(value))
+      throw new Error(`Cannot read "${line}": "${name}" must be one of ${choices.join(', ')}`)
   }
+  if (['subscribe', 'unsubscribe', 'publish', 'batch', 'crowd'].includes(does) && !fields.topic)
+    throw new Error(`Cannot read "${line}": the step needs a topic`)
   return { who, does, ...fields }
 }
 

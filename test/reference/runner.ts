@@ -14,8 +14,8 @@ export interface Conditions {
   isAnyBroker: boolean
   /** How long to wait at the end for what is still missing. */
   waitMsMax: number
-  /** Whether a kind of difference is known, so that it is not worth that wait on a real clock. */
-  isKnown?(kind: string): boolean
+  /** Whether a difference would not fail the run, so that it is not worth that whole wait on a real clock. */
+  isExpected?(kind: string, history: History): boolean
 }
 
 export interface Outcome {
@@ -27,6 +27,7 @@ export interface Outcome {
 const STEP_MS_MAX = 3_000
 /** The program is checked when no packet has arrived for this time. */
 const QUIET_MS = 150
+const EXPECTED_WAIT_MS = 1_000
 const RECONNECT_MS = 100
 const RECONNECTS_MAX = 300
 const CROWD_SECONDS = 3_600
@@ -235,9 +236,11 @@ class Runner {
     for (const client of clients) client.resume()
     const delaysMs = this.#program.steps.map(({ delay = 0 }) => delay * 1_000)
     await target.sleep(Math.max(0, ...delaysMs))
-    const { waitMsMax, isKnown } = this.#conditions
+    const { waitMsMax, isExpected, timing } = this.#conditions
     const untilMs = Math.min(tick() + waitMsMax, restsByMs(new Run(history), tick()))
-    const mayPass = ({ kind, isPending, client }: Difference) => (isPending || client === AUDITOR) && !isKnown?.(kind)
+    const expectedMs = tick() + EXPECTED_WAIT_MS
+    const mayPass = ({ kind, isPending, client }: Difference) =>
+      (isPending || client === AUDITOR) && (timing !== null || tick() < expectedMs || !isExpected?.(kind, history))
     for (let pauseMs = QUIET_MS; ; pauseMs = Math.min(2 * pauseMs, Math.max(QUIET_MS, untilMs - tick()))) {
       await this.#quiet(pauseMs)
       const absent = clients.filter(

@@ -1,20 +1,13 @@
 /** Runs the programs of many seeds, collects the differences by kind, and shrinks them. */
 import { THRESHOLD_DEFAULTS, type ThresholdName } from '../../src/model/thresholds.ts'
-import { drawProgram, drawShape, type Scope } from './generate.ts'
+import { drawProgram, drawShape } from './generate.ts'
 import type { Difference, History } from './model/history.ts'
 import type { Case, Program } from './program.ts'
-import { type Conditions, type Outcome, runProgram } from './runner.ts'
+import { type Outcome, runProgram } from './runner.ts'
 import { plainerPrograms, shorterPrograms, shrink, withoutParts } from './shrink.ts'
 import type { Shape, Target } from './targets/target.ts'
+import type { Venue } from './targets/venue.ts'
 import { LIMITS } from './thresholds.ts'
-
-/** A kind of target, and how to judge it. */
-export interface Venue extends Scope {
-  open(shape: Shape, seed: number): Promise<Target>
-  conditions(shape: Shape): Conditions
-  /** Names a statement of MQTT that the broker breaks and that the program depends on, if there is one. */
-  explain?(history: History): string | undefined
-}
 
 export interface Finding extends Case {
   seed: number
@@ -36,14 +29,6 @@ export const BROADCAST = ', with a broadcast'
 
 export const PLAIN_SHAPE: Shape = { nodes: 1, workers: 0, diskMs: 5, thresholds: {} }
 
-/** A packet travels for up to 5 ms. A message at QoS 2 needs two round trips and two commits, and a slice one commit. */
-export function simulatedConditions({ nodes, diskMs, thresholds }: Shape): Conditions {
-  const { broadcastSlice } = { ...THRESHOLD_DEFAULTS, ...thresholds }
-  const commitMs = 10 + diskMs
-  const timing = { transitMs: 6, patienceMs: 1_000, messageMs: 20 + 2 * commitMs, copyMs: commitMs / broadcastSlice }
-  return { nodes, timing, isAnyBroker: false, waitMsMax: 900_000 }
-}
-
 export const newReport = (): Report => ({ programs: 0, findings: new Map(), excused: {}, crossings: {} })
 
 /** Runs one program, and counts what it crossed. A difference that a crossed limit explains is counted, and left out. */
@@ -54,7 +39,8 @@ export async function judge(
   report = newReport(),
 ): Promise<Outcome> {
   const before = await target.crossings()
-  const { history, differences } = await runProgram(target, program, venue.conditions(shape))
+  const isExpected = (kind: string, history: History) => !!(venue.isKnown?.(kind) || venue.explain?.(history))
+  const { history, differences } = await runProgram(target, program, { ...venue.conditions(shape), isExpected })
   const limits: ThresholdName[] = []
   for (const [name, count] of Object.entries(await target.crossings()) as [ThresholdName, number][]) {
     report.crossings[name] = (report.crossings[name] ?? 0) + count - before[name]!
@@ -121,19 +107,21 @@ export async function shrinkCase(venue: Venue, given: Case, kind: string, triesM
   let tries = triesMax
   const shows = async (target: Target, each: Case, count = tries) =>
     (await provoke(venue, target, each, (difference) => difference.kind === kind, count)) !== null
+  // A smaller program must fail twice, or luck would lead to one that hardly ever fails.
+  const fails = async (target: Target, each: Case) => (await shows(target, each)) && (await shows(target, each))
   const shrinkProgram = ({ shape, program }: Case, smaller: (program: Program) => Program[]) =>
     using(venue, shape, 1, async (target) => {
       // The more often a program fails, the fewer runs show that a smaller one does not.
       let hits = 0
       for (let i = 0; i < triesMax; i++) hits += Number(await shows(target, { shape, program }, 1))
       tries = Math.min(triesMax, Math.ceil((2 * triesMax) / hits))
-      if (hits === 0) return { shape, program }
-      return { shape, program: await shrink(program, smaller, (each) => shows(target, { shape, program: each })) }
+      if (hits === 0 && program === given.program) return { shape, program }
+      return { shape, program: await shrink(program, smaller, (each) => fails(target, { shape, program: each })) }
     })
   const { program } = await shrinkProgram(given, shorterPrograms)
-  const fails = (shape: Shape) => using(venue, shape, 1, (target) => shows(target, { shape, program }, 2 * tries))
-  if (!(await fails(given.shape))) return { shape: given.shape, program }
-  const shape = venue.isPlain ? given.shape : await shrink(given.shape, plainerShapes, fails)
+  const failsOn = (shape: Shape) => using(venue, shape, 1, (target) => fails(target, { shape, program }))
+  if (program === given.program && !(await failsOn(given.shape))) return { shape: given.shape, program }
+  const shape = venue.isPlain ? given.shape : await shrink(given.shape, plainerShapes, failsOn)
   return await shrinkProgram({ shape, program }, plainerPrograms)
 }
 

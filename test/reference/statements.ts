@@ -5,7 +5,8 @@
 import type { Connection, History } from './model/history.ts'
 import { isShared, type Subscription } from './model/session.ts'
 import { parseProgram } from './program.ts'
-import { judge, PLAIN_SHAPE, using, type Venue } from './search.ts'
+import { judge, PLAIN_SHAPE, using } from './search.ts'
+import type { Venue } from './targets/venue.ts'
 
 export interface Statement {
   /** Its number in MQTT 5.0, unless it names another version. */
@@ -119,7 +120,7 @@ export function brokenStatements(venue: Venue): Promise<Statement[]> {
   return using(venue, PLAIN_SHAPE, 1, async (target) => {
     const broken: Statement[] = []
     for (const statement of STATEMENTS) {
-      const { differences } = await judge(venue, target, {
+      const { differences } = await judge({ ...venue, isKnown: () => true }, target, {
         shape: PLAIN_SHAPE,
         program: parseProgram(statement.program),
       })

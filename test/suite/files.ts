@@ -175,6 +175,7 @@ export const SIMULATIONS: readonly string[] = [
   'node/hidden-addresses',
   'postgres-client/postgres-wire',
   'presence/shared-scans',
+  'reference/checker',
   'retain/retain',
   'retain/store',
   'rpc/grpc/encryption',

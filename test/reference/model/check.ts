@@ -1,7 +1,7 @@
 import type { Difference, History } from './history.ts'
-import { checkLimits } from './limits.ts'
 import { checkDelays, checkGroups, checkLive, checkRetained, checkRetransmissions } from './missing.ts'
 import { checkAgreement, checkOrder } from './order.ts'
+import { checkQuotas } from './quotas.ts'
 import { checkConnections, checkRefusals } from './responses.ts'
 import { Run } from './run.ts'
 import { checkGroupCopies, explainArrivals } from './surplus.ts'
@@ -23,6 +23,6 @@ export function check(history: History): Difference[] {
   checkGroupCopies(run, bySubscriber.flat())
   checkAgreement(run, bySubscriber)
   checkRefusals(run)
-  checkLimits(run, bySubscriber)
+  checkQuotas(run, bySubscriber)
   return run.differences
 }

@@ -6,6 +6,7 @@ import {
   type History,
   maintenanceMs,
   type Publish,
+  patienceOf,
   successorOf,
 } from './history.ts'
 import { destinationOf, type Message } from './session.ts'
@@ -140,7 +141,7 @@ function willOf(history: History, line: Connection): Published[] {
   const after = history.connections.find(({ client, sentMs }) => client === line.client && sentMs > line.sentMs)
   // A delayed will is due when its session ends, and is cancelled when its session is resumed.
   const sentMs = Math.min(fromMs + delayMs, after?.cleanStart ? Math.max(fromMs, after.sentMs) : Infinity)
-  const dueByMs = Math.min(line.leftMs, line.closedMs) + delayMs + (history.timing?.patienceMs ?? Infinity)
+  const dueByMs = Math.min(line.leftMs, line.closedMs) + delayMs + patienceOf(history)
   const isCancelled = delayMs > 0 && next?.sessionPresent === true && next.answeredMs < sentMs
   const mayBeCancelled = delayMs > 0 && after !== undefined && !after.cleanStart && after.sentMs < dueByMs
   const isStopping = maintenanceMs(history, line.node, { fromMs: line.sentMs, untilMs: Infinity }) < Infinity

@@ -111,6 +111,8 @@ export interface Difference {
   isPending?: boolean
 }
 
+export const patienceOf = ({ timing }: History): number => timing?.patienceMs ?? Infinity
+
 export const connectionsOf = ({ connections }: History, client: string): Connection[] =>
   connections.filter((each) => each.client === client)
 

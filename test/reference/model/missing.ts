@@ -1,11 +1,11 @@
 /** Every message that all of a subscriber's possible states match arrives, and in time. */
 import { type Cause, type Delivery, isMember, isReplacedBefore } from './causes.ts'
 import { comesFirst, type Event, type Published, precedes } from './events.ts'
-import type { Arrival, Connection } from './history.ts'
+import { type Arrival, type Connection, patienceOf } from './history.ts'
 import { mayBeDropped, mayGroupDrop, mayNotBeRetained } from './limits.ts'
 import { mayPass } from './order.ts'
 import { isSame, nameOf, type Run } from './run.ts'
-import { copyFor, isShared, liveCopy, matches, wantsRetained } from './session.ts'
+import { copyFor, isShared, liveCopy, matches, matching, wantsRetained } from './session.ts'
 import type { Change, State, Subscriber } from './subscriber.ts'
 import { arrivesByMs } from './waiting.ts'
 
@@ -31,7 +31,7 @@ export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery
     const qos = Math.max(...copies.map((copy) => copy!.qos))
     const dueMs = arrivesByMs(run, subscriber, message.lastSentMs, qos)
     if (unexplained(subscriber, deliveries).some((each) => isSame(each, message))) continue
-    if (hasExpired(message, dueMs) || (qos > 0 && mayBeDropped(run, subscriber, message))) continue
+    if (hasExpired(message, dueMs) || mayBeDropped(run, subscriber, message, qos)) continue
     // An UNSUBSCRIBE, or the end of a connection, may discard what has not been sent yet.
     const isStored = copies.every((copy) => copy!.qos > 0)
     const isServed = (state: State) => liveCopy(state, message) !== null && (isStored || state.isOnline)
@@ -40,11 +40,12 @@ export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery
       (each) =>
         each.atMs < untilMs &&
         each.causes.every((cause) => cause.way === 'live' && comesFirst(message, cause.message)) &&
-        !mayPass(subscriber, each, { qos, sentMs: message.sentMs }),
+        !mayPass(run, subscriber, each, { qos, sentMs: message.sentMs }),
     )
     if (untilMs < dueMs && untilMs < Infinity && later === undefined) continue
     const detail = `did not get ${nameOf(message)}${later ? `, but got ${nameOf(later)}` : ''}`
-    run.report(missingKindOf(run, message), subscriber.client, detail, later === undefined)
+    const kind = missingKindOf(run, message, labelOf(message, message.qos), subscriber.statesMet(spanOf(message)))
+    run.report(kind, subscriber.client, detail, later === undefined)
   }
 }
 
@@ -53,14 +54,19 @@ function labelOf({ origin }: Published, qos: number): string {
   return qos === 0 ? 'message at QoS 0' : 'message'
 }
 
-function missingKindOf(run: Run, message: Published): string {
-  const { request, qos } = message
+/** The kind names the circumstance, so that a known way to lose a message does not hide another. */
+function missingKindOf(run: Run, message: Published, what: string, states: State[] = []): string {
+  const { connections, maintenance, settings } = run.history
+  const { request, sentMs } = message
   const hasLeft =
-    request?.result === null &&
-    run.history.connections.some(({ requests, leftBy }) => leftBy !== null && requests.includes(request))
+    request?.result === null && connections.some(({ requests, leftBy }) => leftBy && requests.includes(request))
+  const filters = states.map((state) => matching(state, message).map(({ filter }) => filter))
   if (hasLeft) return 'missing message of a publisher that has left'
-  const isMaintained = run.history.maintenance.some(({ node, untilMs }) => node !== null && untilMs > message.sentMs)
-  return `missing ${labelOf(message, qos)}${isMaintained ? ' after a drain or restart' : ''}`
+  if (filters[0]?.every((filter) => !filters.every((each) => each.includes(filter))))
+    return 'missing message while filters change'
+  if (maintenance.some(({ node, untilMs }) => node !== null && untilMs > sentMs))
+    return `missing ${what} after a drain or restart`
+  return `missing ${what}${settings.queueMessagesMax === undefined ? '' : ' under a queue limit'}`
 }
 
 /** What arrives, arrives in time. A group's message may also have waited for its other members. */
@@ -69,7 +75,7 @@ export function checkDelays(run: Run, subscriber: Subscriber, deliveries: Delive
   for (const delivery of deliveries) {
     const { causes, atMs, qos } = delivery
     const waitedMs = atMs - Math.max(...causes.map(sentMsOf))
-    if (waitedMs <= (run.history.timing?.patienceMs ?? Infinity)) continue
+    if (waitedMs <= patienceOf(run.history)) continue
     if (causes.some((cause) => isShared(cause.way) || atMs <= arrivesByMs(run, subscriber, sentMsOf(cause), qos)))
       continue
     const what = causes[0]!.way === 'retained' ? 'retained message' : labelOf(causes[0]!.message, qos)
@@ -108,7 +114,7 @@ function checkValue(run: Run, subscriber: Subscriber, deliveries: Delivery[], ch
   const isWithheld = (each: Published) =>
     each.payload === '' || (subscription.noLocal && each.publisher === subscriber.client)
   if (values.some((each) => (each.sentMs < dueMs && isWithheld(each)) || hasExpired(each, dueMs))) return
-  if (Math.max(...levels) > 0 && mayBeDropped(run, subscriber, change)) return
+  if (Math.max(...levels) > 0 && mayBeDropped(run, subscriber, change, 1)) return
   const isServed = (state: State) => isMember(subscription.filter)(state) && (state.isOnline || Math.min(...levels) > 0)
   const subscribed = { ...change, sentMs: change.sentMs + 1e-7 }
   const untilMs = subscriber.passesUntilMs(subscribed, isServed)
@@ -149,7 +155,8 @@ export function checkGroups(run: Run, deliveries: Delivery[]): void {
       if (!members.some((states) => states.every(serves)) || !members.every(isSafe)) continue
       if (hasExpired(message, run.history.endMs) || mayGroupDrop(run, group, message)) continue
       const copies = deliveries.filter((each) => isSame(each, message) && each.causes.some(({ way }) => way === group))
-      if (copies.length === 0) run.report('missing in a group', group, `no member got ${nameOf(message)}`, true)
+      if (copies.length === 0)
+        run.report(missingKindOf(run, message, 'message in a group'), group, `no member got ${nameOf(message)}`, true)
     }
   }
 }

@@ -7,20 +7,20 @@ import { isSame, nameOf, type Run } from './run.ts'
 import { liveCopy } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
 
-/** The broker counts a message as unacknowledged until the acknowledgement has reached it and been handled. */
-const ACKNOWLEDGEMENT_MS = 100
-
 /** A QoS 0 message may pass a queued one that waits for the subscriber's acknowledgements. */
 export function mayPass(
+  { history }: Run,
   { arrivals }: Subscriber,
   { qos, connection, atMs }: Arrival,
   queued: { qos: number; sentMs: number },
 ): boolean {
   if (qos > 0 || queued.qos === 0) return false
   const { receiveMaximum } = connection
+  // The broker counts a message as unacknowledged until it has handled the acknowledgement.
+  const handlingMs = 2 * (history.timing?.messageMs ?? Infinity)
   const open = arrivals
     .filter((each) => each.connection === connection || (each.qos === 2 && each.completedMs < Infinity))
-    .filter((each) => each.qos > 0 && each.atMs < atMs && each.completedMs + ACKNOWLEDGEMENT_MS > queued.sentMs)
+    .filter((each) => each.qos > 0 && each.atMs < atMs && each.completedMs + handlingMs > queued.sentMs)
   // Without a Receive Maximum, the broker estimates a window, which may be any size.
   return open.length >= (receiveMaximum === Infinity ? 1 : receiveMaximum)
 }
@@ -30,7 +30,7 @@ export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Deliver
     for (const second of deliveries.slice(i + 1)) {
       const sentMs = Math.min(...second.causes.map(({ message }) => message.firstSentMs))
       const faults = first.causes.flatMap((a) => second.causes.map((b) => faultOf(run, subscriber, a, b)))
-      if (faults.includes(null) || mayPass(subscriber, first, { qos: second.qos, sentMs })) continue
+      if (faults.includes(null) || mayPass(run, subscriber, first, { qos: second.qos, sentMs })) continue
       run.report(faults[0]!, subscriber.client, `got ${nameOf(first)} before ${nameOf(second)}`)
     }
   }

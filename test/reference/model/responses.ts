@@ -1,6 +1,6 @@
 /** Every request gets the right response in time, and the broker closes no connection without a reason. */
-import { type Connection, endingMs, maintenanceMs } from './history.ts'
-import { mayBeRefused, mayLackBytes } from './limits.ts'
+import { type Connection, endingMs, maintenanceMs, patienceOf } from './history.ts'
+import { mayBeRefused, mayRefuseSession } from './limits.ts'
 import { nameOf, type Run } from './run.ts'
 import type { Subscriber } from './subscriber.ts'
 import { answeredByMs } from './waiting.ts'
@@ -18,14 +18,12 @@ export function checkConnections(run: Run, { client, connections }: Subscriber):
 }
 
 function checkClose(run: Run, connection: Connection): void {
-  const { client, node, version, requests, result, sentMs, closedMs, sessionSeconds } = connection
+  const { client, node, version, requests, result } = connection
   const pending = run.messages.filter(
     ({ request, qos }) => qos > 0 && request?.result === null && requests.includes(request),
   )
   if (result !== 'accepted') {
-    // A tenant whose queues are at their quota gets no new persistent session.
-    if (sessionSeconds === 0 || !mayLackBytes(run, { sentMs, doneMs: closedMs, line: null, happens: 'surely' }))
-      run.report('connection refused', client, `on node ${node}`)
+    if (!mayRefuseSession(run, connection)) run.report('connection refused', client, `on node ${node}`)
   } else if (version === 5 || pending.length === 0) run.report('disconnected', client, `on node ${node}`)
   // MQTT 3.1.1 refuses a publish by closing the connection.
   else if (!pending.some((message) => mayBeRefused(run, message)))
@@ -38,7 +36,7 @@ function checkSessionPresent(run: Run, connection: Connection, earlier: Connecti
   // A CONNECT without a CONNACK may have created or deleted a session.
   if (last !== undefined && last.result !== 'accepted' && !cleanStart) return
   const keptMs = cleanStart || last === undefined ? 0 : last.sessionSeconds * 1_000
-  const patienceMs = run.history.timing?.patienceMs ?? Infinity
+  const patienceMs = patienceOf(run.history)
   const isKept =
     keptMs > 0 && answeredMs < endingMs(run.history, last!) + keptMs - (run.history.isAnyBroker ? 1_000 : 0)
   const isGone =

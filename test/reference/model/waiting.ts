@@ -1,6 +1,6 @@
 /** How long things may take in simulated time. On a real clock, all these times are Infinity. */
 import type { Published } from './events.ts'
-import { endingMs, type Interval, successorOf } from './history.ts'
+import { endingMs, type Interval, patienceOf, successorOf } from './history.ts'
 
 import type { Run } from './run.ts'
 import type { Subscriber } from './subscriber.ts'
@@ -81,8 +81,7 @@ export function arrivesByMs(run: Run, subscriber: Subscriber, sentMs: number, qo
   const stalls = subscriber.connections.flatMap((connection) => connection.stalls)
   // A QoS 0 message does not wait for a backlog that its subscriber does not acknowledge.
   const passes =
-    qos === 0 &&
-    stalls.some(({ fromMs, untilMs }) => fromMs < sentMs && untilMs > sentMs + (run.history.timing?.patienceMs ?? 0))
+    qos === 0 && stalls.some(({ fromMs, untilMs }) => fromMs < sentMs && untilMs > sentMs + patienceOf(run.history))
   return finishesByMs(
     run,
     sentMs,

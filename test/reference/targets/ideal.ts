@@ -4,13 +4,13 @@ import { World } from '../../sim/world.ts'
 import { Broker, type Queued } from '../model/broker.ts'
 import type { Settings } from '../model/session.ts'
 import type { Socket, SocketEvents, Target, Tenant } from './target.ts'
+import { simulatedConditions, type Venue } from './venue.ts'
 
 const TRANSIT_MS_MAX = 5
 const ADVANCE_MS = 50
 const QUOTA_EXCEEDED = 0x97
 
-/** @param Model a subclass plants a bug */
-export function idealTarget(seed: number, Model = Broker): Target {
+function idealTarget(seed: number, Model: typeof Broker): Target {
   const world = new World({ seed })
   let server: Server | null = null
   const sleep = (ms: number) => new Promise<void>((resolve) => void world.clock.after(ms, resolve))
@@ -269,3 +269,9 @@ class Pipe {
     })
   }
 }
+
+/** @param Model a subclass plants a bug */
+export const idealVenue = (Model = Broker): Venue => ({
+  open: async (_, seed) => idealTarget(seed, Model),
+  conditions: simulatedConditions,
+})

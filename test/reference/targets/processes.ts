@@ -5,6 +5,7 @@ import { readCrossings, thresholdEnvironment } from '../thresholds.ts'
 import { type ClusterTarget, Operator } from './operator.ts'
 import type { Shape } from './target.ts'
 import { Dialer } from './tcp.ts'
+import type { Venue } from './venue.ts'
 
 /** Two of the intervals at which a main process polls its workers. */
 const REPORT_LAG_MS = 500
@@ -84,3 +85,8 @@ function nullIfRefused(error: NodeJS.ErrnoException): null {
   if (error.code === 'ECONNREFUSED' || error.code === 'ECONNRESET') return null
   throw error
 }
+
+export const processVenue = (waitMsMax: number): Venue => ({
+  open: processTarget,
+  conditions: ({ nodes }) => ({ nodes, timing: null, isAnyBroker: false, waitMsMax }),
+})

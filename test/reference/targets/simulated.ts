@@ -10,6 +10,7 @@ import { type ApiCall, type ClusterTarget, type OperatedCluster, Operator } from
 import { Api, hasStarted, MainProcess, stopProcess } from './simulated-node.ts'
 import { dialSimulated } from './simulated-socket.ts'
 import type { Shape } from './target.ts'
+import { simulatedConditions, type Venue } from './venue.ts'
 
 const RUN_MS_MAX = 30 * 60_000
 const WAIT_MS_MAX = 5 * 60_000
@@ -213,3 +214,5 @@ async function run<T>(world: World, work: () => Promise<T>): Promise<T> {
   }
   return await result
 }
+
+export const SIMULATED: Venue = { open: simulatedTarget, conditions: simulatedConditions }

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { isEmpty } from './operator.ts'
 import type { Target, Tenant } from './target.ts'
 import { Dialer, type Endpoint } from './tcp.ts'
+import type { Venue } from './venue.ts'
 
 const DEFAULT_PORTS: Record<string, number> = { 'mqtt:': 1883, 'mqtts:': 8883 }
 /** Ten random digits of base 36 are 51 bits. All prefixes have one length, so none starts with another. */
@@ -61,3 +62,9 @@ function parse(text: string): { endpoint: Endpoint; login: Tenant['login']; addr
   }
   return { endpoint, login, address: `${protocol}//${hostname}:${endpoint.port}` }
 }
+
+export const urlVenue = (url: string, waitMsMax: number): Venue => ({
+  open: async () => urlTarget(url),
+  conditions: () => ({ nodes: 1, timing: null, isAnyBroker: true, waitMsMax }),
+  isPlain: true,
+})
