@@ -47,6 +47,23 @@ jobs:
           path: test/suite/results
           overwrite: true
 
+  # Each night has its own seeds. The log names them, and shrinks each unexpected difference to a few lines.
+  model:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        options: ['--seeds 600 --shrink', '--seeds 10 --real --wait 120']
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - run: npm ci && npm run model -- --from "$((GITHUB_RUN_NUMBER * 1000))" ${{ matrix.options }}
+
   # Fails unless every file has passed in some shard.
   report:
     needs: shard

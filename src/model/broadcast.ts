@@ -10,18 +10,17 @@ export interface BroadcastSizes {
   slice: number
 }
 
-/** The sizes in the table of thresholds. They apply unless a node is given its own. */
-export const BROADCAST_SIZES: Readonly<BroadcastSizes> = {
-  get sessionsMax() {
-    return thresholds.broadcastSessionsMax
-  },
-  get cleanSessionsMax() {
-    return thresholds.broadcastCleanSessionsMax
-  },
-  get slice() {
-    return thresholds.broadcastSlice
-  },
+/** Returns the sizes in the table of thresholds. They apply unless a node is given its own. */
+export function currentBroadcastSizes(): BroadcastSizes {
+  return {
+    sessionsMax: thresholds.broadcastSessionsMax,
+    cleanSessionsMax: thresholds.broadcastCleanSessionsMax,
+    slice: thresholds.broadcastSlice,
+  }
 }
+
+/** The default sizes. */
+export const BROADCAST_SIZES: BroadcastSizes = currentBroadcastSizes()
 
 /**
  * How long an HTTP or gRPC call waits for the outcome of a publish. It must outlast a broadcast. A publish that makes no

@@ -3,8 +3,8 @@
  * knobs. The product always runs with the defaults. Tests lower the values, so that a few clients take every path, and
  * read the counters to check that they did.
  *
- * Hot path: code that runs for each message reads `thresholds.name` and calls {@link crossed} only beyond it.
- * {@link exceeds} and {@link reaches} look the name up, which is too slow there (bench/main.ts).
+ * Hot path: {@link crossed}, {@link exceeds} and {@link reaches} look the name up. Code that runs for every message
+ * therefore reads `thresholds.name`, and calls them only beyond it (bench/main.ts).
  */
 
 const DEFAULTS = {
@@ -231,6 +231,7 @@ const DEFAULTS = {
 export type ThresholdName = keyof typeof DEFAULTS
 export type Thresholds = Record<ThresholdName, number>
 
+/** Some modules also export one of these as a constant. The broker itself reads {@link thresholds}. */
 export const THRESHOLD_DEFAULTS: Readonly<Thresholds> = DEFAULTS
 
 /** The values and counters of this process. Only tests write to the values, and they do so before a node starts. */

@@ -32,7 +32,7 @@ import { ReadScheduler } from '../kv/flow/read-scheduler.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import type { ServiceName } from '../kv/range/coprocessor.ts'
 import type { TenantFences } from '../kv/remote/tenant-fence.ts'
-import { BROADCAST_SIZES, type BroadcastSizes } from '../model/broadcast.ts'
+import { type BroadcastSizes, currentBroadcastSizes } from '../model/broadcast.ts'
 import { DEFAULT_TENANT, type TenantId } from '../model/ids.ts'
 import {
   Barriers,
@@ -275,7 +275,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     events,
     quotas: plugins.quotas,
     repeats: inbox.repeats,
-    broadcasts: { scheduler, events, sizes: options.broadcastSizes ?? BROADCAST_SIZES },
+    broadcasts: { scheduler, events, sizes: options.broadcastSizes ?? currentBroadcastSizes() },
   })
   const barriers = new Barriers(states)
   followRestores(ranges.meta, barriers, options.awaitsRestore === true, clock)

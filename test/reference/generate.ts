@@ -69,6 +69,7 @@ export function drawShape(seed: number): Shape {
     workers: dice.pick(0, 0, 0, 2),
     diskMs: dice.pick(1, 5, 40, 40),
     thresholds: drawThresholds(dice.float),
+    clientMs: dice.pick(0.3, 5),
   }
 }
 

@@ -146,11 +146,13 @@ export const KNOWN: Known[] = [
   },
   {
     kind: 'live message again as a retained one',
-    cause: 'a resumed session is sent the retained messages of a SUBSCRIBE that it had completed',
+    cause: 'a resumed session starts over with the retained messages of an unfinished SUBSCRIBE',
     program: `
-      a connect session=600
-      a subscribe topic=t/a qos=2
-      a publish topic=t/a qos=2 retain
+      cluster nodes=3
+      a connect session=600 at=1
+      a subscribe topic=t/a,t/b,t/c qos=1
+      a publish topic=t/a retain wait=no
+      a sleep ms=15
       a connect session=600`,
   },
   {
@@ -159,9 +161,10 @@ export const KNOWN: Known[] = [
     program: `
       cluster nodes=3 workers=2
       tenant queueMessagesMax=4
-      away crowd topic=t/a qos=1 count=6
-      b publish topic=t/a qos=1 retain count=3
-      b publish topic=t/a qos=1`,
+      move t/old t/a
+      away crowd topic=t/a qos=1
+      operator drain
+      b publish topic=t/old qos=1 retain count=4`,
   },
   {
     kind: 'retained message again as a live one',
@@ -193,17 +196,16 @@ export const KNOWN: Known[] = [
     kind: 'retained message after a newer one',
     cause: 'a retransmission at QoS 2 is retained again, in place of a later message',
     program: `
-      cluster diskMs=40
+      cluster nodes=3 diskMs=40 clientRequestsMax=1
       a subscribe topic=t/a
       b connect session=600
       b stop-reads
-      b publish topic=t/a qos=2 retain count=20
-      b sleep ms=300
+      b publish topic=t/a qos=2 retain count=4
+      b sleep ms=600
       b connect session=600
-      a subscribe topic=t/a wait=no
-      a sleep ms=10
-      a subscribe topic=t/a wait=no
-      a sleep ms=10
+      a sleep ms=60
+      a subscribe topic=t/a
+      a subscribe topic=t/a
       a subscribe topic=t/a`,
   },
   {
@@ -219,15 +221,15 @@ export const KNOWN: Known[] = [
   },
   {
     kind: 'duplicate in a group',
-    cause: 'an UNSUBSCRIBE returns a message that the member has just acknowledged',
+    cause: "a publish does not wait for its client's UNSUBSCRIBE, so a member gets a copy besides the group's",
     program: `
-      cluster nodes=3
-      a connect session=600 at=1
-      a subscribe topic=$share/g/t/a qos=1
-      b subscribe topic=$share/g/t/a qos=1
-      a publish topic=t/a qos=1 count=2
-      a sleep ms=10
-      a unsubscribe topic=$share/g/t/a`,
+      a connect session=600
+      a subscribe topic=t/#
+      b subscribe topic=$oshare/g/t/#
+      a subscribe topic=$oshare/g/t/#
+      a unsubscribe topic=t/# wait=no
+      a publish topic=t/b
+      c publish topic=t/b`,
   },
   {
     kind: 'rate quota exceeded',
@@ -339,8 +341,8 @@ export const KNOWN: Known[] = [
     cause: "a delayed message passes another publisher's, which waits behind a broadcast",
     program: `
       cluster ${SLOW}
-      away crowd topic=t/a qos=1 count=3
-      a publish topic=t/a qos=1 delay=1 count=4
+      away crowd topic=t/a qos=1 count=6
+      a publish topic=t/a qos=1 delay=1 count=10
       b publish topic=t/a qos=1 delay=1`,
   },
   {

@@ -136,17 +136,32 @@ export interface Case {
 }
 
 export function printCase({ shape: { thresholds, ...counts }, program }: Case): string {
-  const fields = printFields({ ...counts, ...thresholds }, { nodes: 1, workers: 0, diskMs: 5, ...THRESHOLD_DEFAULTS })
+  const fields = printFields(
+    { ...counts, ...thresholds },
+    { nodes: 1, workers: 0, diskMs: 5, clientMs: 5, ...THRESHOLD_DEFAULTS },
+  )
   return [...(fields.length > 0 ? [`cluster ${fields.join(' ')}`] : []), printProgram(program)].join('\n')
 }
 
 export function parseCase(text: string): Case {
   const [line = '', fields = ''] = /^\s*cluster (.*)/m.exec(text) ?? []
-  const { nodes = 1, workers = 0, diskMs = 5, ...thresholds } = parseFields(fields.split(/\s+/).filter(Boolean))
+  const {
+    nodes = 1,
+    workers = 0,
+    diskMs = 5,
+    clientMs = 5,
+    ...thresholds
+  } = parseFields(fields.split(/\s+/).filter(Boolean))
   if ((nodes !== 1 && nodes !== 3) || (workers !== 0 && workers !== 2))
     throw new Error(`Cannot read "${line.trim()}": a cluster has 1 or 3 nodes, and 0 or 2 workers`)
   return {
-    shape: { nodes, workers, diskMs: Number(diskMs), thresholds: thresholds as Shape['thresholds'] },
+    shape: {
+      nodes,
+      workers,
+      diskMs: Number(diskMs),
+      clientMs: Number(clientMs),
+      thresholds: thresholds as Shape['thresholds'],
+    },
     program: parseProgram(text.replace(line, '')),
   }
 }

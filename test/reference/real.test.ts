@@ -21,12 +21,15 @@ const unexpected = ({ findings }: Report, isExpected: (kind: string) => boolean)
     .flatMap(([kind, all]) => (isExpected(kind) ? [] : all))
     .map((each) => `${each.difference.kind}: ${each.difference.client} ${each.difference.detail}\n${printCase(each)}`)
 
-test.each(fewerInCi([1]))('real nodes differ from the model only in the known ways: seed %i', async (seed) => {
-  const report = newReport()
-  await runSeed({ ...processVenue(WAIT_MS_MAX), isKnown }, seed, PROGRAMS, report)
-  expect(unexpected(report, isKnown)).toEqual([])
-  expect(Object.values(report.crossings).filter((count) => count > 0).length).toBeGreaterThan(5)
-})
+test.each(fewerInCi([9, 11, 6, 58]))(
+  'real nodes differ from the model only in the known ways: seed %i',
+  async (seed) => {
+    const report = newReport()
+    await runSeed({ ...processVenue(WAIT_MS_MAX), isKnown }, seed, PROGRAMS, report)
+    expect(unexpected(report, isKnown)).toEqual([])
+    expect(Object.values(report.crossings).filter((count) => count > 0).length).toBeGreaterThan(5)
+  },
+)
 
 test.runIf(canRunMosquitto)('mosquitto passes, except for the statements of MQTT that it breaks', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'flockmq-model-'))

@@ -27,7 +27,7 @@ export interface Report {
 /** Ends the kind of a difference in a program that had a broadcast to persistent sessions. */
 export const BROADCAST = ', with a broadcast'
 
-export const PLAIN_SHAPE: Shape = { nodes: 1, workers: 0, diskMs: 5, thresholds: {} }
+export const PLAIN_SHAPE: Shape = { nodes: 1, workers: 0, diskMs: 5, clientMs: 5, thresholds: {} }
 
 export const newReport = (): Report => ({ programs: 0, findings: new Map(), excused: {}, crossings: {} })
 
@@ -132,6 +132,7 @@ function plainerShapes(shape: Shape): Shape[] {
   return [
     ...(shape.workers > 0 ? [{ ...shape, workers: 0 } as const] : []),
     ...(shape.diskMs !== PLAIN_SHAPE.diskMs ? [{ ...shape, diskMs: PLAIN_SHAPE.diskMs }] : []),
+    ...(shape.clientMs !== PLAIN_SHAPE.clientMs ? [{ ...shape, clientMs: PLAIN_SHAPE.clientMs }] : []),
     ...(shape.nodes > 1 ? [{ ...shape, nodes: 1 } as const] : []),
     ...[...(small.length > 1 ? [[]] : []), ...withoutParts(small)].map((kept) => ({
       ...shape,

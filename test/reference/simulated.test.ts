@@ -1,17 +1,44 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { THRESHOLD_DEFAULTS } from '../../src/model/thresholds.ts'
+import { Receipts } from '../../src/mqtt/forward/receipts.ts'
+import { CleanBroadcasts } from '../../src/mqtt/routing/clean-broadcasts.ts'
+import { onCommand } from '../world/bugs.ts'
 import type { Feature } from './generate.ts'
 import { isKnown, KNOWN } from './known.ts'
 import { parseCase } from './program.ts'
-import { newReport, provoke, runSeed, using } from './search.ts'
+import { judge, newReport, provoke, runSeed, using } from './search.ts'
 import { SIMULATED } from './targets/simulated.ts'
 
-/** Seeds, with the features that all their programs use. Together they must cross every threshold. */
-const SEEDS: [seed: number, programs: number, features: Feature[]][] = [[1, 20, []]]
+/**
+ * Seeds, with the features that all their programs use. Together they must cross every threshold. If a change of timing
+ * makes them miss one, `npm run model -- --from N --seeds 1` shows whether another seed crosses it.
+ */
+const SEEDS: [seed: number, features: Feature[]][] = [
+  ...Array.from({ length: 15 }, (_, i): [number, Feature[]] => [i + 5, []]),
+  [22, []],
+  [29, ['retained', 'pipelining']],
+  [40, ['retained', 'pipelining']],
+  [41, ['retained', 'pipelining']],
+  [44, []],
+]
+const PROGRAMS = 20
+
+/** About one random program in 2,000 crosses `groupQos0HoldMsMax`. */
+const STALLED_MEMBER = parseCase(`
+  cluster firstWindowLimit=4 groupQos0HoldMsMax=20
+  a connect session=600
+  a subscribe topic=$share/g/t/a qos=1
+  a stop-acks
+  b publish topic=t/a qos=1 count=10
+  b publish topic=t/a`)
 
 test('random programs take every path, and differ from the model only in the known ways', async () => {
   const report = newReport()
-  for (const [seed, programs, features] of SEEDS) await runSeed({ ...SIMULATED, features }, seed, programs, report)
+  for (const [seed, features] of SEEDS) await runSeed({ ...SIMULATED, features }, seed, PROGRAMS, report)
+  const stalled = await using(SIMULATED, STALLED_MEMBER.shape, 1, (target) =>
+    judge(SIMULATED, target, STALLED_MEMBER, report),
+  )
+  expect(stalled.differences).toEqual([])
   const unexpected = [...report.findings].flatMap(([kind, findings]) =>
     isKnown(kind)
       ? []
@@ -24,10 +51,64 @@ test('random programs take every path, and differ from the model only in the kno
   expect(Object.keys(THRESHOLD_DEFAULTS).filter((name) => !report.crossings[name])).toEqual([])
 })
 
-test.each(KNOWN)('a known difference still appears: $kind: $cause', async ({ kind, program }) => {
-  const given = parseCase(program)
-  const outcome = await using(SIMULATED, given.shape, 1, (target) =>
-    provoke(SIMULATED, target, given, (each) => each.kind === kind, 200),
-  )
-  expect(outcome).not.toBeNull()
+test.each(KNOWN.map(({ kind, program }) => [kind, program]))(
+  'a known difference still appears: %s',
+  async (kind, program) => {
+    const given = parseCase(program)
+    const outcome = await using(SIMULATED, given.shape, 1, (target) =>
+      provoke(SIMULATED, target, given, (each) => each.kind === kind, 200),
+    )
+    expect(outcome).not.toBeNull()
+  },
+)
+
+const restorer = (spy: { mockRestore(): void }) => () => spy.mockRestore()
+
+/** Each bug has the kind of difference that it causes, the first seed of its search, and the features that expose it best. */
+const BUGS: [name: string, kind: string, from: number, features: Feature[], plant: () => () => void][] = [
+  [
+    'every tenth insert into a queue is lost',
+    'missing message',
+    1,
+    ['crowd'],
+    () => {
+      let inserts = 0
+      return onCommand('insert', (command, done, send) =>
+        ++inserts % 10 > 0 ? send(command, done) : queueMicrotask(() => done(null, 'ok')),
+      )
+    },
+  ],
+  [
+    'a DISCONNECT does not discard the will',
+    'will that was withdrawn',
+    1,
+    ['wills'],
+    () => onCommand('detach', (command, done, send) => send({ ...command, discardWill: false }, done)),
+  ],
+  [
+    'a PUBACK does not wait for the nodes of clean subscribers',
+    'out of order on one topic',
+    18,
+    [],
+    () => restorer(vi.spyOn(Receipts.prototype, 'wait').mockImplementation((_, done) => done(null))),
+  ],
+  [
+    'a broadcast to clean sessions is dropped',
+    'missing message at QoS 0',
+    6,
+    [],
+    () =>
+      restorer(vi.spyOn(CleanBroadcasts.prototype, 'add').mockImplementation((...[, , , , finished]) => finished?.())),
+  ],
+]
+
+describe('random programs find a bug that is planted in the broker', () => {
+  test.each(BUGS)('%s: %s', async (_, kind, from, features, plant) => {
+    onTestFinished(plant())
+    const report = newReport()
+    for (let seed = from; seed < from + 100 && !report.findings.has(kind); seed++)
+      await runSeed({ ...SIMULATED, features }, seed, 10, report)
+    expect(isKnown(kind)).toBe(false)
+    expect([...report.findings.keys()]).toContain(kind)
+  })
 })

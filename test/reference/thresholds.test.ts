@@ -6,7 +6,7 @@ import { build } from 'rolldown'
 import { expect, onTestFinished, test } from 'vitest'
 import { FIRST_LIMIT } from '../../src/inbox/feed/core/client-window.ts'
 import { STORAGE_WINDOW_MAX } from '../../src/inbox/feed/core/storage-window.ts'
-import { BROADCAST_SIZES } from '../../src/model/broadcast.ts'
+import { BROADCAST_SIZES, currentBroadcastSizes } from '../../src/model/broadcast.ts'
 import { THRESHOLD_DEFAULTS, type ThresholdName, thresholds } from '../../src/model/thresholds.ts'
 import { LiveTopics } from '../../src/mqtt/outbound/live-topics.ts'
 import { TOPIC_BYTES_MAX } from '../../src/mqtt/routing/topic-cache.ts'
@@ -48,11 +48,13 @@ test('the exported constants have the default values', () => {
 })
 
 test.each([
-  [0.49, []],
-  [0.84, NAMES.filter((name) => !(name in LIMITS))],
-  [0.99, NAMES],
-])('a draw of %d lowers the expected thresholds', (number, lowered) => {
-  const values = drawThresholds(() => number)
+  [0, 0, []],
+  [0.99, 0.95, []],
+  [0.99, 0.5, NAMES.filter((name) => !(name in LIMITS))],
+  [0.99, 0.1, NAMES],
+])('a first draw of %d, and further ones of %d, lower the expected thresholds', (first, further, lowered) => {
+  const draws = [first]
+  const values = drawThresholds(() => draws.pop() ?? further)
   expect(Object.keys(values)).toEqual(NAMES)
   expect(NAMES.filter((name) => SMALL_VALUES[name].includes(values[name]!))).toEqual(lowered)
 })
@@ -64,7 +66,7 @@ test('the broker follows the values until they are restored, and counts its cros
   const topics = new LiveTopics()
   expect([topics.note('a', 1), topics.note('b', 2)]).toEqual([null, 'a'])
   expect(crossings().liveTopicsMax).toBe(before + 1)
-  expect(BROADCAST_SIZES.slice).toBe(2)
+  expect(currentBroadcastSizes().slice).toBe(2)
   restore()
   expect(thresholds).toEqual(THRESHOLD_DEFAULTS)
 })

@@ -1,6 +1,6 @@
 import { ALL_GATES, type Gate } from '../../src/cluster/feature-gates.ts'
 import type { Address } from '../../src/cluster/underlay/core/index.ts'
-import { BROADCAST_SIZES } from '../../src/model/broadcast.ts'
+import type { BroadcastSizes } from '../../src/model/broadcast.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
 import type { AuthPlugin, BrokerEvent } from '../../src/plugin/index.ts'
@@ -28,8 +28,8 @@ export class BrokerWorld {
   readonly machines: Machine[]
   /** The auth provider of the nodes that start from now on. */
   auth: 'none' | 'builtin' | AuthPlugin = 'none'
-  /** For the nodes that start from now on. */
-  broadcastSizes = BROADCAST_SIZES
+  /** For the nodes that start from now on. By default, they use the table of thresholds. */
+  broadcastSizes: BroadcastSizes | undefined
   /** The nodes that have stopped because they were decommissioned. */
   readonly departed: NodeId[] = []
   /** False if the nodes that start from now on have no event sink. A sink for all events turns the QoS 0 shortcut off. */

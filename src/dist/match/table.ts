@@ -3,7 +3,7 @@ import { compareBytes, earlierEnd, FIRST_KEY, keyAfter, laterStart, within } fro
 import type { Bounds } from '../../kv/engine/engine.ts'
 import { leasesCover } from '../../kv/lease/index.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../../kv/range/coprocessor.ts'
-import { BROADCAST_SIZES, type BroadcastSizes } from '../../model/broadcast.ts'
+import { type BroadcastSizes, currentBroadcastSizes } from '../../model/broadcast.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { thresholds } from '../../model/thresholds.ts'
 import type { DistStats, NearMisses, Receiver, Route, RouteChange, SessionWalk, TopicEntry } from '../contract.ts'
@@ -89,7 +89,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
 
   constructor(options: RouteTableOptions) {
     this.#options = options
-    const { sessionsMax } = options.broadcastSizes ?? BROADCAST_SIZES
+    const { sessionsMax } = options.broadcastSizes ?? currentBroadcastSizes()
     const last = new LastWalk()
     this.#listing = {
       sessionsMax,

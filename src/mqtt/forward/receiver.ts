@@ -11,7 +11,7 @@ import type { DropReason } from '../../events/index.ts'
 import { orderOf } from '../../model/group-order.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { NO_BYTES, NO_EXPIRY, type QoS } from '../../model/message.ts'
-import { exceeds, thresholds } from '../../model/thresholds.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { checkTopicName, FRAME_READY, FrameReader, PACKET, PublishView, parsePublish } from '../codec/index.ts'
 import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
@@ -198,7 +198,8 @@ export class Receiver {
    */
   readonly #found = (bytes: number): void => {
     this.#cacheBytes += Math.min(bytes, thresholds.forwardCacheBytesMax / 4)
-    if (!exceeds('forwardCacheBytesMax', this.#cacheBytes)) return
+    if (this.#cacheBytes <= thresholds.forwardCacheBytesMax) return
+    crossed('forwardCacheBytesMax')
     this.#cacheBytes = 0
     this.#topics.clear()
   }

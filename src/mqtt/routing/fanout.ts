@@ -1,7 +1,7 @@
 import { countQueues, countStored, type MatchedInbox, type TopicEntry } from '../../dist/index.ts'
 import type { InsertTarget, RepeatFilter } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { crossed, reaches } from '../../model/thresholds.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import type { CleanBroadcasts } from './clean-broadcasts.ts'
 import type { LocalTable, MessageWatch } from './local-table.ts'
@@ -126,7 +126,8 @@ export class Fanout {
     this.localOnly = !remote && this.transientOnly
     this.mayForward = remote || entry.groups.length > 0 || countQueues(entry) > 0
     this.empty = this.localOnly && this.targets.length === 0
-    this.wide = reaches('wideFanout', this.localCount + countQueues(entry) + entry.groups.length)
+    this.wide = this.localCount + countQueues(entry) + entry.groups.length >= thresholds.wideFanout
+    if (this.wide) crossed('wideFanout')
     this.overlaps = entry.inboxes.some(hasOverlap)
     const same = entry.groups.length === 0 && !entry.inboxes.some(({ noLocal }) => noLocal)
     this.inserts = same ? [null, null, null, null, null, null] : null

@@ -8,7 +8,7 @@ import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Dist, MatchedInbox, SessionWalk } from '../../dist/index.ts'
 import { WriteWindow } from '../../kv/flow/write-window.ts'
-import { BROADCAST_SIZES, type BroadcastSizes } from '../../model/broadcast.ts'
+import { type BroadcastSizes, currentBroadcastSizes } from '../../model/broadcast.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { isOverQuota, QueueFull } from '../../model/refusals.ts'
 import { crossed, reaches, thresholds } from '../../model/thresholds.ts'
@@ -58,7 +58,7 @@ export class SessionBroadcasts {
   readonly #window: WriteWindow
   readonly #turns = new TenantFairQueue<Job>()
 
-  constructor({ clock, scheduler, dist, broadcastSizes = BROADCAST_SIZES }: BroadcastParts) {
+  constructor({ clock, scheduler, dist, broadcastSizes = currentBroadcastSizes() }: BroadcastParts) {
     this.#dist = dist
     this.#scheduler = scheduler
     this.#slice = broadcastSizes.slice

@@ -9,7 +9,7 @@
 import { hashBytes } from '../../base/bytes/hash.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { exceeds, THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
+import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import { hasControlCharacters } from '../codec/index.ts'
 import type { Move, TopicPrefix } from './rows.ts'
 
@@ -91,7 +91,10 @@ export class TopicCache {
       move: undefined,
       hasControlCharacters: hasControlCharacters(entry.topic),
     }
-    if (exceeds('cachedTopicBytesMax', end - start)) return slot
+    if (end - start > thresholds.cachedTopicBytesMax) {
+      crossed('cachedTopicBytesMax')
+      return slot
+    }
     const hash = hashBytes(buffer, start, end)
     const set = hash & SET_MASK
     let at = set + (this.misses & (WAYS - 1))

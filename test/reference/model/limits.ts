@@ -46,7 +46,7 @@ function perhapsInGroups(run: Run, event: Event, groups = run.groups): Published
 const bytesOf = (messages: Published[], overhead: number): number =>
   messages.reduce((sum, { payload }) => sum + payload.length + overhead, 0)
 
-function mayLackBytes(run: Run, event: Event & { payload?: string }): boolean {
+export function mayLackBytes(run: Run, event: Event & { payload?: string }): boolean {
   const { persistentSessionBytesMax } = run.history.settings
   if (persistentSessionBytesMax === undefined) return false
   const queues = [...run.subscribers.map((each) => perhapsQueued(run, each, event)), ...perhapsInGroups(run, event)]

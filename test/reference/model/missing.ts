@@ -2,8 +2,8 @@
 import { type Cause, type Delivery, isMember, isReplacedBefore } from './causes.ts'
 import { comesFirst, type Event, type Published, precedes } from './events.ts'
 import { type Arrival, type Connection, patienceOf } from './history.ts'
-import { mayBeDropped, mayGroupDrop, mayNotBeRetained } from './limits.ts'
-import { mayPass } from './order.ts'
+import { mayBeDropped, mayGroupDrop, mayLackBytes, mayNotBeRetained } from './limits.ts'
+import { disorderOf, mayPass } from './order.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { copyFor, isShared, liveCopy, matches, matching, wantsRetained } from './session.ts'
 import type { Change, State, Subscriber } from './subscriber.ts'
@@ -42,9 +42,14 @@ export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery
         each.causes.every((cause) => cause.way === 'live' && comesFirst(message, cause.message)) &&
         !mayPass(run, subscriber, each, { qos, sentMs: message.sentMs }),
     )
-    if (untilMs < dueMs && untilMs < Infinity && later === undefined) continue
+    const mayBeDiscarded = untilMs < dueMs
+    if (mayBeDiscarded && later === undefined) continue
     const detail = `did not get ${nameOf(message)}${later ? `, but got ${nameOf(later)}` : ''}`
-    const kind = missingKindOf(run, message, labelOf(message, message.qos), subscriber.statesMet(spanOf(message)))
+    // If the message was discarded later, the fault is that another topic has overtaken it.
+    const isOvertaken = mayBeDiscarded && later!.topic !== message.topic
+    const kind = isOvertaken
+      ? disorderOf(message, later!.causes[0]!.message)
+      : missingKindOf(run, message, labelOf(message, message.qos), subscriber.statesMet(spanOf(message)))
     run.report(kind, subscriber.client, detail, later === undefined)
   }
 }
@@ -78,6 +83,9 @@ export function checkDelays(run: Run, subscriber: Subscriber, deliveries: Delive
     if (waitedMs <= patienceOf(run.history)) continue
     if (causes.some((cause) => isShared(cause.way) || atMs <= arrivesByMs(run, subscriber, sentMsOf(cause), qos)))
       continue
+    // Under `refuse`, a will or a delayed message waits while the tenant's queues are at their quota.
+    const mayWait = ({ message }: Cause) => !message.isRefusable && message.qos > 0 && mayLackBytes(run, message)
+    if (run.history.settings.queueDropPolicy === 'refuse' && causes.some(mayWait)) continue
     const what = causes[0]!.way === 'retained' ? 'retained message' : labelOf(causes[0]!.message, qos)
     run.report(`late ${what}`, subscriber.client, `got ${nameOf(delivery)} after ${Math.round(waitedMs)} ms`)
   }
@@ -118,7 +126,7 @@ function checkValue(run: Run, subscriber: Subscriber, deliveries: Delivery[], ch
   const isServed = (state: State) => isMember(subscription.filter)(state) && (state.isOnline || Math.min(...levels) > 0)
   const subscribed = { ...change, sentMs: change.sentMs + 1e-7 }
   const untilMs = subscriber.passesUntilMs(subscribed, isServed)
-  if (untilMs < dueMs && untilMs < Infinity) return
+  if (untilMs < dueMs) return
   run.report('missing retained message', subscriber.client, `got no value of ${topic} for ${subscription.filter}`, true)
 }
 

@@ -7,6 +7,9 @@ import { isSame, nameOf, type Run } from './run.ts'
 import { liveCopy } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
 
+/** The smallest window that the broker estimates for a client without a Receive Maximum. */
+const ESTIMATE_MIN = 4
+
 /** A QoS 0 message may pass a queued one that waits for the subscriber's acknowledgements. */
 export function mayPass(
   { history }: Run,
@@ -21,8 +24,12 @@ export function mayPass(
   const open = arrivals
     .filter((each) => each.connection === connection || (each.qos === 2 && each.completedMs < Infinity))
     .filter((each) => each.qos > 0 && each.atMs < atMs && each.completedMs + handlingMs > queued.sentMs)
-  // Without a Receive Maximum, the broker estimates a window, which may be any size.
-  return open.length >= (receiveMaximum === Infinity ? 1 : receiveMaximum)
+  // A queue's limit caps its window, to a quarter.
+  const window = Math.min(
+    receiveMaximum === Infinity ? ESTIMATE_MIN : receiveMaximum,
+    (history.settings.queueMessagesMax ?? Infinity) / 4,
+  )
+  return open.length >= Math.max(1, Math.floor(window))
 }
 
 export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Delivery[]): void {
@@ -69,7 +76,7 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause): string |
   return null
 }
 
-function disorderOf(earlier: Published, later: Published): string {
+export function disorderOf(earlier: Published, later: Published): string {
   if (earlier.origin === 'will' || later.origin === 'will') return 'will out of order'
   if (earlier.origin === 'delayed' && later.origin === 'delayed') return 'delayed messages out of order'
   if (earlier.origin === 'http' && earlier.line === later.line) return 'batch out of order'

@@ -11,9 +11,9 @@ import type { Shape } from './target.ts'
 import { urlTarget } from './url.ts'
 
 const SHAPES: Shape[] = [
-  { nodes: 3, workers: 0, diskMs: 5, thresholds: {} },
-  { nodes: 1, workers: 2, diskMs: 5, thresholds: {} },
-  { nodes: 3, workers: 2, diskMs: 5, thresholds: {} },
+  { nodes: 3, workers: 0, diskMs: 5, clientMs: 5, thresholds: {} },
+  { nodes: 1, workers: 2, diskMs: 5, clientMs: 5, thresholds: {} },
+  { nodes: 3, workers: 2, diskMs: 5, clientMs: 5, thresholds: {} },
 ]
 
 test.each(fewerInCi(SHAPES))('real nodes keep the contract: %j', async (shape) => {

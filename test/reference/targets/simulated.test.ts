@@ -4,10 +4,10 @@ import { simulatedTarget } from './simulated.ts'
 import type { Shape } from './target.ts'
 
 const SHAPES: Shape[] = [
-  { nodes: 1, workers: 0, diskMs: 5, thresholds: {} },
-  { nodes: 1, workers: 2, diskMs: 5, thresholds: {} },
-  { nodes: 3, workers: 0, diskMs: 5, thresholds: {} },
-  { nodes: 3, workers: 2, diskMs: 5, thresholds: {} },
+  { nodes: 1, workers: 0, diskMs: 5, clientMs: 5, thresholds: {} },
+  { nodes: 1, workers: 2, diskMs: 5, clientMs: 5, thresholds: {} },
+  { nodes: 3, workers: 0, diskMs: 5, clientMs: 5, thresholds: {} },
+  { nodes: 3, workers: 2, diskMs: 5, clientMs: 5, thresholds: {} },
 ]
 
 /** Runs the contract, and returns the nodes' logs with their times. */

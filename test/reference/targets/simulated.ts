@@ -75,10 +75,11 @@ class Cluster implements OperatedCluster {
   readonly #mains: Machine[]
   readonly #running = new Map<Machine, MainProcess>()
 
-  constructor({ nodes, workers, diskMs }: Shape, seed: number) {
+  constructor({ nodes, workers, diskMs, clientMs }: Shape, seed: number) {
     const it = new BrokerWorld({ seed, nodes: nodes * (1 + workers) })
     this.it = it
     it.reportsEvents = false
+    it.world.network.options.delayMsMax = clientMs
     this.#mains = it.machines.slice(0, nodes)
     this.names = this.#mains.map(({ name }) => name)
     const config = configOf([`node.workers=${Math.max(1, workers)}`])

@@ -75,6 +75,8 @@ export interface Shape {
   workers: 0 | 2
   /** The longest time that a simulated disk takes for a write. Slow disks let clients act while a commit is pending. */
   diskMs: number
+  /** The longest time that a simulated client's packet travels. A near client can overtake what nodes send each other. */
+  clientMs: number
   /** The values that differ from the defaults in `src/model/thresholds.ts`. */
   thresholds: Record<string, number>
 }

@@ -15,9 +15,14 @@ export interface Venue extends Scope {
 }
 
 /** A packet travels for up to 5 ms. A message at QoS 2 needs two round trips and two commits, and a slice one commit. */
-export function simulatedConditions({ nodes, diskMs, thresholds }: Shape): Conditions {
+export function simulatedConditions({ nodes, diskMs, clientMs, thresholds }: Shape): Conditions {
   const { broadcastSlice } = { ...THRESHOLD_DEFAULTS, ...thresholds }
   const commitMs = 10 + diskMs
-  const timing = { transitMs: 6, patienceMs: 1_000, messageMs: 20 + 2 * commitMs, copyMs: commitMs / broadcastSlice }
+  const timing = {
+    transitMs: clientMs + 1,
+    patienceMs: 1_000,
+    messageMs: 20 + 2 * commitMs,
+    copyMs: commitMs / broadcastSlice,
+  }
   return { nodes, timing, isAnyBroker: false, waitMsMax: 900_000 }
 }

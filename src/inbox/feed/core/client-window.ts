@@ -15,7 +15,7 @@ const JOB_MS_MAX = 30_000
 
 /**
  * How fast a window opens. A new client that is silent for `batchMs` has its limit raised by the factor `step` every
- * `stepMs`, up to {@link BATCH_LIMIT}. Any other silence doubles the limit after `probeMs`. One measurement of long jobs
+ * `stepMs`, up to `batchWindowLimit`. Any other silence doubles the limit after `probeMs`. One measurement of long jobs
  * raises it by at most the factor `growth`.
  *
  * A member with a long job is as silent as one that collects a batch. Jobs that were sent cannot be recalled, so a

@@ -441,7 +441,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   #windowSize(nowMs: number): number {
     const { storage, usualLimit } = this.#sent.consumer
     const wanted = Math.max(FIRST_WINDOW, 2 * usualLimit, storage.size(nowMs))
-    if (Math.min(wanted, this.#backlog) > thresholds.storageWindowMax) crossed('storageWindowMax')
+    if (wanted > thresholds.storageWindowMax && this.#backlog > thresholds.storageWindowMax) crossed('storageWindowMax')
     return Math.min(wanted, thresholds.storageWindowMax, reservableOf(this.#messagesMax))
   }
 
