@@ -3,6 +3,7 @@ import mqtt, { type IPublishPacket, type Packet } from 'mqtt-packet'
 import type { ConnectOptions } from './model/broker.ts'
 import type { Arrival, Connection, Exchange, History, Publish, Request } from './model/history.ts'
 import type { Message, Subscription } from './model/session.ts'
+import { connectPacket, requestPacket } from './packets.ts'
 import type { Socket, Target, Tenant } from './targets/target.ts'
 
 export interface Stage {
@@ -21,7 +22,7 @@ export interface Options extends ConnectOptions {
   version: 4 | 5
 }
 
-/** A client gives a publish up after this many retransmissions, because MQTT 3.1.1 would repeat a refused one for ever. */
+/** A client abandons a publish after this many retransmissions, because MQTT 3.1.1 would repeat a refused one without end. */
 const RETRANSMISSIONS_MAX = 2
 const QUOTA_EXCEEDED = 0x97
 
@@ -30,7 +31,7 @@ interface Outgoing {
   transmissions: number
   /** True at QoS 2 after the PUBREC. */
   isReleased: boolean
-  answered(): void
+  responded(): void
 }
 
 interface Link {
@@ -74,7 +75,7 @@ export class Client {
     this.#abandon('takeover')?.socket.resume()
     const connection: Connection = {
       ...options,
-      ...unanswered(tick()),
+      ...pendingExchange(tick()),
       client: this.id,
       node: at % nodes,
       process: null,
@@ -100,7 +101,7 @@ export class Client {
     if (socket === null || connection.closedMs < Infinity) return false
     this.#link = Object.assign(link, { socket })
     connection.process = socket.process
-    this.#send(link, this.#connectPacket(connection))
+    this.#send(link, connectPacket(tenant, connection))
     while (this.#link === link && connection.result === null) await woken(link)
     return connection.result === 'accepted'
   }
@@ -129,19 +130,19 @@ export class Client {
 
   /** These four resolve with the response, or when the connection ends. */
   publish(message: Message): Promise<void> {
-    return this.#request({ type: 'publish', message, repeats: null, ...unanswered(this.#stage.tick()) })
+    return this.#request({ type: 'publish', message, repeats: null, ...pendingExchange(this.#stage.tick()) })
   }
 
   subscribe(subscriptions: Subscription[]): Promise<void> {
-    return this.#request({ type: 'subscribe', subscriptions, ...unanswered(this.#stage.tick()) })
+    return this.#request({ type: 'subscribe', subscriptions, ...pendingExchange(this.#stage.tick()) })
   }
 
   unsubscribe(filters: string[]): Promise<void> {
-    return this.#request({ type: 'unsubscribe', filters, ...unanswered(this.#stage.tick()) })
+    return this.#request({ type: 'unsubscribe', filters, ...pendingExchange(this.#stage.tick()) })
   }
 
   ping(): Promise<void> {
-    return this.#request({ type: 'ping', ...unanswered(this.#stage.tick()) })
+    return this.#request({ type: 'ping', ...pendingExchange(this.#stage.tick()) })
   }
 
   stall(of: 'acks' | 'reads'): void {
@@ -173,7 +174,7 @@ export class Client {
     this.#link = null
     this.#endStalls(link)
     if (how !== null) Object.assign(link.connection, { leftBy: how, leftMs: this.#stage.tick() })
-    for (const { answered } of [...this.#outgoing.values(), ...link.pings]) answered()
+    for (const { responded } of [...this.#outgoing.values(), ...link.pings]) responded()
     link.wake()
     return link
   }
@@ -182,10 +183,10 @@ export class Client {
     const link = this.#link
     if (link === null) return Promise.resolve()
     link.connection.requests.push(request)
-    this.#send(link, this.#packetOf(request, packetId))
+    this.#send(link, requestPacket(this.#stage.tenant, request, packetId))
     if (request.type === 'publish' && request.message.qos === 0) return Promise.resolve()
-    return new Promise((answered) => {
-      const outgoing = { request, transmissions, isReleased: false, answered }
+    return new Promise((responded) => {
+      const outgoing = { request, transmissions, isReleased: false, responded }
       if (request.type === 'ping') link.pings.push(outgoing)
       else this.#outgoing.set(packetId, outgoing)
     })
@@ -208,7 +209,7 @@ export class Client {
     const code = 'reasonCode' in packet ? (packet.reasonCode ?? 0) : 0
     switch (packet.cmd) {
       case 'connack':
-        this.#answer(link.connection, (packet.returnCode ?? code) === 0 ? 0 : 0x80)
+        this.#record(link.connection, (packet.returnCode ?? code) === 0 ? 0 : 0x80)
         link.connection.sessionPresent = packet.sessionPresent
         link.window = packet.properties?.receiveMaximum ?? Infinity
         if (link.connection.result === 'accepted') this.#continueSession(link)
@@ -251,12 +252,12 @@ export class Client {
   }
 
   #finish(outgoing: Outgoing | undefined, code: number): void {
-    if (outgoing !== undefined) this.#answer(outgoing.request, code)
-    outgoing?.answered()
+    if (outgoing !== undefined) this.#record(outgoing.request, code)
+    outgoing?.responded()
   }
 
-  #answer(exchange: Exchange, code: number): void {
-    exchange.answeredMs = this.#stage.tick()
+  #record(exchange: Exchange, code: number): void {
+    exchange.respondedMs = this.#stage.tick()
     exchange.result = code < 0x80 ? 'accepted' : code === QUOTA_EXCEEDED ? 'refused' : 'failed'
   }
 
@@ -268,7 +269,7 @@ export class Client {
     for (const [messageId, { request, transmissions, isReleased }] of [...this.#outgoing]) {
       if (sessionPresent && isReleased) this.#send(link, { cmd: 'pubrel', messageId })
       else if (sessionPresent && request.type === 'publish' && transmissions <= RETRANSMISSIONS_MAX && fits(request)) {
-        const repeat = { ...request, ...unanswered(this.#stage.tick()), repeats: request }
+        const repeat = { ...request, ...pendingExchange(this.#stage.tick()), repeats: request }
         void this.#request(repeat, messageId, transmissions + 1)
       } else this.#outgoing.delete(messageId)
     }
@@ -302,65 +303,9 @@ export class Client {
     if (qos > 0 && link.withheld !== null) link.withheld.push(acknowledge)
     else if (qos > 0) acknowledge()
   }
-
-  /** Inserts the tenant's prefix behind that of a shared subscription or a delay. */
-  #onWire(topic: string): string {
-    return topic.replace(/^(\$[^/]+\/[^/]+\/)?/, (reserved) => reserved + this.#stage.tenant.prefix)
-  }
-
-  #connectPacket({ version, cleanStart, sessionSeconds, receiveMaximum, will }: Connection): Packet {
-    const { login, prefix } = this.#stage.tenant
-    return {
-      cmd: 'connect',
-      protocolVersion: version,
-      clientId: prefix + this.id,
-      keepalive: 0,
-      clean: cleanStart,
-      ...login,
-      properties: { sessionExpiryInterval: sessionSeconds, ...(receiveMaximum < Infinity && { receiveMaximum }) },
-      ...(will && {
-        will: {
-          topic: this.#onWire(will.topic),
-          payload: Buffer.from(will.payload),
-          qos: will.qos,
-          retain: will.retain,
-          properties: { willDelayInterval: will.delaySeconds, ...expiryOf(will) },
-        },
-      }),
-    }
-  }
-
-  #packetOf(request: Request, messageId: number): Packet {
-    if (request.type === 'ping') return { cmd: 'pingreq' }
-    if (request.type === 'publish') return this.#publishPacket(request, messageId)
-    if (request.type === 'unsubscribe')
-      return { cmd: 'unsubscribe', messageId, unsubscriptions: request.filters.map((filter) => this.#onWire(filter)) }
-    const { id } = request.subscriptions[0]!
-    return {
-      cmd: 'subscribe',
-      messageId,
-      properties: id > 0 ? { subscriptionIdentifier: id } : {},
-      subscriptions: request.subscriptions.map(({ filter, qos, noLocal, retainAsPublished, retainHandling }) => ({
-        topic: this.#onWire(filter),
-        qos,
-        nl: noLocal,
-        rap: retainAsPublished,
-        rh: retainHandling,
-      })),
-    }
-  }
-
-  #publishPacket({ message, repeats }: Publish, messageId: number): Packet {
-    const { topic, payload, qos, retain } = message
-    const fields = { topic: this.#onWire(topic), payload, qos, retain, dup: repeats !== null }
-    return { cmd: 'publish', ...fields, ...(qos > 0 && { messageId }), properties: expiryOf(message) }
-  }
 }
 
-export const unanswered = (sentMs: number): Exchange => ({ sentMs, answeredMs: Infinity, result: null })
-
-const expiryOf = ({ expirySeconds }: Message) =>
-  expirySeconds < Infinity ? { messageExpiryInterval: expirySeconds } : {}
+export const pendingExchange = (sentMs: number): Exchange => ({ sentMs, respondedMs: Infinity, result: null })
 
 function woken(link: Link): Promise<void> {
   const { wake } = link

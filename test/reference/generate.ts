@@ -20,14 +20,14 @@ const PLAIN = {
   bursts: 0.6,
   slowConsumers: 0.35,
   groups: 0.2,
-  crowd: 0.25,
+  crowd: 0.2,
   sleeps: 0.4,
 }
 const FLOCKMQ = {
   batches: 0.25,
   delayed: 0.12,
   moves: 0.12,
-  durability: 0.2,
+  durability: 0.12,
   queueLimit: 0.2,
   storageQuota: 0.1,
   rateQuota: 0.12,
@@ -43,6 +43,17 @@ export interface Scope {
   /** The features that every program uses. */
   features?: readonly Feature[]
 }
+
+/** The first feature mostly brings the second, which gives it work: a limit needs load, and a stop unfinished deliveries. */
+const COMPANIONS: [Feature, Feature][] = [
+  ['maintenance', 'durability'],
+  ['maintenance', 'crowd'],
+  ['queueLimit', 'crowd'],
+  ['queueLimit', 'bursts'],
+  ['rateQuota', 'bursts'],
+  ['slowConsumers', 'bursts'],
+  ['crowd', 'bursts'],
+]
 
 const TOPICS = ['t/a', 't/b', 't/c/d', 't/c/e', 't/f', 't/g']
 const WILDCARDS = ['t/#', 't/#', 't/+', 't/c/+']
@@ -96,8 +107,8 @@ class Generator {
     this.#has = Object.fromEntries(
       shares.map(([feature, share]) => [feature, dice.chance(factor * share) || features.includes(feature as Feature)]),
     )
-    // Only bursts reach a limit or build a backlog.
-    this.#has.bursts ||= this.#has.rateQuota || this.#has.queueLimit || this.#has.slowConsumers || false
+    for (const [feature, companion] of COMPANIONS)
+      if (this.#has[feature] && dice.chance(0.7)) this.#has[companion] = true
     this.#hasOnlyVersion5 = isPlain && !!this.#has.groups
     this.#clients = CLIENTS.slice(0, dice.between(2, 5))
     this.#topics = TOPICS.slice(0, dice.pick(1, 2, 2, 3, 6))
@@ -106,6 +117,7 @@ class Generator {
     if (this.#has.groups) this.#filters.push(...this.#filters.map(() => group))
     if (this.#has.moves) this.#topics.push(OLD_TOPIC)
     this.#levels = dice.pick<QoS[]>([0], [1], [1], [2], [0, 1], [0, 1, 2], [0, 1, 2])
+    if (this.#has.slowConsumers && dice.chance(0.5)) this.#levels = [0, 1, 1]
   }
 
   program(): Program {
@@ -113,14 +125,14 @@ class Generator {
     const steps: Step[] = []
     const crowd = {
       topic: pick('t/a', 't/#', this.#filters.find((filter) => /[+#]/.test(filter))!),
-      qos: pick<QoS>(1, 1, 0),
-      count: pick(3, 6, 12, 24),
+      qos: pick<QoS>(1, 1, 1, 0),
+      count: pick(3, 8, 12, 20),
     }
     if (this.#has.crowd) steps.push({ who: 'away', does: 'crowd', ...crowd })
     const wait = pick('all', 'self')
     for (const who of this.#clients) {
       steps.push({ ...this.#connect(who), wait })
-      if (chance(0.6)) steps.push(this.#subscribe(who))
+      if (chance(0.6)) steps.push(this.#subscribe(who, this.#has.crowd && chance(0.6) ? [crowd.topic] : undefined))
     }
     const length = steps.length + between(6, 36)
     for (let who = 'a'; steps.length < length; ) {
@@ -147,7 +159,7 @@ class Generator {
     steps.splice(after + 1, 0, {
       who: 'operator',
       does,
-      at: pick(own?.at ?? 0, between(0, 5)),
+      at: pick(own?.at ?? 0, own?.at ?? 0, between(0, 5)),
       wait: pick('all', 'self', 'self'),
     })
   }
@@ -219,9 +231,9 @@ class Generator {
     return { ...base, at: between(0, 5), cleanStart: chance(0.1), ...(has.wills && chance(0.6) && will) }
   }
 
-  #subscribe(who: string): Step {
+  #subscribe(who: string, choices = this.#filters): Step {
     const { pick, chance, between } = this.#dice
-    const filters = [...new Set(Array.from({ length: pick(1, 1, 1, 2, 3) }, () => pick(...this.#filters)))]
+    const filters = [...new Set(Array.from({ length: pick(1, 1, 1, 2, 3) }, () => pick(...choices)))]
     this.#subscribed.set(who, [...(this.#subscribed.get(who) ?? []), ...filters])
     const options = {
       noLocal: chance(0.3),

@@ -232,6 +232,18 @@ export const KNOWN: Known[] = [
       c publish topic=t/b`,
   },
   {
+    kind: 'will before an earlier message',
+    cause: 'another process publishes the will, while QoS 0 messages are still in flight',
+    program: `
+      cluster nodes=3 workers=2 diskMs=1 clientMs=0.3
+      a connect session=600
+      a subscribe topic=t/#
+      b connect at=4 will=t/a
+      b publish topic=t/b count=20
+      b ping
+      b connect at=4`,
+  },
+  {
     kind: 'rate quota exceeded',
     cause: "a persistent session's QoS 2 messages are charged only after they have all been admitted",
     program: `
@@ -326,7 +338,7 @@ export const KNOWN: Known[] = [
       b publish topic=t/a qos=1`,
   },
   {
-    kind: `will out of order${BROADCAST}`,
+    kind: `will before an earlier message${BROADCAST}`,
     cause: "the same, for that connection's will",
     program: `
       cluster nodes=3 ${SLOW}

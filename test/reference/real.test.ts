@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { fewerInCi, RUNS_LONG_TESTS } from '../suite/long.ts'
-import { canRunMosquitto, startMosquitto } from '../support/mosquitto.ts'
+import { skipsMosquitto, startMosquitto } from '../support/mosquitto.ts'
 import { isKnown } from './known.ts'
 import { printCase } from './program.ts'
 import { newReport, type Report, runSeed } from './search.ts'
@@ -31,7 +31,7 @@ test.each(fewerInCi([9, 11, 6, 58]))(
   },
 )
 
-test.runIf(canRunMosquitto)('mosquitto passes, except for the statements of MQTT that it breaks', async () => {
+test.skipIf(skipsMosquitto())('mosquitto passes, except for the statements of MQTT that it breaks', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'flockmq-model-'))
   onTestFinished(() => rmSync(directory, { recursive: true }))
   const { port, stop } = await startMosquitto(directory, [])

@@ -1,10 +1,10 @@
 /** Runs one program against a target, and checks what its clients saw. */
-import { Client, type Options, type Stage, unanswered } from './client.ts'
+import { Client, type Options, pendingExchange, type Stage } from './client.ts'
 import { check } from './model/check.ts'
 import type { Difference, History, Publish, Timing } from './model/history.ts'
 import { Run } from './model/run.ts'
 import { destinationOf, type Message } from './model/session.ts'
-import { restsByMs } from './model/waiting.ts'
+import { settlesByMs } from './model/waiting.ts'
 import { DEFAULTS, type Fields, type Program, type Step } from './program.ts'
 import type { Target } from './targets/target.ts'
 
@@ -64,7 +64,7 @@ class Runner {
     let lastMs = 0
     const tick = () => (lastMs = Math.max(target.nowMs() - startMs, lastMs + 1e-5))
     const lists = { connections: [], batches: [], maintenance: [] }
-    const history = { settings: program.settings, timing, isAnyBroker, ...lists, restMs: Infinity, endMs: Infinity }
+    const history = { settings: program.settings, timing, isAnyBroker, ...lists, settledMs: Infinity, endMs: Infinity }
     this.#stage = { target, tenant, history, nodes, tick, onPacket: () => void (this.#lastPacketMs = tick()) }
     this.#program = program
     this.#conditions = conditions
@@ -216,14 +216,14 @@ class Runner {
   async #batch(step: Fields): Promise<void> {
     const { tenant, history, nodes, tick } = this.#stage
     const requests = Array.from({ length: step.count }, (_, i): Publish => {
-      return { type: 'publish', message: this.#message(step, '', i), repeats: null, ...unanswered(tick()) }
+      return { type: 'publish', message: this.#message(step, '', i), repeats: null, ...pendingExchange(tick()) }
     })
     history.batches.push({ node: step.at % nodes, requests })
     const messages = requests.map(({ message: { topic, payload, qos, retain } }) => {
       return { topic, payload, qos, retain, ...(step.expiry > 0 && { expirySeconds: step.expiry }) }
     })
     for (const [i, result] of (await tenant.publishBatch(step.at, messages)).entries())
-      Object.assign(requests[i]!, { answeredMs: tick(), result: result === 'unknown' ? 'failed' : result })
+      Object.assign(requests[i]!, { respondedMs: tick(), result: result === 'unknown' ? 'failed' : result })
   }
 
   /** Lets every client take what waits for it, and checks the history until no difference can go away by waiting. */
@@ -237,7 +237,7 @@ class Runner {
     const delaysMs = this.#program.steps.map(({ delay = 0 }) => delay * 1_000)
     await target.sleep(Math.max(0, ...delaysMs))
     const { waitMsMax, isExpected, timing } = this.#conditions
-    const untilMs = Math.min(tick() + waitMsMax, restsByMs(new Run(history), tick()))
+    const untilMs = Math.min(tick() + waitMsMax, settlesByMs(new Run(history), tick()))
     const expectedMs = tick() + EXPECTED_WAIT_MS
     const mayPass = ({ kind, isPending, client }: Difference) =>
       (isPending || client === AUDITOR) && (timing !== null || tick() < expectedMs || !isExpected?.(kind, history))
@@ -248,7 +248,7 @@ class Runner {
       )
       await inWaves(absent, (client) => this.#reconnect(client))
       await this.#quiet(absent.length > 0 ? QUIET_MS : 0)
-      history.restMs = tick()
+      history.settledMs = tick()
       await this.#audit()
       history.endMs = tick()
       const differences = check(history)

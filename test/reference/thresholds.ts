@@ -73,7 +73,8 @@ export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>>
   receiptMsMax: [
     'out of order on one topic',
     'out of order across topics',
-    'will out of order',
+    'will after a later message',
+    'will before an earlier message',
     'delayed messages out of order',
     'message without a subscription',
     'retained message before an earlier live one',

@@ -6,7 +6,7 @@ export function printHistory({ connections, batches, maintenance }: History): st
   const lines: [number, string][] = []
   const exchange = (who: string, request: Request) => {
     lines.push([request.sentMs, `${who} > ${describe(request)}`])
-    lines.push([request.answeredMs, `${who} < ${request.result}: ${describe(request)}`])
+    lines.push([request.respondedMs, `${who} < ${request.result}: ${describe(request)}`])
   }
   for (const connection of connections) {
     const { client, node, process, will, sessionPresent } = connection
@@ -15,7 +15,7 @@ export function printHistory({ connections, batches, maintenance }: History): st
       `${client} > CONNECT to ${process ?? `node ${node}`}${will ? `, will ${nameOf(will)}` : ''}`,
     ])
     lines.push([
-      connection.answeredMs,
+      connection.respondedMs,
       `${client} < CONNACK ${connection.result}${sessionPresent ? ', Session Present' : ''}`,
     ])
     for (const request of connection.requests) exchange(client, request)

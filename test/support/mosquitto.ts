@@ -12,6 +12,13 @@ const PROGRAM = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin']
 
 export const canRunMosquitto: boolean = PROGRAM !== undefined
 
+/** Whether the tests that need mosquitto are skipped, with a notice. In CI they run, and fail, instead. */
+export function skipsMosquitto(): boolean {
+  if (process.env.CI || canRunMosquitto) return false
+  console.warn('Some tests are skipped: they need mosquitto')
+  return true
+}
+
 export interface Mosquitto {
   port: number
   /** Stops the broker with SIGTERM, which makes it write its persistence file. */

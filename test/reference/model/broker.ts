@@ -32,7 +32,7 @@ export interface Queued extends Copy {
   expiresMs: number
   /** The shared subscription through which it came. */
   group: string | null
-  /** Whether it has been sent on any connection, and on the current one. */
+  /** Whether it has been sent on any connection, and on the current one. The caller sets `wasSent` after its write. */
   wasSent: boolean
   isInFlight: boolean
 }

@@ -37,7 +37,7 @@ export interface Published extends Message, Event {
   mayWait: boolean
   /** Its place among its publisher's messages. A will is between those of two connections. */
   turnMs: number
-  /** True for a will that keeps its place among all its client's messages. A lower durability gives that up. */
+  /** True for a will that keeps its place among all its client's messages. It does so only at `quorum-sync`. */
   keepsTurn: boolean
 }
 
@@ -55,7 +55,7 @@ export function comesFirst(a: Published, b: Published): boolean {
     return (
       a.sentTopic === b.sentTopic &&
       a.qos === b.qos &&
-      (a.request!.answeredMs < b.request!.sentMs || (a.publisher !== '' && a.publisher === b.publisher))
+      (a.request!.respondedMs < b.request!.sentMs || (a.publisher !== '' && a.publisher === b.publisher))
     )
   }
   if (a.origin === 'http' || b.origin === 'http') return a.line === b.line
@@ -111,8 +111,8 @@ function published(history: History, line: Connection | Batch, request: Publish)
     doneMs: isDone
       ? awaitsRelease
         ? completedMs!
-        : request.answeredMs
-      : Math.max(history.restMs, request.sentMs + delayMs),
+        : request.respondedMs
+      : Math.max(history.settledMs, request.sentMs + delayMs),
     happens: result === 'refused' ? 'never' : isSure ? 'surely' : 'perhaps',
     isRefusable: delayMs === 0 && message.qos > 0 && durability !== 'none',
     mayWait: awaitsRelease || (!isHttp && message.qos > 0 && history.settings.queueDropPolicy === 'refuse'),
@@ -140,9 +140,10 @@ function willOf(history: History, line: Connection): Published[] {
   const next = successorOf(history, line)
   const after = history.connections.find(({ client, sentMs }) => client === line.client && sentMs > line.sentMs)
   // A delayed will is due when its session ends, and is cancelled when its session is resumed.
-  const sentMs = Math.min(fromMs + delayMs, after?.cleanStart ? Math.max(fromMs, after.sentMs) : Infinity)
+  const earlyMs = history.isAnyBroker ? Math.min(delayMs, 1_000) : 0
+  const sentMs = Math.min(fromMs + delayMs - earlyMs, after?.cleanStart ? Math.max(fromMs, after.sentMs) : Infinity)
   const dueByMs = Math.min(line.leftMs, line.closedMs) + delayMs + patienceOf(history)
-  const isCancelled = delayMs > 0 && next?.sessionPresent === true && next.answeredMs < sentMs
+  const isCancelled = delayMs > 0 && next?.sessionPresent === true && next.respondedMs < sentMs
   const mayBeCancelled = delayMs > 0 && after !== undefined && !after.cleanStart && after.sentMs < dueByMs
   const isStopping = maintenanceMs(history, line.node, { fromMs: line.sentMs, untilMs: Infinity }) < Infinity
   const hasEnded = Math.min(line.leftMs, line.closedMs) < Infinity
@@ -159,7 +160,7 @@ function willOf(history: History, line: Connection): Published[] {
     sentMs,
     firstSentMs: sentMs,
     lastSentMs: Math.max(sentMs, Math.min(line.leftMs, line.closedMs) + delayMs),
-    doneMs: Math.max(history.restMs, sentMs),
+    doneMs: Math.max(history.settledMs, sentMs),
     happens: isNever ? 'never' : isSure ? 'surely' : 'perhaps',
     isRefusable: false,
     mayWait: false,

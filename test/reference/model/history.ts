@@ -11,16 +11,17 @@ export interface History {
   timing: Timing | null
   /**
    * True if the broker may use the choices that MQTT leaves and FlockMQ does not use: it may route a QoS 2 message at its
-   * PUBREL, send one copy for each overlapping subscription, and count expiry in whole seconds.
+   * PUBREL, send one copy for each overlapping subscription, count times in whole seconds, and lose a group's message
+   * when its members change.
    */
   isAnyBroker: boolean
   /** In the order of their CONNECTs. */
   connections: Connection[]
   batches: Batch[]
-  /** The drains and orderly restarts of a node, and the changes of ranges, which concern no node's clients. */
+  /** Drains, orderly restarts and changes of ranges. `node` is null for a change of ranges, which closes no connection. */
   maintenance: (Interval & { node: number | null })[]
   /** By this time, the program had ended and every request should have taken effect. */
-  restMs: number
+  settledMs: number
   endMs: number
 }
 
@@ -41,7 +42,7 @@ export interface Interval {
 
 export interface Exchange {
   sentMs: number
-  answeredMs: number
+  respondedMs: number
   /** `refused` names a quota or a full queue. After any other negative response, the outcome is unknown. */
   result: 'accepted' | 'refused' | 'failed' | null
 }
@@ -133,12 +134,12 @@ export function endingMs(history: History, connection: Connection): number {
   const { node, sentMs, leftMs, flushedMs, closedMs, requests, leftBy } = connection
   const untilMs = Math.min(leftBy === 'disconnect' ? flushedMs : leftMs, closedMs)
   // MQTT 3.1.1 refuses a publish by closing the connection.
-  const unanswered = requests.find((each) => each.type === 'publish' && each.message.qos > 0 && each.result === null)
+  const pending = requests.find((each) => each.type === 'publish' && each.message.qos > 0 && each.result === null)
   const { queueDropPolicy, persistentSessionBytesMax, retainTopicsMax } = history.settings
   const mayRefuse = queueDropPolicy === 'refuse' || (persistentSessionBytesMax ?? retainTopicsMax) !== undefined
   const refusedMs =
     connection.version === 4 && mayRefuse && Math.min(leftMs, closedMs) < Infinity
-      ? (unanswered?.sentMs ?? Infinity)
+      ? (pending?.sentMs ?? Infinity)
       : Infinity
   return Math.min(leftMs, closedMs, refusedMs, maintenanceMs(history, node, { fromMs: sentMs, untilMs }))
 }

@@ -1,6 +1,6 @@
 /** When a queue policy or a quota may drop or refuse a message. */
 import { type Event, type Published, precedes } from './events.ts'
-import { type Connection, endingMs, patienceOf } from './history.ts'
+import { type Connection, endingMs, type History, patienceOf } from './history.ts'
 import { isSame, type Run } from './run.ts'
 import { liveCopy, matches } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
@@ -9,7 +9,7 @@ import type { Subscriber } from './subscriber.ts'
 const OVERHEAD_BYTES = 100
 /** "A quota holds to within 10 %, one second after the load has changed." */
 export const ACCURACY = 1.1
-export const ADAPTATION_MS = 1_000
+export const adaptationOf = ({ timing }: History): number => (timing === null ? Infinity : 1_000)
 
 /** Returns the messages that may have been in the session's queue at some time while the event took effect. */
 function perhapsQueued(run: Run, subscriber: Subscriber, event: Event): Published[] {
@@ -49,19 +49,25 @@ const bytesOf = (messages: Published[], overhead: number): number =>
 export function mayLackBytes(run: Run, event: Event & { payload?: string }): boolean {
   const { persistentSessionBytesMax } = run.history.settings
   if (persistentSessionBytesMax === undefined) return false
+  // While the load changes, a node's share of the quota may be too small.
+  const isRecent = (each: Published) =>
+    each !== event &&
+    each.qos > 0 &&
+    each.sentMs < event.doneMs &&
+    each.sentMs + adaptationOf(run.history) > event.sentMs
+  if (
+    run.history.connections.some(({ process }, _, [first]) => process === null || process !== first!.process) &&
+    run.possible.some(isRecent)
+  )
+    return true
   const queues = [...run.subscribers.map((each) => perhapsQueued(run, each, event)), ...perhapsInGroups(run, event)]
   const ownBytes = queues.length * ((event.payload?.length ?? 0) + OVERHEAD_BYTES)
   return (bytesOf(queues.flat(), OVERHEAD_BYTES) + ownBytes) * ACCURACY > persistentSessionBytesMax
 }
 
-/** A tenant whose queues are at their quota gets no new persistent session. A node's share of it may still be too small. */
-export function mayRefuseSession(run: Run, { sentMs, closedMs, sessionSeconds }: Connection): boolean {
-  if (sessionSeconds === 0 || run.history.settings.persistentSessionBytesMax === undefined) return false
-  const isChanging = run.possible.some(
-    (each) => each.qos > 0 && each.sentMs < closedMs && each.doneMs + ADAPTATION_MS > sentMs,
-  )
-  return isChanging || mayLackBytes(run, { sentMs, doneMs: closedMs, line: null, happens: 'surely' })
-}
+/** A tenant whose queues are at their quota gets no new persistent session. */
+export const mayRefuseSession = (run: Run, { sentMs, closedMs, sessionSeconds }: Connection): boolean =>
+  sessionSeconds > 0 && mayLackBytes(run, { sentMs, doneMs: closedMs, line: null, happens: 'surely' })
 
 /** Whether a limit can have kept a message, or the retained messages of a SUBSCRIBE, from this session. */
 export function mayBeDropped(

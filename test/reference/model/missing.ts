@@ -137,7 +137,7 @@ export function checkRetransmissions(run: Run, subscriber: Subscriber, deliverie
     const { qos, acknowledgedMs, connection, causes } = delivery
     if (qos === 0 || acknowledgedMs < Infinity || causes.some(({ way }) => isShared(way))) continue
     if (connection === last || !isOpen(last) || !subscriber.continues(connection, last)) continue
-    if (causes.some(({ message }) => hasExpired(message, run.history.endMs))) continue
+    if (causes.some(({ message }) => message.expirySeconds < Infinity)) continue
     if (!subscriber.arrivals.some((each) => each.atMs > delivery.atMs && isSame(each, delivery)))
       run.report('missing retransmission', subscriber.client, `did not get ${nameOf(delivery)} again`, true)
   }
@@ -153,7 +153,7 @@ export function checkGroups(run: Run, deliveries: Delivery[]): void {
       const members = run.subscribers.map((each) => each.statesSince(spanOf(message), Infinity))
       const serves = (state: State) => state.isOnline && isMember(group)(state)
       const leaves = (states: State[]) => states.some((state, i) => i > 0 && serves(states[i - 1]!) && !serves(state))
-      // The group takes back what a member has not acknowledged at QoS 1, but not at QoS 0 or 2.
+      // The group requeues what a member has not acknowledged at QoS 1, but not at QoS 0 or 2.
       const returns = ({ subscriptions }: State) =>
         subscriptions.every((own) => own.filter !== group || copyFor([own], message).qos === 1)
       const isSafe = (states: State[]) =>
@@ -161,7 +161,8 @@ export function checkGroups(run: Run, deliveries: Delivery[]): void {
           ? states.every(serves) || !states.some(isMember(group))
           : !leaves(states) || states.every(returns)
       if (!members.some((states) => states.every(serves)) || !members.every(isSafe)) continue
-      if (hasExpired(message, run.history.endMs) || mayGroupDrop(run, group, message)) continue
+      if (hasExpired(message, run.history.endMs + patienceOf(run.history)) || mayGroupDrop(run, group, message))
+        continue
       const copies = deliveries.filter((each) => isSame(each, message) && each.causes.some(({ way }) => way === group))
       if (copies.length === 0)
         run.report(missingKindOf(run, message, 'message in a group'), group, `no member got ${nameOf(message)}`, true)

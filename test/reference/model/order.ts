@@ -77,7 +77,8 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause): string |
 }
 
 export function disorderOf(earlier: Published, later: Published): string {
-  if (earlier.origin === 'will' || later.origin === 'will') return 'will out of order'
+  if (earlier.origin === 'will') return 'will after a later message'
+  if (later.origin === 'will') return 'will before an earlier message'
   if (earlier.origin === 'delayed' && later.origin === 'delayed') return 'delayed messages out of order'
   if (earlier.origin === 'http' && earlier.line === later.line) return 'batch out of order'
   return earlier.topic === later.topic ? 'out of order on one topic' : 'out of order across topics'

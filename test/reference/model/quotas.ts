@@ -1,7 +1,7 @@
 /** Queue limits and quotas hold, within the accuracy that the manual states. */
 import type { Delivery } from './causes.ts'
 import type { Published } from './events.ts'
-import { ACCURACY, ADAPTATION_MS } from './limits.ts'
+import { ACCURACY, adaptationOf } from './limits.ts'
 import { nameOf, type Run } from './run.ts'
 import { liveCopy } from './session.ts'
 import type { State } from './subscriber.ts'
@@ -42,10 +42,10 @@ function checkRate(
   const overdraft = new Set(accepted.map(({ line }) => line)).size * Math.max(...costs.values())
   for (const [i, { sentMs }] of accepted.entries()) {
     let used = 0
-    for (const last of accepted.slice(i).sort((a, b) => a.request!.answeredMs - b.request!.answeredMs)) {
+    for (const last of accepted.slice(i).sort((a, b) => a.request!.respondedMs - b.request!.respondedMs)) {
       used += costs.get(last)!
-      const ms = last.request!.answeredMs - sentMs
-      if (used <= (perSecond * ACCURACY * (ms + ADAPTATION_MS + BURST_MS)) / 1_000 + overdraft) continue
+      const ms = last.request!.respondedMs - sentMs
+      if (used <= (perSecond * ACCURACY * (ms + adaptationOf(run.history) + BURST_MS)) / 1_000 + overdraft) continue
       const kind = `rate quota exceeded${last.origin === 'http' ? ' by a batch' : ''}`
       return run.report(
         kind,
@@ -64,17 +64,19 @@ function storedAs({ causes, qos, dup, connection }: Delivery, accepted: Publishe
 }
 
 /** Returns the messages that the broker must have counted when it accepted this one. */
-const storedBefore = (queue: Stored[], { sentMs, doneMs }: Published): Published[] =>
+const storedBefore = (run: Run, queue: Stored[], { sentMs, doneMs }: Published): Published[] =>
   queue
-    .filter((each) => each.message.doneMs + ADAPTATION_MS < sentMs && each.untilMs > doneMs)
+    .filter((each) => each.message.doneMs + adaptationOf(run.history) < sentMs && each.untilMs > doneMs)
     .map(({ message }) => message)
 
 function checkQueue(run: Run, client: string, queue: Stored[]): void {
-  const { queueMessagesMax, queueDropPolicy } = run.history.settings
-  if (queueMessagesMax === undefined) return
-  const excess = queue
-    .map(({ message }) => message)
-    .filter((each) => storedBefore(queue, each).length >= queueMessagesMax)
+  const { queueMessagesMax = Infinity, queueDropPolicy } = run.history.settings
+  const isExcess = ({ message, untilMs }: Stored) =>
+    queueDropPolicy === 'refuse'
+      ? storedBefore(run, queue, message).length >= queueMessagesMax
+      : queue.filter((each) => each.untilMs === untilMs && each.message.sentMs < message.sentMs).length >=
+        queueMessagesMax
+  const excess = queueMessagesMax < queue.length ? queue.filter(isExcess).map(({ message }) => message) : []
   for (const message of excess) {
     // A process learns that a queue refuses messages from the first one that it adds above the limit.
     const hasWarned = ({ process, doneMs }: Published) =>
@@ -88,7 +90,7 @@ function checkQueuedBytes(run: Run, queues: Stored[]): void {
   const { persistentSessionBytesMax } = run.history.settings
   if (persistentSessionBytesMax === undefined) return
   for (const message of new Set(queues.map((each) => each.message))) {
-    const bytes = storedBefore(queues, message).reduce((sum, { payload }) => sum + payload.length, 0)
+    const bytes = storedBefore(run, queues, message).reduce((sum, { payload }) => sum + payload.length, 0)
     if (bytes > persistentSessionBytesMax * ACCURACY)
       run.report('storage quota exceeded', message.publisher || 'http', `had ${nameOf(message)} accepted`)
   }
@@ -98,7 +100,7 @@ function checkQueuedBytes(run: Run, queues: Stored[]): void {
 function checkRetainedTopics(run: Run, deliveries: Delivery[]): void {
   const publishers = new Set(run.possible.flatMap(({ retain, line, publisher }) => (retain ? (line ?? publisher) : [])))
   const last = deliveries.filter(({ causes }) =>
-    causes.every(({ change }) => change && change.sentMs > run.history.restMs),
+    causes.every(({ change }) => change && change.sentMs > run.history.settledMs),
   )
   const { size } = new Set(last.map(({ topic }) => topic))
   if (size > (run.history.settings.retainTopicsMax ?? Infinity) + publishers.size)

@@ -3,7 +3,7 @@ import { type Connection, endingMs, maintenanceMs, patienceOf } from './history.
 import { mayBeRefused, mayRefuseSession } from './limits.ts'
 import { nameOf, type Run } from './run.ts'
 import type { Subscriber } from './subscriber.ts'
-import { answeredByMs } from './waiting.ts'
+import { respondedByMs } from './waiting.ts'
 
 export function checkConnections(run: Run, { client, connections }: Subscriber): void {
   for (const [i, connection] of connections.entries()) {
@@ -31,14 +31,14 @@ function checkClose(run: Run, connection: Connection): void {
 }
 
 function checkSessionPresent(run: Run, connection: Connection, earlier: Connection[]): void {
-  const { client, cleanStart, sessionPresent, sentMs, answeredMs } = connection
+  const { client, cleanStart, sessionPresent, sentMs, respondedMs } = connection
   const last = earlier.at(-1)
   // A CONNECT without a CONNACK may have created or deleted a session.
   if (last !== undefined && last.result !== 'accepted' && !cleanStart) return
   const keptMs = cleanStart || last === undefined ? 0 : last.sessionSeconds * 1_000
   const patienceMs = patienceOf(run.history)
   const isKept =
-    keptMs > 0 && answeredMs < endingMs(run.history, last!) + keptMs - (run.history.isAnyBroker ? 1_000 : 0)
+    keptMs > 0 && respondedMs < endingMs(run.history, last!) + keptMs - (run.history.isAnyBroker ? 1_000 : 0)
   const isGone =
     keptMs === 0 ||
     (run.history.maintenance.length === 0 && sentMs > Math.min(last!.leftMs, last!.closedMs) + keptMs + patienceMs)
@@ -51,19 +51,19 @@ function checkResponses(run: Run, connection: Connection): void {
   const unread = stalls.filter(({ of }) => of === 'reads')
   const untilMs = Math.min(leftMs, closedMs)
   for (const request of [{ ...connection, type: 'connect' } as const, ...requests]) {
-    const { type, sentMs, answeredMs } = request
+    const { type, sentMs, respondedMs } = request
     if (type === 'publish' && request.message.qos === 0) continue
     const what = type === 'publish' ? nameOf(request.message) : `its ${type}`
-    const waitedMs = Math.min(answeredMs, untilMs)
+    const waitedMs = Math.min(respondedMs, untilMs)
     if (waitedMs === Infinity) run.report(`no response to a ${type}`, client, `waits for ${what}`, true)
-    else if (waitedMs > answeredByMs(run, type, sentMs, unread))
+    else if (waitedMs > respondedByMs(run, type, sentMs, unread))
       run.report(`late response to a ${type}`, client, `waited ${Math.round(waitedMs - sentMs)} ms for ${what}`)
     if (type !== 'publish' && type !== 'connect' && request.result !== null && request.result !== 'accepted')
       run.report(`${type} refused`, client, 'got a negative response')
   }
   for (const qos of [1, 2]) {
     const publishes = requests.filter((each) => each.type === 'publish' && each.message.qos === qos)
-    if (publishes.some((each, i) => i > 0 && each.answeredMs < publishes[i - 1]!.answeredMs))
+    if (publishes.some((each, i) => i > 0 && each.respondedMs < publishes[i - 1]!.respondedMs))
       run.report('acknowledgements out of order', client, `at QoS ${qos}`)
   }
 }
@@ -76,7 +76,7 @@ export function checkRefusals(run: Run): void {
     const { node } = [...run.history.connections, ...run.history.batches].find(({ requests }) =>
       requests.includes(request),
     )!
-    if (maintenanceMs(run.history, node, { fromMs: request.sentMs, untilMs: request.answeredMs }) < Infinity) continue
+    if (maintenanceMs(run.history, node, { fromMs: request.sentMs, untilMs: request.respondedMs }) < Infinity) continue
     if (!mayBeRefused(run, message)) run.report('refused without a limit', publisher, nameOf(message))
   }
 }

@@ -94,11 +94,11 @@ function after(states: State[], { apply, happens }: Change): State[] {
 }
 
 function changesOf(history: History, line: Connection): Change[] {
-  const overMs = Math.min(successorOf(history, line)?.answeredMs ?? Infinity, history.restMs)
-  const change = ({ sentMs, answeredMs, result }: Pick<Connection, 'sentMs' | 'answeredMs' | 'result'>): Event => ({
+  const overMs = Math.min(successorOf(history, line)?.respondedMs ?? Infinity, history.settledMs)
+  const change = ({ sentMs, respondedMs, result }: Pick<Connection, 'sentMs' | 'respondedMs' | 'result'>): Event => ({
     line,
     sentMs,
-    doneMs: result === 'accepted' ? answeredMs : Math.max(sentMs, overMs),
+    doneMs: result === 'accepted' ? respondedMs : Math.max(sentMs, overMs),
     happens: result === 'accepted' ? 'surely' : 'perhaps',
   })
   const leave = (state: State): State => ({

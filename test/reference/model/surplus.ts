@@ -29,16 +29,15 @@ const describe = (arrival: Arrival): string =>
   (arrival.ids.length > 0 ? `, identifiers ${arrival.ids}` : '') +
   (arrival.expirySeconds < Infinity ? `, expiring in ${arrival.expirySeconds} s` : '')
 
-/** A resumed session is sent again what was in flight. At QoS 2, the client recognizes the packet id. */
+/** A resumed session is sent once more what was in flight. At QoS 2, the client recognizes the packet id. */
 function isRetransmission(subscriber: Subscriber, arrival: Arrival): boolean {
-  if (!arrival.dup || (arrival.qos === 2 && !arrival.isKnown)) return false
-  return subscriber.arrivals.some(
-    (first) =>
-      isSame(first, arrival) &&
-      first.qos === arrival.qos &&
-      first.connection !== arrival.connection &&
-      subscriber.continues(first.connection, arrival.connection),
+  const { connection, qos, atMs } = arrival
+  if (!arrival.dup || (qos === 2 && !arrival.isKnown)) return false
+  const copies = subscriber.arrivals.filter((each) => isSame(each, arrival) && each.qos === qos && each.atMs < atMs)
+  const earlier = copies.filter(
+    (each) => each.connection !== connection && subscriber.continues(each.connection, connection),
   )
+  return copies.filter((each) => each.connection === connection && each.dup).length < earlier.length
 }
 
 function faultOf(run: Run, arrival: Arrival, near: Cause[]): string {
@@ -71,8 +70,8 @@ function expiryFault(run: Run, arrival: Arrival, { message, change }: Cause): st
   if (message.expirySeconds === Infinity) return expirySeconds === Infinity ? null : 'wrong expiry interval'
   const transitMs = run.history.timing?.transitMs ?? Infinity
   const isRead = !connection.stalls.some(({ of, fromMs }) => of === 'reads' && fromMs < atMs)
-  const leftMs = Math.max(connection.sentMs, change?.sentMs ?? 0, isRead ? atMs - transitMs : 0)
-  const leastSeconds = Math.max(0, leftMs - readByMs(run, message)) / 1_000
+  const earliestSendMs = Math.max(connection.sentMs, change?.sentMs ?? 0, isRead ? atMs - transitMs : 0)
+  const leastSeconds = Math.max(0, earliestSendMs - readByMs(run, message)) / 1_000
   const mostSeconds = (atMs - message.sentMs) / 1_000
   // A delivery that has begun is completed.
   if (dup) return null
@@ -82,7 +81,7 @@ function expiryFault(run: Run, arrival: Arrival, { message, change }: Cause): st
   return waited > leastSeconds - 1 && waited < mostSeconds + 1 ? null : 'wrong expiry interval'
 }
 
-/** A group takes a QoS 1 message back if the member's connection ends, or if it unsubscribes without acknowledging. */
+/** A group requeues a QoS 1 message if the member's connection ends, or if it unsubscribes without acknowledging. */
 function mayReturn(run: Run, { qos, connection, causes, acknowledgedMs }: Delivery, beforeMs: number): boolean {
   const isLeaving = (request: Request) =>
     request.type === 'unsubscribe' &&

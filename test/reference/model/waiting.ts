@@ -64,7 +64,7 @@ function absencesOf(run: Run, { connections }: Subscriber, qos: number): Interva
     ...connection.stalls.filter(({ of }) => of === 'reads' || qos > 0),
     {
       fromMs: endingMs(run.history, connection),
-      untilMs: successorOf(run.history, connection)?.answeredMs ?? Infinity,
+      untilMs: successorOf(run.history, connection)?.respondedMs ?? Infinity,
     },
   ])
 }
@@ -91,13 +91,13 @@ export function arrivesByMs(run: Run, subscriber: Subscriber, sentMs: number, qo
 }
 
 /** A CONNECT waits for no message, and a ping only while a rate quota pauses the reads. */
-export function answeredByMs(run: Run, type: string, sentMs: number, stalls: Interval[]): number {
+export function respondedByMs(run: Run, type: string, sentMs: number, stalls: Interval[]): number {
   if (type === 'connect') return finishesByMs(run, sentMs, [], [])
   return finishesByMs(run, sentMs, [...stalls, ...backpressure(run)], type === 'ping' ? rateTasks(run) : allTasks(run))
 }
 
 /** Returns when everything must have arrived, if no client has been stalled or absent since `sinceMs`. */
-export const restsByMs = (run: Run, sinceMs: number): number =>
+export const settlesByMs = (run: Run, sinceMs: number): number =>
   finishesByMs(run, sinceMs, [{ fromMs: 0, untilMs: sinceMs }], allTasks(run))
 
 /** Returns the latest time from which the broker may count a message's expiry. */
@@ -106,7 +106,7 @@ export function readByMs(run: Run, message: Published): number {
   const { inboundMessagesPerSecondMax, persistentFanoutBytesPerSecondMax } = settings
   const latestMs = Math.min(
     message.doneMs,
-    message.origin === 'delayed' ? Infinity : (message.request?.answeredMs ?? Infinity),
+    message.origin === 'delayed' ? Infinity : (message.request?.respondedMs ?? Infinity),
   )
   const isPaused = (inboundMessagesPerSecondMax ?? persistentFanoutBytesPerSecondMax) || maintenance.length > 0
   if (timing === null || isPaused || backpressure(run).length > 0) return latestMs

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { fewerInCi } from '../../suite/long.ts'
 import { freePort } from '../../support/free-ports.ts'
-import { canRunMosquitto, startMosquitto } from '../../support/mosquitto.ts'
+import { skipsMosquitto, startMosquitto } from '../../support/mosquitto.ts'
 import { checkCluster, checkSockets, NO_SETUP } from './contract.ts'
 import { processTarget } from './processes.ts'
 import type { Shape } from './target.ts'
@@ -22,7 +22,7 @@ test.each(fewerInCi(SHAPES))('real nodes keep the contract: %j', async (shape) =
   await checkCluster(target, shape)
 })
 
-test.runIf(canRunMosquitto)('mosquitto at a URL keeps the contract of sockets', async () => {
+test.skipIf(skipsMosquitto())('mosquitto at a URL keeps the contract of sockets', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'flockmq-target-'))
   onTestFinished(() => rmSync(directory, { recursive: true }))
   const { port, stop } = await startMosquitto(directory, [])
