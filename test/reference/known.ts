@@ -375,7 +375,7 @@ export const KNOWN: Known[] = [
       cluster ${SLOW} clientRequestsMax=2
       tenant durability=none
       away crowd topic=t/a qos=1 count=6
-      b publish topic=t/a qos=1 count=20 wait=no
+      b publish topic=t/a qos=1 count=40 wait=no
       b unsubscribe topic=t/b wait=no
       b ping`,
   },
@@ -405,6 +405,19 @@ export const KNOWN: Known[] = [
       tenant queueMessagesMax=2 queueDropPolicy=refuse
       away crowd topic=t/a qos=1
       b publish topic=t/a,t/b qos=1 count=10`,
+  },
+  {
+    kind: `message that was refused${BROADCAST}`,
+    cause:
+      'a storage quota refuses a message that has waited behind a broadcast, after a clean subscriber has received it',
+    program: `
+      cluster broadcastSessionsMax=2 broadcastSlice=1
+      tenant persistentSessionBytesMax=2000
+      away crowd topic=t/a qos=1 count=12
+      a connect session=600
+      b subscribe topic=t/+
+      a publish topic=t/b,t/a qos=1 count=20 wait=no
+      a subscribe topic=t/#`,
   },
 ]
 

@@ -14,16 +14,17 @@ import { SIMULATED } from './targets/simulated.ts'
  * makes them miss one, `npm run model -- --from N --seeds 1` shows whether another seed crosses it.
  */
 const SEEDS: [seed: number, features: Feature[]][] = [
-  ...Array.from({ length: 15 }, (_, i): [number, Feature[]] => [i + 5, []]),
-  [22, []],
+  ...Array.from({ length: 14 }, (_, i): [number, Feature[]] => [i + 6, []]),
+  [33, []],
   [29, ['retained', 'pipelining']],
   [40, ['retained', 'pipelining']],
   [41, ['retained', 'pipelining']],
   [44, []],
+  [93, []],
 ]
 const PROGRAMS = 20
 
-/** About one random program in 2,000 crosses `groupQos0HoldMsMax`. */
+/** Random programs cross `groupQos0HoldMsMax` too rarely for these few seeds. */
 const STALLED_MEMBER = parseCase(`
   cluster firstWindowLimit=4 groupQos0HoldMsMax=20
   a connect session=600

@@ -170,9 +170,9 @@ export class Broker {
     const client = this.#clients.get(id)!
     const { queueDropPolicy = 'oldest' } = this.#settings
     if (copy.qos > 0 && group === null && queueDropPolicy !== 'refuse' && this.#isFull(client)) {
-      const oldest = client.queue.findIndex((each) => each.qos > 0 && each.group === null && !each.wasSent)
-      if (queueDropPolicy === 'newest' || oldest < 0) return
-      client.queue.splice(oldest, 1)
+      const oldest = this.#counted(client).find(({ wasSent }) => !wasSent)
+      if (queueDropPolicy === 'newest' || oldest === undefined) return
+      client.queue = client.queue.filter((each) => each !== oldest)
     }
     client.queue.push({ ...copy, message, expiresMs, group, wasSent: false, isInFlight: false })
   }
@@ -192,9 +192,13 @@ export class Broker {
     return [...this.#clients.values()].filter((each) => isPersistent(each) && liveCopy(each.session, message)?.qos)
   }
 
+  /** Returns the messages that count against the limit of the client's queue. */
+  #counted({ queue }: Client): Queued[] {
+    return queue.filter(({ qos, group, expiresMs }) => qos > 0 && group === null && expiresMs > this.nowMs)
+  }
+
   #isFull(client: Client): boolean {
-    const queued = client.queue.filter((each) => each.qos > 0 && each.group === null && each.expiresMs > this.nowMs)
-    return isPersistent(client) && queued.length >= (this.#settings.queueMessagesMax ?? Infinity)
+    return isPersistent(client) && this.#counted(client).length >= (this.#settings.queueMessagesMax ?? Infinity)
   }
 
   #mayRetain({ topic, payload }: Message): boolean {

@@ -7,6 +7,8 @@ import type { Subscriber } from './subscriber.ts'
 
 /** A process gets only a share of a rate, until the nodes have redistributed it. */
 const RATE_SHARES = 3
+/** A connection looks for pings once its reads have been paused for this long. */
+const READ_AHEAD_MS = 1_000
 
 /** A message that occupies a broker which does one thing at a time. */
 interface Task {
@@ -93,7 +95,10 @@ export function arrivesByMs(run: Run, subscriber: Subscriber, sentMs: number, qo
 /** A CONNECT waits for no message, and a ping only while a rate quota pauses the reads. */
 export function respondedByMs(run: Run, type: string, sentMs: number, stalls: Interval[]): number {
   if (type === 'connect') return finishesByMs(run, sentMs, [], [])
-  return finishesByMs(run, sentMs, [...stalls, ...backpressure(run)], type === 'ping' ? rateTasks(run) : allTasks(run))
+  const pauses = [...stalls, ...backpressure(run)]
+  return type === 'ping'
+    ? finishesByMs(run, sentMs + READ_AHEAD_MS, pauses, rateTasks(run))
+    : finishesByMs(run, sentMs, pauses, allTasks(run))
 }
 
 /** Returns when everything must have arrived, if no client has been stalled or absent since `sinceMs`. */
