@@ -123,7 +123,11 @@ function published(history: History, line: Connection | Batch, request: Publish)
 
 /** Whether the client left with a DISCONNECT that reached the broker while the connection was still served. */
 function isOrderly(history: History, connection: Connection): boolean {
-  return connection.leftBy === 'disconnect' && endingMs(history, connection) === connection.leftMs
+  const { client, sentMs, leftBy, leftMs, closedMs } = connection
+  const next = history.connections.find((each) => each.client === client && each.sentMs > sentMs)
+  // A real process may handle the next CONNECT before it reads what has already reached its machine.
+  if (history.timing === null && next !== undefined && next.sentMs < closedMs) return false
+  return leftBy === 'disconnect' && endingMs(history, connection) === leftMs
 }
 
 /** Whether a packet without a response cannot have been lost with its connection. */
