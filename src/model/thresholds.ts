@@ -23,9 +23,13 @@ const DEFAULTS = {
    * a shorter pause, a PINGRESP keeps its place behind the responses to earlier packets.
    */
   readAheadAfterChecks: 4,
-  /** Maximum packets of one client that are held behind its pending SUBSCRIBEs. Beyond them, its reads pause. */
+  /** The input that a paused connection reads ahead, while the process has memory to spare. */
+  readAheadBytes: 512 * 1024,
+  /**
+   * Maximum packets in a client's queue, and their bytes. Beyond them, its reads pause. Publishes at QoS 1 and 2 count
+   * against its in-flight limits instead.
+   */
   heldPacketsMax: 1_000,
-  /** Maximum bytes of the packets that are held behind the pending SUBSCRIBEs of one client. */
   heldBytesMax: 256 * 1024,
   /** A SUBSCRIBE with more wildcard filters passes no publish, because each is compared with every held topic. */
   passingWildcardsMax: 32,
@@ -71,7 +75,7 @@ const DEFAULTS = {
    */
   surplusWritesMax: 4_096,
   /**
-   * A process may have this part of a tenant's free space for retained messages in flight without reading the store.
+   * A process may have this part of a tenant's quota for retained messages in flight without reading the store.
    */
   uncheckedQuotaPart: 0.01,
 
@@ -95,6 +99,8 @@ const DEFAULTS = {
   allSlicesMax: 6,
   /** Maximum messages that share one walk of the sessions. Each slice delivers them all in one step. */
   walkMessagesMax: 32,
+  /** Maximum stored copies of the messages that share a walk, because the first is acknowledged only with the last. */
+  walkCopiesMax: 200_000,
   /** Maximum subscriptions of a walk that is kept for the next broadcast. Their sessions take about 5 MB. */
   keptWalkSubscriptionsMax: 25_000,
 
@@ -209,6 +215,8 @@ const DEFAULTS = {
 
   // Sessions, wills and delayed messages
 
+  /** A client's next connection waits this many ms for the queue of its previous one. Then only its publishes wait. */
+  handoverMs: 100,
   /** Maximum sessions in one query that checks whether connecting clients have a stored session. */
   sessionLookupsMax: 256,
   /**

@@ -158,8 +158,8 @@ export class MqttServer implements MetricSource {
   }
 
   /**
-   * Closes the listeners, sends DISCONNECT to MQTT 5 clients and marks every persistent session offline. Waits at most
-   * `msMax`. The cluster marks any remaining sessions offline when it fences this node, and publishes their wills at
+   * Closes the listeners, sends DISCONNECT to MQTT 5 clients and marks every persistent session offline. The publishes
+   * that were read are still routed. Waits at most `msMax`. The cluster marks any remaining sessions offline when it fences this node, and publishes their wills at
    * its own pace.
    */
   async stop(msMax = STOP_MS_MAX): Promise<void> {
@@ -242,11 +242,11 @@ export class MqttServer implements MetricSource {
     )
   }
 
-  /** Closes the connections in slices, because each takes tens of microseconds. Resolves when all are released. */
+  /** Closes the connections in slices, because each takes tens of microseconds. Resolves when all have finished. */
   async #disconnectAll(): Promise<void> {
     const released: Promise<void>[] = []
     await this.#services.scheduler.forEach('', this.#connections, (driver) => {
-      released.push(driver.disconnect(SHUTDOWN.reasonCode, SHUTDOWN.reason))
+      released.push(driver.disconnect(SHUTDOWN.reasonCode, SHUTDOWN.reason).then(() => driver.finished))
     })
     for (const each of released) await each
   }
@@ -316,7 +316,7 @@ export class MqttServer implements MetricSource {
    */
   #shedLoad(heldBytes: number, budget: number): void {
     const heavy = [...this.#connections].filter(
-      ({ heldBytes: held, session }) => held >= SHED_BYTES_MIN && session.state !== 'closed',
+      (each) => each.heldBytes >= SHED_BYTES_MIN && (each.session.state !== 'closed' || each.isFinishing),
     )
     heavy.sort((a, b) => b.heldBytes - a.heldBytes)
     let excess = heldBytes - budget * 0.8
@@ -329,6 +329,7 @@ export class MqttServer implements MetricSource {
         reasonCode: REASON.QUOTA_EXCEEDED,
         reason: 'The server is low on memory and is disconnecting slow clients',
       })
+      connection.discardPublishes()
     }
   }
 
@@ -442,5 +443,6 @@ function connectionLimitsOf(options: MqttOptions): MqttServices['limits'] {
     outputBytesMax: options.outputBytesPerConnectionMax,
     inFlight3Max: options.inFlight3Max,
     inFlightBytesMax: options.inFlightBytesMax,
+    readAheadBytesMax: options.heldBytesMax / 4,
   }
 }

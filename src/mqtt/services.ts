@@ -93,4 +93,6 @@ export interface ConnectionLimits {
   inFlight3Max: number
   /** Maximum payload bytes of a client's unacknowledged publishes. A single publish may exceed it. */
   inFlightBytesMax: number
+  /** While all paused connections together have read this many bytes ahead, each reads only a little. */
+  readAheadBytesMax: number
 }

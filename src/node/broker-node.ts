@@ -165,9 +165,10 @@ export class BrokerNode implements NodeParts {
     // The HTTP API stops after the MQTT clients have left. Otherwise a load balancer would see its health check fail and
     // cut their connections first.
     stops.push(() => endpoints.close())
-    stops.push(() => {
+    stops.push(async () => {
       const msMax = this.budget.msFor('clients')
-      return Promise.all([mqtt?.stop(msMax), workers?.stop(msMax)])
+      await Promise.all([mqtt?.stop(msMax), workers?.stop(msMax)])
+      await within(this.clock, this.budget.msFor('clients'), this.services.parts.router.finished())
     })
     this.plugins.serve(brokerAccess(this.services.parts, this.clock))
     const admin = startAdmin(this, this.ports.disk, endpoints)

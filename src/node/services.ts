@@ -344,6 +344,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
     log,
     random,
     clock,
+    hlc,
     ...joined.routing,
     settings: plugins.settings,
     events: plugins.events,

@@ -76,6 +76,8 @@ export class Wills implements WillPublisher {
         dedup: { repeated: false, isTakenOver: user === null, ...dedup },
         user: senderName,
         routed,
+        // The client's new connection repeats a will that it waits for, so the will must not wait for that connection.
+        queue: routed && `${client}\0repeated`,
       })
     } catch (error) {
       // The router has counted the drop, and a retry would be refused again.

@@ -10,8 +10,6 @@
  * Source: MQTT 5.0 section 2.1.
  */
 
-import { PACKET } from './packet-type.ts'
-
 export const FRAME_MORE = 0
 export const FRAME_READY = 1
 /** The frame is malformed: its Remaining Length field is longer than four bytes. */
@@ -115,41 +113,6 @@ export class FrameReader {
     }
     this.#chunk = Buffer.concat([this.buffer.subarray(this.start, this.end), this.#chunk.subarray(this.#at)])
     this.#at = 0
-  }
-
-  /**
-   * Removes the PINGREQ packets from the unread input, and returns their number. All other input keeps its order. The
-   * search ends at a DISCONNECT, and at an incomplete or malformed frame.
-   */
-  takePings(): number {
-    if (!this.pending()) return 0
-    const input = this.#copyUnread()
-    let kept = 0
-    let at = 0
-    while (input[at] !== PACKET.DISCONNECT << 4) {
-      const end = frameEnd(input, at)
-      if (end > input.length) break
-      if (input[at] !== PACKET.PINGREQ << 4 || end - at > 2) kept += input.copy(input, kept, at, end)
-      at = end
-    }
-    if (kept === at) return 0
-    this.#chunk = input.subarray(0, kept + input.copy(input, kept, at))
-    this.#at = 0
-    this.#carry = NOTHING
-    this.#carried = 0
-    return (at - kept) / 2
-  }
-
-  /** Whether a DISCONNECT begins in the unread input. */
-  holdsDisconnect(): boolean {
-    const input = this.#copyUnread()
-    let at = 0
-    while (at < input.length && input[at] !== PACKET.DISCONNECT << 4) at = frameEnd(input, at)
-    return at < input.length
-  }
-
-  #copyUnread(): Buffer {
-    return Buffer.concat([this.#carry.subarray(0, this.#carried), this.#chunk.subarray(this.#at)])
   }
 
   /** Finds the next frame. A failure is final: the stream has lost its framing. */
@@ -262,12 +225,6 @@ function lengthEnd(bytes: Uint8Array, start: number, limit: number): number {
     if (bytes[i]! < 0x80) return i + 1
   }
   return -1
-}
-
-/** Returns the offset just past the frame at `start`, or Infinity if its header is incomplete or malformed. */
-function frameEnd(bytes: Uint8Array, start: number): number {
-  const body = lengthEnd(bytes, start, bytes.length)
-  return body > 0 ? body + lengthValue(bytes, start + 1, body) : Number.POSITIVE_INFINITY
 }
 
 /** Decodes the MQTT Remaining Length field, a variable-length integer, from the bytes in [start, end). */

@@ -14,6 +14,8 @@ const DESCRIPTIONS = {
   'client-rate': 'The client is over its own rate limit.',
   authorization: 'A publish waits for the auth plugin.',
   'routing-table': 'The node cannot confirm that its subscriptions are current.',
+  'earlier-connection': "The publishes or the will of the client's previous connection have not been routed yet.",
+  broadcast: 'A publish waits for a broadcast of its client, or on its topic.',
   'storage-quota': "The tenant's pending writes are large for what is left of a storage quota.",
   'heavy-publish': 'A publish with rules or many stored copies waits for its turn.',
   'tenant-writes': 'The tenant has too many pending writes.',
@@ -26,8 +28,8 @@ export type BackpressureReason = keyof typeof DESCRIPTIONS
 export const BACKPRESSURE_REASONS = Object.keys(DESCRIPTIONS) as readonly BackpressureReason[]
 
 /**
- * What a hold stops: the reads from the socket, or only the publishes that were read and wait for a queue. In the second
- * case, the client's pings and acknowledgements are still handled.
+ * What a hold stops: the reads from the socket, or only the publishes in the client's queue. In the second case, the hold
+ * is only reported here, and the client's pings and acknowledgements are still handled.
  */
 export type HoldScope = 'reads' | 'waiting'
 
@@ -36,7 +38,7 @@ export interface BackpressureControl {
   hold(reason: BackpressureReason, queue?: string, scope?: HoldScope): void
   release(reason: BackpressureReason, scope?: HoldScope): void
   /** Null or without holds while nothing holds the client. */
-  readonly backpressure: Pick<Backpressure, 'has' | 'stops'> | null
+  readonly backpressure: Pick<Backpressure, 'has'> | null
 }
 
 /** Is notified when the reported reason of a client changes. Null means that the client is not held. */
@@ -50,7 +52,7 @@ export class Backpressure {
   readonly #observer: BackpressureObserver
   /** The number of holds for each reason, in the order of {@link BACKPRESSURE_REASONS}. */
   readonly #counts = BACKPRESSURE_REASONS.map(() => 0)
-  readonly #scopes = { reads: 0, waiting: 0 }
+  #readHolds = 0
   readonly #queues: Partial<Record<BackpressureReason, string>> = {}
   #reason: BackpressureReason | null = null
 
@@ -67,19 +69,15 @@ export class Backpressure {
     return this.isHeld && this.#counts[BACKPRESSURE_REASONS.indexOf(reason)]! > 0
   }
 
-  stops(scope: HoldScope): boolean {
-    return this.#scopes[scope] > 0
-  }
-
   hold(reason: BackpressureReason, queue: string | undefined, scope: HoldScope): void {
     if (queue !== undefined) this.#queues[reason] = queue
     this.#count(reason, 1)
-    if (this.#scopes[scope]++ === 0 && scope === 'reads') this.#reads.pause()
+    if (scope === 'reads' && this.#readHolds++ === 0) this.#reads.pause()
   }
 
   release(reason: BackpressureReason, scope: HoldScope): void {
     this.#count(reason, -1)
-    if (--this.#scopes[scope] === 0 && scope === 'reads') this.#reads.resume()
+    if (scope === 'reads' && --this.#readHolds === 0) this.#reads.resume()
   }
 
   describe(): ClientBackpressure | null {

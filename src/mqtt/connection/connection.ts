@@ -7,7 +7,7 @@
  */
 
 import type { Step } from '../../base/scheduling/scheduler.ts'
-import { crossed, thresholds } from '../../model/thresholds.ts'
+import { crossed, reaches, thresholds } from '../../model/thresholds.ts'
 import type { DecodeError, Packet } from '../codec/index.ts'
 import {
   ACK_BYTES_MAX,
@@ -27,14 +27,15 @@ import {
   writeAck,
   writePingresp,
 } from '../codec/index.ts'
+import type { ClientQueue, QueueLink } from '../inbound/client-queue.ts'
 import type { Transport } from '../listener/index.ts'
 import type { Services } from '../services.ts'
 import { Backpressure, type BackpressureControl, type BackpressureReason, type HoldScope } from './backpressure.ts'
 import type { Client } from './client-info.ts'
 import { type ForeignProtocol, foreignProtocolOf } from './foreign-protocol.ts'
 import { ClientRateLimiter } from './rate-limiter.ts'
+import { ReadAhead } from './read-ahead.ts'
 import type { ReadControl, RequestLimit } from './read-control.ts'
-import { type AliasSource, SubscribeBarrier } from './subscribe-barrier.ts'
 import { ThrottledWriter } from './throttled-writer.ts'
 import { WriteBuffer } from './write-buffer.ts'
 
@@ -48,13 +49,13 @@ const SLOW_SHARE = 0.9
 const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
 
 /**
- * Maximum time in ms to search a closed connection's unread input for a DISCONNECT packet. The limit is short because a
- * reconnecting client must wait for the search. It also limits the wait for the closed connection's pending publishes.
+ * Maximum time in ms to read the rest of a closed connection's input. The limit is short because a reconnecting client
+ * with a will must wait for that, to see whether a DISCONNECT discards the will.
  */
-const DISCONNECT_SEARCH_MS = 1_000
+const REST_OF_INPUT_MS = 1_000
 
-/** A paused connection reads ahead only while it holds fewer bytes of input than this. */
-const READ_AHEAD_BYTES_MAX = 16 * 1024
+/** What a paused connection reads ahead while the process has no memory to spare for `thresholds.readAheadBytes`. */
+const READ_AHEAD_BYTES_MIN = 16 * 1024
 
 const ackView = new AckView()
 
@@ -79,7 +80,9 @@ export interface SessionHandler extends Client {
 }
 
 /** Handles the PUBLISH and PUBREL packets that a client sends. */
-export interface PublishHandler extends AliasSource {
+export interface PublishHandler {
+  readonly queue: ClientQueue | null
+  ensureQueue(): ClientQueue
   onPublish(reader: FrameReader): void
   onPubrel(packetId: number): void
   /** Delivers the QoS 0 publishes that were batched so far. Called after each read and before any other packet. */
@@ -101,12 +104,14 @@ export interface AckWriter {
   writeAck(type: number, packetId: number, reasonCode: number): void
 }
 
-export class Connection implements ReadControl, BackpressureControl, RequestLimit, AckWriter, Step {
+export class Connection implements ReadControl, BackpressureControl, RequestLimit, AckWriter, QueueLink, Step {
   readonly output: WriteBuffer
   /** Allocated by a hold, and dropped by the periodic check after the last release. */
   backpressure: Backpressure | null = null
   /** When reads were paused, or null while they are not. */
   pausedSinceMs: number | null = null
+  /** True while the session is open, and after that until the publishes that were read have left the queue. */
+  takesPublishes = false
   readonly #transport: Transport
   readonly #reader: FrameReader
   readonly #client: SessionHandler
@@ -117,12 +122,22 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #open = false
   /** Number of outstanding requests to pause reading from the client. Nothing is read while it is above 0. */
   #pauses = 0
-  /** Number of periodic checks since reads were paused, up to `thresholds.readAheadAfterChecks`. */
+  /** Those among them that keep packets in order, which end with the session. */
+  #orderPauses = 0
+  /** Number of consecutive periodic checks that found reads paused, up to `thresholds.readAheadAfterChecks`. */
   #pausedChecks = 0
   /** True if the client's close was read ahead. It is reported once the input before it has been handled. */
   #closeIsDeferred = false
   #parsing = false
-  #barrier: SubscribeBarrier | null = null
+  /** The input that was read during a long pause, or was unhandled at the close. It precedes that of `#reader`. */
+  #ahead: ReadAhead | null = null
+  /** True while the socket of a closed connection is still read. */
+  #readsRest = false
+  /** True once a DISCONNECT or an error has made all further input irrelevant. */
+  #isInputOver = false
+  /** Ends the session, once the queue no longer needs it. */
+  #ending: (() => void) | null = null
+  #onFinished: (() => void) | null = null
   #pendingRequests = 0
   /** Enforces the tenant's per-client limits on publishes and bytes read. Null if neither limit is set. */
   #rateLimiter: ClientRateLimiter | null = null
@@ -131,7 +146,6 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #throttledWriter: ThrottledWriter | null = null
   /** True once the first byte has arrived from the client. */
   #hasInput = false
-  #pausedAtBarrier = false
   #slow = false
   #transportClosed = false
   /** True if the socket is read even while parsing is paused. See {@link watchForClose}. */
@@ -161,7 +175,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   /** Bytes buffered for this client: unprocessed input and unsent output. */
   get heldBytes(): number {
-    return this.#reader.bufferedBytes + (this.#barrier?.heldBytes ?? 0) + this.output.waitingBytes
+    return this.#reader.bufferedBytes + (this.#ahead?.bytes ?? 0) + this.output.waitingBytes
   }
 
   /** Called when the client's session has opened. From now on, publishes and acknowledgements go to these handlers. */
@@ -169,7 +183,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#reader.setPacketBytesMax(this.#client.session.agreement!.packetBytesMax)
     this.#inbound = inbound
     this.#deliveries = deliveries
-    this.#open = true
+    this.#open = this.takesPublishes = true
     this.#stopWatching()
     this.applyRateLimits()
   }
@@ -199,33 +213,46 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    * dead one. Called periodically.
    */
   answerPings(): void {
-    if (this.#pauses === 0 || !this.#open || this.#transportClosed) return
-    if (this.#pausedChecks < thresholds.readAheadAfterChecks && ++this.#pausedChecks < thresholds.readAheadAfterChecks)
-      return
+    if (this.#pauses === 0) this.#pausedChecks = 0
+    else if (this.#pausedChecks < thresholds.readAheadAfterChecks) this.#pausedChecks++
+    if (!this.#readsAhead) return
     crossed('readAheadAfterChecks')
-    const { output } = this
-    const { clock, events, inbox } = this.#services
-    inbox.lease.check(clock.monotonic())
-    if (!this.#open) return
-    const mayWrite = output.writtenBytes > 0 && output.unsentBytes === 0
-    const pings = mayWrite && (!output.suspended || inbox.lease.answersPings) ? this.#reader.takePings() : 0
-    if (pings > 0) {
-      const responses = Buffer.allocUnsafe(2 * pings)
-      for (let at = 0; at < responses.length; at = writePingresp(responses, at)) {
-        events.report('client.pinged', this.#client.tenant, this.#client.clientId, 0, {})
-      }
-      output.writeAhead(responses)
-    }
-    if (this.#mayReadAhead()) this.#transport.resume()
+    this.#services.inbox.lease.check(this.#services.clock.monotonic())
+    if (this.#open) this.#readAhead()
+  }
+
+  get #readsAhead(): boolean {
+    const isBehind = this.#pausedChecks >= thresholds.readAheadAfterChecks
+    return isBehind && this.#open && !this.#transportClosed && !this.#isInputOver
   }
 
   /**
    * Reading ahead ends at a DISCONNECT. The client's close would follow it and close the socket, which must stay open
    * until the will's removal is stored.
    */
-  #mayReadAhead(): boolean {
-    if (this.#pausedChecks < thresholds.readAheadAfterChecks) return false
-    return this.#reader.bufferedBytes < READ_AHEAD_BYTES_MAX && !this.#reader.holdsDisconnect()
+  #readAhead(): void {
+    const { output } = this
+    const { counters, limits, inbox } = this.#services
+    const ahead = (this.#ahead ??= new ReadAhead(this.#client.version, counters))
+    ahead.take(this.#reader)
+    const mayWrite = output.writtenBytes > 0 && output.unsentBytes === 0
+    if (ahead.pings > 0 && mayWrite && (!output.suspended || inbox.lease.answersPings))
+      output.writeAhead(this.#pingResponses(ahead))
+    const bytes = ahead.bytes + 2 * ahead.pings + this.#reader.bufferedBytes
+    const isFull =
+      counters.readAheadBytes < limits.readAheadBytesMax
+        ? reaches('readAheadBytes', bytes)
+        : bytes >= READ_AHEAD_BYTES_MIN
+    if (ahead.hasEnded || isFull) this.#transport.pause()
+    else this.#transport.resume()
+  }
+
+  #pingResponses(ahead: ReadAhead): Buffer {
+    const responses = Buffer.allocUnsafe(2 * ahead.pings)
+    ahead.pings = 0
+    for (let at = 0; at < responses.length; at = writePingresp(responses, at))
+      this.#services.events.report('client.pinged', this.#client.tenant, this.#client.clientId, 0, {})
+    return responses
   }
 
   /** Writes all buffered output to the socket, ignoring the rate limit. This is the first step of closing. */
@@ -247,69 +274,119 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#transport.end()
   }
 
-  /** Marks the connection as closed. No packet is handled and no output is written after this. */
-  closed(): void {
-    this.#open = false
-    this.#client.quota.release(this)
-    this.backpressure?.close()
-    this.backpressure = null
-    this.#barrier = null
-    this.#pauses = 1
-    this.output.close()
-  }
-
   /**
-   * The broker may close a connection while the client's DISCONNECT is still unread. That DISCONNECT must still discard
-   * the will [MQTT-3.14.4-3], so this method searches the unread input and resolves with true if it finds one. Call it
-   * between {@link end} and {@link closed}.
-   * Returns null instead of a promise if the session never opened, or if the packet being parsed caused the close.
+   * Collects the input that the closing connection has not handled: what is buffered, and what the socket still has. Call
+   * it between {@link end} and {@link closed}.
+   * @param keepsPublishes true if the publishes in it are still routed
+   * @param hasWill true to search it for a DISCONNECT, which must still discard the will [MQTT-3.14.4-3]
+   * @returns whether it has such a DISCONNECT, or null if nothing is read
    */
-  findUnreadDisconnect(): Promise<boolean> | null {
-    if (!this.#open || this.#parsing) return null
+  readRest(keepsPublishes: boolean, hasWill: boolean): Promise<boolean> | null {
+    const isUnhandled = this.#pauses > 0 || this.#parsing
+    if (!this.#open || this.#isInputOver || (keepsPublishes ? !isUnhandled && !hasWill : !hasWill || this.#parsing)) {
+      this.dropInput()
+      return null
+    }
     const transport = this.#transport
-    const { clock, defer } = this.#services
+    const { clock, defer, counters } = this.#services
+    const ahead = (this.#ahead ??= new ReadAhead(this.#client.version, counters))
+    if (!keepsPublishes) this.dropInput()
+    ahead.take(this.#reader)
+    const hasSpace = counters.readAheadBytes < this.#services.limits.readAheadBytesMax
+    ahead.bytesMax = Math.min(ahead.bytesMax, hasSpace ? thresholds.readAheadBytes : 0)
+    if (ahead.hasEnded || this.#transportClosed) return Promise.resolve(ahead.isDisconnected)
+    this.#readsRest = true
     return new Promise((resolve) => {
-      const done = (disconnected: boolean) => {
+      const done = () => {
+        if (!this.#readsRest) return
+        this.#readsRest = false
         cancel()
         transport.onData = () => {}
-        resolve(disconnected)
+        resolve(ahead.isDisconnected)
+        this.#parseRest()
       }
-      const cancel = clock.after(DISCONNECT_SEARCH_MS, () => done(false))
-      const scan = () => {
-        const found = this.#skipToDisconnect()
-        if (found !== null) done(found)
-      }
+      const cancel = clock.after(REST_OF_INPUT_MS, done)
       transport.onData = (chunk) => {
         this.#reader.push(chunk)
-        scan()
+        ahead.take(this.#reader)
+        if (ahead.hasEnded) done()
       }
-      transport.onClose = () => done(false)
-      scan()
-      if (this.#transportClosed) done(false)
-      // A DISCONNECT may still be unread in the socket. If reads were not paused, the next I/O poll delivers all
-      // remaining input, so search once more after it (two `defer` calls). If they were paused, keep searching as input
-      // arrives.
-      else if (!this.paused) defer(() => defer(() => done(this.#skipToDisconnect() ?? false)))
+      transport.onClose = done
+      // If reads were not paused, the next I/O poll delivers all remaining input.
+      if (this.#pauses === 0) defer(() => defer(done))
     })
   }
 
   /**
-   * Searches the buffered input for a DISCONNECT and discards the packets before it. Returns null if there is none.
-   * Otherwise returns whether it is a normal disconnection, which discards the will.
+   * Marks the connection as closed. No output is written after this, and of the input only publishes are handled.
+   * Resolves when those have left the queue. Returns null if there are none.
    */
-  #skipToDisconnect(): boolean | null {
-    while (this.#reader.next() === FRAME_READY) {
-      const { buffer, first, body, end } = this.#reader
-      if (first >> 4 !== PACKET.DISCONNECT) continue
-      const packet = decodePacket(buffer, first, body, end, this.#client.version, 'from-client')
-      return packet.type === 'disconnect' && packet.reasonCode === REASON.SUCCESS
-    }
-    return null
+  closed(): Promise<void> | null {
+    this.#open = false
+    this.#ending = null
+    this.#pauses -= this.#orderPauses
+    this.#orderPauses = 0
+    this.output.close()
+    if (this.#ahead === null) this.dropInput()
+    this.#parseRest()
+    return this.takesPublishes ? new Promise((resolve) => (this.#onFinished = resolve)) : null
+  }
+
+  /** True while the closed connection has publishes left, in its input or in its queue. */
+  get isFinishing(): boolean {
+    return !this.#open && this.takesPublishes && (Boolean(this.#ahead?.bytes) || this.#inbound!.queue?.isEmpty === false)
+  }
+
+  /** Ignores all input that has not been handled yet. */
+  dropInput(): void {
+    this.#isInputOver = true
+    this.#ahead?.discard()
+    this.#ahead = null
+    this.#pauses = Number.POSITIVE_INFINITY
+    if (!this.#open) this.#finishIfDone()
+  }
+
+  #parseRest(): void {
+    if (this.#pauses === 0 && !this.#parsing) this.#parse()
+    else this.#finishIfDone()
+  }
+
+  #finishIfDone(): void {
+    if (this.#ahead !== null || this.#inbound?.queue?.isEmpty === false) return
+    this.takesPublishes = false
+    this.#client.quota.release(this)
+    this.backpressure?.close()
+    this.backpressure = null
+    this.#onFinished?.()
+    this.#onFinished = null
+  }
+
+  /** Ends the session now, or when the requests before that have been handled. */
+  #endInOrder(ending: () => void): void {
+    this.#ending = ending
+    this.queueAdvanced()
+  }
+
+  queueAdvanced(): void {
+    if (!this.#open) return this.#finishIfDone()
+    if (this.#ending === null) return
+    const queue = this.#inbound!.queue
+    if (queue === null || !(queue.needsSession || (this.keepsOrder && queue.barrier.isPending()))) this.endNow()
+  }
+
+  /** Applies the DISCONNECT or the close that waits, because the broker is about to end the session anyway. */
+  endNow(): void {
+    const ending = this.#ending
+    this.#ending = null
+    ending?.()
   }
 
   hold(reason: BackpressureReason, queue?: string, scope: HoldScope = 'reads'): void {
-    if (!this.#open) return
-    this.backpressure ??= new Backpressure(this, this.#services.counters.backpressure)
+    if (!this.takesPublishes) return
+    this.backpressure ??= new Backpressure(
+      { pause: this.stopInput.bind(this), resume: this.continueInput.bind(this) },
+      this.#services.counters.backpressure,
+    )
     this.backpressure.hold(reason, queue, scope)
   }
 
@@ -318,7 +395,17 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   pause(): void {
-    if (this.#pauses++ > 0) return
+    if (this.#client.session.state === 'closed') return
+    this.#orderPauses++
+    this.stopInput()
+  }
+
+  get keepsOrder(): boolean {
+    return this.#orderPauses > 0
+  }
+
+  stopInput(): void {
+    if (this.#pauses++ > 0 || this.#client.session.state === 'closed') return
     this.pausedSinceMs = this.#services.clock.monotonic()
     if (!this.#watchesForClose) this.#transport.pause()
     this.output.endIdle()
@@ -345,12 +432,23 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   resume(): void {
-    if (this.#client.session.state === 'closed' || --this.#pauses > 0) return
-    this.#client.onActivity(this.#services.clock.monotonic())
-    this.#pausedChecks = 0
-    this.pausedSinceMs = null
-    if (!this.#transportClosed) this.#transport.resume()
+    if (this.#client.session.state === 'closed') return
+    if (--this.#orderPauses === 0) this.#inbound?.queue?.wake()
+    this.continueInput()
+  }
+
+  continueInput(): void {
+    if (--this.#pauses > 0) return
+    if (this.#client.session.state !== 'closed') {
+      this.noteActivity()
+      this.pausedSinceMs = null
+      if (!this.#transportClosed) this.#transport.resume()
+    } else if (this.#open) return
     if (!this.#parsing) this.#parse()
+  }
+
+  noteActivity(): void {
+    this.#client.onActivity(this.#services.clock.monotonic())
   }
 
   /**
@@ -362,35 +460,31 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   #yield(): void {
+    const { counters, scheduler } = this.#services
+    counters.turnDeferrals++
+    if (this.#client.session.state === 'closed') {
+      this.stopInput()
+      return scheduler.add('live', { tenant: this.tenant, resume: this.continueInput.bind(this) })
+    }
     this.pause()
-    this.#services.counters.turnDeferrals++
-    this.#services.scheduler.add(this.#open ? 'live' : 'arrival', this)
+    scheduler.add(this.#open ? 'live' : 'arrival', this)
   }
 
-  /** Registers a pending SUBSCRIBE. The client's later publishes wait for it: see {@link SubscribeBarrier}. */
+  /** Registers a pending SUBSCRIBE or UNSUBSCRIBE. The client's later publishes wait for it. */
   subscribeBegan(filters: number): void {
-    this.#barrier ??= new SubscribeBarrier(this.#client, this.#services.router.topics, this.#inbound!)
-    this.#barrier.subscribeBegan()
+    this.#inbound!.ensureQueue().barrier.began()
     this.requestBegan(filters)
   }
 
-  /** Identifies the SUBSCRIBE that began last to {@link subscribeEnded}. */
+  /** Identifies the request that began last to {@link subscribeEnded}. */
   get subscribeTicket(): number {
-    return this.#barrier!.lastTicket
+    return this.#inbound!.queue?.barrier.lastTicket ?? 0
   }
 
   subscribeEnded(ticket: number, filters: number): void {
-    const barrier = this.#barrier
-    if (barrier === null) return
-    barrier.subscribeEnded(ticket)
-    if (barrier.isFinished) this.#barrier = null
-    if (this.#pausedAtBarrier) {
-      this.#pausedAtBarrier = false
-      this.resume()
-    } else if (barrier.isHolding && this.#pauses === 0) {
-      this.#client.onActivity(this.#services.clock.monotonic())
-      this.#parse()
-    }
+    const { queue } = this.#inbound!
+    queue?.barrier.ended(ticket)
+    queue?.wake()
     this.requestEnded(filters)
   }
 
@@ -407,12 +501,14 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       this.release('client-writes')
   }
 
-  /**
-   * True while the broker has paused reading from the client, or holds its packets behind a SUBSCRIBE. The keep-alive
-   * timeout does not apply during that time.
-   */
+  /** True while the broker has paused reading from the client. */
   get paused(): boolean {
-    return this.#pauses > 0 || this.#barrier?.isHolding === true
+    return this.#pauses > 0
+  }
+
+  /** True while the client's packets are unread or wait in its queue. The keep-alive timeout does not apply then. */
+  get isBehind(): boolean {
+    return this.#pauses > 0 || this.#inbound?.queue?.entries.isEmpty === false
   }
 
   #onData(chunk: Buffer): void {
@@ -428,7 +524,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#reader.push(chunk)
     if (this.#watchesForClose) this.#stopWatching()
     if (this.#pauses > 0) {
-      if (this.#open && !this.#mayReadAhead()) this.#transport.pause()
+      if (this.#readsAhead) return this.#readAhead()
+      if (this.#open) this.#transport.pause()
       return this.#reader.retain()
     }
     const { scheduler } = this.#services
@@ -466,9 +563,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     const code = String(error?.code)
     if (TRANSPORT_VIOLATION.test(code))
       return this.#client.onTransportClosed(`The client sent invalid WebSocket or TLS data: ${code}`)
-    const isReadAhead = this.#open && this.#pausedChecks === thresholds.readAheadAfterChecks && error === null
-    if (isReadAhead || this.#barrier?.isHolding) this.#closeIsDeferred = true
-    else this.#client.onTransportClosed()
+    if (!this.#open) this.#client.onTransportClosed()
+    else if (this.#ahead !== null && error === null) this.#closeIsDeferred = true
+    else if (this.#ending === null) this.#endInOrder(() => this.#client.onTransportClosed())
   }
 
   /**
@@ -495,9 +592,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     let nextCheck = this.#chargeRate(0)
     for (;;) {
       if (this.#pauses > 0) break
-      const reader = this.#barrier === null ? this.#nextFrame() : this.#nextFrameAt(this.#barrier)
+      const reader = this.#ahead === null ? this.#nextFrame() : this.#nextFrameAhead(this.#ahead)
       if (reader === null) break
-      if (reader.first >> 4 === PACKET.PUBLISH && this.#open) {
+      if (reader.first >> 4 === PACKET.PUBLISH && this.takesPublishes) {
         if ((this.#overRate || this.#client.quota.slowed) && this.#mustWait(reader)) break
         this.#inbound!.onPublish(reader)
       } else {
@@ -506,7 +603,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       }
       if (++count < nextCheck) continue
       if (count >= thresholds.packetsPerCheck) crossed('packetsPerCheck')
-      if (mayYield && scheduler.exhausted() && (reader.pending() || this.#barrier?.isHolding)) this.#yield()
+      if (mayYield && scheduler.exhausted() && (reader.pending() || this.#ahead !== null)) this.#yield()
       nextCheck = count + this.#chargeRate(count - nonPublishes - charged)
       charged = count - nonPublishes
     }
@@ -515,7 +612,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#inbound?.endRun()
     if (this.#pauses > 0) this.#reader.retain()
     this.#services.flushQueue.flushIfFull()
-    if (this.#closeIsDeferred && !this.paused) this.#client.onTransportClosed()
+    if (!this.#closeIsDeferred || this.paused || !this.#open) return
+    this.#closeIsDeferred = false
+    this.#endInOrder(() => this.#client.onTransportClosed())
   }
 
   /** Returns the reader whose current frame is to be handled next, or null if there is none. */
@@ -526,27 +625,18 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     return null
   }
 
-  /** Replaces {@link #nextFrame} while a SUBSCRIBE is pending. Packets that the barrier releases precede new input. */
-  #nextFrameAt(barrier: SubscribeBarrier): FrameReader | null {
-    const released = barrier.release()
-    if (released !== null) return released
-    if (barrier.isFinished) {
-      this.#barrier = null
-      return this.#nextFrame()
+  /** Replaces {@link #nextFrame} while input has been read ahead. */
+  #nextFrameAhead(ahead: ReadAhead): FrameReader | null {
+    const reader = ahead.next()
+    if (reader !== null || this.#readsRest) return reader
+    if (!this.#open) {
+      this.dropInput()
+      return null
     }
-    const reader = this.#reader
-    while (!barrier.isBlocked) {
-      if (barrier.isHolding) {
-        const status = reader.next()
-        if (status === FRAME_MORE) return null
-        // Invalid input is reported after the held packets have been handled.
-        if (status !== FRAME_READY) break
-      } else if (this.#nextFrame() === null) return null
-      if (!barrier.intercepts(reader)) return reader
-    }
-    this.#pausedAtBarrier = true
-    this.pause()
-    return null
+    this.#ahead = null
+    const responses = this.#pingResponses(ahead)
+    if (responses.length > 0) this.output.append(responses, 0, responses.length)
+    return this.#nextFrame()
   }
 
   /**
@@ -621,16 +711,28 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
         return
       }
     }
-    const { buffer, first, body, end } = reader
+    if (!this.#open && this.takesPublishes) return
+    const { buffer, first, start, body, end } = reader
     const packet = decodePacket(buffer, first, body, end, this.#client.version, 'from-client')
-    const barrier = this.#barrier
-    if (barrier?.isHolding) {
-      if (packet.type !== 'subscribe' || !barrier.mayPass(packet)) return barrier.block(reader)
-      if (barrier.isCheckDue()) this.yieldIfExhausted()
+    if (packet.type === 'error') return this.#endInput(() => this.#client.onDecodeError(packet))
+    if (packet.type === 'disconnect') {
+      this.#endInput(() => this.#client.onPacket(packet))
+      return this.#services.scheduler.checkOverrun()
     }
-    if (packet.type === 'error') return this.#client.onDecodeError(packet)
-    this.#client.onPacket(packet)
-    if (type === PACKET.DISCONNECT) this.#services.scheduler.checkOverrun()
+    const queue = this.#inbound?.queue
+    const isRequest = packet.type === 'subscribe' || packet.type === 'unsubscribe'
+    if (!isRequest || !queue || queue.entries.isEmpty || (packet.type === 'subscribe' && queue.mayPass(packet)))
+      this.#client.onPacket(packet)
+    else if (queue.holdsBack(end - start)) reader.unread()
+    else queue.pushRequest(end - start, true, () => this.#client.onPacket(packet))
+  }
+
+  /** Handles the packet or the error that ends the client's input. */
+  #endInput(ending: () => void): void {
+    if (!this.#open) return ending()
+    this.dropInput()
+    this.#endInOrder(ending)
+    if (this.#ending !== null) this.#transport.pause()
   }
 
   #onAck(reader: FrameReader): void {
@@ -655,14 +757,11 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     const first = status === FRAME_MORE ? reader.incompleteFirst : reader.first
     if (first < 0) return
     const invalid = checkFirstByte(first, this.#client.version, 'from-client')
-    if (invalid !== null) return this.#client.fail(invalid.reasonCode, invalid.message)
+    const fail = (reasonCode: number, reason: string) => this.#endInput(() => this.#client.fail(reasonCode, reason))
+    if (invalid !== null) return fail(invalid.reasonCode, invalid.message)
     if (status === FRAME_MORE) return
-    if (status !== FRAME_TOO_LARGE)
-      return this.#client.fail(REASON.MALFORMED_PACKET, 'The remaining length is malformed')
+    if (status !== FRAME_TOO_LARGE) return fail(REASON.MALFORMED_PACKET, 'The remaining length is malformed')
     const packet = `${packetName(first >> 4)} of ${reader.announcedBytes} bytes`
-    this.#client.fail(
-      REASON.PACKET_TOO_LARGE,
-      `${packet} exceeds the limit of ${reader.packetBytesMax} bytes (packetBytesMax)`,
-    )
+    fail(REASON.PACKET_TOO_LARGE, `${packet} exceeds the limit of ${reader.packetBytesMax} bytes (packetBytesMax)`)
   }
 }

@@ -1,39 +1,50 @@
 /**
- * Takes one client's PUBLISH packets to the publish stage (`routing/router.ts`): directly, by a shortcut, or after a
- * wait. Each part is created on first use, so a connection that never publishes has none of them.
+ * Takes one client's PUBLISH packets to the publish stage (`routing/router.ts`): directly, by a shortcut, or through
+ * the client's queue. Each part is created on first use, so a connection that never publishes has none of them.
  *
  * Hot path: a QoS 0 or 1 PUBLISH to clean sessions on this node allocates nothing here (bench: `pairs`, `fan-out`).
  */
 
-import type { BrokerError } from '../../base/errors.ts'
+import { BrokerError } from '../../base/errors.ts'
 import { within } from '../../base/time/clock.ts'
-import type { QoS } from '../../model/message.ts'
-import type { Permissions } from '../../plugin/index.ts'
+import type { Message, QoS } from '../../model/message.ts'
+import type { Permissions, PublishDecision } from '../../plugin/index.ts'
 import { type FrameReader, parsePublish, REASON } from '../codec/index.ts'
 import type { PublishHandler } from '../connection/connection.ts'
+import { ANY_TOPIC } from '../connection/subscribe-barrier.ts'
 import { PublishAuthorizer } from '../routing/publish-authorizer.ts'
+import type { PublishContext, Published } from '../routing/publish-completion.ts'
+import type { Wait } from '../routing/publisher-queue.ts'
 import type { Authorization } from '../routing/router.ts'
+import { senderOf } from '../routing/sender.ts'
 import type { TopicSlot } from '../routing/topic-cache.ts'
 import type { Services } from '../services.ts'
-import { HeldPublishes, type HeldServices } from './held-publishes.ts'
+import { RETRY_DELAY_MS } from '../session/refusals.ts'
+import { BlockedPublishes } from './blocked-publishes.ts'
+import { ClientPublish, type PublishHome } from './client-publish.ts'
+import { ClientQueue, type QueueLink } from './client-queue.ts'
 import { type HeldPublish, PacketLoader, view } from './packet-loader.ts'
-import { type AckLink, PublishAcks, type Publisher, reportOnly } from './publish-acks.ts'
+import { type AckServices, PublishAcks, type Publisher, reportOnly } from './publish-acks.ts'
+import { NumberedPublish, Qos2Inbound } from './qos2-inbound.ts'
 import { Qos0Run } from './qos0-run.ts'
 import { checkSettings, TopicResolver, Violation } from './topic-resolver.ts'
 
-export type InboundServices = HeldServices & Services<'exclusions' | 'hlc' | 'userProperties'>
+export type InboundServices = AckServices & Services<'auth' | 'dist' | 'exclusions' | 'hlc' | 'userProperties'>
 
-interface PublisherLink extends AckLink {
-  yieldIfExhausted(): void
+interface PublisherLink extends QueueLink {
+  /** False once the connection has closed, and has dropped or handled the rest of its input. */
+  readonly takesPublishes: boolean
+  dropInput(): void
 }
 
-export class Inbound implements PublishHandler {
-  readonly #client: Publisher
-  readonly #link: PublisherLink
-  readonly #services: InboundServices
+export class Inbound implements PublishHandler, PublishHome {
+  readonly client: Publisher
+  readonly link: PublisherLink
+  readonly services: InboundServices
+  /** Null unless something waits, or a subscription change is pending. */
+  queue: ClientQueue | null = null
   #loaderOrNull: PacketLoader | null = null
   #acksOrNull: PublishAcks | null = null
-  #heldOrNull: HeldPublishes | null = null
   #resolver: TopicResolver | null = null
   #run: Qos0Run | null = null
   /** Null if the client has every permission. */
@@ -43,28 +54,43 @@ export class Inbound implements PublishHandler {
   #hasForwarded = false
   /** The match lease is checked once for consecutive publishes. That is safe because all had arrived before the check. */
   #hasLease = false
+  /** True once the client's next connection may have the session. */
+  #isHandedOver = false
 
   /** Creates the publish handler of a client whose session is already open. */
   constructor(client: Publisher, link: PublisherLink, services: InboundServices) {
-    this.#client = client
-    this.#link = link
-    this.#services = services
+    this.client = client
+    this.link = link
+    this.services = services
     this.permissionsChanged(client.session.identity!.permissions)
   }
 
   get #loader(): PacketLoader {
-    this.#loaderOrNull ??= new PacketLoader(this.#client, this.#services)
+    this.#loaderOrNull ??= new PacketLoader(this.client, this.services)
     return this.#loaderOrNull
   }
 
-  get #acks(): PublishAcks {
-    this.#acksOrNull ??= new PublishAcks(this.#client, this.#link, this.#services)
+  get acks(): PublishAcks {
+    this.#acksOrNull ??= new PublishAcks(this.client, this.link, this.services)
     return this.#acksOrNull
   }
 
-  get #held(): HeldPublishes {
-    this.#heldOrNull ??= new HeldPublishes(this.#client, this.#link, this.#acks, this.#services)
-    return this.#heldOrNull
+  ensureQueue(): ClientQueue {
+    this.queue ??= new ClientQueue(this.link, this.#dropQueue.bind(this))
+    return this.queue
+  }
+
+  #dropQueue(): void {
+    const { queue } = this
+    if (queue === null || !queue.isEmpty || queue.holds(0)) return
+    const { timeout } = queue.entries
+    if (timeout === null || timeout.untilMs <= this.services.clock.monotonic()) this.queue = null
+  }
+
+  blockedOf(queue: ClientQueue): BlockedPublishes {
+    queue.blocked ??= new BlockedPublishes(this.client, this.link, this.acks, () => queue.advanced())
+    this.acks.waiting = queue.blocked as BlockedPublishes
+    return queue.blocked as BlockedPublishes
   }
 
   /** PUBLISH packets received on this connection. */
@@ -74,46 +100,57 @@ export class Inbound implements PublishHandler {
 
   /** True once the client has published a message that may be forwarded to other nodes. */
   get hasForwarded(): boolean {
-    return this.#hasForwarded || this.#heldOrNull?.hasForwarded === true
+    return this.#hasForwarded
   }
 
   get waitingBytes(): number {
-    return this.#heldOrNull?.waitingBytes ?? 0
+    return this.queue?.bytes ?? 0
   }
 
   get hasPendingPublishes(): boolean {
-    return this.#acksOrNull?.hasPendingPublishes ?? false
+    return this.#acksOrNull?.hasPendingPublishes === true || this.queue?.isEmpty === false
   }
 
-  /** Like {@link PublishAcks.settled}, but also waits for the held outputs and the broadcasts of QoS 0 messages. */
+  /** Like {@link PublishAcks.settled}, but also waits for the outputs that rules hold back. */
   settled(timeoutMs: number): Promise<unknown> | null {
-    const { router, clock } = this.#services
+    const { router, clock } = this.services
     const acknowledged = this.#acksOrNull?.settled(timeoutMs) ?? null
-    const { tenant, clientId } = this.#client
-    const flushed = router.outputsFlushed(tenant, clientId) ?? router.lanes.flushed(tenant, clientId)
+    const { tenant, clientId } = this.client
+    const flushed = router.outputsFlushed(tenant, clientId)
     return flushed === null ? acknowledged : Promise.all([acknowledged, within(clock, timeoutMs, flushed)])
   }
 
   /** See {@link PublishAcks.inheritRefusals}. */
   inheritRefusals(packetIds: readonly number[]): void {
-    if (packetIds.length > 0) this.#acks.inheritRefusals(packetIds)
+    if (packetIds.length > 0) this.acks.inheritRefusals(packetIds)
   }
 
-  close(): void {
-    this.#heldOrNull?.close()
+  /** See {@link Qos2Inbound.storeRouted}. */
+  storeRouted(): Promise<void> | null {
+    return this.#acksOrNull?.qos2?.storeRouted() ?? null
+  }
+
+  /** Fails the queued publishes that need the session: those at QoS 2. The client retransmits them when it resumes it. */
+  handOver(): void {
+    this.#isHandedOver = true
+    this.queue?.entries.discard(closedError(), (entry) => entry instanceof ClientPublish && entry.numbered !== null)
+  }
+
+  /** Fails all queued publishes. */
+  discard(): void {
+    this.queue?.entries.discard(closedError())
   }
 
   permissionsChanged(permissions: Permissions): void {
-    this.#generation = this.#services.auth.generation
+    this.#generation = this.services.auth.generation
     this.#authorizer = permissions.all ? null : new PublishAuthorizer(permissions)
   }
 
-  aliasedTopic(alias: number): string | undefined {
-    return this.#resolver?.aliasedTopic(alias)
-  }
-
+  /** A PUBREL that was sent without waiting for its PUBREC keeps its place behind its publish. */
   onPubrel(packetId: number): void {
-    this.#acks.onPubrel(packetId)
+    const { queue, acks } = this
+    if (queue === null || queue.entries.length === 0 || acks.awaitsPubrel(packetId)) acks.onPubrel(packetId)
+    else queue.pushRequest(0, false, () => acks.onPubrel(packetId))
   }
 
   /** Called at the end of a socket read and before any packet other than PUBLISH is handled. */
@@ -124,8 +161,8 @@ export class Inbound implements PublishHandler {
   }
 
   onPublish(reader: FrameReader): void {
-    const client = this.#client
-    const { router, auth, dist } = this.#services
+    const client = this.client
+    const { router, auth, dist } = this.services
     const failure = parsePublish(
       view,
       reader.buffer,
@@ -141,118 +178,144 @@ export class Inbound implements PublishHandler {
     if (slot instanceof Violation) return this.#refuse(slot)
     // A topic that is not cached yet has to be matched against the subscriptions, which is slow if thousands of filters
     // match. So after such a topic, let other clients run if this event loop turn has used up its time budget.
-    if (slot.entry.derived === null) this.#link.yieldIfExhausted()
+    if (slot.entry.derived === null) this.link.yieldIfExhausted()
     const violation = checkSettings(client, slot)
     if (violation !== null) return this.#refuse(violation)
     const { topic } = slot.entry
     const { retain } = view
     const qos = view.qos as QoS
-    if (router.holdsBack(client.tenant, topic, this.#link)) return reader.unread()
+    if (router.holdsBack(client.tenant, topic, this.link)) return reader.unread()
     if (qos > 0) {
-      if (this.#acks.isOverLimit(reader)) return
-      this.#acks.read(topic)
-    }
+      if (this.acks.isOverLimit(reader)) return
+      this.acks.read(topic)
+    } else if (this.queue?.holdsBack(view.end - view.frameStart)) return reader.unread()
     if (this.#generation !== auth.generation) this.permissionsChanged(client.session.identity!.permissions)
     const isPlain = router.topics.isPlain(slot)
     const allowed = isPlain
       ? this.#authorizer === null || this.#authorizer.check(topic, qos, retain)
       : router.authorize('client', client.tenant, { topic, qos, retain }, this.#authorizer)
     if (allowed !== true) return this.#denyOrHold(slot, allowed)
-    if (!isPlain && !router.topics.isMatched(slot)) return this.#held.publish(this.#hold(slot), true)
-    // A node that has just started may still be loading the subscriptions, so a QoS 0 publish must wait for them. To
-    // keep the hot path fast, this is checked only when a topic's subscribers are not cached.
-    if (slot.entry.derived === null && qos === 0 && dist.isStarting?.(client.tenant)) {
-      return this.#held.awaitFirstRoutes(this.#hold(slot))
-    }
+    // Whether a node is still loading the subscriptions is checked only if a topic's subscribers are not cached.
+    const isEarly = slot.entry.derived === null && qos === 0 && dist.isStarting?.(client.tenant)
+    if (this.queue?.holds(qos) || isEarly || (!isPlain && !router.topics.isMatched(slot)))
+      return this.#enqueue(this.#hold(slot), isPlain)
     if (isPlain && qos === 0 && !retain) this.#publishQos0(slot)
     else this.#publish(slot, isPlain)
   }
 
   /** Publishes a QoS 0 message without RETAIN on a plain topic, the most common case. */
   #publishQos0(slot: TopicSlot): void {
-    const { router } = this.#services
+    const { router } = this.services
     const fanout = router.topics.fanout(slot.entry)
-    if (!fanout.transientOnly || this.#isBehindBroadcast(slot)) return this.#publish(slot, true)
-    if (fanout.wide) this.#link.yieldIfExhausted()
+    if (!fanout.transientOnly) return this.#publish(slot, true)
+    if (fanout.wide) this.link.yieldIfExhausted()
     if (fanout.mayForward) this.#hasForwarded = true
-    this.#run ??= new Qos0Run(this.#client, this.#loader, this.#services)
+    this.#run ??= new Qos0Run(this.client, this.#loader, this.services)
     if (this.#run.add(slot, fanout)) return
     this.#run.deliver()
     this.#loader.count()
     const publication = this.#loader.load(slot)
-    const done = reportOnly(this.#services, this.#client, slot.entry.topic, publication.payloadBytes)
-    router.shortcut(this.#client.tenant, publication, fanout)
+    const done = reportOnly(this.services, this.client, slot.entry.topic, publication.payloadBytes)
+    router.shortcut(this.client.tenant, publication, fanout)
     done(null, fanout.targets.length + fanout.remotes.length)
   }
 
   #publish(slot: TopicSlot, isPlain: boolean): void {
-    const client = this.#client
-    const { router } = this.#services
+    const client = this.client
+    const { router } = this.services
     const { qos, packetId } = view
     const { topic } = slot.entry
     this.#run?.deliver()
     this.#loader.count()
-    if (qos > 0 && !this.#mayPassNow(slot)) return
+    if (qos > 0 && !this.#mayPassNow(slot, isPlain)) return
     const publication = this.#loader.load(slot)
     const bytes = publication.payloadBytes
     const isFirst = slot.move === undefined
     const moved = isPlain ? null : router.move(slot, publication)
     // Finding a move takes rule time, and a new topic has to be matched.
-    if (moved !== null && (isFirst || moved.derived === null)) this.#link.yieldIfExhausted()
+    if (moved !== null && (isFirst || moved.derived === null)) this.link.yieldIfExhausted()
     const fanout = router.topics.fanout(moved ?? slot.entry)
-    if (fanout.wide) this.#link.yieldIfExhausted()
-    if ((isPlain || moved !== null) && fanout.localOnly && !view.retain && !this.#isBehindBroadcast(slot)) {
+    if (fanout.wide) this.link.yieldIfExhausted()
+    if ((isPlain || moved !== null) && fanout.localOnly && !view.retain) {
       router.shortcut(client.tenant, publication, fanout)
       if (qos > 0) {
         client.traffic.acknowledged(0)
-        this.#acks.ready(qos, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
+        this.acks.ready(qos, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
       }
-      return reportOnly(this.#services, client, topic, bytes, qos)(null, fanout.targets.length)
+      return reportOnly(this.services, client, topic, bytes, qos)(null, fanout.targets.length)
     }
     // A rule may send the message, or an output, to another topic.
     if (fanout.mayForward || !isPlain) this.#hasForwarded = true
-    const mayLinger = qos > 0 && this.#acks.mayLinger()
+    const mayLinger = qos > 0 && this.acks.mayLinger()
     const done =
-      qos === 0 ? reportOnly(this.#services, client, topic, bytes) : this.#acks.expect(qos, packetId, topic, bytes)
-    const link = this.#link
-    const context = { source: link, user: client.session.identity!.user, mayLinger }
+      qos === 0 ? reportOnly(this.services, client, topic, bytes) : this.acks.expect(qos, packetId, topic, bytes)
+    const link = this.link
+    const context: PublishContext = { source: link, user: client.session.identity!.user, mayLinger }
     const deferral =
       moved === null
         ? router.pass('client', client.tenant, publication, context, done, slot)
         : router.passMoved(client.tenant, publication, moved, context, done)
-    if (deferral !== null) this.#held.awaitQuota(this.#loader.copy(slot), context, done, deferral)
+    if (deferral !== null) this.#push(this.#loader.copy(slot), isPlain, context, done, deferral)
+    else if (context.broadcast) this.ensureQueue().entries.follow(context.broadcast)
     if (!isPlain && moved === null) link.yieldIfExhausted()
   }
 
-  #isBehindBroadcast({ entry }: TopicSlot): boolean {
-    return this.#services.router.lanes.isBusy(this.#client.tenant, this.#client.clientId, entry.topic)
-  }
-
-  /** Returns true if the current QoS 1 or 2 publish can be routed now. Otherwise holds it, or acknowledges a duplicate. */
-  #mayPassNow(slot: TopicSlot): boolean {
-    const { tenant, persistent, owner } = this.#client
+  /** Returns true if the current QoS 1 or 2 publish can be routed now. Otherwise queues it, or acknowledges a duplicate. */
+  #mayPassNow(slot: TopicSlot, isPlain: boolean): boolean {
+    const { tenant, persistent } = this.client
+    const { inbox, router } = this.services
     const { qos, packetId } = view
-    // A publish must wait until this node's routing table is known to be current, and is refused if that fails. A QoS 2
-    // publish that a persistent session resends is exempt. Refusing it could leave the duplicate-detection record of
-    // its first attempt in storage permanently.
-    const needsLease = !(qos === 2 && view.dup && persistent)
-    if (needsLease) this.#hasLease ||= this.#services.router.hasMatchLease(tenant)
-    if (needsLease && !this.#hasLease) this.#held.awaitLease(this.#loader.copy(slot))
-    else if (this.#acks.refusals?.affects(packetId, slot.entry.topic)) this.#held.publish(this.#loader.copy(slot), true)
-    else if (qos === 2 && persistent && owner !== null) this.#held.receiveQos2(this.#loader.copy(slot))
-    else if (this.#mayWaitForQueue(slot)) {
-      this.#held.publish(this.#loader.copy(slot), true)
-      this.#link.yieldIfExhausted()
-    } else if (qos === 2 && !this.#acks.receiveOnce(packetId)) this.#acks.ready(qos, packetId, 0)
+    this.#hasLease ||= router.hasMatchLease(tenant)
+    const mayMeetFullQueue =
+      inbox.fullQueues.watches(tenant) && (!isPlain || !router.topics.fanout(slot.entry).transientOnly)
+    const needsNumber = qos === 2 && persistent
+    if (!this.#hasLease || needsNumber || mayMeetFullQueue || this.acks.mayRefuse(packetId, slot.entry.topic)) {
+      this.#enqueue(this.#loader.copy(slot), isPlain)
+      if (mayMeetFullQueue) this.link.yieldIfExhausted()
+    } else if (qos === 2 && !this.acks.receiveOnce(packetId)) this.acks.ready(qos, packetId, 0)
     else return true
     return false
   }
 
-  #mayWaitForQueue(slot: TopicSlot): boolean {
-    if (this.waitingBytes > 0) return true
-    const { inbox, router } = this.#services
-    if (!inbox.fullQueues.watches(this.#client.tenant)) return false
-    return !router.topics.isPlain(slot) || !router.topics.fanout(slot.entry).transientOnly
+  /** Reserves the acknowledgement of an authorized publish, and queues it. */
+  #enqueue(held: HeldPublish, isPlain: boolean, hasWaited = false): void {
+    const { client, services } = this
+    const { packetId } = held
+    const { topic, qos, payload } = held.message
+    // A duplicate of a clean session's QoS 2 publish is only acknowledged [MQTT-4.3.3-10].
+    if (qos === 2 && !client.persistent && !this.acks.receiveOnce(packetId)) return this.acks.ready(qos, packetId, 0)
+    const done =
+      qos === 0
+        ? reportOnly(services, client, topic, payload.length)
+        : this.acks.expect(qos, packetId, topic, payload.length)
+    if (qos === 2 && client.persistent && this.#isHandedOver) return done(closedError(), 0)
+    const identity = client.session.identity!
+    const context = { sender: () => senderOf(services.auth, identity, client.socket), user: identity.user }
+    this.#push(held, isPlain, context, done, null, hasWaited)
+  }
+
+  /** @param deferral set if the publish stage has just deferred the publish */
+  #push(
+    held: HeldPublish,
+    isPlain: boolean,
+    context: PublishContext,
+    done: Published,
+    deferral: Wait | null,
+    hasWaited = false,
+  ): void {
+    const queue = this.ensureQueue()
+    const publish = new ClientPublish(this, queue, held, isPlain ? held.message.topic : ANY_TOPIC, context, done)
+    this.#hasForwarded = true
+    publish.hasWaited = hasWaited
+    // The publish waits for a broadcast under its new number of arrival, but a read that has begun is not repeated.
+    if (deferral?.reason === 'storage-quota') publish.firstWait = deferral
+    if (held.message.qos === 2 && this.client.persistent) {
+      const numbered = new NumberedPublish((this.acks.qos2 ??= new Qos2Inbound(this.client, this.services)), held, done)
+      publish.numbered = numbered
+      // Only when the earlier connection has finished does the session know which of its publishes are complete.
+      queue.whenUnpaused(() => numbered.request())
+    }
+    queue.entries.push(publish)
   }
 
   /** Counts the current publish and copies it, so that it can wait behind the earlier ones. */
@@ -264,27 +327,65 @@ export class Inbound implements PublishHandler {
 
   #denyOrHold(slot: TopicSlot, allowed: Exclude<Authorization, true>): void {
     if (allowed instanceof Error) return this.#refuseWrapped(slot, allowed)
-    if (allowed !== false && allowed !== 'reserved') return this.#held.awaitAuthorization(this.#hold(slot), allowed)
+    if (allowed !== false && allowed !== 'reserved') return this.#awaitAuthorization(slot, allowed)
     this.#loader.count()
-    this.#held.deny({ topic: slot.entry.topic, qos: view.qos as QoS }, view.packetId)
+    this.#deny({ topic: slot.entry.topic, qos: view.qos as QoS }, view.packetId)
+  }
+
+  /** Reads pause until the decision, so that a client has one call to the auth plugin at a time. Null means that it failed. */
+  #awaitAuthorization(slot: TopicSlot, decision: null | Promise<PublishDecision>): void {
+    const held = this.#hold(slot)
+    const isPlain = this.services.router.topics.isPlain(slot)
+    this.link.hold('authorization')
+    void Promise.resolve(decision).then((granted) => {
+      if (!this.link.takesPublishes) return
+      if (granted === null) return this.#authorizerFailed(held.message)
+      if (granted) this.#enqueue(held, isPlain, true)
+      else this.#deny(held.message, held.packetId)
+      this.link.release('authorization')
+    })
+  }
+
+  /** Refuses a publish that is not authorized. An MQTT 3.x client gets a normal acknowledgement (MQTT 3.1.1 3.3.5). */
+  #deny(sent: Pick<Message, 'topic' | 'qos'>, packetId: number): void {
+    this.services.router.reportDenied(this.client.tenant, this.client.clientId, sent)
+    if (sent.qos > 0) this.acks.ready(sent.qos, packetId, REASON.NOT_AUTHORIZED)
+  }
+
+  /**
+   * Handles a publish for which the authorizer failed, and so gave no decision. A QoS 0 message is dropped. For QoS 1
+   * and 2, the connection is closed without an acknowledgement, so that the client resends the message.
+   */
+  #authorizerFailed({ topic, qos, payload }: Message): void {
+    const { client, services, link } = this
+    if (qos === 0) {
+      services.events.drop('unavailable', client.tenant, client.clientId, topic, qos)
+      return link.release('authorization')
+    }
+    const error = new BrokerError('UNAVAILABLE', 'Authorization is temporarily unavailable')
+    services.clientEvents.published(client, { topic, qos, bytes: payload.length }, error, 0)
+    services.clock.after(RETRY_DELAY_MS, () => {
+      void client.disconnect(error.reasonCode, error.message)
+      link.dropInput()
+    })
   }
 
   /** Refuses a publish whose topic has a storing prefix, but is not valid for it. */
   #refuseWrapped({ prefix, entry: { topic } }: TopicSlot, error: BrokerError): void {
-    const { tenant, clientId, version } = this.#client
+    const { tenant, clientId, version } = this.client
     const { packetId } = view
     const qos = view.qos as QoS
     this.#run?.deliver()
     // The cluster metadata may yet show that the topic is an ordinary one, so the message must not be acknowledged.
-    if (qos > 0 && this.#services.exclusions.lacksMetadata) {
-      return void this.#client.disconnect(REASON.SERVER_BUSY, 'This node has not joined its cluster yet: retry')
+    if (qos > 0 && this.services.exclusions.lacksMetadata) {
+      return void this.client.disconnect(REASON.SERVER_BUSY, 'This node has not joined its cluster yet: retry')
     }
     this.#loader.count()
     if (prefix?.kind === 'storing') prefix.refused(tenant, { topic, qos, publisher: clientId }, error)
     if (qos === 0) return
-    this.#acks.explain(packetId, error)
+    this.acks.explain(packetId, error)
     // An MQTT 3.x client gets a normal acknowledgement. If it were disconnected, it would retransmit without end.
-    this.#acks.ready(qos, packetId, version === 5 ? error.reasonCode : 0)
+    this.acks.ready(qos, packetId, version === 5 ? error.reasonCode : 0)
   }
 
   /**
@@ -293,8 +394,12 @@ export class Inbound implements PublishHandler {
    */
   #refuse({ reasonCode, reason }: Violation): void {
     const canNack = reasonCode === REASON.TOPIC_NAME_INVALID || reasonCode === REASON.PAYLOAD_FORMAT_INVALID
-    if (view.qos === 0 || !canNack || this.#client.version < 5) return this.#client.fail(reasonCode, reason)
+    if (view.qos === 0 || !canNack || this.client.version < 5) return this.client.fail(reasonCode, reason)
     this.#run?.deliver()
-    this.#acks.ready(view.qos, view.packetId, reasonCode)
+    this.acks.ready(view.qos, view.packetId, reasonCode)
   }
+}
+
+function closedError(): BrokerError {
+  return new BrokerError('CANCELLED', 'Cannot route a publish: the connection is closed')
 }

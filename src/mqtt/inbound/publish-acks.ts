@@ -1,6 +1,5 @@
 import { IdSet } from '../../base/collections/id-set.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { SessionHandle } from '../../inbox/index.ts'
 import { LINGER_MS } from '../../kv/client/client.ts'
 import { MessageRefused, QueueFull } from '../../model/refusals.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
@@ -16,6 +15,7 @@ import type { Services } from '../services.ts'
 import { AckOrder } from '../session/ack-order.ts'
 import { boundedReason, publishReason } from '../session/reason-strings.ts'
 import { view } from './packet-loader.ts'
+import type { Qos2Inbound } from './qos2-inbound.ts'
 import { refusalStore } from './refusal-store.ts'
 import { RefusedPublishes } from './refused-publishes.ts'
 
@@ -60,17 +60,15 @@ export type Publisher = Client & {
   readonly session: { readonly lastInputAtMs: number }
   readonly inFlight: number
   consumes(queueOwner: string): boolean
-  /** Restarts the keep-alive interval. */
-  onActivity(nowMs: number): void
 }
 
 /** Acknowledges one client's QoS 1 and 2 publishes in order, and limits how many of them are in flight. */
 export class PublishAcks {
   /** Tracks the client's failed publishes, to keep later ones in order. Allocated when the first publish fails. */
   refusals: RefusedPublishes | null = null
-  /** Is notified of each negative PUBREC. Set when a persistent session sends its first QoS 2 publish. */
-  qos2: { refusalSent(owner: SessionHandle, packetId: number): void } | null = null
-  /** The publishes that wait for space in a queue. Set when the first one may have to. */
+  /** Set when a persistent session sends its first QoS 2 publish. */
+  qos2: Qos2Inbound | null = null
+  /** The publishes that wait for space in a queue. Set when one does. */
   waiting: { readonly isEmpty: boolean; readsPaused(): void } | null = null
   readonly #client: Publisher
   readonly #link: AckLink
@@ -89,6 +87,8 @@ export class PublishAcks {
   #settledMs = Number.POSITIVE_INFINITY
   /** Set once a full queue has refused an MQTT 3.x client. Its further QoS 1 and 2 publishes are ignored. */
   #queueFull: QueueFull | null = null
+  /** The earliest failure that the client cannot be told of. It will retransmit that publish and all later ones. */
+  #abandoned: { position: number; error: Error } | null = null
   /** True while that client waits to be disconnected. It gets no acknowledgement, because it would be out of order. */
   #isClosing = false
   /** The reason strings of refused publishes that are not acknowledged yet, by packet id. */
@@ -110,11 +110,6 @@ export class PublishAcks {
   /** True while reads are paused at the in-flight limits. */
   get isAtLimit(): boolean {
     return this.#link.backpressure?.has('in-flight') === true
-  }
-
-  /** True once no further publish of this connection can be acknowledged. */
-  get isRefusingAll(): boolean {
-    return this.#queueFull !== null
   }
 
   /** A client that ignores its Receive Maximum is read further while its publishes wait, to reach its pings. */
@@ -208,9 +203,9 @@ export class PublishAcks {
     this.refusals?.read(view.packetId, topic, view.dup, this.#acks.nextTicket)
   }
 
-  /** Whether a clean session has sent a QoS 2 publish with this packet id, and no PUBREL yet. */
-  isDuplicate(packetId: number): boolean {
-    return this.#received.has(packetId)
+  /** Whether this connection has sent the PUBREC that a PUBREL with this packet id responds to. */
+  awaitsPubrel(packetId: number): boolean {
+    return this.#recorded.has(packetId)
   }
 
   /** Records the packet id of a clean session's QoS 2 publish. Returns false for a duplicate [MQTT-4.3.3-10]. */
@@ -256,9 +251,6 @@ export class PublishAcks {
       this.#pendingBytes -= bytes
       this.#services.counters.pendingPublishBytes -= bytes
       this.#settledMs = this.#services.clock.monotonic()
-      // mqtt.js sends no ping for as long as it receives acknowledgements, which can be minutes for several broadcasts.
-      if (this.#services.router.lanes.isBusy(this.#client.tenant, this.#client.clientId, topic))
-        this.#client.onActivity(this.#settledMs)
       traffic.acknowledged((this.#settledMs - readAtMs) / 1_000)
       let reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
       const isRefused = error instanceof MessageRefused
@@ -268,6 +260,7 @@ export class PublishAcks {
       if (qos === 2 && reason >= 0x80) this.#received.delete(packetId)
       if (reason >= 0x80 && !isRefused && this.#blocksLaterPublishes(error!))
         this.#ensureRefusals().failed(packetId, topic, ticket, error!)
+      if (reason >= 0x80 && !isRefused) this.#abandonIfUntold(ticket, error!)
       if (error !== null && (isRefused || error instanceof QueueFull || this.#hasStoringPrefix(topic)))
         this.explain(packetId, error)
       if (error !== null || this.#services.events.messages) {
@@ -276,6 +269,12 @@ export class PublishAcks {
       this.#acks.settle(ticket, reason)
       if (this.#isBurstNew) this.#continueBurst()
     }
+  }
+
+  #abandonIfUntold(position: number, error: Error): void {
+    const isTold = this.#client.version === 5 && this.#client.session.state === 'open'
+    if (!isTold && position < (this.#abandoned?.position ?? Number.POSITIVE_INFINITY))
+      this.#abandoned = { position, error }
   }
 
   /** Every failure of a publish to a topic such as `$delayed/...` gets a reason string, whichever step failed. */
@@ -312,6 +311,7 @@ export class PublishAcks {
    */
   onPubrel(packetId: number): void {
     this.#recorded.delete(packetId)
+    this.qos2?.released(packetId)
     const known = this.#received.delete(packetId)
     if (this.#client.persistent) this.#releaseStored(packetId)
     else this.#writePubcomp(packetId, known)
@@ -390,6 +390,11 @@ export class PublishAcks {
     return this.refusals
   }
 
+  /** Whether an earlier failure may affect a new publish. It must then pass {@link refusalFor}. */
+  mayRefuse(packetId: number, topic: string): boolean {
+    return this.#abandoned !== null || this.refusals?.affects(packetId, topic) === true
+  }
+
   /** The position that the next publish gets in the order of the acknowledgements. */
   get nextPosition(): number {
     return this.#acks.nextTicket
@@ -397,6 +402,7 @@ export class PublishAcks {
 
   /** Returns an error if this publish must fail, so that it does not overtake the retry of a refused one. */
   refusalFor(packetId: number, topic: string, position: number): Error | null {
+    if (this.#abandoned !== null && this.#abandoned.position < position) return this.#abandoned.error
     return this.refusals?.errorFor(packetId, topic, position) ?? null
   }
 

@@ -34,10 +34,6 @@ export class TopicResolver {
     return view.topicAlias === 0 ? this.#find() : this.#resolveAlias()
   }
 
-  aliasedTopic(alias: number): string | undefined {
-    return this.#aliases?.get(alias)?.entry.topic
-  }
-
   #find(): TopicSlot | Violation {
     const last = this.#last
     if (last?.entry.alive && equalBytes(last.bytes, view.buffer, view.topicStart, view.topicEnd)) return last

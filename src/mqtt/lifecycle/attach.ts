@@ -8,7 +8,6 @@ import { sameStoredSettings } from '../../tenant/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
-import type { ReadControl } from '../connection/read-control.ts'
 import { refusedPacketIds } from '../inbound/refusal-store.ts'
 import type { Services } from '../services.ts'
 import type { Attachment, Refusal } from '../session/effects.ts'
@@ -34,6 +33,8 @@ export interface AttachOutcome extends Attachment {
   refusedPacketIds: readonly number[]
   /** True if the client is recorded as online. */
   hasPresence?: boolean
+  /** True if the will of an earlier connection has not been published yet. */
+  willPending?: boolean
 }
 
 export type AttachServices = Services<
@@ -134,7 +135,6 @@ const SETTINGS_UNKNOWN: Refusal = {
 export async function attach(
   services: AttachServices,
   client: AttachingClient,
-  reads: ReadControl,
   agreement: Agreement,
   packet: Connect,
 ): Promise<AttachOutcome | Refusal> {
@@ -186,7 +186,7 @@ export async function attach(
     else if (isTakeover) services.table.quotas.flush()
     const startedMs = services.clock.monotonic()
     if (!(await isLatest(services, client, agreement.clientId))) return TAKEN_OVER
-    return await attachSession(services, client, reads, { agreement, connect, hasPresence, startedMs, rights, access })
+    return await attachSession(services, client, { agreement, connect, hasPresence, startedMs, rights, access })
   } catch (error) {
     // These CONNECT failures are the client's fault and are not logged, because a client could fill the log by
     // reconnecting.
@@ -270,7 +270,6 @@ interface Attempt {
 async function attachSession(
   services: AttachServices,
   client: AttachingClient,
-  reads: ReadControl,
   attempt: Attempt,
 ): Promise<AttachOutcome | Refusal> {
   const { agreement, connect, hasPresence, startedMs } = attempt
@@ -322,9 +321,6 @@ async function attachSession(
   const waitedMs = services.clock.monotonic() - startedMs
   const attached: Attached = await services.inbox.attach({ left: closed.signal, waitedMs, ...request })
   client.abortOnClose(null)
-  // The client's "online" message must not overtake the "offline" will of its previous connection. Its CONNACK may.
-  if (attached.willPending)
-    void services.inbox.keepBehindWills(key, { reads, isConnected: () => client.session.state !== 'closed' })
   if (attached.sessionPresent || attached.ended !== null) persistentSessions.claim(-claimed)
   if (attached.ended !== null) {
     services.events.report('session.stopped', key.tenant, key.inbox, 0, { reason: 'clean-start' })
@@ -343,6 +339,7 @@ async function attachSession(
     isInherited,
     refusedPacketIds: isNewToUser ? [] : refusedPacketIds(attached),
     hasPresence,
+    willPending: attached.willPending === true,
     subscriptions: await keepAllowed(services, client, attached, access),
   }
 }

@@ -1,7 +1,7 @@
 import { currentLimits, NO_ENHANCED_AUTH, withSparkplugPermissions } from '../../auth/index.ts'
 import type { Slot } from '../../base/collections/slot-list.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { wallClock, within } from '../../base/time/clock.ts'
+import { wallClock } from '../../base/time/clock.ts'
 import type { InboxSubscription, SessionHandle } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
@@ -38,14 +38,11 @@ import { Arrival, type ArrivalServices, type Arriving } from './arrival.ts'
 import { type AttachingClient, type AttachServices, attach, needsPresence } from './attach.ts'
 import { applyCertificate, toAuthRequest } from './auth-request.ts'
 import { isForTenantState } from './exclusions.ts'
+import { ClosedPublisher, followEarlier, inputAfter } from './handover.ts'
 import { offlineReason } from './offline-reason.ts'
 import type { QueueLimitUpdates } from './queue-limit-updates.ts'
 
-/**
- * When a connection closes, some of its publishes may still be in flight. The client's next connection gets the session
- * once they have finished, or after this many ms.
- */
-export const SETTLE_MS = 1000
+export { SETTLE_MS } from './handover.ts'
 
 const NO_SUBSCRIPTIONS: readonly InboxSubscription[] = []
 
@@ -90,6 +87,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #quota: TenantQuotaUsage = NO_QUOTAS.of(this.#tenant)
   #owner: SessionHandle | null = null
   #persistent = false
+  #wasSuspended = false
   #hasPresence = false
   /** The user's limits that were last applied. */
   #limits: UserLimits | undefined = undefined
@@ -113,6 +111,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #abortOnClose: AbortController | null = null
   #released: Promise<void> | null = null
   #onReleased: (() => void) | null = null
+  /** Set from the close of an open session until its publishes have finished. */
+  #closed: ClosedPublisher | null = null
   /** The connection's place in admission control. Null once the client has arrived. */
   #arrival: Arrival | null
   /** Set while the input that closes the session waits for its turn: see {@link leave}. */
@@ -233,13 +233,13 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   get deadlineMs(): number {
     const session = this.#session
     if (this.#arrival?.isWaiting === true || this.#departure !== null) return Number.POSITIVE_INFINITY
-    return session.state === 'open' && this.#connection.paused ? session.identityUntilMs : session.deadlineMs
+    return session.state === 'open' && this.#connection.isBehind ? session.identityUntilMs : session.deadlineMs
   }
 
   markIdle(): void {
     const { output } = this.#connection
     // A paused connection stays in the sweep, which answers its pings.
-    if (output.queued || this.#connection.paused) return
+    if (output.queued || this.#connection.isBehind) return
     this.idleUntilMs = this.deadlineMs
     output.idleClient = this
   }
@@ -273,7 +273,24 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const departure = this.#departure!
     departure.item = this.#departure = null
     this.step(departure.input)
-    return this.#released ?? Promise.resolve()
+    // A queue that takes long must not hold up other departures.
+    return (this.isFinishing ? null : this.#released) ?? Promise.resolve()
+  }
+
+  /** True while the connection has closed, and publishes that it had read still wait. */
+  get isFinishing(): boolean {
+    return this.#session.state === 'closed' && this.#connection.isFinishing
+  }
+
+  /** After {@link disconnect} has resolved: resolves when the publishes that outlast the session have finished. */
+  get finished(): Promise<void> {
+    return this.#closed?.finished ?? Promise.resolve()
+  }
+
+  /** Drops the publishes that the closed connection has not routed yet. */
+  discardPublishes(): void {
+    this.#connection.dropInput()
+    this.#inbound?.discard()
   }
 
   get hasPendingRequests(): boolean {
@@ -346,13 +363,17 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   /** Feeds one input to the session and performs the resulting effects. */
   step(input: Input): void {
     // A takeover or a kick does not wait for the turn of a lost connection, and does not change why it ended.
+    if (input.type === 'end') this.#connection.endNow()
     if (this.#departure !== null && input.type === 'end') void this.depart()
     const session = this.#session
     this.idleUntilMs = 0
     const effects = session.step(input, this.#services.clock.monotonic())
     // Packets for a client are held back while this node cannot confirm that it still owns the client's session. On
     // close, drop them and send only the DISCONNECT, because another connection may own the session by now.
-    if (session.state === 'closed') this.#connection.output.discardSuspended()
+    if (session.state === 'closed' && this.#connection.output.suspended) {
+      this.#connection.output.discardSuspended()
+      this.#wasSuspended = true
+    }
     for (const effect of effects) {
       if (effect.type !== 'send') this.#perform(effect)
       else if (!this.#send(effect.packet) && session.state !== 'closed') {
@@ -361,7 +382,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     }
   }
 
-  /** Sets the callback that runs when the connection has closed and no longer owns the client's session. */
+  /** Sets the callback that runs when the connection has closed, no longer owns the session and has routed its publishes. */
   whenReleased(callback: () => void): void {
     this.#onReleased = callback
   }
@@ -442,12 +463,15 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   disconnect(reasonCode: number, reason: string, serverReference?: string): Promise<void> {
     const input = { type: 'end', reasonCode, reason } as const
     this.step(serverReference === undefined ? input : { serverReference, ...input })
+    if (inputAfter({ initiator: 'broker', reasonCode }) === 'expelled') this.discardPublishes()
+    this.#closed?.hurry()
     return this.#released ?? Promise.resolve()
   }
 
   fail(reasonCode: number, reason: string): void {
     this.#inbound?.endRun()
     this.#services.counters.malformed++
+    this.#connection.dropInput()
     this.step({ type: 'end', reasonCode, reason })
   }
 
@@ -597,7 +621,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       this.#will = { topic: will.topic, qos: will.qos, retain: will.retain }
     }
     const settings = this.#session.settings!
-    const attaching = attach(this.#services, this, this.#connection, agreement, packet)
+    const attaching = attach(this.#services, this, agreement, packet)
     this.#attaching = attaching
     pauseUntil(this.#connection, this, attaching, (outcome) => {
       if (this.#session.state === 'closed') return
@@ -607,6 +631,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       this.#hasPresence = outcome.hasPresence === true
       this.#resumed = outcome.subscriptions
       this.step({ type: 'attached', attachment: outcome })
+      if (this.#inbound !== null) followEarlier(this.#services, this, this.#connection, this.#inbound, outcome)
       this.#inbound?.inheritRefusals(outcome.refusedPacketIds)
       this.#subscriptionHandler?.enforceAclSince(generation)
       // The limits may have changed while the session was being opened.
@@ -634,32 +659,29 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   #close(effect: Close): void {
-    const unreadDisconnect = this.#endSocket(effect)
+    const connection = this.#connection
+    const inbound = this.#inbound
+    // Another connection may own a suspended session by now, and its will may have been published.
+    const input = this.#wasSuspended ? 'expelled' : inputAfter(effect)
+    // A client that has said DISCONNECT sees the close when all that it has sent has taken effect.
+    const lingers = this.#discardsWill(effect) || (effect.initiator === 'client' && inbound?.queue?.isEmpty === false)
+    connection.flushAll()
+    if (lingers) connection.linger()
+    else connection.end()
+    const unreadDisconnect = connection.readRest(input === 'routed', this.#willDelaySeconds !== null)
     if (this.#arrival?.isWaiting !== true) this.#reportClose(effect)
     this.#arrival?.end()
     if (this.#departure !== null) this.#departure.item = null
     this.#sender?.closing(effect)
-    this.#subscriptionHandler?.subscriptions.close()
-    this.#inbound?.close()
-    this.#connection.closed()
+    const subscriptions = this.#subscriptionHandler?.subscriptions
+    subscriptions?.close()
+    inbound?.queue?.close(subscriptions!.settled())
+    if (input === 'expelled') inbound?.discard()
+    const routed = connection.closed()
     this.#abortOnClose?.abort()
     this.#sender?.closed()
-    this.#released = this.#releaseSession(effect, unreadDisconnect)
-  }
-
-  /**
-   * Flushes and closes the client's socket. If the client has a will, resolves with true when the unread input contains
-   * a DISCONNECT that discards the will.
-   */
-  #endSocket(effect: Close): Promise<boolean> | null {
-    const connection = this.#connection
-    connection.flushAll()
-    if (this.#discardsWill(effect)) {
-      connection.linger()
-      return null
-    }
-    connection.end()
-    return this.#willDelaySeconds === null ? null : connection.findUnreadDisconnect()
+    if (inbound !== null) this.#closed = new ClosedPublisher(this.#services, this, inbound, routed)
+    this.#released = this.#releaseSession(effect, unreadDisconnect, lingers)
   }
 
   /**
@@ -693,7 +715,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#services.traffic.meter.addConnections(this.#tenant, -1)
   }
 
-  async #releaseSession(effect: Close, unreadDisconnect: Promise<boolean> | null): Promise<void> {
+  async #releaseSession(effect: Close, unreadDisconnect: Promise<boolean> | null, lingers: boolean): Promise<void> {
     const { clients, localClients } = this.#services
     if (this.#attaching !== null) {
       // The client disconnected while its connection was still being bound to its session. Wait for that to finish, so
@@ -704,22 +726,14 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
     this.#services.userConnections.release(this)
-    // Publishes that were read from this connection may still be in flight. Wait until they succeed or fail, and only
-    // then release the session to the client's next connection.
-    const settled = this.#inbound?.settled(SETTLE_MS) ?? null
-    if (settled !== null) await settled
-    // A will must not overtake a broadcast, as when a back end has announced "online" to its fleet.
-    const hasWill = this.#willDelaySeconds !== null && !effect.detach.discardWill && this.#inbound !== null
-    const broadcasts = hasWill ? this.#services.router.lanes.flushed(this.#tenant, this.#clientId) : null
-    if (broadcasts !== null) await broadcasts
-    // Another node may publish the will. Sparkplug needs order across topics, so an NDEATH must not overtake the data.
-    const isOrdered = this.#willDelaySeconds !== null && this.#session.settings!.sparkplugAware && this.hasForwarded
-    if (isOrdered && clients.flushed) await within(this.#services.clock, SETTLE_MS, clients.flushed())
+    const released = this.#closed?.beforeRelease(this.#willDelaySeconds !== null && !effect.detach.discardWill)
+    if (released) await released
     if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect)
-    if (this.#discardsWill(effect)) this.#connection.end()
+    if (lingers) this.#connection.end()
     if (this.#session.agreement !== null) localClients.release(this.#tenant, this.#clientId, this)
     clients.release(this)
-    this.#onReleased?.()
+    if (this.#closed?.finished) void this.#closed.finished.then(this.#onReleased)
+    else this.#onReleased?.()
   }
 
   /**

@@ -13,6 +13,8 @@ export class Counters implements MetricSource {
   keepAliveTimeouts = 0
   /** Payload bytes of QoS 1 and 2 publishes whose outcome is not known yet. */
   pendingPublishBytes = 0
+  /** The input that paused connections have read ahead. */
+  readAheadBytes = 0
   /** The monotonic time at which a sporadic publish last arrived while another publish was pending. */
   overlapMs = Number.NEGATIVE_INFINITY
   turnDeferrals = 0

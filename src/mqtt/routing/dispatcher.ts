@@ -22,14 +22,13 @@ import {
   type PublishContext,
   type Published,
 } from './publish-completion.ts'
-import type { PublisherLanes } from './publisher-lanes.ts'
 import type { Retainer } from './retainer.ts'
 import type { Receiver } from './rows.ts'
+import type { SessionBroadcasts } from './session-broadcasts.ts'
 import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
 import { TenantBackpressure } from './tenant-backpressure.ts'
 import type { Topics } from './topics.ts'
 
-const WAIT: PublishContext = { whenFull: 'wait' }
 const NO_RECEIVERS: readonly Receiver[] = []
 
 export interface DispatcherParts extends SessionReceiverParts {
@@ -58,7 +57,7 @@ interface Stage {
   readonly retainer: Retainer
   readonly limits: CurrentLimits
   readonly liveBarrier: LiveBarrier
-  readonly lanes: PublisherLanes
+  readonly broadcasts: SessionBroadcasts
 }
 
 interface Redelivery {
@@ -139,32 +138,20 @@ export class Dispatcher {
 
   /** Reserves storage for messages that are delivered later, and applies backpressure. Returns a function that ends both. */
   reserve(tenant: TenantId, messages: readonly Keyed[], input: Message, completion: PublishCompletion): () => void {
-    const { mustPause, release } = this.#reserveQuotas(tenant, messages, completion)
-    const heldBytes = messages.reduce((sum, { message }) => sum + messageBytes(message), messageBytes(input))
-    const ended = completion.storing(tenant, Math.max(1, messages.length), heldBytes, mustPause)
-    return () => {
-      release()
-      // Reads resume only after the caller's deliveries have taken over the reservation.
-      queueMicrotask(ended)
-    }
-  }
-
-  #reserveQuotas(
-    tenant: TenantId,
-    messages: readonly Keyed[],
-    { fits }: PublishCompletion,
-  ): { mustPause: boolean; release(): void } {
     const { totals } = this.#parts.table.quotas.of(tenant)
     const shares = this.#receivers.flatMap(({ storage }) => {
-      if (storage === undefined || !fits?.[storage.quota]) return []
+      if (storage === undefined || !completion.fits?.[storage.quota]) return []
       return [{ total: totals[storage.quota], bytes: this.#limitedBytes(tenant, storage, messages) }]
     })
     let mustPause = false
     for (const { total, bytes } of shares) mustPause = total.reserve(bytes) || mustPause
-    const release = () => {
+    const heldBytes = messages.reduce((sum, { message }) => sum + messageBytes(message), messageBytes(input))
+    const ended = completion.storing(tenant, Math.max(1, messages.length), heldBytes, mustPause)
+    return () => {
       for (const { total, bytes } of shares) total.reserve(-bytes)
+      // Reads resume only after the caller's deliveries have taken over the reservation.
+      queueMicrotask(ended)
     }
-    return { mustPause, release }
   }
 
   /** Returns the bytes that the messages add to a receiver's quota, or 0 if that is unlimited. */
@@ -229,74 +216,6 @@ export class Dispatcher {
 
   /** @param skipsQueues true if the message exceeds a fan-out limit, and its publisher cannot be refused */
   #deliver(
-    tenant: TenantId,
-    publication: Publication,
-    entry: TopicEntry,
-    completion: PublishCompletion,
-    mayRetain: boolean,
-    skipsQueues: boolean,
-  ): void {
-    if (this.#stage.lanes.isBusy(tenant, publication.publisher, publication.topic))
-      this.#deliverLater(tenant, publication.message(), entry, completion, mayRetain, skipsQueues)
-    else this.#deliverNow(tenant, publication, entry, completion, mayRetain, skipsQueues)
-  }
-
-  /** Holds a message behind its publisher's broadcast. It keeps its space in the quotas, and is matched again later. */
-  #deliverLater(
-    tenant: TenantId,
-    message: Message,
-    entry: TopicEntry,
-    completion: PublishCompletion,
-    mayRetain: boolean,
-    skipsQueues: boolean,
-  ): void {
-    const { dedup, retainAdmitted } = completion
-    const settle = completion.holding(messageBytes(message))
-    const { release } = this.#reserveQuotas(tenant, [{ message, dedup }], completion)
-    const isRetained = message.retain && mayRetain && retainAdmitted !== null
-    const releaseRetained = isRetained ? this.#stage.retainer.hold(tenant, [message], retainAdmitted) : null
-    // An acknowledgement that does not wait must still say whether the topic has subscribers.
-    if (!completion.waits && !this.#topics.fanout(entry).empty) completion.matched++
-    const end = (failure: Error | null) => {
-      release()
-      releaseRetained?.()
-      const error = failure ?? this.#topics.deletion(tenant)
-      if (error === null) {
-        const publication = this.#load(message)
-        completion.dedup = dedup
-        this.#deliverNow(
-          tenant,
-          publication,
-          this.#topics.match(tenant, message.topic),
-          completion,
-          mayRetain,
-          skipsQueues,
-        )
-        this.#spare = publication
-      }
-      settle(error)
-    }
-    const fullQueue = () => this.#fullQueue(tenant, message, completion)
-    this.#stage.lanes.wait(tenant, { message, mayFail: completion.waits && message.qos > 0, fullQueue, end })
-  }
-
-  /** Repeats the check for full queues. The quotas are not checked again, because the message has reserved its space. */
-  #fullQueue(tenant: TenantId, message: Message, { context, hasPublisher, fits }: PublishCompletion): QueueFull | null {
-    if (!hasPublisher || !this.#parts.inbox.fullQueues.watches(tenant)) return null
-    // Only a connection's messages wait for space.
-    const own = Object.assign({}, context, context.source === undefined && context.dedup === undefined ? {} : WAIT)
-    const probe = new PublishCompletion(this.backlog, 'none', () => {}, own)
-    probe.fits = fits
-    const publication = this.#load(message)
-    const refusal = this.#refusal(tenant, publication, this.#topics.match(tenant, message.topic), probe)
-    this.#spare = publication
-    // A client must not wait for its own queue, because its acknowledgements may be unread behind its publishes.
-    if (!(refusal instanceof QueueFull) || (refusal.wait !== null && refusal.owner === message.publisher)) return null
-    // Another output of the same publish may have been delivered.
-    return Object.assign(refusal, { isUndelivered: false })
-  }
-
-  #deliverNow(
     tenant: TenantId,
     publication: Publication,
     entry: TopicEntry,

@@ -4,18 +4,20 @@ import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainReservation } from '../../retain/index.ts'
 import type { BackpressureReason } from '../connection/backpressure.ts'
+import type { Wait } from './publisher-queue.ts'
 import type { ReadResult, StoredSizes } from './retain-admission.ts'
+import type { Ruling } from './rows.ts'
+import type { Broadcast } from './session-broadcasts.ts'
 import type { TenantBackpressure } from './tenant-backpressure.ts'
 
 /** Receives the outcome of a publish. `matched` is the number of receivers. */
 export type Published = (error: Error | null, matched: number) => void
 
 /**
- * A promise if the publish stage must read the store before it can admit a message. It has then delivered nothing and
- * reported no outcome. The origin holds back its later messages, and passes the same message and context again once the
- * promise has resolved. It never rejects.
+ * Set if the publish stage cannot admit a message yet: it must read the store, or the topic has a broadcast. It has then
+ * delivered nothing and reported no outcome. The publisher's queue passes the same message and context again later.
  */
-export type Deferral = Promise<void> | null
+export type Deferral = Wait | null
 
 /**
  * Lets the broker slow down a publisher's connection (backpressure). The connection is notified when each of its
@@ -65,6 +67,14 @@ export interface PublishContext extends ReadResult {
   whenFull?: WhenFull
   /** Called by `Router.publish` when the message has been handed to its receivers, unless it has failed by then. */
   routed?: (() => void) | undefined
+  /** Names the publisher's queue for `Router.publish`. By default that is the message's publisher, or else its topic. */
+  queue?: string | undefined
+  /** Its number among the queued publishes of this process. Absent if it has not been queued. */
+  arrival?: number
+  /** The broadcast that the message may join. The stage sets it if the message begins one. */
+  broadcast?: Broadcast | null
+  /** What the rules made of a message that is passed again, so that they run and count once. */
+  ruled?: { ruling: Ruling; expirySeconds: number } | undefined
 }
 
 /** The quotas on stored bytes that the publisher's node enforces. */
@@ -172,19 +182,23 @@ export class PublishCompletion {
   }
 
   /**
-   * Registers a delivery that may take seconds: a broadcast, or a message behind one. Unlike {@link storing}, it does not
-   * count as its tenant's backlog, which would pause the reads of a back end that must acknowledge the replies.
+   * Registers a broadcast, which may take seconds. The acknowledgement follows it, whatever the durability. Unlike
+   * {@link storing}, it does not count as its tenant's backlog, which would pause the reads of a back end that must
+   * acknowledge the replies.
    * @returns a function to call once, with the outcome
    */
   holding(bytes: number): (error: Error | null) => boolean {
     const settle = this.expect()
     const { source } = this.context
-    if (this.waits || source === undefined) return settle
+    if (this.waits || source === undefined || this.#open === 0) return settle
     const size = 1 + (bytes >> 10)
+    this.#open++
     source.requestBegan(size)
     return (error) => {
       source.requestEnded(size)
-      return settle(error)
+      const isAwaited = settle(error)
+      this.close()
+      return isAwaited
     }
   }
 

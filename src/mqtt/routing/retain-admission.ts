@@ -1,5 +1,6 @@
 import { setBounded } from '../../base/collections/bounded-map.ts'
 import { type BrokerError, errorMessage } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { MessageBarred } from '../../model/refusals.ts'
@@ -8,6 +9,8 @@ import { type Retain, RetainFull, type RetainStats, retainedBytes } from '../../
 import type { SettingsSource } from '../../tenant/index.ts'
 
 const TENANTS_MAX = 65_536
+/** A size that was read ahead is used for this many ms, in which another node may have deleted its topic. */
+const AHEAD_MS_MAX = 1_000
 
 /** The bytes that topics take in the store, by topic. A topic that is absent counts as new. */
 export type StoredSizes = ReadonlyMap<string, number>
@@ -15,6 +18,16 @@ export type StoredSizes = ReadonlyMap<string, number>
 /** Carries the result of a read from one attempt of a publish to the next. */
 export interface ReadResult {
   storedSizes?: StoredSizes | BrokerError | undefined
+  ahead?: SizeAhead | undefined
+}
+
+/** The read of a topic's size for a message that waits in its queue. */
+interface SizeAhead {
+  readonly ended: Promise<void>
+  readonly beganMs: number
+  readonly deletions: number
+  /** Null during the read. It is empty after a failure. */
+  sizes: StoredSizes | null
 }
 
 interface Ledger {
@@ -24,6 +37,9 @@ interface Ledger {
   readonly pending: RetainStats
   /** Resolves when the writes that are now in flight have ended. */
   writes: Promise<unknown>
+  /** The reads in flight, and the deletions that this process has begun. */
+  reads: number
+  deletions: number
 }
 
 const ALL_NEW: StoredSizes = new Map()
@@ -32,15 +48,17 @@ const ALL_NEW: StoredSizes = new Map()
  * Decides whether retained messages fit their tenant's quotas, before any subscriber has them. The store then takes an
  * admitted message without a check of its own.
  *
- * Only the store knows the usage, and whether a message replaces another. A message that is small for the free space is
- * admitted immediately, and any other after a read.
+ * Only the store knows the usage, and whether a message replaces another. A message is admitted immediately if it
+ * fits the free space, and those in flight take only a small part of the quota. Any other waits for a read.
  */
 export class RetainAdmission {
   readonly #retain: Pick<Retain, 'usage' | 'get'>
   readonly #settings: Pick<SettingsSource, 'of'>
+  readonly #clock: Pick<Clock, 'monotonic'>
   readonly #ledgers = new Map<TenantId, Ledger>()
 
-  constructor(retain: Pick<Retain, 'usage' | 'get'>, settings: Pick<SettingsSource, 'of'>) {
+  constructor(retain: Pick<Retain, 'usage' | 'get'>, settings: Pick<SettingsSource, 'of'>, clock: Pick<Clock, 'monotonic'>) {
+    this.#clock = clock
     this.#retain = retain
     this.#settings = settings
   }
@@ -56,7 +74,12 @@ export class RetainAdmission {
     if (storedSizes !== undefined) return this.#excess(tenant, messages, storedSizes) ?? storedSizes
     if (this.#exceeded(tenant, messages, ALL_NEW, thresholds.uncheckedQuotaPart) === null) return ALL_NEW
     crossed('uncheckedQuotaPart')
-    return this.#read(tenant, messages).then(
+    const { ahead } = read
+    if (ahead?.sizes === null) return ahead.ended
+    read.ahead = undefined
+    const sizes = ahead !== undefined && this.#isCurrent(tenant, ahead) ? ahead.sizes : null
+    if (sizes !== null && this.#exceeded(tenant, messages, sizes, thresholds.uncheckedQuotaPart) === null) return sizes
+    return this.#counted(tenant, this.#read(tenant, messages)).then(
       (sizes) => {
         read.storedSizes = sizes
       },
@@ -64,6 +87,32 @@ export class RetainAdmission {
         read.storedSizes = new MessageBarred(`the quota of retained messages cannot be read (${errorMessage(error)})`)
       },
     )
+  }
+
+  /**
+   * Reads the size of a queued message's topic, if the tenant's messages are waiting for such reads. A publisher's
+   * updates then share their round trips.
+   */
+  readAhead(tenant: TenantId, message: Message, read: ReadResult): void {
+    const ledger = this.#ledgers.get(tenant)
+    if (ledger === undefined || ledger.reads === 0) return
+    const ended = this.#counted(tenant, this.#sizesOf(tenant, [message]))
+      .catch(() => ALL_NEW)
+      .then((sizes) => {
+        ahead.sizes = sizes
+      })
+    const ahead: SizeAhead = { ended, beganMs: this.#clock.monotonic(), deletions: ledger.deletions, sizes: null }
+    read.ahead = ahead
+  }
+
+  #isCurrent(tenant: TenantId, { beganMs, deletions }: SizeAhead): boolean {
+    return deletions === this.#ledgerOf(tenant).deletions && this.#clock.monotonic() - beganMs < AHEAD_MS_MAX
+  }
+
+  #counted(tenant: TenantId, read: Promise<StoredSizes>): Promise<StoredSizes> {
+    const ledger = this.#ledgerOf(tenant)
+    ledger.reads++
+    return read.finally(() => ledger.reads--)
   }
 
   /** Counts admitted messages as in flight. Returns a function that ends that. */
@@ -79,8 +128,9 @@ export class RetainAdmission {
   }
 
   /** Registers a write of any origin. Returns the function to call when it has ended. */
-  writing(tenant: TenantId): () => void {
+  writing(tenant: TenantId, isDeletion = false): () => void {
     const ledger = this.#ledgerOf(tenant)
+    if (isDeletion) ledger.deletions++
     const earlier = ledger.writes
     let ended = (): void => {}
     ledger.writes = new Promise((resolve) => {
@@ -104,13 +154,17 @@ export class RetainAdmission {
   }
 
   async #readOnce(tenant: TenantId, messages: readonly Message[]): Promise<StoredSizes> {
+    const usage = this.#retain.usage(tenant).then((used) => this.note(tenant, used))
+    const [sizes] = await Promise.all([this.#sizesOf(tenant, messages), usage])
+    return sizes
+  }
+
+  async #sizesOf(tenant: TenantId, messages: readonly Message[]): Promise<StoredSizes> {
     const sizeOf = async ({ topic }: Message): Promise<[string, number]> => [
       topic,
       retainedBytes(tenant, await this.#retain.get(tenant, topic)),
     ]
-    const usage = this.#retain.usage(tenant).then((used) => this.note(tenant, used))
-    const [sizes] = await Promise.all([Promise.all(messages.map(sizeOf)), usage])
-    return new Map(sizes)
+    return new Map(await Promise.all(messages.map(sizeOf)))
   }
 
   #excess(tenant: TenantId, messages: readonly Message[], stored: StoredSizes): RetainFull | null {
@@ -119,7 +173,7 @@ export class RetainAdmission {
     return of && new RetainFull(tenant, of, of === 'topics' ? retainTopicsMax : retainBytesMax)
   }
 
-  /** Returns the quota of whose free space the messages and those in flight would take more than `part`, if any. */
+  /** Returns the quota of which the messages and those in flight would take more than is free, or more than `part`. */
   #exceeded(
     tenant: TenantId,
     messages: readonly Message[],
@@ -129,14 +183,14 @@ export class RetainAdmission {
     const { retainTopicsMax, retainBytesMax } = this.#settings.of(tenant)
     const { used, pending } = this.#ledgerOf(tenant)
     const { topics, bytes } = growthOf(tenant, messages, stored)
-    if (topics > 0 && pending.topics + topics > part * (retainTopicsMax - used.topics)) return 'topics'
-    return bytes > 0 && pending.bytes + bytes > part * (retainBytesMax - used.bytes) ? 'bytes' : null
+    if (topics > 0 && pending.topics + topics > Math.min(part * retainTopicsMax, retainTopicsMax - used.topics)) return 'topics'
+    return bytes > 0 && pending.bytes + bytes > Math.min(part * retainBytesMax, retainBytesMax - used.bytes) ? 'bytes' : null
   }
 
   #ledgerOf(tenant: TenantId): Ledger {
     let ledger = this.#ledgers.get(tenant)
     if (ledger === undefined) {
-      ledger = { used: { topics: 0, bytes: 0 }, pending: { topics: 0, bytes: 0 }, writes: Promise.resolve() }
+      ledger = { used: { topics: 0, bytes: 0 }, pending: { topics: 0, bytes: 0 }, writes: Promise.resolve(), reads: 0, deletions: 0 }
       setBounded(this.#ledgers, tenant, ledger, TENANTS_MAX)
     }
     return ledger

@@ -14,7 +14,8 @@ import type { QuotaIndex, SettingsSource } from '../../tenant/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import { retainExcess } from './fanout-limits.ts'
 import type { Deferral, PublishCompletion } from './publish-completion.ts'
-import { RetainAdmission, type StoredSizes } from './retain-admission.ts'
+import { Wait } from './publisher-queue.ts'
+import { type ReadResult, RetainAdmission, type StoredSizes } from './retain-admission.ts'
 
 /** `setReliably` makes this many attempts, with this pause between them. */
 const ATTEMPTS_MAX = 30
@@ -26,7 +27,7 @@ const RETRY_MS = 1_000
 const HEADROOM = 10_000
 
 interface RetainerParts {
-  clock: Pick<Clock, 'after'>
+  clock: Pick<Clock, 'after' | 'monotonic'>
   retain: Retain
   settings: SettingsSource
   traffic: TenantTraffic
@@ -44,7 +45,7 @@ export class Retainer {
 
   constructor(parts: RetainerParts) {
     this.#parts = parts
-    this.#admission = new RetainAdmission(parts.retain, parts.settings)
+    this.#admission = new RetainAdmission(parts.retain, parts.settings, parts.clock)
   }
 
   /**
@@ -56,13 +57,18 @@ export class Retainer {
     const stored = messages.find(({ payload }) => payload.length > 0)
     const denied = stored && retainExcess(this.#parts.quotas.of(tenant), stored.payload.length)
     const decision = denied ?? this.#admission.decide(tenant, messages, completion.context)
-    if (decision instanceof Promise) return decision
+    if (decision instanceof Promise) return Wait.for('storage-quota', decision)
     if (decision instanceof Error) {
       this.reportFailed(tenant, stored ?? messages[0]!, decision)
       return decision
     }
     completion.retainAdmitted = decision
     return null
+  }
+
+  /** See {@link RetainAdmission.readAhead}. */
+  readAhead(tenant: TenantId, message: Message, read: ReadResult): void {
+    this.#admission.readAhead(tenant, message, read)
   }
 
   /** Keeps the space of admitted messages that are stored later. Returns a function that frees it. */
@@ -108,7 +114,7 @@ export class Retainer {
     const { retainTopicsMax: topicsMax, retainBytesMax: bytesMax } = settings.of(tenant)
     const isAdmitted = admitted !== null
     let release = admitted && this.hold(tenant, [message], admitted)
-    const ended = this.#admission.writing(tenant)
+    const ended = this.#admission.writing(tenant, bytes === 0)
     // The reservation ends when the usage includes the message, which can be before the write is acknowledged.
     const counted = (usage: RetainStats): void => {
       this.#admission.note(tenant, usage)

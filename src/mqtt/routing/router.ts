@@ -15,7 +15,7 @@ import type { ClientAuth } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink } from '../../base/metrics.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { shiftTimestamp } from '../../base/time/hlc.ts'
+import { type HybridClock, shiftTimestamp } from '../../base/time/hlc.ts'
 import { countStored, type TopicEntry } from '../../dist/index.ts'
 import { WriteWindow } from '../../kv/flow/write-window.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -29,11 +29,13 @@ import { REASON } from '../codec/index.ts'
 import type { TrafficMeter } from '../metrics/traffic-meter.ts'
 import { LiveBarrier, type LiveBarrierCluster } from '../outbound/live-barrier.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
+import { CallQueues } from './call-queues.ts'
+import { CalledPublish } from './called-publish.ts'
 import { CurrentLimits, type CurrentLimitsParts } from './current-limits.ts'
-import { DeferredPublishes } from './deferred-publishes.ts'
 import { deliverLocal } from './deliver.ts'
 import { Dispatcher, type DispatcherParts, type MessageTap } from './dispatcher.ts'
 import type { Fanout } from './fanout.ts'
+import { Handovers } from './handovers.ts'
 import { SURPLUS_LIMIT } from './heavy-publishes.ts'
 import { ORIGINS, type Origin, type OriginName } from './origins.ts'
 import { asOrdinary, ownerOf } from './owned-prefixes.ts'
@@ -47,11 +49,13 @@ import {
   type Published,
   type Source,
 } from './publish-completion.ts'
-import { PublisherLanes } from './publisher-lanes.ts'
+import { Wait } from './publisher-queue.ts'
+import type { QueueStage } from './queued-publish.ts'
 import { Retainer } from './retainer.ts'
 import type { ReservedPrefix, Sent, StoringPrefix } from './rows.ts'
 import { RuleRunner, type RuleRunnerParts } from './rule-runner.ts'
 import { RulingRouter } from './ruling-router.ts'
+import { SessionBroadcasts } from './session-broadcasts.ts'
 import type { TopicSlot } from './topic-cache.ts'
 import { Topics } from './topics.ts'
 
@@ -66,6 +70,8 @@ export interface RouterParts
   auth?: Pick<ClientAuth, 'mayPublishWill' | 'offlineLimits'> | undefined
   /** The time that the cluster's nodes share. Message timestamps are corrected when it jumps. */
   clock: Clock
+  /** Gives a message that has waited its new timestamp. Without it, the message keeps that of its arrival. */
+  hlc?: HybridClock
   /** Whether this node refuses clients because it is slow. Default: never. */
   isEvicted?(): boolean
 }
@@ -87,7 +93,10 @@ export class Router {
   readonly retainer: Retainer
   readonly limits: CurrentLimits
   readonly liveBarrier: LiveBarrier
-  readonly lanes = new PublisherLanes((tenant, message, done) => this.awaitTurn(tenant, message, done))
+  readonly broadcasts: SessionBroadcasts
+  readonly calls = new CallQueues()
+  readonly handovers: Handovers
+  readonly queueStage: QueueStage
   /** Checks a message that a rule made against the tenant's settings. */
   readonly checkRuled: RuleRunner['check']
   readonly #parts: RouterParts
@@ -95,7 +104,8 @@ export class Router {
   readonly #heavy: WriteWindow
   readonly #dispatcher: Dispatcher
   readonly #rulings: RulingRouter
-  readonly #deferred = new DeferredPublishes((tenant, message, done) => this.awaitTurn(tenant, message, done))
+  /** The name of the queue of the batch that is being admitted. It is empty before the batch's first message. */
+  #batchQueue: string | null = null
 
   constructor(parts: RouterParts) {
     this.#parts = parts
@@ -109,6 +119,10 @@ export class Router {
     this.checkRuled = this.#rules.check
     this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
     this.liveBarrier = new LiveBarrier(parts.clock, parts.cluster)
+    this.broadcasts = new SessionBroadcasts(parts)
+    const { clock, hlc, events, table } = parts
+    this.handovers = new Handovers(clock, parts.cluster, (tenant, clientId) => this.calls.hold(tenant, clientId))
+    this.queueStage = { router: this, clock, hlc, events, quotas: table.quotas, arrivals: 0 }
     this.#dispatcher = new Dispatcher(parts, this, this.#heavy)
     this.#rulings = new RulingRouter(this.#rules, this.#dispatcher, this)
   }
@@ -169,10 +183,7 @@ export class Router {
     }
     if (rates === 'refuse') {
       const spent = use.spent(publishRates(message.retain))
-      if (spent !== null)
-        return done(
-          new BrokerError('QUOTA_EXCEEDED', `tenant "${tenant}" has exceeded its quota ${spent}; retry later`),
-        )
+      if (spent !== null) return done(use.refusal(spent))
       const bytes = packetBytes(message)
       use.receive(1, bytes)
       this.#parts.traffic.of(tenant).receive(tenant, message.qos, 1, bytes)
@@ -180,9 +191,14 @@ export class Router {
     done(null)
   }
 
-  /** See `TenantQuotaUsage.asBatch`. */
+  /** Runs `admit`, whose messages share one queue. See also `TenantQuotaUsage.asBatch`. */
   asBatch<Result>(tenant: TenantId, admit: () => Result): Result {
-    return this.#parts.table.quotas.of(tenant).asBatch(admit)
+    this.#batchQueue = ''
+    try {
+      return this.#parts.table.quotas.of(tenant).asBatch(admit)
+    } finally {
+      this.#batchQueue = null
+    }
   }
 
   #awaitRates(tenant: TenantId, messages: readonly Message[], done: (error: Error | null) => void): void {
@@ -221,19 +237,21 @@ export class Router {
   }
 
   /**
-   * Like {@link awaitMatchLease}, but a heavy message also waits for its turn. A caller must send all messages
-   * whose order matters through this method, because any other can overtake them.
+   * Returns the turn that a message must wait for, or null. A heavy one waits while the node or its tenant is busy.
+   * @param takesTime true if any message waits once this event loop turn's time is used up
    */
-  awaitTurn(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
-    this.awaitMatchLease(tenant, message, (error) => this.#inTurn(tenant, message, () => done(error)))
-  }
-
-  /** Calls `run` synchronously, unless the message is behind others, or is heavy while the node or its tenant is busy. */
-  #inTurn(tenant: TenantId, { topic }: Message, run: () => void): void {
+  turn(tenant: TenantId, topic: string, takesTime = false): Wait | null {
     const { scheduler } = this.#parts
     scheduler.begin()
-    const isBusy = scheduler.exhausted() || this.#heavy.isFull(tenant)
-    if (this.#heavy.hasWaiting(tenant) || (isBusy && this.#isHeavy(tenant, topic))) this.#heavy.wait(tenant, run)
+    const isExhausted = scheduler.exhausted()
+    if ((isExhausted || this.#heavy.isFull(tenant) || this.#heavy.hasWaiting(tenant)) && this.#isHeavy(tenant, topic))
+      return new Wait('heavy-publish', (resume) => this.#heavy.wait(tenant, resume))
+    return isExhausted && takesTime ? new Wait(null, (resume) => scheduler.add('live', { tenant, resume })) : null
+  }
+
+  /** Calls `run` in the message's turn, and after the tenant's messages that wait for theirs. */
+  #inTurn(tenant: TenantId, { topic }: Message, run: () => void): void {
+    if (this.#heavy.hasWaiting(tenant) || this.turn(tenant, topic) !== null) this.#heavy.wait(tenant, run)
     else run()
   }
 
@@ -285,41 +303,36 @@ export class Router {
     return clock.now() - clock.monotonic()
   }
 
-  /** Waits for the match lease if the message needs it, and then calls {@link pass}. Resolves to the number of receivers. */
+  /** Takes a message through its publisher's queue to {@link pass}. Resolves to the number of receivers. */
   publish(name: OriginName, tenant: TenantId, message: Message, context: PublishContext = {}): Promise<number> {
     return new Promise((resolve, reject) => {
-      let hasFailed = false
-      const done: Published = (error, matched) => {
-        hasFailed = error !== null
-        if (error === null) resolve(matched)
-        else reject(error)
-      }
+      const origin = ORIGINS[name]
       const kind = this.topics.activePrefix(tenant, message.topic)?.kind
-      if (kind === 'storing' && ORIGINS[name].prefixes !== 'ignore')
-        return void this.pass(name, tenant, message, context, done)
-      const refusal = () => this.#refuseIfEvicted(ORIGINS[name], tenant, message, kind !== 'reserved')
-      const pass = (error: Error | null) => {
-        const failure = error ?? refusal()
-        const attempt = () => {
-          const deferral = this.pass(name, tenant, message, context, done)
-          if (!hasFailed && !deferral) context.routed?.()
-          return deferral
-        }
-        if (failure !== null) reject(failure)
-        // A message that cannot be refused is never deferred.
-        else if (!ORIGINS[name].isRefusable) void attempt()
-        else this.#deferred.pass({ tenant, message, context, pass: attempt, fail: reject })
-      }
+      const isMatched = kind !== 'storing' || origin.prefixes === 'ignore'
+      const refusal = () => (isMatched ? this.#refuseIfEvicted(origin, tenant, message, kind !== 'reserved') : null)
       // The first check keeps the node from requesting a match lease. The second covers an eviction during the wait.
       const refused = refusal()
       if (refused !== null) return reject(refused)
-      // A node that is starting gets a moment to receive the rules. A client has had it before its CONNACK.
-      const arrival = kind === 'reserved' ? null : this.#parts.metadata?.arrival()
-      if (arrival) void arrival.then(() => this.awaitTurn(tenant, message, pass))
-      // `admit` has waited for its turn already, and the rates must be charged before it releases the next message.
-      else if (ORIGINS[name].rates === 'wait' && this.hasRates(tenant)) this.awaitMatchLease(tenant, message, pass)
-      else this.awaitTurn(tenant, message, pass)
+      const call = new CalledPublish(this.queueStage, name, tenant, message, context, {
+        done: (error, matched) => (error === null ? resolve(matched) : reject(error)),
+        refusal,
+        // A client has had that moment before its CONNACK.
+        rulesArrival: kind === 'reserved' || !isMatched ? null : (this.#parts.metadata?.arrival() ?? null),
+        hadTurn: origin.rates === 'wait' && this.hasRates(tenant),
+      })
+      this.calls.push(tenant, context.queue ?? this.#queueOf(name, message, context), call)
     })
+  }
+
+  /** The broker's own messages, and calls without a client id, have many senders. They keep their order by topic. */
+  #queueOf(name: OriginName, { publisher, topic }: Message, { arrival }: PublishContext): string {
+    if (name === 'api' && this.#batchQueue !== null) return (this.#batchQueue ||= publisher || `\0\0${arrival}`)
+    return publisher || `\0${topic}`
+  }
+
+  /** Resolves when no call waits and no broadcast runs. An orderly stop waits for that. */
+  async finished(): Promise<void> {
+    for (let work; (work = this.calls.idle() ?? this.broadcasts.progress()); ) await work
   }
 
   /**
@@ -371,6 +384,8 @@ export class Router {
     if (mayHaveRules && this.#rules.applies(tenant, input.topic))
       return this.#rulings.pass(origin, tenant, messageOf(input), context, done)
 
+    const obstacle = this.broadcasts.obstacle(tenant, input.topic, context)
+    if (obstacle !== null) return obstacle
     const owner = ownerOf(prefix)
     const isOwn = owner?.origin === name
     const message = owner === undefined || isOwn ? input : asOrdinary(prefix, messageOf(input))
@@ -418,6 +433,8 @@ export class Router {
     context: PublishContext,
     done: Published,
   ): Deferral {
+    const obstacle = this.broadcasts.obstacle(tenant, packet.topic, context)
+    if (obstacle !== null) return obstacle
     const completion = this.#dispatcher.begin(ORIGINS.client, tenant, packet, context, done)
     const deferral = this.#dispatcher.route(tenant, packet, entry, completion, true)
     if (deferral === null) completion.close()
@@ -426,7 +443,7 @@ export class Router {
 
   /**
    * Replaces {@link pass} for a message without RETAIN on a plain topic, if no delivery has to be waited for. The caller
-   * has checked that the publisher's lane is not busy.
+   * has checked that the publisher's queue is empty.
    */
   shortcut(tenant: TenantId, publication: Publication, fanout: Fanout): void {
     this.observeShortcut(tenant, publication.topic, publication)

@@ -17,14 +17,17 @@ import {
   type PublishContext,
   type Published,
 } from './publish-completion.ts'
+import { Wait } from './publisher-queue.ts'
 import type { Retainer } from './retainer.ts'
 import type { Output, Problem, Ruling } from './rows.ts'
 import type { RuleRunner } from './rule-runner.ts'
+import type { SessionBroadcasts } from './session-broadcasts.ts'
 import type { Topics } from './topics.ts'
 
 interface Stage {
   readonly topics: Topics
   readonly retainer: Retainer
+  readonly broadcasts: Pick<SessionBroadcasts, 'obstacle'>
   barred(origin: Origin, tenant: TenantId, input: Message, topic: string): Error | null
   awaitMatchLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void
 }
@@ -35,7 +38,8 @@ interface Result extends Keyed {
   skipsQueues: boolean
 }
 
-const OVERFILL: PublishContext = { whenFull: 'overfill' }
+/** Held outputs are routed after their input has left its queue, so they can wait for nothing. */
+const RELEASED: PublishContext = { whenFull: 'overfill', broadcast: null }
 
 export class RulingRouter {
   readonly #rules: RuleRunner
@@ -43,8 +47,6 @@ export class RulingRouter {
   readonly #topics: Topics
   readonly #retainer: Retainer
   readonly #stage: Stage
-  /** The rulings of the publishes that are deferred or may have to wait for a queue, so that their rules run and count once. */
-  readonly #waiting = new WeakMap<PublishContext, Ruling>()
 
   constructor(rules: RuleRunner, dispatcher: Dispatcher, stage: Stage) {
     this.#rules = rules
@@ -56,12 +58,10 @@ export class RulingRouter {
 
   /** Routes what the rules make of a message. All results share one acknowledgement, and meet no further rule. */
   pass(origin: Origin, tenant: TenantId, input: Message, context: PublishContext, done: Published): Deferral {
-    const mayHaveRun = context.whenFull !== undefined || context.storedSizes !== undefined
-    const ruling = (mayHaveRun ? this.#waiting.get(context) : undefined) ?? this.#rules.run(tenant, input, context)
+    const ruling = context.ruled ? renewed(context.ruled, input) : this.#rules.run(tenant, input, context)
     if (ruling instanceof Error) return endWith(done, ruling)
-    if (context.whenFull === 'wait') this.#waiting.set(context, ruling)
     const deferral = this.#route(origin, tenant, input, ruling, context, done)
-    if (deferral !== null) this.#waiting.set(context, ruling)
+    if (deferral !== null || context.whenFull === 'wait') context.ruled = { ruling, expirySeconds: input.expirySeconds }
     return deferral
   }
 
@@ -75,6 +75,8 @@ export class RulingRouter {
   ): Deferral {
     const barred = this.#barred(origin, tenant, input, ruling)
     if (barred !== null) return endWith(done, barred)
+    const obstacle = this.#obstacle(tenant, ruling, context)
+    if (obstacle !== null) return obstacle
     if (ruling.hold !== null) return this.#passHeld(origin, tenant, input, ruling, context, done)
     const { message, outputs } = ruling
     const completion = this.#dispatcher.begin(origin, tenant, input, context, done)
@@ -82,7 +84,7 @@ export class RulingRouter {
       const results = this.#resultsOf(tenant, ruling, completion.dedup)
       completion.fits = this.#dispatcher.fitTogether(tenant, results.filter(isChecked))
       const refusal = this.#check(tenant, results, completion) ?? this.#admitRetained(tenant, results, completion)
-      if (refusal instanceof Promise) return refusal
+      if (refusal instanceof Wait) return refusal
       if (refusal === null) this.#deliver(origin, tenant, results, completion)
       else completion.fail(refusal)
     } else if (message !== null) {
@@ -100,6 +102,15 @@ export class RulingRouter {
     for (let i = 0; error === null && i < outputs.length; i++)
       error = this.#stage.barred(origin, tenant, input, outputs[i]!.message.topic)
     return error
+  }
+
+  /** A broadcast on the topic of any result makes the whole message wait. */
+  #obstacle(tenant: TenantId, { message, outputs }: Ruling, context: PublishContext): Deferral {
+    const { broadcasts } = this.#stage
+    let wait = message === null ? null : broadcasts.obstacle(tenant, message.topic, context)
+    for (let i = 0; wait === null && i < outputs.length; i++)
+      wait = broadcasts.obstacle(tenant, outputs[i]!.message.topic, context)
+    return wait
   }
 
   /** Stores those results of the rules that have RETAIN, and delivers none. Resolves to the result for the message itself. */
@@ -159,7 +170,7 @@ export class RulingRouter {
     first.fits = this.#dispatcher.fitTogether(tenant, results.filter(isChecked))
     const refusal =
       this.#check(tenant, first.waits ? results : now, first) ?? this.#admitRetained(tenant, results, first)
-    if (refusal instanceof Promise) return refusal
+    if (refusal instanceof Wait) return refusal
     if (refusal !== null) {
       whole.fail(refusal)
       return null
@@ -185,7 +196,7 @@ export class RulingRouter {
           origin,
           tenant,
           input,
-          Object.assign({}, context, OVERFILL),
+          Object.assign({}, context, RELEASED),
           (error, matched) => {
             whole.matched += matched
             routed(error)
@@ -263,6 +274,7 @@ export class RulingRouter {
     const completion = this.#dispatcher.begin({ ...origin, isRefusable: false }, tenant, message, context, routed)
     void this.#dispatcher.route(tenant, message, this.#topics.match(tenant, message.topic), completion, false)
     outer.matched += completion.matched
+    outer.context.broadcast = context.broadcast ?? null
     completion.close()
   }
 
@@ -282,6 +294,16 @@ export class RulingRouter {
   #asOrdinary(tenant: TenantId, message: Message): Message {
     return asOrdinary(this.#topics.prefixOf(tenant, message.topic), message)
   }
+}
+
+/** Gives the results of an earlier run the timestamp and the expiry that their input has after its wait. */
+function renewed({ ruling, expirySeconds }: NonNullable<PublishContext['ruled']>, input: Message): Ruling {
+  for (const message of [ruling.message, ...ruling.outputs.map((output) => output.message)]) {
+    if (message === null) continue
+    message.timestamp = input.timestamp
+    if (message.expirySeconds === expirySeconds) message.expirySeconds = input.expirySeconds
+  }
+  return ruling
 }
 
 function reportFailure(output: Output, field: Problem['field'], error: Error): void {

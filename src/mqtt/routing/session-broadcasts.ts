@@ -1,93 +1,149 @@
 /**
  * Runs the broadcasts to persistent sessions, one slice at a time. The slices in flight are bounded for the whole
  * process, because other clients' writes wait behind them. Tenants take turns, and so do the broadcasts of one tenant.
+ *
+ * A publisher that is ahead has several messages in one broadcast. A session is then looked up and written to once for
+ * all of them, as it is for pipelined messages to a small fleet.
  */
 
 import { TenantFairQueue } from '../../base/collections/fair-queue.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { Dist, MatchedInbox, SessionWalk } from '../../dist/index.ts'
+import type { Dist, MatchedInbox, UnlistedSessions } from '../../dist/index.ts'
+import type { Inbox } from '../../inbox/index.ts'
 import { WriteWindow } from '../../kv/flow/write-window.ts'
 import { type BroadcastSizes, currentBroadcastSizes } from '../../model/broadcast.ts'
 import type { TenantId } from '../../model/ids.ts'
+import type { Message } from '../../model/message.ts'
 import { isOverQuota, QueueFull } from '../../model/refusals.ts'
-import { crossed, reaches, thresholds } from '../../model/thresholds.ts'
+import { crossed, exceeds, reaches, thresholds } from '../../model/thresholds.ts'
+import { BroadcastTopics } from './broadcast-topics.ts'
 import { SURPLUS_LIMIT } from './heavy-publishes.ts'
+import { MergedWalk, type WalkPart } from './merged-walk.ts'
+import type { PublishContext } from './publish-completion.ts'
+import type { Wait } from './publisher-queue.ts'
 
 const WINDOW = 'broadcasts'
+/** A slice has this many times its size in writes at most. With more stored messages, it has fewer sessions. */
+const STORED_PER_SLICE = 4
 
 export interface BroadcastMessage {
+  readonly topic: string
+  readonly sessions: UnlistedSessions
+  /** True for QoS 1 and 2, whose sessions may be read only from current routes. */
+  readonly needsLease: boolean
+  readonly isStored: boolean
   /** Delivers the message to one slice. `done` is called once, possibly before this returns. */
   send(sessions: readonly MatchedInbox[], done: (error: Error | null) => void): void
   /** Called once, when no slice is in flight any more. */
   ended(error: Error | null): void
 }
 
-export interface Broadcast {
+/** One walk over many sessions, with the messages that it delivers. */
+export class Broadcast {
   readonly tenant: TenantId
-  readonly walk: SessionWalk
-  /** True for QoS 1 and 2, whose sessions may be read only from current routes. */
-  readonly needsLease: boolean
   /** Each session gets them in this order. More may be added in the step that starts the broadcast. */
-  readonly messages: readonly BroadcastMessage[]
-  /** Called after all messages have ended. */
-  ended(): void
-}
-
-interface Job {
-  readonly tenant: TenantId
-  readonly broadcast: Broadcast
-  inFlight: number
+  readonly messages: { readonly message: BroadcastMessage; readonly part: WalkPart; error: Error | null }[] = []
+  readonly walk = new MergedWalk()
+  /** The broadcasts that must end before this one begins. */
+  readonly earlier = new Set<Broadcast>()
+  /** The number of stored messages, and of their copies. */
+  stored = 0
+  copies = 0
+  inFlight = 0
   /** True while it waits for its turn or for the match lease. */
-  isWaiting: boolean
-  error: Error | null
-  isStopped: boolean
+  isWaiting = false
+  /** The failure that has stopped it. */
+  failure: Error | null = null
+  hasBegun = false
+  hasEnded = false
+  readonly #followers: (() => void)[] = []
+
+  constructor(tenant: TenantId) {
+    this.tenant = tenant
+  }
+
+  whenEnded(callback: () => void): void {
+    if (this.hasEnded) callback()
+    else this.#followers.push(callback)
+  }
+
+  end(): void {
+    this.hasEnded = true
+    for (const callback of this.#followers.splice(0)) callback()
+  }
 }
 
 export interface BroadcastParts {
   clock: Clock
   scheduler: Scheduler
-  dist: Pick<Dist, 'hasMatchLease' | 'awaitMatchLease'>
+  dist: Pick<Dist, 'hasMatchLease' | 'awaitMatchLease' | 'match'>
+  inbox: Pick<Inbox, 'fullQueues'>
   broadcastSizes?: BroadcastSizes | undefined
 }
 
 export class SessionBroadcasts {
-  readonly #dist: BroadcastParts['dist']
-  readonly #scheduler: Scheduler
+  readonly #parts: BroadcastParts
   readonly #slice: number
   readonly #window: WriteWindow
-  readonly #turns = new TenantFairQueue<Job>()
+  readonly #turns = new TenantFairQueue<Broadcast>()
+  readonly #topics = new BroadcastTopics<Broadcast>()
+  readonly #running = new Set<Broadcast>()
 
-  constructor({ clock, scheduler, dist, broadcastSizes = currentBroadcastSizes() }: BroadcastParts) {
-    this.#dist = dist
-    this.#scheduler = scheduler
-    this.#slice = broadcastSizes.slice
-    this.#window = new WriteWindow(clock, scheduler, {
+  constructor(parts: BroadcastParts) {
+    this.#parts = parts
+    this.#slice = (parts.broadcastSizes ?? currentBroadcastSizes()).slice
+    this.#window = new WriteWindow(parts.clock, parts.scheduler, {
       writesMax: thresholds.allSlicesMax,
       stalledMs: SURPLUS_LIMIT.stalledMs,
     })
   }
 
-  /** Its first slice is sent in a later step. */
-  start(broadcast: Broadcast): void {
-    this.#continue({
-      tenant: broadcast.tenant,
-      broadcast,
-      inFlight: 0,
-      isWaiting: false,
-      error: null,
-      isStopped: false,
-    })
+  /** Returns what a message must wait for because its topic has a broadcast, or null. Hot path. */
+  obstacle(tenant: TenantId, topic: string, { broadcast = null, arrival = Infinity }: PublishContext): Wait | null {
+    return this.#topics.obstacle(tenant, topic, broadcast, arrival)
   }
 
-  #continue(job: Job): void {
-    if (job.isWaiting) return
-    const { broadcast } = job
-    if (job.isStopped || broadcast.walk.isDone) {
-      if (job.inFlight > 0) return
-      broadcast.walk.close()
-      for (const message of broadcast.messages) message.ended(job.error)
-      broadcast.ended()
+  /** Whether a publisher's next message can be added to the broadcast that it has just begun. */
+  mayJoin(broadcast: Broadcast, { topic, qos }: Message): boolean {
+    const { dist, inbox } = this.#parts
+    const { unlisted } = dist.match(broadcast.tenant, topic)
+    // A queue that is nearly full has its space checked for each message, by the outcome of the one before.
+    if (unlisted === null || (qos > 0 && inbox.fullQueues.watches(broadcast.tenant))) return false
+    if (reaches('walkMessagesMax', broadcast.messages.length)) return false
+    return broadcast.copies === 0 || !exceeds('walkCopiesMax', broadcast.copies + unlisted.subscriptions)
+  }
+
+  /** Adds a message to the broadcast in `context`, or begins one there. Its first slice is sent in a later step. */
+  add(tenant: TenantId, message: BroadcastMessage, context: PublishContext): void {
+    const broadcast = (context.broadcast ??= new Broadcast(tenant))
+    broadcast.messages.push({ message, part: broadcast.walk.add(message.sessions), error: null })
+    if (message.isStored) {
+      broadcast.stored++
+      broadcast.copies += message.sessions.subscriptions
+    }
+    // An output that a rule has held back cannot wait for its topic in a queue, so its broadcast waits instead.
+    const earlier = this.#topics.take(tenant, message.topic, broadcast)
+    if (earlier !== null && earlier !== broadcast) broadcast.earlier.add(earlier)
+    if (broadcast.messages.length === 1) this.start(broadcast)
+  }
+
+  start(broadcast: Broadcast): void {
+    this.#running.add(broadcast)
+    this.#continue(broadcast)
+  }
+
+  /** Resolves when one of the running broadcasts has ended. Null if there is none. */
+  progress(): Promise<void> | null {
+    const [first] = this.#running
+    return first === undefined ? null : new Promise((resolve) => first.whenEnded(resolve))
+  }
+
+  #continue(job: Broadcast): void {
+    if (job.isWaiting || job.hasEnded) return
+    const { scheduler } = this.#parts
+    if (job.failure !== null || (job.walk.isDone && job.hasBegun)) {
+      if (job.inFlight === 0) this.#end(job)
     } else if (!reaches('ownSlicesMax', job.inFlight)) {
       job.isWaiting = true
       const resume = () => {
@@ -95,49 +151,68 @@ export class SessionBroadcasts {
         this.#turns.push(job)
         this.#window.wait(WINDOW, this.#takeTurn)
       }
-      if (this.#scheduler.isCrowded(job.tenant)) this.#scheduler.add('live', { tenant: job.tenant, resume })
+      if (scheduler.isCrowded(job.tenant)) scheduler.add('live', { tenant: job.tenant, resume })
       else resume()
     }
   }
 
+  #end(job: Broadcast): void {
+    job.walk.close()
+    this.#running.delete(job)
+    for (const { message, error } of job.messages) message.ended(job.failure ?? error)
+    const topics = new Set(job.messages.map(({ message }) => message.topic))
+    this.#topics.release(job.tenant, topics, job, () => job.end())
+  }
+
   readonly #takeTurn = (): void => {
+    const { dist } = this.#parts
     const job = this.#turns.take()
-    const proceed = (error: Error | null) => {
-      this.#record(job, error)
-      if (!job.isStopped) this.#send(job)
+    const later = () => {
       job.isWaiting = false
       this.#continue(job)
     }
-    if (job.isStopped || !job.broadcast.needsLease || this.#dist.hasMatchLease(job.tenant)) proceed(null)
-    else this.#dist.awaitMatchLease(job.tenant, 0, proceed)
+    const proceed = (error: Error | null) => {
+      job.failure ??= error
+      if (job.failure === null) this.#send(job)
+      later()
+    }
+    const [earlier] = job.earlier
+    if (earlier !== undefined) {
+      job.earlier.delete(earlier)
+      return earlier.whenEnded(later)
+    }
+    const needsLease = job.failure === null && job.messages.some(({ message }) => message.needsLease)
+    if (!needsLease || dist.hasMatchLease(job.tenant)) proceed(null)
+    else dist.awaitMatchLease(job.tenant, 0, proceed)
   }
 
-  #send(job: Job): void {
+  #send(job: Broadcast): void {
+    job.hasBegun = true
     job.inFlight++
     this.#window.add(WINDOW, 1)
-    const { walk, messages } = job.broadcast
-    const sessions = walk.next(this.#slice)
-    if (!walk.isDone) crossed('broadcastSlice')
-    let unfinished = messages.length
-    const done = (error: Error | null) => {
-      this.#record(job, error)
-      if (--unfinished > 0) return
-      job.inFlight--
-      this.#window.remove(WINDOW, 1)
-      this.#continue(job)
+    job.walk.advance(Math.ceil(this.#slice / Math.max(1, job.stored / STORED_PER_SLICE)))
+    if (!job.walk.isDone) crossed('broadcastSlice')
+    let unfinished = job.messages.length
+    for (const each of job.messages) {
+      each.message.send(each.part.slice, (error) => {
+        if (error !== null) record(job, each, error)
+        if (--unfinished > 0) return
+        job.inFlight--
+        this.#window.remove(WINDOW, 1)
+        this.#continue(job)
+      })
     }
-    for (const message of messages) message.send(sessions, done)
   }
+}
 
-  /**
-   * A lack of space concerns only some sessions, so the others still get the message. Any other failure means that the
-   * session store was unavailable for as long as a publish waits. The publisher then repeats the message, and further
-   * slices could arrive after its later ones.
-   */
-  #record(job: Job, error: Error | null): void {
-    if (error === null || job.isStopped) return
-    job.isStopped = !(error instanceof QueueFull || isOverQuota(error))
-    // A temporary failure outranks a quota, because its origin retries.
-    if (job.error === null || job.isStopped || error instanceof QueueFull) job.error = error
-  }
+/**
+ * A lack of space concerns only some sessions, so the others still get the message. Any other failure means that the
+ * session store was unavailable for as long as a publish waits. The publisher then repeats the message, and further
+ * slices could arrive after its later ones.
+ */
+function record(job: Broadcast, message: { error: Error | null }, error: Error): void {
+  // A temporary failure outranks a quota, because its origin retries.
+  if (error instanceof QueueFull) message.error = error
+  else if (isOverQuota(error)) message.error ??= error
+  else job.failure ??= error
 }

@@ -19,10 +19,9 @@ import { hasOverlap } from './fanout.ts'
 import { queueExcess, queueQuotaError } from './fanout-limits.ts'
 import { Publication } from './publication.ts'
 import type { DedupKey, PublishCompletion } from './publish-completion.ts'
-import type { PublisherLanes } from './publisher-lanes.ts'
 import type { DeliveryReceipts } from './remote-route.ts'
 import type { Receiver } from './rows.ts'
-import { type BroadcastMessage, type BroadcastParts, SessionBroadcasts } from './session-broadcasts.ts'
+import type { BroadcastMessage, BroadcastParts, SessionBroadcasts } from './session-broadcasts.ts'
 import { GroupDelivery } from './shared-delivery.ts'
 import type { Topics, TopicsParts } from './topics.ts'
 import { removeStaleRoutes, reportUndelivered } from './undelivered.ts'
@@ -38,7 +37,7 @@ const INSERT_BYTES = 80
 /** Maximum full queues that one publish makes this node watch. One is enough to stop its topic, and a broadcast may find a million. */
 const WATCHED_MAX = 16
 
-export interface SessionReceiverParts extends TopicsParts, Omit<BroadcastParts, 'dist'> {
+export interface SessionReceiverParts extends TopicsParts, Omit<BroadcastParts, 'dist' | 'inbox'> {
   inbox: Inbox
   traffic: TenantTraffic
   /** Lets a publisher's acknowledgement wait until other nodes confirm that they have received the message. */
@@ -53,7 +52,7 @@ interface Stage {
   readonly topics: Topics
   readonly limits: CurrentLimits
   readonly liveBarrier: LiveBarrier
-  readonly lanes: PublisherLanes
+  readonly broadcasts: SessionBroadcasts
 }
 
 /** The routes from which the targets of an insert were made. */
@@ -68,12 +67,10 @@ export class SessionReceiver implements Receiver {
   readonly #groups: GroupDelivery
   readonly #limits: CurrentLimits
   readonly #liveBarrier: LiveBarrier
-  readonly #lanes: PublisherLanes
   readonly #broadcasts: SessionBroadcasts
 
-  constructor(parts: SessionReceiverParts, { topics, limits, liveBarrier, lanes }: Stage) {
-    this.#lanes = lanes
-    this.#broadcasts = new SessionBroadcasts(parts)
+  constructor(parts: SessionReceiverParts, { topics, limits, liveBarrier, broadcasts }: Stage) {
+    this.#broadcasts = broadcasts
     this.#liveBarrier = liveBarrier
     this.#parts = parts
     this.#topics = topics
@@ -175,7 +172,7 @@ export class SessionReceiver implements Receiver {
     if (entry.unlisted) this.#broadcast(tenant, publication, entry.unlisted, completion)
   }
 
-  /** Starts a broadcast. It reserves its storage now, and each slice takes over its part. */
+  /** Starts a broadcast. It is charged in full and reserves its storage now, and each slice takes over its part of that. */
   #broadcast(tenant: TenantId, source: Publication, unlisted: UnlistedSessions, completion: PublishCompletion): void {
     const message = source.message()
     const publication = new Publication()
@@ -185,7 +182,8 @@ export class SessionReceiver implements Receiver {
     const { dedup } = completion
     const { payloadBytes, qos, topic, publisher } = publication
     const allowance = allowanceOf(publication, completion)
-    const total = this.#parts.table.quotas.of(tenant).totals.persistentSessionBytes
+    const use = this.#parts.table.quotas.of(tenant)
+    const total = use.totals.persistentSessionBytes
     const isLimited = qos > 0 && total.limit !== Infinity
     const bytes = isLimited ? this.#storing(tenant, unlisted) * payloadBytes : 0
     const fits = qos === 0 || (completion.fits?.persistentSessionBytes ?? total.fits(bytes))
@@ -202,13 +200,25 @@ export class SessionReceiver implements Receiver {
       if (amount > 0) total.reserve(-amount)
     }
     if (reserved > 0) total.reserve(reserved)
+    const rate = use.rates.persistentFanoutBytesPerSecond
+    // Counting the sessions of overlapping filters takes a pass over them, which only a limit is worth.
+    let prepaid = rate.limit === Infinity ? 0 : unlisted.count(0) * payloadBytes
+    use.charge(rate, prepaid)
+    const delivered = message.retain ? this.#liveBarrier.begin(tenant, 'broadcast') : null
     const own: BroadcastMessage = {
+      topic,
+      sessions: unlisted,
+      needsLease: qos > 0,
+      isStored: qos > 0 || this.#parts.settings.of(tenant).queueQos0,
       send: (inboxes, done) => {
         const deletion = this.#topics.deletion(tenant)
         if (deletion !== null) return done(deletion)
         release(Math.min(reserved, inboxes.length * payloadBytes))
         let targets = insertTargets(publication, inboxes, this.#copiesEach(tenant))
         if (publication.isForQueuesOnly) targets = targets.filter((target) => target.qos > 0)
+        const cost = countCopies(targets) * payloadBytes
+        if (cost > prepaid) use.charge(rate, cost - prepaid)
+        prepaid = Math.max(0, prepaid - cost)
         const slice = completion.slice(dedup, fits, (error) => {
           if (error === null) unfinished -= inboxes.length
           done(error)
@@ -219,18 +229,13 @@ export class SessionReceiver implements Receiver {
       },
       ended: (error) => {
         release(reserved)
+        delivered?.()
         const publisherWaits = settle(error)
-        if (error !== null) {
+        if (error !== null)
           reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, Math.max(1, unfinished))
-          this.#lanes.fail(tenant, message, error)
-        }
       },
     }
-    if (this.#lanes.join(tenant, message, own)) return
-    const messages = [own]
-    const isStored = qos > 0 || this.#parts.settings.of(tenant).queueQos0
-    const ended = this.#lanes.begin(tenant, message, isStored ? null : messages)
-    this.#broadcasts.start({ tenant, walk: unlisted.walk(), needsLease: qos > 0, messages, ended })
+    this.#broadcasts.add(tenant, own, completion.context)
   }
 
   /** Returns the topic's cached list of sessions, or null if each message needs its own list. */
@@ -288,7 +293,7 @@ export class SessionReceiver implements Receiver {
     const copies = countCopies(targets)
     const bytes = copies * publication.payloadBytes
     const use = this.#parts.table.quotas.of(tenant)
-    use.charge(use.rates.persistentFanoutBytesPerSecond, bytes)
+    if (!isSlice) use.charge(use.rates.persistentFanoutBytesPerSecond, bytes)
     const fits = publication.qos === 0 || completion.fits?.persistentSessionBytes
     const full = fits === undefined ? queueExcess(use, bytes) : fits ? null : queueQuotaError(tenant)
     if (full !== null) {
@@ -316,7 +321,7 @@ export class SessionReceiver implements Receiver {
     const confirms = completion.waits && !completion.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, completion.expect()) : undefined
     const { mayLinger } = completion.context
-    const delivered = message.retain && inboxes.length > 0 ? this.#liveBarrier.begin(tenant) : null
+    const delivered = message.retain && inboxes.length > 0 && !isSlice ? this.#liveBarrier.begin(tenant) : null
     let watched = isSlice ? this.#parts.inbox.fullQueues.watched(tenant).length : 0
     let refusal: QueueFull | null = null
     const refused = ({ inbox }: InsertTarget) => {
@@ -324,7 +329,6 @@ export class SessionReceiver implements Receiver {
       if (refusal !== null) return
       refusal = new QueueFull(ownerNameOf(inbox))
       settle(refusal)
-      this.#lanes.fail(tenant, message, refusal)
     }
     this.#parts.inbox.insert(
       tenant,
@@ -365,10 +369,8 @@ export class SessionReceiver implements Receiver {
           }
         }
         const publisherWaits = settle(error)
-        if (error !== null && !isSlice) {
+        if (error !== null && !isSlice)
           reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, targets.length)
-          this.#lanes.fail(tenant, message, error)
-        }
         stored?.()
       },
     )

@@ -1,3 +1,4 @@
+import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { GaugeQuota } from './gauge-quota.ts'
 import { lazyRecords } from './lazy-record.ts'
@@ -70,7 +71,7 @@ export class TenantQuotaUsage {
   /** The publishers that are paused because the tenant exceeds a rate quota, in arrival order. */
   #held: Set<PausedPublisher> | null = null
   /** During {@link asBatch}, the rates that were not used up at its start. */
-  #overdrawable: readonly RateName[] | null = null
+  overdrawable: readonly RateName[] | null = null
 
   constructor(tenant: TenantId, node: QuotaNode = ALONE) {
     this.tenant = tenant
@@ -112,16 +113,21 @@ export class TenantQuotaUsage {
    * Returns the first of the rate quotas `names` that the tenant has used up, or null. Use this for requests that
    * cannot wait for quota and must be refused instead.
    */
-  spent(names: readonly RateName[]): RateName | null {
+  spent(names: readonly RateName[], overdrawable = this.overdrawable): RateName | null {
     this.activate()
     for (const name of names) {
       const rate = this.rates[name]
-      const floor = this.#overdrawable?.includes(name) ? -rate.limit : 0
+      const floor = overdrawable?.includes(name) ? -rate.limit : 0
       if (rate.tokens >= floor && !rate.denied) continue
       rate.starved = rate.exceeded = true
       return name
     }
     return null
+  }
+
+  /** Returns the error for a request that a used-up rate refuses. */
+  refusal(name: RateName): BrokerError {
+    return new BrokerError('QUOTA_EXCEEDED', `tenant "${this.tenant}" has exceeded its quota ${name}; retry later`)
   }
 
   /**
@@ -130,11 +136,11 @@ export class TenantQuotaUsage {
    */
   asBatch<Result>(admit: () => Result): Result {
     this.activate()
-    this.#overdrawable = PUBLISH_RATES.filter((name) => this.rates[name].tokens >= 0)
+    this.overdrawable = PUBLISH_RATES.filter((name) => this.rates[name].tokens >= 0)
     try {
       return admit()
     } finally {
-      this.#overdrawable = null
+      this.overdrawable = null
     }
   }
 

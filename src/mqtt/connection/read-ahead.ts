@@ -1,0 +1,109 @@
+import { Fifo } from '../../base/collections/fifo.ts'
+import {
+  decodePacket,
+  FRAME_MORE,
+  FRAME_READY,
+  FrameReader,
+  isPingreq,
+  PACKET,
+  type ProtocolVersion,
+  REASON,
+} from '../codec/index.ts'
+
+const PAGE_BYTES_MAX = 16 * 1024
+const NO_PAGE = Buffer.alloc(0)
+
+/**
+ * The packets that a connection has read while it could not handle them, without their pings. They are kept as bytes, so
+ * that they later take the hot path.
+ */
+export class ReadAhead {
+  /** The pings that were taken out, and have no response yet. */
+  pings = 0
+  /** True once a DISCONNECT or an invalid frame was read. Nothing is taken after that. */
+  hasEnded = false
+  /** True if that was a DISCONNECT that discards the will. */
+  isDisconnected = false
+  /** Further packets are skipped once this many bytes are kept. */
+  bytesMax = Number.POSITIVE_INFINITY
+  readonly #version: ProtocolVersion
+  /** Counts the bytes of all connections of the process. */
+  readonly #total: { readAheadBytes: number }
+  readonly #reader = new FrameReader(Number.POSITIVE_INFINITY)
+  readonly #pages = new Fifo<Buffer>()
+  #page = NO_PAGE
+  #pageUsed = 0
+  #pagedBytes = 0
+
+  constructor(version: ProtocolVersion, total: { readAheadBytes: number }) {
+    this.#version = version
+    this.#total = total
+  }
+
+  get bytes(): number {
+    return this.#pagedBytes + this.#reader.bufferedBytes
+  }
+
+  /** Takes the complete frames from the socket's reader. That keeps an invalid one, to report it in its turn. */
+  take(reader: FrameReader): void {
+    while (!this.hasEnded) {
+      const status = reader.next()
+      if (status === FRAME_MORE) return
+      this.hasEnded = status !== FRAME_READY
+      if (!this.hasEnded) this.#takeFrame(reader)
+    }
+    reader.retain()
+  }
+
+  /** Returns a reader whose current frame is the oldest packet, which its handler may push back. Null if there is none. */
+  next(): FrameReader | null {
+    if (!this.#reader.pending()) {
+      if (this.#pages.length === 0) this.#endPage()
+      const page = this.#pages.shift()
+      if (page === undefined) return null
+      this.#count(-page.length)
+      this.#reader.push(page)
+    }
+    this.#reader.next()
+    return this.#reader
+  }
+
+  /** Drops what is kept, and keeps nothing further. */
+  discard(): void {
+    this.bytesMax = 0
+    while (this.next() !== null);
+  }
+
+  #takeFrame({ buffer, first, start, body, end }: FrameReader): void {
+    if (body - start === 2 && isPingreq(first, body, end)) return void this.pings++
+    if (first >> 4 === PACKET.DISCONNECT) {
+      const packet = decodePacket(buffer, first, body, end, this.#version, 'from-client')
+      this.hasEnded = true
+      this.isDisconnected = packet.type === 'disconnect' && packet.reasonCode === REASON.SUCCESS
+    }
+    if (this.bytes >= this.bytesMax) return this.#skipRest()
+    const size = end - start
+    if (this.#pageUsed + size > this.#page.length) {
+      this.#endPage()
+      this.#page = Buffer.allocUnsafeSlow(Math.max(size, Math.min(this.#pagedBytes, PAGE_BYTES_MAX)))
+    }
+    this.#pageUsed += buffer.copy(this.#page, this.#pageUsed, start, end)
+    this.#count(size)
+  }
+
+  /** No packet may follow one that was skipped. */
+  #skipRest(): void {
+    this.bytesMax = 0
+  }
+
+  #endPage(): void {
+    if (this.#pageUsed > 0) this.#pages.push(this.#page.subarray(0, this.#pageUsed))
+    this.#page = NO_PAGE
+    this.#pageUsed = 0
+  }
+
+  #count(bytes: number): void {
+    this.#pagedBytes += bytes
+    this.#total.readAheadBytes += bytes
+  }
+}

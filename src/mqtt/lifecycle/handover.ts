@@ -1,0 +1,142 @@
+/**
+ * Keeps a client's messages in order from one connection to the next, without making its CONNECT wait.
+ *
+ *     publishes of the old connection -> its will -> publishes of the new connection
+ *
+ * A closed connection normally keeps its session until its publishes have finished. If the session is wanted earlier,
+ * the connection *holds* its client id in every process instead, and the will and the next connection's publishes wait
+ * for that.
+ */
+
+import { within } from '../../base/time/clock.ts'
+import type { InboxId } from '../../model/ids.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
+import { REASON } from '../codec/index.ts'
+import type { ClientInfo } from '../connection/client-info.ts'
+import type { ReadControl } from '../connection/read-control.ts'
+import type { Inbound } from '../inbound/inbound.ts'
+import type { Services } from '../services.ts'
+import type { Initiator } from '../session/effects.ts'
+
+/**
+ * When a closed connection's publishes have left its queue, some may still be in flight. The client's will and next
+ * connection follow once they have finished, or after this many ms.
+ */
+export const SETTLE_MS = 1000
+
+/** The broker has closed the connection although the client did nothing wrong. */
+const BLAMELESS: readonly number[] = [
+  REASON.SESSION_TAKEN_OVER,
+  REASON.SERVER_SHUTTING_DOWN,
+  REASON.USE_ANOTHER_SERVER,
+  REASON.SERVER_MOVED,
+  REASON.SERVER_BUSY,
+  REASON.SERVER_UNAVAILABLE,
+  REASON.QUOTA_EXCEEDED,
+]
+const EXPELLED: readonly number[] = [REASON.NOT_AUTHORIZED, REASON.BANNED, REASON.ADMINISTRATIVE_ACTION]
+
+type HandoverServices = Services<'clients' | 'clock' | 'inbox' | 'router'>
+type Client = Pick<ClientInfo, 'tenant' | 'clientId' | 'session'>
+
+/**
+ * Returns what becomes of a closing connection's input. `routed`: its publishes are routed, also those not parsed yet.
+ * `ended`: only those in its queue are. `expelled`: none is.
+ */
+export function inputAfter(close: { initiator: Initiator; reasonCode: number }): 'routed' | 'ended' | 'expelled' {
+  if (close.initiator !== 'broker') return close.initiator === 'network' ? 'routed' : 'ended'
+  if (EXPELLED.includes(close.reasonCode)) return 'expelled'
+  return BLAMELESS.includes(close.reasonCode) ? 'routed' : 'ended'
+}
+
+/** The publishes of a closed connection, until they have finished. */
+export class ClosedPublisher {
+  /** Set if the session was released before they had finished. */
+  finished: Promise<void> | null = null
+  readonly #services: HandoverServices
+  readonly #client: Client
+  readonly #inbound: Inbound
+  readonly #routed: Promise<void> | null
+  #onHurry: (() => void) | null = null
+
+  /** @param routed resolves when they have left the client's queue, and is null if they have */
+  constructor(services: HandoverServices, client: Client, inbound: Inbound, routed: Promise<void> | null) {
+    this.#services = services
+    this.#client = client
+    this.#inbound = inbound
+    this.#routed = routed
+  }
+
+  /** Resolves when the session may be released. Null if it may now. */
+  beforeRelease(hasWill: boolean): Promise<unknown> | null {
+    if (this.#routed !== null) return this.#routeOrHandOver(this.#routed, hasWill)
+    return this.#inbound.receivedMessages === 0 ? null : this.#settle(hasWill)
+  }
+
+  /** Called when someone waits for the session, such as the client's next connection. */
+  hurry(): void {
+    this.#onHurry?.()
+  }
+
+  async #routeOrHandOver(routed: Promise<void>, hasWill: boolean): Promise<void> {
+    const { clock, router } = this.#services
+    const { tenant, clientId } = this.#client
+    await Promise.race([routed, new Promise<void>((resolve) => (this.#onHurry = resolve))])
+    if ((await within(clock, thresholds.handoverMs, routed)) !== null) return await this.#settle(hasWill)
+    crossed('handoverMs')
+    this.#inbound.handOver()
+    this.finished = routed.then(() => this.#settle(true))
+    void this.finished.then(router.calls.hold(tenant, clientId))
+    // An older node cannot be told, and would publish the will immediately.
+    await (router.handovers.announce(tenant, clientId, this.finished) ?? (hasWill ? this.finished : null))
+  }
+
+  /** @param isFollowedElsewhere true if another process may publish the client's next message */
+  async #settle(isFollowedElsewhere: boolean): Promise<void> {
+    const { clock, clients } = this.#services
+    const settled = this.#inbound.settled(SETTLE_MS)
+    if (settled !== null) await settled
+    const stored = this.#inbound.storeRouted()
+    const isInFlight = isFollowedElsewhere && this.#inbound.hasForwarded
+    const flushed = isInFlight ? clients.flushed?.() : undefined
+    if (stored !== null || flushed !== undefined) await within(clock, SETTLE_MS, Promise.all([stored, flushed]))
+  }
+}
+
+/**
+ * Keeps a new connection's publishes behind those of the client's earlier connections, and behind their wills. Its
+ * "online" message must not overtake "offline". While a will is being published, its other packets wait too.
+ */
+export function followEarlier(
+  { router, inbox }: HandoverServices,
+  client: Client,
+  connection: ReadControl & { readonly takesPublishes: boolean },
+  inbound: Inbound,
+  { willPending = false }: { willPending?: boolean },
+): void {
+  const { tenant, clientId } = client
+  const earlier = router.calls.flushed(tenant, clientId)
+  if (earlier === null && !willPending) return
+  let queue = inbound.ensureQueue()
+  const reads: ReadControl = {
+    pause() {
+      queue = inbound.ensureQueue()
+      queue.pause()
+      connection.pause()
+    },
+    resume() {
+      queue.resume()
+      connection.resume()
+    },
+  }
+  const followWills = () => {
+    const key = { tenant, inbox: clientId as InboxId }
+    if (willPending) void inbox.keepBehindWills(key, { reads, isConnected: () => connection.takesPublishes })
+  }
+  if (earlier === null) return followWills()
+  queue.pause()
+  void earlier.then(() => {
+    followWills()
+    queue.resume()
+  })
+}
