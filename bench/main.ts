@@ -19,10 +19,13 @@ import { backupCommand } from './backup/command.ts'
 import { caseNames, compareWithBaseline } from './baseline.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { bystanderCommand } from './bystander/command.ts'
+import { broadcastCostCommand } from './cluster/broadcast-cost.ts'
 import { clusterCommands } from './cluster/commands.ts'
 import { distanceCommand } from './cluster/distance.ts'
+import { gatewayCommand } from './cluster/gateway.ts'
 import { idleNodesCommand } from './cluster/idle.ts'
 import { ordinaryCommand } from './cluster/ordinary.ts'
+import { retainQuotaCommand } from './cluster/retain-quota.ts'
 import { securedCommand } from './cluster/secured.ts'
 import { compare } from './compare.ts'
 import { connectorCommands } from './connectors/commands.ts'
@@ -172,6 +175,9 @@ consumersCommand(program)
 slowNodeCommand(program)
 fleetCommands(program)
 millionCommand(program)
+broadcastCostCommand(program)
+retainQuotaCommand(program)
+gatewayCommand(program)
 apiCommands(program)
 scrapeCommand(program)
 sessionsCommand(program)
