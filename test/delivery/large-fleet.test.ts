@@ -5,6 +5,7 @@ import * as wire from '../conformance/wire.ts'
 import { Fleet } from '../support/fleet.ts'
 import type { NodeProcess } from '../support/node-process.ts'
 import { repeatIfAllowed } from '../support/repeat.ts'
+import { until } from '../support/wait.ts'
 import {
   connect,
   PERSISTENT,
@@ -189,9 +190,9 @@ test("a CONNACK does not wait for the broadcasts of the client's lost connection
   const reading = Promise.all(
     devices.map((device, i) => readUntil(device, ({ payload }) => payload === 'back', received[i])),
   )
-  // The PINGRESP shows that the broker has read the messages.
-  lost.send(...pending.map(wire.publish), wire.PINGREQ)
-  await readUntil(lost, ({ type }) => type === 'pingresp')
+  // The messages leave in one write, so the broker has read all of them when the first arrives.
+  lost.send(...pending.map(wire.publish))
+  await until('a device has the first message', () => received.some(({ length }) => length > 0))
   lost.drop()
   const backEnd = await connect(node, 'back-end', { will })
   // Broadcasts may share their slices, so only the last device shows how far they are.
