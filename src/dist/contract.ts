@@ -177,7 +177,7 @@ export interface UnlistedSessions {
   walk(): SessionWalk
 }
 
-/** Yields each session once, unless it unsubscribes first. It leaves out subscriptions that are newer than the walk. */
+/** Yields each session once, with the subscriptions that it had when the walk was opened. A walk must be closed. */
 export interface SessionWalk {
   readonly isDone: boolean
   /** Returns up to `limit` further sessions. The result may be empty before the end. */

@@ -1,7 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
-import type { Route, RouteChange, SessionWalk, TopicEntry } from '../../src/dist/index.ts'
+import type { MatchedInbox, Route, RouteChange, SessionWalk, TopicEntry } from '../../src/dist/index.ts'
+import { FilterHistory } from '../../src/dist/match/filter-history.ts'
 import { RouteTable } from '../../src/dist/match/table.ts'
 import { routeKey, routeValue } from '../../src/dist/store/schema.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
@@ -482,14 +483,77 @@ describe('sessions that are too many to list', () => {
     expect([unlisted!.subscriptions, unlisted!.count(0), unlisted!.count(1)]).toEqual([8, 5, 3])
   })
 
-  test('a walk leaves out a new subscription, and keeps one whose options change', () => {
+  test('a walk yields the subscriptions as they were when it began', () => {
     const fixture = fleet(['a', 'b', 'c', 'e', 'f', 'g'])
     const walk = fixture.table.match(TENANT, 'all').unlisted!.walk()
     expect(walk.next(1).map(({ inbox }) => inbox)).toEqual(['a'])
     fixture.apply(onInbox('all', 'd'))
     fixture.apply(onInbox('all', 'e', { qos: 1 }))
+    fixture.apply(onInbox('#', 'f'))
     fixture.apply({ ...onInbox('all', 'f'), op: 'remove' })
-    expect(rest(walk, 1).map(({ inbox }) => inbox)).toEqual(['b', 'c', 'e', 'g'])
+    expect(rest(walk, 1).map(({ inbox, qos }) => `${inbox}${qos}`)).toEqual(['b0', 'c0', 'e0', 'f0', 'g0'])
+  })
+
+  test('overlapping walks each yield what a list would have held, whatever changes between their slices', () => {
+    const change = fc.record({
+      op: fc.constantFrom('add' as const, 'remove' as const),
+      filter: fc.constantFrom('all', '#', '+'),
+      name: fc.constantFrom('a', 'ab', 'b', 'c', 'é', '\uff5e', '😀'),
+      qos: fc.constantFrom(0 as const, 1 as const),
+      incarnation: fc.integer({ min: 1, max: 2 }),
+    })
+    const slice = fc.record({ walk: fc.nat(), limit: fc.integer({ min: 1, max: 3 }) })
+    const steps = fc.array(fc.oneof(change, change, slice, fc.constant('open' as const)), { minLength: 60 })
+    fc.assert(
+      fc.property(steps, (all) => {
+        const fixture = new Fixture(undefined, 0)
+        fixture.open(ALL)
+        const model = new ModelDist()
+        const walks: { walk: SessionWalk; got: MatchedInbox[]; check(): void }[] = []
+        for (const step of all) {
+          if (step === 'open') {
+            const entry = fixture.table.match(TENANT, 'all')
+            const [expected, got] = [model.expected(TENANT, 'all'), [] as MatchedInbox[]]
+            const check = () => expect(describeEntry({ ...entry, inboxes: got })).toEqual(expected)
+            if (entry.unlisted !== null) walks.push({ walk: entry.unlisted.walk(), got, check })
+          } else if ('op' in step) {
+            const { op, filter, name, qos, incarnation } = step
+            const next = { ...onInbox(filter, name, { qos }), op, incarnation }
+            if (model.apply(next) === 'applied') fixture.apply(next)
+          } else if (walks.length > 0) {
+            const { walk, got } = walks[step.walk % walks.length]!
+            if (walk.isDone) walk.close()
+            else got.push(...walk.next(step.limit))
+          }
+        }
+        for (const { walk, got, check } of walks) {
+          got.push(...rest(walk, 2))
+          check()
+        }
+      }),
+    )
+  })
+
+  test('a history keeps one change per session and walk, and drops what no open walk needs', () => {
+    const history = new FilterHistory()
+    let mark = history.mark()
+    for (let round = 0; round < 100; round++) {
+      const next = history.mark()
+      for (let i = 0; i < 50; i++) history.record(`${round}/${i % 10}`, null)
+      history.release(mark)
+      mark = next
+      expect(history.size).toBeLessThanOrEqual(20)
+    }
+  })
+
+  test('a walk is not kept if a range was closed while it read', () => {
+    const fixture = fleet(['a', 'b', 'c'])
+    const { unlisted } = fixture.table.match(TENANT, 'all')
+    fixture.table.closed(ALL)
+    expect(rest(unlisted!.walk(), 2)).toEqual([])
+    fixture.open(ALL)
+    fixture.settle()
+    expect(rest(fixture.table.match(TENANT, 'all').unlisted!.walk(), 2)).toHaveLength(3)
   })
 
   test('a repeated walk reuses its sessions until their routes change', () => {

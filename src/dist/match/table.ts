@@ -6,7 +6,7 @@ import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../../kv/r
 import { type BroadcastSizes, currentBroadcastSizes } from '../../model/broadcast.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { thresholds } from '../../model/thresholds.ts'
-import type { DistStats, NearMisses, Receiver, Route, RouteChange, SessionWalk, TopicEntry } from '../contract.ts'
+import type { DistStats, NearMisses, Receiver, Route, RouteChange, TopicEntry } from '../contract.ts'
 import { RouteWatches } from '../route-watch.ts'
 import { LAST_KEY, readRoute, routeKey } from '../store/schema.ts'
 import { MatchCache } from './cache.ts'
@@ -15,7 +15,7 @@ import { GroupQueueIndex } from './group-queues.ts'
 import { Interner, LevelBuffer } from './interner.ts'
 import { LastWalk } from './last-walk.ts'
 import { NearMissSearch } from './near-misses.ts'
-import { type ScanRoutes, StoredSessionWalk } from './session-walk.ts'
+import { type ScanRoutes, WalkedFilters } from './session-walk.ts'
 import { RouteTrie } from './trie.ts'
 
 export interface RouteTableOptions {
@@ -84,16 +84,17 @@ export class RouteTable implements RangeObserver<RouteChange> {
    */
   #sweep = 0
   #scheduled = false
-  readonly #walks = new Map<TenantId, Set<StoredSessionWalk>>()
+  readonly #walked = new WalkedFilters()
+  #lastWalk = new LastWalk()
   readonly #listing: Parameters<typeof buildEntry>[4]
 
   constructor(options: RouteTableOptions) {
     this.#options = options
     const { sessionsMax } = options.broadcastSizes ?? currentBroadcastSizes()
-    const last = new LastWalk()
     this.#listing = {
       sessionsMax,
-      openWalk: (tenant, filters, owner) => last.walk(owner, () => this.#openWalk(tenant, filters)),
+      openWalk: (tenant, filters, owner) =>
+        this.#lastWalk.walk(owner, () => this.#walked.open(tenant, filters, this.#scan)),
     }
     this.#clear()
   }
@@ -194,6 +195,8 @@ export class RouteTable implements RangeObserver<RouteChange> {
   opened(descriptor: RangeDescriptor, reader: Reader): void {
     this.watches.interrupt()
     this.#forget(descriptor.id)
+    // A walk could not read the range while it was closed, and the topic's entry may outlive that.
+    this.#lastWalk = new LastWalk()
     if (this.#hasClosedRangeRoutes) this.#mayHaveStaleRoutes = true
     this.#load({ descriptor, reader, stamp: ++this.#stamp, next: descriptor.start ?? new Uint8Array(0) })
   }
@@ -235,7 +238,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
     if (range === undefined) return
     range.descriptor = descriptor
     for (const change of applied.effects) {
-      if (this.#walks.size > 0 && change.op === 'add') this.#notifyWalks(change)
+      if (!this.#walked.isEmpty) this.#recordForWalks(change)
       if (change.op === 'add') this.#add(change, this.#stamp)
       else this.#remove(change)
     }
@@ -266,21 +269,15 @@ export class RouteTable implements RangeObserver<RouteChange> {
     return entry
   }
 
-  #openWalk(tenant: TenantId, filters: readonly string[]): SessionWalk {
-    const walks = this.#walks.get(tenant) ?? new Set()
-    const walk = new StoredSessionWalk(tenant, filters, this.#scan, () => {
-      if (walks.delete(walk) && walks.size === 0) this.#walks.delete(tenant)
-    })
-    this.#walks.set(tenant, walks.add(walk))
-    return walk
-  }
-
-  /** Reports a route to the tenant's walks if it is new. It must not be in the trie yet. */
-  #notifyWalks({ tenant, filter, receiver }: Route): void {
-    const walks = this.#walks.get(tenant)
-    if (walks === undefined || receiver.kind !== 'inbox' || this.#loading.length > 0) return
-    if (this.#trie.find(tenant, filter, receiver) === 0)
-      for (const walk of walks) walk.subscribed(filter, receiver.inbox)
+  /** Records what a route was before a change, which must not be in the trie yet. */
+  #recordForWalks({ tenant, filter, receiver }: Route): void {
+    if (receiver.kind !== 'inbox') return
+    const { routes } = this.#trie
+    const id = this.#trie.find(tenant, filter, receiver)
+    // While a range is loading, a route that the trie lacks may be old.
+    if (id === 0 && this.#loading.length > 0) return
+    const before = id === 0 ? null : { incarnation: routes.incarnation(id), options: routes.detail(id) }
+    this.#walked.record(tenant, filter, receiver.inbox, before)
   }
 
   readonly #scan: ScanRoutes = (bounds, visit) => {
