@@ -1,3 +1,4 @@
+import { unpooled } from '../base/bytes/unpooled.ts'
 /**
  * A parsed password hash. `text` is its stored form:
  * - `$scrypt$ln=15,r=8,p=1$salt$hash`: PHC string format, base64 without padding; what FlockMQ writes.
@@ -103,7 +104,7 @@ export function parseStoredPassword(text: string): StoredPassword | null {
     const [parameters, salt, hash] = convert(...match.slice(1))
     // Reject a stored hash of less than 16 bytes, because it could match a wrong password by chance.
     if (salt === null || hash === null || hash.length < 16 || hash.length > 128) return null
-    const stored = { text, salt, hash, ...parameters }
+    const stored = { text, salt: unpooled(salt), hash: unpooled(hash), ...parameters }
     return isWithinLimits(stored) ? stored : null
   }
   return null

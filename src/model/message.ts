@@ -1,3 +1,4 @@
+import { unpooled } from '../base/bytes/unpooled.ts'
 import { utf8Length, writeUtf8 } from '../base/bytes/utf8.ts'
 import { BrokerError } from '../base/errors.ts'
 import { hlcToMs } from '../base/time/hlc.ts'
@@ -111,6 +112,16 @@ export function readMessage(source: Buffer, start = 0, end = source.length): Mes
 
 /** The stored format, for `BinaryWriter.nested` and `BinaryReader.nested`. */
 export const STORED_MESSAGE = { bytesOf: messageBytes, write: writeMessage, read: readMessage }
+
+/**
+ * Gives the bytes of a message that may wait for long their own memory: see `unpooled.ts`. It changes the message in
+ * place and returns it, so that all queues that hold it still share one copy.
+ */
+export function unpoolMessage(message: Message): Message {
+  message.payload = unpooled(message.payload)
+  message.properties = message.properties.length === 0 ? NO_BYTES : unpooled(message.properties)
+  return message
+}
 
 /** Sets {@link Message.withdrawEarlyMs}, unless it is 0, and returns the message. */
 export function setWithdrawal(message: Message, earlyMs: number): Message {

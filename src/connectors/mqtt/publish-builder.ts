@@ -1,3 +1,4 @@
+import { unpooled } from '../../base/bytes/unpooled.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { remainingExpirySeconds } from '../../model/message.ts'
 import { PublishOut, publishSize } from '../../mqtt/codec/encode-publish.ts'
@@ -94,11 +95,11 @@ export class PublishBuilder {
     const { maximumQos, retainAvailable } = this.#limits
     const mark = originMark(this.#connector.id, mapped.topic)
     const route = {
-      topic: Buffer.from(mapped.topic),
+      topic: unpooled(Buffer.from(mapped.topic)),
       qos: Math.min(mapped.rule.qos, maximumQos),
       retain: mapped.rule.retain && retainAvailable,
       mark,
-      encodedMark: encodeForwarded({ userProperties: [[ORIGIN_PROPERTY, mark]] }),
+      encodedMark: unpooled(encodeForwarded({ userProperties: [[ORIGIN_PROPERTY, mark]] })),
       traits: traitsOf(mapped.topic),
     }
     if (this.#routes.size >= ROUTES_CACHED_MAX) this.#routes.clear()

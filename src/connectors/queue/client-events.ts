@@ -1,4 +1,5 @@
 /** Appends this node's client events to the queues of the connectors that ask for them. */
+import { unpooled } from '../../base/bytes/unpooled.ts'
 import { randomName, sleep } from '../../base/time/clock.ts'
 import type { EventType } from '../../events/index.ts'
 import { type InboxKey, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
@@ -72,7 +73,7 @@ export class ClientEventFeed {
     if (event.tenant !== tenant) return
     const { hlc, clock } = this.#parts
     const partition = partitionOf(event.clientId, definition.partitions)
-    const payload = encodeEvent(event)
+    const payload = unpooled(encodeEvent(event))
     if (this.#count >= WAITING_MAX || this.#bytes + payload.length > WAITING_BYTES_MAX)
       return this.#drop('overload', partitionKey(this.#connector, partition), event.type)
     const message: Message = {

@@ -5,7 +5,7 @@ import { civilOfTimestamp, whenCivilSettled } from '../../base/time/civil-time.t
 import { randomName } from '../../base/time/clock.ts'
 import type { DropReason } from '../../events/index.ts'
 import { type Feed, type FeedEntry, ownerNameOf, type SessionHandle } from '../../inbox/index.ts'
-import type { Message } from '../../model/message.ts'
+import { type Message, unpoolMessage } from '../../model/message.ts'
 import type { Connector, OutboundMessage, PartitionQueue } from '../contract.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
 
@@ -62,7 +62,10 @@ export class InboxPartitionQueue implements PartitionQueue {
     })
     const feed = inbox.open(owner, IN_MEMORY, {
       entries: (entries) => {
-        for (const entry of entries) queue.#unread.push(entry)
+        for (const entry of entries) {
+          if (entry.message !== null) unpoolMessage(entry.message)
+          queue.#unread.push(entry)
+        }
         queue.#wake?.()
       },
       lost: (reason) => queue.#lose(LOSS_CAUSES[reason]),

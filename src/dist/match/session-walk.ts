@@ -8,6 +8,7 @@
  */
 
 import { asBuffer } from '../../base/bytes/binary.ts'
+import { unpooled } from '../../base/bytes/unpooled.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { MatchedInbox, SessionWalk } from '../contract.ts'
@@ -57,7 +58,9 @@ export class WalkedFilters {
     const sources = filters.map((filter): Source => {
       const history = this.#histories.get(`${tenant}\0${filter}`) ?? new FilterHistory()
       this.#histories.set(`${tenant}\0${filter}`, history)
-      return { filter, bounds: sessionBounds(tenant, filter), history, mark: history.mark(), after: '', routes: [] }
+      const { start, end } = sessionBounds(tenant, filter)
+      const bounds = { start: unpooled(start), end: unpooled(end) }
+      return { filter, bounds, history, mark: history.mark(), after: '', routes: [] }
     })
     return new StoredSessionWalk(sources, scan, () => {
       for (const { filter, history, mark } of sources.splice(0)) {

@@ -9,6 +9,7 @@
  */
 
 import { hashText, murmurFinish } from '../../base/bytes/hash.ts'
+import { unpooled } from '../../base/bytes/unpooled.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
 import { orderingKey } from '../../model/group-order.ts'
 import { QueueFull } from '../../model/refusals.ts'
@@ -181,8 +182,7 @@ export class PartitionRouter {
 
   #keyOf({ group }: Lane, { key }: InsertCommand, partition: number): Uint8Array {
     const keys = this.#groups.get(group)?.keys ?? []
-    // A long-lived key is copied out of Node's buffer pool.
-    return (keys[partition] ??= Buffer.from(new Uint8Array(partitionStart(key, partition)).buffer))
+    return (keys[partition] ??= unpooled(partitionStart(key, partition)))
   }
 }
 

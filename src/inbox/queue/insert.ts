@@ -3,6 +3,7 @@
  * per queue (bench: `insert`).
  */
 
+import { unpooled } from '../../base/bytes/unpooled.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
@@ -120,8 +121,7 @@ function keyOf(tenant: TenantId, inbox: InboxId): Buffer {
     if (keys.size === 0) keysCount = 0
     keys.set(tenant, (own = new Map()))
   }
-  // Copy the key out of Node's buffer pool, because it is long-lived and would pin a whole pool chunk.
-  const key = Buffer.from(new Uint8Array(inboxStart(tenant, inbox)).buffer)
+  const key = unpooled(inboxStart(tenant, inbox))
   own.set(inbox, key)
   keysCount++
   return key

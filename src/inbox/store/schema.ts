@@ -92,7 +92,7 @@ export function nameOf(start: Uint8Array): string {
 
 /**
  * The inverse of {@link nameOf}. Long-lived objects keep the name and call this when they need the key: a small `Buffer`
- * is a view of an 8 KiB pool, and would keep all of it in memory.
+ * is a view of a pool of up to 64 KiB, and would keep all of it in memory.
  */
 export function keyOf(name: string): Buffer {
   return Buffer.from(name, 'latin1')

@@ -1,3 +1,4 @@
+import { unpooledCopy } from '../../base/bytes/unpooled.ts'
 import { REASON } from './reason.ts'
 import { decodeUtf8 } from './utf8.ts'
 import { readVarint, varintSize } from './varint.ts'
@@ -84,7 +85,7 @@ export class ByteReader {
   /** Returns a copy of the next `length` bytes. The caller must have checked that they exist. */
   take(length: number): Buffer {
     this.at += length
-    return Buffer.from(this.buffer.subarray(this.at - length, this.at))
+    return unpooledCopy(this.buffer.subarray(this.at - length, this.at))
   }
 
   /** Reads a packet identifier, which must not be 0 [MQTT-2.2.1-3]. */

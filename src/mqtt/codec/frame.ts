@@ -10,6 +10,7 @@
  * Source: MQTT 5.0 section 2.1.
  */
 
+import { unpooled, unpooledCopy } from '../../base/bytes/unpooled.ts'
 import { PACKET } from './packet-type.ts'
 
 export const FRAME_MORE = 0
@@ -93,7 +94,7 @@ export class FrameReader {
    */
   push(chunk: Buffer): void {
     if (this.#failure !== 0) return
-    this.#chunk = this.pending() ? Buffer.concat([this.#chunk.subarray(this.#at), chunk]) : chunk
+    this.#chunk = this.pending() ? unpooled(Buffer.concat([this.#chunk.subarray(this.#at), chunk])) : chunk
     this.#at = 0
   }
 
@@ -103,7 +104,7 @@ export class FrameReader {
    */
   retain(): void {
     if (!this.pending()) return
-    this.#chunk = Buffer.from(this.#chunk.subarray(this.#at))
+    this.#chunk = unpooledCopy(this.#chunk.subarray(this.#at))
     this.#at = 0
   }
 
@@ -113,7 +114,7 @@ export class FrameReader {
       this.#at = this.start
       return
     }
-    this.#chunk = Buffer.concat([this.buffer.subarray(this.start, this.end), this.#chunk.subarray(this.#at)])
+    this.#chunk = unpooled(Buffer.concat([this.buffer.subarray(this.start, this.end), this.#chunk.subarray(this.#at)]))
     this.#at = 0
   }
 
@@ -133,7 +134,7 @@ export class FrameReader {
       at = end
     }
     if (kept === at) return 0
-    this.#chunk = input.subarray(0, kept + input.copy(input, kept, at))
+    this.#chunk = unpooled(input.subarray(0, kept + input.copy(input, kept, at)))
     this.#at = 0
     this.#carry = NOTHING
     this.#carried = 0
@@ -224,7 +225,8 @@ export class FrameReader {
     const needed = this.#carried + count
     if (needed > this.#carry.length) {
       const wanted = Math.min(frameBytes, Math.max(CARRY_BYTES_MIN, needed * 2))
-      const grown = Buffer.allocUnsafe(Math.max(needed, wanted))
+      // Not from the pool, because the rest of the frame may take long.
+      const grown = Buffer.allocUnsafeSlow(Math.max(needed, wanted))
       this.#carry.copy(grown, 0, 0, this.#carried)
       this.#carry = grown
     }

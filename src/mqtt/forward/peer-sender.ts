@@ -5,13 +5,14 @@
  * Hot path: {@link PeerSender.send} runs for every forwarded message and allocates nothing (bench/micro/deliver.ts).
  */
 
+import { unpooledCopy } from '../../base/bytes/unpooled.ts'
 import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { DropReason } from '../../events/index.ts'
 import type { GroupKey, Identity } from '../../inbox/index.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { type Message, type QoS, setWithdrawal } from '../../model/message.ts'
+import { type Message, type QoS, setWithdrawal, unpoolMessage } from '../../model/message.ts'
 import type { SendResult } from '../../rpc/index.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import { Publication } from '../routing/publication.ts'
@@ -203,7 +204,7 @@ export class PeerSender {
     const bytes = WAITING_BYTES + message.payload.length + message.properties.length + message.topic.length
     const full = this.#waiting.length > 0 && this.#waitingBytes + bytes > this.#limits.waitingBytesMax
     if (full) return done(this.#refuse(topic, message.qos))
-    this.#waiting.push({ topic, message, identity, bytes, sinceMs: this.#link.nowMs(), done })
+    this.#waiting.push({ topic, message: unpoolMessage(message), identity, bytes, sinceMs: this.#link.nowMs(), done })
     this.#waitingBytes += bytes
     this.#link.waiting()
   }
@@ -290,7 +291,7 @@ export class PeerSender {
       // The batch cannot be sent now: the connection to the target node is full of other traffic, or that node is about
       // to rejoin the cluster. Keep the batch for a retry, because its messages were already accepted from their
       // publishers.
-      this.#unsent.push(Buffer.from(batch))
+      this.#unsent.push(unpooledCopy(batch))
       this.#unsentBytes += batch.length
       this.#link.waiting()
     } else this.#discard(batch, result === 'too-large' ? 'too-large' : 'link-lost')

@@ -5,6 +5,7 @@
  * packets are copied unchanged to subscribers that need no individual encoding (bench/micro/deliver.ts).
  */
 
+import { unpooled } from '../../base/bytes/unpooled.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { DropReason } from '../../events/index.ts'
@@ -81,7 +82,7 @@ class ReceivedTopic {
     this.#found = found
     this.names = names
     this.tenant = names.tenant as TenantId
-    this.topicBytes = Buffer.from(names.topic)
+    this.topicBytes = unpooled(Buffer.from(names.topic))
     this.#parts = parts
   }
 

@@ -1,3 +1,4 @@
+import { unpooled } from '../../base/bytes/unpooled.ts'
 import { type Handle, peerOf } from '../../base/io/node-internals/handles.ts'
 import {
   type AdmissionControl,
@@ -111,6 +112,6 @@ export class HandleApplicant implements Applicant {
   #append(bytes: Buffer): void {
     const connection = this.#connection
     if (bytes.length > 0)
-      connection.received = Buffer.concat(connection.received ? [connection.received, bytes] : [bytes])
+      connection.received = unpooled(Buffer.concat(connection.received ? [connection.received, bytes] : [bytes]))
   }
 }

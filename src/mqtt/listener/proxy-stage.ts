@@ -1,3 +1,4 @@
+import { unpooledCopy } from '../../base/bytes/unpooled.ts'
 import type { ListenerOptions } from './contract.ts'
 import { fail, type Handshake, plainAddress, reportStart, takeCertificate } from './handshake.ts'
 import { readProxyCertificate } from './proxy-certificate.ts'
@@ -48,7 +49,7 @@ function readProxyHeader(
     if (header.state === 'malformed') return fail(handshake, 'proxyMalformed', header.reason)
     if (header.state === 'incomplete') {
       // Copy the received bytes, because they may be in the read buffer that all connections reuse.
-      received = received === null ? Buffer.from(chunk) : input
+      received = unpooledCopy(input)
       return reportStart(handshake)
     }
     if (header.source !== null) {
@@ -58,7 +59,7 @@ function readProxyHeader(
     }
     handshake.proxyBytes = header.bytes
     if (!accepts(handshake, header)) return
-    const rest = Buffer.from(input.subarray(header.bytes))
+    const rest = unpooledCopy(input.subarray(header.bytes))
     if (transport === null) {
       socket.off('data', onData)
       socket.pause()

@@ -14,7 +14,7 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import type { Feed, FeedEntry, GroupKey, RepeatFilter, SentStates } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { isWithdrawn, type Message, NO_EXPIRY, remainingExpirySeconds } from '../../model/message.ts'
+import { isWithdrawn, type Message, NO_EXPIRY, remainingExpirySeconds, unpoolMessage } from '../../model/message.ts'
 import { isPresenceTopic, withCurrentTopic } from '../../model/presence.ts'
 import { BurstCopier, PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
@@ -502,6 +502,7 @@ export class Outbound {
     // This queued message cannot be sent yet, but it already has a packet id. Reserve that id, because the client may
     // have received the message under it on an earlier connection.
     if (entry.packetId >= OTHER_IDS) this.#ids.reserve(entry.packetId, RESERVED)
+    if (entry.message !== null) unpoolMessage(entry.message)
     this.#held.push({ feed, entry })
     this.#resumeOnRoom()
   }
@@ -684,7 +685,7 @@ export class Outbound {
   #keep(group: GroupKey, message: Message): void {
     if (this.#lastId === 0) return
     this.#sharedInFlight ??= new SharedInFlight()
-    this.#sharedInFlight.add(this.#lastId, group, message)
+    this.#sharedInFlight.add(this.#lastId, group, unpoolMessage(message))
   }
 
   #enqueue(message: Message, qos: number, retain: boolean, { subscriptionIds, group }: LocalTarget): void {
@@ -692,7 +693,7 @@ export class Outbound {
     if (this.#queueBytes + bytes > this.#options.queueBytesMax) {
       return this.#options.dropped(1, 'queue-full', message.topic, qos)
     }
-    this.#queue.push({ message, qos, retain, subscriptionIds, bytes, group })
+    this.#queue.push({ message: unpoolMessage(message), qos, retain, subscriptionIds, bytes, group })
     this.#queueBytes += bytes
     this.#resumeOnRoom()
   }
