@@ -1,3 +1,4 @@
+import { unpooled } from '../../base/bytes/unpooled.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
@@ -124,7 +125,7 @@ export class LocalFeeds implements FeedCalls {
     const register = (feed: GroupFeed): void => {
       if (groups.get(feed.name)?.push(feed) === undefined) groups.set(feed.name, [feed])
     }
-    return new MemberFeeds(this.scheduler, key, { register, ...member })
+    return new MemberFeeds(this.scheduler, unpooled(key), { register, ...member })
   }
 
   #barrierOf(member: SessionHandle): PacketIdBarrier<GroupFeed> {

@@ -9,7 +9,7 @@
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { messageBytes } from '../../model/message.ts'
+import { messageBytes, unpoolMessage } from '../../model/message.ts'
 import { deliverTo, type LocalSubscriptions, targetOf } from './local-targets.ts'
 import { Publication } from './publication.ts'
 import type { Subscriber } from './subscriber.ts'
@@ -77,7 +77,7 @@ export class CleanBroadcasts {
    * @param finished called when all have the message, or it is dropped
    */
   add(tenant: TenantId, filters: readonly string[], source: Publication, count: number, finished?: () => void): void {
-    const message = source.message()
+    const message = unpoolMessage(source.message())
     const bytes = BROADCAST_BYTES + messageBytes(message)
     const own = this.#tenants.get(tenant) ?? { pending: [], bytes: 0, walks: new Map<string, Walk>() }
     if (own.bytes > PENDING_BYTES_MAX) {

@@ -1,4 +1,5 @@
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
+import { unpoolMessage } from '../../../model/message.ts'
 import { crossed, thresholds } from '../../../model/thresholds.ts'
 import { availableBytes, ReadAhead, type SizedEntry } from './read-ahead.ts'
 
@@ -32,6 +33,8 @@ export class SessionBuffer {
     const { length, bytes } = this.#appended
     if (length > 0 && sized.entry.sequence !== this.firstAppended + length) return
     if (length >= Math.max(thresholds.feedAppendedMin, window)) return crossed('feedAppendedMin')
+    // The consumer takes a window's entries soon. Those behind it may wait for long.
+    if (length + this.ready.length >= window && sized.entry.message !== null) unpoolMessage(sized.entry.message)
     if (sized.bytes <= availableBytes(this.#budget, bytes + this.ready.bytes, window)) this.#appended.push(sized)
     else if (sized.bytes + bytes + this.ready.bytes > thresholds.feedBytesMax) crossed('feedBytesMax')
   }

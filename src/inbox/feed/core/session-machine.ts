@@ -15,6 +15,7 @@
  */
 
 import { assert } from '../../../base/assert.ts'
+import { unpoolMessage } from '../../../model/message.ts'
 import { crossed, thresholds } from '../../../model/thresholds.ts'
 import type { FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
@@ -295,7 +296,11 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     if (this.#state === 'closed') return
     const last = Math.max(after, this.#cursor.tail)
     if (this.#state === 'open' && this.#held === null && last < this.#cursor.next) this.#batch.push(entry)
-    else (this.#held ??= new HeldQos0(this.#options.bytesMax)).add(entry, last)
+    else {
+      unpoolMessage(entry.message!)
+      this.#held ??= new HeldQos0(this.#options.bytesMax)
+      this.#held.add(entry, last)
+    }
     this.outbox.wantsRun = true
   }
 

@@ -1,3 +1,4 @@
+import { unpooled } from '../../../base/bytes/unpooled.ts'
 import { coalesce } from '../../../base/scheduling/coalesce.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import { within } from '../../../kv/engine/bytes.ts'
@@ -174,7 +175,7 @@ export class FeedWatchServer {
     { name, connection }: WatchRequest & { type: 'watch' },
     led: readonly RangeDescriptor[],
   ): void {
-    const key = Buffer.from(name, 'latin1')
+    const key = unpooled(Buffer.from(name, 'latin1'))
     const range = led.find((each) => within(key, each))
     if (range === undefined || stream.watches.size >= WATCHES_MAX) return stream.writeControl('lost', name, connection)
     this.#unwatch(stream, { name, connection })
