@@ -32,7 +32,7 @@ interface StoredRoute {
 /** One filter's part of a walk. */
 interface Source {
   readonly filter: string
-  readonly bounds: Required<Bounds>
+  readonly bounds: { start: Uint8Array; end: Uint8Array }
   readonly history: FilterHistory
   readonly mark: HistoryMark
   /** The `order` of the last route that was read, or null if none is left. */
