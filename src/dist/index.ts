@@ -3,7 +3,7 @@ import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { ServeOptions } from '../kv/store/options.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { Holder } from '../rpc/access/fair-pool.ts'
-import type { Dist, GroupQueues, NearMisses, RouteChange, RouteWatch } from './contract.ts'
+import type { Dist, GroupQueues, NearMisses, Receiver, RouteChange, RouteWatch } from './contract.ts'
 import { RouteTable, type RouteTableOptions } from './match/table.ts'
 import { MatchBarrier, type RouteLeases } from './match-barrier.ts'
 import type { RouteCommand } from './store/codec.ts'
@@ -57,6 +57,8 @@ export interface DistService extends Dist {
    * see {@link ready}.
    */
   watch(tenant: TenantId, holder?: Holder): RouteWatch
+  /** Whether this node's route table has a route from the filter to the receiver, with any options and incarnation. */
+  hasReceiver(tenant: TenantId, filter: string, receiver: Receiver): boolean
   /** Returns the tenants that have a filter which begins with `level` and a slash. Fails unless all routes are current. */
   tenantsUnder(level: string): Promise<TenantId[]>
   /** Returns some of the routes that almost match a topic. Only with `otherTenants` does it read those of other tenants. */

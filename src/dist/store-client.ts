@@ -73,6 +73,10 @@ export class DistStoreClient implements Dist {
     return this.#table.has(route)
   }
 
+  hasReceiver(tenant: TenantId, filter: string, receiver: Receiver): boolean {
+    return this.#table.hasReceiver(tenant, filter, receiver)
+  }
+
   get groupQueues(): GroupQueues {
     return this.#table.groupQueues
   }

@@ -56,6 +56,10 @@ const DEFAULTS = {
    * wait behind them.
    */
   routeRemovalsMax: 500,
+  /** A route is kept for one to two times this many ms after its last clean subscriber has left. */
+  keptRouteMs: 2_000,
+  /** Maximum memory of the kept routes of one process: about 10,000 with short filters. Others are removed immediately. */
+  keptRouteBytesMax: 2_400_000,
 
   // Routing
 

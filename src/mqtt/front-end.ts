@@ -165,6 +165,7 @@ export class MqttServer implements MetricSource {
   async stop(msMax = STOP_MS_MAX): Promise<void> {
     const { admission } = this.#services
     this.#stopping = true
+    this.#parts.table.keptRoutes?.suspend()
     this.redirector.reopen()
     admission.close()
     await Promise.all(this.#listeners.map((listener) => listener.close()))

@@ -276,6 +276,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     quotas: plugins.quotas,
     repeats: inbox.repeats,
     broadcasts: { scheduler, events, sizes: options.broadcastSizes ?? currentBroadcastSizes() },
+    keptRoutes: { clock, exists: (tenant, filter) => dist.hasReceiver(tenant, filter, { kind: 'node', node }) },
   })
   const barriers = new Barriers(states)
   followRestores(ranges.meta, barriers, options.awaitsRestore === true, clock)

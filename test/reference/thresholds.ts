@@ -18,6 +18,8 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   matchCacheBytesMax: [4_000, 20_000],
   invalidationVisitsMax: [0, 2],
   routeRemovalsMax: [1, 2],
+  keptRouteMs: [1, 10, 50],
+  keptRouteBytesMax: [0, 500],
   wideFanout: [1, 2, 4],
   lightWritesMax: [1, 2],
   surplusWritesMax: [1, 4],

@@ -1,5 +1,7 @@
 /** The work that a clean session's subscriptions cost a cluster, and the guarantee that deferring their writes must keep. */
 import { beforeAll, describe, expect, test } from 'vitest'
+import { DEFAULT_TENANT } from '../../src/model/ids.ts'
+import { THRESHOLD_DEFAULTS } from '../../src/model/thresholds.ts'
 import { slowedBy } from './budget.ts'
 import { ScaleCounts } from './scale-counts.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
@@ -45,6 +47,26 @@ describe('on three nodes', () => {
     const received = new Promise((resolve) => (client.onPublish = resolve))
     void (await connected(it, it.machines[1]!, { id: 'sender' })).publish('again', 'hello')
     expect(await it.world.resolve(received)).toMatchObject({ qos: 1 })
+  })
+
+  test('a client that subscribes for each call finds its route, which is removed after the last one', async () => {
+    const caller = await connected(it, it.machines[0]!, { id: 'caller' })
+    const server = await connected(it, it.machines[1]!, { id: 'server' })
+    const { dist } = it.machines[1]!.node!.services.parts
+    const entries: number[] = []
+    for (let i = 0; i < 5; i++) {
+      const call = async () => {
+        await caller.subscribe('call/reply')
+        await server.publish('call/reply', `${i}`)
+        await caller.unsubscribe('call/reply')
+        await server.publish('call/reply', 'late')
+      }
+      entries.push((await costOf(call, 50)).entries)
+    }
+    expect([Math.min(...entries), caller.got]).toEqual([0, ['0', '1', '2', '3', '4']])
+    expect(dist.match(DEFAULT_TENANT, 'call/reply').nodes).toHaveLength(1)
+    await it.world.run(2 * THRESHOLD_DEFAULTS.keptRouteMs + 500)
+    expect(dist.match(DEFAULT_TENANT, 'call/reply').nodes).toEqual([])
   })
 
   test('apps that subscribe to five filters and leave share entries, and few of their routes are stored', async () => {

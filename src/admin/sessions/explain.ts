@@ -161,8 +161,10 @@ export class Explain {
   async #clients(context: Context, { nodeId, filters }: MatchedNode): Promise<Receiver[]> {
     const found = await this.#check(context, nodeId, { filters })
     const node = this.#options.names.of(nodeId)
-    return filters.map((filter, index) => {
+    return filters.flatMap((filter, index): Receiver | [] => {
       const { total = null, clients = [] } = found?.subscribers[index] ?? {}
+      // A node keeps a route for some seconds after its last subscriber has left.
+      if (total === 0) return []
       context.unchecked += total ?? 0
       return { kind: 'clients', filter, node, total, clients: [...clients] }
     })

@@ -109,6 +109,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
     return id !== 0 && this.#trie.routes.equals(id, receiver, incarnation)
   }
 
+  hasReceiver(tenant: TenantId, filter: string, receiver: Receiver): boolean {
+    return this.#trie.find(tenant, filter, receiver) !== 0
+  }
+
   touch(tenant: TenantId, filter: string): void {
     this.#cache.invalidate(tenant, filter)
   }

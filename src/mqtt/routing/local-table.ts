@@ -8,6 +8,7 @@ import { reaches } from '../../model/thresholds.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
 import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.ts'
 import { type CleanBroadcastParts, CleanBroadcasts } from './clean-broadcasts.ts'
+import { type KeptRouteParts, KeptRoutes } from './kept-routes.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /**
@@ -48,6 +49,8 @@ export interface LocalTableOptions {
   repeats?: RepeatFilter
   /** Without it, a message goes to all its subscribers immediately, however many they are. */
   broadcasts?: CleanBroadcastParts
+  /** Without it, a route is removed as soon as its last subscriber has left. */
+  keptRoutes?: KeptRouteParts
 }
 
 export type RouteDone = (error: Error | null) => void
@@ -131,6 +134,7 @@ export class LocalTable {
   readonly quotas: QuotaIndex
   readonly repeats: RepeatFilter
   readonly broadcasts: CleanBroadcasts | null
+  readonly keptRoutes: KeptRoutes | undefined
 
   /**
    * @param firstIncarnation the version number for this node's first change to the routing table. It must exceed every
@@ -140,9 +144,18 @@ export class LocalTable {
     dist: Dist,
     node: string,
     firstIncarnation: number,
-    { events = NO_LISTENER, quotas = NO_QUOTAS, repeats = new RepeatFilter(), broadcasts }: LocalTableOptions = {},
+    {
+      events = NO_LISTENER,
+      quotas = NO_QUOTAS,
+      repeats = new RepeatFilter(),
+      broadcasts,
+      keptRoutes,
+    }: LocalTableOptions = {},
   ) {
     this.broadcasts = broadcasts === undefined ? null : new CleanBroadcasts(this, broadcasts)
+    this.keptRoutes =
+      keptRoutes &&
+      new KeptRoutes(keptRoutes, (tenant, filter) => this.#updateInBackground({ tenant, filter, kind: 'node' }))
     this.watch = events
     this.quotas = quotas
     this.repeats = repeats
@@ -205,7 +218,7 @@ export class LocalTable {
     if (known === undefined) {
       known = { subscribers: new Map(), pending: null, route: new RouteState(), aclGeneration: null }
       table.filters.set(filter, known)
-      known.route.begin()
+      if (!this.keptRoutes?.take(tenant, filter)) known.route.begin()
     }
     if (!known.subscribers.has(client)) this.#count(tenant, table, 1, 0)
     known.subscribers.set(client, options)
@@ -238,7 +251,8 @@ export class LocalTable {
     this.#dist.touch(tenant, filter)
     if (known.subscribers.size > 0) return
     table.filters.delete(filter)
-    this.#updateInBackground({ tenant, filter, kind: 'node' })
+    const isKept = known.route.isPresent && this.keptRoutes?.keep(tenant, filter)
+    if (!isKept) this.#updateInBackground({ tenant, filter, kind: 'node' })
     if (table.subscriptions === 0) this.#tenants.delete(tenant)
   }
 
@@ -321,6 +335,7 @@ export class LocalTable {
    * subscription has no guarantee of delivery, so its subscriber is not notified.
    */
   routesLost(scheduler: Pick<Scheduler, 'forEach'>): Promise<void> {
+    this.keptRoutes?.suspend()
     const affected = new Set<Subscriber>()
     for (const { filters, groups } of this.#tenants.values()) {
       for (const { subscribers } of filters.values()) {
@@ -348,6 +363,7 @@ export class LocalTable {
       await Promise.all(routes.slice(i, i + RENEW_SLICE).map((route) => this.#addAgain(route)))
     }
     this.oldestRoute = Math.max(this.oldestRoute, first)
+    this.keptRoutes?.resume()
   }
 
   /**
@@ -406,6 +422,8 @@ export class LocalTable {
    * failure is retried later.
    */
   #updateInBackground(route: NodeRouteName): void {
+    // The retry of an earlier removal also removes a route that has been added and kept since.
+    if (route.kind === 'node') this.keptRoutes?.take(route.tenant, route.filter)
     if (reaches('routeRemovalsMax', this.#removalsInFlight)) {
       this.#deferred.set(routeName(route), route)
       return
@@ -455,6 +473,10 @@ class RouteState {
   #present = 0
   #waiting: { generation: number; done: RouteDone }[] = []
   #started = 0
+
+  get isPresent(): boolean {
+    return this.#present === this.#generation
+  }
 
   /**
    * Records that this subscription's route has to be added to the cluster's routing table, or added again. The next

@@ -105,6 +105,11 @@ test("shows a connector's queue as a connector, not as a session", async () => {
   expect(formatExplanation(explanation)).toContain('connector lake  partition 1')
 })
 
+test('does not list a route that a node keeps without a subscriber', async () => {
+  const { explains } = world({ nodes: [{ node: 'id-n1', filters: ['a/#'] }] }, { clients: [] })
+  expect((await explains[0]!.topic(acme, 'a/b')).receivers).toEqual([])
+})
+
 test('lists clients, sessions, groups and plugins, each with its filter and queue', async () => {
   const { explains } = world(
     {

@@ -3,7 +3,9 @@ import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
 import type { Dist, RouteChange, SharedGroup } from '../../../src/dist/index.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
+import { THRESHOLD_DEFAULTS } from '../../../src/model/thresholds.ts'
 import { firstRouteOf, LocalTable } from '../../../src/mqtt/routing/local-table.ts'
+import { ManualClock } from '../../plugin/helpers.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { FakeSubscriber } from './fake-subscriber.ts'
 
@@ -344,5 +346,106 @@ describe('a node with a new incarnation', () => {
     dist.answerAll()
     await again
     expect(dist.routes.size).toBe(1)
+  })
+})
+
+describe('kept routes', () => {
+  const { keptRouteMs, keptRouteBytesMax } = THRESHOLD_DEFAULTS
+
+  function keeping() {
+    const dist = new FakeDist()
+    const clock = new ManualClock()
+    const keptRoutes = { clock, exists: (_: TenantId, filter: string) => dist.routes.has(filter) }
+    const table = new LocalTable(dist as unknown as Dist, 'n1', 100, { keptRoutes })
+    const client = new FakeSubscriber('c')
+    /** Returns whether the subscription was complete without a route change. */
+    const subscribe = (filter: string) => {
+      let isDone = false
+      table.subscribe(TENANT, filter, client, OPTIONS, () => (isDone = true))
+      return isDone
+    }
+    const unsubscribe = (filter: string) => table.unsubscribe(TENANT, filter, client)
+    const call = (filter: string) => {
+      const wasKept = subscribe(filter)
+      dist.answerAll()
+      unsubscribe(filter)
+      return wasKept
+    }
+    const sweep = () => clock.advance(keptRouteMs)
+    const pending = () => dist.pending.map(({ change }) => `${change.op} ${change.filter}`)
+    return { dist, table, client, subscribe, unsubscribe, call, sweep, pending }
+  }
+
+  test('repeated calls need one change, and unused routes are removed together', () => {
+    const { dist, table, call, sweep, pending } = keeping()
+    expect([call('a'), call('b'), call('a'), call('c')]).toEqual([false, false, true, false])
+    expect([dist.changes, table.subscriptions, table.subscribers(TENANT, 'a')]).toEqual([3, 0, undefined])
+    sweep()
+    expect([call('c'), pending()]).toEqual([true, []])
+    sweep()
+    expect(pending()).toEqual(['remove b', 'remove a'])
+    sweep()
+    dist.answerAll()
+    expect(dist.routes.size).toBe(0)
+  })
+
+  test('a route that has a subscriber again does not expire', () => {
+    const { subscribe, call, sweep, pending } = keeping()
+    call('a')
+    subscribe('a')
+    sweep()
+    sweep()
+    expect(pending()).toEqual([])
+  })
+
+  test('an unconfirmed route and a shared one are not kept', () => {
+    const { dist, table, client, subscribe, unsubscribe, pending } = keeping()
+    const group = { tenant: TENANT, group: 'g', filter: 'b', ordered: false }
+    table.join(group, client, OPTIONS, () => {})
+    dist.answerAll()
+    table.leave(group, client)
+    subscribe('a')
+    unsubscribe('a')
+    expect(pending()).toEqual(['remove b', 'add a', 'remove a'])
+  })
+
+  test('the kept routes are bounded', () => {
+    const { dist, call } = keeping()
+    for (let i = 0; i < 100; i++) call(`${i}/${'x'.repeat(60_000)}`)
+    dist.answerAll()
+    expect(dist.routes.size).toBe(Math.floor(keptRouteBytesMax / 60_200))
+  })
+
+  test('a route that was removed with its tenant is added again', () => {
+    const { dist, call } = keeping()
+    call('a')
+    dist.routes.clear()
+    expect([call('a'), dist.routes.size]).toEqual([false, 1])
+  })
+
+  test('a route is not reused while the retry of an earlier removal is in flight', () => {
+    const { dist, table, subscribe, unsubscribe, call, sweep, pending } = keeping()
+    call('a')
+    sweep()
+    sweep()
+    const [removal] = dist.pending.splice(0)
+    subscribe('a')
+    dist.answerAll()
+    unsubscribe('a')
+    removal!.done(new Error('No quorum'))
+    table.retryDeferred()
+    expect([subscribe('a'), pending()]).toEqual([false, ['remove a', 'add a']])
+  })
+
+  test('no route is kept between the loss of the routes and their renewal', async () => {
+    const { dist, table, subscribe, unsubscribe, call, pending } = keeping()
+    subscribe('b')
+    call('a')
+    await table.routesLost({ forEach: async () => {} })
+    unsubscribe('b')
+    expect(pending()).toEqual(['remove a', 'remove b'])
+    dist.answerAll()
+    await table.renew(200)
+    expect([call('a'), call('a')]).toEqual([false, true])
   })
 })
