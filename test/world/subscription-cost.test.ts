@@ -1,10 +1,10 @@
 /** The work that a clean session's subscriptions cost a cluster, and the guarantee that deferring their writes must keep. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import { DEFAULT_TENANT } from '../../src/model/ids.ts'
+import type { TenantId } from '../../src/model/ids.ts'
 import { THRESHOLD_DEFAULTS } from '../../src/model/thresholds.ts'
 import { slowedBy } from './budget.ts'
 import { ScaleCounts } from './scale-counts.ts'
-import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
+import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
@@ -64,9 +64,9 @@ describe('on three nodes', () => {
       entries.push((await costOf(call, 50)).entries)
     }
     expect([Math.min(...entries), caller.got]).toEqual([0, ['0', '1', '2', '3', '4']])
-    expect(dist.match(DEFAULT_TENANT, 'call/reply').nodes).toHaveLength(1)
+    expect(dist.match(TENANT as TenantId, 'call/reply').nodes).toHaveLength(1)
     await it.world.run(2 * THRESHOLD_DEFAULTS.keptRouteMs + 500)
-    expect(dist.match(DEFAULT_TENANT, 'call/reply').nodes).toEqual([])
+    expect(dist.match(TENANT as TenantId, 'call/reply').nodes).toEqual([])
   })
 
   test('apps that subscribe to five filters and leave share entries, and few of their routes are stored', async () => {
