@@ -10,6 +10,7 @@ export const GATE_RELEASES = [
   '0.5.0',
   '0.6.0',
   '0.7.0',
+  '0.8.0',
 ] as const
 export type GateRelease = (typeof GATE_RELEASES)[number]
 
@@ -122,6 +123,9 @@ export const FEATURE_GATES = {
   /** Adds fields to `member-fail`, `declare`, a group's record and its definition. */
   'aside-jobs': '0.7.0',
   'retained-order': '0.7.0',
+
+  /** Adds a field to `receive-digest`, the command `mark-routed`, version 3 of a session's numbers, and the channel `handovers`. */
+  'publisher-queues': '0.8.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

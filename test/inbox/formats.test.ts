@@ -142,6 +142,14 @@ const commands: EachType<Command> = {
     { type: 'receive-digest', ...owner, packetId: 400, digest: 0xdeadbeef, dup: true },
     '0100013e057400633100ac020278319003effdb6f50d01',
   ],
+  'receive-digest with a sound digest': [
+    { type: 'receive-digest', ...owner, packetId: 400, digest: 0, dup: true, extension: { soundDigest: 0xdeadbeef } },
+    '010001 7f05 25efbeadde 3e057400633100ac020278319003 00 01',
+  ],
+  'mark-routed': [
+    { type: 'mark-routed', key, numbers: [400, 2 ** 50] },
+    '010001 3f057400633100 0c 0a0a 9003 8080808080808002',
+  ],
   refuse: [
     { type: 'refuse', ...owner, packetId: 400, digest: 0xdeadbeef },
     '0100011b057400633100ac020278319003effdb6f50d',
@@ -510,6 +518,17 @@ frozen<PublishNumbers>(
         firing: [470],
       },
       '02f40302 01900300 ac023208 011e 0107',
+    ],
+    'with sound digests and marks': [
+      {
+        next: 500,
+        received: [
+          { packetId: 1, number: 100, refused: null, isRouted: true },
+          { packetId: 300, number: 450, refused: 7, digest: 7, soundDigest: 0 },
+        ],
+        firing: [470],
+      },
+      '03f40302 019003000001 ac0232080100 011e 0107',
     ],
   },
 )

@@ -5,6 +5,7 @@ import { type ClientMessage, decodeMessages, encodeMessages } from '../../src/mq
 import { BatchReader, readTopicBlock } from '../../src/mqtt/forward/batch-reader.ts'
 import { BatchWriter, type TopicNames, topicBlock } from '../../src/mqtt/forward/batch-writer.ts'
 import { OUTCOME } from '../../src/mqtt/forward/receiver.ts'
+import { digestsOf } from '../../src/mqtt/inbound/digest.ts'
 import { digestOf } from '../../src/mqtt/inbound/qos2-inbound.ts'
 import { Publication } from '../../src/mqtt/routing/publication.ts'
 import { type EachType, frozen } from '../formats.ts'
@@ -131,6 +132,7 @@ test('owners, digests and response codes are the same as in other releases', () 
   const nodes = new Rendezvous(['h1', 'h2', 'h3'])
   expect(['a', 'b', 'c', 'd', 'e'].map((key) => nodes.ownerOf(key))).toEqual(['h3', 'h2', 'h2', 'h1', 'h3'])
   expect([hashClaim(claim.key, claim.time), digestOf(message)]).toEqual([495629164, 1387561819])
+  expect(digestsOf(message)).toEqual({ sound: 1088090251, former: 1387561819 })
   // To a release without `denied`, the outcome is unknown: it offers QoS 1 elsewhere, and counts QoS 2 as dropped.
   expect(OUTCOME).toEqual({ taken: 0, full: 1, absent: 2, denied: 3, tooLarge: 4 })
 })

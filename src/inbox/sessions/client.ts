@@ -16,7 +16,7 @@ import { conflict } from '../errors.ts'
 import type { NodeLeases } from '../leases/node-leases.ts'
 import { groupsOf, type InboxObserver } from '../observer.ts'
 import { fenceOf, type InboxRanges, inboxKey, propose, proposeAs, queryAt } from '../ranges.ts'
-import { downgrade, type OpenGates, receiveForm } from '../store/older-releases.ts'
+import { downgrade, formerOf, type OpenGates, receiveForm } from '../store/older-releases.ts'
 import { GROUP_MARK, nameOf, pageBounds } from '../store/schema.ts'
 import type { InboxQueryResult } from '../store/tables.ts'
 import { SessionLookups } from './session-lookups.ts'
@@ -207,13 +207,21 @@ export function sendConfirm(ranges: InboxRanges, log: Logger, owner: SessionHand
 
 export function qos2Calls(ranges: InboxRanges, gates: OpenGates): Qos2Calls {
   return {
-    async receive(owner, packetId, digest = null, dup = true) {
-      const form = digest === null ? ({ type: 'receive' } as const) : receiveForm(digest, dup, gates)
-      const { number, repeated, floor } = await proposeAs(ranges, owner, { packetId, ...form, ...fenceOf(owner) })
-      return { number, repeated, floor }
+    async receive(owner, packetId, digests = null, dup = true) {
+      const form = digests === null ? ({ type: 'receive' } as const) : receiveForm(digests, dup, gates)
+      const { number, repeated, floor, isRouted } = await proposeAs(ranges, owner, {
+        packetId,
+        ...form,
+        ...fenceOf(owner),
+      })
+      return isRouted ? { number, repeated, floor, isRouted } : { number, repeated, floor }
     },
-    async refuse(owner, packetId, digest) {
-      await proposeAs(ranges, owner, { type: 'refuse', ...fenceOf(owner), packetId, digest })
+    async refuse(owner, packetId, digests) {
+      await proposeAs(ranges, owner, { type: 'refuse', ...fenceOf(owner), packetId, digest: formerOf(digests) })
+    },
+    async markRouted(owner, numbers) {
+      if (numbers.length > 0 && gates.isOpen('publisher-queues'))
+        await propose(ranges, { type: 'mark-routed', key: inboxKey(owner), numbers })
     },
     async release(owner, packetId) {
       return (await proposeAs(ranges, owner, { type: 'release', ...fenceOf(owner), packetId })) === 'done'

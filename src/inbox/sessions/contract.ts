@@ -64,16 +64,27 @@ export interface Qos2Calls {
   /**
    * Records an inbound QoS 2 PUBLISH before it is routed, and gives it the client's next sequence number. Subscribers'
    * queues use that number to drop duplicates.
-   * @param digest the message's hash. Another message with a packet id that awaits its PUBREL gets a new number.
+   * @param digests the message's hashes, or only the former one. Another message with a packet id that awaits its PUBREL gets a new number.
    * @param dup false if the PUBLISH has no DUP flag, and so is not the retransmission of a rejected one
    */
-  receive(owner: SessionHandle, packetId: number, digest?: number | null, dup?: boolean): Promise<PublishNumber>
+  receive(
+    owner: SessionHandle,
+    packetId: number,
+    digests?: PublishDigests | number | null,
+    dup?: boolean,
+  ): Promise<PublishNumber>
   /**
    * Records that the broker rejected a QoS 2 publish that some subscribers may already have received. If the client
-   * misses the rejection and resends the message, it is recognized by `digest`, so no subscriber gets it twice. A
-   * different message with the same packet id counts as a new publish.
+   * misses the rejection and resends the message, it is recognized by `digests`, so no subscriber gets it twice.
+   * A different message with the same packet id counts as a new publish.
    */
-  refuse(owner: SessionHandle, packetId: number, digest: number): Promise<void>
+  refuse(owner: SessionHandle, packetId: number, digests: PublishDigests | number): Promise<void>
+  /**
+   * Records that the QoS 2 publishes with these numbers were routed completely, although their PUBREL has not come. The
+   * connection need not own the session any more, because a client id never reuses a number. Skips unknown numbers, and
+   * does nothing while the feature gate `publisher-queues` is closed.
+   */
+  markRouted(owner: SessionHandle, numbers: readonly number[]): Promise<void>
   /**
    * Frees an inbound QoS 2 packet id after PUBREL. Resolves once that is committed: to true, or to false if the id is
    * unknown.
@@ -223,11 +234,21 @@ export interface StreamPosition {
 
 export type SubscribeOutcome = 'new' | 'replaced' | 'quota'
 
+/** Two unsigned 32-bit hashes of a QoS 2 publish's topic and payload. */
+export interface PublishDigests {
+  /** Stored and compared once the feature gate `publisher-queues` is open. */
+  sound: number
+  /** The weaker hash of earlier releases. It decides alone if the publish or its retransmission lacks the sound one. */
+  former: number
+}
+
 export interface PublishNumber {
   /** The deduplication number of a QoS 2 publish. It increases with each new QoS 2 publish of the session. */
   number: number
   /** True if the packet id was already known, which makes the PUBLISH a retransmission. */
   repeated: boolean
+  /** Set for the retransmission of a publish that was {@link Qos2Calls.markRouted | routed completely}. */
+  isRouted?: true
   /**
    * The sequence number of the oldest QoS 2 publish that the client might still resend. Subscribers' queues remember
    * these numbers to detect duplicates, and can forget lower ones.

@@ -1,5 +1,5 @@
 /**
- * Encodes the protobuf messages that extend commands and records. To add a field, declare it in `inbox_store.proto` and
+ * Encodes the protobuf messages in commands and records. To add a field, declare it in `inbox_store.proto` and
  * run `npm run proto`. A field that was not set is absent after decoding.
  */
 import type { BinaryWriter } from '../../base/bytes/binary.ts'
@@ -15,6 +15,7 @@ export type GroupExtension = Partial<Omit<proto.GroupExtension, 'aside'>> & { as
 interface Extensions {
   CommandExtension: CommandExtension
   GroupExtension: GroupExtension
+  MarkRouted: { numbers?: readonly number[] }
 }
 
 type Type = ReturnType<ReturnType<typeof schemaOf>['lookupType']>

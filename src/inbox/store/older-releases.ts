@@ -5,7 +5,7 @@
  */
 
 import type { Gate } from '../../cluster/feature-gates.ts'
-import type { InboxLimits } from '../contract.ts'
+import type { InboxLimits, PublishDigests } from '../contract.ts'
 import type { InsertCommand } from '../queue/store/types.ts'
 import type { AttachCommand } from '../sessions/store/types.ts'
 import type { Keyed } from './command.ts'
@@ -55,9 +55,18 @@ export function downgradeInsert(command: InsertCommand, gates: OpenGates): void 
 }
 
 /** Chooses the command for a QoS 2 PUBLISH. The older ones store no digest, so they take any message for a retransmission. */
-export function receiveForm(digest: number, dup: boolean, gates: OpenGates) {
-  if (gates.isOpen('publish-digests')) return { type: 'receive-digest', digest, dup } as const
-  return dup ? ({ type: 'again', digest } as const) : ({ type: 'receive' } as const)
+export function receiveForm(digests: PublishDigests | number, dup: boolean, gates: OpenGates) {
+  const digest = formerOf(digests)
+  if (!gates.isOpen('publish-digests'))
+    return dup ? ({ type: 'again', digest } as const) : ({ type: 'receive' } as const)
+  if (typeof digests === 'number' || !gates.isOpen('publisher-queues'))
+    return { type: 'receive-digest', digest, dup } as const
+  return { type: 'receive-digest', digest, dup, extension: { soundDigest: digests.sound } } as const
+}
+
+/** Returns the digest that goes into the fixed layout of a command. */
+export function formerOf(digests: PublishDigests | number): number {
+  return typeof digests === 'number' ? digests : digests.former
 }
 
 /** False if one of a feed's commands has no older form, so that the feed must do without it. */

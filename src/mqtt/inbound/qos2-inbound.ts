@@ -1,4 +1,3 @@
-import { hashBytes, hashText } from '../../base/bytes/hash.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
 import type { Message } from '../../model/message.ts'
@@ -6,7 +5,10 @@ import { isUndelivered, MessageRefused } from '../../model/refusals.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { DedupKey, Published } from '../routing/publish-completion.ts'
 import type { Services } from '../services.ts'
+import { digestsOf } from './digest.ts'
 import type { PublishAcks } from './publish-acks.ts'
+
+export { digestOf } from './digest.ts'
 
 type PublishOrder = Pick<PublishAcks, 'nextPosition' | 'expect' | 'refusalFor'>
 
@@ -72,7 +74,7 @@ export class Qos2Inbound {
       this.#fail({ ...publish, error, keepsNumber })
       settle(error, 0)
     }
-    inbox.receive(owner, packetId, digestOf(message), dup).then(
+    inbox.receive(owner, packetId, digestsOf(message), dup).then(
       (assigned) => {
         const refuse = (error: Error) => {
           if (!assigned.repeated) inbox.release(owner, packetId).catch(() => {})
@@ -122,7 +124,7 @@ export class Qos2Inbound {
     const failure = this.#failed.get(packetId)
     this.#failed.delete(packetId)
     if (failure === undefined || !this.#canSendRefusal) return
-    if (failure.keepsNumber) this.#services.inbox.refuse(owner, packetId, digestOf(failure.message)).catch(() => {})
+    if (failure.keepsNumber) this.#services.inbox.refuse(owner, packetId, digestsOf(failure.message)).catch(() => {})
   }
 
   /**
@@ -171,12 +173,4 @@ export class Qos2Inbound {
     this.#waiting.add(end)
     this.#services.router.awaitTurn(this.#client.tenant, publish.message, end)
   }
-}
-
-/**
- * Returns an unsigned 32-bit hash of topic and payload. It distinguishes a retransmission from a new message that
- * reuses the packet id.
- */
-export function digestOf({ topic, payload }: Message): number {
-  return (hashText(topic) ^ hashBytes(payload, 0, payload.length)) >>> 0
 }

@@ -24,6 +24,14 @@ export interface CommandExtension {
   keepsPlaces: boolean
   /** In `discard`: a backup that was restored into the group before can be restored again. */
   resetsRestore: boolean
+  /** In `receive-digest`: the message's sound digest (feature gate `publisher-queues`). */
+  soundDigest: number | null
+}
+
+/** The command `mark-routed` (feature gate `publisher-queues`). */
+export interface MarkRouted {
+  /** The publish numbers of the QoS 2 publishes that were routed completely. */
+  numbers: readonly number[]
 }
 
 /** The fields of a group's record that follow its fixed layout (feature gate `job-rules`). Each partition has its own. */

@@ -12,6 +12,8 @@ import type {
   InboxSubscription,
   Insert,
   InsertResult,
+  PublishDigests,
+  PublishNumber,
   SessionHandle,
   StreamPosition,
 } from '../../../src/inbox/index.ts'
@@ -251,14 +253,22 @@ export class FakeInbox implements Inbox {
     return this.#openFeed(owner.inbox, options, sink)
   }
 
-  async receive(_owner: SessionHandle, _packetId: number, digest: number | null = null) {
-    this.digests.push(digest)
+  async receive(
+    _owner: SessionHandle,
+    _packetId: number,
+    digests: PublishDigests | number | null = null,
+  ): Promise<PublishNumber> {
+    this.digests.push(typeof digests === 'number' ? digests : (digests?.sound ?? null))
     await this.receives.pass()
     return { number: ++this.#number, repeated: false, floor: 0 }
   }
 
   async refuse(owner: SessionHandle): Promise<void> {
     this.calls.push(`refuse ${owner.inbox}`)
+  }
+
+  async markRouted(owner: SessionHandle, numbers: readonly number[]): Promise<void> {
+    this.calls.push(`markRouted ${owner.inbox} ${numbers.join(' ')}`)
   }
 
   async release(owner: SessionHandle): Promise<boolean> {

@@ -5,9 +5,10 @@ import { OFFLINE_REASON } from '../../presence/store/presence-record.ts'
 import { LIMITS } from '../../queue/store/queue-record.ts'
 import { FENCED } from '../../store/command.ts'
 import { defineCommand, readMessageAt } from '../../store/definition.ts'
+import { readExtension, writeExtension } from '../../store/extensions.ts'
 import { BOOLEAN, listOf, NULLABLE, TEXT, VARINT } from '../../store/fields.ts'
 import type { RecordReader } from '../../store/wire.ts'
-import { receive, receiveAgain, receiveDigest, refuse, release } from './qos2.ts'
+import { type MarkRoutedCommand, markRouted, receive, receiveAgain, receiveDigest, refuse, release } from './qos2.ts'
 import { attach, detach, expire, remove } from './session.ts'
 import { POSITION, SUBSCRIPTIONS } from './subscription-record.ts'
 import { advance, confirm, subscribe, unsubscribe } from './subscriptions.ts'
@@ -34,6 +35,21 @@ export const SESSION_COMMANDS = {
   'receive-digest': defineCommand(62, receiveDigest, { ...FENCED, packetId: VARINT, digest: VARINT, dup: BOOLEAN }),
   refuse: defineCommand(27, refuse, { ...FENCED, packetId: VARINT, digest: VARINT }),
   release: defineCommand(4, release, { ...FENCED, packetId: VARINT }),
+  /** Needs the feature gate `publisher-queues`. */
+  'mark-routed': defineCommand(
+    63,
+    markRouted,
+    { write: writeMarkRouted, read: readMarkRouted },
+    { bytesOf: ({ numbers }) => 8 * numbers.length },
+  ),
+}
+
+function writeMarkRouted(writer: BinaryWriter, { numbers }: MarkRoutedCommand): void {
+  writeExtension(writer, 'MarkRouted', { numbers })
+}
+
+function readMarkRouted(reader: RecordReader, key: Uint8Array): MarkRoutedCommand {
+  return { type: 'mark-routed', key, numbers: readExtension(reader, 'MarkRouted').numbers ?? [] }
 }
 
 function willOf({ will }: AttachCommand): Message | null {

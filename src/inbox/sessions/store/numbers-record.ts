@@ -1,5 +1,5 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
-import { NULLABLE } from '../../store/fields.ts'
+import { BOOLEAN, NULLABLE } from '../../store/fields.ts'
 import { open, RECORD_VERSION, recordKind } from '../../store/records.ts'
 import { KIND_NUMBERS } from '../../store/schema.ts'
 import { createRecordReader } from '../../store/wire.ts'
@@ -14,10 +14,16 @@ export interface ReceivedId {
   refused: number | null
   /** A hash of the message. It is absent if the publish precedes the feature gate `publish-digests`, or was restored. */
   digest?: number
+  /** A better hash of the message (feature gate `publisher-queues`). */
+  soundDigest?: number
+  /** Set if the message was routed completely (feature gate `publisher-queues`). A backup leaves it out. */
+  isRouted?: true
 }
 
 /** The version of a record in which each packet id is followed by its digest. */
 const WITH_DIGESTS = 2
+/** The version in which the sound digest and the mark `isRouted` follow each digest. */
+const WITH_MARKS = 3
 
 /**
  * The sequence numbers of a client's QoS 2 publishes and wills, by which subscribers' queues detect duplicates. Each
@@ -37,16 +43,25 @@ export interface PublishNumbers {
   firing: number[]
 }
 
+/** Returns the oldest version that can hold these packet ids. */
+function versionFor(received: readonly ReceivedId[]): number {
+  if (received.some(({ soundDigest, isRouted }) => soundDigest !== undefined || isRouted)) return WITH_MARKS
+  return received.some(({ digest }) => digest !== undefined) ? WITH_DIGESTS : RECORD_VERSION
+}
+
 export function encodeNumbers(numbers: PublishNumbers): Buffer {
-  const writer = new BinaryWriter(64 + numbers.received.length * 14)
-  const hasDigests = numbers.received.some(({ digest }) => digest !== undefined)
-  writer.u8(hasDigests ? WITH_DIGESTS : RECORD_VERSION)
+  const writer = new BinaryWriter(64 + numbers.received.length * 20)
+  const version = versionFor(numbers.received)
+  writer.u8(version)
   writer.varint(numbers.next)
   writer.varint(numbers.received.length)
-  for (const { packetId, number, digest } of numbers.received) {
+  for (const { packetId, number, digest, soundDigest, isRouted } of numbers.received) {
     writer.varint(packetId)
     writer.varint(numbers.next - number)
-    if (hasDigests) NULLABLE.write(writer, digest ?? null)
+    if (version >= WITH_DIGESTS) NULLABLE.write(writer, digest ?? null)
+    if (version < WITH_MARKS) continue
+    NULLABLE.write(writer, soundDigest ?? null)
+    BOOLEAN.write(writer, isRouted === true)
   }
   writer.varint(numbers.firing.length)
   for (const number of numbers.firing) writer.varint(numbers.next - number)
@@ -59,13 +74,17 @@ export function encodeNumbers(numbers: PublishNumbers): Buffer {
 }
 
 export function decodeNumbers(bytes: Uint8Array): PublishNumbers {
-  const hasDigests = bytes[0] === WITH_DIGESTS
+  const hasMarks = bytes[0] === WITH_MARKS
+  const hasDigests = hasMarks || bytes[0] === WITH_DIGESTS
   const reader = hasDigests ? createRecordReader(bytes.subarray(1)) : open(bytes)
   const numbers: PublishNumbers = { next: reader.varint(), received: [], firing: [] }
   for (let left = reader.varint(); left > 0; left--) {
     const id: ReceivedId = { packetId: reader.varint(), number: numbers.next - reader.varint(), refused: null }
     const digest = hasDigests ? NULLABLE.read(reader) : null
     if (digest !== null) id.digest = digest
+    const soundDigest = hasMarks ? NULLABLE.read(reader) : null
+    if (soundDigest !== null) id.soundDigest = soundDigest
+    if (hasMarks && BOOLEAN.read(reader)) id.isRouted = true
     numbers.received.push(id)
   }
   for (let left = reader.varint(); left > 0; left--) numbers.firing.push(numbers.next - reader.varint())

@@ -5,7 +5,7 @@
  */
 
 import type { PublishNumber } from '../../contract.ts'
-import type { Fenced, Status } from '../../store/command.ts'
+import type { Fenced, Keyed, Status } from '../../store/command.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { numbersOf } from '../../wills/store/will.ts'
 import type { PublishNumbers } from './numbers-record.ts'
@@ -16,8 +16,11 @@ import type { PublishNumbers } from './numbers-record.ts'
  */
 const REFUSED_MAX = 256
 
-type PacketCommand = Fenced & { packetId: number }
+const ROUTED = { isRouted: true } as const
+
+type PacketCommand = Keyed & Fenced & { packetId: number }
 type DigestCommand = PacketCommand & { digest: number }
+export type MarkRoutedCommand = Keyed & { type: 'mark-routed'; numbers: readonly number[] }
 type Numbered = (PublishNumber & { type: 'number' }) | 'conflict'
 
 /**
@@ -35,6 +38,9 @@ export function receive(txn: InboxTxn, command: PacketCommand): Numbered {
 /**
  * Stores the digest with the number. A client that has lost its state may reuse a packet id before its PUBREL, and only the
  * digest tells its new message from a retransmission. DUP does not: some clients omit it, and the new message can have it too.
+ *
+ * The sound digest in the command's extension is stored beside the former one. Nodes see its gate open at different times,
+ * so either a publish or its retransmission can lack it.
  */
 export function receiveDigest(txn: InboxTxn, command: DigestCommand & { dup: boolean }): Numbered {
   return assign(txn, command, command.dup ? command.digest : undefined, command.digest)
@@ -50,10 +56,13 @@ function assign(txn: InboxTxn, command: PacketCommand, resent?: number, digest?:
   if (session === null) return 'conflict'
   const numbers = numbersOf(inbox, session.incarnation)
   const known = numbers.received.find(({ packetId }) => packetId === command.packetId)
-  const isSame = digest === undefined || known?.digest === undefined || known.digest === digest
+  const soundDigest = command.extension?.soundDigest ?? undefined
+  const isOther = differ(known?.soundDigest, soundDigest)
+  const isSame = !isOther && !differ(known?.digest, digest)
+  const mark = isSame && known?.isRouted ? ROUTED : null
   if (known?.refused === null && isSame)
-    return { type: 'number', number: known.number, repeated: true, floor: floorOf(numbers) }
-  const repeated = known !== undefined && known.refused === resent
+    return { type: 'number', number: known.number, repeated: true, floor: floorOf(numbers), ...mark }
+  const repeated = known !== undefined && known.refused === resent && !isOther
   const number = repeated ? known.number : numbers.next++
   if (repeated) known.refused = null
   else {
@@ -63,11 +72,28 @@ function assign(txn: InboxTxn, command: PacketCommand, resent?: number, digest?:
       number,
       refused: null,
       ...(digest !== undefined && { digest }),
+      ...(soundDigest !== undefined && { soundDigest }),
     })
   }
   numbers.received = numbers.received.filter((each) => each.refused === null || number - each.number < REFUSED_MAX)
   inbox.numbers.set(numbers)
-  return { type: 'number', number, repeated, floor: floorOf(numbers) }
+  return { type: 'number', number, repeated, floor: floorOf(numbers), ...(repeated && mark) }
+}
+
+function differ(stored: number | undefined, received: number | undefined): boolean {
+  return stored !== undefined && received !== undefined && stored !== received
+}
+
+/** Not fenced: the numbers identify the publishes, whichever connection owns the session now. */
+export function markRouted(txn: InboxTxn, command: MarkRoutedCommand): Status {
+  const inbox = txn.inbox(command.key)
+  const numbers = inbox.numbers.get()
+  const routed = new Set(command.numbers)
+  const found = numbers?.received.filter(({ number }) => routed.has(number)) ?? []
+  if (found.length === 0) return 'none'
+  for (const id of found) id.isRouted = true
+  inbox.numbers.set(numbers)
+  return 'done'
 }
 
 export function release(txn: InboxTxn, command: PacketCommand): Status {
