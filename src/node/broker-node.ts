@@ -255,6 +255,7 @@ export class BrokerNode implements NodeParts {
         peers: cluster.peers,
         incarnation: cluster.incarnation,
         watchAlive: (listener) => cluster.watchAlive('mqtt', listener),
+        watchPublishers: (listener) => cluster.watchAlive(hasMatchingRole, listener),
         hasClients: config.node.roles.includes('mqtt'),
         isSibling: (member) => cluster.isSibling(member),
         isWorker: (member) => cluster.isWorker(member),

@@ -30,7 +30,7 @@ import type { EncryptionStatus } from '../rpc/generated/node.ts'
 import type { ProbeResult } from '../rpc/grpc/probe.ts'
 import { describeClockSkew, describeRefusedClock, type Peers } from '../rpc/index.ts'
 import { LegacyControl } from '../rpc/legacy-control.ts'
-import { watchAlive } from '../rpc/live-members.ts'
+import { type RoleFilter, watchAlive } from '../rpc/live-members.ts'
 import { OverlayRegistry } from '../rpc/registry/overlay-registry.ts'
 import { EVERY_NODE } from '../rpc/services/client.ts'
 import { ServiceHub } from '../rpc/services/hub.ts'
@@ -234,7 +234,7 @@ export class ClusterNode {
    * Calls `listener` with the live nodes that have `role`, including this one, now and on every change. Returns a
    * function that unsubscribes.
    */
-  watchAlive(role: string, listener: (nodes: readonly NodeId[]) => void): () => void {
+  watchAlive(role: RoleFilter, listener: (nodes: readonly NodeId[]) => void): () => void {
     return watchAlive(this.underlay, this.peers.clocks, role, listener)
   }
 

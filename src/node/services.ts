@@ -179,6 +179,8 @@ export interface RemoteMqttServers {
    * a function that unsubscribes.
    */
   watchAlive(listener: (nodes: readonly string[]) => void): () => void
+  /** Like `watchAlive`, but also lists the nodes that only publish wills. By default, there are none. */
+  watchPublishers?: RemoteMqttServers['watchAlive']
 }
 
 /**
@@ -449,7 +451,16 @@ interface ConnectedMqttServers extends MetricSource {
  * Connects this node to the other MQTT servers, to forward messages and to keep each client id unique in the cluster.
  */
 function connectMqttServers(
-  { peers, incarnation: run, watchAlive, hasClients, isSibling, isWorker, ownsClientIds }: RemoteMqttServers,
+  {
+    peers,
+    incarnation: run,
+    watchAlive,
+    watchPublishers = watchAlive,
+    hasClients,
+    isSibling,
+    isWorker,
+    ownsClientIds,
+  }: RemoteMqttServers,
   {
     dist,
     inbox,
@@ -522,6 +533,8 @@ function connectMqttServers(
   const cluster: RouterParts['cluster'] = {
     isOpen: (gate) => ranges.isOpen(gate),
     whenArrived: (other, done) => deliveries.whenArrived(other, done),
+    incarnation: run,
+    watchPublishers,
     ...awaitedNodes({ peers, watchAlive }, ranges),
   }
   return {

@@ -63,4 +63,6 @@ export const CHANNEL = {
   tenantFences: 21,
   /** Carries requests that wait for the live messages before a retained one (feature gate `retained-order`). */
   liveBarrier: 22,
+  /** Carries the client ids whose closed connections still have publishes to route (feature gate `publisher-queues`). */
+  handovers: 23,
 } as const

@@ -3,21 +3,23 @@ import type { UnderlayPort } from '../cluster/underlay/index.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { PeerClocks } from './index.ts'
 
+export type RoleFilter = string | ((roles: readonly string[]) => boolean)
+
 /**
- * Calls `listener` with the sorted ids of the live nodes that have `role`, including this one, now and after each
- * change. Nodes whose links are refused for clock skew are left out. Returns a function that stops watching.
+ * Calls `listener` with the sorted ids of the live nodes that have `role`, or whose roles it accepts, including this
+ * one, now and after each change. Nodes whose links are refused for clock skew are left out.
+ * Returns a function that stops watching.
  */
 export function watchAlive(
   underlay: UnderlayPort,
   clocks: PeerClocks,
-  role: string,
+  role: RoleFilter,
   listener: (nodes: readonly NodeId[]) => void,
 ): () => void {
+  const accepts = typeof role === 'string' ? (roles: readonly string[]) => roles.includes(role) : role
   let lastReported: string | null = null
   const report = () => {
-    const living = liveMembers(underlay).filter(
-      (host) => identityOf(host).roles.includes(role) && !clocks.apart.has(host.id),
-    )
+    const living = liveMembers(underlay).filter((host) => accepts(identityOf(host).roles) && !clocks.apart.has(host.id))
     const nodes = living.map(({ id }) => id).sort()
     if (lastReported === nodes.join()) return
     lastReported = nodes.join()

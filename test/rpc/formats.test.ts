@@ -190,5 +190,6 @@ test('channel numbers are unchanged, and none is reused', () => {
     quotas: 15,
     received: 16,
     clock: 17,
+    handovers: 23,
   })
 })

@@ -30,6 +30,10 @@ const ARRIVED: RequestChannel<Uint8Array, Uint8Array> = {
 export type SessionKind = 'clean' | 'persistent'
 
 export interface LiveBarrierCluster extends OtherNodes {
+  /** A number that is higher after every restart of this process. */
+  incarnation: number
+  /** Like `watchAlive`, but also lists the nodes without the `mqtt` role that publish wills. */
+  watchPublishers: OtherNodes['watchAlive']
   isOpen(gate: Gate): boolean
   /** Calls `done` when the messages that were forwarded to the node so far have arrived there. */
   whenArrived(node: string, done: () => void): void
