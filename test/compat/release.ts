@@ -4,7 +4,16 @@ import { join, resolve } from 'node:path'
 import { Installation } from './installation.ts'
 
 /** The released commits, oldest first. */
-export const RELEASES = ['a8d99db', '50485092', 'fa4c17ad', '68417114', 'd8d05977', 'ed383d02', 'b25156fe'] as const
+export const RELEASES = [
+  'a8d99db',
+  '50485092',
+  'fa4c17ad',
+  '68417114',
+  'd8d05977',
+  'ed383d02',
+  'b25156fe',
+  '6a84a155',
+] as const
 export type Release = (typeof RELEASES)[number]
 
 /** The first release has no stored users, tokens or bans, no connectors, no backups and no library entry. */
