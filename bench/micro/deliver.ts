@@ -31,7 +31,7 @@ const dist = { touch() {}, changeWith: (_change: unknown, done: (error: null) =>
 function subscriberOf(clientId: string): Subscriber {
   const output = new WriteBuffer({ write: () => true, writableBytes: 0 }, queue)
   const plain = { clientPacketBytesMax: Number.POSITIVE_INFINITY, outputBytesMax: 1 << 20, individual: false }
-  const calls = { noteLive() {}, dropped() {}, deliver() {}, credit: () => 1 }
+  const calls = { deliverPackets: () => 0 as const, dropped() {}, deliver() {}, credit: () => 1 }
   return { version: 4, clientId, output, traffic, streaming: false, lastBroadcast: 0, ...plain, ...calls }
 }
 

@@ -29,6 +29,8 @@ const DEFAULTS = {
   heldBytesMax: 256 * 1024,
   /** A SUBSCRIBE with more wildcard filters passes no publish, because each is compared with every held topic. */
   passingWildcardsMax: 32,
+  /** A SUBSCRIBE or UNSUBSCRIBE with more filters is applied in slices of this size, which take turns with other work. */
+  filtersPerTurn: 500,
   /**
    * A burst pauses after this many publishes until the first has its outcome. That outcome shows whether their queue
    * has space for the rest.
@@ -122,8 +124,11 @@ const DEFAULTS = {
 
   // Retained messages
 
-  /** Maximum time that live messages wait for the retained messages of their subscription. */
-  retainedHoldMsMax: 250,
+  /**
+   * Maximum time that a live message waits behind a SUBSCRIBE, for its SUBACK and its retained messages. The wait also
+   * ends at a limit in bytes, which counts as crossing this one.
+   */
+  retainedHoldMsMax: 750,
   /**
    * Maximum topics of live messages that are tracked for a subscriber that receives retained ones, besides the topics
    * of the pages that wait.

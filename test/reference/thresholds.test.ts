@@ -9,8 +9,8 @@ import { STORAGE_WINDOW_MAX } from '../../src/inbox/feed/core/storage-window.ts'
 import { BROADCAST_SIZES, currentBroadcastSizes } from '../../src/model/broadcast.ts'
 import { THRESHOLD_DEFAULTS, type ThresholdName, thresholds } from '../../src/model/thresholds.ts'
 import { LiveTopics } from '../../src/mqtt/outbound/live-topics.ts'
+import { HOLD_MS_MAX } from '../../src/mqtt/outbound/send-order.ts'
 import { TOPIC_BYTES_MAX } from '../../src/mqtt/routing/topic-cache.ts'
-import { HOLD_MS_MAX } from '../../src/mqtt/subscriptions/held-messages.ts'
 import {
   crossings,
   drawThresholds,
@@ -43,7 +43,7 @@ test('src reads and counts every threshold', () => {
 })
 
 test('the exported constants have the default values', () => {
-  expect([FIRST_LIMIT, HOLD_MS_MAX, STORAGE_WINDOW_MAX, TOPIC_BYTES_MAX]).toEqual([32, 250, 8_192, 256])
+  expect([FIRST_LIMIT, HOLD_MS_MAX, STORAGE_WINDOW_MAX, TOPIC_BYTES_MAX]).toEqual([32, 750, 8_192, 256])
   expect({ ...BROADCAST_SIZES }).toEqual({ sessionsMax: 5_000, cleanSessionsMax: 10_000, slice: 128 })
 })
 

@@ -12,6 +12,7 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   heldPacketsMax: [1, 3],
   heldBytesMax: [64, 700],
   passingWildcardsMax: [0, 1],
+  filtersPerTurn: [1, 2],
   burstPublishes: [1, 2, 5],
   remoteRunBytesMax: [16, 200],
   cachedTopicBytesMax: [0, 3],
@@ -87,7 +88,7 @@ export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>>
     'retained message after a later live one',
     'live message again as a retained one',
   ],
-  // "That wait ends after 250 ms."
+  // "That wait ends after 750 ms."
   retainedHoldMsMax: ['missing retained message', 'retained message after a later live one'],
 }
 

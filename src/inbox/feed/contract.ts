@@ -104,6 +104,8 @@ export interface FeedOptions {
   keepAliveSeconds?: number
   /** Whether every entry that was pushed has left this node. Their bytes then cannot block a silent client's feed. */
   isDrained?: () => boolean
+  /** How many pushed entries of a session wait behind a SUBSCRIBE. They take no place in the client's window. */
+  heldEntries?: () => number
   /** Since when the node has not been reading the client's acknowledgements, or null if it is reading them. */
   pausedSinceMs?: () => number | null
   /** Called when a session's delivery cannot continue, because the client has omitted the acknowledgement of this id. */

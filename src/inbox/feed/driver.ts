@@ -1,5 +1,5 @@
 import type { Message } from '../../model/message.ts'
-import type { Feed, FeedSink, InsertTarget, SessionHandle } from '../contract.ts'
+import type { Feed, FeedEntry, FeedSink, InsertTarget, SessionHandle } from '../contract.ts'
 import { unqueuedEntry } from '../queue/store/queue-entry-codec.ts'
 import { keyOf, parseStart } from '../store/schema.ts'
 import type { FeedEffect, LossReason, Proposal, Timer } from './core/effects.ts'
@@ -87,6 +87,10 @@ export abstract class FeedDriver<Effect, Machine extends FeedMachine<Effect>> im
     this.flush()
   }
 
+  protected deliver(entries: readonly FeedEntry[]): void {
+    this.#sink.entries(entries)
+  }
+
   protected closed(): void {
     this.scheduler.closed(this)
   }
@@ -107,7 +111,7 @@ export abstract class FeedDriver<Effect, Machine extends FeedMachine<Effect>> im
     switch (effect.type) {
       case 'deliver':
         this.#isDelivering = true
-        this.#sink.entries(effect.entries)
+        this.deliver(effect.entries)
         this.#isDelivering = false
         return
       case 'propose':

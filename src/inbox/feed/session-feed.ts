@@ -1,6 +1,6 @@
 import { unreachable } from '../../base/assert.ts'
 import type { ScheduledRead } from '../../kv/flow/read-scheduler.ts'
-import type { FeedOptions, FeedSink, SessionHandle } from '../contract.ts'
+import type { FeedEntry, FeedOptions, FeedSink, SessionHandle } from '../contract.ts'
 import { type SessionEffect, SessionMachine } from './core/session-machine.ts'
 import { FeedDriver } from './driver.ts'
 import type { FeedScheduler } from './feed-scheduler.ts'
@@ -12,6 +12,18 @@ import type { FeedUpdate } from './remote/codec.ts'
  */
 const COST_BYTES = { read: 2_048, entry: 512, max: 128 * 1024 }
 
+const TURN: FeedEntry = {
+  sequence: 0,
+  packetId: 0,
+  dup: false,
+  released: false,
+  qos: 0,
+  message: null,
+  retain: false,
+  standing: false,
+  subscriptionIds: [],
+}
+
 type QueueRead = { entries: number; finished: Promise<void> }
 
 export type Grown = Extract<FeedUpdate, { type: 'grown' }>
@@ -20,8 +32,8 @@ export type Grown = Extract<FeedUpdate, { type: 'grown' }>
 export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
   readonly watchedAs = ''
   readonly #options: FeedOptions
-  /** The callers of {@link awaitQos0Turn}, or null if there are none. */
-  #turns: { after: number; done: () => void }[] | null = null
+  /** The callers of {@link awaitQos0Turn}, by the empty QoS 0 entries that stand for them. Null if there are none. */
+  #turns: Map<FeedEntry, () => void> | null = null
 
   constructor(scheduler: FeedScheduler, name: string, owner: SessionHandle, options: FeedOptions, sink: FeedSink) {
     super(scheduler, name, owner, new SessionMachine(scheduler.environment, name, owner, options), sink)
@@ -68,12 +80,18 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
     this.machine.tailIs(sequence, incarnation)
   }
 
-  /** Calls `done` where `deliverQos0` would deliver a message with this `after`, or when the feed closes. */
-  awaitQos0Turn(after: number, done: () => void): void {
-    if (this.machine.state === 'closed') return done()
-    this.#turns ??= []
-    this.#turns.push({ after: Math.max(after, this.machine.tail), done })
-    this.scheduler.wake(this)
+  /**
+   * Calls `done` where `deliverQos0` would deliver a message with this `after`, or when the feed closes. It passes the
+   * last queue entry that precedes that message.
+   */
+  awaitQos0Turn(after: number, done: (earlierUpTo: number) => void): void {
+    const last = Math.max(after, this.machine.tail)
+    if (this.machine.state === 'closed') return done(last)
+    const turn = { ...TURN }
+    this.#turns ??= new Map()
+    this.#turns.set(turn, () => done(last))
+    this.machine.addQos0(turn, last)
+    this.flush()
   }
 
   override run(): void {
@@ -82,20 +100,27 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
     super.run()
     if (this.remote) machine.allowPushes(scheduler.nowMs())
     this.flush()
-    if (this.#turns !== null) this.#grantTurns(machine.qos0MayFollow)
   }
 
   protected override closed(): void {
     super.closed()
-    this.#grantTurns(Number.POSITIVE_INFINITY)
+    for (const done of this.#turns?.values() ?? []) done()
+    this.#turns = null
   }
 
-  #grantTurns(upTo: number): void {
-    while (this.#turns !== null && this.#turns[0]!.after <= upTo) {
-      const { done } = this.#turns.shift()!
-      if (this.#turns.length === 0) this.#turns = null
+  protected override deliver(entries: readonly FeedEntry[]): void {
+    let start = 0
+    for (let i = 0; this.#turns !== null && i < entries.length; i++) {
+      const done = this.#turns.get(entries[i]!)
+      if (done === undefined) continue
+      this.#turns.delete(entries[i]!)
+      if (this.#turns.size === 0) this.#turns = null
+      if (i > start) super.deliver(entries.slice(start, i))
+      start = i + 1
       done()
     }
+    if (start === 0) super.deliver(entries)
+    else if (start < entries.length && this.isOpen) super.deliver(entries.slice(start))
   }
 
   protected execute(effect: SessionEffect): void {

@@ -21,8 +21,9 @@ export interface QueueCalls {
   /**
    * Calls `done` when a QoS 0 message that is routed to the session now would be passed to its connection on this node,
    * that is, after the earlier QoS 0 messages and queue entries. It is also called if the session's feed closes.
+   * The entries up to `earlierUpTo` are earlier, although those that wait for the client's window are still to come.
    */
-  awaitQos0Turn(owner: SessionHandle, done: () => void): void
+  awaitQos0Turn(owner: SessionHandle, done: (earlierUpTo: number) => void): void
   readonly fullQueues: QueueBackpressure
   /**
    * Changes the limits of an existing queue, unless another connection has attached to its session since. A group has

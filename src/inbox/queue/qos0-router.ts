@@ -267,10 +267,10 @@ export class Qos0Router implements InsertLog {
   }
 
   /** See `QueueCalls.awaitQos0Turn`. */
-  awaitTurn(owner: SessionHandle, done: () => void): void {
+  awaitTurn(owner: SessionHandle, done: (earlierUpTo: number) => void): void {
     const { observer, scheduler, feedOf } = this.#options
     const feed = feedOf(owner.tenant, owner.inbox)
-    if (feed === undefined) return done()
+    if (feed === undefined) return done(0)
     const located = (after: number) => feed.awaitQos0Turn(after, done)
     const waiting = this.#inboxes.get(feed.name)
     if (waiting === undefined && observer.isOnlyReplica && scheduler.watching === 0) return located(0)

@@ -7,6 +7,7 @@
 
 import { hlcToMs } from '../../base/time/hlc.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
+import type { TopicEntry } from '../../dist/index.ts'
 import type { DropReason } from '../../events/index.ts'
 import { orderOf } from '../../model/group-order.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -55,7 +56,7 @@ export interface ReceiverParts {
    * Returns the cached result of matching a topic against the subscriptions. Its `alive` field turns false when the
    * result becomes stale, because a subscription that matches the topic has changed.
    */
-  matchOf: (tenant: TenantId, topic: string) => { readonly alive: boolean }
+  matchOf: (tenant: TenantId, topic: string) => Pick<TopicEntry, 'alive'> & Partial<Pick<TopicEntry, 'nodes'>>
   /** Returns the time in ms since the Unix epoch, which is used to check message expiry. */
   nowMs: () => number
   dropped: (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) => void
@@ -89,8 +90,9 @@ class ReceivedTopic {
     if (this.#fanout !== null && this.#match.alive) return this.#fanout
     const { names, tenant } = this
     const { node, table, matchOf } = this.#parts
-    this.#match = matchOf(tenant, names.topic)
-    const nodes = [{ node, filters: names.filters }]
+    const match = (this.#match = matchOf(tenant, names.topic))
+    // The sender's copy of the routes may lack a new subscription, which may have replaced the one that it names.
+    const nodes = [{ node, filters: names.filters }, ...(match.nodes?.filter((each) => each.node === node) ?? [])]
     this.#fanout = new Fanout(
       {
         tenant,
@@ -105,6 +107,8 @@ class ReceivedTopic {
       },
       table,
       node,
+      null,
+      table.pendingFilters(tenant, names.topic),
     )
     this.#found(this.#fanout.bytes)
     return this.#fanout
@@ -318,8 +322,9 @@ export class Receiver {
     if (!mayFanOut(fanout, packets.length, count, topic.names.topic, 0)) return true
     let taken = 0
     for (let i = 0; i < plain.length; i++) {
-      taken += sendQos0(plain[i]!, packets, 0, packets.length, count, topic.names.topic)
-      if (plain[i]!.streaming) plain[i]!.noteLive(topic.names.topic, timestamp)
+      taken += plain[i]!.streaming
+        ? plain[i]!.deliverPackets(packets, count, topic.names.topic, timestamp)
+        : sendQos0(plain[i]!, packets, 0, packets.length, count, topic.names.topic)
     }
     if (taken > 0) plain[0]!.traffic.send(topic.tenant, 0, taken * count, taken * packets.length)
     return true

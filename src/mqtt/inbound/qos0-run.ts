@@ -81,8 +81,9 @@ export class Qos0Run implements PublicationSource {
     let taken = 0
     for (let i = 0; allowed && i < subscribers.length; i++) {
       const subscriber = subscribers[i]!
-      taken += sendQos0(subscriber, buffer, this.#start, size, count, topic)
-      if (subscriber.streaming) subscriber.noteLive(topic, hlc.next(clock.now()))
+      taken += subscriber.streaming
+        ? subscriber.deliverPackets(buffer.subarray(this.#start, this.#end), count, topic, hlc.next(clock.now()))
+        : sendQos0(subscriber, buffer, this.#start, size, count, topic)
     }
     traffic.send(this.#client.tenant, 0, taken * count, taken * size)
     if (fanout.remotes.length > 0) {

@@ -221,8 +221,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   /** Bytes buffered for this client: unprocessed input, unsent output and messages queued in memory. */
   get heldBytes(): number {
     const sender = this.#sender
-    const queuedBytes =
-      (sender?.outbound.queuedBytes ?? 0) + (sender?.collector?.bytes ?? 0) + (sender?.held?.bytes ?? 0)
+    const queuedBytes = (sender?.outbound.queuedBytes ?? 0) + (sender?.retained?.order.bytes ?? 0)
     return this.#connection.heldBytes + queuedBytes + (this.#inbound?.waitingBytes ?? 0)
   }
 

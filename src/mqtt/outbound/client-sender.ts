@@ -8,20 +8,20 @@
 
 import { describeWithheld } from '../../auth/index.ts'
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
-import { type Message, type QoS, remainingExpirySeconds } from '../../model/message.ts'
+import { type Message, messageBytes, type QoS, remainingExpirySeconds } from '../../model/message.ts'
 import { type AckView, PACKET, type ProtocolVersion, packetName, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { Connection, DeliveryHandler } from '../connection/connection.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import { splitTarget } from '../routing/copies.ts'
-import type { Publication } from '../routing/publication.ts'
+import { sendQos0 } from '../routing/deliver.ts'
+import { Publication } from '../routing/publication.ts'
 import type { LocalTarget, Subscriber } from '../routing/subscriber.ts'
 import type { Services } from '../services.ts'
 import type { Effect } from '../session/effects.ts'
 import { type DropReason, Outbound, type SentPacket } from '../session/outbound.ts'
 import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight.ts'
-import type { HeldMessages } from '../subscriptions/held-messages.ts'
 import { GroupWorker } from './group-worker.ts'
 import {
   type RetainedServices,
@@ -29,6 +29,7 @@ import {
   type RetainedTarget,
   type SubscribedFilters,
 } from './retained-stream.ts'
+import { UNQUEUED } from './send-order.ts'
 import { WindowedDeliveries } from './windowed-deliveries.ts'
 
 /**
@@ -58,10 +59,6 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
    */
   filtersDeliveries = false
   load: WindowedDeliveries | undefined
-  /** Takes the messages of a clean session's new subscriptions. Null unless one of them awaits its SUBACK. */
-  collector: { readonly bytes: number; collect(message: Message, target: LocalTarget): void } | null = null
-  /** Takes them after the SUBACK. Null unless collected messages wait for retained ones. */
-  held: HeldMessages | null = null
   #lostMessages = 0
   #worker: GroupWorker | null = null
   /** Sends retained messages. It exists only from a SUBSCRIBE until its retained messages are sent. */
@@ -171,25 +168,54 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     if (events.messages) events.withhold(this.#client.tenant, this.clientId, topic, qos as QoS, this.whyWithheld(topic))
   }
 
-  deliver(message: Publication, target: LocalTarget): void {
-    if (target.isPending) return this.#collect(message.message(), target)
+  deliver(publication: Publication, target: LocalTarget): void {
+    // A shared subscription has no retained messages, and no order against the client's other subscriptions.
+    if (this.#retained === null || target.group !== null) this.#send(publication, target)
+    else this.#deliverInOrder(this.#retained, publication, target)
+  }
+
+  #deliverInOrder(retained: RetainedStream, publication: Publication, target: LocalTarget): void {
+    const { topic, timestamp } = publication
+    const live = { topic, timestamp, sequence: UNQUEUED, subscriptionIds: target.subscriptionIds }
+    if (retained.passes(live)) return this.#send(publication, target)
+    const message = publication.message()
+    retained.hold(live, messageBytes(message), () => {
+      if (this.mayReceive(topic)) this.#deliverHeld(message, target)
+      else this.reportWithheld(topic, message.qos)
+    })
+  }
+
+  deliverPackets(packets: Buffer, count: number, topic: string, timestamp: number): 0 | 1 {
+    const live = { topic, timestamp, sequence: UNQUEUED, subscriptionIds: [] }
+    if (this.#retained!.passes(live)) return sendQos0(this, packets, 0, packets.length, count, topic)
+    const copy = Buffer.from(packets)
+    this.#retained!.hold(live, copy.length, () => {
+      if (this.mayReceive(topic)) sendQos0(this, copy, 0, copy.length, count, topic)
+      else this.reportWithheld(topic, 0)
+    })
+    return 1
+  }
+
+  #deliverHeld(message: Message, target: LocalTarget): void {
+    const expirySeconds = remainingExpirySeconds(message, this.#services.clock.now())
+    if (expirySeconds === 0) return this.dropped(1, 'expired', message.topic, message.qos)
+    const publication = new Publication()
+    publication.fromMessage(message, expirySeconds)
+    this.#send(publication, target)
+  }
+
+  #send(message: Publication, target: LocalTarget): void {
     // Check the ACL here only for shared subscriptions, because their subscriber is chosen per message. Other
     // subscriptions were checked when the topic's subscribers were looked up.
     if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic, true)) {
       return this.reportDenied(message.topic, message.qos)
     }
-    this.#retained?.noteLive(message.topic, message.timestamp, target.subscriptionIds)
     if (target.overlapping !== null && this.#copiesEach(target)) return this.#deliverCopies(message, target)
     this.outbound.deliver(message, target)
   }
 
   catchUp(): void {
     this.#services.table.broadcasts?.catchUp(this.#client.tenant, this)
-  }
-
-  #collect(message: Message, target: LocalTarget): void {
-    if (this.held?.matches(message.topic)) this.held.add({ message, target })
-    else this.collector?.collect(message, target)
   }
 
   #copiesEach({ subscriptionIds }: LocalTarget): boolean {
@@ -234,10 +260,6 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
 
   #reportSent(packet: SentPacket): void {
     this.#services.events.report('deliver.sent', this.#client.tenant, this.clientId, 0, packet)
-  }
-
-  noteLive(topic: string, timestamp: number): void {
-    this.#retained?.noteLive(topic, timestamp)
   }
 
   dropped(count: number, reason: DropReason | 'quota', topic: string, qos: number): void {
@@ -286,25 +308,13 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     return this.#retained
   }
 
-  /**
-   * Returns the stream that sends retained messages for the client's new subscriptions. Call this when a SUBSCRIBE
-   * begins, and call the stream's `settled` method when the SUBSCRIBE is finished.
-   */
+  /** Returns the stream that sends retained messages. The caller must begin a place in its order, which keeps it alive. */
   expectRetained(filters: SubscribedFilters): RetainedStream {
     if (this.#retained === null) {
       this.#retained = new RetainedStream(this.#client, this, filters, this.#services)
       this.outbound.onRoom = this.onDrained.bind(this)
     }
-    this.#retained.expect()
     return this.#retained
-  }
-
-  /**
-   * Filters a batch of a persistent session's queued messages before they are sent. It removes retained messages that
-   * are no longer needed, for example because the client already gets a newer message on the same topic.
-   */
-  withoutStaleRetained(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
-    return this.#retained?.filterEntries(feed, entries) ?? entries
   }
 
   /** Called before the connection's subscriptions close. */

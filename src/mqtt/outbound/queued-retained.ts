@@ -1,6 +1,7 @@
 import type { Message } from '../../model/message.ts'
 import { exceeds, reaches } from '../../model/thresholds.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
+import type { Place } from './send-order.ts'
 
 /** The number of waiting messages follows the client's rate, from this up to `thresholds.queuedRetainedMessagesMax`. */
 const MESSAGES_MIN = 128
@@ -11,6 +12,7 @@ const ENTRY_BYTES = 24
 
 export interface QueuedMessage {
   readonly filter: string
+  readonly place: Place
   readonly topic: string
   readonly timestamp: number
   readonly bytes: number
@@ -44,8 +46,8 @@ export class QueuedRetained {
     return !exceeds('queuedRetainedBytesMax', totalBytes) && totalBytes <= bytes
   }
 
-  add(message: Message, filter: string): QueuedMessage {
-    const queued = { filter, topic: message.topic, timestamp: message.timestamp, bytes: bytesOf(message) }
+  add(message: Message, { filter, place }: Pick<QueuedMessage, 'filter' | 'place'>): QueuedMessage {
+    const queued = { filter, place, topic: message.topic, timestamp: message.timestamp, bytes: bytesOf(message) }
     this.#messages.push(queued)
     this.#bytes += queued.bytes
     this.#others = { messages: 0, bytes: 0 }
@@ -60,14 +62,14 @@ export class QueuedRetained {
   }
 
   /**
-   * Removes a message that the queue has delivered. Returns the earlier ones, which the queue must have dropped, or null
-   * if this connection did not queue the message.
+   * Removes a message that the queue has delivered. Returns it after the earlier ones, which the queue must have dropped.
+   * Returns null if this connection did not queue the message.
    */
   arrived({ topic, timestamp }: Message): QueuedMessage[] | null {
     const at = this.#messages.findIndex((queued) => queued.timestamp === timestamp && queued.topic === topic)
     if (at < 0) return null
     this.#others = { messages: 0, bytes: 0 }
-    return this.#splice(0, at + 1).slice(0, at)
+    return this.#splice(0, at + 1)
   }
 
   otherArrived(message: Message): void {

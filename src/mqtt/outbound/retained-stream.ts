@@ -1,8 +1,9 @@
+import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError, ERRORS, errorMessage, isTemporary } from '../../base/errors.ts'
 import { sleep } from '../../base/time/clock.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { type Feed, type FeedEntry, StorageWindow } from '../../inbox/index.ts'
-import type { Message, QoS } from '../../model/message.ts'
+import { type Message, messageBytes, type QoS } from '../../model/message.ts'
 import { QueueFull } from '../../model/refusals.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
 import { topicMatches } from '../../model/topic.ts'
@@ -17,6 +18,7 @@ import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import { LiveTopics } from './live-topics.ts'
 import { QueuedRetained } from './queued-retained.ts'
 import { FIRST_PAGE, RetainedScan } from './retained-scan.ts'
+import { type Ordered, type Place, SendOrder, UNQUEUED } from './send-order.ts'
 
 /**
  * Longest pause between retries of reading or queueing retained messages. The retries end when the subscription or the
@@ -35,6 +37,12 @@ const FIRST_MESSAGE: RetainPageRequest = {
   deadlineMs: 4_000,
 }
 
+/** Maximum retained messages that wait for acknowledgements, while those at QoS 0 pass them. */
+const BLOCKED_MAX = { messages: 128, bytes: FIRST_PAGE.bytesMax }
+
+/** A read can finish without any I/O, so the stream yields after this many filters. */
+const FILTERS_PER_TURN = 64
+
 export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain' | 'router' | 'scheduler'>
 
 /** The sending side of a client's connection, to which retained messages are written. */
@@ -42,11 +50,9 @@ export interface RetainedTarget {
   readonly outbound: Pick<Outbound, 'sendMessage'>
   readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued'>>
   readonly outputBytesMax: number
-  /** Live messages that wait for the retained ones. `precedes` is true of a retained message that must follow them. */
-  readonly held: { precedes(retained: Message): boolean; release(): void } | null
   /**
-   * Called when the stream has nothing left to send, and can be dropped. Until then, newly published messages must be
-   * reported to {@link RetainedStream.noteLive}, so that no older retained message follows them.
+   * Called when the stream has nothing left to send, and can be dropped. Until then, every message of the client's own
+   * subscriptions must go through {@link RetainedStream.passes} or {@link RetainedStream.deliverEntry}.
    */
   retainedEnded(stream: RetainedStream): void
   /** Delivers the pending broadcasts, which a retained message must not overtake. */
@@ -61,16 +67,33 @@ export interface SubscribedFilters {
 interface Job {
   filter: string
   options: SubscriptionOptions
+  place: Place
   scan?: RetainedScan
+  /** True once its place no longer waits for it. */
+  isFinished?: boolean
 }
 
-/** A retained message to be written to a persistent session's queue. */
-interface QueueWrite {
+/** A retained message, as one subscription gets it. */
+interface Copy {
   message: Message
   qos: QoS
   ids: readonly number[]
   job: Job
+  /** The failed writes to a persistent session's queue. */
   failures: number
+}
+
+interface Live extends Ordered {
+  readonly subscriptionIds: readonly number[]
+}
+
+/** When and how the client got the latest live message on a topic. */
+interface Sent {
+  /** The number of the last place before it, and the serial number of the last SUBSCRIBE that had begun. */
+  readonly position: number
+  readonly serial: number
+  /** Only with `copy-each`. */
+  readonly ids: readonly number[]
 }
 
 /**
@@ -78,9 +101,9 @@ interface QueueWrite {
  * takes them, so that a million matches neither stall the node nor fill its memory. Reads, and the writes to a persistent
  * session's queue, run ahead of the client by a storage window, so that an acknowledgement waits for neither.
  *
- * A subscription is active before its first page is read, so newly published messages arrive in between. This class
- * orders the two. A page waits for the live messages that were routed before its own. A retained message is then
- * skipped if the client has already received that message, or a newer one on its topic.
+ * A subscription is active before its first page is read, so newly published messages arrive in between. They wait in
+ * the {@link order}, behind the place of the SUBSCRIBE. A page waits for the live messages that were routed before its
+ * own. A retained message is skipped if the client gets that message live, or a newer one has overtaken it.
  *
  * In a persistent session, a subscription is marked as pending until all its retained messages are sent. If the
  * connection closes before that, the next connection sends them again.
@@ -89,6 +112,7 @@ interface QueueWrite {
  * messages. The connection stays open meanwhile, so that the client still gets newly published messages.
  */
 export class RetainedStream {
+  readonly order: SendOrder
   readonly #client: Client
   readonly #target: RetainedTarget
   readonly #filters: SubscribedFilters
@@ -101,8 +125,10 @@ export class RetainedStream {
   readonly #live = new LiveTopics()
   /** Counts the updates of {@link #live}. */
   #liveUpdates = 0
-  /** With `copy-each`: the subscription identifiers under which the client got each message in {@link #live}. */
-  #liveIds: Map<string, readonly number[]> | null = null
+  /** Has the same topics as {@link #live}. */
+  readonly #sent = new Map<string, Sent>()
+  readonly #blocked = new Fifo<Copy>()
+  #blockedBytes = 0
   readonly #waiting = new QueuedRetained()
   readonly #window = new StorageWindow()
   /**
@@ -110,45 +136,56 @@ export class RetainedStream {
    * stay marked as pending until all are sent.
    */
   readonly #pendingFilters = new Set<string>()
-  #expected = 0
+  /** The SUBSCRIBE whose SUBACK is being sent. */
+  #acknowledging: Place | null = null
+  /** The number of jobs that wait for held messages before their place. */
+  #parked = 0
   /** Number of retained messages whose write to the session's queue failed and waits for a retry. */
   #retrying = 0
   #running = false
-  /** The filter whose retained messages are being read or sent. */
-  #current: string | null = null
+  #current: Job | null = null
   #stopped = false
-  #wake: (() => void) | null = null
+  #sleepers: (() => void)[] = []
 
   constructor(client: Client, target: RetainedTarget, filters: SubscribedFilters, services: RetainedServices) {
     this.#client = client
     this.#target = target
     this.#filters = filters
     this.#services = services
+    // The held messages are delivered in one turn, so they must fit into the output buffer and into the queue.
+    const bytesMax = Math.min(target.outputBytesMax, client.session.settings!.queueBytesMax) / 2
+    this.order = new SendOrder(services.clock, bytesMax)
   }
 
-  /**
-   * Starts tracking the client's live messages when a SUBSCRIBE begins, so that no older retained message is sent after
-   * one of them.
-   */
-  expect(): void {
-    this.#expected++
+  /** Runs `sendSuback`, which calls {@link add} for each filter that gets retained messages. */
+  acknowledge(place: Place, sendSuback: () => void): void {
+    this.order.acknowledge(place)
+    this.#acknowledging = place
+    sendSuback()
+    this.#acknowledging = null
   }
 
-  /**
-   * Reports that a SUBSCRIBE is finished, so no further filters of it will need retained messages. Call it once for
-   * each call of {@link expect}.
-   */
-  settled(): void {
-    this.#expected--
+  /** Reports that no further filter of a SUBSCRIBE will be added, or that another part of its work is done. */
+  finish(place: Place): void {
+    this.order.finish(place)
     this.#idle()
   }
 
-  /**
-   * Records that the retained messages of this filter will be sent again, because an earlier connection of the session
-   * did not send them all.
-   */
-  markPending(filter: string): void {
+  /** Begins the place of a subscription whose retained messages an earlier connection of the session did not all send. */
+  resume(filter: string): Place {
     this.#pendingFilters.add(filter)
+    const place = this.order.begin(true)
+    this.order.locate(place, 0)
+    this.order.addFilter(place, filter)
+    return place
+  }
+
+  /** Ends the wait for these filters. Returns a promise if their UNSUBACK must follow held messages. */
+  unsubscribed(filters: readonly string[]): Promise<void> | null {
+    for (const job of [this.#current, ...filters.map((filter) => this.#jobs.get(filter))])
+      if (job && !this.#isWanted(job)) this.#finishJob(job)
+    this.wake()
+    return this.order.heldSent(null)
   }
 
   /**
@@ -164,80 +201,103 @@ export class RetainedStream {
     return true
   }
 
-  add(filter: string, options: SubscriptionOptions): void {
+  add(filter: string, options: SubscriptionOptions, place = this.#acknowledging!): void {
     if (this.#stopped) return
     if (options.qos > 0) this.#pendingFilters.add(filter)
-    this.#jobs.set(filter, { filter, options })
-    const { session } = this.#client
-    if (this.#jobs.size > session.settings!.filtersPerSessionMax) {
+    const job = { filter, options, place }
+    place.unfinished++
+    const unpark = () => {
+      this.#parked--
+      this.#start(job)
+    }
+    // A read that began only after the earlier places would make live messages wait for one read after another.
+    if (this.order.bytes > 0 && this.#jobs.size + this.#parked < thresholds.filtersAheadMax)
+      this.#scanOf(job).readAhead()
+    if (this.order.afterHeld(place, unpark)) this.#parked++
+    else this.#start(job)
+    if (this.#jobs.size + this.#parked > this.#client.session.settings!.filtersPerSessionMax) {
       // Too many filters are waiting for their retained messages. That happens only if the client keeps subscribing and
       // unsubscribing without reading them, so disconnect it.
       const reason = 'Too many subscriptions are waiting for their retained messages'
-      return void this.#client.disconnect(REASON.QUOTA_EXCEEDED, reason)
+      void this.#client.disconnect(REASON.QUOTA_EXCEEDED, reason)
     }
+  }
+
+  #start(job: Job): void {
+    const replaced = this.#jobs.get(job.filter)
+    this.#jobs.set(job.filter, job)
+    if (replaced !== undefined) this.#finishJob(replaced)
     if (!this.#running) void this.#run()
   }
 
-  /** Whether retained messages of the filter may still be sent. */
-  isServing(filter: string): boolean {
-    return this.#current === filter || this.#jobs.has(filter)
+  #finishJob(job: Job): void {
+    if (job.isFinished) return
+    job.isFinished = true
+    this.finish(job.place)
   }
 
-  noteLive(topic: string, timestamp: number, subscriptionIds?: readonly number[]): void {
+  /** Returns true if a live message may be sent now. Otherwise the caller must {@link hold} it. */
+  passes(live: Live): boolean {
+    const position = this.order.position(live)
+    if (this.order.isClosed(position)) return false
+    this.#noteLive(live, position)
+    return true
+  }
+
+  hold(live: Live, bytes: number, send: () => void): void {
+    const position = this.order.position(live)
+    this.order.hold(live, position, bytes, () => {
+      this.#noteLive(live, position)
+      send()
+    })
+  }
+
+  #noteLive({ topic, timestamp, subscriptionIds }: Live, position: number): void {
     const known = this.#live.get(topic) ?? 0
     if (timestamp < known) return
-    if (timestamp > known) {
-      this.#liveUpdates++
-      const evicted = this.#live.note(topic, timestamp)
-      if (evicted !== null) this.#liveIds?.delete(evicted)
-      this.#liveIds?.delete(topic)
-    }
-    if (!subscriptionIds?.length || !this.#copiesEach) return
-    this.#liveIds ??= new Map()
-    this.#liveIds.set(topic, this.#liveIds.get(topic)?.concat(subscriptionIds) ?? subscriptionIds)
+    const earlierIds = timestamp === known ? (this.#sent.get(topic)?.ids ?? []) : []
+    const ids = this.#copiesEach ? earlierIds.concat(subscriptionIds) : earlierIds
+    this.#sent.set(topic, { position, serial: this.order.lastSerial, ids })
+    if (timestamp === known) return
+    this.#liveUpdates++
+    const evicted = this.#live.note(topic, timestamp)
+    if (evicted !== null) this.#sent.delete(evicted)
   }
 
-  /**
-   * Removes unwanted retained messages from those read from a persistent session's queue. A retained message is removed
-   * if:
-   * - the client is getting a newer message on the same topic, or
-   * - an earlier connection queued it, and this connection fetches all retained messages again anyway.
-   */
-  filterEntries(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
+  /** Calls `send` when it is the turn of an entry of the session's own feed, or skips the entry. */
+  deliverEntry(feed: Feed, entry: FeedEntry, send: () => void): void {
+    const { message, standing, dup, subscriptionIds } = entry
+    if (message === null) return send()
     const { tailAtAttach = 0 } = this.#client.owner!
-    const left = entries.filter((entry) => {
-      const { message, standing, dup, sequence } = entry
-      if (message === null) return true
-      if (!standing) {
-        this.noteLive(message.topic, message.timestamp, entry.subscriptionIds)
-        this.#waiting.otherArrived(message)
-        return true
+    const arrived = standing && entry.sequence > tailAtAttach ? this.#waiting.arrived(message) : null
+    if (arrived !== null) {
+      const { place } = arrived.pop()!
+      // Their subscriptions stay marked as incomplete, so that the next connection sends the messages again.
+      for (const dropped of arrived) {
+        this.#pendingFilters.delete(dropped.filter)
+        this.order.finish(dropped.place)
       }
-      const isOwn = sequence > tailAtAttach && this.#arrived(message)
-      const isSkipped = isOwn
-        ? this.#isOld(message, entry.subscriptionIds[0] ?? 0)
-        : !dup && this.#matchesPendingFilter(message.topic)
-      if (isSkipped) feed.acknowledge(sequence)
-      return !isSkipped
-    })
+      this.#window.consumed(1, this.#services.clock.monotonic())
+      const deliver = () => {
+        if (this.#isOld(message, subscriptionIds[0] ?? 0, place)) feed.acknowledge(entry.sequence)
+        else send()
+      }
+      if (!this.order.afterOlder(message, deliver) && !this.order.afterHeld(place, deliver)) deliver()
+      this.wake()
+      return this.finish(place)
+    }
+    // A retransmission precedes every SUBSCRIBE.
+    const sequence = dup ? 0 : entry.sequence || UNQUEUED
+    const live = { topic: message.topic, timestamp: message.timestamp, sequence, subscriptionIds }
+    if (standing && !dup && this.#matchesPendingFilter(message.topic)) {
+      // An earlier connection has queued it, and this one reads the filter again. Only its position counts.
+      this.order.position(live)
+      return feed.acknowledge(entry.sequence)
+    }
+    if (!standing) this.#waiting.otherArrived(message)
+    if ((standing && dup && entry.qos < 2) || this.passes(live)) send()
+    else this.hold(live, messageBytes(message), send)
     this.wake()
-    // Check whether all retained messages have now been sent. Checking only when they are written to the session's
-    // queue is not enough, because a write may be confirmed before its message is read for delivery.
-    this.#idle()
-    return left
-  }
-
-  /**
-   * Records that a retained message has been read from the session's queue for delivery. Returns false if this
-   * connection did not queue it.
-   */
-  #arrived(message: Message): boolean {
-    const dropped = this.#waiting.arrived(message)
-    if (dropped === null) return false
-    // Their subscriptions stay marked as incomplete, so that the next connection sends the messages again.
-    for (const { filter } of dropped) this.#pendingFilters.delete(filter)
-    this.#window.consumed(1, this.#services.clock.monotonic())
-    return true
   }
 
   #matchesPendingFilter(topic: string): boolean {
@@ -247,13 +307,12 @@ export class RetainedStream {
 
   /** Resumes sending retained messages after the client acknowledged a message or the socket drained. */
   wake(): void {
-    const wake = this.#wake
-    this.#wake = null
-    wake?.()
+    if (this.#sleepers.length > 0) for (const resume of this.#sleepers.splice(0)) resume()
   }
 
   stop(): void {
     this.#stopped = true
+    this.order.close()
     this.wake()
   }
 
@@ -262,7 +321,7 @@ export class RetainedStream {
     let finished = 0
     for (const [filter, job] of this.#jobs) {
       this.#jobs.delete(filter)
-      this.#current = filter
+      this.#current = job
       if (Math.min(finished, this.#jobs.size) > thresholds.filtersAheadMax) crossed('filtersAheadMax')
       this.#readFiltersAhead(Math.min(finished++, thresholds.filtersAheadMax))
       try {
@@ -270,11 +329,12 @@ export class RetainedStream {
       } catch (error) {
         this.#failed(filter, error)
       }
+      this.#finishJob(job)
+      if (finished % FILTERS_PER_TURN === 0) await this.#services.scheduler.turn('background', this.#client.tenant)
       if (this.#stopped) return
     }
     this.#running = false
     this.#current = null
-    this.#target.held?.release()
     this.#idle()
   }
 
@@ -338,13 +398,16 @@ export class RetainedStream {
   }
 
   /** Resolves when no live message that was routed before these can follow them. Null if there is nothing to wait for. */
-  #earlierMessages(messages: readonly Message[], { options }: Job): Promise<unknown> | null {
+  #earlierMessages(messages: readonly Message[], { options, place }: Job): Promise<unknown> | null {
     const { tenant, persistent, owner } = this.#client
     const { router, inbox } = this.#services
     const arrived = router.liveBarrier.arrived(tenant, messages, persistent ? 'persistent' : 'clean')
-    // At QoS 1 and 2, the session's queue keeps the order. At QoS 0, the message bypasses the queue.
-    if (!persistent || !messages.some(({ qos }) => Math.min(qos, options.qos) === 0)) return arrived
-    return Promise.resolve(arrived).then(() => new Promise<void>((resolve) => inbox.awaitQos0Turn(owner!, resolve)))
+    if (!persistent || messages.length === 0) return arrived
+    const located = Promise.all([arrived, place.located?.then(() => this.order.heldSent(place))])
+    // At QoS 1 and 2, the session's queue keeps the order. At QoS 0, the message bypasses the queue. After a resume, the
+    // queue may have the message already.
+    if (!place.isResumed && !messages.some(({ qos }) => Math.min(qos, options.qos) === 0)) return located
+    return located.then(() => new Promise((resolve) => inbox.awaitQos0Turn(owner!, resolve)))
   }
 
   async #stream(job: Job): Promise<void> {
@@ -356,9 +419,10 @@ export class RetainedStream {
       const messages = await scan.next()
       if (messages.length > 0) await this.#waitForRate(messages)
       const end = count + messages.length
-      for (const message of this.#inSendOrder(messages)) {
-        if (end - count <= this.#windowSize) scan.readAhead()
-        while (this.#isWanted(job) && !this.#send(message, job)) await this.#waitForCapacity()
+      for (const message of messages) {
+        if (end - count + this.#blocked.length <= this.#windowSize) scan.readAhead()
+        const copy = this.#copyOf(message, job)
+        while (copy !== null && this.#isWanted(job) && !this.#offer(copy)) await this.#waitForCapacity()
         if (!this.#isWanted(job)) return
         count++
         traffic.retainMatched++
@@ -373,12 +437,6 @@ export class RetainedStream {
       })
     }
     this.#services.events.report('retain.matched', tenant, clientId, 0, { filter: job.filter, count })
-  }
-
-  /** Moves the messages that release the held ones to the end of their page. */
-  #inSendOrder(page: readonly Message[]): readonly Message[] {
-    const { held } = this.#target
-    return held === null ? page : [...page].sort((a, b) => Number(held.precedes(a)) - Number(held.precedes(b)))
   }
 
   /**
@@ -402,20 +460,55 @@ export class RetainedStream {
     await wait(retainMatchBytesPerSecond, bytes)
   }
 
+  /** Returns null if the subscription does not get this retained message. */
+  #copyOf(message: Message, job: Job): Copy | null {
+    const { options, place } = job
+    if (options.noLocal && message.publisher === this.#client.clientId) return null // No Local [MQTT-3.8.3-3]
+    const qos = message.qos < options.qos ? message.qos : options.qos
+    // The earlier connection may have sent it, and QoS 0 allows no repeat.
+    if (qos === 0 && place.isResumed) return null
+    return { message, qos, ids: options.subscriptionId === 0 ? [] : [options.subscriptionId], job, failures: 0 }
+  }
+
+  /** Sends a retained message, or keeps it until the client has acknowledged others. Returns false if neither is possible. */
+  #offer(copy: Copy): boolean {
+    if (copy.qos === 0) return this.#send(copy)
+    if (this.#blocked.length === 0 && this.#send(copy)) return true
+    if (this.#blocked.length >= BLOCKED_MAX.messages || this.#blockedBytes >= BLOCKED_MAX.bytes) return false
+    this.#block(copy)
+    return true
+  }
+
+  #block(copy: Copy): void {
+    this.#blocked.push(copy)
+    this.#blockedBytes += messageBytes(copy.message)
+    copy.job.place.unfinished++
+    if (this.#blocked.length === 1) void this.#sendBlocked()
+  }
+
+  async #sendBlocked(): Promise<void> {
+    for (let copy = this.#blocked.peek(); copy !== undefined; copy = this.#blocked.peek()) {
+      while (this.#isWanted(copy.job) && !this.#send(copy)) await this.#waitForCapacity()
+      this.#blocked.shift()
+      this.#blockedBytes -= messageBytes(copy.message)
+      this.finish(copy.job.place)
+      this.wake()
+    }
+  }
+
   /** Sends, queues or skips one retained message. Returns false if flow control requires waiting first. */
-  #send(message: Message, job: Job): boolean {
-    const { output, outbound, outputBytesMax, held } = this.#target
-    const { clientId, persistent, session } = this.#client
+  #send(copy: Copy): boolean {
+    const { message, qos, ids, job } = copy
+    const { output, outbound, outputBytesMax } = this.#target
+    const { persistent, session } = this.#client
     const { permissions } = session.identity!
-    if (held?.precedes(message)) held.release()
-    if (this.#isOld(message, job.options.subscriptionId)) return true
-    if (job.options.noLocal && message.publisher === clientId) return true // No Local [MQTT-3.8.3-3]
+    if (this.#isOld(message, job.options.subscriptionId, job.place)) return true
     if (!permissions.all && !permissions.receive(message.topic)) return true
-    const qos = message.qos < job.options.qos ? message.qos : job.options.qos
-    const ids = job.options.subscriptionId === 0 ? [] : [job.options.subscriptionId]
+    // The message is newer than its SUBSCRIBE, so it is usually among the held ones.
+    if (this.order.afterOlder(message, () => this.#sendLate(copy))) return true
     if (qos > 0 && persistent) {
       if (this.#retrying > 0 || !this.#waiting.accepts(message, this.#windowSize, session.settings!)) return false
-      this.#enqueue({ message, qos, ids, job, failures: 0 })
+      this.#enqueue(copy)
       return true
     }
     if (output.waitingBytes > outputBytesMax / 4) return false
@@ -424,9 +517,15 @@ export class RetainedStream {
     return isSent
   }
 
-  #enqueue(write: QueueWrite): void {
+  /** Sends a retained message between held ones, which do not wait for it. */
+  #sendLate(copy: Copy): void {
+    if (this.#isWanted(copy.job) && !this.#send(copy)) this.#block(copy)
+  }
+
+  #enqueue(write: Copy): void {
     const { message, qos, ids, job } = write
-    const queued = this.#waiting.add(message, job.filter)
+    const queued = this.#waiting.add(message, job)
+    job.place.unfinished++
     const { clock } = this.#services
     const beganMs = clock.monotonic()
     // For a persistent session, write a retained message of QoS 1 or 2 to the session's stored queue instead of sending
@@ -442,6 +541,7 @@ export class RetainedStream {
       // The session's queue is full, so this retained message was not queued. The subscription stays marked as
       // incomplete, so that its retained messages are sent again when the client reconnects.
       else if (isMissing) this.#pendingFilters.delete(job.filter)
+      if (isMissing) this.order.finish(job.place)
       this.wake()
       this.#idle()
     })
@@ -451,7 +551,7 @@ export class RetainedStream {
    * Handles a failure to write a retained message to the session's queue. The write is retried only if the error proves
    * that it was not applied. Otherwise a retry could deliver a QoS 2 message twice.
    */
-  #enqueueFailed(write: QueueWrite, error: Error): void {
+  #enqueueFailed(write: Copy, error: Error): void {
     if (!this.#isWanted(write.job)) return
     const { clock } = this.#services
     const isUnapplied = error instanceof BrokerError && ERRORS[error.code].retry === 'always'
@@ -460,7 +560,7 @@ export class RetainedStream {
     this.#retrying++
     clock.after(retryDelayMs(write.failures), () => {
       this.#retrying--
-      if (this.#isWanted(write.job) && !this.#isOld(write.message, write.job.options.subscriptionId))
+      if (this.#isWanted(write.job) && !this.#isOld(write.message, write.job.options.subscriptionId, write.job.place))
         return this.#enqueue(write)
       this.wake()
       this.#idle()
@@ -470,18 +570,22 @@ export class RetainedStream {
   #waitForCapacity(): Promise<void> {
     const { output } = this.#target
     return new Promise((resolve) => {
-      this.#wake = resolve
+      this.#sleepers.push(resolve)
       // The client's buffered output is flushed at the end of this event loop turn, so check again then whether there
       // is space for more retained messages.
       if (output.queued) this.#services.defer(() => this.wake())
     })
   }
 
-  #isOld({ topic, timestamp }: Message, subscriptionId: number): boolean {
+  #isOld({ topic, timestamp }: Message, subscriptionId: number, place: Place): boolean {
     const live = this.#live.get(topic)
-    if (live !== timestamp) return live !== undefined && live > timestamp
+    if (live === undefined) return false
+    const { position, serial, ids } = this.#sent.get(topic)!
+    // After a resume, the subscription has matched that message, and so it has matched every newer one too.
+    if (place.isResumed) return true
+    if (live !== timestamp) return live > timestamp && place.number > 0 && position >= place.number
     // The client has this very message, but perhaps only under the identifier of an earlier subscription.
-    return subscriptionId === 0 || !this.#copiesEach || this.#liveIds?.get(topic)?.includes(subscriptionId) === true
+    return serial >= place.serial && (subscriptionId === 0 || !this.#copiesEach || ids.includes(subscriptionId))
   }
 
   get #windowSize(): number {
@@ -493,7 +597,8 @@ export class RetainedStream {
   }
 
   #idle(): void {
-    if (this.#running || this.#expected > 0 || this.#waiting.length + this.#retrying > 0 || this.#stopped) return
+    if (this.#running || this.#stopped || !this.order.isEmpty) return
+    if (this.#parked + this.#blocked.length + this.#waiting.length + this.#retrying > 0) return
     this.#target.retainedEnded(this)
     if (this.#pendingFilters.size === 0) return
     const { persistent, owner } = this.#client

@@ -76,7 +76,6 @@ export function splitTarget(target: LocalTarget): readonly LocalTarget[] {
       retainAsPublished,
       subscriptionIds,
       overlapping: null,
-      isPending: false,
       group: null,
     }
   })

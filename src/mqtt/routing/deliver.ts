@@ -72,8 +72,15 @@ function sendPlain(
   const size = template.end - template.start
   let taken = 0
   for (let i = 0; i < subscribers.length; i++) {
-    taken += sendQos0(subscribers[i]!, template.buffer, template.start, size, 1, publication.topic)
-    if (subscribers[i]!.streaming) subscribers[i]!.noteLive(publication.topic, publication.timestamp)
+    const subscriber = subscribers[i]!
+    taken += subscriber.streaming
+      ? subscriber.deliverPackets(
+          template.buffer.subarray(template.start, template.end),
+          1,
+          publication.topic,
+          publication.timestamp,
+        )
+      : sendQos0(subscriber, template.buffer, template.start, size, 1, publication.topic)
   }
   subscribers[0]!.traffic.send(tenant, 0, taken, taken * size)
 }

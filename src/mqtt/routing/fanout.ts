@@ -35,7 +35,7 @@ export class Fanout {
    */
   plain3: readonly Subscriber[] = NONE
   plain5: readonly Subscriber[] = NONE
-  /** Subscribers that need individual handling for subscription identifiers, No Local, topic aliases or a pending SUBACK. */
+  /** Subscribers that need individual handling for subscription identifiers, No Local or topic aliases. */
   special: readonly LocalTarget[] = NONE
   /**
    * All subscribers of the topic on this node. This includes those that share one encoded packet and those that need
@@ -96,13 +96,13 @@ export class Fanout {
   readonly repeats: RepeatFilter
   readonly broadcasts: CleanBroadcasts | null
 
-  /** @param pendingFilters this node's matching filters whose routes `entry` may still lack */
+  /** @param ownFilters this node's matching filters that `entry` may lack */
   constructor(
     entry: FanoutEntry,
     table: LocalTable,
     node: string,
     others: OtherNodes | null = null,
-    pendingFilters: readonly string[] = NONE,
+    ownFilters: readonly string[] = NONE,
   ) {
     this.watch = table.watch
     this.repeats = table.repeats
@@ -110,7 +110,7 @@ export class Fanout {
     this.tenant = entry.tenant
     this.rate = table.quotas.of(entry.tenant).rates.transientFanoutBytesPerSecond
     let remote = false
-    let local = pendingFilters
+    let local = ownFilters
     for (const matched of entry.nodes) {
       if (matched.node === node)
         local = local.length === 0 ? matched.filters : [...new Set([...matched.filters, ...local])]
@@ -143,25 +143,18 @@ export class Fanout {
     }
     if (filters.length === 1) {
       const subscribers = table.subscribers(entry.tenant, filters[0]!)
-      const pending = table.pendingSubscribers(entry.tenant, filters[0]!)
-      for (const [subscriber, options] of subscribers ?? NONE) {
-        const target = toTarget(subscriber, options)
-        target.isPending = pending?.has(subscriber) === true
-        this.#addTarget(target, entry.topic)
-      }
+      for (const [subscriber, options] of subscribers ?? NONE)
+        this.#addTarget(toTarget(subscriber, options), entry.topic)
       return
     }
     const merged = new Map<Subscriber, LocalTarget>()
     for (const filter of filters) {
       const subscribers = table.subscribers(entry.tenant, filter)
       if (!subscribers) continue
-      const pending = table.pendingSubscribers(entry.tenant, filter)
       for (const [subscriber, options] of subscribers) {
         const known = merged.get(subscriber)
-        const target = known ?? toTarget(subscriber, options)
         if (known) merge(known, options)
-        else merged.set(subscriber, target)
-        target.isPending = (known?.isPending ?? true) && pending?.has(subscriber) === true
+        else merged.set(subscriber, toTarget(subscriber, options))
       }
     }
     for (const target of merged.values()) this.#addTarget(target, entry.topic)
@@ -177,7 +170,7 @@ export class Fanout {
     this.localCount++
     this.bytes += TARGET_BYTES + (target.overlapping?.length ?? 0) * OVERLAPPING_BYTES
     const subscriber = target.subscriber
-    if (target.noLocal || target.subscriptionIds.length > 0 || subscriber.individual || target.isPending) {
+    if (target.noLocal || target.subscriptionIds.length > 0 || subscriber.individual) {
       this.special = appended(this.special, target)
       return
     }

@@ -35,7 +35,9 @@ export class InternalSubscriber implements Subscriber {
     this.#take(publication.message())
   }
 
-  noteLive(): void {}
+  deliverPackets(): 0 {
+    return 0
+  }
 
   dropped(): void {}
 

@@ -74,8 +74,6 @@ export interface LocalGroup {
 
 interface LocalFilter {
   readonly subscribers: Map<Subscriber, SubscriptionOptions>
-  /** The subscribers that await their SUBACK, or null if there are none. */
-  pending: Set<Subscriber> | null
   readonly route: RouteState
   /**
    * The ACL version at which this filter's cached subscriber lists were last discarded, so that one ACL change discards
@@ -87,7 +85,7 @@ interface LocalFilter {
 interface TenantTable {
   filters: Map<string, LocalFilter>
   groups: Map<string, LocalGroup>
-  /** The filters with pending subscribers. The routing table may not have their routes yet. */
+  /** The filters whose routes the routing table may not have yet. */
   pendingFilters: FilterIndex<string>
   /** Includes stream subscriptions, which have no entry in `filters`. */
   subscriptions: number
@@ -156,11 +154,7 @@ export class LocalTable {
     return this.#tenants.get(tenant)?.filters.get(filter)?.subscribers
   }
 
-  pendingSubscribers(tenant: TenantId, filter: string): ReadonlySet<Subscriber> | null {
-    return this.#tenants.get(tenant)?.filters.get(filter)?.pending ?? null
-  }
-
-  /** Returns the filters that match a topic and have pending subscribers. */
+  /** Returns the filters that match a topic, and that {@link subscribe} is still adding to the routing table. */
   pendingFilters(tenant: TenantId, topic: string): readonly string[] {
     const index = this.#tenants.get(tenant)?.pendingFilters
     return index === undefined || index.isEmpty ? NO_FILTERS : index.match(topic).flatMap((filters) => [...filters])
@@ -186,51 +180,30 @@ export class LocalTable {
     return { qos: member.qos as QoS, noLocal, retainAsPublished, subscriptionId: subscriptionIds[0] ?? 0 }
   }
 
-  /**
-   * Adds or replaces a subscription.
-   * @param isPending true if it matches this node's publishes without waiting for its route, and its deliveries are
-   * marked with {@link LocalTarget.isPending} until {@link activate} is called
-   */
-  subscribe(
-    tenant: TenantId,
-    filter: string,
-    client: Subscriber,
-    options: SubscriptionOptions,
-    done: RouteDone,
-    isPending = false,
-  ): void {
+  /** Adds or replaces a subscription. It matches the messages that reach this node without waiting for its route. */
+  subscribe(tenant: TenantId, filter: string, client: Subscriber, options: SubscriptionOptions, done: RouteDone): void {
     this.broadcasts?.catchUp(tenant, client)
     const table = this.#table(tenant)
     let known = table.filters.get(filter)
     if (known === undefined) {
-      known = { subscribers: new Map(), pending: null, route: new RouteState(), aclGeneration: null }
+      known = { subscribers: new Map(), route: new RouteState(), aclGeneration: null }
       table.filters.set(filter, known)
+      table.pendingFilters.add(filter, filter)
       known.route.begin()
     }
     if (!known.subscribers.has(client)) this.#count(tenant, table, 1, 0)
     known.subscribers.set(client, options)
-    if (isPending) {
-      known.pending = (known.pending ?? new Set<Subscriber>()).add(client)
-      table.pendingFilters.add(filter, filter)
-    }
     this.#dist.touch(tenant, filter)
-    known.route.wait(done, (finished) => this.#change('add', { tenant, filter, kind: 'node' }, finished))
-  }
-
-  /** Makes a pending subscription an ordinary one. */
-  activate(tenant: TenantId, filter: string, client: Subscriber): void {
-    const table = this.#tenants.get(tenant)
-    const known = table?.filters.get(filter)
-    if (!table || !known?.pending?.delete(client)) return
-    this.#dist.touch(tenant, filter)
-    if (known.pending.size > 0) return
-    known.pending = null
-    table.pendingFilters.delete(filter, filter)
+    known.route.wait(done, (finished) =>
+      this.#change('add', { tenant, filter, kind: 'node' }, (error) => {
+        if (error === null && table.filters.get(filter) === known) table.pendingFilters.delete(filter, filter)
+        finished(error)
+      }),
+    )
   }
 
   unsubscribe(tenant: TenantId, filter: string, client: Subscriber): void {
     this.broadcasts?.catchUp(tenant, client)
-    this.activate(tenant, filter, client)
     const table = this.#tenants.get(tenant)
     const known = table?.filters.get(filter)
     if (!table || !known?.subscribers.delete(client)) return
@@ -238,6 +211,7 @@ export class LocalTable {
     this.#dist.touch(tenant, filter)
     if (known.subscribers.size > 0) return
     table.filters.delete(filter)
+    table.pendingFilters.delete(filter, filter)
     this.#updateInBackground({ tenant, filter, kind: 'node' })
     if (table.subscriptions === 0) this.#tenants.delete(tenant)
   }

@@ -8,7 +8,6 @@ import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 /** The subscriptions of this process's clean sessions, by filter. */
 export interface LocalSubscriptions {
   subscribers(tenant: TenantId, filter: string): ReadonlyMap<Subscriber, SubscriptionOptions> | undefined
-  pendingSubscribers(tenant: TenantId, filter: string): ReadonlySet<Subscriber> | null
 }
 
 /** Returns how one subscriber receives a message that matches `filters`, or null if it subscribes to none of them. */
@@ -19,13 +18,11 @@ export function targetOf(
   subscriber: Subscriber,
 ): LocalTarget | null {
   let target: LocalTarget | null = null
-  let isPending = true
   for (let i = 0; i < filters.length; i++) {
     const options = table.subscribers(tenant, filters[i]!)?.get(subscriber)
     if (options === undefined) continue
     if (target === null) target = toTarget(subscriber, options)
     else merge(target, options)
-    target.isPending = isPending &&= table.pendingSubscribers(tenant, filters[i]!)?.has(subscriber) === true
   }
   return target
 }
@@ -67,7 +64,6 @@ export function withoutNoLocal(target: LocalTarget): LocalTarget | null {
   const left = target.overlapping?.filter((options) => !options.noLocal) ?? []
   if (left.length === 0) return null
   const reduced = toTarget(target.subscriber, left[0]!)
-  reduced.isPending = target.isPending
   for (const options of left.slice(1)) merge(reduced, options)
   return reduced
 }

@@ -23,10 +23,7 @@ export interface Subscriber {
   readonly outputBytesMax: number
   /** True if packets must be encoded individually for this subscriber, for example because it uses topic aliases. */
   readonly individual: boolean
-  /**
-   * True while retained messages are being sent to this subscriber. During that time, each newly published message must
-   * be reported to `noteLive`, so that an older retained message on its topic is not sent after it.
-   */
+  /** True from a SUBSCRIBE until its retained messages are sent. Nothing may then be written to `output` directly. */
   streaming: boolean
   /** The number of the last broadcast that it has seen: see `clean-broadcasts.ts`. Initially 0. */
   lastBroadcast: number
@@ -39,7 +36,8 @@ export interface Subscriber {
   whyWithheld?(topic: string): string
   /** Shows in the subscriber's trace that {@link mayReceive} has kept a message from it. */
   reportWithheld?(topic: string, qos: number): void
-  noteLive(topic: string, timestamp: number): void
+  /** Takes the place of `sendQos0` while {@link streaming} is true. The packets are valid only during the call. */
+  deliverPackets(packets: Buffer, count: number, topic: string, timestamp: number): 0 | 1
   /**
    * Counts dropped messages: the client reads too slowly, the packet is too large for it, or its tenant exceeded a
    * quota.
@@ -80,8 +78,6 @@ export interface LocalTarget {
   subscriptionIds: number[]
   /** If several of the client's subscriptions match the topic, the options of each. Null if only one matches. */
   overlapping: SubscriptionOptions[] | null
-  /** True if all matching subscriptions await their SUBACK, so that the message must wait too. */
-  isPending: boolean
   /** The shared group through which the subscriber gets the message, or null for a normal subscription. */
   readonly group: GroupKey | null
 }
@@ -102,7 +98,6 @@ export function toTarget(
     retainAsPublished: options.retainAsPublished,
     subscriptionIds: options.subscriptionId === 0 ? NO_IDS : [options.subscriptionId],
     overlapping: null,
-    isPending: false,
     group,
   }
 }

@@ -32,6 +32,10 @@ export class ClientFeedOptions implements FeedOptions {
     return this.#sender.output.waitingBytes + this.#sender.outbound.queuedMessages === 0
   }
 
+  heldEntries(): number {
+    return this.#sender.retained?.order.entries ?? 0
+  }
+
   pausedSinceMs(): number | null {
     return this.#sender.pausedSinceMs
   }

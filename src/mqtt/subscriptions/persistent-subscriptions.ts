@@ -5,6 +5,7 @@ import { isShared, parseSharedFilter } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client, ClientCloser } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
+import type { Place } from '../outbound/send-order.ts'
 import { packetLimitOf } from '../routing/packet-limit.ts'
 import type { Services } from '../services.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
@@ -60,6 +61,8 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Resolves the promise of {@link settled}, which only the closing connection waits for. */
   #onSettled: (() => void) | null = null
   readonly #feed: Feed
+  /** False until the session has had a subscription on this connection. Nothing is routed to it before that. */
+  #hasSubscribed: boolean
 
   /** @param subscriptions the stored subscriptions of a resumed session */
   constructor(
@@ -72,6 +75,7 @@ export class PersistentSubscriptions implements Subscriptions {
     this.#sender = sender
     this.#services = services
     this.#owner = client.owner!
+    this.#hasSubscribed = subscriptions.length > 0
     this.#feed = this.#services.inbox.open(this.#owner, new ClientFeedOptions(client, sender), {
       entries: (entries) => this.#deliver(this.#feed, entries),
       lost: (reason) => closeForLostSession(this.#client, reason),
@@ -91,11 +95,18 @@ export class PersistentSubscriptions implements Subscriptions {
     return [...this.#filters].map(([filter, { options }]) => ({ filter, options }))
   }
 
-  subscribe(requests: readonly FilterRequest[]): Promise<FilterOutcome[]> {
+  subscribe(requests: readonly FilterRequest[], place?: Place): Promise<FilterOutcome[]> {
+    // A repeated subscription above QoS 0 first checks whether anything is retained.
+    const needsPlace = (request: FilterRequest) =>
+      request.refusal === 0 && getsRetained(request, true) && !(request.options.qos > 0 && this.#isRepeated(request))
+    if (requests.some(needsPlace)) this.#locate(place)
+    this.#hasSubscribed = true
     if (!requests.some((request) => this.#isRepeated(request))) return this.#track(this.#subscribe(requests))
     // The filters are started in order, because a packet may name one filter twice.
     const outcomes = requests.map((request) =>
-      this.#isRepeated(request) ? this.#repeat(request) : this.#subscribe([request]).then(([outcome]) => outcome!),
+      this.#isRepeated(request)
+        ? this.#repeat(request, place)
+        : this.#subscribe([request]).then(([outcome]) => outcome!),
     )
     return this.#track(Promise.all(outcomes))
   }
@@ -157,7 +168,7 @@ export class PersistentSubscriptions implements Subscriptions {
    * Grants a repeated subscription without changing its route. It needs a command only if the SUBACK promises retained
    * messages: the subscription is then stored as pending, so that the next connection sends them if this one cannot.
    */
-  async #repeat(request: FilterRequest): Promise<FilterOutcome> {
+  async #repeat(request: FilterRequest, place: Place | undefined): Promise<FilterOutcome> {
     const { filter, options } = request
     const { clock, inbox } = this.#services
     const beganMs = clock.monotonic()
@@ -166,6 +177,7 @@ export class PersistentSubscriptions implements Subscriptions {
       const entry = this.#filters.get(filter)!
       entry.state = 'checking'
       if (await this.#sender.retained!.matchesNothing(filter)) outcome.matchesNoRetained = true
+      else this.#locate(place)
       // A later SUBSCRIBE or UNSUBSCRIBE may have changed the filter during the read, and must not be undone.
       if (entry.state === 'checking') {
         entry.state = outcome.matchesNoRetained ? 'resumed' : 'changed'
@@ -178,6 +190,17 @@ export class PersistentSubscriptions implements Subscriptions {
     }
     this.#client.traffic.subscribed('persistent', clock.monotonic() - beganMs)
     return outcome
+  }
+
+  /** Finds out which of the session's messages precede a SUBSCRIBE. They may still be in its queue or in flight. */
+  #locate(place: Place | undefined): void {
+    if (place === undefined || place.located !== null) return
+    const { order } = this.#sender.retained!
+    place.located = new Promise((resolve) => {
+      const found = (earlierUpTo: number) => resolve(order.locate(place, earlierUpTo))
+      if (this.#hasSubscribed) this.#services.inbox.awaitQos0Turn(this.#owner, found)
+      else found(this.#owner.tailAtAttach ?? 0)
+    })
   }
 
   /** Records that a command for the filter is about to be proposed. */
@@ -270,13 +293,15 @@ export class PersistentSubscriptions implements Subscriptions {
       return
     }
     const retained = options.qos > 0 && !isShared(filter) ? this.#sender.expectRetained(this) : null
-    retained?.markPending(filter)
+    const place = retained?.resume(filter)
     this.#track(this.#services.routes.add(this.#owner, filter, options)).then(
       () => {
         this.#openGroup(filter)
         if (retained === null) this.#services.inbox.confirm(this.#owner, [filter])
-        else retained.add(filter, options)
-        retained?.settled()
+        else {
+          retained.add(filter, options, place)
+          retained.finish(place!)
+        }
       },
       // Disconnect the client if this subscription of its resumed session cannot be added to the routing table. The
       // client may have received a SUBACK for it earlier, and so relies on getting its messages. Its next connection
@@ -427,12 +452,18 @@ export class PersistentSubscriptions implements Subscriptions {
 
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {
     if (this.#client.session.state !== 'open') return
-    const kept = this.#sender.withoutStaleRetained(feed, entries)
-    if (feed !== this.#feed) return this.#sender.deliverEntries(feed, kept, 'shared')
+    if (feed !== this.#feed) return this.#sender.deliverEntries(feed, entries, 'shared')
+    const { retained } = this.#sender
+    if (retained === null) this.#send(entries)
+    else for (const entry of entries) retained.deliverEntry(feed, entry, () => this.#send([entry]))
+  }
+
+  #send(entries: readonly FeedEntry[]): void {
+    const feed = this.#feed
     // Check every queued message against the ACL, because a subscription stays in the session even after the ACL stops
     // allowing it. Skip this if the code that sends the messages checks them anyway.
     const isFiltered = this.#sender.filtersDeliveries
-    const allowed = isFiltered ? kept : withoutDenied(this.#client, this.#services.events, feed, kept)
+    const allowed = isFiltered ? entries : withoutDenied(this.#client, this.#services.events, feed, entries)
     this.#sender.deliverEntries(feed, allowed, 'own')
   }
 

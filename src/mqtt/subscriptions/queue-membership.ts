@@ -213,11 +213,6 @@ export class QueueMembership {
   }
 
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {
-    const sender = this.#sender
-    if (this.#client.session.state !== 'open') return
-    if (sender.streaming) {
-      for (const { message } of entries) if (message !== null) sender.noteLive(message.topic, message.timestamp)
-    }
-    sender.deliverEntries(feed, entries, 'shared')
+    if (this.#client.session.state === 'open') this.#sender.deliverEntries(feed, entries, 'shared')
   }
 }

@@ -5,6 +5,7 @@ import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import { ReplaySender, type ReplayServices } from '../outbound/replay-sender.ts'
+import type { Place } from '../outbound/send-order.ts'
 import type { Services } from '../services.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason, isTemporaryReason } from '../session/refusals.ts'
@@ -73,12 +74,12 @@ export class StreamSubscriptions implements Subscriptions {
     return namesStream(filter) && this.#client.session.settings!.streamReplay && !this.ordinary.has(filter)
   }
 
-  subscribe(requests: readonly FilterRequest[]): Promise<FilterOutcome[]> {
+  subscribe(requests: readonly FilterRequest[], place?: Place): Promise<FilterOutcome[]> {
     return split(
       requests,
       ({ filter }) => this.handles(filter),
       (request) => this.#inTurn(() => this.#subscribe(request)),
-      (others) => this.ordinary.subscribe(others),
+      (others) => this.ordinary.subscribe(others, place),
     )
   }
 

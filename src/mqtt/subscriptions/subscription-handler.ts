@@ -1,5 +1,7 @@
 import type { InboxSubscription } from '../../inbox/index.ts'
 import type { QoS } from '../../model/message.ts'
+import { exceeds, thresholds } from '../../model/thresholds.ts'
+import { isShared } from '../../model/topic.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import { REASON, type Subscribe } from '../codec/index.ts'
@@ -7,6 +9,8 @@ import type { Client } from '../connection/client-info.ts'
 import { pauseUntil, type ReadControl, type RequestLimit } from '../connection/read-control.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
+import type { RetainedStream } from '../outbound/retained-stream.ts'
+import type { Place } from '../outbound/send-order.ts'
 import type { Services } from '../services.ts'
 import type { FilterOutcome, FilterRequest, Input } from '../session/effects.ts'
 import { isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
@@ -30,7 +34,7 @@ const NONE: readonly Subscribed[] = []
 export type SubscriptionServices = PersistentServices &
   StreamServices &
   TransientServices &
-  Services<'auth'> & { clientEvents: Pick<ClientEvents, 'subscribed' | 'unsubscribed'> }
+  Services<'auth' | 'scheduler'> & { clientEvents: Pick<ClientEvents, 'subscribed' | 'unsubscribed'> }
 
 /**
  * What the subscription handler needs from a client: a method `step` for passing the results of SUBSCRIBE and
@@ -99,7 +103,6 @@ export class SubscriptionHandler {
    */
   authorize(packet: Subscribe): void {
     const client = this.#client
-    this.#sender.expectRetained(this.#subscriptions)
     this.#reads.subscribeBegan(packet.subscriptions.length)
     this.#startFilteringIfNeeded()
     const { permissions } = client.session.identity!
@@ -127,15 +130,14 @@ export class SubscriptionHandler {
     // Reads pause during an authorization, so no later SUBSCRIBE has begun.
     const ticket = this.#reads.subscribeTicket
     const retryAtMs = clock.monotonic() + RETRY_DELAY_MS
+    const place = this.#beginPlace()
     const finish = (outcomes: readonly FilterOutcome[]) => {
-      this.#client.step({ type: 'subscribed', packetId, outcomes })
-      this.#subscriptions.start?.(outcomes)
+      this.#acknowledge(place, packetId, outcomes)
       clientEvents.subscribed(this.#client, outcomes)
-      this.#sender.retained?.settled()
       this.#reads.subscribeEnded(ticket, outcomes.length)
       this.enforceAclSince(generation)
     }
-    this.#subscribeWithinRate(filters)
+    this.#subscribeWithinRate(filters, place)
       .then((outcomes) => {
         const delayMs = outcomes.some(({ refusal }) => isTemporaryReason(refusal)) ? retryAtMs - clock.monotonic() : 0
         if (delayMs > 0) clock.after(delayMs, () => finish(outcomes))
@@ -179,11 +181,9 @@ export class SubscriptionHandler {
     const allowed = permissions.all || (await this.#maySubscribe(subscription.filter, subscription.qos))
     if (session.state !== 'open') return null
     const request = checkAdminSubscription(subscription, allowed, session.settings!)
-    const retained = this.#sender.expectRetained(this.#subscriptions)
-    const outcomes = await this.#add([request])
-    this.#client.step({ type: 'subscribed', packetId: 0, outcomes })
-    this.#subscriptions.start?.(outcomes)
-    retained.settled()
+    const place = this.#beginPlace()
+    const outcomes = await this.#add([request], place)
+    this.#acknowledge(place, 0, outcomes)
     this.enforceAclSince(generation)
     return outcomes[0]!.refusal || outcomes[0]!.request.options.qos
   }
@@ -260,9 +260,61 @@ export class SubscriptionHandler {
     return isStream ? mayReplay(permissions, filter, qos) : permissions.subscribe(filter, qos)
   }
 
-  #add(filters: readonly FilterRequest[]): Promise<FilterOutcome[]> {
-    if (filters.some(({ filter }) => namesStream(filter))) this.#withStreams()
-    return this.#subscriptions.subscribe(filters.map((each) => checkDeclaredGroup(each, this.#client, this.#services)))
+  /** The stream exists from {@link #beginPlace} until that place is finished. */
+  get #retained(): RetainedStream {
+    return this.#sender.retained!
+  }
+
+  #beginPlace(): Place {
+    this.#sender.catchUp()
+    const { order } = this.#sender.expectRetained(this.#subscriptions)
+    const place = order.begin(false)
+    if (!this.#client.persistent) order.locate(place, 0)
+    return place
+  }
+
+  #acknowledge(place: Place, packetId: number, outcomes: readonly FilterOutcome[]): void {
+    this.#retained.acknowledge(place, () => this.#client.step({ type: 'subscribed', packetId, outcomes }))
+    this.#subscriptions.start?.(outcomes)
+    this.#retained.finish(place)
+  }
+
+  #add(filters: readonly FilterRequest[], place: Place): Promise<FilterOutcome[]> {
+    let failure: FilterOutcome | undefined
+    return this.#inSlices(filters, async (slice) => {
+      // A temporary failure closes the connection, so the remaining filters need not wait for their own.
+      if (failure !== undefined) return slice.map((request) => ({ ...failure!, request, fresh: false }))
+      if (slice.some(({ filter }) => namesStream(filter))) this.#withStreams()
+      const requests = slice.map((each) => checkDeclaredGroup(each, this.#client, this.#services))
+      for (const { filter, refusal } of requests)
+        if (refusal === 0 && !isShared(filter)) this.#retained.order.addFilter(place, filter)
+      const outcomes = await this.#subscriptions.subscribe(requests, place)
+      failure = outcomes.find(({ refusal }) => isTemporaryReason(refusal))
+      return outcomes
+    })
+  }
+
+  /**
+   * Applies the filters of one packet. Many filters take turns with other work, one slice after another. Reads pause
+   * meanwhile, so that no later packet overtakes them. The result is incomplete if the connection closes.
+   */
+  #inSlices<Filter, Result>(
+    filters: readonly Filter[],
+    apply: (slice: readonly Filter[]) => Promise<Result[]>,
+  ): Promise<Result[]> {
+    if (!exceeds('filtersPerTurn', filters.length)) return apply(filters)
+    const { session, tenant } = this.#client
+    const applyAll = async () => {
+      const results: Result[] = []
+      while (results.length < filters.length) {
+        await this.#services.scheduler.turn('live', tenant)
+        if (session.state === 'closed') break
+        results.push(...(await apply(filters.slice(results.length, results.length + thresholds.filtersPerTurn))))
+      }
+      return results
+    }
+    this.#reads.pause()
+    return applyAll().finally(() => this.#reads.resume())
   }
 
   /**
@@ -302,13 +354,13 @@ export class SubscriptionHandler {
     this.#revoked = this.#revoked.filter(({ filter }) => !named.has(filter))
   }
 
-  #subscribeWithinRate(filters: readonly FilterRequest[]): Promise<FilterOutcome[]> {
+  #subscribeWithinRate(filters: readonly FilterRequest[], place: Place): Promise<FilterOutcome[]> {
     this.#forgetRevoked(filters.map(({ filter }) => filter))
     const { persistentSubscribesPerSecond, transientSubscribesPerSecond } = this.#client.quota.rates
     const rate = this.#client.persistent ? persistentSubscribesPerSecond : transientSubscribesPerSecond
     return new Promise((resolve, reject) =>
       this.#whenAllowed(rate, filters.length, this.#services.clock.monotonic() + RATE_WAIT_MS, (granted) => {
-        if (granted) this.#withCurrentUsage(filters, () => this.#add(filters).then(resolve, reject))
+        if (granted) this.#withCurrentUsage(filters, () => this.#add(filters, place).then(resolve, reject))
         else resolve(filters.map(refusedByRate))
       }),
     )
@@ -337,7 +389,9 @@ export class SubscriptionHandler {
     const allowed = denied === null ? filters : filters.filter((filter) => !denied.has(filter))
     const removal = allowed.length === 0 ? Promise.resolve([]) : this.#unsubscribeWithinRate(allowed)
     removal
-      .then((known) => {
+      .then(async (known) => {
+        const held = this.#sender.retained?.unsubscribed(allowed)
+        if (held) await held
         let next = 0
         const existed = filters.map((filter) => (denied?.has(filter) ? 'denied' : known[next++]!))
         this.#client.step({ type: 'unsubscribed', packetId, existed })
@@ -358,7 +412,7 @@ export class SubscriptionHandler {
     this.#reads.requestBegan(filters.length)
     return new Promise((resolve, reject) =>
       this.#whenAllowed(rate, filters.length, Number.POSITIVE_INFINITY, () => {
-        const done = this.#subscriptions.unsubscribe(filters).then(resolve, reject)
+        const done = this.#inSlices(filters, (slice) => this.#subscriptions.unsubscribe(slice)).then(resolve, reject)
         void done.then(() => this.#reads.requestEnded(filters.length))
       }),
     )

@@ -1,6 +1,7 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { isShared } from '../../model/topic.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
+import type { Place } from '../outbound/send-order.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 
 export interface Subscribed {
@@ -17,8 +18,9 @@ export interface Subscriptions {
   /**
    * Adds subscriptions, and resolves when every accepted filter is in the routing table. Never rejects: failures are
    * returned as refusals.
+   * @param place the place of their SUBSCRIBE in the connection's output, if there is one
    */
-  subscribe(filters: readonly FilterRequest[]): Promise<FilterOutcome[]>
+  subscribe(filters: readonly FilterRequest[], place?: Place): Promise<FilterOutcome[]>
   /** Starts the deliveries that have waited for the SUBACK. Call it with the outcomes of every {@link subscribe}. */
   start?(outcomes: readonly FilterOutcome[]): void
   /** Removes subscriptions. Resolves with whether each one existed. */

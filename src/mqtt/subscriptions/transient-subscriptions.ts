@@ -1,19 +1,15 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
-import { remainingExpirySeconds } from '../../model/message.ts'
-import { crossed, thresholds } from '../../model/thresholds.ts'
+import { FilterIndex } from '../../model/filter-index.ts'
 import { isShared } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import { type AckTimeoutServices, SharedAckTimeout, silenceMsOf } from '../outbound/shared-ack-timeout.ts'
-import { Publication } from '../routing/publication.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { FilterMap } from './filter-map.ts'
-import { HeldMessages } from './held-messages.ts'
-import { type Collected, PendingSubscriptions } from './pending-subscriptions.ts'
 import { type MembershipServices, QueueMembership } from './queue-membership.ts'
 import { groupOf } from './session-routes.ts'
 import type { Subscribed, Subscriptions } from './subscriptions.ts'
@@ -40,9 +36,6 @@ export class TransientSubscriptions implements Subscriptions {
    * subscription.
    */
   #memberships: Map<string, QueueMembership> | null = null
-  /** Null unless a new subscription that is not shared awaits its SUBACK. */
-  #pending: PendingSubscriptions | null = null
-  #cancelHoldTimer: (() => void) | null = null
 
   constructor(
     client: ClientInfo,
@@ -76,25 +69,13 @@ export class TransientSubscriptions implements Subscriptions {
     return Promise.all(filters.map((request) => this.#subscribe(request)))
   }
 
+  /** Discards the held messages that only a subscription matched whose route has then failed. */
   start(outcomes: readonly FilterOutcome[]): void {
-    const pending = this.#pending
-    if (pending === null) return
-    const granted = pending.grant(outcomes)
-    this.#dropPendingIfEmpty()
-    if (granted.length === 0) return
-    const taken = pending.take(granted)
-    const { retained } = this.#sender
-    const awaitsRetained = granted.every((filter) => retained?.isServing(filter))
-    // The filters join an existing hold, because their messages could otherwise overtake those of an overlapping filter.
-    const held = this.#sender.held ?? (awaitsRetained && taken.length > 0 ? this.#hold() : null)
-    if (held === null) {
-      this.#activate(granted)
-      for (const collected of taken) this.#deliver(collected)
-      return
-    }
-    for (const filter of granted) held.addFilter(filter)
-    for (const collected of taken) held.add(collected)
-    if (!awaitsRetained) held.release()
+    const order = this.#sender.retained?.order
+    if (!order?.bytes || !outcomes.some(({ request, refusal }) => refusal !== request.refusal)) return
+    const left = new FilterIndex<true>()
+    for (const filter of this.#filters.keys()) if (!isShared(filter)) left.add(filter, true)
+    order.discard((topic) => left.match(topic).length === 0)
   }
 
   async unsubscribe(filters: readonly string[]): Promise<boolean[]> {
@@ -120,7 +101,6 @@ export class TransientSubscriptions implements Subscriptions {
 
   close(): void {
     this.#ackTimeout?.close()
-    this.#endHold()
     for (const filter of this.#filters.keys()) this.#remove(filter)
     this.#filters.clear()
   }
@@ -138,11 +118,6 @@ export class TransientSubscriptions implements Subscriptions {
     if (refusal !== 0) return { request, refusal, fresh }
     if (fresh) traffic.addSubscriptions(1)
     this.#filters.set(request.filter, true)
-    if (fresh ? !isShared(request.filter) : this.#pending?.has(request.filter)) {
-      // The collected messages are written in one turn, and must leave space for those that follow.
-      this.#sender.collector = this.#pending ??= new PendingSubscriptions(this.#sender.outputBytesMax / 2)
-      this.#pending.add(request)
-    }
     const beganMs = this.#services.clock.monotonic()
     try {
       await this.#add(request.filter, request.options)
@@ -154,47 +129,6 @@ export class TransientSubscriptions implements Subscriptions {
       if (this.#filters.delete(request.filter)) this.#remove(request.filter)
       return { request, refusal: failureReason(error), fresh }
     }
-  }
-
-  #activate(filters: readonly string[]): void {
-    for (const filter of filters) this.#services.table.activate(this.#client.tenant, filter, this.#sender)
-  }
-
-  #hold(): HeldMessages {
-    // The held messages are delivered in one turn, so they must fit into the output buffer and into the queue.
-    const bytesMax = Math.min(this.#sender.outputBytesMax, this.#client.session.settings!.queueBytesMax) / 2
-    const held = new HeldMessages(bytesMax, {
-      deliver: (collected) => this.#deliver(collected),
-      released: (filters) => {
-        this.#endHold()
-        this.#activate(filters)
-      },
-    })
-    this.#cancelHoldTimer = this.#services.clock.after(thresholds.retainedHoldMsMax, () => {
-      crossed('retainedHoldMsMax')
-      held.release()
-    })
-    this.#sender.held = held
-    return held
-  }
-
-  #endHold(): void {
-    this.#cancelHoldTimer?.()
-    this.#cancelHoldTimer = this.#sender.held = null
-  }
-
-  #dropPendingIfEmpty(): void {
-    if (this.#pending?.isEmpty) this.#sender.collector = this.#pending = null
-  }
-
-  /** Delivers a collected message as a live one, so that no older retained message follows it. */
-  #deliver({ message, target }: Collected): void {
-    const expirySeconds = remainingExpirySeconds(message, this.#services.clock.now())
-    if (expirySeconds === 0) return this.#sender.dropped(1, 'expired', message.topic, message.qos)
-    if (!this.#sender.mayReceive(message.topic)) return this.#sender.reportWithheld(message.topic, message.qos)
-    const publication = new Publication()
-    publication.fromMessage(message, expirySeconds)
-    this.#sender.deliver(publication, { ...target, isPending: false })
   }
 
   #overQuota(filter: string): number {
@@ -220,8 +154,7 @@ export class TransientSubscriptions implements Subscriptions {
       const done = (error: Error | null) => (error === null ? resolve() : reject(error))
       const { table } = this.#services
       const membership = this.#memberships?.get(filter)
-      if (group === null)
-        return table.subscribe(tenant, filter, this.#sender, options, done, this.#pending?.has(filter))
+      if (group === null) return table.subscribe(tenant, filter, this.#sender, options, done)
       if (membership === undefined) return table.join(group, this.#sender, options, done)
       // The direct route comes second, because the queue cannot hold a key for messages that have bypassed it.
       membership.whenReady(() => {
@@ -260,10 +193,7 @@ export class TransientSubscriptions implements Subscriptions {
 
   #remove(filter: string): void {
     const { tenant, traffic } = this.#client
-    this.#sender.held?.release()
     traffic.addSubscriptions(-1)
-    this.#pending?.delete(filter)
-    this.#dropPendingIfEmpty()
     const membership = this.#memberships?.get(filter)
     this.#memberships?.delete(filter)
     membership?.close()

@@ -81,8 +81,8 @@ export class FakeInbox implements Inbox {
     refusal: () => null,
   }
   async setLimits(): Promise<void> {}
-  awaitQos0Turn(_owner: SessionHandle, done: () => void): void {
-    done()
+  awaitQos0Turn(_owner: SessionHandle, done: (earlierUpTo: number) => void): void {
+    done(0)
   }
   recordsPresence = true
   get connectors(): never {

@@ -2,6 +2,7 @@ import type { ProtocolVersion } from '../../../src/mqtt/codec/index.ts'
 import { FlushQueue } from '../../../src/mqtt/connection/flush-queue.ts'
 import { WriteBuffer } from '../../../src/mqtt/connection/write-buffer.ts'
 import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
+import { sendQos0 } from '../../../src/mqtt/routing/deliver.ts'
 import type { Publication } from '../../../src/mqtt/routing/publication.ts'
 import type { LocalTarget, Subscriber } from '../../../src/mqtt/routing/subscriber.ts'
 import { FakeTransport } from '../connection/fake-transport.ts'
@@ -32,8 +33,9 @@ export class FakeSubscriber implements Subscriber {
     this.transport.version = version
   }
 
-  noteLive(topic: string, timestamp: number): void {
+  deliverPackets(packets: Buffer, count: number, topic: string, timestamp: number): 0 | 1 {
     this.live.push(`${topic} ${timestamp}`)
+    return sendQos0(this, packets, 0, packets.length, count, topic)
   }
 
   dropped(count: number, reason: string): void {

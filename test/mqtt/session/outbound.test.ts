@@ -45,7 +45,6 @@ function targetOf(fields: Partial<LocalTarget> = {}): LocalTarget {
     retainAsPublished: false,
     subscriptionIds: [],
     overlapping: null,
-    isPending: false,
     group: null,
   }
   return { subscriber: null as never, ...plain, ...fields }

@@ -26,6 +26,11 @@ export class HeldQos0 {
     return this.#held.length
   }
 
+  /** The number of messages, without the empty entries that only mark a turn. */
+  get messages(): number {
+    return [...this.#held].filter(({ entry }) => entry.message !== null).length
+  }
+
   /**
    * Holds a QoS 0 message back, so that it does not overtake earlier messages in the client's stored queue. It waits
    * until the queue entry with the sequence number `after` has been sent to the client.
@@ -51,5 +56,5 @@ export class HeldQos0 {
 }
 
 function bytesOf({ message }: FeedEntry): number {
-  return ENTRY_BYTES + message!.payload.length
+  return ENTRY_BYTES + (message?.payload.length ?? 0)
 }

@@ -35,9 +35,10 @@ export class SentEntries {
     this.trims.assertInvariants()
   }
 
-  hasCredit(limit = this.consumer.limit): boolean {
-    const { size } = this.consumer.inFlight
-    return size < limit && (size === 0 || this.freeBytes > 0)
+  hasCredit(): boolean {
+    const { inFlight, limit } = this.consumer
+    const { size } = inFlight
+    return (size < limit || size - (this.#options.heldEntries?.() ?? 0) < limit) && (size === 0 || this.freeBytes > 0)
   }
 
   add(sequence: number, bytes: number, nowMs: number): void {

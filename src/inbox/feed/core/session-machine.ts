@@ -262,7 +262,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     const window = storage.size(nowMs)
     const ahead = Math.max(FIRST_WINDOW, window)
     if (to < from || ready.length > ahead / 2 || this.#isPaused(nowMs)) return null
-    const credit = ready.length === 0 && this.#sent.hasCredit() ? limit - inFlight.size : 0
+    const credit = ready.length === 0 && this.#sent.hasCredit() ? Math.max(1, limit - inFlight.size) : 0
     const { feedPageEntries, feedPageBytes } = thresholds
     const available = availableBytes(this.#environment.budget, ready.bytes, window)
     if (available >= feedPageBytes + feedPageEntries * ENTRY_BYTES) {
@@ -308,8 +308,9 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   get qos0MayFollow(): number {
     // Before the feed is open, QoS 0 messages are sent only if they exceed their memory limit.
     if (this.#state !== 'open') return -1
-    // If flow control blocks the stored messages, QoS 0 messages may overtake them, unless some of those have QoS 0.
-    const keepsOrder = this.#isIdle || this.#queuesQos0 || this.#sent.hasCredit(this.#options.credit)
+    // If the client's window, stated or estimated, blocks the stored messages, QoS 0 messages may overtake them, unless
+    // some of those have QoS 0.
+    const keepsOrder = this.#isIdle || this.#queuesQos0 || this.#sent.hasCredit()
     return keepsOrder ? this.#cursor.next - 1 : Number.POSITIVE_INFINITY
   }
 
@@ -498,7 +499,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
 
   #end(): void {
     this.#become('closed')
-    this.outbox.push({ type: 'closed', undelivered: this.#held?.length ?? 0 })
+    this.outbox.push({ type: 'closed', undelivered: this.#held?.messages ?? 0 })
     this.#batch = []
     this.#held = null
     this.#cursor.clear()

@@ -1,0 +1,257 @@
+/**
+ * The one order of a connection's output. A SUBSCRIBE takes a place in it, and the messages behind that place are held
+ * until its SUBACK and its retained messages have been sent.
+ *
+ *     sent ... | place 1 | held held | place 2 | held ...
+ *
+ * A SUBSCRIBE takes its place as late as it can: at its SUBACK, or at the first message that matches one of its filters.
+ * A slow route therefore delays no other subscription. At the bound on time or bytes, all held messages are sent.
+ */
+
+import type { Clock } from '../../base/time/clock.ts'
+import { FilterIndex } from '../../model/filter-index.ts'
+import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
+
+export const HOLD_MS_MAX = THRESHOLD_DEFAULTS.retainedHoldMsMax
+
+/** Estimated memory of a held message, besides its content. */
+const OVERHEAD_BYTES = 200
+
+/** The sequence number of a message that does not come from the session's queue. */
+export const UNQUEUED = Number.POSITIVE_INFINITY
+
+export class Place {
+  /** Counts the SUBSCRIBEs in the order in which they began. */
+  readonly serial: number
+  /** True for a SUBSCRIBE of an earlier connection. Only a message that matches its filter shows where it belongs. */
+  readonly isResumed: boolean
+  /** Counts the places in the order in which they were taken. It is 0 before that. */
+  number = 0
+  /** The entries of the session's queue up to this one precede the SUBSCRIBE. Null while that is unknown. */
+  earlierUpTo: number | null = null
+  /** For a persistent session: resolves when `earlierUpTo` is known. Null until the lookup has begun. */
+  located: Promise<void> | null = null
+  isAcknowledged = false
+  /** What the messages behind it wait for: its SUBACK, its reads, and its retained messages that are not sent yet. */
+  unfinished = 1
+  isFinished = false
+  readonly filters: string[] = []
+
+  constructor(serial: number, isResumed: boolean) {
+    this.serial = serial
+    this.isResumed = isResumed
+  }
+}
+
+export interface Ordered {
+  readonly topic: string
+  readonly timestamp: number
+  /** Its position in the session's queue, or {@link UNQUEUED}. */
+  readonly sequence: number
+}
+
+interface Held extends Ordered {
+  /** The number of the last place before it. */
+  readonly follows: number
+  readonly bytes: number
+  readonly sinceMs: number
+  /** Sends the message, and then whatever must directly follow it. */
+  readonly actions: (() => void)[]
+}
+
+export class SendOrder {
+  bytes = 0
+  /** The number of held entries of the session's queue. */
+  entries = 0
+  lastSerial = 0
+  readonly #clock: Pick<Clock, 'after' | 'monotonic'>
+  readonly #bytesMax: number
+  #lastNumber = 0
+  /** The number of places that are not finished, including those that were given up. */
+  #unfinished = 0
+  /** The SUBSCRIBEs that have not taken their places, in order, and by their filters. */
+  readonly #pending = new Set<Place>()
+  #byFilter = new FilterIndex<Place>()
+  /** The places that hold messages back, in order. */
+  readonly #taken = new Set<Place>()
+  #held: Held[] = []
+  readonly #byTopic = new Map<string, Held[]>()
+  readonly #waiters = new Set<() => void>()
+  #cancelTimer: (() => void) | null = null
+  #isReleasing = false
+
+  constructor(clock: Pick<Clock, 'after' | 'monotonic'>, bytesMax: number) {
+    this.#clock = clock
+    this.#bytesMax = bytesMax
+  }
+
+  get isEmpty(): boolean {
+    return this.#unfinished === 0 && !this.#isReleasing
+  }
+
+  begin(isResumed: boolean): Place {
+    const place = new Place(++this.lastSerial, isResumed)
+    this.#pending.add(place)
+    this.#unfinished++
+    return place
+  }
+
+  /** Call this before the filter can match a message. */
+  addFilter(place: Place, filter: string): void {
+    if (!this.#pending.has(place)) return
+    place.filters.push(filter)
+    this.#byFilter.add(filter, place)
+  }
+
+  /** Reports that the messages from now on may follow the SUBSCRIBE, except the queue's entries up to `earlierUpTo`. */
+  locate(place: Place, earlierUpTo: number): void {
+    place.earlierUpTo = earlierUpTo
+    if (place.isAcknowledged) this.acknowledge(place)
+  }
+
+  /** Reports that the SUBACK is being sent, so that every later message follows the SUBSCRIBE. */
+  acknowledge(place: Place): void {
+    place.isAcknowledged = true
+    if (place.earlierUpTo !== null) this.#takeUpTo(place.serial, UNQUEUED)
+  }
+
+  /** Reports that one of the things that {@link Place.unfinished} counts is done. */
+  finish(place: Place): void {
+    if (--place.unfinished > 0 || place.isFinished) return
+    place.isFinished = true
+    this.#unfinished--
+    this.#removePending(place)
+    if (this.#taken.delete(place)) this.#release()
+  }
+
+  /** Returns the number of the last place before a message that has just arrived. */
+  position({ topic, sequence }: Ordered): number {
+    for (const places of this.#pending.size === 0 ? [] : this.#byFilter.match(topic)) {
+      for (const place of places) {
+        if (place.isResumed) this.#take(place, sequence)
+        else this.#takeUpTo(place.serial, sequence)
+      }
+    }
+    if (sequence === UNQUEUED) return this.#lastNumber
+    for (const { earlierUpTo, number } of this.#taken) if (sequence <= earlierUpTo!) return number - 1
+    return this.#lastNumber
+  }
+
+  /** Whether a message at this position must be held. */
+  isClosed(position: number): boolean {
+    return this.#isReleasing || this.#firstTaken <= position
+  }
+
+  hold({ topic, timestamp, sequence }: Ordered, follows: number, contentBytes: number, send: () => void): void {
+    const bytes = contentBytes + OVERHEAD_BYTES
+    const held = { topic, timestamp, sequence, follows, bytes, sinceMs: this.#clock.monotonic(), actions: [send] }
+    this.#held.splice(this.#held.findLastIndex((each) => each.follows <= follows) + 1, 0, held)
+    const onTopic = this.#byTopic.get(topic)
+    if (onTopic === undefined) this.#byTopic.set(topic, [held])
+    else onTopic.push(held)
+    this.#count(held, 1)
+    if (this.bytes > this.#bytesMax) this.#giveUp()
+    else this.#startTimer()
+  }
+
+  /** Calls `action` after the held messages that precede the place, or after all. Returns false if there are none. */
+  afterHeld(place: Place | null, action: () => void): boolean {
+    const end = place?.number ?? Number.POSITIVE_INFINITY
+    if (this.#held.length === 0 || this.#held[0]!.follows >= end) return false
+    this.#held.findLast(({ follows }) => follows < end)!.actions.push(action)
+    return true
+  }
+
+  /** Like {@link afterHeld}, but it also resolves when the connection closes. Returns null if nothing is held there. */
+  heldSent(place: Place | null): Promise<void> | null {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    if (!this.afterHeld(place, resolve)) return null
+    this.#waiters.add(resolve)
+    return promise.then(() => void this.#waiters.delete(resolve))
+  }
+
+  /** Calls `action` after the held messages on a topic up to a timestamp. Returns false if there are none. */
+  afterOlder({ topic, timestamp }: Omit<Ordered, 'sequence'>, action: () => void): boolean {
+    const older = this.#byTopic.get(topic)?.findLast((each) => each.timestamp <= timestamp)
+    older?.actions.push(action)
+    return older !== undefined
+  }
+
+  /** Keeps the held messages on some topics from being sent. */
+  discard(isUnwanted: (topic: string) => boolean): void {
+    for (const [topic, held] of this.#byTopic)
+      if (isUnwanted(topic)) for (const each of held) each.actions[0] = () => {}
+  }
+
+  close(): void {
+    this.#cancelTimer?.()
+    this.#pending.clear()
+    this.#taken.clear()
+    this.#byTopic.clear()
+    this.#held = []
+    this.bytes = this.entries = 0
+    for (const resolve of this.#waiters) resolve()
+  }
+
+  get #firstTaken(): number {
+    return this.#taken.values().next().value?.number ?? Number.POSITIVE_INFINITY
+  }
+
+  #takeUpTo(serial: number, sequence: number): void {
+    for (const place of this.#pending) {
+      if (place.serial > serial) return
+      if (!place.isResumed) this.#take(place, sequence)
+    }
+  }
+
+  #take(place: Place, sequence: number): void {
+    if (place.earlierUpTo === null || sequence <= place.earlierUpTo || !this.#removePending(place)) return
+    place.number = ++this.#lastNumber
+    this.#taken.add(place)
+  }
+
+  #removePending(place: Place): boolean {
+    if (!this.#pending.delete(place)) return false
+    const filters = place.filters.splice(0)
+    if (this.#pending.size === 0) this.#byFilter = new FilterIndex()
+    else for (const filter of filters) this.#byFilter.delete(filter, place)
+    return true
+  }
+
+  #count({ bytes, sequence }: Held, change: 1 | -1): void {
+    this.bytes += change * bytes
+    if (sequence !== UNQUEUED) this.entries += change
+  }
+
+  #startTimer(): void {
+    if (this.#cancelTimer !== null || this.#held.length === 0) return
+    const first = this.#held[0]!
+    const leftMs = first.sinceMs + thresholds.retainedHoldMsMax - this.#clock.monotonic()
+    this.#cancelTimer = this.#clock.after(Math.max(0, leftMs), () => this.#giveUp())
+  }
+
+  /** The retained messages of the places that are given up still follow, unless a newer message has displaced them. */
+  #giveUp(): void {
+    crossed('retainedHoldMsMax')
+    this.#taken.clear()
+    this.#release()
+  }
+
+  /** A delivery can cause another one, such as an event. That joins the end, and the running call sends it. */
+  #release(): void {
+    if (this.#isReleasing) return
+    this.#isReleasing = true
+    while (this.#held.length > 0 && this.#held[0]!.follows < this.#firstTaken) {
+      this.#cancelTimer?.()
+      this.#cancelTimer = null
+      const held = this.#held.shift()!
+      const onTopic = this.#byTopic.get(held.topic)!
+      onTopic.splice(onTopic.indexOf(held), 1)
+      if (onTopic.length === 0) this.#byTopic.delete(held.topic)
+      this.#count(held, -1)
+      for (const action of held.actions) action()
+    }
+    this.#isReleasing = false
+    this.#startTimer()
+  }
+}
