@@ -156,18 +156,22 @@ export class SendOrder {
 
   /** Calls `action` after the held messages that precede the place, or after all. Returns false if there are none. */
   afterHeld(place: Place | null, action: () => void): boolean {
-    const end = place?.number ?? Number.POSITIVE_INFINITY
-    if (this.#held.length === 0 || this.#held[0]!.follows >= end) return false
-    this.#held.findLast(({ follows }) => follows < end)!.actions.push(action)
+    if (!this.#holdsBefore(place)) return false
+    this.#held.findLast(({ follows }) => place === null || follows < place.number)!.actions.push(action)
     return true
   }
 
   /** Like {@link afterHeld}, but it also resolves when the connection closes. Returns null if nothing is held there. */
   heldSent(place: Place | null): Promise<void> | null {
-    const { promise, resolve } = Promise.withResolvers<void>()
-    if (!this.afterHeld(place, resolve)) return null
-    this.#waiters.add(resolve)
-    return promise.then(() => void this.#waiters.delete(resolve))
+    if (!this.#holdsBefore(place)) return null
+    return new Promise((resolve) => {
+      const end = () => {
+        this.#waiters.delete(end)
+        resolve()
+      }
+      this.#waiters.add(end)
+      this.afterHeld(place, end)
+    })
   }
 
   /** Calls `action` after the held messages on a topic up to a timestamp. Returns false if there are none. */
@@ -190,7 +194,11 @@ export class SendOrder {
     this.#byTopic.clear()
     this.#held = []
     this.bytes = this.entries = 0
-    for (const resolve of this.#waiters) resolve()
+    for (const end of this.#waiters) end()
+  }
+
+  #holdsBefore(place: Place | null): boolean {
+    return this.#held.length > 0 && (place === null || this.#held[0]!.follows < place.number)
   }
 
   get #firstTaken(): number {

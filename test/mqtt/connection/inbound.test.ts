@@ -139,6 +139,7 @@ describe('publishes', () => {
   test('are delivered before later packets of the same read are handled', async () => {
     const harness = await new Harness().start()
     const client = await harness.subscriber('t')
+    await harness.settle() // Its messages would wait for the read of the retained ones.
     client.send(client.publishOf('t', 'x'), { type: 'pingreq' }, client.publishOf('t', 'y'))
     await harness.settle()
     expect(client.lines()).toEqual(['publish 0', 'pingresp', 'publish 0'])

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { FeedEntry, Insert } from '../../../src/inbox/index.ts'
+import { HOLD_MS_MAX } from '../../../src/mqtt/outbound/send-order.ts'
 import { messageOf } from '../session/values.ts'
 import { type Client, Harness, type HarnessOptions } from './harness.ts'
 
@@ -31,6 +32,12 @@ function queued(inserts: readonly Insert[], sequence: number): FeedEntry[] {
     standing: true,
     subscriptionIds: [],
   }))
+}
+
+/** Lets the live messages overtake the retained ones. */
+async function outwait(harness: Harness): Promise<void> {
+  await harness.settle()
+  await harness.run(HOLD_MS_MAX)
 }
 
 const olds = (count: number, start = 0) => Array.from({ length: count }, (_, i) => `old ${start + i}`)
@@ -127,7 +134,7 @@ describe('retained messages of a new subscription', () => {
     expect(client.payloads().map((payload) => payload.trim())).toEqual(olds(100))
   })
 
-  test('are skipped if a newer live message has arrived', async () => {
+  test('are skipped if a newer live message has overtaken them', async () => {
     const harness = await setup(3)
     const client = await harness.connect()
     harness.retain.pages.shut()
@@ -135,6 +142,7 @@ describe('retained messages of a new subscription', () => {
     const publisher = await harness.connect()
     publisher.publish('r/1', 'new')
     publisher.publish('r/1', 'newer')
+    await outwait(harness)
     await harness.until(() => client.arrived().length === 2)
     harness.retain.pages.open()
     await harness.until(() => client.arrived().length === 4)
@@ -162,6 +170,7 @@ describe('retained messages of a new subscription', () => {
     await client.expect('suback')
     const publisher = await harness.connect()
     publisher.publish('r/1', 'on', { retain: true })
+    await outwait(harness)
     await harness.until(() => ids().length === 1)
     subscribeAs('r/+', 2)
     await harness.settle()
@@ -179,6 +188,7 @@ describe('retained messages of a new subscription', () => {
       await subscribe(client, 'r/#', 1, { noLocal: true })
       const publisher = await harness.connect({ version: qos === 0 ? 4 : 5 })
       publisher.publish('r/1', 'new', { qos })
+      await outwait(harness)
       await harness.until(() => client.arrived().length === 1)
       harness.retain.pages.open()
       await harness.until(() => client.arrived().length === 2)
@@ -210,6 +220,7 @@ describe('retained messages of a new subscription', () => {
     await subscribe(client, 'r/#')
     const publisher = await harness.connect()
     publisher.publish('r/0', 'live')
+    await outwait(harness)
     await harness.until(() => client.arrived().length === 1)
     harness.retain.pages.open()
     await harness.until(() => client.arrived().length === 2)
@@ -372,6 +383,7 @@ describe('retained messages of a persistent session', () => {
     const plain = { dup: false, released: false, retain: false, standing: false, subscriptionIds: [] }
     const entry: FeedEntry = { sequence: 1, packetId: 2, qos: 1, message, ...plain }
     harness.inbox.sinks.get('p')!.entries([entry])
+    await outwait(harness)
     harness.retain.pages.open()
     await harness.until(() => client.arrived().length === 3)
     await harness.settle()
@@ -392,7 +404,9 @@ describe('retained messages of a persistent session', () => {
       return { ...plain, sequence: 3 + i, packetId: 4 + i, message, retain: true, standing: true }
     })
     // An older message from another publisher, after the newer one, does not lower the recorded time.
-    harness.inbox.sinks.get('p')!.entries([live(1, 2000), live(2, 500), ...retained])
+    harness.inbox.sinks.get('p')!.entries([live(1, 2000), live(2, 500)])
+    await outwait(harness)
+    harness.inbox.sinks.get('p')!.entries(retained)
     await harness.until(() => client.arrived().filter(({ type }) => type === 'publish').length === 4)
     await harness.settle()
     expect(client.payloads()).toEqual(['live 2000', 'live 500', 'old 0', 'old 2'])
@@ -449,7 +463,7 @@ describe('retained messages of a persistent session', () => {
       harness.inbox.sinks.get('p')!.entries([entry])
     }
     await harness.settle()
-    expect(client.payloads()).toEqual(['newer'])
+    expect(client.payloads()).toEqual(['old 0', 'newer'])
   })
 
   test('that were not all delivered are sent again on the next connection', async () => {

@@ -1,11 +1,13 @@
-/** What a clean session's subscription gets of the messages that its process accepts before the SUBACK. */
+/** The place of a SUBSCRIBE in its connection's output, and the bounds on the wait behind it. */
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { Packet } from '../../../src/mqtt/codec/index.ts'
+import { thresholds } from '../../../src/model/thresholds.ts'
+import type { Unsubscribe } from '../../../src/mqtt/codec/index.ts'
+import { HOLD_MS_MAX } from '../../../src/mqtt/outbound/send-order.ts'
 import { Harness, type HarnessOptions } from './harness.ts'
 import { holdRoutes, subscribeOf } from './held-routes.ts'
 
-const UNSUBSCRIBE: Packet = { type: 'unsubscribe', packetId: 9, filters: ['a'], properties: {} }
+const UNSUBSCRIBE: Unsubscribe = { type: 'unsubscribe', packetId: 9, filters: ['a'], properties: {} }
 
 async function start(options: HarnessOptions = {}) {
   const harness = await new Harness(options).start()
@@ -41,7 +43,7 @@ test('no older retained message follows a collected one, and none is sent twice'
   expect(seen()).toEqual(['suback', 'old a/y', '1', '2'])
 })
 
-test('an overlapping subscription gets one copy without delay, and never before an earlier message', async () => {
+test('an overlapping subscription gets one copy, and the messages keep their order across SUBSCRIBEs', async () => {
   const { client, routes, publish, seen } = await start()
   client.send(subscribeOf(1, '#'))
   for (const topic of ['a', 'b']) await publish(topic, `${topic}1`)
@@ -50,7 +52,7 @@ test('an overlapping subscription gets one copy without delay, and never before 
   await routes.commit('a')
   await publish('a', 'a3')
   await routes.commit('#')
-  expect(seen()).toEqual(['suback', 'a1', 'a2', 'a3', 'suback', 'b1'])
+  expect(seen()).toEqual(['suback', 'suback', 'a1', 'b1', 'a2', 'a3'])
 })
 
 test('a subscription that is refused or removed delivers nothing, and delays no other client', async () => {
@@ -64,7 +66,7 @@ test('a subscription that is refused or removed delivers nothing, and delays no 
   client.send(UNSUBSCRIBE)
   await routes.commit('b', new BrokerError('QUOTA_EXCEEDED', 'refused by the test'))
   await routes.commitAll()
-  expect(seen()).toEqual(['unsuback', 'suback', 'c'])
+  expect(seen()).toEqual(['suback', 'c', 'unsuback'])
 })
 
 test('a filter that is removed and added again waits for its second SUBACK', async () => {
@@ -76,14 +78,77 @@ test('a filter that is removed and added again waits for its second SUBACK', asy
   expect(seen()).toEqual(['unsuback', 'suback', 'suback', '1'])
 })
 
-test('above the limit, the newest messages are kept, and an expired one is not sent', async () => {
-  const { harness, client, routes, publish } = await start({ options: { outputBytesPerConnectionMax: 100_000 } })
-  client.send(subscribeOf(1, 'a'))
-  for (let i = 0; i < 20; i++) await publish('a', `${i}`.padEnd(10_000))
-  await publish('a', '20', { properties: { messageExpiryInterval: 1 } })
-  await harness.run(2_000)
+test('a slow route delays no other subscription, until a message matches the new one', async () => {
+  const { client, routes, publish, seen } = await start()
+  client.send(subscribeOf(1, 'old'))
   await routes.commitAll()
-  expect(client.payloads().map(Number)).toEqual([16, 17, 18, 19])
+  client.send(subscribeOf(2, 'new'))
+  for (const topic of ['old', 'new', 'old']) await publish(topic, topic)
+  expect(seen()).toEqual(['suback', 'old'])
+  await routes.commitAll()
+  expect(seen()).toEqual(['suback', 'old', 'suback', 'new', 'old'])
+})
+
+test('beyond the time limit, messages do not wait for a slow route', async () => {
+  const { harness, client, routes, publish, seen } = await start()
+  client.send(subscribeOf(1, 'a'))
+  await publish('a', '1')
+  await harness.run(HOLD_MS_MAX - 1)
+  expect(seen()).toEqual([])
+  await harness.run(1)
+  await publish('a', '2')
+  await routes.commitAll()
+  expect(seen()).toEqual(['1', '2', 'suback'])
+})
+
+test('a pending subscription adds its QoS and its identifier to an overlapping one', async () => {
+  const { client, routes, publish } = await start()
+  const first = subscribeOf(1, '#')
+  first.subscriptions[0]!.qos = 0
+  client.send({ ...first, properties: { subscriptionIdentifier: 1 } })
+  await routes.commitAll()
+  client.send({ ...subscribeOf(2, 'a'), properties: { subscriptionIdentifier: 2 } })
+  await publish('a', 'a', { qos: 1 })
+  await routes.commitAll()
+  const { qos, properties } = await client.expect('publish')
+  expect([qos, properties.subscriptionIdentifiers!.toSorted()]).toEqual([1, [1, 2]])
+})
+
+test('the retained messages of each SUBSCRIBE come at its place', async () => {
+  const { client, routes, publish } = await start()
+  for (const topic of ['a', 'b']) await publish(topic, `stored ${topic}`, { retain: true })
+  client.send(subscribeOf(1, 'a'))
+  await publish('a', 'between')
+  client.send(subscribeOf(2, 'b'))
+  await publish('b', 'after')
+  await routes.commit('b')
+  await routes.commit('a')
+  expect(client.payloads()).toEqual(['stored a', 'between', 'stored b', 'after'])
+})
+
+test('a retained message at QoS 0 passes those that wait for acknowledgements', async () => {
+  const { harness, routes, publish } = await start()
+  for (const topic of ['a/1', 'a/2', 'a/3']) await publish(topic, topic, { retain: true, qos: 1 })
+  await publish('b', 'b', { retain: true })
+  const client = await harness.connect({ properties: { receiveMaximum: 1 } })
+  client.send(subscribeOf(1, 'a/+', 'b'))
+  await routes.commitAll()
+  expect(client.payloads()).toEqual(['a/1', 'b'])
+})
+
+test.each([
+  [thresholds.filtersPerTurn, thresholds.filtersPerTurn],
+  [thresholds.filtersPerTurn + 1, thresholds.filtersPerTurn],
+])('of %i filters, %i are added in one turn, and no later packet passes the others', async (count, together) => {
+  const { harness, client, routes } = await start()
+  const filters = Array.from({ length: count }, (_, i) => `f/${i}`)
+  client.send(subscribeOf(1, ...filters), { ...UNSUBSCRIBE, filters })
+  await harness.settle()
+  expect(routes.filters()).toEqual(filters.slice(0, together))
+  await routes.commitAll()
+  expect((await client.expect('suback')).reasonCodes).toEqual(filters.map(() => 1))
+  expect((await client.expect('unsuback')).reasonCodes).toEqual(filters.map(() => 0))
+  expect(harness.table.subscriptions).toBe(0)
 })
 
 /** Subscribes to a topic that has a retained message and a collected one. The retained store responds after `read()`. */
@@ -123,11 +188,21 @@ test('a retained message that is stored after the SUBACK does not overtake the h
   expect(seen()).toEqual(['suback', 'early', 'late', 'newer'])
 })
 
-test('held messages are sent if the read is slow', async () => {
+test.each([
+  [HOLD_MS_MAX - 1, ['stored', 'early', 'late']],
+  [HOLD_MS_MAX, ['early', 'late']],
+])('after a read of %i ms, the client has %j', async (ms, expected) => {
   const { harness, client, read } = await startWithSlowRead()
-  await harness.run(300)
+  await harness.run(ms)
   await read()
-  expect(client.payloads()).toEqual(['early', 'late'])
+  expect(client.payloads()).toEqual(expected)
+})
+
+test('below the limit in bytes, the retained message still comes first', async () => {
+  const { client, publish, read } = await startWithSlowRead({ options: { outputBytesPerConnectionMax: 100_000 } })
+  for (let i = 0; i < 4; i++) await publish('a', `${i}`.padEnd(10_000))
+  await read()
+  expect(client.payloads().map((payload) => payload.trim())).toEqual(['stored', 'early', 'late', '0', '1', '2', '3'])
 })
 
 test('held messages are sent before an UNSUBACK', async () => {
@@ -145,11 +220,12 @@ test('above the limit, held messages are sent and none is discarded', async () =
 })
 
 test('a subscription that asks for no retained messages does not wait for a read', async () => {
-  const { client, routes, publish, seen } = await startWithSlowRead()
+  const { harness, client, routes, publish, seen } = await start()
+  harness.retain.pages.shut()
   const packet = subscribeOf(2, 'b')
-  if (packet.type === 'subscribe') Object.assign(packet.subscriptions[0]!, { retainHandling: 2 })
+  packet.subscriptions[0]!.retainHandling = 2
   client.send(packet)
   await publish('b', 'b')
   await routes.commitAll()
-  expect(seen()).toContain('b')
+  expect(seen()).toEqual(['suback', 'b'])
 })
