@@ -23,8 +23,6 @@ const DEFAULTS = {
    * a shorter pause, a PINGRESP keeps its place behind the responses to earlier packets.
    */
   readAheadAfterChecks: 4,
-  /** The input that a paused connection reads ahead, while the process has memory to spare. */
-  readAheadBytes: 512 * 1024,
   /**
    * Maximum packets in a client's queue, and their bytes. Beyond them, its reads pause. Publishes at QoS 1 and 2 count
    * against its in-flight limits instead.

@@ -7,7 +7,7 @@
  */
 
 import type { Step } from '../../base/scheduling/scheduler.ts'
-import { crossed, reaches, thresholds } from '../../model/thresholds.ts'
+import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { DecodeError, Packet } from '../codec/index.ts'
 import {
   ACK_BYTES_MAX,
@@ -54,7 +54,8 @@ const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
  */
 const REST_OF_INPUT_MS = 1_000
 
-/** What a paused connection reads ahead while the process has no memory to spare for `thresholds.readAheadBytes`. */
+/** What a paused connection reads ahead: the first while the process has memory to spare, and otherwise the second. */
+export const READ_AHEAD_BYTES_MAX = 512 * 1024
 const READ_AHEAD_BYTES_MIN = 16 * 1024
 
 const ackView = new AckView()
@@ -232,19 +233,20 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    */
   #readAhead(): void {
     const { output } = this
-    const { counters, limits, inbox } = this.#services
+    const { counters, inbox } = this.#services
     const ahead = (this.#ahead ??= new ReadAhead(this.#client.version, counters))
     ahead.take(this.#reader)
     const mayWrite = output.writtenBytes > 0 && output.unsentBytes === 0
     if (ahead.pings > 0 && mayWrite && (!output.suspended || inbox.lease.answersPings))
       output.writeAhead(this.#pingResponses(ahead))
     const bytes = ahead.bytes + 2 * ahead.pings + this.#reader.bufferedBytes
-    const isFull =
-      counters.readAheadBytes < limits.readAheadBytesMax
-        ? reaches('readAheadBytes', bytes)
-        : bytes >= READ_AHEAD_BYTES_MIN
-    if (ahead.hasEnded || isFull) this.#transport.pause()
+    if (ahead.hasEnded || bytes >= this.#readAheadBytesMax) this.#transport.pause()
     else this.#transport.resume()
+  }
+
+  get #readAheadBytesMax(): number {
+    const { counters, limits } = this.#services
+    return counters.readAheadBytes < limits.readAheadBytesMax ? READ_AHEAD_BYTES_MAX : READ_AHEAD_BYTES_MIN
   }
 
   #pingResponses(ahead: ReadAhead): Buffer {
@@ -292,8 +294,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     const ahead = (this.#ahead ??= new ReadAhead(this.#client.version, counters))
     if (!keepsPublishes) this.dropInput()
     ahead.take(this.#reader)
-    const hasSpace = counters.readAheadBytes < this.#services.limits.readAheadBytesMax
-    ahead.bytesMax = Math.min(ahead.bytesMax, hasSpace ? thresholds.readAheadBytes : 0)
+    ahead.bytesMax = Math.min(ahead.bytesMax, this.#readAheadBytesMax)
     if (ahead.hasEnded || this.#transportClosed) return Promise.resolve(ahead.isDisconnected)
     this.#readsRest = true
     return new Promise((resolve) => {
@@ -334,7 +335,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   /** True while the closed connection has publishes left, in its input or in its queue. */
   get isFinishing(): boolean {
-    return !this.#open && this.takesPublishes && (Boolean(this.#ahead?.bytes) || this.#inbound!.queue?.isEmpty === false)
+    return (
+      !this.#open && this.takesPublishes && (Boolean(this.#ahead?.bytes) || this.#inbound!.queue?.isEmpty === false)
+    )
   }
 
   /** Ignores all input that has not been handled yet. */
@@ -757,11 +760,18 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     const first = status === FRAME_MORE ? reader.incompleteFirst : reader.first
     if (first < 0) return
     const invalid = checkFirstByte(first, this.#client.version, 'from-client')
-    const fail = (reasonCode: number, reason: string) => this.#endInput(() => this.#client.fail(reasonCode, reason))
-    if (invalid !== null) return fail(invalid.reasonCode, invalid.message)
+    if (invalid !== null) return this.#failInOrder(invalid.reasonCode, invalid.message)
     if (status === FRAME_MORE) return
-    if (status !== FRAME_TOO_LARGE) return fail(REASON.MALFORMED_PACKET, 'The remaining length is malformed')
+    if (status !== FRAME_TOO_LARGE)
+      return this.#failInOrder(REASON.MALFORMED_PACKET, 'The remaining length is malformed')
     const packet = `${packetName(first >> 4)} of ${reader.announcedBytes} bytes`
-    fail(REASON.PACKET_TOO_LARGE, `${packet} exceeds the limit of ${reader.packetBytesMax} bytes (packetBytesMax)`)
+    this.#failInOrder(
+      REASON.PACKET_TOO_LARGE,
+      `${packet} exceeds the limit of ${reader.packetBytesMax} bytes (packetBytesMax)`,
+    )
+  }
+
+  #failInOrder(reasonCode: number, reason: string): void {
+    this.#endInput(() => this.#client.fail(reasonCode, reason))
   }
 }

@@ -1,5 +1,5 @@
-import { MessageBarred, type QueueFull } from '../../model/refusals.ts'
 import type { WhenFull } from '../../inbox/index.ts'
+import { MessageBarred, type QueueFull } from '../../model/refusals.ts'
 import { type Entry, Wait } from '../routing/publisher-queue.ts'
 import { LinkedQueue, type QueueLink } from './client-queue.ts'
 import type { PublishAcks, Publisher } from './publish-acks.ts'

@@ -25,8 +25,8 @@ import { ClientPublish, type PublishHome } from './client-publish.ts'
 import { ClientQueue, type QueueLink } from './client-queue.ts'
 import { type HeldPublish, PacketLoader, view } from './packet-loader.ts'
 import { type AckServices, PublishAcks, type Publisher, reportOnly } from './publish-acks.ts'
-import { NumberedPublish, Qos2Inbound } from './qos2-inbound.ts'
 import { Qos0Run } from './qos0-run.ts'
+import { NumberedPublish, Qos2Inbound } from './qos2-inbound.ts'
 import { checkSettings, TopicResolver, Violation } from './topic-resolver.ts'
 
 export type InboundServices = AckServices & Services<'auth' | 'dist' | 'exclusions' | 'hlc' | 'userProperties'>

@@ -1,10 +1,10 @@
-import type { PublishNumber, SessionHandle } from '../../inbox/index.ts'
+import type { PublishDigests, PublishNumber, SessionHandle } from '../../inbox/index.ts'
 import { isUndelivered, MessageRefused } from '../../model/refusals.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { DedupKey, Published } from '../routing/publish-completion.ts'
 import { Wait } from '../routing/publisher-queue.ts'
 import type { Services } from '../services.ts'
-import { type Digests, digestsOf } from './digest.ts'
+import { digestsOf } from './digest.ts'
 import type { HeldPublish } from './packet-loader.ts'
 
 export { digestOf } from './digest.ts'
@@ -21,7 +21,7 @@ export class Qos2Inbound {
   readonly client: ClientInfo
   readonly inbox: Services<'inbox'>['inbox']
   /** The digests of the failed publishes that keep their numbers, by packet id, until their negative PUBREC is sent. */
-  readonly failed = new Map<number, Digests>()
+  readonly failed = new Map<number, PublishDigests>()
   /** The numbers of the publishes that were routed and await their PUBREL, by packet id. */
   readonly routed = new Map<number, number>()
 
@@ -62,7 +62,7 @@ export class NumberedPublish {
   readonly #inbound: Qos2Inbound
   readonly #owner: SessionHandle
   readonly #held: HeldPublish
-  readonly #digests: Digests
+  readonly #digests: PublishDigests
   readonly #settle: Published
   #state: 'new' | 'requested' | 'ended' = 'new'
   #assigned: PublishNumber | null = null

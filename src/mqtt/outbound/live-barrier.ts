@@ -15,7 +15,7 @@ const WAIT_MS_MAX = 5_000
  */
 const IN_FLIGHT_MS_MAX = 2 * HOLD_MS
 
-/** The request is a {@link SessionKind}, a slash and a tenant name. The empty response ends the wait. */
+/** The request is a kind of {@link Deliveries}, a slash and a tenant name. The empty response ends the wait. */
 const ARRIVED: RequestChannel<Uint8Array, Uint8Array> = {
   type: 'request',
   number: CHANNEL.liveBarrier,
@@ -28,6 +28,8 @@ const ARRIVED: RequestChannel<Uint8Array, Uint8Array> = {
 
 /** Messages reach a clean session over the links between nodes alone, so it does not wait for the session store. */
 export type SessionKind = 'clean' | 'persistent'
+/** Broadcasts take seconds, so only a retained message on a topic that can have them waits for those. */
+type Deliveries = SessionKind | 'broadcast'
 
 export interface LiveBarrierCluster extends OtherNodes {
   /** A number that is higher after every restart of this process. */
@@ -50,10 +52,16 @@ export class LiveBarrier {
   readonly #clock: Pick<Clock, 'now'>
   readonly #toSessions: PendingWrites
   readonly #cluster: LiveBarrierCluster | undefined
+  readonly #isBroadcast: (tenant: TenantId, topic: string) => boolean
   readonly #remote: RemoteBarrier | undefined
 
   /** @param cluster absent if there are no other nodes */
-  constructor(clock: Pick<Clock, 'after' | 'now'>, cluster?: LiveBarrierCluster) {
+  constructor(
+    clock: Pick<Clock, 'after' | 'now'>,
+    cluster?: LiveBarrierCluster,
+    isBroadcast: (tenant: TenantId, topic: string) => boolean = () => false,
+  ) {
+    this.#isBroadcast = isBroadcast
     this.#clock = clock
     this.#toSessions = new PendingWrites(clock, WAIT_MS_MAX)
     this.#cluster = cluster
@@ -65,8 +73,8 @@ export class LiveBarrier {
    * Records that a publish with RETAIN is in flight to persistent sessions. Call the result once, when each copy is
    * queued, passed to a feed, forwarded or dropped.
    */
-  begin(tenant: TenantId): () => void {
-    return this.#toSessions.begin(tenant)
+  begin(tenant: TenantId, kind: Exclude<Deliveries, 'clean'> = 'persistent'): () => void {
+    return this.#toSessions.begin(`${kind}/${tenant}` as TenantId)
   }
 
   /**
@@ -75,20 +83,21 @@ export class LiveBarrier {
    */
   arrived(tenant: TenantId, retained: readonly Message[], kind: SessionKind): Promise<unknown> | null {
     const sinceMs = this.#clock.now() - IN_FLIGHT_MS_MAX
-    if (!retained.some(({ timestamp }) => hlcToMs(timestamp) > sinceMs)) return null
-    const here = this.#sessionsServed(tenant, kind)
-    const elsewhere = this.#cluster?.isOpen('retained-order') ? this.#remote!.ended(`${kind}/${tenant}`) : null
-    return here === null ? elsewhere : Promise.all([here, elsewhere])
-  }
-
-  #sessionsServed(tenant: TenantId, kind: SessionKind): Promise<void> | null {
-    return kind === 'persistent' ? this.#toSessions.ended(tenant) : null
+    const recent = retained.filter(({ timestamp }) => hlcToMs(timestamp) > sinceMs)
+    if (recent.length === 0) return null
+    const keys = [`${kind}/${tenant}`]
+    if (kind === 'persistent' && recent.some(({ topic }) => this.#isBroadcast(tenant, topic)))
+      keys.push(`broadcast/${tenant}`)
+    const remote = this.#cluster?.isOpen('retained-order') ? this.#remote : undefined
+    const waits = keys.flatMap((key) =>
+      [this.#toSessions.ended(key as TenantId) ?? [], remote?.ended(key) ?? []].flat(),
+    )
+    return waits.length === 0 ? null : Promise.all(waits)
   }
 
   /** The response travels on another connection than the forwarded messages, so it must wait until they have arrived. */
   async #deliveredTo(node: string, key: string): Promise<void> {
-    const slash = key.indexOf('/')
-    await this.#sessionsServed(key.slice(slash + 1) as TenantId, key.slice(0, slash) as SessionKind)
+    await this.#toSessions.ended(key as TenantId)
     await new Promise<void>((resolve) => this.#cluster!.whenArrived(node, resolve))
   }
 }

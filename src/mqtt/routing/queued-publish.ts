@@ -2,7 +2,7 @@ import type { Clock } from '../../base/time/clock.ts'
 import type { HybridClock } from '../../base/time/hlc.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { type Message, messageBytes } from '../../model/message.ts'
+import { type Message, messageBytes, unpoolMessage } from '../../model/message.ts'
 import { type QuotaIndex, storageRates } from '../../tenant/index.ts'
 import type { RateName } from '../../tenant/quota/resources.ts'
 import { ORIGINS, type OriginName } from './origins.ts'
@@ -53,7 +53,7 @@ export abstract class QueuedPublish implements Entry {
   constructor(stage: QueueStage, origin: OriginName, tenant: TenantId, message: Message, context: PublishContext) {
     this.stage = stage
     this.tenant = tenant
-    this.message = message
+    this.message = unpoolMessage(message)
     this.context = context
     this.bytes = messageBytes(message)
     this.#origin = origin

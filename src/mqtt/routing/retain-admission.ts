@@ -57,7 +57,11 @@ export class RetainAdmission {
   readonly #clock: Pick<Clock, 'monotonic'>
   readonly #ledgers = new Map<TenantId, Ledger>()
 
-  constructor(retain: Pick<Retain, 'usage' | 'get'>, settings: Pick<SettingsSource, 'of'>, clock: Pick<Clock, 'monotonic'>) {
+  constructor(
+    retain: Pick<Retain, 'usage' | 'get'>,
+    settings: Pick<SettingsSource, 'of'>,
+    clock: Pick<Clock, 'monotonic'>,
+  ) {
     this.#clock = clock
     this.#retain = retain
     this.#settings = settings
@@ -183,14 +187,23 @@ export class RetainAdmission {
     const { retainTopicsMax, retainBytesMax } = this.#settings.of(tenant)
     const { used, pending } = this.#ledgerOf(tenant)
     const { topics, bytes } = growthOf(tenant, messages, stored)
-    if (topics > 0 && pending.topics + topics > Math.min(part * retainTopicsMax, retainTopicsMax - used.topics)) return 'topics'
-    return bytes > 0 && pending.bytes + bytes > Math.min(part * retainBytesMax, retainBytesMax - used.bytes) ? 'bytes' : null
+    if (topics > 0 && pending.topics + topics > Math.min(part * retainTopicsMax, retainTopicsMax - used.topics))
+      return 'topics'
+    return bytes > 0 && pending.bytes + bytes > Math.min(part * retainBytesMax, retainBytesMax - used.bytes)
+      ? 'bytes'
+      : null
   }
 
   #ledgerOf(tenant: TenantId): Ledger {
     let ledger = this.#ledgers.get(tenant)
     if (ledger === undefined) {
-      ledger = { used: { topics: 0, bytes: 0 }, pending: { topics: 0, bytes: 0 }, writes: Promise.resolve(), reads: 0, deletions: 0 }
+      ledger = {
+        used: { topics: 0, bytes: 0 },
+        pending: { topics: 0, bytes: 0 },
+        writes: Promise.resolve(),
+        reads: 0,
+        deletions: 0,
+      }
       setBounded(this.#ledgers, tenant, ledger, TENANTS_MAX)
     }
     return ledger

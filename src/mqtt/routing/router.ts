@@ -118,7 +118,9 @@ export class Router {
     })
     this.checkRuled = this.#rules.check
     this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
-    this.liveBarrier = new LiveBarrier(parts.clock, parts.cluster)
+    this.liveBarrier = new LiveBarrier(parts.clock, parts.cluster, (tenant, topic) =>
+      Boolean(parts.dist.match(tenant, topic).unlisted),
+    )
     this.broadcasts = new SessionBroadcasts(parts)
     const { clock, hlc, events, table } = parts
     this.handovers = new Handovers(clock, parts.cluster, (tenant, clientId) => this.calls.hold(tenant, clientId))
@@ -332,7 +334,8 @@ export class Router {
 
   /** Resolves when no call waits and no broadcast runs. An orderly stop waits for that. */
   async finished(): Promise<void> {
-    for (let work; (work = this.calls.idle() ?? this.broadcasts.progress()); ) await work
+    const next = () => this.calls.idle() ?? this.broadcasts.progress()
+    for (let work = next(); work !== null; work = next()) await work
   }
 
   /**

@@ -150,6 +150,7 @@ export class SubscriptionHandler {
   unsubscribe(packetId: number, filters: readonly string[]): void {
     const client = this.#client
     const { permissions } = client.session.identity!
+    this.#reads.subscribeBegan(0)
     if (permissions.unsubscribe === undefined || permissions.all)
       return this.#unsubscribeExcept(packetId, filters, null)
     pauseUntil(this.#reads, client, deniedUnsubscribes(client, this.#services.clock, filters), (denied) => {
@@ -387,6 +388,7 @@ export class SubscriptionHandler {
 
   #unsubscribeExcept(packetId: number, filters: readonly string[], denied: ReadonlySet<string> | null): void {
     const allowed = denied === null ? filters : filters.filter((filter) => !denied.has(filter))
+    const ticket = this.#reads.subscribeTicket
     const removal = allowed.length === 0 ? Promise.resolve([]) : this.#unsubscribeWithinRate(allowed)
     removal
       .then(async (known) => {
@@ -397,6 +399,7 @@ export class SubscriptionHandler {
         this.#client.step({ type: 'unsubscribed', packetId, existed })
         const removed = allowed.filter((_, i) => known[i])
         this.#services.clientEvents.unsubscribed(this.#client, removed)
+        this.#reads.subscribeEnded(ticket, 0)
       })
       .catch((error: unknown) => this.#client.closeOnError(error))
   }

@@ -66,7 +66,8 @@ export function delayedOutlet({ router, dist, events, bans, states, scheduler }:
       return allowed === false ? 'not-authorized' : null
     },
     copies: ({ tenant, message, sender }) => router.storedCopies(tenant, message, sender?.user ?? ''),
-    publish: (tenant, message, dedup, user) => router.publish('delayed', tenant, message, { dedup, user, queue: dedup.publisher }),
+    publish: (tenant, message, dedup, user) =>
+      router.publish('delayed', tenant, message, { dedup, user, queue: dedup.publisher }),
     report: ({ tenant, message: { publisher, topic, qos } }, dropped) => {
       // The router has already reported a message that exceeds a quota, or that a rule refused.
       if (dropped === null || dropped === 'quota' || dropped === 'rule-refused') return
