@@ -222,8 +222,6 @@ const DEFAULTS = {
 
   // Sessions, wills and delayed messages
 
-  /** A client's next connection waits this many ms for the queue of its previous one. Then only its publishes wait. */
-  handoverMs: 100,
   /** Maximum sessions in one query that checks whether connecting clients have a stored session. */
   sessionLookupsMax: 256,
   /**

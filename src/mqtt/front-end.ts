@@ -164,7 +164,7 @@ export class MqttServer implements MetricSource {
    */
   async stop(msMax = STOP_MS_MAX): Promise<void> {
     const { admission } = this.#services
-    this.#stopping = true
+    this.#stopping = this.#parts.router.queueStage.isStopping = true
     this.#parts.table.keptRoutes?.suspend()
     this.redirector.reopen()
     admission.close()

@@ -63,7 +63,6 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   trimMs: [5, 20],
   bufferedBytesMax: [64, 1_024],
   quietReadsMax: [0, 1],
-  handoverMs: [1, 20],
   sessionLookupsMax: [1, 2],
   detachesInFlightMax: [1, 2],
   willsInFlightMax: [1, 2],

@@ -340,6 +340,16 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     )
   }
 
+  /** Lets the closed connection's publishes go on without their rates, because the node is stopping. */
+  liftRates(): void {
+    const limiter = this.#rateLimiter
+    this.#rateLimiter = null
+    const entries = this.#inbound?.queue?.entries
+    if (entries?.waitsFor === 'tenant-rate') entries.retry()
+    limiter?.endPauses()
+    if (this.#client.quota.release(this)) this.release('tenant-rate')
+  }
+
   /** Ignores all input that has not been handled yet. */
   dropInput(): void {
     this.#isInputOver = true
@@ -631,6 +641,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   /** Replaces {@link #nextFrame} while input has been read ahead. */
   #nextFrameAhead(ahead: ReadAhead): FrameReader | null {
     const reader = ahead.next()
+    if (ahead.uncharged > 0) this.#rateLimiter?.read(ahead.takeCharge())
     if (reader !== null || this.#readsRest) return reader
     if (!this.#open) {
       this.dropInput()
@@ -659,7 +670,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#overRate &&= this.#rateLimiter !== null && this.#rateLimiter.published(0) < 1
     if (this.#overRate) {
       if (this.#rateLimiter!.exceeded()) return true
-    } else if (this.#client.quota.slowed) {
+    } else if (this.#client.quota.slowed && (this.#open || !this.#services.router.queueStage.isStopping)) {
       this.hold('tenant-rate')
       this.#client.quota.hold(this)
     } else return false
@@ -693,8 +704,10 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (metered === this.#metered) return
     this.#metered = metered
     const takeMetered = (chunk: Buffer) => {
+      const ahead = this.#ahead
+      if (ahead !== null) ahead.uncharged += chunk.length
       this.#onData(chunk)
-      this.#rateLimiter?.read(chunk.length)
+      if (ahead === null) this.#rateLimiter?.read(chunk.length)
     }
     this.#transport.onData = metered ? takeMetered : this.#onData.bind(this)
   }

@@ -22,6 +22,8 @@ export class ClientRateLimiter {
   readonly #settings: RateSettings
   readonly #publishes: TokenBucket | null
   readonly #bytes: TokenBucket | null
+  /** Each ends one of the current pauses. */
+  readonly #pauses = new Set<() => void>()
   #reportedAtMs = Number.NEGATIVE_INFINITY
 
   constructor(
@@ -78,7 +80,13 @@ export class ClientRateLimiter {
   #pause(bucket: TokenBucket): void {
     this.#link.hold('client-rate')
     const { clock } = this.#services
-    clock.after(bucket.waitMs(clock.monotonic()), () => this.#link.release('client-rate'))
+    const end = () => void (this.#pauses.delete(end) && this.#link.release('client-rate'))
+    this.#pauses.add(end)
+    clock.after(bucket.waitMs(clock.monotonic()), end)
+  }
+
+  endPauses(): void {
+    for (const end of this.#pauses) end()
   }
 
   #report(resource: string, limit: number): void {

@@ -24,6 +24,8 @@ export class ReadAhead {
   hasEnded = false
   /** True if that was a DISCONNECT that discards the will. */
   isDisconnected = false
+  /** The bytes that were read and do not count against the client's rate yet. They do once they are handled. */
+  uncharged = 0
   /** Further packets are skipped once this many bytes are kept. */
   bytesMax = Number.POSITIVE_INFINITY
   readonly #version: ProtocolVersion
@@ -66,6 +68,13 @@ export class ReadAhead {
     }
     this.#reader.next()
     return this.#reader
+  }
+
+  /** Returns the uncharged bytes that are no longer kept, and counts them as charged. */
+  takeCharge(): number {
+    const charge = Math.max(0, this.uncharged - this.bytes)
+    this.uncharged -= charge
+    return charge
   }
 
   /** Drops what is kept, and keeps nothing further. */

@@ -10,7 +10,6 @@
 
 import { within } from '../../base/time/clock.ts'
 import type { InboxId } from '../../model/ids.ts'
-import { crossed, thresholds } from '../../model/thresholds.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ReadControl } from '../connection/read-control.ts'
@@ -67,9 +66,12 @@ export class ClosedPublisher {
     this.#routed = routed
   }
 
-  /** Resolves when the session may be released. Null if it may now. */
-  beforeRelease(hasWill: boolean): Promise<unknown> | null {
-    if (this.#routed !== null) return this.#routeOrHandOver(this.#routed, hasWill)
+  /**
+   * Resolves when the session may be released. Null if it may now.
+   * @param restRead resolves when the socket has been read to its end
+   */
+  beforeRelease(hasWill: boolean, restRead: Promise<unknown> | null): Promise<unknown> | null {
+    if (this.#routed !== null) return this.#routeOrHandOver(this.#routed, hasWill, restRead)
     return this.#inbound.receivedMessages === 0 ? null : this.#settle(hasWill)
   }
 
@@ -78,12 +80,13 @@ export class ClosedPublisher {
     this.#onHurry?.()
   }
 
-  async #routeOrHandOver(routed: Promise<void>, hasWill: boolean): Promise<void> {
-    const { clock, router } = this.#services
+  async #routeOrHandOver(routed: Promise<void>, hasWill: boolean, restRead: Promise<unknown> | null): Promise<void> {
+    const { router } = this.#services
     const { tenant, clientId } = this.#client
     await Promise.race([routed, new Promise<void>((resolve) => (this.#onHurry = resolve))])
-    if ((await within(clock, thresholds.handoverMs, routed)) !== null) return await this.#settle(hasWill)
-    crossed('handoverMs')
+    // The will needs that wait anyway, and it is often all that is left.
+    if (hasWill) await restRead
+    if (!this.#inbound.link.takesPublishes) return await this.#settle(hasWill)
     this.#inbound.handOver()
     this.finished = routed.then(() => this.#settle(true))
     void this.finished.then(router.calls.hold(tenant, clientId))

@@ -463,6 +463,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const input = { type: 'end', reasonCode, reason } as const
     this.step(serverReference === undefined ? input : { serverReference, ...input })
     if (inputAfter({ initiator: 'broker', reasonCode }) === 'expelled') this.discardPublishes()
+    if (this.#services.stopping()) this.#connection.liftRates()
     this.#closed?.hurry()
     return this.#released ?? Promise.resolve()
   }
@@ -725,7 +726,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
     this.#services.userConnections.release(this)
-    const released = this.#closed?.beforeRelease(this.#willDelaySeconds !== null && !effect.detach.discardWill)
+    const released = this.#closed?.beforeRelease(this.#willDelaySeconds !== null && !effect.detach.discardWill, unreadDisconnect)
     if (released) await released
     if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect)
     if (lingers) this.#connection.end()

@@ -72,6 +72,10 @@ export class PublisherQueue {
     return this.#entries.length
   }
 
+  get waitsFor(): Wait['reason'] {
+    return this.#wait?.reason ?? null
+  }
+
   /** Whether a new request would have nothing ahead of it. */
   get isEmpty(): boolean {
     return this.#entries.length === 0 && this.broadcast === null

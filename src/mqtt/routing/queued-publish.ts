@@ -26,6 +26,8 @@ export interface QueueStage {
   readonly events: Pick<EventBus, 'drop'>
   /** Counts the queued publishes, to number them in the order of their arrival. */
   arrivals: number
+  /** True during an orderly stop. No message waits for a rate then, because it would be lost. */
+  isStopping: boolean
 }
 
 /**
@@ -124,6 +126,7 @@ export abstract class QueuedPublish implements Entry {
     const spent = use.spent(storageRates(this.message.retain, true), this.#overdrawable)
     if (spent === null) return null
     if (this.#overdrawable !== null) return use.refusal(spent)
+    if (this.stage.isStopping) return null
     this.#lease = null
     return new Wait('tenant-rate', (release) => {
       const publisher = { release }

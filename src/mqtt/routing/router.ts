@@ -124,7 +124,7 @@ export class Router {
     this.broadcasts = new SessionBroadcasts(parts)
     const { clock, hlc, events, table } = parts
     this.handovers = new Handovers(clock, parts.cluster, (tenant, clientId) => this.calls.hold(tenant, clientId))
-    this.queueStage = { router: this, clock, hlc, events, quotas: table.quotas, arrivals: 0 }
+    this.queueStage = { router: this, clock, hlc, events, quotas: table.quotas, arrivals: 0, isStopping: false }
     this.#dispatcher = new Dispatcher(parts, this, this.#heavy)
     this.#rulings = new RulingRouter(this.#rules, this.#dispatcher, this)
   }

@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { QueueFull } from '../../../src/model/refusals.ts'
 import { BACKPRESSURE_REASONS, type BackpressureReason } from '../../../src/mqtt/connection/backpressure.ts'
+import { useThresholds } from '../../reference/thresholds.ts'
 import { identityOf } from '../session/values.ts'
 import { Gate } from './fake-services.ts'
 import { type Client, Harness, type HarnessOptions } from './harness.ts'
@@ -13,6 +14,10 @@ interface Case extends HarnessOptions {
   /** The number of persistent subscribers. */
   sessions?: number
   queue?: string
+  /** A message to more sessions is a broadcast. */
+  sessionsMax?: number
+  /** Like `cause`, but before the publisher connects. */
+  before?(broker: Harness): () => void
   /** Creates the cause, and returns a function that removes it. Without it, the cause passes with time. */
   cause?(broker: Harness, publisher: Client): Promise<() => void> | (() => void)
 }
@@ -69,6 +74,11 @@ const CASES: Record<BackpressureReason, Case> = {
       return shut(lease)
     },
   },
+  'earlier-connection': {
+    count: 2,
+    before: ({ router }) => router.calls.hold(tenant, 'publisher'),
+  },
+  broadcast: { count: 3, sessions: 3, sessionsMax: 2, cause: stallStorage },
   'storage-quota': { count: 3, bytes: 60_000, settings: { persistentSessionBytesMax: 1 << 20 }, cause: stallStorage },
   'heavy-publish': { count: 1_030, sessions: 12, cause: stallStorage },
   'tenant-writes': { count: 20, router: { pendingBytesMax: 8 * 1024 }, cause: stallStorage },
@@ -83,13 +93,15 @@ const CASES: Record<BackpressureReason, Case> = {
   'in-flight': { count: 20, options: { inFlight3Max: 8 }, cause: stallStorage },
 }
 
-async function provoke({ count, bytes = 1, sessions = 1, cause, ...options }: Case) {
+async function provoke({ count, bytes = 1, sessions = 1, sessionsMax, before, cause, ...options }: Case) {
+  if (sessionsMax) onTestFinished(useThresholds({ broadcastSessionsMax: sessionsMax }))
   const broker = await new Harness(options).start()
   broker.quotas.start()
   for (let i = 0; i < sessions; i++)
     await broker.subscriber('t', 1, { clientId: `s${i}`, version: 4, cleanStart: false })
-  const publisher = await broker.connect({ version: 4 })
-  const relieve = await cause?.(broker, publisher)
+  const end = before?.(broker)
+  const publisher = await broker.connect({ version: 4, clientId: 'publisher' })
+  const relieve = end ?? (await cause?.(broker, publisher))
   publisher.send(...Array.from({ length: count }, () => publisher.publishOf('t', Buffer.alloc(bytes), { qos: 1 })))
   await broker.settle()
   const shown = () => broker.server.sessions.find(tenant, publisher.id)!.backpressure

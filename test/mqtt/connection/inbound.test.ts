@@ -414,14 +414,16 @@ describe('while this node has no match lease', () => {
     return { harness, subscriber, waiting, settle }
   }
 
-  test.each([1, 2] as const)('QoS %i waits with reads paused, and QoS 0 from other clients continues', async (qos) => {
+  test.each([1, 2] as const)("QoS %i waits with its client's later publishes, while pings and QoS 0 from other clients continue", async (qos) => {
     const { harness, subscriber, waiting, settle } = await withoutLease()
     const [publisher, other] = [await harness.connect(), await harness.connect()]
     publisher.publish('t', 'a', { qos })
     publisher.publish('t', 'b', { qos: 0 })
     other.publish('t', 'c', { qos: 0 })
     await harness.settle()
-    expect([waiting.length, subscriber.payloads(), publisher.transport.paused]).toEqual([1, ['c'], true])
+    expect([waiting.length, subscriber.payloads()]).toEqual([1, ['c']])
+    publisher.send({ type: 'pingreq' })
+    await publisher.expect('pingresp')
     settle(null)
     expect((await publisher.expect(qos === 1 ? 'puback' : 'pubrec')).reasonCode).toBe(0)
     await harness.settle()
@@ -595,7 +597,7 @@ describe('while this node has no match lease', () => {
     expect(harness.inbox.inserted).toHaveLength(1)
   })
 
-  test('a publish is discarded if its client disconnects during the wait', async () => {
+  test('a publish is routed although its client disconnects during the wait', async () => {
     const { harness, subscriber, settle } = await withoutLease()
     const publisher = await harness.connect()
     publisher.publish('t', 'a', { qos: 1 })
@@ -604,7 +606,7 @@ describe('while this node has no match lease', () => {
     await harness.settle()
     settle(null)
     await harness.settle()
-    expect(subscriber.payloads()).toEqual([])
+    expect(subscriber.payloads()).toEqual(['a'])
   })
 
   test('a will waits too, and is retried if the wait fails', async () => {

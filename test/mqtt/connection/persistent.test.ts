@@ -327,7 +327,7 @@ describe('QoS 2 of a persistent publisher', () => {
     expect(again).toBeGreaterThan(0)
   })
 
-  test('that waits for the match lease is abandoned on disconnect, and its retransmission counts as new', async () => {
+  test('that waits for the match lease is abandoned when the client returns, and its retransmission counts as new', async () => {
     const harness = await new Harness().start()
     const subscriber = await harness.subscriber('t')
     const client = await harness.connect({ clientId: 'p', ...KEPT })
@@ -337,13 +337,11 @@ describe('QoS 2 of a persistent publisher', () => {
     harness.dist.hasMatchLease = () => false
     harness.dist.awaitMatchLease = (_tenant, _bytes, done) => void waiting.push(done)
     await harness.settle()
-    expect(waiting).toHaveLength(2)
+    expect(waiting).toHaveLength(1)
     client.transport.close()
-    await harness.settle()
-    expect(harness.inbox.calls.slice(-3)).toEqual(['release p', 'release p', 'detach p'])
-    // The lease came too late for the first publish, but in time for the second.
-    waiting[0]!(new BrokerError('NO_QUORUM', 'no'))
-    waiting[1]!(null)
+    await harness.connect({ clientId: 'p', ...KEPT })
+    expect(harness.inbox.calls.slice(-4)).toEqual(['release p', 'release p', 'detach p', 'attach p'])
+    waiting[0]!(null)
     await harness.settle()
     expect(subscriber.payloads()).toEqual([])
   })
@@ -360,8 +358,7 @@ describe('QoS 2 of a persistent publisher', () => {
     harness.dist.awaitMatchLease = () => {}
     harness.inbox.receives.one()
     await harness.settle()
-    client.transport.close()
-    await harness.settle()
+    await harness.connect({ clientId: 'p', ...KEPT })
     harness.dist.hasMatchLease = () => true
     harness.inbox.receives.open()
     await harness.settle()
@@ -402,17 +399,12 @@ describe('QoS 2 of a persistent publisher', () => {
       harness.dist.awaitMatchLease = (_tenant, _bytes, done) => void waiting.push(done)
       harness.inbox.receives.open()
       await harness.settle()
-      // The second one cannot be acknowledged before the first.
-      waiting[1]!(new BrokerError('NO_QUORUM', 'no'))
-      waiting[2]!(null)
-      await harness.settle()
-      expect(subscriber.payloads()).toEqual([])
       waiting[0]!(null)
       await harness.settle()
       expect(subscriber.payloads()).toEqual(['w'])
+      waiting[1]!(new BrokerError('NO_QUORUM', 'no'))
+      harness.dist.hasMatchLease = () => true
       await harness.run(1_000)
-      waiting[3]!(null)
-      await harness.settle()
       // No amount of time shows that the client has received the refusal of x.
       expect(subscriber.payloads()).toEqual([])
     },
@@ -426,17 +418,12 @@ describe('QoS 2 of a persistent publisher', () => {
     client.publish('t', 'x', { qos: 2, packetId: 5 })
     client.publish('t', 'y', { qos: 2, packetId: 6 })
     await harness.settle()
-    harness.dist.hasMatchLease = () => false
-    harness.dist.awaitMatchLease = () => {}
-    harness.inbox.receives.one()
+    client.transport.close()
     await harness.settle()
-    harness.dist.hasMatchLease = () => true
     harness.inbox.insertError = new BrokerError('TIMEOUT', 'It may have been stored')
     harness.inbox.receives.open()
     await harness.settle()
-    client.transport.close()
-    await harness.settle()
-    // The first one was not delivered to any subscriber.
+    // Only the second one was not delivered to any subscriber.
     expect(harness.inbox.inserted).toHaveLength(1)
     expect(harness.inbox.calls.filter((call) => call === 'release p')).toHaveLength(1)
   })
