@@ -98,7 +98,11 @@ export async function recordDataDirectory(
   if (hasDeclaredGroups(name)) await writeDepot(second, flockmq)
   await writeInFlightState(second)
   if (hasRules(name)) await connectPlant(second)
-  if (!isFirst(name) && engine === BACKUP_ENGINE) await flockmq(['backup', backupOf(name)])
+  if (!isFirst(name) && engine === BACKUP_ENGINE) {
+    // An earlier recording is of another cluster, so `flockmq backup` does not replace it.
+    rmSync(backupOf(name), { force: true })
+    await flockmq(['backup', backupOf(name)])
+  }
   await second.kill()
 
   // The pid file holds the boot id of the machine, and LMDB's lock file is shared memory.
