@@ -166,11 +166,9 @@ export class BrokerNode implements NodeParts {
     // cut their connections first.
     stops.push(() => endpoints.close())
     stops.push(async () => {
-      const { router } = this.services.parts
       const msMax = this.budget.msFor('clients')
       await Promise.all([mqtt?.stop(msMax), workers?.stop(msMax)])
-      await within(this.clock, this.budget.msFor('clients'), router.finished())
-      router.handovers.stop()
+      await within(this.clock, this.budget.msFor('clients'), this.services.parts.router.finished())
     })
     this.plugins.serve(brokerAccess(this.services.parts, this.clock))
     const admin = startAdmin(this, this.ports.disk, endpoints)

@@ -408,6 +408,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
       const drained = running.map((service) => service.drain?.(msMax))
       await within(clock, msMax, Promise.all([inbox.leave(msMax), wills.settled(msMax), ...drained]))
       for (const service of running) service.stop?.()
+      router.handovers.stop()
       joined.stop()
       await inbox.close()
       await ranges.close()

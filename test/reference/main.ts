@@ -2,7 +2,6 @@
 import { readFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { FEATURES, type Feature } from './generate.ts'
-import { isKnown } from './known.ts'
 import { type Case, parseCase, printCase } from './program.ts'
 import type { Outcome } from './runner.ts'
 import { judge, newReport, type Report, runSeed, shrinkCase, using } from './search.ts'
@@ -36,7 +35,7 @@ function integer(text: string): number {
 
 const given = new Command('model')
   .description('Run random programs against a broker, and report how it differs from the model.')
-  .addHelpText('after', '\nThe exit code is 1 after a difference that is not known, and 2 if the run itself failed.')
+  .addHelpText('after', '\nThe exit code is 1 after a difference, and 2 if the run itself failed.')
   .option('--seeds <count>', 'number of seeds, each with its own cluster', integer, 10)
   .option('--from <seed>', 'first seed', integer, 1)
   .option('--programs <count>', 'programs for each seed', integer, 20)
@@ -52,13 +51,13 @@ const given = new Command('model')
   )
   .option('--file <path>', 'run the program in this file, and print what its clients saw')
   .option('--tries <count>', 'how often --file and --shrink run a program that shows no difference', integer, 10)
-  .option('--shrink [kind]', 'shrink the unexpected differences, or those whose kind contains this text')
+  .option('--shrink [kind]', 'shrink the differences, or those whose kind contains this text')
   .parse()
   .opts<Given>()
 
 async function chooseVenue(): Promise<Venue> {
   if (given.ideal) return idealVenue()
-  if (given.url === undefined) return { ...(given.real ? processVenue(given.wait * 1_000) : SIMULATED), isKnown }
+  if (given.url === undefined) return given.real ? processVenue(given.wait * 1_000) : SIMULATED
   const venue = urlVenue(given.url, given.wait * 1_000)
   if (given.file !== undefined) return venue
   const broken = await brokenStatements(venue)
@@ -76,7 +75,7 @@ async function search(venue: Venue): Promise<string[]> {
   for (const [kind, findings] of [...report.findings].sort(([a], [b]) => a.localeCompare(b))) {
     const shortest = findings.toSorted((a, b) => a.program.steps.length - b.program.steps.length)[0]!
     const { seed, index, difference } = shortest
-    console.log(`\n${venue.isKnown?.(kind) ? 'known' : 'UNEXPECTED'}: ${kind}, in ${findings.length} of the programs`)
+    console.log(`\n${kind}, in ${findings.length} of the programs`)
     console.log(`  ${difference.client} ${difference.detail} (--from ${seed} --show ${index})`)
     await printShrunk(venue, shortest, [kind])
   }
@@ -113,7 +112,7 @@ async function printOutcome(venue: Venue, run: Case, { history, differences }: O
 async function printShrunk(venue: Venue, run: Case, kinds: string[]): Promise<void> {
   const { shrink, tries } = given
   for (const kind of kinds.filter((each) =>
-    shrink === true ? !venue.isKnown?.(each) : shrink && each.includes(shrink),
+    shrink === true || (shrink && each.includes(shrink)),
   ))
     console.log(`\n    # ${kind}\n${printCase(await shrinkCase(venue, run, kind, tries)).replace(/^/gm, '    ')}`)
 }
@@ -130,7 +129,7 @@ function printPaths({ crossings, excused }: Report): void {
 try {
   const venue = { ...(await chooseVenue()), features: given.with ?? [] }
   const kinds = await (given.file ? replay(venue, given.file) : given.show ? show(venue, given.show) : search(venue))
-  process.exit(kinds.every((kind) => venue.isKnown?.(kind)) ? 0 : 1)
+  process.exit(kinds.length === 0 ? 0 : 1)
 } catch (error) {
   console.error(`error: ${(error as Error).message}`)
   if ((error as Error).cause instanceof Error && given.url === undefined) console.error((error as Error).cause)

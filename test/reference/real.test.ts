@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { fewerInCi, RUNS_LONG_TESTS } from '../suite/long.ts'
 import { skipsMosquitto, startMosquitto } from '../support/mosquitto.ts'
-import { isKnown } from './known.ts'
 import { printCase } from './program.ts'
 import { newReport, type Report, runSeed } from './search.ts'
 import { brokenStatements, excusing } from './statements.ts'
@@ -16,17 +15,17 @@ const WAIT_MS_MAX = 240_000
 const PROGRAMS = RUNS_LONG_TESTS ? 30 : 10
 
 /** A real run cannot be repeated exactly, so a failure prints its program. */
-const unexpected = ({ findings }: Report, isExpected: (kind: string) => boolean): string[] =>
-  [...findings]
-    .flatMap(([kind, all]) => (isExpected(kind) ? [] : all))
+const unexpected = ({ findings }: Report): string[] =>
+  [...findings.values()]
+    .flat()
     .map((each) => `${each.difference.kind}: ${each.difference.client} ${each.difference.detail}\n${printCase(each)}`)
 
 test.each(fewerInCi([9, 11, 6, 58]))(
-  'real nodes differ from the model only in the known ways: seed %i',
+  'real nodes do not differ from the model: seed %i',
   async (seed) => {
     const report = newReport()
-    await runSeed({ ...processVenue(WAIT_MS_MAX), isKnown }, seed, PROGRAMS, report)
-    expect(unexpected(report, isKnown)).toEqual([])
+    await runSeed(processVenue(WAIT_MS_MAX), seed, PROGRAMS, report)
+    expect(unexpected(report)).toEqual([])
     expect(Object.values(report.crossings).filter((count) => count > 0).length).toBeGreaterThan(5)
   },
 )
@@ -40,6 +39,6 @@ test.skipIf(skipsMosquitto())('mosquitto passes, except for the statements of MQ
   const excused = excusing(venue, await brokenStatements(venue))
   const report = newReport()
   await Promise.all([1, 2, 3, 4].map((seed) => runSeed(excused, seed, PROGRAMS, report)))
-  expect(unexpected(report, () => false)).toEqual([])
+  expect(unexpected(report)).toEqual([])
   expect(Object.values(report.excused).reduce((sum, count) => sum + count, 0)).toBeLessThan(report.programs / 2)
 })

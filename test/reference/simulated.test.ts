@@ -4,7 +4,7 @@ import { Receipts } from '../../src/mqtt/forward/receipts.ts'
 import { CleanBroadcasts } from '../../src/mqtt/routing/clean-broadcasts.ts'
 import { onCommand } from '../world/bugs.ts'
 import type { Feature } from './generate.ts'
-import { isKnown, KNOWN } from './known.ts'
+import { HARD_PROGRAMS } from './hard-programs.ts'
 import { parseCase } from './program.ts'
 import { judge, newReport, provoke, runSeed, using } from './search.ts'
 import { SIMULATED } from './targets/simulated.ts'
@@ -23,6 +23,8 @@ const SEEDS: [seed: number, features: Feature[]][] = [
   [93, []],
 ]
 const PROGRAMS = 20
+/** Each run of a program has another timing. */
+const TRIES = 10
 
 /** Random programs cross `groupQos0HoldMsMax` too rarely for these few seeds. */
 const STALLED_MEMBER = parseCase(`
@@ -33,7 +35,7 @@ const STALLED_MEMBER = parseCase(`
   b publish topic=t/a qos=1 count=10
   b publish topic=t/a`)
 
-test('random programs take every path, and differ from the model only in the known ways', async () => {
+test('random programs take every path, and do not differ from the model', async () => {
   const report = newReport()
   for (const [seed, features] of SEEDS) await runSeed({ ...SIMULATED, features }, seed, PROGRAMS, report)
   const stalled = await using(SIMULATED, STALLED_MEMBER.shape, 1, (target) =>
@@ -41,25 +43,18 @@ test('random programs take every path, and differ from the model only in the kno
   )
   expect(stalled.differences).toEqual([])
   const unexpected = [...report.findings].flatMap(([kind, findings]) =>
-    isKnown(kind)
-      ? []
-      : findings.map(
-          ({ seed, index, difference }) =>
-            `${kind}: ${difference.client} ${difference.detail} (--from ${seed} --show ${index})`,
-        ),
+    findings.map(({ seed, index, difference }) => `${kind}: ${difference.client} ${difference.detail} (--from ${seed} --show ${index})`),
   )
   expect(unexpected).toEqual([])
   expect(Object.keys(THRESHOLD_DEFAULTS).filter((name) => !report.crossings[name])).toEqual([])
 })
 
-test.each(KNOWN.map(({ kind, program }) => [kind, program]))(
-  'a known difference still appears: %s',
-  async (kind, program) => {
+test.each(HARD_PROGRAMS.map(({ kind, cause, program }) => [kind, cause, program]))(
+  'no %s, as if %s',
+  async (_kind, _cause, program) => {
     const given = parseCase(program)
-    const outcome = await using(SIMULATED, given.shape, 1, (target) =>
-      provoke(SIMULATED, target, given, (each) => each.kind === kind, 200),
-    )
-    expect(outcome).not.toBeNull()
+    const outcome = await using(SIMULATED, given.shape, 1, (target) => provoke(SIMULATED, target, given, () => true, TRIES))
+    expect(outcome?.differences).toBeUndefined()
   },
 )
 
@@ -109,7 +104,6 @@ describe('random programs find a bug that is planted in the broker', () => {
     const report = newReport()
     for (let seed = from; seed < from + 100 && !report.findings.has(kind); seed++)
       await runSeed({ ...SIMULATED, features }, seed, 10, report)
-    expect(isKnown(kind)).toBe(false)
     expect([...report.findings.keys()]).toContain(kind)
   })
 })

@@ -91,10 +91,7 @@ describe('on a healthy cluster', () => {
     first = it.machines[0]!
   })
 
-  test.each([
-    [false, [1, 32, 7, 2, 1, 1]],
-    [true, range(44).map(() => 1)],
-  ])('waiting QoS 0 messages share a walk unless they are stored (queueQos0: %s)', async (queueQos0, walks) => {
+  test.each([false, true])('waiting messages to the fleet share a walk (queueQos0: %s)', async (queueQos0) => {
     const fleet = await fleetOn(it, { settings: { queueQos0 } })
     const last = fleet.devices.at(-1)!
     await resolve(last.subscribe('own'))
@@ -108,7 +105,7 @@ describe('on a healthy cluster', () => {
     publishQos0(backEnd, ALL, 'e')
     await resolve(acknowledged)
     await it.world.run(3_000)
-    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual(walks)
+    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 32, 7, 4])
     expect(last.got).toEqual([...burst, 'a', 'b', 'c', 'd', 'e'])
     fleet.devices.pop()
     await fleet.expectAll(...burst, 'b', 'c', 'd', 'e')
@@ -236,13 +233,14 @@ describe('on a healthy cluster', () => {
     await fleet.expectAll(payload)
   })
 
-  test('a waiting broadcast has reserved its storage', async () => {
+  test('each message of a broadcast reserves its storage', async () => {
     const fleet = await fleetOn(it, { settings: { persistentSessionBytesMax: DEVICES * 2_500 } })
     const backEnd = await fleet.client(first, 'back-end')
-    const payloads = ['a', 'b', 'c'].map((letter) => letter.repeat(1_000))
+    // The first has left the queues when the others begin together.
+    const payloads = ['a', 'b', 'c', 'd'].map((letter) => letter.repeat(1_000))
     const acks = await resolve(Promise.all(payloads.map((payload) => backEnd.publish(ALL, payload))))
-    expect(acks.map(({ code }) => code)).toEqual([0, 0, 0x97])
-    await fleet.expectAll(...payloads.slice(0, 2))
+    expect(acks.map(({ code }) => code)).toEqual([0, 0, 0, 0x97])
+    await fleet.expectAll(...payloads.slice(0, 3))
   })
 
   test('waiting broadcasts respect a queue that refuses', async () => {
@@ -304,7 +302,7 @@ describe('on a healthy cluster', () => {
   test('a publisher needs no ping while its broadcasts are acknowledged', async () => {
     const fleet = await fleetOn(it)
     const backEnd = await fleet.client(first, 'back-end', { keepalive: 1 })
-    delayInserts(first, 50)
+    delayInserts(first, 150)
     const acks = await resolve(Promise.all(range(6).map(() => backEnd.publish(ALL, 'a'))))
     expect(acks.map(({ code }) => code)).toEqual(range(6).map(() => 0))
     expect(acks.at(-1)!.tookMs).toBeGreaterThan(3_000)

@@ -55,6 +55,7 @@ export class Backpressure {
   #readHolds = 0
   readonly #queues: Partial<Record<BackpressureReason, string>> = {}
   #reason: BackpressureReason | null = null
+  #isClosed = false
 
   constructor(reads: ReadControl, observer: BackpressureObserver) {
     this.#reads = reads
@@ -85,9 +86,10 @@ export class Backpressure {
     return reason && { reason, description: DESCRIPTIONS[reason], queue: this.#queues[reason] ?? null }
   }
 
-  /** Stops reporting a client whose connection has closed. */
+  /** Stops reporting a client whose connection has closed. Its remaining publishes are still held. */
   close(): void {
-    this.#report(null)
+    if (!this.#isClosed && this.#reason !== null) this.#observer.changed(this.#reason, null)
+    this.#isClosed = true
   }
 
   #count(reason: BackpressureReason, change: number): void {
@@ -97,7 +99,7 @@ export class Backpressure {
   }
 
   #report(reason: BackpressureReason | null): void {
-    if (reason !== this.#reason) this.#observer.changed(this.#reason, reason)
+    if (reason !== this.#reason && !this.#isClosed) this.#observer.changed(this.#reason, reason)
     this.#reason = reason
   }
 }

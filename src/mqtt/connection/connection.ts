@@ -325,6 +325,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   closed(): Promise<void> | null {
     this.#open = false
     this.#ending = null
+    this.backpressure?.close()
     this.#pauses -= this.#orderPauses
     this.#orderPauses = 0
     this.output.close()
@@ -368,7 +369,6 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (this.#ahead !== null || this.#inbound?.queue?.isEmpty === false) return
     this.takesPublishes = false
     this.#client.quota.release(this)
-    this.backpressure?.close()
     this.backpressure = null
     this.#onFinished?.()
     this.#onFinished = null
@@ -400,6 +400,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       { pause: this.stopInput.bind(this), resume: this.continueInput.bind(this) },
       this.#services.counters.backpressure,
     )
+    if (!this.#open) this.backpressure.close()
     this.backpressure.hold(reason, queue, scope)
   }
 

@@ -37,8 +37,8 @@ export class ClientPublish extends QueuedPublish {
   #barrierTopic: string | null
   /** Set once the publish is among the blocked ones. */
   #blocked: BlockedPublishes | null = null
-  /** True once it has had the one wait that precedes the others: for the first routes, or for stored refusals. */
-  #isPrepared = false
+  /** What it waits for before anything else: the stored refusals on its topic, or a starting node's first routes. */
+  #preparation: Wait | null
   #isPassed = false
 
   /** @param done for QoS 1 and 2, the acknowledgement that was reserved last */
@@ -58,6 +58,7 @@ export class ClientPublish extends QueuedPublish {
     this.#position = message.qos === 0 ? 0 : home.acks.nextPosition - 1
     this.#ticket = queue.barrier.lastTicket
     this.#barrierTopic = barrierTopic
+    this.#preparation = this.#prepare()
     this.#count(1)
   }
 
@@ -79,8 +80,8 @@ export class ClientPublish extends QueuedPublish {
   #attemptFirst(queue: PublisherQueue): Wait | null {
     const { firstWait } = this
     this.firstWait = null
-    const obstacle = firstWait ?? this.#queue.obstacle(this.#ticket) ?? this.#prepare()
-    if (obstacle !== null) return obstacle
+    const obstacle = firstWait ?? this.#queue.obstacle(this.#ticket) ?? this.#takePreparation() ?? this.numbered?.awaitNumber()
+    if (obstacle) return obstacle
     const isBehindBlocked = this.message.qos > 0 && this.#queue.blocked?.isEmpty === false
     const wait = isBehindBlocked ? null : this.#attemptRouting(queue)
     if (!isBehindBlocked && wait?.queue === undefined) return wait
@@ -93,16 +94,20 @@ export class ClientPublish extends QueuedPublish {
   #prepare(): Wait | null {
     const { services, acks } = this.#home
     const { topic, qos } = this.message
-    if (this.#isPrepared) return this.numbered?.awaitNumber() ?? null
-    this.#isPrepared = true
     if (qos > 0) {
       const stored = acks.refusals?.store(topic) ?? null
-      return stored === null ? this.#prepare() : Wait.for(null, stored)
+      return stored && Wait.for(null, stored)
     }
     // A node that has just started may still be loading the subscriptions. If that times out, the message goes to those
     // that are known so far.
     if (!services.dist.isStarting?.(this.tenant)) return null
     return new Wait('routing-table', (resume) => services.dist.awaitMatchLease(this.tenant, this.bytes, resume))
+  }
+
+  #takePreparation(): Wait | null {
+    const wait = this.#preparation
+    this.#preparation = null
+    return wait?.reason === 'routing-table' && !this.#home.services.dist.isStarting?.(this.tenant) ? null : wait
   }
 
   #attemptRouting(queue: PublisherQueue): Wait | null {

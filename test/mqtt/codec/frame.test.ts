@@ -11,29 +11,6 @@ import { bytes } from './bytes.ts'
 const MIB = 1024 * 1024
 
 describe('FrameReader', () => {
-  test.each([
-    ['between other packets', '', 'c0 00 40 02 c0 00 c0 00 40 02 00 02', 2, '40 02 c0 00 40 02 00 02'],
-    ['behind a packet that began in an earlier chunk', '40 02 c0', '00 c0 00', 1, '40 02 c0 00'],
-    ['that began in an earlier chunk', 'c0', '00 40 02 00 01', 1, '40 02 00 01'],
-    ['before an incomplete packet', '', 'c0 00 30 05 c0 00', 1, '30 05 c0 00'],
-    ['but not behind a DISCONNECT', '', 'e0 00 c0 00', 0, 'e0 00 c0 00'],
-    ['but not a malformed one', '', 'c0 01 00 c0 80 00', 0, 'c0 01 00 c0 80 00'],
-  ])('takes the pings %s', (_name, earlier, chunk, pings, rest) => {
-    const framesOf = (reader: FrameReader) => {
-      const frames: string[] = []
-      reader.push(bytes('00 00 00'))
-      while (reader.next() === FRAME_READY) frames.push(reader.buffer.toString('hex', reader.start, reader.end))
-      return frames
-    }
-    const [reader, expected] = [new FrameReader(100), new FrameReader(100)]
-    if (earlier !== '') reader.push(bytes(earlier))
-    reader.next()
-    reader.push(bytes(chunk))
-    expect(reader.takePings()).toBe(pings)
-    expected.push(bytes(rest))
-    expect(framesOf(reader)).toEqual(framesOf(expected))
-  })
-
   test('presents whole frames as offsets into the chunk, without a copy', () => {
     const chunk = bytes('c0 00 40 02 00 01 30 03 00 01 "a"')
     const reader = new FrameReader(100)

@@ -421,6 +421,8 @@ describe('QoS 2 of a persistent publisher', () => {
     client.transport.close()
     await harness.settle()
     harness.inbox.insertError = new BrokerError('TIMEOUT', 'It may have been stored')
+    harness.inbox.receives.one()
+    await harness.settle()
     harness.inbox.receives.open()
     await harness.settle()
     // Only the second one was not delivered to any subscriber.

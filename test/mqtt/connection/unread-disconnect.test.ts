@@ -35,7 +35,8 @@ describe('a DISCONNECT that waits unread when the node ends the connection', () 
     client.transport.paused = false
     disconnect(client) // It was read, and waits behind the publishes.
     client.transport.close()
-    await harness.until(() => harness.server.connections === 0)
+    // The session ends after the publishes that were read.
+    for (let seconds = 0; harness.server.connections > 0 && seconds < 210; seconds++) await harness.run(1_000)
     expect(harness.inbox.discarded).toEqual(['c'])
   })
 

@@ -1,5 +1,6 @@
 /** What users see of rules in the publish stage, on a real broker. steps.test.ts has the cases for every origin. */
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { Qos2Inbound } from '../../../src/mqtt/inbound/qos2-inbound.ts'
 import type { RawClient } from '../../conformance/client.ts'
 import type { ConnectFields, Received } from '../../conformance/wire.ts'
 import { rawConnect } from '../../support/raw-connect.ts'
@@ -129,7 +130,12 @@ test('a drop is acknowledged and counted, and keeps the outputs', async () => {
   expect(tenant.eventsAbout('in/a')).toEqual(['message.dropped rule-dropped'])
 })
 
-test('a repeated QoS 2 message adds no output to a queue or stream, even after the rules have moved', async () => {
+test.each([true, false])('a repeated QoS 2 message adds no output twice, even after the rules have moved (known as routed: %s)', async (isKnown) => {
+  // After a crash, the session does not know that the first attempt was complete.
+  if (!isKnown) {
+    const spy = vi.spyOn(Qos2Inbound.prototype, 'storeRouted').mockReturnValue(null)
+    onTestFinished(() => spy.mockRestore())
+  }
   const each = { name: 'each', filter: 'in/a', forEach: 'payload', publish: { topic: 'out/{item}' } }
   const changes = { name: 'changes', filter: 'in/a', changed: 'text', publish: { topic: 'out/changed' } }
   const tenant = await tenantWith([changes, each])
@@ -146,7 +152,7 @@ test('a repeated QoS 2 message adds no output to a queue or stream, even after t
   await second.publish('in/a', '', { ...publish, dup: true })
   await second.publish('out/end', '', { qos: 1 })
 
-  const topics = ['in/a', 'out/changed', 'out/1', 'out/2', 'out/added', 'out/end']
+  const topics = ['in/a', 'out/changed', 'out/1', 'out/2', ...(isKnown ? [] : ['out/added']), 'out/end']
   const queued: Received[] = []
   while (queued.at(-1)?.topic !== 'out/end') queued.push(await reader.receive())
   expect(queued.map(({ topic }) => topic)).toEqual(topics)

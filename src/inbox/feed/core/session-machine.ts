@@ -297,7 +297,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     const last = Math.max(after, this.#cursor.tail)
     if (this.#state === 'open' && this.#held === null && last < this.#cursor.next) this.#batch.push(entry)
     else {
-      unpoolMessage(entry.message!)
+      if (entry.message !== null) unpoolMessage(entry.message)
       this.#held ??= new HeldQos0(this.#options.bytesMax)
       this.#held.add(entry, last)
     }

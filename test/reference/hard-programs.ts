@@ -1,8 +1,10 @@
-/** The ways in which the broker is known to differ from the model. Each is a fault, and its program shows it. */
+/** Short programs that provoke a race which random ones rarely reach. The broker must show no difference in them. */
 import { BROADCAST } from './search.ts'
 
-export interface Known {
+export interface HardProgram {
+  /** The difference that appears if the broker gets it wrong. */
   kind: string
+  /** The mistake that would cause that. */
   cause: string
   program: string
 }
@@ -10,7 +12,7 @@ export interface Known {
 /** With these thresholds, a message to three sessions is a broadcast that takes one slow commit for each session. */
 const SLOW = 'diskMs=40 broadcastSessionsMax=2 broadcastSlice=1 ownSlicesMax=1'
 
-export const KNOWN: Known[] = [
+export const HARD_PROGRAMS: HardProgram[] = [
   {
     kind: 'message without a subscription',
     cause: "a publish does not wait for its client's UNSUBSCRIBE",
@@ -420,7 +422,3 @@ export const KNOWN: Known[] = [
       a subscribe topic=t/#`,
   },
 ]
-
-/** A kind that is known without a broadcast is known with one too. */
-export const isKnown = (kind: string): boolean =>
-  KNOWN.some((each) => [each.kind, each.kind + BROADCAST].includes(kind))
