@@ -1,6 +1,5 @@
 /** The place of a SUBSCRIBE among a subscriber's live, queued and retained messages, on three nodes. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import { thresholds } from '../../src/model/thresholds.ts'
 import { slowedBy } from './budget.ts'
 import { connected, numbers, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
@@ -72,7 +71,7 @@ test.each(['', '$share/workers/'])('a retained message at QoS 0 follows the jobs
   await all([worker.connect(id, PERSISTENT_SESSION)])
   await all([worker.subscribe(`${id}/config`, 0)])
   await until(it, () => worker.got.includes('config'))
-  expect(worker.got.indexOf('config')).toBeLessThanOrEqual(thresholds.firstWindowLimit)
+  expect(worker.got.indexOf('config')).toBeLessThan(150)
 })
 
 test('a clean session that replaces its filter gets the messages that another node matched by the old one', async () => {

@@ -180,7 +180,10 @@ export function subscriptionCalls(ranges: InboxRanges, confirmer: SubscriptionCo
       confirmer.flush(owner)
       return (await proposeAs(ranges, owner, { type: 'subscribe', ...fenceOf(owner), subscriptions })).outcomes
     },
-    confirm: (owner, filters) => confirmer.add(owner, filters),
+    confirm: (owner, filters, isUrgent) => {
+      if (filters.length > 0) confirmer.add(owner, filters)
+      if (isUrgent) confirmer.flushIfTrimmed(owner)
+    },
     async advance(owner, filter, position) {
       await proposeAs(ranges, owner, { type: 'advance', ...fenceOf(owner), filter, position })
     },

@@ -50,8 +50,9 @@ export interface SubscriptionCalls {
   /**
    * Marks subscriptions as complete: their routes were added and their retained messages sent. Neither step is then
    * repeated when the client reconnects. The write happens in the background.
+   * @param isUrgent true if this confirmation and the earlier ones must not wait for others to share their Raft entry
    */
-  confirm(owner: SessionHandle, filters: readonly string[]): void
+  confirm(owner: SessionHandle, filters: readonly string[], isUrgent?: boolean): void
   /** Stores the position of a stream subscription. Does nothing if the session no longer has that subscription. */
   advance(owner: SessionHandle, filter: string, position: StreamPosition): Promise<void>
   /** Removes subscriptions from the session. The result is false for each filter that was not subscribed. */

@@ -60,11 +60,13 @@ export class SubscriptionConfirmer implements DelayedWriter {
     this.#options.send(waiting.owner, waiting.filters)
   }
 
+  flushIfTrimmed(owner: SessionHandle): void {
+    const trim = this.#waiting.get(owner.connection)?.trim ?? 0
+    if ((this.#options.feedOf(owner)?.trimmed ?? trim) >= trim) this.flush(owner)
+  }
+
   tick(): void {
-    for (const { owner, trim } of [...this.#waiting.values()]) {
-      const feed = this.#options.feedOf(owner)
-      if (feed === undefined || feed.trimmed >= trim) this.flush(owner)
-    }
+    for (const { owner } of [...this.#waiting.values()]) this.flushIfTrimmed(owner)
     if (this.#waiting.size > 0) this.#options.tickLater(this)
   }
 }

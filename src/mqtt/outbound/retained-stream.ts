@@ -62,6 +62,8 @@ export interface RetainedTarget {
 /** The topic filters to which a client is currently subscribed. */
 export interface SubscribedFilters {
   has(filter: string): boolean
+  /** For a persistent session: stores that the retained messages of these filters are sent. */
+  confirm?(filters: readonly string[]): void
 }
 
 interface Job {
@@ -132,10 +134,14 @@ export class RetainedStream {
   readonly #waiting = new QueuedRetained()
   readonly #window = new StorageWindow()
   /**
-   * Topic filters whose retained messages are not all sent yet. In a persistent session, their stored subscriptions
-   * stay marked as pending until all are sent.
+   * The latest SUBSCRIBE of each filter whose stored subscription is marked as pending, and will be confirmed when that
+   * place is finished. Empty for a clean session.
    */
-  readonly #pendingFilters = new Set<string>()
+  readonly #pendingFilters = new Map<string, Place>()
+  /** The filters that an earlier connection left pending. */
+  readonly #resumedFilters: string[] = []
+  /** The topics for which an earlier connection has queued a retained message that it did not send. */
+  readonly #owedTopics = new Set<string>()
   /** The SUBSCRIBE whose SUBACK is being sent. */
   #acknowledging: Place | null = null
   /** The number of jobs that wait for held messages before their place. */
@@ -157,6 +163,12 @@ export class RetainedStream {
     this.order = new SendOrder(services.clock, bytesMax)
   }
 
+  /** Call this before a filter of a SUBSCRIBE is stored or can match a message. */
+  addFilter(place: Place, filter: string): void {
+    this.order.addFilter(place, filter)
+    if (this.#client.persistent) this.#pendingFilters.set(filter, place)
+  }
+
   /** Runs `sendSuback`, which calls {@link add} for each filter that gets retained messages. */
   acknowledge(place: Place, sendSuback: () => void): void {
     this.order.acknowledge(place)
@@ -167,16 +179,21 @@ export class RetainedStream {
 
   /** Reports that no further filter of a SUBSCRIBE will be added, or that another part of its work is done. */
   finish(place: Place): void {
+    if (place.unfinished === 1 && !this.#stopped) {
+      const latest = place.filters.filter((filter) => this.#pendingFilters.get(filter) === place && this.#pendingFilters.delete(filter))
+      const sent = latest.filter((filter) => place.served.has(filter))
+      if (sent.length > 0) this.#filters.confirm!(sent)
+    }
     this.order.finish(place)
     this.#idle()
   }
 
   /** Begins the place of a subscription whose retained messages an earlier connection of the session did not all send. */
   resume(filter: string): Place {
-    this.#pendingFilters.add(filter)
     const place = this.order.begin(true)
+    this.#resumedFilters.push(filter)
     this.order.locate(place, 0)
-    this.order.addFilter(place, filter)
+    this.addFilter(place, filter)
     return place
   }
 
@@ -203,7 +220,7 @@ export class RetainedStream {
 
   add(filter: string, options: SubscriptionOptions, place = this.#acknowledging!): void {
     if (this.#stopped) return
-    if (options.qos > 0) this.#pendingFilters.add(filter)
+    if (options.qos > 0 && this.#client.persistent) place.served.add(filter)
     const job = { filter, options, place }
     place.unfinished++
     const unpark = () => {
@@ -275,7 +292,7 @@ export class RetainedStream {
       // Their subscriptions stay marked as incomplete, so that the next connection sends the messages again.
       for (const dropped of arrived) {
         this.#pendingFilters.delete(dropped.filter)
-        this.order.finish(dropped.place)
+        this.finish(dropped.place)
       }
       this.#window.consumed(1, this.#services.clock.monotonic())
       const deliver = () => {
@@ -289,19 +306,20 @@ export class RetainedStream {
     // A retransmission precedes every SUBSCRIBE.
     const sequence = dup ? 0 : entry.sequence || UNQUEUED
     const live = { topic: message.topic, timestamp: message.timestamp, sequence, subscriptionIds }
-    if (standing && !dup && this.#matchesPendingFilter(message.topic)) {
+    if (standing && !dup && this.#matchesResumedFilter(message.topic)) {
       // An earlier connection has queued it, and this one reads the filter again. Only its position counts.
       this.order.position(live)
+      this.#owedTopics.add(message.topic)
       return feed.acknowledge(entry.sequence)
     }
     if (!standing) this.#waiting.otherArrived(message)
-    if ((standing && dup && entry.qos < 2) || this.passes(live)) send()
+    if (this.passes(live)) send()
     else this.hold(live, messageBytes(message), send)
     this.wake()
   }
 
-  #matchesPendingFilter(topic: string): boolean {
-    for (const filter of this.#pendingFilters) if (topicMatches(filter, topic)) return true
+  #matchesResumedFilter(topic: string): boolean {
+    for (const filter of this.#resumedFilters) if (topicMatches(filter, topic)) return true
     return false
   }
 
@@ -466,7 +484,7 @@ export class RetainedStream {
     if (options.noLocal && message.publisher === this.#client.clientId) return null // No Local [MQTT-3.8.3-3]
     const qos = message.qos < options.qos ? message.qos : options.qos
     // The earlier connection may have sent it, and QoS 0 allows no repeat.
-    if (qos === 0 && place.isResumed) return null
+    if (qos === 0 && place.isResumed && !this.#owedTopics.has(message.topic)) return null
     return { message, qos, ids: options.subscriptionId === 0 ? [] : [options.subscriptionId], job, failures: 0 }
   }
 
@@ -541,7 +559,7 @@ export class RetainedStream {
       // The session's queue is full, so this retained message was not queued. The subscription stays marked as
       // incomplete, so that its retained messages are sent again when the client reconnects.
       else if (isMissing) this.#pendingFilters.delete(job.filter)
-      if (isMissing) this.order.finish(job.place)
+      if (isMissing) this.finish(job.place)
       this.wake()
       this.#idle()
     })
@@ -558,12 +576,13 @@ export class RetainedStream {
     if (!isUnapplied) return this.#failed(write.job.filter, error)
     if (++write.failures === 1) this.#report(write.job.filter, error)
     this.#retrying++
+    write.job.place.unfinished++
     clock.after(retryDelayMs(write.failures), () => {
       this.#retrying--
       if (this.#isWanted(write.job) && !this.#isOld(write.message, write.job.options.subscriptionId, write.job.place))
-        return this.#enqueue(write)
+        this.#enqueue(write)
       this.wake()
-      this.#idle()
+      this.finish(write.job.place)
     })
   }
 
@@ -598,12 +617,7 @@ export class RetainedStream {
 
   #idle(): void {
     if (this.#running || this.#stopped || !this.order.isEmpty) return
-    if (this.#parked + this.#blocked.length + this.#waiting.length + this.#retrying > 0) return
-    this.#target.retainedEnded(this)
-    if (this.#pendingFilters.size === 0) return
-    const { persistent, owner } = this.#client
-    if (persistent) this.#services.inbox.confirm(owner!, [...this.#pendingFilters])
-    this.#pendingFilters.clear()
+    if (this.#blocked.length + this.#waiting.length + this.#retrying === 0) this.#target.retainedEnded(this)
   }
 }
 

@@ -36,6 +36,8 @@ export class Place {
   unfinished = 1
   isFinished = false
   readonly filters: string[] = []
+  /** Those of them whose stored subscriptions wait for their retained messages. */
+  readonly served = new Set<string>()
 
   constructor(serial: number, isResumed: boolean) {
     this.serial = serial
@@ -98,9 +100,8 @@ export class SendOrder {
 
   /** Call this before the filter can match a message. */
   addFilter(place: Place, filter: string): void {
-    if (!this.#pending.has(place)) return
     place.filters.push(filter)
-    this.#byFilter.add(filter, place)
+    if (this.#pending.has(place)) this.#byFilter.add(filter, place)
   }
 
   /** Reports that the messages from now on may follow the SUBSCRIBE, except the queue's entries up to `earlierUpTo`. */
@@ -220,9 +221,8 @@ export class SendOrder {
 
   #removePending(place: Place): boolean {
     if (!this.#pending.delete(place)) return false
-    const filters = place.filters.splice(0)
     if (this.#pending.size === 0) this.#byFilter = new FilterIndex()
-    else for (const filter of filters) this.#byFilter.delete(filter, place)
+    else for (const filter of place.filters) this.#byFilter.delete(filter, place)
     return true
   }
 

@@ -63,6 +63,8 @@ export class PersistentSubscriptions implements Subscriptions {
   readonly #feed: Feed
   /** False until the session has had a subscription on this connection. Nothing is routed to it before that. */
   #hasSubscribed: boolean
+  /** True from {@link confirm} until the next delivery. */
+  #isConfirming = false
 
   /** @param subscriptions the stored subscriptions of a resumed session */
   constructor(
@@ -113,6 +115,11 @@ export class PersistentSubscriptions implements Subscriptions {
 
   unsubscribe(filters: readonly string[]): Promise<boolean[]> {
     return this.#track(this.#unsubscribe(filters))
+  }
+
+  confirm(filters: readonly string[]): void {
+    this.#services.inbox.confirm(this.#owner, filters)
+    this.#isConfirming = true
   }
 
   whenResumed(done: () => void): void {
@@ -456,10 +463,19 @@ export class PersistentSubscriptions implements Subscriptions {
     const { retained } = this.#sender
     if (retained === null) this.#send(entries)
     else for (const entry of entries) retained.deliverEntry(feed, entry, () => this.#send([entry]))
+    this.#hastenConfirmation()
+  }
+
+  /** Without its confirmation, the next connection would send a delivered message again, as a retained one. */
+  #hastenConfirmation(): void {
+    if (!this.#isConfirming) return
+    this.#isConfirming = false
+    this.#services.inbox.confirm(this.#owner, [], true)
   }
 
   #send(entries: readonly FeedEntry[]): void {
     const feed = this.#feed
+    this.#hastenConfirmation()
     // Check every queued message against the ACL, because a subscription stays in the session even after the ACL stops
     // allowing it. Skip this if the code that sends the messages checks them anyway.
     const isFiltered = this.#sender.filtersDeliveries

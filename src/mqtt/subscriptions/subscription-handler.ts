@@ -267,7 +267,7 @@ export class SubscriptionHandler {
 
   #beginPlace(): Place {
     this.#sender.catchUp()
-    const { order } = this.#sender.expectRetained(this.#subscriptions)
+    const { order } = this.#sender.expectRetained(this.#ordinary)
     const place = order.begin(false)
     if (!this.#client.persistent) order.locate(place, 0)
     return place
@@ -287,7 +287,7 @@ export class SubscriptionHandler {
       if (slice.some(({ filter }) => namesStream(filter))) this.#withStreams()
       const requests = slice.map((each) => checkDeclaredGroup(each, this.#client, this.#services))
       for (const { filter, refusal } of requests)
-        if (refusal === 0 && !isShared(filter)) this.#retained.order.addFilter(place, filter)
+        if (refusal === 0 && !isShared(filter)) this.#retained.addFilter(place, filter)
       const outcomes = await this.#subscriptions.subscribe(requests, place)
       failure = outcomes.find(({ refusal }) => isTemporaryReason(refusal))
       return outcomes

@@ -481,20 +481,20 @@ describe('retained messages of a persistent session', () => {
     change('r/1', 2000)
     harness.retain.topics.delete('r/2')
     const client = await harness.connect({ ...session, cleanStart: false })
-    // The client may have the last one already.
+    // The client may have the last one already, so it is retransmitted and not read again.
     harness.inbox.sinks
       .get('p')!
       .entries(queued(harness.inbox.inserted, 1).map((entry, i) => ({ ...entry, dup: i === 4 })))
-    await harness.until(() => harness.inbox.inserted.length === 9)
+    await harness.until(() => harness.inbox.inserted.length === 8)
     expect(harness.inbox.acknowledged).toEqual(['p 1', 'p 2', 'p 3', 'p 4'])
     const again = harness.inbox.inserted.slice(5)
     expect(again.map(({ message, targets }) => `${message.topic} ${message.payload} ${targets[0]!.qos}`)).toEqual([
-      ...['r/0 old 0 1', 'r/1 new 2', 'r/3 old 3 1', 'r/4 old 4 1'],
+      ...['r/0 old 0 1', 'r/1 new 2', 'r/3 old 3 1'],
     ])
     expect(pending()).toEqual([true])
     harness.inbox.sinks.get('p')!.entries(queued(again, 6))
     await harness.settle()
-    expect(client.payloads()).toEqual(['old 4', 'old 0', 'new', 'old 3', 'old 4'])
+    expect(client.payloads()).toEqual(['old 4', 'old 0', 'new', 'old 3'])
     expect(pending()).toEqual([false])
   })
 })
