@@ -180,7 +180,9 @@ export class RetainedStream {
   /** Reports that no further filter of a SUBSCRIBE will be added, or that another part of its work is done. */
   finish(place: Place): void {
     if (place.unfinished === 1 && !this.#stopped) {
-      const latest = place.filters.filter((filter) => this.#pendingFilters.get(filter) === place && this.#pendingFilters.delete(filter))
+      const latest = place.filters.filter(
+        (filter) => this.#pendingFilters.get(filter) === place && this.#pendingFilters.delete(filter),
+      )
       const sent = latest.filter((filter) => place.served.has(filter))
       if (sent.length > 0) this.#filters.confirm!(sent)
     }
