@@ -402,7 +402,7 @@ export class PersistentSubscriptions implements Subscriptions {
   #openGroupFeed(group: GroupKey, filter: string): Feed {
     const sink: FeedSink = {
       entries: (entries) => {
-        for (const entry of entries) if (entry.qos === 0) this.#adapt(entry, filter)
+        for (const entry of entries) if (entry.sequence === 0) this.#adapt(entry, filter)
         this.#deliver(this.#groups!.get(filter)!, entries)
       },
       lost: (reason) => closeForLostSession(this.#client, reason),
@@ -442,7 +442,7 @@ export class PersistentSubscriptions implements Subscriptions {
 
   /**
    * Applies this client's Retain As Published option and subscription identifier to a QoS 0 message of a shared
-   * subscription. The session store does this for other messages, but not for these.
+   * subscription. The session store does this for queued messages, but not for those that bypass the queue.
    */
   #adapt(entry: FeedEntry, filter: string): void {
     const options = this.#filters.get(filter)?.options
