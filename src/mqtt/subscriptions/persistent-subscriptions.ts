@@ -63,6 +63,8 @@ export class PersistentSubscriptions implements Subscriptions {
   readonly #feed: Feed
   /** False until the session has had a subscription on this connection. Nothing is routed to it before that. */
   #hasSubscribed: boolean
+  /** True from {@link confirm} until the next delivery. */
+  #isConfirming = false
 
   /** @param subscriptions the stored subscriptions of a resumed session */
   constructor(
@@ -113,6 +115,11 @@ export class PersistentSubscriptions implements Subscriptions {
 
   unsubscribe(filters: readonly string[]): Promise<boolean[]> {
     return this.#track(this.#unsubscribe(filters))
+  }
+
+  confirm(filters: readonly string[]): void {
+    this.#services.inbox.confirm(this.#owner, filters)
+    this.#isConfirming = true
   }
 
   whenResumed(done: () => void): void {
@@ -395,7 +402,7 @@ export class PersistentSubscriptions implements Subscriptions {
   #openGroupFeed(group: GroupKey, filter: string): Feed {
     const sink: FeedSink = {
       entries: (entries) => {
-        for (const entry of entries) if (entry.qos === 0) this.#adapt(entry, filter)
+        for (const entry of entries) if (entry.sequence === 0) this.#adapt(entry, filter)
         this.#deliver(this.#groups!.get(filter)!, entries)
       },
       lost: (reason) => closeForLostSession(this.#client, reason),
@@ -435,7 +442,7 @@ export class PersistentSubscriptions implements Subscriptions {
 
   /**
    * Applies this client's Retain As Published option and subscription identifier to a QoS 0 message of a shared
-   * subscription. The session store does this for other messages, but not for these.
+   * subscription. The session store does this for queued messages, but not for those that bypass the queue.
    */
   #adapt(entry: FeedEntry, filter: string): void {
     const options = this.#filters.get(filter)?.options
@@ -456,10 +463,19 @@ export class PersistentSubscriptions implements Subscriptions {
     const { retained } = this.#sender
     if (retained === null) this.#send(entries)
     else for (const entry of entries) retained.deliverEntry(feed, entry, () => this.#send([entry]))
+    this.#hastenConfirmation()
+  }
+
+  /** Without its confirmation, the next connection would send a delivered message again, as a retained one. */
+  #hastenConfirmation(): void {
+    if (!this.#isConfirming) return
+    this.#isConfirming = false
+    this.#services.inbox.confirm(this.#owner, [], true)
   }
 
   #send(entries: readonly FeedEntry[]): void {
     const feed = this.#feed
+    this.#hastenConfirmation()
     // Check every queued message against the ACL, because a subscription stays in the session even after the ACL stops
     // allowing it. Skip this if the code that sends the messages checks them anyway.
     const isFiltered = this.#sender.filtersDeliveries
