@@ -111,9 +111,7 @@ async function printOutcome(venue: Venue, run: Case, { history, differences }: O
 
 async function printShrunk(venue: Venue, run: Case, kinds: string[]): Promise<void> {
   const { shrink, tries } = given
-  for (const kind of kinds.filter((each) =>
-    shrink === true || (shrink && each.includes(shrink)),
-  ))
+  for (const kind of kinds.filter((each) => shrink === true || (shrink && each.includes(shrink))))
     console.log(`\n    # ${kind}\n${printCase(await shrinkCase(venue, run, kind, tries)).replace(/^/gm, '    ')}`)
 }
 

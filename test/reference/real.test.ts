@@ -20,15 +20,12 @@ const unexpected = ({ findings }: Report): string[] =>
     .flat()
     .map((each) => `${each.difference.kind}: ${each.difference.client} ${each.difference.detail}\n${printCase(each)}`)
 
-test.each(fewerInCi([9, 11, 6, 58]))(
-  'real nodes do not differ from the model: seed %i',
-  async (seed) => {
-    const report = newReport()
-    await runSeed(processVenue(WAIT_MS_MAX), seed, PROGRAMS, report)
-    expect(unexpected(report)).toEqual([])
-    expect(Object.values(report.crossings).filter((count) => count > 0).length).toBeGreaterThan(5)
-  },
-)
+test.each(fewerInCi([9, 11, 6, 58]))('real nodes do not differ from the model: seed %i', async (seed) => {
+  const report = newReport()
+  await runSeed(processVenue(WAIT_MS_MAX), seed, PROGRAMS, report)
+  expect(unexpected(report)).toEqual([])
+  expect(Object.values(report.crossings).filter((count) => count > 0).length).toBeGreaterThan(5)
+})
 
 test.skipIf(skipsMosquitto())('mosquitto passes, except for the statements of MQTT that it breaks', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'flockmq-model-'))

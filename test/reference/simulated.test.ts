@@ -43,7 +43,10 @@ test('random programs take every path, and do not differ from the model', async 
   )
   expect(stalled.differences).toEqual([])
   const unexpected = [...report.findings].flatMap(([kind, findings]) =>
-    findings.map(({ seed, index, difference }) => `${kind}: ${difference.client} ${difference.detail} (--from ${seed} --show ${index})`),
+    findings.map(
+      ({ seed, index, difference }) =>
+        `${kind}: ${difference.client} ${difference.detail} (--from ${seed} --show ${index})`,
+    ),
   )
   expect(unexpected).toEqual([])
   expect(Object.keys(THRESHOLD_DEFAULTS).filter((name) => !report.crossings[name])).toEqual([])
@@ -53,7 +56,9 @@ test.each(HARD_PROGRAMS.map(({ kind, cause, program }) => [kind, cause, program]
   'no %s, as if %s',
   async (_kind, _cause, program) => {
     const given = parseCase(program)
-    const outcome = await using(SIMULATED, given.shape, 1, (target) => provoke(SIMULATED, target, given, () => true, TRIES))
+    const outcome = await using(SIMULATED, given.shape, 1, (target) =>
+      provoke(SIMULATED, target, given, () => true, TRIES),
+    )
     expect(outcome?.differences).toBeUndefined()
   },
 )

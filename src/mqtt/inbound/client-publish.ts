@@ -80,7 +80,8 @@ export class ClientPublish extends QueuedPublish {
   #attemptFirst(queue: PublisherQueue): Wait | null {
     const { firstWait } = this
     this.firstWait = null
-    const obstacle = firstWait ?? this.#queue.obstacle(this.#ticket) ?? this.#takePreparation() ?? this.numbered?.awaitNumber()
+    const obstacle =
+      firstWait ?? this.#queue.obstacle(this.#ticket) ?? this.#takePreparation() ?? this.numbered?.awaitNumber()
     if (obstacle) return obstacle
     const isBehindBlocked = this.message.qos > 0 && this.#queue.blocked?.isEmpty === false
     const wait = isBehindBlocked ? null : this.#attemptRouting(queue)

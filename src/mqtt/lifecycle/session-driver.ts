@@ -726,7 +726,10 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
     this.#services.userConnections.release(this)
-    const released = this.#closed?.beforeRelease(this.#willDelaySeconds !== null && !effect.detach.discardWill, unreadDisconnect)
+    const released = this.#closed?.beforeRelease(
+      this.#willDelaySeconds !== null && !effect.detach.discardWill,
+      unreadDisconnect,
+    )
     if (released) await released
     if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect)
     if (lingers) this.#connection.end()

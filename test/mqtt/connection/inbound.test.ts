@@ -414,21 +414,24 @@ describe('while this node has no match lease', () => {
     return { harness, subscriber, waiting, settle }
   }
 
-  test.each([1, 2] as const)("QoS %i waits with its client's later publishes, while pings and QoS 0 from other clients continue", async (qos) => {
-    const { harness, subscriber, waiting, settle } = await withoutLease()
-    const [publisher, other] = [await harness.connect(), await harness.connect()]
-    publisher.publish('t', 'a', { qos })
-    publisher.publish('t', 'b', { qos: 0 })
-    other.publish('t', 'c', { qos: 0 })
-    await harness.settle()
-    expect([waiting.length, subscriber.payloads()]).toEqual([1, ['c']])
-    publisher.send({ type: 'pingreq' })
-    await publisher.expect('pingresp')
-    settle(null)
-    expect((await publisher.expect(qos === 1 ? 'puback' : 'pubrec')).reasonCode).toBe(0)
-    await harness.settle()
-    expect([subscriber.payloads(), publisher.transport.paused]).toEqual([['a', 'b'], false])
-  })
+  test.each([1, 2] as const)(
+    "QoS %i waits with its client's later publishes, while pings and QoS 0 from other clients continue",
+    async (qos) => {
+      const { harness, subscriber, waiting, settle } = await withoutLease()
+      const [publisher, other] = [await harness.connect(), await harness.connect()]
+      publisher.publish('t', 'a', { qos })
+      publisher.publish('t', 'b', { qos: 0 })
+      other.publish('t', 'c', { qos: 0 })
+      await harness.settle()
+      expect([waiting.length, subscriber.payloads()]).toEqual([1, ['c']])
+      publisher.send({ type: 'pingreq' })
+      await publisher.expect('pingresp')
+      settle(null)
+      expect((await publisher.expect(qos === 1 ? 'puback' : 'pubrec')).reasonCode).toBe(0)
+      await harness.settle()
+      expect([subscriber.payloads(), publisher.transport.paused]).toEqual([['a', 'b'], false])
+    },
+  )
 
   test.each([1, 2] as const)('QoS %i is refused if the wait fails, and may be sent again', async (qos) => {
     const { harness, subscriber, settle } = await withoutLease()

@@ -5,32 +5,32 @@ import { ReadAhead } from '../../../src/mqtt/connection/read-ahead.ts'
 import { bytes } from '../codec/bytes.ts'
 import { Harness, type HarnessOptions } from './harness.ts'
 
-  test.each([
-    ['between other packets', '', 'c0 00 40 02 c0 00 c0 00 40 02 00 02', 2, '40 02 c0 00 40 02 00 02'],
-    ['behind a packet that began in an earlier chunk', '40 02 c0', '00 c0 00', 1, '40 02 c0 00'],
-    ['that began in an earlier chunk', 'c0', '00 40 02 00 01', 1, '40 02 00 01'],
-    ['before an incomplete packet', '', 'c0 00 30 05 c0 00', 1, '30 05 c0 00'],
-    ['but not behind a DISCONNECT', '', 'e0 00 c0 00', 0, 'e0 00 c0 00'],
-    ['but not a malformed one', '', 'c0 01 00 c0 80 00', 0, 'c0 01 00 c0 80 00'],
-  ])('takes the pings %s', (_name, earlier, chunk, pings, rest) => {
-    const framesOf = (reader: FrameReader, ahead?: ReadAhead) => {
-      const frames: string[] = []
-      for (let next = ahead?.next(); next; next = ahead?.next()) frames.push(next.buffer.toString('hex', next.start, next.end))
-      reader.push(bytes('00 00 00'))
-      while (reader.next() === FRAME_READY) frames.push(reader.buffer.toString('hex', reader.start, reader.end))
-      return frames
-    }
-    const [reader, expected] = [new FrameReader(100), new FrameReader(100)]
-    if (earlier !== '') reader.push(bytes(earlier))
-    reader.next()
-    reader.push(bytes(chunk))
-    const ahead = new ReadAhead(4, { readAheadBytes: 0 })
-    ahead.take(reader)
-    expect(ahead.pings).toBe(pings)
-    expected.push(bytes(rest))
-    expect(framesOf(reader, ahead)).toEqual(framesOf(expected))
-  })
-
+test.each([
+  ['between other packets', '', 'c0 00 40 02 c0 00 c0 00 40 02 00 02', 2, '40 02 c0 00 40 02 00 02'],
+  ['behind a packet that began in an earlier chunk', '40 02 c0', '00 c0 00', 1, '40 02 c0 00'],
+  ['that began in an earlier chunk', 'c0', '00 40 02 00 01', 1, '40 02 00 01'],
+  ['before an incomplete packet', '', 'c0 00 30 05 c0 00', 1, '30 05 c0 00'],
+  ['but not behind a DISCONNECT', '', 'e0 00 c0 00', 0, 'e0 00 c0 00'],
+  ['but not a malformed one', '', 'c0 01 00 c0 80 00', 0, 'c0 01 00 c0 80 00'],
+])('takes the pings %s', (_name, earlier, chunk, pings, rest) => {
+  const framesOf = (reader: FrameReader, ahead?: ReadAhead) => {
+    const frames: string[] = []
+    for (let next = ahead?.next(); next; next = ahead?.next())
+      frames.push(next.buffer.toString('hex', next.start, next.end))
+    reader.push(bytes('00 00 00'))
+    while (reader.next() === FRAME_READY) frames.push(reader.buffer.toString('hex', reader.start, reader.end))
+    return frames
+  }
+  const [reader, expected] = [new FrameReader(100), new FrameReader(100)]
+  if (earlier !== '') reader.push(bytes(earlier))
+  reader.next()
+  reader.push(bytes(chunk))
+  const ahead = new ReadAhead(4, { readAheadBytes: 0 })
+  ahead.take(reader)
+  expect(ahead.pings).toBe(pings)
+  expected.push(bytes(rest))
+  expect(framesOf(reader, ahead)).toEqual(framesOf(expected))
+})
 
 const KIB = 1024
 
@@ -52,14 +52,13 @@ async function pingBehind(count: number, options: HarnessOptions) {
   return isAnswered
 }
 
-test.each([
-  { publishesPerSecondMax: 20 },
-  { readBytesPerSecondMax: 20 * KIB },
-  { inboundMessagesPerSecondMax: 20 },
-])('under %o, a ping is answered behind 512 KiB of publishes, and all arrive', async (settings) => {
-  expect(await pingBehind(READ_AHEAD_BYTES_MAX / KIB, { settings })).toBe(true)
-  expect(await pingBehind(READ_AHEAD_BYTES_MAX / KIB + 100, { settings })).toBe(false)
-})
+test.each([{ publishesPerSecondMax: 20 }, { readBytesPerSecondMax: 20 * KIB }, { inboundMessagesPerSecondMax: 20 }])(
+  'under %o, a ping is answered behind 512 KiB of publishes, and all arrive',
+  async (settings) => {
+    expect(await pingBehind(READ_AHEAD_BYTES_MAX / KIB, { settings })).toBe(true)
+    expect(await pingBehind(READ_AHEAD_BYTES_MAX / KIB + 100, { settings })).toBe(false)
+  },
+)
 
 test('a process that is short of memory reads less ahead', async () => {
   const options = { settings: { publishesPerSecondMax: 20 }, options: { heldBytesMax: 400 * KIB } }

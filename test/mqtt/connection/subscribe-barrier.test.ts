@@ -67,7 +67,17 @@ describe('a SUBSCRIBE does not pass a publish', () => {
     ['a rule', { rules: { matches } as unknown as RulesRow }],
     [
       'a prefix',
-      { prefixes: [{ kind: 'storing', matches, isOn: () => true, innerTopic: () => 'a', check: () => null } as unknown as StoringPrefix] },
+      {
+        prefixes: [
+          {
+            kind: 'storing',
+            matches,
+            isOn: () => true,
+            innerTopic: () => 'a',
+            check: () => null,
+          } as unknown as StoringPrefix,
+        ],
+      },
     ],
   ])('whose topic %s may change', async (_, router) => {
     const { client, routes, send } = await start({ router })

@@ -130,35 +130,38 @@ test('a drop is acknowledged and counted, and keeps the outputs', async () => {
   expect(tenant.eventsAbout('in/a')).toEqual(['message.dropped rule-dropped'])
 })
 
-test.each([true, false])('a repeated QoS 2 message adds no output twice, even after the rules have moved (known as routed: %s)', async (isKnown) => {
-  // After a crash, the session does not know that the first attempt was complete.
-  if (!isKnown) {
-    const spy = vi.spyOn(Qos2Inbound.prototype, 'storeRouted').mockReturnValue(null)
-    onTestFinished(() => spy.mockRestore())
-  }
-  const each = { name: 'each', filter: 'in/a', forEach: 'payload', publish: { topic: 'out/{item}' } }
-  const changes = { name: 'changes', filter: 'in/a', changed: 'text', publish: { topic: 'out/changed' } }
-  const tenant = await tenantWith([changes, each])
-  await tenant.api('POST', '/streams', { name: 's', filters: ['in/#', 'out/#'], partitions: 1 })
-  const reader = await connect(tenant, { ...PERSISTENT, clientId: 'reader' })
-  await reader.subscribe('#', 1)
-  const publish = { topic: 'in/a', payload: '[1,2]', qos: 2, packetId: 9 } as const
-  const first = await connect(tenant, PERSISTENT)
-  first.sendPublish(publish)
-  await first.expect('pubrec')
-  first.drop()
-  await tenant.setRules({ name: 'added', filter: 'in/a', publish: { topic: 'out/added' } }, each, changes)
-  const second = await connect(tenant, PERSISTENT)
-  await second.publish('in/a', '', { ...publish, dup: true })
-  await second.publish('out/end', '', { qos: 1 })
+test.each([true, false])(
+  'a repeated QoS 2 message adds no output twice, even after the rules have moved (known as routed: %s)',
+  async (isKnown) => {
+    // After a crash, the session does not know that the first attempt was complete.
+    if (!isKnown) {
+      const spy = vi.spyOn(Qos2Inbound.prototype, 'storeRouted').mockReturnValue(null)
+      onTestFinished(() => spy.mockRestore())
+    }
+    const each = { name: 'each', filter: 'in/a', forEach: 'payload', publish: { topic: 'out/{item}' } }
+    const changes = { name: 'changes', filter: 'in/a', changed: 'text', publish: { topic: 'out/changed' } }
+    const tenant = await tenantWith([changes, each])
+    await tenant.api('POST', '/streams', { name: 's', filters: ['in/#', 'out/#'], partitions: 1 })
+    const reader = await connect(tenant, { ...PERSISTENT, clientId: 'reader' })
+    await reader.subscribe('#', 1)
+    const publish = { topic: 'in/a', payload: '[1,2]', qos: 2, packetId: 9 } as const
+    const first = await connect(tenant, PERSISTENT)
+    first.sendPublish(publish)
+    await first.expect('pubrec')
+    first.drop()
+    await tenant.setRules({ name: 'added', filter: 'in/a', publish: { topic: 'out/added' } }, each, changes)
+    const second = await connect(tenant, PERSISTENT)
+    await second.publish('in/a', '', { ...publish, dup: true })
+    await second.publish('out/end', '', { qos: 1 })
 
-  const topics = ['in/a', 'out/changed', 'out/1', 'out/2', ...(isKnown ? [] : ['out/added']), 'out/end']
-  const queued: Received[] = []
-  while (queued.at(-1)?.topic !== 'out/end') queued.push(await reader.receive())
-  expect(queued.map(({ topic }) => topic)).toEqual(topics)
-  const { messages } = await tenant.api<{ messages: Tenant['received'] }>('GET', '/streams/s/messages')
-  expect(messages.map(({ topic }) => topic).sort()).toEqual(topics.toSorted())
-})
+    const topics = ['in/a', 'out/changed', 'out/1', 'out/2', ...(isKnown ? [] : ['out/added']), 'out/end']
+    const queued: Received[] = []
+    while (queued.at(-1)?.topic !== 'out/end') queued.push(await reader.receive())
+    expect(queued.map(({ topic }) => topic)).toEqual(topics)
+    const { messages } = await tenant.api<{ messages: Tenant['received'] }>('GET', '/streams/s/messages')
+    expect(messages.map(({ topic }) => topic).sort()).toEqual(topics.toSorted())
+  },
+)
 
 describe('`changed`', () => {
   const CHANGES = { name: 'c', filter: 'in/#', changed: 'text', publish: { topic: 'out' } }
