@@ -307,6 +307,7 @@ export class RetainedStream {
     }
     // A retransmission precedes every SUBSCRIBE.
     const sequence = dup ? 0 : entry.sequence || UNQUEUED
+    if (sequence > tailAtAttach) this.order.backlogEnded(tailAtAttach)
     const live = { topic: message.topic, timestamp: message.timestamp, sequence, subscriptionIds }
     if (standing && !dup && this.#matchesResumedFilter(message.topic)) {
       // An earlier connection has queued it, and this one reads the filter again. Only its position counts.

@@ -23,7 +23,7 @@ export const UNQUEUED = Number.POSITIVE_INFINITY
 export class Place {
   /** Counts the SUBSCRIBEs in the order in which they began. */
   readonly serial: number
-  /** True for a SUBSCRIBE of an earlier connection. Only a message that matches its filter shows where it belongs. */
+  /** True for a SUBSCRIBE of an earlier connection. Its position in the queue is not stored, so it is the latest possible. */
   readonly isResumed: boolean
   /** Counts the places in the order in which they were taken. It is 0 before that. */
   number = 0
@@ -114,6 +114,15 @@ export class SendOrder {
   acknowledge(place: Place): void {
     place.isAcknowledged = true
     if (place.earlierUpTo !== null) this.#takeUpTo(place.serial, UNQUEUED)
+  }
+
+  /** Reports a message that is newer than the connection. It follows every SUBSCRIBE of an earlier one. */
+  backlogEnded(tailAtAttach: number): void {
+    for (const place of this.#pending) {
+      if (!place.isResumed) return
+      place.earlierUpTo = tailAtAttach
+      this.#take(place, UNQUEUED)
+    }
   }
 
   /** Reports that one of the things that {@link Place.unfinished} counts is done. */
