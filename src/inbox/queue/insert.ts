@@ -127,6 +127,18 @@ function keyOf(tenant: TenantId, inbox: InboxId): Buffer {
   return key
 }
 
+/** The keys of a broadcast's current slice, which all its messages share. They would displace everything in `keys`. */
+const slice = { tenant: '', keys: new Map<InboxId, Buffer>() }
+const SLICE_KEYS_MAX = 1_024
+
+function sliceKeyOf(tenant: TenantId, inbox: InboxId): Buffer {
+  if (slice.tenant !== tenant || slice.keys.size >= SLICE_KEYS_MAX) slice.keys.clear()
+  slice.tenant = tenant
+  let key = slice.keys.get(inbox)
+  if (key === undefined) slice.keys.set(inbox, (key = inboxStart(tenant, inbox)))
+  return key
+}
+
 export function toCommand(
   tenant: TenantId,
   { message, dedup, allowance, limitsAtMs, isSlice }: UpkeptInsert,
@@ -134,7 +146,7 @@ export function toCommand(
 ): InsertCommand {
   const command: InsertCommand = {
     type: 'insert',
-    key: isSlice ? inboxStart(tenant, target.inbox) : keyOf(tenant, target.inbox),
+    key: isSlice ? sliceKeyOf(tenant, target.inbox) : keyOf(tenant, target.inbox),
     incarnation: target.incarnation,
     qos: target.qos,
     retain: target.retain,

@@ -31,6 +31,7 @@ export class CallQueues {
     const entry: Entry = {
       bytes: call.bytes,
       mayJoin: (broadcast) => call.mayJoin?.(broadcast) === true,
+      readAhead: () => call.readAhead?.(),
       attempt: (queue) => {
         call.hasWaited = entry.hasWaited === true
         const wait = call.attempt(queue)

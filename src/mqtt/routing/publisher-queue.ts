@@ -31,6 +31,8 @@ export interface Entry {
   attempt(queue: PublisherQueue): Wait | null
   /** Whether the entry can share a broadcast that has just begun, instead of waiting for its end. */
   mayJoin?(broadcast: Broadcast): boolean
+  /** Called when an earlier entry waits for a read of the retained store, which this one may need too. */
+  readAhead?(): void
   /** Called instead of a further attempt. */
   discard?(error: Error): void
 }
@@ -155,6 +157,7 @@ export class PublisherQueue {
     this.#attempted = null
     if (wait === null) this.bytes -= this.#entries.shift()!.bytes
     else this.#await(wait)
+    if (wait?.reason === 'storage-quota') for (const entry of this.#entries) if (entry !== first) entry.readAhead?.()
     return wait === null
   }
 

@@ -51,6 +51,7 @@ export abstract class QueuedPublish implements Entry {
   /** The outcome of the wait for the match lease. It is kept during the wait for a turn, but no longer. */
   #lease: Error | true | null = null
   #hasTurn = false
+  #hasReadAhead = false
 
   constructor(stage: QueueStage, origin: OriginName, tenant: TenantId, message: Message, context: PublishContext) {
     this.stage = stage
@@ -63,7 +64,6 @@ export abstract class QueuedPublish implements Entry {
     this.#expirySeconds = message.expirySeconds
     this.#overdrawable = origin === 'api' ? stage.quotas.of(tenant).overdrawable : null
     context.arrival = ++stage.arrivals
-    if (message.retain && message.qos > 0) stage.router.retainer.readAhead(tenant, message, context)
   }
 
   /** Receives the outcome, once. */
@@ -71,6 +71,13 @@ export abstract class QueuedPublish implements Entry {
 
   discard(error: Error): void {
     this.finish(error, 0)
+  }
+
+  readAhead(): void {
+    const { tenant, message, context } = this
+    if (this.#hasReadAhead || !message.retain || (message.qos === 0 && this.#origin === 'client')) return
+    this.#hasReadAhead = true
+    this.stage.router.retainer.readAhead(tenant, message, context)
   }
 
   mayJoin(broadcast: Broadcast): boolean {

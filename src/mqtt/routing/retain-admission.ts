@@ -37,8 +37,7 @@ interface Ledger {
   readonly pending: RetainStats
   /** Resolves when the writes that are now in flight have ended. */
   writes: Promise<unknown>
-  /** The reads in flight, and the deletions that this process has begun. */
-  reads: number
+  /** The deletions that this process has begun. */
   deletions: number
 }
 
@@ -83,7 +82,7 @@ export class RetainAdmission {
     read.ahead = undefined
     const sizes = ahead !== undefined && this.#isCurrent(tenant, ahead) ? ahead.sizes : null
     if (sizes !== null && this.#exceeded(tenant, messages, sizes, thresholds.uncheckedQuotaPart) === null) return sizes
-    return this.#counted(tenant, this.#read(tenant, messages)).then(
+    return this.#read(tenant, messages).then(
       (sizes) => {
         read.storedSizes = sizes
       },
@@ -93,14 +92,10 @@ export class RetainAdmission {
     )
   }
 
-  /**
-   * Reads the size of a queued message's topic, if the tenant's messages are waiting for such reads. A publisher's
-   * updates then share their round trips.
-   */
+  /** Reads the size of a topic whose message is queued behind one that waits for a read, so that they share round trips. */
   readAhead(tenant: TenantId, message: Message, read: ReadResult): void {
-    const ledger = this.#ledgers.get(tenant)
-    if (ledger === undefined || ledger.reads === 0) return
-    const ended = this.#counted(tenant, this.#sizesOf(tenant, [message]))
+    const ledger = this.#ledgerOf(tenant)
+    const ended = this.#sizesOf(tenant, [message])
       .catch(() => ALL_NEW)
       .then((sizes) => {
         ahead.sizes = sizes
@@ -111,12 +106,6 @@ export class RetainAdmission {
 
   #isCurrent(tenant: TenantId, { beganMs, deletions }: SizeAhead): boolean {
     return deletions === this.#ledgerOf(tenant).deletions && this.#clock.monotonic() - beganMs < AHEAD_MS_MAX
-  }
-
-  #counted(tenant: TenantId, read: Promise<StoredSizes>): Promise<StoredSizes> {
-    const ledger = this.#ledgerOf(tenant)
-    ledger.reads++
-    return read.finally(() => ledger.reads--)
   }
 
   /** Counts admitted messages as in flight. Returns a function that ends that. */
@@ -201,7 +190,6 @@ export class RetainAdmission {
         used: { topics: 0, bytes: 0 },
         pending: { topics: 0, bytes: 0 },
         writes: Promise.resolve(),
-        reads: 0,
         deletions: 0,
       }
       setBounded(this.#ledgers, tenant, ledger, TENANTS_MAX)

@@ -68,6 +68,7 @@ export class SessionReceiver implements Receiver {
   readonly #limits: CurrentLimits
   readonly #liveBarrier: LiveBarrier
   readonly #broadcasts: SessionBroadcasts
+  readonly #slices = new WeakMap<readonly MatchedInbox[], { kind: string; targets: readonly InsertTarget[] }>()
 
   constructor(parts: SessionReceiverParts, { topics, limits, liveBarrier, broadcasts }: Stage) {
     this.#broadcasts = broadcasts
@@ -214,7 +215,7 @@ export class SessionReceiver implements Receiver {
         const deletion = this.#topics.deletion(tenant)
         if (deletion !== null) return done(deletion)
         release(Math.min(reserved, inboxes.length * payloadBytes))
-        let targets = insertTargets(publication, inboxes, this.#copiesEach(tenant))
+        let targets = this.#sliceTargets(tenant, publication, inboxes)
         if (publication.isForQueuesOnly) targets = targets.filter((target) => target.qos > 0)
         const cost = countCopies(targets) * payloadBytes
         if (cost > prepaid) use.charge(rate, cost - prepaid)
@@ -236,6 +237,17 @@ export class SessionReceiver implements Receiver {
       },
     }
     this.#broadcasts.add(tenant, own, completion.context)
+  }
+
+  /** Consecutive messages of one kind share the targets of a slice. */
+  #sliceTargets(tenant: TenantId, publication: Publication, inboxes: readonly MatchedInbox[]): readonly InsertTarget[] {
+    const kind = `${publication.qos} ${publication.retain} ${publication.publisher}`
+    let last = this.#slices.get(inboxes)
+    if (last?.kind !== kind) {
+      last = { kind, targets: insertTargets(publication, inboxes, this.#copiesEach(tenant)) }
+      this.#slices.set(inboxes, last)
+    }
+    return last.targets
   }
 
   /** Returns the topic's cached list of sessions, or null if each message needs its own list. */
