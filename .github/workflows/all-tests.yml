@@ -47,7 +47,7 @@ jobs:
           path: test/suite/results
           overwrite: true
 
-  # Each night has its own seeds. The log names them, and shrinks each unexpected difference to a few lines.
+  # Each night has its own seeds. The log names them, and shrinks each difference to a few lines.
   model:
     runs-on: ubuntu-latest
     timeout-minutes: 180

@@ -6,6 +6,7 @@ type Tests = Readonly<Record<string, readonly [string, ...string[]]>>
 
 /** By the headings of docs/guarantees.md. */
 export const GUARANTEES: Tests = {
+  'A cluster behaves like one simple broker': ['reference/simulated', 'delivery/large-fleet', 'delivery/order'],
   'An acknowledgement means stored': [
     'durability/disk: losing unsynced writes',
     'durability/kill: rounds of kill -9',
