@@ -100,12 +100,7 @@ export interface DeliveryHandler {
   readonly inFlight: number
 }
 
-/** Writes a PUBACK, PUBREC, PUBREL or PUBCOMP to a client. */
-export interface AckWriter {
-  writeAck(type: number, packetId: number, reasonCode: number): void
-}
-
-export class Connection implements ReadControl, BackpressureControl, RequestLimit, AckWriter, QueueLink, Step {
+export class Connection implements ReadControl, BackpressureControl, RequestLimit, QueueLink, Step {
   readonly output: WriteBuffer
   /** Allocated by a hold, and dropped by the periodic check after the last release. */
   backpressure: Backpressure | null = null

@@ -1,6 +1,7 @@
 import type { WhenFull } from '../../inbox/index.ts'
 import { MessageBarred, type QueueFull } from '../../model/refusals.ts'
-import { type Entry, Wait } from '../routing/publisher-queue.ts'
+import type { Entry } from '../routing/publisher-queue.ts'
+import { Wait } from '../routing/wait.ts'
 import { LinkedQueue, type QueueLink } from './client-queue.ts'
 import type { PublishAcks, Publisher } from './publish-acks.ts'
 

@@ -4,7 +4,8 @@ import type { BackpressureReason, HoldScope } from '../connection/backpressure.t
 import type { ReadControl } from '../connection/read-control.ts'
 import { SubscribeBarrier } from '../connection/subscribe-barrier.ts'
 import type { Source } from '../routing/publish-completion.ts'
-import { type Entry, PublisherQueue, type QueueObserver, Wait } from '../routing/publisher-queue.ts'
+import { type Entry, PublisherQueue, type QueueObserver } from '../routing/publisher-queue.ts'
+import { Wait } from '../routing/wait.ts'
 import type { AckLink } from './publish-acks.ts'
 
 /** What a client's queue needs from its connection. */

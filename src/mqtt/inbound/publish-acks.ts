@@ -6,7 +6,6 @@ import { crossed, thresholds } from '../../model/thresholds.ts'
 import { encodeWithin, type FrameReader, PACKET, REASON } from '../codec/index.ts'
 import type { BackpressureControl } from '../connection/backpressure.ts'
 import type { Client } from '../connection/client-info.ts'
-import type { AckWriter } from '../connection/connection.ts'
 import type { ReadControl, RequestLimit } from '../connection/read-control.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
@@ -18,6 +17,11 @@ import { view } from './packet-loader.ts'
 import type { Qos2Inbound } from './qos2-inbound.ts'
 import { refusalStore } from './refusal-store.ts'
 import { RefusedPublishes } from './refused-publishes.ts'
+
+/** Writes a PUBACK, PUBREC, PUBREL or PUBCOMP to a client. */
+export interface AckWriter {
+  writeAck(type: number, packetId: number, reasonCode: number): void
+}
 
 /**
  * A node is backlogged when the unacknowledged publishes of all its clients exceed this multiple of the byte limit for

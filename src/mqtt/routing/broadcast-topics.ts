@@ -1,5 +1,5 @@
 import type { TenantId } from '../../model/ids.ts'
-import { Wait } from './publisher-queue.ts'
+import { Wait } from './wait.ts'
 
 interface Waiter {
   readonly arrival: number

@@ -1,6 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { type Entry, PublisherQueue, Wait } from './publisher-queue.ts'
+import { type Entry, PublisherQueue } from './publisher-queue.ts'
+import { Wait } from './wait.ts'
 
 /** The limits on the calls that wait behind others in this process. */
 const WAITING_MAX = 100_000

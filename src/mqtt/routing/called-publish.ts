@@ -2,8 +2,9 @@ import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import type { OriginName } from './origins.ts'
 import type { PublishContext, Published } from './publish-completion.ts'
-import { type PublisherQueue, Wait } from './publisher-queue.ts'
+import type { PublisherQueue } from './publisher-queue.ts'
 import { QueuedPublish, type QueueStage } from './queued-publish.ts'
+import { Wait } from './wait.ts'
 
 export interface CallTerms {
   done: Published

@@ -4,11 +4,11 @@ import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainReservation } from '../../retain/index.ts'
 import type { BackpressureReason } from '../connection/backpressure.ts'
-import type { Wait } from './publisher-queue.ts'
+import type { Broadcast } from './broadcast.ts'
 import type { ReadResult, StoredSizes } from './retain-admission.ts'
-import type { Ruling } from './rows.ts'
-import type { Broadcast } from './session-broadcasts.ts'
+import type { Ruling } from './ruling.ts'
 import type { TenantBackpressure } from './tenant-backpressure.ts'
+import type { Wait } from './wait.ts'
 
 /** Receives the outcome of a publish. `matched` is the number of receivers. */
 export type Published = (error: Error | null, matched: number) => void

@@ -5,21 +5,30 @@ import type { TenantId } from '../../model/ids.ts'
 import { type Message, messageBytes, unpoolMessage } from '../../model/message.ts'
 import { type QuotaIndex, storageRates } from '../../tenant/index.ts'
 import type { RateName } from '../../tenant/quota/resources.ts'
+import type { Broadcast } from './broadcast.ts'
 import { ORIGINS, type OriginName } from './origins.ts'
 import type { PublishContext, Published } from './publish-completion.ts'
-import { type Entry, type PublisherQueue, Wait } from './publisher-queue.ts'
-import type { Router } from './router.ts'
-import type { Broadcast } from './session-broadcasts.ts'
+import type { Entry, PublisherQueue } from './publisher-queue.ts'
+import type { Retainer } from './retainer.ts'
+import type { SessionBroadcasts } from './session-broadcasts.ts'
+import type { Topics } from './topics.ts'
+import { Wait } from './wait.ts'
 
 /** After a wait has timed out, the publisher's messages that need the same thing fail immediately for this many ms. */
 const TIMEOUT_SHARED_MS = 1_000
 
 /** What a queued publish needs from its process. */
 export interface QueueStage {
-  readonly router: Pick<
-    Router,
-    'awaitMatchLease' | 'broadcasts' | 'hasMatchLease' | 'pass' | 'retain' | 'retainer' | 'topics' | 'turn'
-  >
+  readonly router: {
+    readonly broadcasts: SessionBroadcasts
+    readonly retainer: Retainer
+    readonly topics: Topics
+    hasMatchLease(tenant: TenantId): boolean
+    awaitMatchLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void
+    turn(tenant: TenantId, topic: string, takesTime: boolean): Wait | null
+    pass(origin: OriginName, tenant: TenantId, message: Message, context: PublishContext, done: Published): Wait | null
+    retain(tenant: TenantId, message: Message): Promise<unknown>
+  }
   readonly clock: Pick<Clock, 'monotonic' | 'now'>
   readonly hlc: Pick<HybridClock, 'next'> | undefined
   readonly quotas: Pick<QuotaIndex, 'of'>

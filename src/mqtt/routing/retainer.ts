@@ -14,8 +14,8 @@ import type { QuotaIndex, SettingsSource } from '../../tenant/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import { retainExcess } from './fanout-limits.ts'
 import type { Deferral, PublishCompletion } from './publish-completion.ts'
-import { Wait } from './publisher-queue.ts'
 import { type ReadResult, RetainAdmission, type StoredSizes } from './retain-admission.ts'
+import { Wait } from './wait.ts'
 
 /** `setReliably` makes this many attempts, with this pause between them. */
 const ATTEMPTS_MAX = 30

@@ -49,7 +49,6 @@ import {
   type Published,
   type Source,
 } from './publish-completion.ts'
-import { Wait } from './publisher-queue.ts'
 import type { QueueStage } from './queued-publish.ts'
 import { Retainer } from './retainer.ts'
 import type { ReservedPrefix, Sent, StoringPrefix } from './rows.ts'
@@ -58,6 +57,7 @@ import { RulingRouter } from './ruling-router.ts'
 import { SessionBroadcasts } from './session-broadcasts.ts'
 import type { TopicSlot } from './topic-cache.ts'
 import { Topics } from './topics.ts'
+import { Wait } from './wait.ts'
 
 export interface RouterParts
   extends DispatcherParts,

@@ -17,12 +17,12 @@ import {
   type PublishContext,
   type Published,
 } from './publish-completion.ts'
-import { Wait } from './publisher-queue.ts'
 import type { Retainer } from './retainer.ts'
 import type { Output, Problem, Ruling } from './rows.ts'
 import type { RuleRunner } from './rule-runner.ts'
 import type { SessionBroadcasts } from './session-broadcasts.ts'
 import type { Topics } from './topics.ts'
+import { Wait } from './wait.ts'
 
 interface Stage {
   readonly topics: Topics

@@ -9,7 +9,7 @@
 import { TenantFairQueue } from '../../base/collections/fair-queue.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { Dist, MatchedInbox, UnlistedSessions } from '../../dist/index.ts'
+import type { Dist } from '../../dist/index.ts'
 import type { Inbox } from '../../inbox/index.ts'
 import { WriteWindow } from '../../kv/flow/write-window.ts'
 import { type BroadcastSizes, currentBroadcastSizes } from '../../model/broadcast.ts'
@@ -17,62 +17,15 @@ import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import { isOverQuota, QueueFull } from '../../model/refusals.ts'
 import { crossed, exceeds, reaches, thresholds } from '../../model/thresholds.ts'
+import { Broadcast, type BroadcastMessage } from './broadcast.ts'
 import { BroadcastTopics } from './broadcast-topics.ts'
 import { SURPLUS_LIMIT } from './heavy-publishes.ts'
-import { MergedWalk, type WalkPart } from './merged-walk.ts'
 import type { PublishContext } from './publish-completion.ts'
-import type { Wait } from './publisher-queue.ts'
+import type { Wait } from './wait.ts'
 
 const WINDOW = 'broadcasts'
 /** A slice has this many times its size in writes at most. With more stored messages, it has fewer sessions. */
 const STORED_PER_SLICE = 4
-
-export interface BroadcastMessage {
-  readonly topic: string
-  readonly sessions: UnlistedSessions
-  /** True for QoS 1 and 2, whose sessions may be read only from current routes. */
-  readonly needsLease: boolean
-  readonly isStored: boolean
-  /** Delivers the message to one slice. `done` is called once, possibly before this returns. */
-  send(sessions: readonly MatchedInbox[], done: (error: Error | null) => void): void
-  /** Called once, when no slice is in flight any more. */
-  ended(error: Error | null): void
-}
-
-/** One walk over many sessions, with the messages that it delivers. */
-export class Broadcast {
-  readonly tenant: TenantId
-  /** Each session gets them in this order. More may be added in the step that starts the broadcast. */
-  readonly messages: { readonly message: BroadcastMessage; readonly part: WalkPart; error: Error | null }[] = []
-  readonly walk = new MergedWalk()
-  /** The broadcasts that must end before this one begins. */
-  readonly earlier = new Set<Broadcast>()
-  /** The number of stored messages, and of their copies. */
-  stored = 0
-  copies = 0
-  inFlight = 0
-  /** True while it waits for its turn or for the match lease. */
-  isWaiting = false
-  /** The failure that has stopped it. */
-  failure: Error | null = null
-  hasBegun = false
-  hasEnded = false
-  readonly #followers: (() => void)[] = []
-
-  constructor(tenant: TenantId) {
-    this.tenant = tenant
-  }
-
-  whenEnded(callback: () => void): void {
-    if (this.hasEnded) callback()
-    else this.#followers.push(callback)
-  }
-
-  end(): void {
-    this.hasEnded = true
-    for (const callback of this.#followers.splice(0)) callback()
-  }
-}
 
 export interface BroadcastParts {
   clock: Clock
