@@ -122,6 +122,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #orderPauses = 0
   /** Number of consecutive periodic checks that found reads paused, up to `thresholds.readAheadAfterChecks`. */
   #pausedChecks = 0
+  /** True until reading ahead has reached its bound. A rate that begins a new pause for each packet must not end it. */
+  #wantsMoreAhead = false
   /** True if the client's close was read ahead. It is reported once the input before it has been handled. */
   #closeIsDeferred = false
   #parsing = false
@@ -235,8 +237,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (ahead.pings > 0 && mayWrite && (!output.suspended || inbox.lease.answersPings))
       output.writeAhead(this.#pingResponses(ahead))
     const bytes = ahead.bytes + 2 * ahead.pings + this.#reader.bufferedBytes
-    if (ahead.hasEnded || bytes >= this.#readAheadBytesMax) this.#transport.pause()
-    else this.#transport.resume()
+    this.#wantsMoreAhead = !ahead.hasEnded && bytes < this.#readAheadBytesMax
+    if (this.#wantsMoreAhead) this.#transport.resume()
+    else this.#transport.pause()
   }
 
   get #readAheadBytesMax(): number {
@@ -416,7 +419,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   stopInput(): void {
     if (this.#pauses++ > 0 || this.#client.session.state === 'closed') return
     this.pausedSinceMs = this.#services.clock.monotonic()
-    if (!this.#watchesForClose) this.#transport.pause()
+    if (!this.#watchesForClose && !(this.#wantsMoreAhead && this.#readsAhead)) this.#transport.pause()
     this.output.endIdle()
   }
 

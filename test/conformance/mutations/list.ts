@@ -277,7 +277,7 @@ const INBOUND: readonly Mutation[] = [
 const RETAINED: readonly Mutation[] = [
   {
     file: 'mqtt/outbound/retained-stream.ts',
-    before: 'const qos = message.qos < job.options.qos ? message.qos : job.options.qos',
+    before: 'const qos = message.qos < options.qos ? message.qos : options.qos',
     after: 'const qos = message.qos',
     caughtBy: 'a retained message comes with the lower of its QoS and the granted one',
   },
