@@ -89,6 +89,8 @@ export interface Inbox
 export interface WillPublisher {
   /** The routes that {@link sessionEnded} has yet to remove. Expiry waits while there are many. */
   readonly routeRemovals?: number
+  /** The calls of {@link publishWill} that wait for their clients' earlier publishes. They delay no timer. */
+  readonly heldWills?: number
   /**
    * Calls `done` once the tenant's rates allow a will, synchronously if they do now, or with a temporary error. `done`
    * must call {@link publishWill} before it returns, or not at all. Without this method, no will waits.

@@ -137,7 +137,10 @@ export function createInbox(options: InboxOptions): Inbox & {
   if (options.isActive) observer.backlogs.isActive = options.isActive
   const listing = withBacklogQueries(withFillingQuery(inboxCoprocessor, observer.backlogs), observer, scheduleScan)
   const sweeping = withIndexedSweep(listing, observer, () => options.isOpen('indexed-sweep'))
-  const pending = { wills: () => observer.wills.running.size, routeRemovals: () => observer.routeRemovals }
+  const pending = {
+    wills: () => observer.wills.running.size - observer.heldWills,
+    routeRemovals: () => observer.routeRemovals,
+  }
   const coprocessor = withPacedTimers(sweeping, pending, clock)
   const watch = withUsageHandover(withOrphanedWills(leases.leaders.watch, clock), observer.stored, clock)
   const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })

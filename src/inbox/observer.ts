@@ -131,6 +131,10 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     this.#watchServer = source
   }
 
+  get heldWills(): number {
+    return this.#publisher?.heldWills ?? 0
+  }
+
   get routeRemovals(): number {
     return this.#publisher?.routeRemovals ?? 0
   }

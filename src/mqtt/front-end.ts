@@ -355,11 +355,15 @@ export class MqttServer implements MetricSource {
         reason: 'The client is temporarily banned for disconnecting too often (flapping)',
       }
     }
-    if (this.#localClients.get(tenant, clientId) !== undefined) return null
+    const isHere = this.#localClients.get(tenant, clientId) !== undefined
+    // A takeover needs no further memory, unless the client's closed connections still have publishes waiting.
+    const freesMemory = !this.#parts.router.calls.isHeld(tenant, clientId)
+    if (isHere && freesMemory) return null
     if (this.#overload !== null) return this.#overloadRefusal()
-    if (isTakeover) return null
+    if (isTakeover && freesMemory) return null
     const { connections, sessionMemoryBytes } = this.#parts.table.quotas.of(tenant).totals
-    if (!connections.fits()) return temporaryQuotaRefusal('The tenant has reached its connection quota')
+    if (!isHere && !isTakeover && !connections.fits())
+      return temporaryQuotaRefusal('The tenant has reached its connection quota')
     return sessionMemoryBytes.fits() ? null : temporaryQuotaRefusal('The tenant has reached its session memory quota')
   }
 

@@ -30,6 +30,8 @@ export class Wills implements WillPublisher {
   readonly #removals = new TaskTracker()
   /** The user names of failed wills, for rules. A will from before the feature gate `will-sender` has none stored. */
   readonly #senders = new Map<string, string>()
+  /** The wills that wait for the publishes of their closed connections. */
+  readonly #held = new Set<string>()
   readonly nodeGone: WillPublisher['nodeGone']
   readonly renewed: WillPublisher['renewed']
 
@@ -48,7 +50,13 @@ export class Wills implements WillPublisher {
     this.#clock = clock
   }
 
+  get heldWills(): number {
+    return this.#held.size
+  }
+
   awaitRates(owner: WillOwner, will: Message, done: (error: Error | null) => void): void {
+    // The will takes its place behind its connection's publishes now. Those wait for the rates.
+    if (this.#router.calls.isHeld(owner.tenant, owner.inbox)) return done(null)
     const admitted = (error: Error | null) => {
       if (error !== null) this.#reportFailed(owner, will, error)
       done(error)
@@ -71,11 +79,14 @@ export class Wills implements WillPublisher {
     const name = `${tenant}\0${client}\0${dedup.number}`
     const senderName = owner.sender || (this.#senders.get(name) ?? '')
     this.#senders.delete(name)
+    const followsHold = routed === undefined && !this.#held.has(name) && this.#router.calls.isHeld(tenant, client)
+    if (followsHold) this.#held.add(name)
     try {
       await this.#router.publish('will', tenant, message, {
         dedup: { repeated: false, isTakenOver: user === null, ...dedup },
         user: senderName,
         routed,
+        followsHold,
         // The client's new connection repeats a will that it waits for, so the will must not wait for that connection.
         queue: routed && `${client}\0repeated`,
       })
@@ -88,6 +99,8 @@ export class Wills implements WillPublisher {
       if (this.#senders.size === SENDERS_MAX) this.#senders.delete(this.#senders.keys().next().value!)
       this.#senders.set(name, senderName)
       throw error
+    } finally {
+      if (followsHold) this.#held.delete(name)
     }
     this.#events.report('will.published', tenant, client, 0, { topic: will.topic, qos: will.qos })
   }

@@ -141,7 +141,8 @@ export class Presence implements PresencePublisher {
       // With `floor`, a queue drops every older version. No stored session has a name that begins with U+0001.
       const publisher = `\u0001${clientId}` as InboxId
       const dedup = { publisher, number: version, floor: version, repeated: false, isState: true }
-      await router.publish('presence', tenant, message, { dedup })
+      // Its own queue keeps the state from waiting for the client's publishes.
+      await router.publish('presence', tenant, message, { dedup, queue: publisher })
     } catch (error) {
       // The router has reported the drop. As with a will, a retry would exceed the quota again.
       if (!(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')) throw error

@@ -17,6 +17,8 @@ export interface WillCalls {
 export interface ReturningClient {
   reads: { pause(): void; resume(): void }
   isConnected(): boolean
+  /** Resolves when the publishes of its earlier connections are routed. The wills follow those, so the pause begins then. */
+  earlier?: Promise<void> | null
 }
 
 export interface Will {

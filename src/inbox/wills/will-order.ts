@@ -39,6 +39,8 @@ export class WillOrder {
   readonly #key: Buffer
   readonly #client: ReturningClient
   #isPaused = false
+  /** The number of the last will that was pending at the first read. Later ones, such as the client's own, follow its messages. */
+  #lastNumber: number | null = null
 
   constructor(parts: WillOrderParts, { tenant, inbox }: InboxKey, client: ReturningClient) {
     this.#parts = parts
@@ -47,8 +49,15 @@ export class WillOrder {
     this.#client = client
   }
 
-  /** Pauses the client before it returns. Resolves when no will is pending or the client has left, and never rejects. */
+  /**
+   * Pauses the client before it returns, or as soon as its `earlier` resolves. Resolves when no earlier will is pending or the
+   * client has left, and never rejects.
+   */
   async keep(): Promise<void> {
+    if (this.#client.earlier) {
+      void this.#isPending(WILL_WAIT_MS)
+      await this.#client.earlier
+    }
     this.#setPaused(true)
     if (!(await this.#awaitLeader()) && this.#parts.isOpen('will-order')) await this.#publishHere()
     this.#setPaused(false)
@@ -56,19 +65,25 @@ export class WillOrder {
 
   /** Resolves to false if the wills are not known to be confirmed after {@link WILL_WAIT_MS}. */
   async #awaitLeader(): Promise<boolean> {
-    const { ranges, clock } = this.#parts
+    const { clock } = this.#parts
     const untilMs = clock.monotonic() + WILL_WAIT_MS
     for (let polls = 1; this.#client.isConnected(); polls++) {
       const deadlineMs = untilMs - clock.monotonic()
       if (deadlineMs <= 0) break
-      const query = { type: 'head', key: this.#key, wills: true } as const
-      if ((await queryAt(ranges, query, { deadlineMs }).catch(() => 'will-pending')) !== 'will-pending') return true
+      if (!(await this.#isPending(deadlineMs))) return true
       // A slow response means that the leader is busy, and more polls would only delay the will.
       const leftMs = untilMs - clock.monotonic()
       const tookMs = deadlineMs - leftMs
       await sleep(clock, Math.max(backoffMs(polls, POLL_MS_MIN, POLL_MS_MAX), Math.min(tookMs, leftMs)))
     }
     return false
+  }
+
+  async #isPending(deadlineMs: number): Promise<boolean> {
+    const { ranges, isOpen } = this.#parts
+    if (isOpen('will-order')) return (await this.#read({ deadlineMs }))?.length !== 0
+    const query = { type: 'head', key: this.#key, wills: true } as const
+    return (await queryAt(ranges, query, { deadlineMs }).catch(() => 'will-pending')) === 'will-pending'
   }
 
   async #publishHere(): Promise<void> {
@@ -89,9 +104,15 @@ export class WillOrder {
   }
 
   /** Returns the oldest pending wills, or null if they cannot be read. */
-  async #read(): Promise<PendingWill[] | null> {
-    const result = await queryAt(this.#parts.ranges, { type: 'pending-wills', key: this.#key }).catch(() => null)
-    return result?.wills.map(({ number, value }) => ({ number, ...decodeWill(value) })) ?? null
+  async #read(options?: { deadlineMs: number }): Promise<PendingWill[] | null> {
+    const query = { type: 'pending-wills', key: this.#key } as const
+    const result = await queryAt(this.#parts.ranges, query, options).catch(() => null)
+    if (result === null) return null
+    // A full page may have further wills behind it.
+    if (result.wills.length < AWAITED_MAX) this.#lastNumber ??= result.wills.at(-1)?.number ?? 0
+    return result.wills
+      .filter(({ number }) => number <= (this.#lastNumber ?? number))
+      .map(({ number, value }) => ({ number, ...decodeWill(value) }))
   }
 
   /** Publishes the wills, and lets the client be read from when all are routed until one fails. */

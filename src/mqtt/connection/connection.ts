@@ -85,7 +85,7 @@ export interface PublishHandler {
   readonly queue: ClientQueue | null
   ensureQueue(): ClientQueue
   onPublish(reader: FrameReader): void
-  onPubrel(packetId: number): void
+  onPubrel(packetId: number): boolean
   /** Delivers the QoS 0 publishes that were batched so far. Called after each read and before any other packet. */
   endRun(): void
 }
@@ -121,6 +121,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   /** Those among them that keep packets in order, which end with the session. */
   #orderPauses = 0
   /** Number of consecutive periodic checks that found reads paused, up to `thresholds.readAheadAfterChecks`. */
+  #isReplaced = false
   #pausedChecks = 0
   /** True until reading ahead has reached its bound. A rate that begins a new pause for each packet must not end it. */
   #wantsMoreAhead = false
@@ -230,8 +231,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    */
   #readAhead(): void {
     const { output } = this
-    const { counters, inbox } = this.#services
-    const ahead = (this.#ahead ??= new ReadAhead(this.#client.version, counters))
+    const { inbox } = this.#services
+    const ahead = this.#ensureAhead()
     ahead.take(this.#reader)
     const mayWrite = output.writtenBytes > 0 && output.unsentBytes === 0
     if (ahead.pings > 0 && mayWrite && (!output.suspended || inbox.lease.answersPings))
@@ -244,7 +245,13 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   get #readAheadBytesMax(): number {
     const { counters, limits } = this.#services
-    return counters.readAheadBytes < limits.readAheadBytesMax ? READ_AHEAD_BYTES_MAX : READ_AHEAD_BYTES_MIN
+    const hasMemory = counters.readAheadBytes < limits.readAheadBytesMax && this.#client.quota.mayReadAhead
+    return hasMemory ? READ_AHEAD_BYTES_MAX : READ_AHEAD_BYTES_MIN
+  }
+
+  #ensureAhead(): ReadAhead {
+    this.#ahead ??= new ReadAhead(this.#client.version, [this.#services.counters, this.#client.quota])
+    return this.#ahead
   }
 
   #pingResponses(ahead: ReadAhead): Buffer {
@@ -288,8 +295,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       return null
     }
     const transport = this.#transport
-    const { clock, defer, counters } = this.#services
-    const ahead = (this.#ahead ??= new ReadAhead(this.#client.version, counters))
+    const { clock, defer } = this.#services
+    const ahead = this.#ensureAhead()
     if (!keepsPublishes) this.dropInput()
     ahead.take(this.#reader)
     ahead.bytesMax = Math.min(ahead.bytesMax, this.#readAheadBytesMax)
@@ -302,10 +309,14 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
         cancel()
         transport.onData = () => {}
         resolve(ahead.isDisconnected)
+        if (this.#isReplaced) this.replaced()
         this.#parseRest()
       }
       const cancel = clock.after(REST_OF_INPUT_MS, done)
       transport.onData = (chunk) => {
+        this.#readBytes += chunk.length
+        this.#client.traffic.read(chunk.length)
+        ahead.uncharged += chunk.length
         this.#reader.push(chunk)
         ahead.take(this.#reader)
         if (ahead.hasEnded) done()
@@ -347,6 +358,15 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (entries?.waitsFor === 'tenant-rate') entries.retry()
     limiter?.endPauses()
     if (this.#client.quota.release(this)) this.release('tenant-rate')
+  }
+
+  /**
+   * Called on a closed connection whose client has connected again. Unless the client had said DISCONNECT, it has lost this
+   * connection and retransmits what it needs, so the input that is not in the queue yet is dropped.
+   */
+  replaced(): void {
+    this.#isReplaced = true
+    if (!this.#readsRest && this.#ahead?.hasEnded === false) this.dropInput()
   }
 
   /** Ignores all input that has not been handled yet. */
@@ -689,6 +709,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       publishesPerSecondMax + readBytesPerSecondMax === 0
         ? null
         : new ClientRateLimiter(this.#client, this, this.#services, settings)
+    if (!this.#open) return
     this.#meterInput(readBytesPerSecondMax > 0)
     if (writtenBytesPerSecondMax === 0 && this.#throttledWriter === null) return
     this.#throttledWriter?.release()
@@ -753,8 +774,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #onAck(reader: FrameReader): void {
     const failure = parseAck(ackView, reader.buffer, reader.first, reader.body, reader.end, this.#client.version)
     if (failure !== 0) return this.#client.fail(failure, 'Malformed acknowledgement packet')
-    if (ackView.type === PACKET.PUBREL) this.#inbound!.onPubrel(ackView.packetId)
-    else this.#deliveries!.onAck(ackView)
+    if (ackView.type !== PACKET.PUBREL) this.#deliveries!.onAck(ackView)
+    else if (!this.#inbound!.onPubrel(ackView.packetId)) reader.unread()
   }
 
   writeAck(type: number, packetId: number, reasonCode: number): void {

@@ -29,17 +29,17 @@ export class ReadAhead {
   /** Further packets are skipped once this many bytes are kept. */
   bytesMax = Number.POSITIVE_INFINITY
   readonly #version: ProtocolVersion
-  /** Counts the bytes of all connections of the process. */
-  readonly #total: { readAheadBytes: number }
+  /** The sums that these bytes count towards: the process's and the tenant's. */
+  readonly #totals: readonly { readAheadBytes: number }[]
   readonly #reader = new FrameReader(Number.POSITIVE_INFINITY)
   readonly #pages = new Fifo<Buffer>()
   #page = NO_PAGE
   #pageUsed = 0
   #pagedBytes = 0
 
-  constructor(version: ProtocolVersion, total: { readAheadBytes: number }) {
+  constructor(version: ProtocolVersion, totals: readonly { readAheadBytes: number }[]) {
     this.#version = version
-    this.#total = total
+    this.#totals = totals
   }
 
   get bytes(): number {
@@ -113,6 +113,6 @@ export class ReadAhead {
 
   #count(bytes: number): void {
     this.#pagedBytes += bytes
-    this.#total.readAheadBytes += bytes
+    for (const total of this.#totals) total.readAheadBytes += bytes
   }
 }

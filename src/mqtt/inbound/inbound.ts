@@ -29,6 +29,8 @@ import { Qos0Run } from './qos0-run.ts'
 import { NumberedPublish, Qos2Inbound } from './qos2-inbound.ts'
 import { checkSettings, TopicResolver, Violation } from './topic-resolver.ts'
 
+const PUBREL_BYTES = 4
+
 export type InboundServices = AckServices & Services<'auth' | 'dist' | 'exclusions' | 'hlc' | 'userProperties'>
 
 interface PublisherLink extends QueueLink {
@@ -146,11 +148,16 @@ export class Inbound implements PublishHandler, PublishHome {
     this.#authorizer = permissions.all ? null : new PublishAuthorizer(permissions)
   }
 
-  /** A PUBREL that was sent without waiting for its PUBREC keeps its place behind its publish. */
-  onPubrel(packetId: number): void {
+  /**
+   * A PUBREL that was sent without waiting for its PUBREC keeps its place behind its publish. Returns false if the queue has
+   * no space for it.
+   */
+  onPubrel(packetId: number): boolean {
     const { queue, acks } = this
     if (queue === null || queue.entries.length === 0 || acks.awaitsPubrel(packetId)) acks.onPubrel(packetId)
-    else queue.pushRequest(0, false, () => acks.onPubrel(packetId))
+    else if (queue.holdsBack(PUBREL_BYTES)) return false
+    else queue.pushRequest(PUBREL_BYTES, false, () => acks.onPubrel(packetId))
+    return true
   }
 
   /** Called at the end of a socket read and before any packet other than PUBLISH is handled. */

@@ -132,14 +132,10 @@ export function followEarlier(
       connection.resume()
     },
   }
-  const followWills = () => {
-    const key = { tenant, inbox: clientId as InboxId }
-    if (willPending) void inbox.keepBehindWills(key, { reads, isConnected: () => connection.takesPublishes })
-  }
-  if (earlier === null) return followWills()
+  const key = { tenant, inbox: clientId as InboxId }
+  // This call awaits `earlier` first, so its pause begins before the one below ends.
+  if (willPending) void inbox.keepBehindWills(key, { reads, earlier, isConnected: () => connection.takesPublishes })
+  if (earlier === null) return
   queue.pause()
-  void earlier.then(() => {
-    followWills()
-    queue.resume()
-  })
+  void earlier.then(() => queue.resume())
 }

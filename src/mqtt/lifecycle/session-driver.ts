@@ -362,7 +362,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   /** Feeds one input to the session and performs the resulting effects. */
   step(input: Input): void {
     // A takeover or a kick does not wait for the turn of a lost connection, and does not change why it ended.
-    if (input.type === 'end') this.#connection.endNow()
+    if (input.type === 'end' || input.type === 'tick') this.#connection.endNow()
     if (this.#departure !== null && input.type === 'end') void this.depart()
     const session = this.#session
     this.idleUntilMs = 0
@@ -426,9 +426,15 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
    */
   enforceExclusions(): void {
     const { state, identity } = this.#session
-    if (identity === null || state === 'closed') return
+    if (identity === null || (state === 'closed' && !this.isFinishing)) return
     const refusal = this.#services.exclusions.check(this, identity) ?? this.#checkPresence(identity.tenant)
-    if (refusal !== null) this.step({ type: state === 'open' ? 'end' : 'refused', ...refusal })
+    if (refusal === null) return
+    if (state === 'closed') this.#discardIfExpelled(refusal.reasonCode)
+    else this.step({ type: state === 'open' ? 'end' : 'refused', ...refusal })
+  }
+
+  #discardIfExpelled(reasonCode: number): void {
+    if (inputAfter({ initiator: 'broker', reasonCode }) === 'expelled') this.discardPublishes()
   }
 
   /** Presence is recorded only at CONNECT, so a client that connected before this node knew of it must connect again. */
@@ -445,8 +451,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const previous = this.#session.settings!
     this.#session.settings = withUserLimits(settings, this.#limits)
     this.#session.identity = withSparkplugPermissions(before, settings.sparkplugAware)
+    if (this.#connection.takesPublishes) this.#connection.applyRateLimits()
     if (this.#session.state !== 'open') return
-    this.#connection.applyRateLimits()
     this.#services.queueLimitUpdates.check(this, previous)
     this.#subscriptionHandler!.subscriptions.settingsChanged?.()
     if (this.#session.identity !== before) this.#subscriptionHandler!.permissionsReplaced()
@@ -462,7 +468,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   disconnect(reasonCode: number, reason: string, serverReference?: string): Promise<void> {
     const input = { type: 'end', reasonCode, reason } as const
     this.step(serverReference === undefined ? input : { serverReference, ...input })
-    if (inputAfter({ initiator: 'broker', reasonCode }) === 'expelled') this.discardPublishes()
+    this.#discardIfExpelled(reasonCode)
+    if (reasonCode === REASON.SESSION_TAKEN_OVER) this.#connection.replaced()
     if (this.#services.stopping()) this.#connection.liftRates()
     this.#closed?.hurry()
     return this.#released ?? Promise.resolve()

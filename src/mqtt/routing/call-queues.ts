@@ -20,6 +20,8 @@ export interface Call extends Entry {
  */
 export class CallQueues {
   readonly #queues = new Map<string, PublisherQueue>()
+  /** The number of holds on each queue that has one. */
+  readonly #holds = new Map<string, number>()
   #waiting = 0
   #waitingBytes = 0
   #whenIdle: (() => void)[] = []
@@ -47,12 +49,22 @@ export class CallQueues {
   hold(tenant: TenantId, clientId: string): () => void {
     let release: (() => void) | null = null
     const released = new Wait('earlier-connection', (resume) => void (release = resume))
+    const key = keyOf(tenant, clientId)
     let isHeld = true
-    this.#queueOf(keyOf(tenant, clientId)).push({ bytes: 0, attempt: () => (isHeld ? released : null) })
+    this.#holds.set(key, (this.#holds.get(key) ?? 0) + 1)
+    this.#queueOf(key).push({ bytes: 0, attempt: () => (isHeld ? released : null) })
     return () => {
+      if (!isHeld) return
       isHeld = false
+      const left = this.#holds.get(key)! - 1
+      if (left === 0) this.#holds.delete(key)
+      else this.#holds.set(key, left)
       release?.()
     }
+  }
+
+  isHeld(tenant: TenantId, clientId: string): boolean {
+    return this.#holds.size > 0 && this.#holds.has(keyOf(tenant, clientId))
   }
 
   /** Resolves when what is now in the queue of a client id has left it. Null if there is nothing. */

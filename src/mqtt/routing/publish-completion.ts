@@ -69,6 +69,8 @@ export interface PublishContext extends ReadResult {
   routed?: (() => void) | undefined
   /** Names the publisher's queue for `Router.publish`. By default that is the message's publisher, or else its topic. */
   queue?: string | undefined
+  /** True for a will that waits for its connection's publishes. It gets its timestamp after them. */
+  followsHold?: boolean
   /** Its number among the queued publishes of this process. Absent if it has not been queued. */
   arrival?: number
   /** The broadcast that the message may join. The stage sets it if the message begins one. */

@@ -178,9 +178,10 @@ export abstract class QueuedPublish implements Entry {
   #renew(isStored: boolean): boolean {
     const { message } = this
     const { hlc, clock } = this.stage
-    if (hlc === undefined || !ORIGINS[this.#origin].isRefusable || message.withdrawEarlyMs !== undefined) return true
+    const isNew = ORIGINS[this.#origin].isRefusable
+    if (hlc === undefined || !(isNew || this.context.followsHold) || message.withdrawEarlyMs !== undefined) return true
     message.timestamp = hlc.next(clock.now())
-    if (this.#expirySeconds <= 0 || isStored) return true
+    if (this.#expirySeconds <= 0 || isStored || !isNew) return true
     const waitedSeconds = (clock.monotonic() - this.#arrivedMs) / 1_000
     const isAlive = waitedSeconds < this.#expirySeconds
     message.expirySeconds = isAlive ? Math.max(1, Math.round(this.#expirySeconds - waitedSeconds)) : 0

@@ -67,6 +67,8 @@ export class TenantQuotaUsage {
   /** The monotonic time of the last periodic check. */
   checkedAtMs = 0
   #filledAtMs = 0
+  /** The bytes that the tenant's connections in this process have read ahead. */
+  readAheadBytes = 0
   readonly #node: QuotaNode
   /** The publishers that are paused because the tenant exceeds a rate quota, in arrival order. */
   #held: Set<PausedPublisher> | null = null
@@ -167,6 +169,11 @@ export class TenantQuotaUsage {
   /** Removes a disconnected client from the publishers that are paused until the tenant is within its quotas. Returns whether it was one. */
   release(who: PausedPublisher): boolean {
     return this.#held?.delete(who) === true
+  }
+
+  /** Connections that wait may read ahead in a quarter of the memory quota, so that being slowed causes no refusals. */
+  get mayReadAhead(): boolean {
+    return this.readAheadBytes < this.totals.sessionMemoryBytes.limit / 4 / this.#node.nodes
   }
 
   get held(): number {

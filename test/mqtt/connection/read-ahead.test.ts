@@ -25,7 +25,7 @@ test.each([
   if (earlier !== '') reader.push(bytes(earlier))
   reader.next()
   reader.push(bytes(chunk))
-  const ahead = new ReadAhead(4, { readAheadBytes: 0 })
+  const ahead = new ReadAhead(4, [])
   ahead.take(reader)
   expect(ahead.pings).toBe(pings)
   expected.push(bytes(rest))
