@@ -21,7 +21,7 @@ export { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
 export { deleteRoute, findRoute, restoreRoute, storedRoutes } from './store/reconcile.ts'
 export { filterStart } from './store/schema.ts'
 export type { RouteChanged, RouteRanges } from './store-client.ts'
-export { sameOptions } from './subscription-options.ts'
+export { packOptions, sameOptions, unpackOptions } from './subscription-options.ts'
 
 export interface DistOptions extends RouteTableOptions {
   /**

@@ -166,3 +166,4 @@ export function createInbox(options: InboxOptions): Inbox & {
     },
   })
 }
+export { owedRetainedOf, servingBoth } from './sessions/owed-retained.ts'

@@ -100,7 +100,7 @@ export class InboxNode {
     this.calls = {
       ...queueCalls({ ...options, random }, qos0, () => this.acceptsQueueUpkeep),
       ...sessionCalls(options, ownership, confirmer),
-      ...subscriptionCalls(ranges, confirmer),
+      ...subscriptionCalls(ranges, confirmer, options),
       ...qos2Calls(ranges, options),
       ...willCalls({ ranges, clock, isOpen, confirm, publisher: () => this.#publisher }),
       ...groupCalls({ ...options, random }),

@@ -158,6 +158,72 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a connect session=600`,
   },
   {
+    kind: 'retained message after a later live one',
+    cause: 'an unfinished SUBSCRIBE loses its place in the queue with its connection',
+    program: `
+      cluster nodes=3
+      b publish topic=t/b qos=1 retain
+      a connect session=600 at=2
+      a subscribe topic=t/a qos=1
+      a subscribe topic=t/b qos=1
+      a leave how=reset
+      b publish topic=t/a qos=1`,
+  },
+  {
+    kind: 'missing retained message',
+    cause: 'after a resume, a message that precedes the unfinished SUBSCRIBE displaces it',
+    program: `
+      b publish topic=t/a qos=1 retain
+      a connect session=600 receiveMaximum=1
+      a subscribe topic=t/a qos=1
+      a sleep ms=200
+      a stop-acks
+      b publish topic=t/a qos=1 count=3
+      a subscribe topic=t/a qos=1
+      a leave how=reset`,
+  },
+  {
+    kind: 'missing retained message',
+    cause: 'a resumed session applies the No Local of a later SUBSCRIBE to an unfinished one',
+    program: `
+      cluster nodes=3 diskMs=40
+      a connect session=600 at=2
+      a publish topic=t/a qos=1 retain
+      a subscribe topic=t/a qos=1 wait=no
+      a subscribe topic=t/a noLocal qos=1
+      a leave how=reset`,
+  },
+  {
+    kind: 'missing retained message',
+    cause: 'a SUBSCRIBE that asks for no retained messages confirms an unfinished one',
+    program: `
+      cluster nodes=3 diskMs=40
+      a connect session=600 at=2
+      a publish topic=t/a qos=1 retain
+      a subscribe topic=t/a qos=1 wait=no
+      a subscribe topic=t/a retainHandling=2 qos=1 id=2
+      a leave how=reset`,
+  },
+  {
+    kind: 'missing retained message',
+    cause: 'the same, and it lowers the QoS to 0',
+    program: `
+      cluster nodes=3 diskMs=40
+      a connect session=600 at=2
+      a publish topic=t/a qos=1 retain
+      a subscribe topic=t/a qos=1 wait=no
+      a subscribe topic=t/a retainHandling=1
+      a leave how=reset`,
+  },
+  {
+    kind: 'missing retained message',
+    cause: 'a SUBSCRIBE with No Local replaces one that waits for its read',
+    program: `
+      a publish topic=t/a,t/b qos=1 retain count=2
+      a subscribe topic=t/b,t/a qos=1 wait=no
+      a subscribe topic=t/a qos=1 noLocal`,
+  },
+  {
     kind: 'missing message under a queue limit',
     cause: 'the same, and the retained message displaces a queued one before it is skipped',
     program: `

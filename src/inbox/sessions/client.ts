@@ -174,11 +174,17 @@ function copyWill({ message, delaySeconds, listener }: Will, sender: string): Wi
   }
 }
 
-export function subscriptionCalls(ranges: InboxRanges, confirmer: SubscriptionConfirmer): SubscriptionCalls {
+export function subscriptionCalls(
+  ranges: InboxRanges,
+  confirmer: SubscriptionConfirmer,
+  gates: OpenGates,
+): SubscriptionCalls {
   return {
     async subscribe(owner, subscriptions) {
       confirmer.flush(owner)
-      return (await proposeAs(ranges, owner, { type: 'subscribe', ...fenceOf(owner), subscriptions })).outcomes
+      const command = { type: 'subscribe' as const, ...fenceOf(owner), subscriptions }
+      downgrade(command, gates)
+      return (await proposeAs(ranges, owner, command)).outcomes
     },
     confirm: (owner, filters, isUrgent) => {
       if (filters.length > 0) confirmer.add(owner, filters)

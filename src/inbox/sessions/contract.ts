@@ -225,6 +225,17 @@ export interface InboxSubscription {
    * `streams`. Without it, a filter that begins with `$stream/` is an ordinary one.
    */
   position?: StreamPosition
+  /** In a request: its Retain Handling, from which the session derives {@link owed}. */
+  retainHandling?: number
+  /** Set for a pending subscription, with the feature gate `publisher-queues`. Read it with `owedRetainedOf`. */
+  owed?: OwedRetained | null
+}
+
+/** A SUBSCRIBE whose retained messages are not all sent. It outlasts a later one that asks for none. */
+export interface OwedRetained {
+  options: SubscriptionOptions
+  /** The last entry of the session's queue that precedes it. */
+  earlierUpTo: number
 }
 
 /** Where a reader continues: the next offset in each partition of the stream with this id. */

@@ -16,6 +16,7 @@ interface Extensions {
   CommandExtension: CommandExtension
   GroupExtension: GroupExtension
   MarkRouted: { numbers?: readonly number[] }
+  SubscriptionExtension: Partial<proto.SubscriptionExtension>
 }
 
 type Type = ReturnType<ReturnType<typeof schemaOf>['lookupType']>

@@ -2,7 +2,7 @@ import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError, ERRORS, errorMessage, isTemporary } from '../../base/errors.ts'
 import { sleep } from '../../base/time/clock.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import { type Feed, type FeedEntry, StorageWindow } from '../../inbox/index.ts'
+import { type Feed, type FeedEntry, StorageWindow, servingBoth } from '../../inbox/index.ts'
 import { type Message, messageBytes, type QoS } from '../../model/message.ts'
 import { QueueFull } from '../../model/refusals.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
@@ -16,6 +16,7 @@ import type { Services } from '../services.ts'
 import type { Outbound } from '../session/outbound.ts'
 import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import { LiveTopics } from './live-topics.ts'
+import { PendingFilters } from './pending-filters.ts'
 import { QueuedRetained } from './queued-retained.ts'
 import { FIRST_PAGE, RetainedScan } from './retained-scan.ts'
 import { type Ordered, type Place, SendOrder, UNQUEUED } from './send-order.ts'
@@ -94,6 +95,7 @@ interface Sent {
   /** The number of the last place before it, and the serial number of the last SUBSCRIBE that had begun. */
   readonly position: number
   readonly serial: number
+  readonly sequence: number
   /** Only with `copy-each`. */
   readonly ids: readonly number[]
 }
@@ -115,6 +117,8 @@ interface Sent {
  */
 export class RetainedStream {
   readonly order: SendOrder
+  /** Empty for a clean session. */
+  readonly pending = new PendingFilters()
   readonly #client: Client
   readonly #target: RetainedTarget
   readonly #filters: SubscribedFilters
@@ -133,11 +137,6 @@ export class RetainedStream {
   #blockedBytes = 0
   readonly #waiting = new QueuedRetained()
   readonly #window = new StorageWindow()
-  /**
-   * The latest SUBSCRIBE of each filter whose stored subscription is marked as pending, and will be confirmed when that
-   * place is finished. Empty for a clean session.
-   */
-  readonly #pendingFilters = new Map<string, Place>()
   /** The filters that an earlier connection left pending. */
   readonly #resumedFilters: string[] = []
   /** The topics for which an earlier connection has queued a retained message that it did not send. */
@@ -166,7 +165,7 @@ export class RetainedStream {
   /** Call this before a filter of a SUBSCRIBE is stored or can match a message. */
   addFilter(place: Place, filter: string): void {
     this.order.addFilter(place, filter)
-    if (this.#client.persistent) this.#pendingFilters.set(filter, place)
+    if (this.#client.persistent) this.pending.add(filter, place)
   }
 
   /** Runs `sendSuback`, which calls {@link add} for each filter that gets retained messages. */
@@ -180,21 +179,23 @@ export class RetainedStream {
   /** Reports that no further filter of a SUBSCRIBE will be added, or that another part of its work is done. */
   finish(place: Place): void {
     if (place.unfinished === 1 && !this.#stopped) {
-      const latest = place.filters.filter(
-        (filter) => this.#pendingFilters.get(filter) === place && this.#pendingFilters.delete(filter),
-      )
-      const sent = latest.filter((filter) => place.served.has(filter))
+      const sent = this.pending.finish(place)
       if (sent.length > 0) this.#filters.confirm!(sent)
     }
     this.order.finish(place)
     this.#idle()
   }
 
-  /** Begins the place of a subscription whose retained messages an earlier connection of the session did not all send. */
-  resume(filter: string): Place {
+  /**
+   * Takes the place of a SUBSCRIBE whose retained messages an earlier connection did not all send. Call it in the order
+   * of `earlierUpTo`.
+   */
+  resume(filter: string, earlierUpTo: number): Place {
     const place = this.order.begin(true)
     this.#resumedFilters.push(filter)
-    this.order.locate(place, 0)
+    place.located = Promise.resolve()
+    this.order.locate(place, earlierUpTo)
+    this.order.acknowledge(place)
     this.addFilter(place, filter)
     return place
   }
@@ -222,7 +223,7 @@ export class RetainedStream {
 
   add(filter: string, options: SubscriptionOptions, place = this.#acknowledging!): void {
     if (this.#stopped) return
-    if (options.qos > 0 && this.#client.persistent) place.served.add(filter)
+    if (options.qos > 0) this.pending.confirmWhenFinished(filter)
     const job = { filter, options, place }
     place.unfinished++
     const unpark = () => {
@@ -245,7 +246,10 @@ export class RetainedStream {
   #start(job: Job): void {
     const replaced = this.#jobs.get(job.filter)
     this.#jobs.set(job.filter, job)
-    if (replaced !== undefined) this.#finishJob(replaced)
+    if (replaced !== undefined) {
+      job.options = servingBoth(replaced.options, job.options)
+      this.#finishJob(replaced)
+    }
     if (!this.#running) void this.#run()
   }
 
@@ -271,12 +275,12 @@ export class RetainedStream {
     })
   }
 
-  #noteLive({ topic, timestamp, subscriptionIds }: Live, position: number): void {
+  #noteLive({ topic, timestamp, sequence, subscriptionIds }: Live, position: number): void {
     const known = this.#live.get(topic) ?? 0
     if (timestamp < known) return
     const earlierIds = timestamp === known ? (this.#sent.get(topic)?.ids ?? []) : []
     const ids = this.#copiesEach ? earlierIds.concat(subscriptionIds) : earlierIds
-    this.#sent.set(topic, { position, serial: this.order.lastSerial, ids })
+    this.#sent.set(topic, { position, serial: this.order.lastSerial, sequence, ids })
     if (timestamp === known) return
     this.#liveUpdates++
     const evicted = this.#live.note(topic, timestamp)
@@ -293,7 +297,7 @@ export class RetainedStream {
       const { place } = arrived.pop()!
       // Their subscriptions stay marked as incomplete, so that the next connection sends the messages again.
       for (const dropped of arrived) {
-        this.#pendingFilters.delete(dropped.filter)
+        this.pending.abandon(dropped.filter)
         this.finish(dropped.place)
       }
       this.#window.consumed(1, this.#services.clock.monotonic())
@@ -305,18 +309,20 @@ export class RetainedStream {
       this.wake()
       return this.finish(place)
     }
-    // A retransmission precedes every SUBSCRIBE.
-    const sequence = dup ? 0 : entry.sequence || UNQUEUED
-    if (sequence > tailAtAttach) this.order.backlogEnded(tailAtAttach)
-    const live = { topic: message.topic, timestamp: message.timestamp, sequence, subscriptionIds }
+    const live = {
+      topic: message.topic,
+      timestamp: message.timestamp,
+      sequence: entry.sequence || UNQUEUED,
+      subscriptionIds,
+    }
     if (standing && !dup && this.#matchesResumedFilter(message.topic)) {
-      // An earlier connection has queued it, and this one reads the filter again. Only its position counts.
-      this.order.position(live)
+      // An earlier connection has queued it, and this one reads the filter again.
       this.#owedTopics.add(message.topic)
       return feed.acknowledge(entry.sequence)
     }
     if (!standing) this.#waiting.otherArrived(message)
-    if (this.passes(live)) send()
+    if (dup) this.#noteLive(live, 0) // A retransmission precedes every SUBSCRIBE.
+    if (dup || this.passes(live)) send()
     else this.hold(live, messageBytes(message), send)
     this.wake()
   }
@@ -388,7 +394,7 @@ export class RetainedStream {
    */
   #failed(filter: string, error: unknown): void {
     this.#report(filter, error)
-    if (!isTemporary(error)) this.#pendingFilters.delete(filter)
+    if (!isTemporary(error)) this.pending.abandon(filter)
     else void this.#client.disconnect(failureReason(error), 'Retained messages are temporarily unavailable')
   }
 
@@ -561,7 +567,7 @@ export class RetainedStream {
       else if (results![0] === 'full') this.#enqueueFailed(write, new QueueFull(inbox))
       // The session's queue is full, so this retained message was not queued. The subscription stays marked as
       // incomplete, so that its retained messages are sent again when the client reconnects.
-      else if (isMissing) this.#pendingFilters.delete(job.filter)
+      else if (isMissing) this.pending.abandon(job.filter)
       if (isMissing) this.finish(job.place)
       this.wake()
       this.#idle()
@@ -602,9 +608,9 @@ export class RetainedStream {
   #isOld({ topic, timestamp }: Message, subscriptionId: number, place: Place): boolean {
     const live = this.#live.get(topic)
     if (live === undefined) return false
-    const { position, serial, ids } = this.#sent.get(topic)!
-    // After a resume, the subscription has matched that message, and so it has matched every newer one too.
-    if (place.isResumed) return true
+    const { position, serial, sequence, ids } = this.#sent.get(topic)!
+    // A resumed subscription has matched that message, and so it has matched every newer one too.
+    if (place.isResumed && sequence > place.earlierUpTo!) return true
     if (live !== timestamp) return live > timestamp && place.number > 0 && position >= place.number
     // The client has this very message, but perhaps only under the identifier of an earlier subscription.
     return serial >= place.serial && (subscriptionId === 0 || !this.#copiesEach || ids.includes(subscriptionId))

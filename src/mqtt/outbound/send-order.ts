@@ -23,7 +23,7 @@ export const UNQUEUED = Number.POSITIVE_INFINITY
 export class Place {
   /** Counts the SUBSCRIBEs in the order in which they began. */
   readonly serial: number
-  /** True for a SUBSCRIBE of an earlier connection. Its position in the queue is not stored, so it is the latest possible. */
+  /** True for a SUBSCRIBE of an earlier connection. */
   readonly isResumed: boolean
   /** Counts the places in the order in which they were taken. It is 0 before that. */
   number = 0
@@ -36,8 +36,6 @@ export class Place {
   unfinished = 1
   isFinished = false
   readonly filters: string[] = []
-  /** Those of them whose stored subscriptions wait for their retained messages. */
-  readonly served = new Set<string>()
 
   constructor(serial: number, isResumed: boolean) {
     this.serial = serial
@@ -116,15 +114,6 @@ export class SendOrder {
     if (place.earlierUpTo !== null) this.#takeUpTo(place.serial, UNQUEUED)
   }
 
-  /** Reports a message that is newer than the connection. It follows every SUBSCRIBE of an earlier one. */
-  backlogEnded(tailAtAttach: number): void {
-    for (const place of this.#pending) {
-      if (!place.isResumed) return
-      place.earlierUpTo = tailAtAttach
-      this.#take(place, UNQUEUED)
-    }
-  }
-
   /** Reports that one of the things that {@link Place.unfinished} counts is done. */
   finish(place: Place): void {
     if (--place.unfinished > 0 || place.isFinished) return
@@ -137,10 +126,7 @@ export class SendOrder {
   /** Returns the number of the last place before a message that has just arrived. */
   position({ topic, sequence }: Ordered): number {
     for (const places of this.#pending.size === 0 ? [] : this.#byFilter.match(topic)) {
-      for (const place of places) {
-        if (place.isResumed) this.#take(place, sequence)
-        else this.#takeUpTo(place.serial, sequence)
-      }
+      for (const place of places) this.#takeUpTo(place.serial, sequence)
     }
     if (sequence === UNQUEUED) return this.#lastNumber
     for (const { earlierUpTo, number } of this.#taken) if (sequence <= earlierUpTo!) return number - 1
@@ -218,7 +204,7 @@ export class SendOrder {
   #takeUpTo(serial: number, sequence: number): void {
     for (const place of this.#pending) {
       if (place.serial > serial) return
-      if (!place.isResumed) this.#take(place, sequence)
+      this.#take(place, sequence)
     }
   }
 

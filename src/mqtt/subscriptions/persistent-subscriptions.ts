@@ -1,6 +1,14 @@
 import { BrokerError, isTemporary } from '../../base/errors.ts'
 import { type SubscriptionOptions, sameOptions } from '../../dist/index.ts'
-import type { Feed, FeedEntry, FeedSink, GroupKey, InboxSubscription, SessionHandle } from '../../inbox/index.ts'
+import {
+  type Feed,
+  type FeedEntry,
+  type FeedSink,
+  type GroupKey,
+  type InboxSubscription,
+  owedRetainedOf,
+  type SessionHandle,
+} from '../../inbox/index.ts'
 import { isShared, parseSharedFilter } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client, ClientCloser } from '../connection/client-info.ts'
@@ -82,7 +90,7 @@ export class PersistentSubscriptions implements Subscriptions {
       entries: (entries) => this.#deliver(this.#feed, entries),
       lost: (reason) => closeForLostSession(this.#client, reason),
     })
-    for (const subscription of subscriptions) this.#resume(subscription)
+    for (const subscription of subscriptions.toSorted(byPlace)) this.#resume(subscription)
   }
 
   get size(): number {
@@ -176,7 +184,7 @@ export class PersistentSubscriptions implements Subscriptions {
    * messages: the subscription is then stored as pending, so that the next connection sends them if this one cannot.
    */
   async #repeat(request: FilterRequest, place: Place | undefined): Promise<FilterOutcome> {
-    const { filter, options } = request
+    const { filter, options, retainHandling } = request
     const { clock, inbox } = this.#services
     const beganMs = clock.monotonic()
     const outcome: FilterOutcome = { request, refusal: 0, fresh: false }
@@ -189,7 +197,8 @@ export class PersistentSubscriptions implements Subscriptions {
       if (entry.state === 'checking') {
         entry.state = outcome.matchesNoRetained ? 'resumed' : 'changed'
         try {
-          if (entry.state === 'changed') await inbox.subscribe(this.#owner, [{ filter, options, pending: true }])
+          if (entry.state === 'changed')
+            await inbox.subscribe(this.#owner, [{ filter, options, pending: true, retainHandling }])
         } catch (error) {
           outcome.refusal = failureReason(error)
         }
@@ -225,7 +234,12 @@ export class PersistentSubscriptions implements Subscriptions {
     const beganMs = clock.monotonic()
     const accepted = filters.filter(({ refusal }) => refusal === 0)
     for (const { filter } of accepted) this.#markChanged(filter)
-    const subscriptions = accepted.map(({ filter, options }) => ({ filter, options, pending: true }))
+    const subscriptions = accepted.map(({ filter, options, retainHandling }) => ({
+      filter,
+      options,
+      pending: true,
+      retainHandling,
+    }))
     try {
       const results = accepted.length === 0 ? [] : await this.#store(subscriptions, claimedBytes)
       const outcomes = new Map(accepted.map((request, i) => [request, results[i]!]))
@@ -290,7 +304,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   /** Restores a stored subscription when the session resumes. */
-  #resume({ filter, options, pending }: InboxSubscription): void {
+  #resume(subscription: InboxSubscription): void {
+    const { filter, options, pending } = subscription
     this.#filters.set(filter, { options, state: pending ? 'changed' : 'resumed' })
     // Open the shared subscription's queue without waiting for the routing table update. The queue reveals which packet
     // ids are still unacknowledged, and the resumed connection cannot allocate new ids until it knows them.
@@ -299,14 +314,15 @@ export class PersistentSubscriptions implements Subscriptions {
       if (isShared(filter)) this.#renewLimitsWhenOpen(filter)
       return
     }
-    const retained = options.qos > 0 && !isShared(filter) ? this.#sender.expectRetained(this) : null
-    const place = retained?.resume(filter)
+    const owed = owedRetainedOf(subscription)
+    const retained = owed && this.#sender.expectRetained(this)
+    const place = retained?.resume(filter, owed!.earlierUpTo)
     this.#track(this.#services.routes.add(this.#owner, filter, options)).then(
       () => {
         this.#openGroup(filter)
-        if (retained === null) this.#services.inbox.confirm(this.#owner, [filter])
+        if (retained === null) this.#confirmRoute(filter, 0)
         else {
-          retained.add(filter, options, place)
+          retained.add(filter, owed!.options, place)
           retained.finish(place!)
         }
       },
@@ -344,7 +360,7 @@ export class PersistentSubscriptions implements Subscriptions {
       if (session.state === 'closed') await this.#assertSessionExists()
       // Record that the subscription's setup is complete, now that it is in the routing table. If retained messages
       // must be sent first, this is recorded after they are sent instead.
-      if (options.qos === 0 || !getsRetained(request, fresh)) this.#services.inbox.confirm(this.#owner, [filter])
+      if (options.qos === 0 || !getsRetained(request, fresh)) this.#confirmRoute(filter, 1)
       this.#openGroup(filter)
       return 0
     } catch (error) {
@@ -356,6 +372,16 @@ export class PersistentSubscriptions implements Subscriptions {
       )
       return failureReason(error)
     }
+  }
+
+  /**
+   * Confirms a subscription that only needed its route, unless another SUBSCRIBE of its filter is unfinished.
+   * @param ownPlaces 1 if the caller's own SUBSCRIBE has a place, and otherwise 0
+   */
+  #confirmRoute(filter: string, ownPlaces: number): void {
+    const pending = this.#sender.retained?.pending
+    if (pending !== undefined && pending.placesOf(filter) > ownPlaces) pending.confirmWhenFinished(filter)
+    else this.#services.inbox.confirm(this.#owner, [filter])
   }
 
   /**
@@ -498,6 +524,10 @@ export class PersistentSubscriptions implements Subscriptions {
       'Cannot restore a subscription of the resumed session; reconnect to retry',
     )
   }
+}
+
+function byPlace(a: InboxSubscription, b: InboxSubscription): number {
+  return (a.owed?.earlierUpTo ?? 0) - (b.owed?.earlierUpTo ?? 0)
 }
 
 /** Closes the connection of a client whose stored session has ended or now belongs to another connection. */

@@ -277,6 +277,8 @@ export class SubscriptionHandler {
   #acknowledge(place: Place, packetId: number, outcomes: readonly FilterOutcome[]): void {
     this.#retained.acknowledge(place, () => this.#client.step({ type: 'subscribed', packetId, outcomes }))
     this.#subscriptions.start?.(outcomes)
+    for (const { request, refusal } of outcomes)
+      if (isTemporaryReason(refusal)) this.#retained.pending.abandon(request.filter)
     this.#retained.finish(place)
   }
 

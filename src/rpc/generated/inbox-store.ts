@@ -34,6 +34,16 @@ export interface MarkRouted {
   numbers: readonly number[]
 }
 
+/** The fields that follow the fixed layout of a pending subscription (feature gate `publisher-queues`). */
+export interface SubscriptionExtension {
+  /** In the command `subscribe`: the Retain Handling of the request. */
+  retainHandling: number | null
+  /** In the record: the packed options of the SUBSCRIBE whose retained messages are not all sent. Absent if there is none. */
+  owedOptions: number | null
+  /** The last entry of the session's queue before that SUBSCRIBE. */
+  earlierUpTo: number | null
+}
+
 /** The fields of a group's record that follow its fixed layout (feature gate `job-rules`). Each partition has its own. */
 export interface GroupExtension {
   /** The group sends every message at QoS 1. */

@@ -173,7 +173,9 @@ class PageReader {
     for (; found && compareBytes(cursor.key, end) < 0; found = cursor.next()) {
       position.filter = textOf(cursor.key, prefix)
       if (!this.#reserve(cursor.key.length)) return false
-      subscriptions.push(decodeSubscription(position.filter, cursor.value))
+      const subscription = decodeSubscription(position.filter, cursor.value)
+      delete subscription.owed // A restore numbers the queue's entries anew.
+      subscriptions.push(subscription)
     }
     position.filter = null
     return true

@@ -1,7 +1,8 @@
 import { asBuffer, BinaryWriter } from '../../../base/bytes/binary.ts'
-import type { SubscriptionOptions } from '../../../dist/index.ts'
+import { packOptions, type SubscriptionOptions, unpackOptions } from '../../../dist/index.ts'
 import type { QoS } from '../../../model/message.ts'
-import type { InboxSubscription, StreamPosition } from '../../contract.ts'
+import type { InboxSubscription, OwedRetained, StreamPosition } from '../../contract.ts'
+import { readExtension, writeExtension } from '../../store/extensions.ts'
 import { listOf, struct, TEXT, VARINT } from '../../store/fields.ts'
 import { RECORD_VERSION } from '../../store/records.ts'
 import { createRecordReader, damaged } from '../../store/wire.ts'
@@ -9,6 +10,8 @@ import { createRecordReader, damaged } from '../../store/wire.ts'
 const SUBSCRIPTION_BYTES = 6
 /** Marks a subscription that ends with a stream position. Used only once the feature gate `streams` is enabled. */
 const HAS_POSITION = 32
+/** Marks a pending subscription that ends with a `SubscriptionExtension` (feature gate `publisher-queues`). */
+const HAS_EXTENSION = 64
 
 export const POSITION = struct<StreamPosition>({ id: TEXT, offsets: listOf(VARINT) })
 
@@ -25,12 +28,27 @@ export function encodeSubscription(options: SubscriptionOptions, pending: boolea
   return Buffer.concat([bytes, writer.view()])
 }
 
+export function encodePending(
+  options: SubscriptionOptions,
+  { retainHandling, owed }: { retainHandling?: number; owed?: OwedRetained | null | undefined },
+): Buffer {
+  const bytes = encodeSubscription(options, true)
+  if (retainHandling === undefined && owed === undefined) return bytes
+  bytes[1]! |= HAS_EXTENSION
+  const writer = new BinaryWriter(24)
+  writeExtension(writer, 'SubscriptionExtension', {
+    ...(retainHandling !== undefined && { retainHandling }),
+    ...(owed && { owedOptions: packOptions(owed.options), earlierUpTo: owed.earlierUpTo }),
+  })
+  return Buffer.concat([bytes, writer.view()])
+}
+
 export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubscription {
   const source = asBuffer(bytes)
   const flags = source[1] ?? 0
-  const hasPosition = (flags & HAS_POSITION) !== 0
+  const isLonger = (flags & (HAS_POSITION | HAS_EXTENSION)) !== 0
   if (
-    (hasPosition ? source.length <= SUBSCRIPTION_BYTES : source.length !== SUBSCRIPTION_BYTES) ||
+    (isLonger ? source.length <= SUBSCRIPTION_BYTES : source.length !== SUBSCRIPTION_BYTES) ||
     source[0] !== RECORD_VERSION
   )
     throw damaged('a stored subscription record has the wrong length or version')
@@ -44,19 +62,25 @@ export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubs
     },
     pending: (flags & 16) !== 0,
   }
-  if (hasPosition) {
-    const reader = createRecordReader(source, SUBSCRIPTION_BYTES)
-    subscription.position = POSITION.read(reader)
-    reader.end()
+  if (!isLonger) return subscription
+  const reader = createRecordReader(source, SUBSCRIPTION_BYTES)
+  if ((flags & HAS_POSITION) !== 0) subscription.position = POSITION.read(reader)
+  else {
+    const { retainHandling, owedOptions, earlierUpTo = 0 } = readExtension(reader, 'SubscriptionExtension')
+    if (retainHandling !== undefined) subscription.retainHandling = retainHandling
+    else subscription.owed = owedOptions === undefined ? null : { options: unpackOptions(owedOptions), earlierUpTo }
   }
+  reader.end()
   return subscription
 }
 
 /** Subscriptions with their filters, as a field of a command. */
 export const SUBSCRIPTIONS = listOf<InboxSubscription>({
-  write(writer, { filter, options, pending, position }) {
+  write(writer, subscription) {
+    const { filter, options, pending, position } = subscription
+    const isPending = pending && position === undefined
     writer.text(filter)
-    writer.bytes(encodeSubscription(options, pending, position))
+    writer.bytes(isPending ? encodePending(options, subscription) : encodeSubscription(options, pending, position))
   },
   read: (reader) => decodeSubscription(reader.text(), reader.bytes()),
 })

@@ -3,7 +3,8 @@ import type { InboxSubscription, StreamPosition, SubscribeOutcome } from '../../
 import type { Fenced, Status } from '../../store/command.ts'
 import { PART_FILTER, partStart, textKey } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
-import { decodeSubscription, encodeSubscription } from './subscription-record.ts'
+import { owedAfter } from '../owed-retained.ts'
+import { decodeSubscription, encodePending, encodeSubscription } from './subscription-record.ts'
 
 export function subscribe(
   txn: InboxTxn,
@@ -13,13 +14,16 @@ export function subscribe(
   const session = txn.owned(inbox, command)
   if (session === null) return 'conflict'
   const prefix = partStart(command.key, session.incarnation, PART_FILTER)
-  const outcomes = command.subscriptions.map(({ filter, options, position }): SubscribeOutcome => {
+  const tail = () => inbox.queue.get()!.tail
+  const outcomes = command.subscriptions.map((request): SubscribeOutcome => {
+    const { filter, options, position } = request
     const key = textKey(prefix, filter)
-    const stored = txn.get(key)
-    const known = stored !== undefined
+    const bytes = txn.get(key)
+    const known = bytes !== undefined
     if (!known && session.filters >= session.filtersMax) return 'quota'
-    const kept = known && position !== undefined ? decodeSubscription(filter, stored).position : undefined
-    txn.put(key, encodeSubscription(options, true, kept ?? position))
+    const stored = known ? decodeSubscription(filter, bytes) : null
+    if (position !== undefined) txn.put(key, encodeSubscription(options, true, stored?.position ?? position))
+    else txn.put(key, encodePending(options, { owed: owedAfter(stored, request, tail) }))
     if (!known) {
       session.filters++
       txn.count.subscriptions++
