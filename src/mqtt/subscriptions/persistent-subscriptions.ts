@@ -68,6 +68,8 @@ export class PersistentSubscriptions implements Subscriptions {
   #changes = 0
   /** Resolves the promise of {@link settled}, which only the closing connection waits for. */
   #onSettled: (() => void) | null = null
+  /** Resolves when the routes that are being added have been committed or have failed. Null if there are none. */
+  #adding: Promise<void> | null = null
   readonly #feed: Feed
   /** False until the session has had a subscription on this connection. Nothing is routed to it before that. */
   #hasSubscribed: boolean
@@ -299,8 +301,28 @@ export class PersistentSubscriptions implements Subscriptions {
       pending: false,
     }))
     for (const filter of gone) this.#filters.delete(filter)
-    await this.#services.routes.remove(this.#owner, this.#owner.incarnation, subscriptions)
+    await Promise.all(subscriptions.map((subscription) => this.#removeRoute(subscription)))
     return known
+  }
+
+  #addRoute(filter: string, options: SubscriptionOptions): Promise<void> {
+    const added = this.#services.routes.add(this.#owner, filter, options)
+    const adding = Promise.allSettled([this.#adding, added]).then(() => {
+      if (this.#adding === adding) this.#adding = null
+    })
+    this.#adding = adding
+    return added
+  }
+
+  /**
+   * Removes a route after the earlier ones have been added. They may be in other ranges, and a message that matches both
+   * the old filter and a new one must meet one of them. A group keeps its messages, so its member leaves immediately.
+   */
+  async #removeRoute(subscription: InboxSubscription): Promise<void> {
+    if (this.#adding !== null && !isShared(subscription.filter)) await this.#adding
+    // A later SUBSCRIBE of the filter has replaced the route.
+    if (this.#filters.has(subscription.filter)) return
+    await this.#services.routes.remove(this.#owner, this.#owner.incarnation, [subscription])
   }
 
   /** Restores a stored subscription when the session resumes. */
@@ -317,7 +339,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const owed = owedRetainedOf(subscription)
     const retained = owed && this.#sender.expectRetained(this)
     const place = retained?.resume(filter, owed!.earlierUpTo)
-    this.#track(this.#services.routes.add(this.#owner, filter, options)).then(
+    this.#track(this.#addRoute(filter, options)).then(
       () => {
         this.#openGroup(filter)
         if (retained === null) this.#confirmRoute(filter, 0)
@@ -356,7 +378,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const { session } = this.#client
     try {
       this.#filters.set(filter, { options, state: 'changed' })
-      await this.#services.routes.add(this.#owner, filter, options)
+      await this.#addRoute(filter, options)
       if (session.state === 'closed') await this.#assertSessionExists()
       // Record that the subscription's setup is complete, now that it is in the routing table. If retained messages
       // must be sent first, this is recorded after they are sent instead.

@@ -7,7 +7,7 @@ export function subscribeOf(packetId: number, ...filters: string[]): Subscribe {
   return { type: 'subscribe', packetId, subscriptions, properties: {} }
 }
 
-/** Keeps each new route of a clean session out of the routing table until the test commits it. */
+/** Keeps each new route out of the routing table until the test commits it. */
 export function holdRoutes(harness: Harness) {
   const held: { filter: string; finish(error?: Error): void }[] = []
   const changeWith = harness.dist.changeWith.bind(harness.dist)

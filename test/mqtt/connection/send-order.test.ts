@@ -78,6 +78,30 @@ test('a filter that is removed and added again waits for its second SUBACK', asy
   expect(seen()).toEqual(['unsuback', 'suback', 'suback', '1'])
 })
 
+test("a persistent session's old route stays until its earlier SUBSCRIBE has a route", async () => {
+  const { harness, routes, publish } = await start()
+  const client = await harness.connect({ cleanStart: false, properties: { sessionExpiryInterval: 600 } })
+  client.send(subscribeOf(1, 'a'))
+  await harness.settle(50)
+  await routes.commitAll()
+  client.send(subscribeOf(2, '+'), UNSUBSCRIBE)
+  await harness.settle(50)
+  await publish('a', 'between', { qos: 1 })
+  await routes.commitAll()
+  expect(client.payloads()).toEqual(['between'])
+  expect(harness.dist.stats().routes).toBe(1)
+})
+
+test('a removal that waits for an earlier route does not undo a later SUBSCRIBE', async () => {
+  const { harness, routes, publish } = await start()
+  const client = await harness.connect({ cleanStart: false, properties: { sessionExpiryInterval: 600 } })
+  client.send(subscribeOf(1, 'a'), UNSUBSCRIBE, subscribeOf(2, 'a'))
+  await harness.settle(50)
+  await routes.commitAll()
+  await publish('a', 'after', { qos: 1 })
+  expect(client.payloads()).toEqual(['after'])
+})
+
 test('a slow route delays no other subscription, until a message matches the new one', async () => {
   const { client, routes, publish, seen } = await start()
   client.send(subscribeOf(1, 'old'))
