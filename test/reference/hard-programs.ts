@@ -235,6 +235,21 @@ export const HARD_PROGRAMS: HardProgram[] = [
       b publish topic=t/old qos=1 retain count=4`,
   },
   {
+    kind: 'missing message under a queue limit',
+    cause: 'the checker overlooks the messages that are in flight on a later connection',
+    program: `
+      tenant queueMessagesMax=4
+      a connect session=600
+      a subscribe topic=t/a qos=1
+      a leave
+      a sleep ms=1500
+      b publish topic=t/a qos=1 count=4
+      a connect session=600 receiveMaximum=2 wait=no
+      a stop-acks
+      a sleep ms=200
+      b publish topic=t/a qos=1`,
+  },
+  {
     kind: 'retained message again as a live one',
     cause: 'a retransmission at QoS 2 is routed again, and reaches a new subscriber that got it as retained',
     program: `

@@ -82,11 +82,14 @@ export function mayBeDropped(
   if (qos === 0 || queueDropPolicy === 'refuse' || queueMessagesMax === Infinity) return false
   if (queueDropPolicy === 'newest') return perhapsQueued(run, subscriber, event).length >= queueMessagesMax
   // The oldest message is dropped only if the queue is full of later ones, and of earlier ones that were in flight.
+  const others = perhapsQueued(run, subscriber, { ...event, doneMs: Infinity }).filter((each) => each !== event)
+  // What counts is the time of the drop, which is when one of the later messages takes effect.
+  const later = others.filter((each) => !precedes(each, event))
+  const droppedByMs = Math.max(event.doneMs, ...later.map(({ doneMs }) => doneMs))
   const wasInFlight = (message: Published) =>
     subscriber.connections.some(
-      (each) => each.sentMs < event.doneMs && endingMs(run.history, each) > message.sentMs - patienceOf(run.history),
+      (each) => each.sentMs < droppedByMs && endingMs(run.history, each) > message.sentMs - patienceOf(run.history),
     )
-  const others = perhapsQueued(run, subscriber, { ...event, doneMs: Infinity }).filter((each) => each !== event)
   return others.filter((each) => !precedes(each, event) || wasInFlight(each)).length >= queueMessagesMax
 }
 
