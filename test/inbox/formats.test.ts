@@ -36,7 +36,11 @@ import {
 import type { InsertCommand } from '../../src/inbox/queue/store/types.ts'
 import { decodeNumbers, encodeNumbers, type PublishNumbers } from '../../src/inbox/sessions/store/numbers-record.ts'
 import { decodeSession, encodeSession, type Session } from '../../src/inbox/sessions/store/session-record.ts'
-import { decodeSubscription, encodeSubscription } from '../../src/inbox/sessions/store/subscription-record.ts'
+import {
+  decodeSubscription,
+  encodePending,
+  encodeSubscription,
+} from '../../src/inbox/sessions/store/subscription-record.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import { open } from '../../src/inbox/store/records.ts'
 import * as schema from '../../src/inbox/store/schema.ts'
@@ -546,6 +550,18 @@ frozen(
   {
     subscription: [{ filter: 'a/+', options, pending: true }, '011e00000005'],
     'with a position': [{ filter: 'a/+', options, pending: false, position }, '012e00000005 027331 02 00 ac02'],
+  },
+)
+frozen<ReturnType<typeof decodeSubscription>>(
+  'a pending subscription with its extension',
+  { encode: (value) => encodePending(value.options, value), decode: (value) => decodeSubscription('a/+', value) },
+  {
+    'in a command': [{ filter: 'a/+', options, pending: true, retainHandling: 0 }, '015e00000005 02 0800'],
+    'that owes nothing': [{ filter: 'a/+', options, pending: true, owed: null }, '015e00000005 00'],
+    'that owes retained messages': [
+      { filter: 'a/+', options, pending: true, owed: { options, earlierUpTo: 300 } },
+      '015e00000005 05 105e 18ac02',
+    ],
   },
 )
 const groupMember = {

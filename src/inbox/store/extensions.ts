@@ -16,7 +16,7 @@ interface Extensions {
   CommandExtension: CommandExtension
   GroupExtension: GroupExtension
   MarkRouted: { numbers?: readonly number[] }
-  SubscriptionExtension: Partial<proto.SubscriptionExtension>
+  SubscriptionExtension: Partial<Record<keyof proto.SubscriptionExtension, number>>
 }
 
 type Type = ReturnType<ReturnType<typeof schemaOf>['lookupType']>
