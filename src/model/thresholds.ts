@@ -133,8 +133,8 @@ const DEFAULTS = {
   // Retained messages
 
   /**
-   * Maximum time that a live message waits behind a SUBSCRIBE, for its SUBACK and its retained messages. The wait also
-   * ends at a limit in bytes, which counts as crossing this one.
+   * Maximum time that a live message waits behind a SUBSCRIBE, for its SUBACK and its retained messages. Each of those
+   * that is sent adds 1 ms, up to 5 s in total. The wait also ends at a limit in bytes, which counts as crossing this one.
    */
   retainedHoldMsMax: 750,
   /**

@@ -91,7 +91,7 @@ export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>>
     'retained message after a later live one',
     'live message again as a retained one',
   ],
-  // "That wait ends after 750 ms."
+  // "That wait ends after 750 ms, plus 1 ms for each retained message that is sent meanwhile, and after 5 s at most."
   retainedHoldMsMax: ['missing retained message', 'retained message after a later live one'],
 }
 

@@ -300,7 +300,7 @@ export class RetainedStream {
         this.pending.abandon(dropped.filter)
         this.finish(dropped.place)
       }
-      this.#window.consumed(1, this.#services.clock.monotonic())
+      this.#countSent()
       const deliver = () => {
         if (this.#isOld(message, subscriptionIds[0] ?? 0, place)) feed.acknowledge(entry.sequence)
         else send()
@@ -540,8 +540,13 @@ export class RetainedStream {
     }
     if (output.waitingBytes > outputBytesMax / 4) return false
     const isSent = outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set
-    if (isSent) this.#window.consumed(1, this.#services.clock.monotonic())
+    if (isSent) this.#countSent()
     return isSent
+  }
+
+  #countSent(): void {
+    this.order.retainedSent++
+    this.#window.consumed(1, this.#services.clock.monotonic())
   }
 
   /** Sends a retained message between held ones, which do not wait for it. */

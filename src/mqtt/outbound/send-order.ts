@@ -12,7 +12,9 @@ import type { Clock } from '../../base/time/clock.ts'
 import { FilterIndex } from '../../model/filter-index.ts'
 import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 
+/** A held message waits for this long, plus 1 ms for each retained message that is sent meanwhile, up to the total. */
 export const HOLD_MS_MAX = THRESHOLD_DEFAULTS.retainedHoldMsMax
+export const HOLD_TOTAL_MS_MAX = 5_000
 
 /** Estimated memory of a held message, besides its content. */
 const OVERHEAD_BYTES = 200
@@ -55,6 +57,8 @@ interface Held extends Ordered {
   readonly follows: number
   readonly bytes: number
   readonly sinceMs: number
+  /** {@link SendOrder.retainedSent} at that time. */
+  readonly sentBefore: number
   /** Sends the message, and then whatever must directly follow it. */
   readonly actions: (() => void)[]
 }
@@ -64,6 +68,8 @@ export class SendOrder {
   /** The number of held entries of the session's queue. */
   entries = 0
   lastSerial = 0
+  /** Counts the retained messages that have been sent. */
+  retainedSent = 0
   readonly #clock: Pick<Clock, 'after' | 'monotonic'>
   readonly #bytesMax: number
   #lastNumber = 0
@@ -140,7 +146,8 @@ export class SendOrder {
 
   hold({ topic, timestamp, sequence }: Ordered, follows: number, contentBytes: number, send: () => void): void {
     const bytes = contentBytes + OVERHEAD_BYTES
-    const held = { topic, timestamp, sequence, follows, bytes, sinceMs: this.#clock.monotonic(), actions: [send] }
+    const sinceMs = this.#clock.monotonic()
+    const held = { topic, timestamp, sequence, follows, bytes, sinceMs, sentBefore: this.retainedSent, actions: [send] }
     this.#held.splice(this.#held.findLastIndex((each) => each.follows <= follows) + 1, 0, held)
     const onTopic = this.#byTopic.get(topic)
     if (onTopic === undefined) this.#byTopic.set(topic, [held])
@@ -228,9 +235,17 @@ export class SendOrder {
 
   #startTimer(): void {
     if (this.#cancelTimer !== null || this.#held.length === 0) return
-    const first = this.#held[0]!
-    const leftMs = first.sinceMs + thresholds.retainedHoldMsMax - this.#clock.monotonic()
-    this.#cancelTimer = this.#clock.after(Math.max(0, leftMs), () => this.#giveUp())
+    this.#cancelTimer = this.#clock.after(Math.max(0, this.#leftMs), () => {
+      this.#cancelTimer = null
+      if (this.#leftMs > 0) this.#startTimer()
+      else this.#giveUp()
+    })
+  }
+
+  get #leftMs(): number {
+    const { sinceMs, sentBefore } = this.#held[0]!
+    const waitMs = Math.min(HOLD_TOTAL_MS_MAX, thresholds.retainedHoldMsMax + this.retainedSent - sentBefore)
+    return Math.ceil(sinceMs + waitMs - this.#clock.monotonic())
   }
 
   /** The retained messages of the places that are given up still follow, unless a newer message has displaced them. */

@@ -1,9 +1,10 @@
 /** The place of a SUBSCRIBE in its connection's output, and the bounds on the wait behind it. */
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
+import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
 import { thresholds } from '../../../src/model/thresholds.ts'
 import type { Unsubscribe } from '../../../src/mqtt/codec/index.ts'
-import { HOLD_MS_MAX } from '../../../src/mqtt/outbound/send-order.ts'
+import { HOLD_MS_MAX, HOLD_TOTAL_MS_MAX, SendOrder, UNQUEUED } from '../../../src/mqtt/outbound/send-order.ts'
 import { Harness, type HarnessOptions } from './harness.ts'
 import { holdRoutes, subscribeOf } from './held-routes.ts'
 
@@ -78,28 +79,32 @@ test('a filter that is removed and added again waits for its second SUBACK', asy
   expect(seen()).toEqual(['unsuback', 'suback', 'suback', '1'])
 })
 
+async function routedFilters(harness: Harness): Promise<string[]> {
+  const listed = harness.dist.routes(DEFAULT_TENANT, { limit: 10 })
+  await harness.settle(50)
+  return (await listed).routes.map(({ filter }) => filter)
+}
+
 test("a persistent session's old route stays until its earlier SUBSCRIBE has a route", async () => {
-  const { harness, routes, publish } = await start()
+  const { harness, routes } = await start()
   const client = await harness.connect({ cleanStart: false, properties: { sessionExpiryInterval: 600 } })
   client.send(subscribeOf(1, 'a'))
   await harness.settle(50)
   await routes.commitAll()
   client.send(subscribeOf(2, '+'), UNSUBSCRIBE)
   await harness.settle(50)
-  await publish('a', 'between', { qos: 1 })
+  expect(await routedFilters(harness)).toEqual(['a'])
   await routes.commitAll()
-  expect(client.payloads()).toEqual(['between'])
-  expect(harness.dist.stats().routes).toBe(1)
+  expect(await routedFilters(harness)).toEqual(['+'])
 })
 
 test('a removal that waits for an earlier route does not undo a later SUBSCRIBE', async () => {
-  const { harness, routes, publish } = await start()
+  const { harness, routes } = await start()
   const client = await harness.connect({ cleanStart: false, properties: { sessionExpiryInterval: 600 } })
   client.send(subscribeOf(1, 'a'), UNSUBSCRIBE, subscribeOf(2, 'a'))
   await harness.settle(50)
   await routes.commitAll()
-  await publish('a', 'after', { qos: 1 })
-  expect(client.payloads()).toEqual(['after'])
+  expect(await routedFilters(harness)).toEqual(['a'])
 })
 
 test('a slow route delays no other subscription, until a message matches the new one', async () => {
@@ -220,6 +225,24 @@ test.each([
   await harness.run(ms)
   await read()
   expect(client.payloads()).toEqual(expected)
+})
+
+test.each([
+  [2_000, HOLD_MS_MAX + 2_000],
+  [1_000_000, HOLD_TOTAL_MS_MAX],
+])('%i retained messages that are sent meanwhile extend the wait to %i ms', async (count, ms) => {
+  const { harness } = await start()
+  const order = new SendOrder(harness.clock, 1_000)
+  const place = order.begin(false)
+  order.locate(place, 0)
+  order.acknowledge(place)
+  let isSent = false
+  order.hold({ topic: 'a', timestamp: 1, sequence: UNQUEUED }, place.number, 0, () => (isSent = true))
+  order.retainedSent += count
+  await harness.run(ms - 1)
+  expect(isSent).toBe(false)
+  await harness.run(1)
+  expect(isSent).toBe(true)
 })
 
 test('below the limit in bytes, the retained message still comes first', async () => {
