@@ -12,7 +12,9 @@ import type { Clock } from '../../base/time/clock.ts'
 import { FilterIndex } from '../../model/filter-index.ts'
 import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 
+/** A held message waits for this long, plus 1 ms for each retained message that is sent meanwhile, up to the total. */
 export const HOLD_MS_MAX = THRESHOLD_DEFAULTS.retainedHoldMsMax
+export const HOLD_TOTAL_MS_MAX = 5_000
 
 /** Estimated memory of a held message, besides its content. */
 const OVERHEAD_BYTES = 200
@@ -23,7 +25,7 @@ export const UNQUEUED = Number.POSITIVE_INFINITY
 export class Place {
   /** Counts the SUBSCRIBEs in the order in which they began. */
   readonly serial: number
-  /** True for a SUBSCRIBE of an earlier connection. Its position in the queue is not stored, so it is the latest possible. */
+  /** True for a SUBSCRIBE of an earlier connection. */
   readonly isResumed: boolean
   /** Counts the places in the order in which they were taken. It is 0 before that. */
   number = 0
@@ -36,8 +38,6 @@ export class Place {
   unfinished = 1
   isFinished = false
   readonly filters: string[] = []
-  /** Those of them whose stored subscriptions wait for their retained messages. */
-  readonly served = new Set<string>()
 
   constructor(serial: number, isResumed: boolean) {
     this.serial = serial
@@ -57,6 +57,8 @@ interface Held extends Ordered {
   readonly follows: number
   readonly bytes: number
   readonly sinceMs: number
+  /** {@link SendOrder.retainedSent} at that time. */
+  readonly sentBefore: number
   /** Sends the message, and then whatever must directly follow it. */
   readonly actions: (() => void)[]
 }
@@ -66,6 +68,8 @@ export class SendOrder {
   /** The number of held entries of the session's queue. */
   entries = 0
   lastSerial = 0
+  /** Counts the retained messages that have been sent. */
+  retainedSent = 0
   readonly #clock: Pick<Clock, 'after' | 'monotonic'>
   readonly #bytesMax: number
   #lastNumber = 0
@@ -116,15 +120,6 @@ export class SendOrder {
     if (place.earlierUpTo !== null) this.#takeUpTo(place.serial, UNQUEUED)
   }
 
-  /** Reports a message that is newer than the connection. It follows every SUBSCRIBE of an earlier one. */
-  backlogEnded(tailAtAttach: number): void {
-    for (const place of this.#pending) {
-      if (!place.isResumed) return
-      place.earlierUpTo = tailAtAttach
-      this.#take(place, UNQUEUED)
-    }
-  }
-
   /** Reports that one of the things that {@link Place.unfinished} counts is done. */
   finish(place: Place): void {
     if (--place.unfinished > 0 || place.isFinished) return
@@ -137,10 +132,7 @@ export class SendOrder {
   /** Returns the number of the last place before a message that has just arrived. */
   position({ topic, sequence }: Ordered): number {
     for (const places of this.#pending.size === 0 ? [] : this.#byFilter.match(topic)) {
-      for (const place of places) {
-        if (place.isResumed) this.#take(place, sequence)
-        else this.#takeUpTo(place.serial, sequence)
-      }
+      for (const place of places) this.#takeUpTo(place.serial, sequence)
     }
     if (sequence === UNQUEUED) return this.#lastNumber
     for (const { earlierUpTo, number } of this.#taken) if (sequence <= earlierUpTo!) return number - 1
@@ -154,7 +146,8 @@ export class SendOrder {
 
   hold({ topic, timestamp, sequence }: Ordered, follows: number, contentBytes: number, send: () => void): void {
     const bytes = contentBytes + OVERHEAD_BYTES
-    const held = { topic, timestamp, sequence, follows, bytes, sinceMs: this.#clock.monotonic(), actions: [send] }
+    const sinceMs = this.#clock.monotonic()
+    const held = { topic, timestamp, sequence, follows, bytes, sinceMs, sentBefore: this.retainedSent, actions: [send] }
     this.#held.splice(this.#held.findLastIndex((each) => each.follows <= follows) + 1, 0, held)
     const onTopic = this.#byTopic.get(topic)
     if (onTopic === undefined) this.#byTopic.set(topic, [held])
@@ -218,7 +211,7 @@ export class SendOrder {
   #takeUpTo(serial: number, sequence: number): void {
     for (const place of this.#pending) {
       if (place.serial > serial) return
-      if (!place.isResumed) this.#take(place, sequence)
+      this.#take(place, sequence)
     }
   }
 
@@ -242,9 +235,17 @@ export class SendOrder {
 
   #startTimer(): void {
     if (this.#cancelTimer !== null || this.#held.length === 0) return
-    const first = this.#held[0]!
-    const leftMs = first.sinceMs + thresholds.retainedHoldMsMax - this.#clock.monotonic()
-    this.#cancelTimer = this.#clock.after(Math.max(0, leftMs), () => this.#giveUp())
+    this.#cancelTimer = this.#clock.after(Math.max(0, this.#leftMs), () => {
+      this.#cancelTimer = null
+      if (this.#leftMs > 0) this.#startTimer()
+      else this.#giveUp()
+    })
+  }
+
+  get #leftMs(): number {
+    const { sinceMs, sentBefore } = this.#held[0]!
+    const waitMs = Math.min(HOLD_TOTAL_MS_MAX, thresholds.retainedHoldMsMax + this.retainedSent - sentBefore)
+    return Math.ceil(sinceMs + waitMs - this.#clock.monotonic())
   }
 
   /** The retained messages of the places that are given up still follow, unless a newer message has displaced them. */
