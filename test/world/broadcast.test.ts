@@ -105,7 +105,7 @@ describe('on a healthy cluster', () => {
     publishQos0(backEnd, ALL, 'e')
     await resolve(acknowledged)
     await it.world.run(3_000)
-    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 32, 7, 4])
+    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 32, 7, 3, 1])
     expect(last.got).toEqual([...burst, 'a', 'b', 'c', 'd', 'e'])
     fleet.devices.pop()
     await fleet.expectAll(...burst, 'b', 'c', 'd', 'e')
@@ -236,11 +236,12 @@ describe('on a healthy cluster', () => {
   test('each message of a broadcast reserves its storage', async () => {
     const fleet = await fleetOn(it, { settings: { persistentSessionBytesMax: DEVICES * 2_500 } })
     const backEnd = await fleet.client(first, 'back-end')
-    // The first has left the queues when the others begin together.
-    const payloads = ['a', 'b', 'c', 'd'].map((letter) => letter.repeat(1_000))
+    for (const device of fleet.devices) device.acknowledges = false
+    // The first is stored when the others begin together.
+    const payloads = ['a', 'b', 'c'].map((letter) => letter.repeat(1_000))
     const acks = await resolve(Promise.all(payloads.map((payload) => backEnd.publish(ALL, payload))))
-    expect(acks.map(({ code }) => code)).toEqual([0, 0, 0, 0x97])
-    await fleet.expectAll(...payloads.slice(0, 3))
+    expect(acks.map(({ code }) => code)).toEqual([0, 0, 0x97])
+    await fleet.expectAll(...payloads.slice(0, 2))
   })
 
   test('waiting broadcasts respect a queue that refuses', async () => {

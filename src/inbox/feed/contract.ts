@@ -104,8 +104,10 @@ export interface FeedOptions {
   keepAliveSeconds?: number
   /** Whether every entry that was pushed has left this node. Their bytes then cannot block a silent client's feed. */
   isDrained?: () => boolean
-  /** How many pushed entries of a session wait behind a SUBSCRIBE. They take no place in the client's window. */
+  /** How many pushed entries of a session wait behind a SUBSCRIBE. */
   heldEntries?: () => number
+  /** Whether they wait for retained messages, which may follow them in the queue. The feed then reads past its window. */
+  awaitsRetained?: () => boolean
   /** Since when the node has not been reading the client's acknowledgements, or null if it is reading them. */
   pausedSinceMs?: () => number | null
   /** Called when a session's delivery cannot continue, because the client has omitted the acknowledgement of this id. */

@@ -117,6 +117,8 @@ interface Sent {
  */
 export class RetainedStream {
   readonly order: SendOrder
+  /** True once a read has returned a retained message. */
+  hasFound = false
   /** Empty for a clean session. */
   readonly pending = new PendingFilters()
   readonly #client: Client
@@ -411,6 +413,7 @@ export class RetainedStream {
       try {
         const beganMs = clock.monotonic()
         const page = await retain.match(tenant, job.filter, request)
+        this.hasFound ||= page.messages.length > 0
         await this.#live.keepDuring(page.messages, this.#earlierMessages(page.messages, job))
         this.#target.catchUp()
         this.#window.committed(clock.monotonic() - beganMs)

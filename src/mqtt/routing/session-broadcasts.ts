@@ -63,6 +63,8 @@ export class SessionBroadcasts {
     const { unlisted } = dist.match(broadcast.tenant, topic)
     // A queue that is nearly full has its space checked for each message, by the outcome of the one before.
     if (unlisted === null || (qos > 0 && inbox.fullQueues.watches(broadcast.tenant))) return false
+    // QoS 0 bypasses a session's queue, and would overtake a write that has not committed.
+    if (qos === 0 && broadcast.messages.at(-1)!.message.needsLease) return false
     if (reaches('walkMessagesMax', broadcast.messages.length)) return false
     return broadcast.copies === 0 || !exceeds('walkCopiesMax', broadcast.copies + unlisted.subscriptions)
   }

@@ -36,6 +36,10 @@ export class ClientFeedOptions implements FeedOptions {
     return this.#sender.retained?.order.entries ?? 0
   }
 
+  awaitsRetained(): boolean {
+    return this.#sender.retained?.hasFound === true
+  }
+
   pausedSinceMs(): number | null {
     return this.#sender.pausedSinceMs
   }

@@ -35,10 +35,12 @@ export class SentEntries {
     this.trims.assertInvariants()
   }
 
-  hasCredit(): boolean {
+  /** @param ignoresHeld true if the entries that wait behind a SUBSCRIBE take no place in the window */
+  hasCredit(ignoresHeld?: boolean): boolean {
     const { inFlight, limit } = this.consumer
     const { size } = inFlight
-    return (size < limit || size - (this.#options.heldEntries?.() ?? 0) < limit) && (size === 0 || this.freeBytes > 0)
+    const held = size >= limit && (ignoresHeld ?? this.#options.awaitsRetained?.()) ? this.#options.heldEntries?.() : 0
+    return size - (held ?? 0) < limit && (size === 0 || this.freeBytes > 0)
   }
 
   add(sequence: number, bytes: number, nowMs: number): void {

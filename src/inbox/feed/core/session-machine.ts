@@ -315,7 +315,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     if (this.#state !== 'open') return -1
     // If the client's window, stated or estimated, blocks the stored messages, QoS 0 messages may overtake them, unless
     // some of those have QoS 0.
-    const keepsOrder = this.#isIdle || this.#queuesQos0 || this.#sent.hasCredit()
+    const keepsOrder = this.#isIdle || this.#queuesQos0 || this.#sent.hasCredit(true)
     return keepsOrder ? this.#cursor.next - 1 : Number.POSITIVE_INFINITY
   }
 
