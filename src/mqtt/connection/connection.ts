@@ -339,6 +339,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#orderPauses = 0
     this.output.close()
     if (this.#ahead === null) this.dropInput()
+    // The requests of a closed session may never end. The rest of its input is bounded, and still meets the tenant's limit.
+    if (this.backpressure?.has('client-writes')) this.release('client-writes')
     this.#parseRest()
     return this.takesPublishes ? new Promise((resolve) => (this.#onFinished = resolve)) : null
   }
@@ -523,6 +525,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   requestBegan(size: number): void {
     this.#pendingRequests += size
     if (this.#pendingRequests < thresholds.clientRequestsMax || this.backpressure?.has('client-writes')) return
+    if (!this.#open) return
     crossed('clientRequestsMax')
     this.hold('client-writes')
   }
