@@ -97,10 +97,11 @@ test('a tenant over its limits gets 0x97 with the name of the limit', async () =
 
 test('a delayed publish that fails before it reaches the store also gets a reason', async () => {
   const client = await h.connect(KEPT)
-  const lease = vi
-    .spyOn(Router.prototype, 'awaitMatchLease')
-    .mockImplementation((_tenant, _message, done) => done(new BrokerError('NO_QUORUM', 'No lease')))
-  onTestFinished(() => lease.mockRestore())
+  const pass = vi.spyOn(Router.prototype, 'pass').mockImplementation((...[, , , , done]) => {
+    done(new BrokerError('NO_QUORUM', 'No lease'), 0)
+    return null
+  })
+  onTestFinished(() => pass.mockRestore())
   client.sendPublish({ topic: '$delayed/600/t', qos: 2, packetId: 1 })
   await client.expect('pubrec', { properties: { reasonString: 'No lease' } })
 })

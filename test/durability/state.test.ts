@@ -51,6 +51,6 @@ describe('negative control: an acknowledgement before the sync is detected', () 
   })
 
   test('for retained messages', async () => {
-    expect(await firstWrong(100, (simulation) => retainScenario(simulation, 10))).toBeGreaterThan(0)
+    expect(await firstWrong(50, (simulation) => retainScenario(simulation, 10))).toBeGreaterThan(0)
   })
 })

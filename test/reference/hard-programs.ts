@@ -502,4 +502,15 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a publish topic=t/b,t/a qos=1 count=20 wait=no
       a subscribe topic=t/#`,
   },
+  {
+    kind: 'no response to a publish',
+    cause: "a closed connection's reads stay paused for a SUBSCRIBE that never ends",
+    program: `
+      cluster clientRequestsMax=1 filtersPerTurn=1 diskMs=40
+      a connect session=600
+      a subscribe topic=t/a,t/b,t/c/d wait=no
+      a publish topic=t/a wait=no
+      a leave how=reset wait=no
+      a publish topic=t/a qos=1`,
+  },
 ]

@@ -133,16 +133,16 @@ describe('at a quota of retained messages', () => {
     expect(await received()).toEqual(ACCEPTED)
   })
 
-  test('if the store cannot be read, the publish and the calls behind it fail temporarily, undelivered', async () => {
+  test('if the store cannot be read, a publish that needs the read fails temporarily, undelivered', async () => {
     const { client, viaApi, received } = await tenantWith({ retainTopicsMax: 2 })
     const device = await client(1, 'device')
     const usage = vi.spyOn(partsOf(1).retain, 'usage').mockRejectedValue(new Error('no quorum'))
     const outcomes = await resolve(Promise.all([viaApi('t/a', '1', true), viaApi('t/a', '2', false)]))
     const { code } = await resolve(device.publish('t/a', '3', RETAIN))
     usage.mockRestore()
-    expect([outcomes, code]).toEqual([['UNAVAILABLE', 'UNAVAILABLE'], 0x83])
+    expect([outcomes, code]).toEqual([['UNAVAILABLE', 'accepted'], 0x83])
     expect((await resolve(device.publish('t/a', '4', RETAIN))).code).toBe(0)
-    expect(await received()).toEqual(['4'])
+    expect(await received()).toEqual(['2', '4'])
   })
 
   test('a publish that is followed by a DISCONNECT is not lost', async () => {

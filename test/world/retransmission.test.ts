@@ -1,5 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
+import { Qos2Inbound } from '../../src/mqtt/inbound/qos2-inbound.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
@@ -73,9 +74,12 @@ test('a refused QoS 2 retransmission frees its packet id for the next message', 
   before.line.stop()
   void before.publish('t', 'first', { qos: 2 })
   await world.runUntil(() => subscriber.got.length === 1, 5_000)
+  // As after a crash, the session does not learn that the publish was routed.
+  const storeRouted = vi.spyOn(Qos2Inbound.prototype, 'storeRouted').mockReturnValue(null)
   before.line.cut()
 
   const after = await connected(it, machine!, { id: 'p', ...PERSISTENT_SESSION })
+  storeRouted.mockRestore()
   const { dist } = machine!.node!.services.parts
   const hasMatchLease = vi.spyOn(dist, 'hasMatchLease').mockReturnValue(false)
   vi.spyOn(dist, 'awaitMatchLease').mockImplementationOnce((_tenant, _bytes, done) => {
