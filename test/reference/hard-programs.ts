@@ -510,7 +510,8 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a connect session=600
       a subscribe topic=t/a,t/b,t/c/d wait=no
       a publish topic=t/a wait=no
-      a leave how=reset wait=no
+      a sleep ms=10
+      a leave wait=no
       a publish topic=t/a qos=1`,
   },
 ]
