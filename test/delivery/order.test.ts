@@ -8,6 +8,7 @@ import {
   PERSISTENT,
   payloadsOf,
   publishAll,
+  readCount,
   readThrough,
   readUntil,
   startCluster,
@@ -183,3 +184,21 @@ test('on three nodes, a subscriber with one SUBSCRIBE for each of two topics get
     },
     { engine: 'auto' },
   ))
+
+test('a ban ends the publishes that a closed connection has left under its rate', () =>
+  using(async (fleet) => {
+    await startCluster(fleet, 1)
+    const node = fleet.nodes[0]!
+    await node.call('PUT', '/tenants/default/settings', { settings: { publishesPerSecondMax: 20 } })
+    const watcher = await subscriber(node, 'watcher', 'data')
+    const first = await connect(node, 'device')
+    first.send(...upTo(20_000).map(() => wire.publish({ topic: 'data', payload: 'old' })), wire.disconnect())
+    await readCount(watcher, 25)
+    const second = await connect(node, 'device')
+    await readCount(watcher, 25)
+    await node.call('PUT', '/tenants/default/bans/client/device', {})
+    await second.expect('disconnect')
+    await node.call('DELETE', '/tenants/default/bans/client/device')
+    await (await connect(node, 'device')).publish('data', 'new', { qos: 1 })
+    expect((await readThrough(watcher, 'new')).length).toBeLessThan(1_000)
+  }))
