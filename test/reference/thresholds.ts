@@ -71,6 +71,8 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   delayedBatchBytesMax: [64, 700],
 }
 
+const LATE_EXPIRY = ['message after its expiry', 'wrong expiry interval']
+
 /** The thresholds beyond which the manual weakens a promise, each with the kinds of difference that it then explains. */
 export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>> = {
   // "An acknowledgement waits up to 500 ms for the subscriber's node to confirm the message."
@@ -93,6 +95,10 @@ export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>>
   ],
   // "That wait ends after 750 ms, plus 1 ms for each retained message that is sent meanwhile, and after 5 s at most."
   retainedHoldMsMax: ['missing retained message', 'retained message after a later live one'],
+  // "The time before the broker handles a packet does not count against its expiry."
+  heldPacketsMax: LATE_EXPIRY,
+  heldBytesMax: LATE_EXPIRY,
+  clientRequestsMax: LATE_EXPIRY,
 }
 
 const NAMES = Object.keys(THRESHOLD_DEFAULTS) as ThresholdName[]
@@ -108,7 +114,7 @@ const LIMIT_WEIGHT = 0.15
 export function drawThresholds(random: () => number): Record<string, number> {
   const share = LOWERED_SHARES[Math.floor(random() * LOWERED_SHARES.length)]!
   const draw = (name: ThresholdName): number => {
-    if (random() >= share * (name in LIMITS ? LIMIT_WEIGHT : 1)) return THRESHOLD_DEFAULTS[name]
+    if (random() >= share * (name in LIMITS && LIMITS[name] !== LATE_EXPIRY ? LIMIT_WEIGHT : 1)) return THRESHOLD_DEFAULTS[name]
     const values = SMALL_VALUES[name]
     return values[Math.floor(random() * values.length)]!
   }

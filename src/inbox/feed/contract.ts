@@ -45,6 +45,8 @@ export interface Feed {
    * calls it if delivery is closed before that.
    */
   whenOpen?(done: () => void): void
+  /** For a session's own queue: whether this entry was delivered, and is not acknowledged yet. */
+  isUnacknowledged?(sequence: number): boolean
   /** For a shared subscription: applies a change of {@link FeedOptions.isListedOrdered} to the group's queue. */
   renew?(): void
   /**

@@ -58,6 +58,10 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
     return this.machine.sent?.trims.committed ?? 0
   }
 
+  isUnacknowledged(sequence: number): boolean {
+    return this.machine.sent?.consumer.inFlight.has(sequence) === true
+  }
+
   get spareUpTo(): number {
     return this.machine.sent?.spareUpTo ?? 0
   }

@@ -236,6 +236,8 @@ export interface OwedRetained {
   options: SubscriptionOptions
   /** The last entry of the session's queue that precedes it. */
   earlierUpTo: number
+  /** In the result of an attach: when the previous connection ended, if that is known. */
+  sentUntilMs?: number
 }
 
 /** Where a reader continues: the next offset in each partition of the stream with this id. */

@@ -6,7 +6,7 @@ import type { InboxSubscription, OwedRetained } from './contract.ts'
 /** A record of an older release has no place in the queue, so its retained messages precede all unsent ones. */
 export function owedRetainedOf({ filter, options, pending, owed }: InboxSubscription): OwedRetained | null {
   if (owed !== undefined) return owed
-  return pending && options.qos > 0 && !isShared(filter) ? { options, earlierUpTo: 0 } : null
+  return pending && options.qos > 0 && !isShared(filter) ? { options, earlierUpTo: 0, sentUntilMs: 0 } : null
 }
 
 /** Returns the options with which one read serves two SUBSCRIBEs of a filter. */

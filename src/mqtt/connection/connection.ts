@@ -121,10 +121,10 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   /** Those among them that keep packets in order, which end with the session. */
   #orderPauses = 0
   /** Number of consecutive periodic checks that found reads paused, up to `thresholds.readAheadAfterChecks`. */
-  #isReplaced = false
   #pausedChecks = 0
   /** True until reading ahead has reached its bound. A rate that begins a new pause for each packet must not end it. */
   #wantsMoreAhead = false
+  #isReplaced = false
   /** True if the client's close was read ahead. It is reported once the input before it has been handled. */
   #closeIsDeferred = false
   #parsing = false
@@ -257,6 +257,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #pingResponses(ahead: ReadAhead): Buffer {
     const responses = Buffer.allocUnsafe(2 * ahead.pings)
     ahead.pings = 0
+    ahead.isAnswered = true
     for (let at = 0; at < responses.length; at = writePingresp(responses, at))
       this.#services.events.report('client.pinged', this.#client.tenant, this.#client.clientId, 0, {})
     return responses
@@ -363,12 +364,14 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   /**
-   * Called on a closed connection whose client has connected again. Unless the client had said DISCONNECT, it has lost this
-   * connection and retransmits what it needs, so the input that is not in the queue yet is dropped.
+   * Called on a closed connection whose client has connected again. That client has lost this connection and retransmits
+   * what it needs, so the input that is not in the queue yet is dropped. It is kept if the client has said DISCONNECT, or
+   * has had a PINGRESP for a ping in it.
    */
   replaced(): void {
     this.#isReplaced = true
-    if (!this.#readsRest && this.#ahead?.hasEnded === false) this.dropInput()
+    const ahead = this.#ahead
+    if (!this.#readsRest && ahead !== null && !ahead.hasEnded && !ahead.isAnswered) this.dropInput()
   }
 
   /** Ignores all input that has not been handled yet. */

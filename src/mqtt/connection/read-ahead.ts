@@ -20,6 +20,8 @@ const NO_PAGE = Buffer.alloc(0)
 export class ReadAhead {
   /** The pings that were taken out, and have no response yet. */
   pings = 0
+  /** True once one of its pings was answered. */
+  isAnswered = false
   /** True once a DISCONNECT or an invalid frame was read. Nothing is taken after that. */
   hasEnded = false
   /** True if that was a DISCONNECT that discards the will. */

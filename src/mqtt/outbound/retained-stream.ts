@@ -1,8 +1,9 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError, ERRORS, errorMessage, isTemporary } from '../../base/errors.ts'
 import { sleep } from '../../base/time/clock.ts'
+import { hlcToMs } from '../../base/time/hlc.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import { type Feed, type FeedEntry, StorageWindow, servingBoth } from '../../inbox/index.ts'
+import { type Feed, type FeedEntry, type OwedRetained, StorageWindow, servingBoth } from '../../inbox/index.ts'
 import { type Message, messageBytes, type QoS } from '../../model/message.ts'
 import { QueueFull } from '../../model/refusals.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
@@ -140,7 +141,9 @@ export class RetainedStream {
   readonly #waiting = new QueuedRetained()
   readonly #window = new StorageWindow()
   /** The filters that an earlier connection left pending. */
-  readonly #resumedFilters: string[] = []
+  readonly #resumed: { filter: string; place: Place }[] = []
+  /** The finished SUBSCRIBEs that stay pending until the client acknowledges their {@link Place.overtaker}. */
+  #unconfirmed: Place[] = []
   /** The topics for which an earlier connection has queued a retained message that it did not send. */
   readonly #owedTopics = new Set<string>()
   /** The SUBSCRIBE whose SUBACK is being sent. */
@@ -180,11 +183,23 @@ export class RetainedStream {
 
   /** Reports that no further filter of a SUBSCRIBE will be added, or that another part of its work is done. */
   finish(place: Place): void {
-    if (place.unfinished === 1 && !this.#stopped) {
-      const sent = this.pending.finish(place)
-      if (sent.length > 0) this.#filters.confirm!(sent)
-    }
+    if (place.unfinished === 1 && !this.#stopped && !this.#confirm(place)) this.#unconfirmed.push(place)
     this.order.finish(place)
+    this.#idle()
+  }
+
+  /** Returns false while the next connection would need the place, to retransmit the queue in the order of this one. */
+  #confirm(place: Place): boolean {
+    if (place.overtaker?.feed.isUnacknowledged?.(place.overtaker.sequence)) return false
+    const sent = this.pending.finish(place)
+    if (sent.length > 0) this.#filters.confirm!(sent)
+    return true
+  }
+
+  /** Called when the client has acknowledged a message. */
+  acknowledged(): void {
+    if (this.#unconfirmed.length === 0 || this.#stopped) return
+    this.#unconfirmed = this.#unconfirmed.filter((place) => !this.#confirm(place))
     this.#idle()
   }
 
@@ -192,9 +207,10 @@ export class RetainedStream {
    * Takes the place of a SUBSCRIBE whose retained messages an earlier connection did not all send. Call it in the order
    * of `earlierUpTo`.
    */
-  resume(filter: string, earlierUpTo: number): Place {
+  resume(filter: string, { earlierUpTo, sentUntilMs = Number.POSITIVE_INFINITY }: OwedRetained): Place {
     const place = this.order.begin(true)
-    this.#resumedFilters.push(filter)
+    this.#resumed.push({ filter, place })
+    place.sentUntilMs = sentUntilMs
     place.located = Promise.resolve()
     this.order.locate(place, earlierUpTo)
     this.order.acknowledge(place)
@@ -303,6 +319,7 @@ export class RetainedStream {
         this.finish(dropped.place)
       }
       this.#countSent()
+      if (this.order.entries > 0) place.overtaker = { feed, sequence: entry.sequence }
       const deliver = () => {
         if (this.#isOld(message, subscriptionIds[0] ?? 0, place)) feed.acknowledge(entry.sequence)
         else send()
@@ -317,21 +334,21 @@ export class RetainedStream {
       sequence: entry.sequence || UNQUEUED,
       subscriptionIds,
     }
-    if (standing && !dup && this.#matchesResumedFilter(message.topic)) {
+    const place = standing && this.#resumed.find(({ filter }) => topicMatches(filter, message.topic))?.place
+    if (place && !dup) {
       // An earlier connection has queued it, and this one reads the filter again.
       this.#owedTopics.add(message.topic)
       return feed.acknowledge(entry.sequence)
     }
     if (!standing) this.#waiting.otherArrived(message)
-    if (dup) this.#noteLive(live, 0) // A retransmission precedes every SUBSCRIBE.
-    if (dup || this.passes(live)) send()
+    if (place) {
+      // It is retransmitted at the place of its SUBSCRIBE, ahead of the held entries that it had overtaken.
+      this.#noteLive(live, 0)
+      if (this.order.entries > 0) place.overtaker = { feed, sequence: entry.sequence }
+      if (!this.order.afterOlder(message, send) && !this.order.afterHeld(place, send)) send()
+    } else if (this.passes(live)) send()
     else this.hold(live, messageBytes(message), send)
     this.wake()
-  }
-
-  #matchesResumedFilter(topic: string): boolean {
-    for (const filter of this.#resumedFilters) if (topicMatches(filter, topic)) return true
-    return false
   }
 
   /** Resumes sending retained messages after the client acknowledged a message or the socket drained. */
@@ -496,7 +513,7 @@ export class RetainedStream {
     if (options.noLocal && message.publisher === this.#client.clientId) return null // No Local [MQTT-3.8.3-3]
     const qos = message.qos < options.qos ? message.qos : options.qos
     // The earlier connection may have sent it, and QoS 0 allows no repeat.
-    if (qos === 0 && place.isResumed && !this.#owedTopics.has(message.topic)) return null
+    if (qos === 0 && hlcToMs(message.timestamp) < place.sentUntilMs && !this.#owedTopics.has(message.topic)) return null
     return { message, qos, ids: options.subscriptionId === 0 ? [] : [options.subscriptionId], job, failures: 0 }
   }
 
@@ -633,7 +650,7 @@ export class RetainedStream {
   }
 
   #idle(): void {
-    if (this.#running || this.#stopped || !this.order.isEmpty) return
+    if (this.#running || this.#stopped || !this.order.isEmpty || this.#unconfirmed.length > 0) return
     if (this.#blocked.length + this.#waiting.length + this.#retrying === 0) this.#target.retainedEnded(this)
   }
 }

@@ -9,6 +9,7 @@
  */
 
 import type { Clock } from '../../base/time/clock.ts'
+import type { Feed } from '../../inbox/index.ts'
 import { FilterIndex } from '../../model/filter-index.ts'
 import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 
@@ -33,6 +34,10 @@ export class Place {
   earlierUpTo: number | null = null
   /** For a persistent session: resolves when `earlierUpTo` is known. Null until the lookup has begun. */
   located: Promise<void> | null = null
+  /** An earlier connection may have sent the retained messages from before this time. */
+  sentUntilMs = 0
+  /** Its last retained message that was sent ahead of earlier entries of the session's queue. */
+  overtaker: { feed: Pick<Feed, 'isUnacknowledged'>; sequence: number } | null = null
   isAcknowledged = false
   /** What the messages behind it wait for: its SUBACK, its reads, and its retained messages that are not sent yet. */
   unfinished = 1
@@ -131,9 +136,10 @@ export class SendOrder {
 
   /** Returns the number of the last place before a message that has just arrived. */
   position({ topic, sequence }: Ordered): number {
-    for (const places of this.#pending.size === 0 ? [] : this.#byFilter.match(topic)) {
-      for (const place of places) this.#takeUpTo(place.serial, sequence)
-    }
+    let last = 0
+    for (const places of this.#pending.size === 0 ? [] : this.#byFilter.match(topic))
+      for (const { serial } of places) last = Math.max(last, serial)
+    if (last > 0) this.#takeUpTo(last, sequence)
     if (sequence === UNQUEUED) return this.#lastNumber
     for (const { earlierUpTo, number } of this.#taken) if (sequence <= earlierUpTo!) return number - 1
     return this.#lastNumber

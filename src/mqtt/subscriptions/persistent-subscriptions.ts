@@ -338,7 +338,7 @@ export class PersistentSubscriptions implements Subscriptions {
     }
     const owed = owedRetainedOf(subscription)
     const retained = owed && this.#sender.expectRetained(this)
-    const place = retained?.resume(filter, owed!.earlierUpTo)
+    const place = retained?.resume(filter, owed!)
     this.#track(this.#addRoute(filter, options)).then(
       () => {
         this.#openGroup(filter)

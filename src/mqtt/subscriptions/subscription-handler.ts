@@ -395,13 +395,17 @@ export class SubscriptionHandler {
     removal
       .then(async (known) => {
         const held = this.#sender.retained?.unsubscribed(allowed)
-        if (held) await held
+        // Only the UNSUBACK waits for held messages, and not the client's later publishes.
+        if (held) {
+          this.#reads.subscribeEnded(ticket, 0)
+          await held
+        }
         let next = 0
         const existed = filters.map((filter) => (denied?.has(filter) ? 'denied' : known[next++]!))
         this.#client.step({ type: 'unsubscribed', packetId, existed })
         const removed = allowed.filter((_, i) => known[i])
         this.#services.clientEvents.unsubscribed(this.#client, removed)
-        this.#reads.subscribeEnded(ticket, 0)
+        if (!held) this.#reads.subscribeEnded(ticket, 0)
       })
       .catch((error: unknown) => this.#client.closeOnError(error))
   }

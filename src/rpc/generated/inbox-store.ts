@@ -42,6 +42,8 @@ export interface SubscriptionExtension {
   owedOptions: number | null
   /** The last entry of the session's queue before that SUBSCRIBE. */
   earlierUpTo: number | null
+  /** In the response to an attach: when the session's previous connection ended. */
+  sentUntilMs: number | null
 }
 
 /** The fields of a group's record that follow its fixed layout (feature gate `job-rules`). Each partition has its own. */

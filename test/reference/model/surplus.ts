@@ -16,7 +16,7 @@ export function explainArrivals(run: Run, subscriber: Subscriber): Delivery[] {
     const delivery = { ...arrival, causes: near.filter(({ copy }) => isCopy(copy, arrival)) }
     const report = (kind: string) => run.report(kind, subscriber.client, describe(arrival))
     if (delivery.causes.length === 0) report(faultOf(run, arrival, near))
-    else if (!haveOwnSlots([...deliveries.filter((each) => isSame(each, arrival)), delivery])) report('duplicate')
+    else if (!haveOwnSlots([...deliveries.filter((each) => isKept(run, each, arrival)), delivery])) report('duplicate')
     else deliveries.push(delivery)
     const faults = delivery.causes.map((cause) => expiryFault(run, arrival, cause))
     if (faults.length > 0 && !faults.includes(null)) report(faults[0]!)
@@ -90,17 +90,30 @@ function mayReturn(run: Run, { qos, connection, causes, acknowledgedMs }: Delive
   return qos === 1 && (endingMs(run.history, connection) < beforeMs || connection.requests.some(isLeaving))
 }
 
+const isOfOneGroup = ({ causes }: Delivery) => causes.every(({ way }) => isShared(way) && way === causes[0]!.way)
+
+/** Whether an earlier delivery is the same message, and has not returned to its group. */
+function isKept(run: Run, earlier: Delivery, arrival: Arrival): boolean {
+  if (!isSame(earlier, arrival)) return false
+  const isLeft = (request: Request) =>
+    request.type === 'unsubscribe' &&
+    request.sentMs < Math.min(earlier.acknowledgedMs, arrival.atMs) &&
+    earlier.causes.some(({ way }) => isShared(way) && request.filters.includes(way))
+  return earlier.qos !== 1 || !earlier.connection.requests.some(isLeft)
+}
+
 /** A group gives a message to one member. */
 export function checkGroupCopies(run: Run, deliveries: Delivery[]): void {
-  const onlyGroup = ({ causes }: Delivery) => causes.every(({ way }) => isShared(way) && way === causes[0]!.way)
-  const copies = deliveries.filter(onlyGroup).sort((a, b) => a.atMs - b.atMs)
+  const copies = deliveries.filter(isOfOneGroup).sort((a, b) => a.atMs - b.atMs)
   for (const copy of copies) {
     const kept = copies.filter(
       (earlier) =>
         earlier.atMs < copy.atMs &&
         isSame(earlier, copy) &&
         earlier.causes[0]!.way === copy.causes[0]!.way &&
-        !mayReturn(run, earlier, copy.atMs),
+        !mayReturn(run, earlier, copy.atMs) &&
+        // A member that does not read gets its copy late.
+        !mayReturn(run, copy, earlier.atMs),
     )
     const published = new Set(run.possible.filter((message) => isSame(message, copy)).map(({ sentMs }) => sentMs))
     if (kept.length >= published.size)

@@ -459,8 +459,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
       if (this.#batch.entries.length >= free + (next.qos === 2 ? this.#receiving : 0)) break
       this.#take(fetched.shift().entry, nowMs, clusterMs)
     }
-    // QoS 0 messages do not wait for a client whose window, stated or estimated, is full.
-    if (fetched.length > 0 && held >= this.#consumer.limit) this.#batch.release(Number.POSITIVE_INFINITY)
+    // QoS 0 messages do not wait for a client whose Receive Maximum is exhausted.
+    if (fetched.length > 0 && held >= this.#options.credit) this.#batch.release(Number.POSITIVE_INFINITY)
     else this.#batch.release()
   }
 

@@ -1,6 +1,7 @@
 import { assert } from '../../../base/assert.ts'
 import type { FeedEntry } from '../../contract.ts'
 import { packetIdOf, RELEASED_VALUE, SEQUENCES_MAX } from '../../queue/store/queue-entry-codec.ts'
+import { STALL_MS } from './client-activity.ts'
 import { Consumer } from './consumer.ts'
 import type { FeedSettings } from './machine.ts'
 import { Trims } from './trims.ts'
@@ -35,12 +36,23 @@ export class SentEntries {
     this.trims.assertInvariants()
   }
 
-  /** @param ignoresHeld true if the entries that wait behind a SUBSCRIBE take no place in the window */
-  hasCredit(ignoresHeld?: boolean): boolean {
+  hasCredit(): boolean {
     const { inFlight, limit } = this.consumer
-    const { size } = inFlight
-    const held = size >= limit && (ignoresHeld ?? this.#options.awaitsRetained?.()) ? this.#options.heldEntries?.() : 0
-    return size - (held ?? 0) < limit && (size === 0 || this.freeBytes > 0)
+    if (inFlight.size > 0 && this.freeBytes <= 0) return false
+    return inFlight.size < limit || (this.#options.awaitsRetained?.() === true && this.#atClient < limit)
+  }
+
+  /** Whether the client's own limits are exhausted, or it has stalled on the window that was estimated for it. */
+  isBlockedByClient(nowMs: number): boolean {
+    const { inFlight, limit, client } = this.consumer
+    if (this.#atClient >= this.#options.credit || (inFlight.size > 0 && this.freeBytes <= 0)) return true
+    const isRead = (this.#options.pausedSinceMs?.() ?? null) === null
+    return this.#atClient >= limit && isRead && client.silenceMs(nowMs) >= STALL_MS
+  }
+
+  /** The entries in flight, without those that wait behind a SUBSCRIBE. */
+  get #atClient(): number {
+    return this.consumer.inFlight.size - (this.#options.heldEntries?.() ?? 0)
   }
 
   add(sequence: number, bytes: number, nowMs: number): void {

@@ -122,7 +122,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     return this.#state !== 'closed' && !(this.#queuesQos0 && this.#cursor.hasUnsent)
   }
 
-  get sent(): Pick<SentEntries, 'trims' | 'spareUpTo'> | null {
+  get sent(): Pick<SentEntries, 'consumer' | 'spareUpTo' | 'trims'> | null {
     return this.#lazySent
   }
 
@@ -310,18 +310,17 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   }
 
   /** A QoS 0 message may be sent if it waits for no later queue entry than this one. */
-  get qos0MayFollow(): number {
+  #qos0MayFollow(nowMs: number): number {
     // Before the feed is open, QoS 0 messages are sent only if they exceed their memory limit.
     if (this.#state !== 'open') return -1
-    // If the client's window, stated or estimated, blocks the stored messages, QoS 0 messages may overtake them, unless
-    // some of those have QoS 0.
-    const keepsOrder = this.#isIdle || this.#queuesQos0 || this.#sent.hasCredit(true)
+    // If the client blocks the stored messages, QoS 0 messages may overtake them, unless some of those have QoS 0.
+    const keepsOrder = this.#isIdle || this.#queuesQos0 || !this.#sent.isBlockedByClient(nowMs)
     return keepsOrder ? this.#cursor.next - 1 : Number.POSITIVE_INFINITY
   }
 
   send(nowMs: number, clusterMs: number): boolean {
     if (this.#state === 'open' && !this.#isIdle) this.#fillBatch(nowMs, clusterMs)
-    if (this.#held !== null) this.#release(this.qos0MayFollow)
+    if (this.#held !== null) this.#release(this.#qos0MayFollow(nowMs))
     if (this.#batch.length === 0) return false
     this.outbox.push({ type: 'deliver', entries: this.#batch })
     this.#batch = []

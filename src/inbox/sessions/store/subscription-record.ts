@@ -39,6 +39,7 @@ export function encodePending(
   writeExtension(writer, 'SubscriptionExtension', {
     ...(retainHandling !== undefined && { retainHandling }),
     ...(owed && { owedOptions: packOptions(owed.options), earlierUpTo: owed.earlierUpTo }),
+    ...(owed?.sentUntilMs !== undefined && { sentUntilMs: owed.sentUntilMs }),
   })
   return Buffer.concat([bytes, writer.view()])
 }
@@ -66,9 +67,10 @@ export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubs
   const reader = createRecordReader(source, SUBSCRIPTION_BYTES)
   if ((flags & HAS_POSITION) !== 0) subscription.position = POSITION.read(reader)
   else {
-    const { retainHandling, owedOptions, earlierUpTo = 0 } = readExtension(reader, 'SubscriptionExtension')
+    const { retainHandling, owedOptions, earlierUpTo = 0, sentUntilMs } = readExtension(reader, 'SubscriptionExtension')
     if (retainHandling !== undefined) subscription.retainHandling = retainHandling
     else subscription.owed = owedOptions === undefined ? null : { options: unpackOptions(owedOptions), earlierUpTo }
+    if (subscription.owed && sentUntilMs !== undefined) subscription.owed.sentUntilMs = sentUntilMs
   }
   reader.end()
   return subscription
