@@ -114,7 +114,8 @@ const LIMIT_WEIGHT = 0.15
 export function drawThresholds(random: () => number): Record<string, number> {
   const share = LOWERED_SHARES[Math.floor(random() * LOWERED_SHARES.length)]!
   const draw = (name: ThresholdName): number => {
-    if (random() >= share * (name in LIMITS && LIMITS[name] !== LATE_EXPIRY ? LIMIT_WEIGHT : 1)) return THRESHOLD_DEFAULTS[name]
+    if (random() >= share * (name in LIMITS && LIMITS[name] !== LATE_EXPIRY ? LIMIT_WEIGHT : 1))
+      return THRESHOLD_DEFAULTS[name]
     const values = SMALL_VALUES[name]
     return values[Math.floor(random() * values.length)]!
   }

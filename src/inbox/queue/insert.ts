@@ -23,11 +23,13 @@ export type DeliverQos0 = (
   later: (error: Error | null, result: InsertResult | null) => void,
 ) => InsertResult | null
 
+export type WriteOptions = MutateOptions & Pick<Insert, 'precedesQos0'>
+
 /**
  * The interface through which QoS 1 and 2 messages are proposed to the Raft range that stores the subscriber's queue.
  */
 export interface InsertLog {
-  mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag?: number): void
+  mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: WriteOptions, tag?: number): void
   /**
    * Called if a message could not be stored in a subscriber's queue, after the publisher has been notified of the
    * failure.
@@ -45,7 +47,8 @@ export interface UpkeptInsert extends Insert {
 /** A target's response, which `insert-feedback.ts` turns into its result. */
 export type InsertResponse = InsertResult | InsertedResponse
 
-const LINGERING: MutateOptions = { mayLinger: true }
+const LINGERING: WriteOptions = { mayLinger: true }
+const PRECEDING: WriteOptions = { precedesQos0: true }
 
 export function insertAll(
   ranges: InsertLog,
@@ -55,7 +58,7 @@ export function insertAll(
   done: InsertDone,
 ): void {
   const { targets, received } = insert
-  const plain = insert.mayLinger ? LINGERING : undefined
+  const plain = insert.mayLinger ? LINGERING : insert.precedesQos0 ? PRECEDING : undefined
   if (targets.length === 1 && targets[0]!.qos > 0) {
     const command = toCommand(tenant, insert, targets[0]!)
     const onResponse = (error: Error | null, response: Response | null) => {

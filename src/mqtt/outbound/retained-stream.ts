@@ -343,6 +343,10 @@ export class RetainedStream {
     if (!standing) this.#waiting.otherArrived(message)
     if (place) {
       // It is retransmitted at the place of its SUBSCRIBE, ahead of the held entries that it had overtaken.
+      const isOvertaken = (this.#live.get(message.topic) ?? 0) > message.timestamp
+      if (isOvertaken && entry.qos === 1) return feed.acknowledge(entry.sequence)
+      // A PUBREL frees the packet id at the client, whether or not it has the message.
+      if (isOvertaken) Object.assign(entry, { message: null, released: true })
       this.#noteLive(live, 0)
       if (this.order.entries > 0) place.overtaker = { feed, sequence: entry.sequence }
       if (!this.order.afterOlder(message, send) && !this.order.afterHeld(place, send)) send()

@@ -130,11 +130,15 @@ export class SessionReceiver implements Receiver {
     const { whenFull } = completion.context
     const { unlisted } = entry
     const watched = unlisted && fullQueues.watched(tenant).flatMap((inbox) => unlisted.find(inbox) ?? [])
+    // Asking a queue hastens its next probe, so a publish that will wait asks all of them.
+    let awaited: QueueFull | null = null
     for (const matched of watched ?? entry.inboxes) {
       const qos = matched.noLocal ? toInsertTarget(matched, publication)?.qos : matched.qos
       const refusal = qos ? fullQueues.refusal({ tenant, inbox: matched.inbox }, whenFull) : null
-      if (refusal !== null) return refusal
+      if (refusal?.wait === null) return refusal
+      awaited ??= refusal
     }
+    if (awaited !== null) return awaited
     for (const { members } of entry.groups) {
       for (const member of members) {
         const refusal = member.kind === 'inbox' ? fullQueues.refusal({ tenant, inbox: member.inbox }, whenFull) : null
@@ -333,7 +337,7 @@ export class SessionReceiver implements Receiver {
     // wait, because those nodes may not be known yet.
     const confirms = completion.waits && !completion.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, completion.expect()) : undefined
-    const { mayLinger } = completion.context
+    const { mayLinger, isBatchPart } = completion.context
     const delivered = message.retain && inboxes.length > 0 && !isSlice ? this.#liveBarrier.begin(tenant) : null
     let watched = isSlice ? this.#parts.inbox.fullQueues.watched(tenant).length : 0
     let refusal: QueueFull | null = null
@@ -355,6 +359,7 @@ export class SessionReceiver implements Receiver {
         allowance,
         refused,
         mayLinger,
+        precedesQos0: isBatchPart,
         isAdmitted: true,
         limits: this.#limits,
         isSlice: isSlice === true,

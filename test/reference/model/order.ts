@@ -2,7 +2,7 @@
 import { type Cause, type Delivery, isMember } from './causes.ts'
 import { comesFirst, type Published, precedes } from './events.ts'
 import type { Arrival } from './history.ts'
-import { mayNotBeRetained } from './limits.ts'
+import { mayBeDropped, mayNotBeRetained } from './limits.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { liveCopy } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
@@ -64,7 +64,10 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause): string |
     if (wasMatched && !precedes(b.change!, a.message)) return null
     if (isOneMessage) return 'live message again as a retained one'
     // The subscriber may get a newer value than that of the moment of its SUBSCRIBE.
-    return precedes(b.message, b.change!) ? 'retained message after a later live one' : null
+    if (!precedes(b.message, b.change!)) return null
+    // A full queue leaves a retained message to the next connection.
+    const isPostponed = mayBeDropped(run, subscriber, b.change!, b.copy.qos)
+    return isPostponed ? null : 'retained message after a later live one'
   }
   if (a.way === b.way && a.way.startsWith('$oshare/') && a.message.publisher === b.message.publisher) {
     const isSteady = (each: Subscriber) =>

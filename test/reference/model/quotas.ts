@@ -19,6 +19,8 @@ export function checkQuotas(run: Run, bySubscriber: Delivery[][]): void {
   const { settings } = run.history
   const accepted = run.messages.filter(({ request, isRefusable }) => request?.result === 'accepted' && isRefusable)
   const queuedBytes = (message: Published) => {
+    // A message that expires while it waits is acknowledged, and stored for no session.
+    if (message.request!.respondedMs - message.sentMs >= 1_000 * message.expirySeconds) return 0
     const stores = (state: State) => state.connection?.sessionSeconds && liveCopy(state, message)?.qos
     return run.subscribers.filter((each) => each.statesMet(message).every(stores)).length * message.payload.length
   }

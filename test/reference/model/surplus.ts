@@ -16,7 +16,7 @@ export function explainArrivals(run: Run, subscriber: Subscriber): Delivery[] {
     const delivery = { ...arrival, causes: near.filter(({ copy }) => isCopy(copy, arrival)) }
     const report = (kind: string) => run.report(kind, subscriber.client, describe(arrival))
     if (delivery.causes.length === 0) report(faultOf(run, arrival, near))
-    else if (!haveOwnSlots([...deliveries.filter((each) => isKept(run, each, arrival)), delivery])) report('duplicate')
+    else if (!haveOwnSlots([...deliveries.filter((each) => isKept(each, arrival)), delivery])) report('duplicate')
     else deliveries.push(delivery)
     const faults = delivery.causes.map((cause) => expiryFault(run, arrival, cause))
     if (faults.length > 0 && !faults.includes(null)) report(faults[0]!)
@@ -93,7 +93,7 @@ function mayReturn(run: Run, { qos, connection, causes, acknowledgedMs }: Delive
 const isOfOneGroup = ({ causes }: Delivery) => causes.every(({ way }) => isShared(way) && way === causes[0]!.way)
 
 /** Whether an earlier delivery is the same message, and has not returned to its group. */
-function isKept(run: Run, earlier: Delivery, arrival: Arrival): boolean {
+function isKept(earlier: Delivery, arrival: Arrival): boolean {
   if (!isSame(earlier, arrival)) return false
   const isLeft = (request: Request) =>
     request.type === 'unsubscribe' &&

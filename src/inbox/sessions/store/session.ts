@@ -63,7 +63,8 @@ export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 
   claim(txn, inbox, session, command)
   const response = attachResponse(txn, inbox, session, ended, previous)
   if (isInherited) response.isInherited = true
-  if (before?.attached === false) for (const { owed } of response.subscriptions) if (owed) owed.sentUntilMs = Math.floor(before.detachedAtMs)
+  if (before?.attached === false)
+    for (const { owed } of response.subscriptions) if (owed) owed.sentUntilMs = Math.floor(before.detachedAtMs)
   return response
 }
 
