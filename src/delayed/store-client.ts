@@ -74,7 +74,8 @@ export class DelayedStoreClient {
       type: 'add',
       tenant,
       record: encodeRecord(request),
-      delayMs,
+      // A log entry's time is rounded down, and the message must not be early.
+      delayMs: delayMs > 0 ? delayMs + 1 : 0,
       notBeforeMs: atMs === null ? 0 : storedDueMs(this.#clock, atMs, this.#isOpen('civil-time')),
       messagesMax: limits.delayedMessagesMax,
       bytesMax: limits.delayedBytesMax,

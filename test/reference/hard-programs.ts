@@ -514,4 +514,79 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a leave wait=no
       a publish topic=t/a qos=1`,
   },
+  {
+    kind: 'message without a subscription',
+    cause: 'a repeated UNSUBSCRIBE is acknowledged before the first has removed the route',
+    program: `
+      a connect session=600
+      a subscribe topic=t/a
+      b connect
+      a unsubscribe topic=t/a wait=no
+      a unsubscribe topic=t/a
+      b publish topic=t/a count=4`,
+  },
+  {
+    kind: 'batch out of order',
+    cause: 'a part that a session gets at QoS 0 overtakes the write of an earlier part',
+    program: `
+      cluster diskMs=40
+      a connect session=600
+      a subscribe topic=t/a qos=1
+      a subscribe topic=t/b
+      http batch topic=t/a,t/b qos=1 count=4`,
+  },
+  {
+    kind: `batch out of order${BROADCAST}`,
+    cause: 'the same, in the slices of one walk',
+    program: `
+      cluster diskMs=40 broadcastSessionsMax=0
+      a connect session=600
+      a subscribe topic=t/a qos=1
+      a subscribe topic=t/b
+      http batch topic=t/a,t/b qos=1 count=6`,
+  },
+  {
+    kind: 'message before it was due',
+    cause: 'the time of its log entry is rounded down',
+    program: `
+      cluster diskMs=1 clientMs=0.3
+      a subscribe topic=t/a
+      b publish topic=t/a delay=1 count=20 ms=2`,
+  },
+  {
+    kind: 'duplicate in a group',
+    cause: 'a QoS 2 delivery is retransmitted at the lower QoS of a later SUBSCRIBE',
+    program: `
+      a connect session=600
+      a subscribe topic=$share/g/t/a qos=2
+      a stop-acks
+      b publish topic=t/a qos=2
+      a subscribe topic=$share/g/t/a qos=1
+      a connect session=600`,
+  },
+  {
+    kind: 'retained message after a newer one',
+    cause: 'a resumed session retransmits its queue in the stored order, and not in the order in which it was sent',
+    program: `
+      cluster diskMs=40
+      b publish topic=t/a qos=1 retain
+      a connect session=600
+      a stop-reads
+      a subscribe topic=t/a qos=1 wait=no
+      a publish topic=t/a qos=1 retain count=4 wait=no
+      a sleep ms=600
+      a connect session=600`,
+  },
+  {
+    kind: 'missing retained message',
+    cause: 'a resumed SUBSCRIBE skips a value at QoS 0 that was retained after its connection ended',
+    program: `
+      cluster diskMs=40
+      b publish topic=t/a qos=1 retain
+      a connect session=600
+      a subscribe topic=t/a qos=1
+      a leave how=close
+      b sleep ms=300
+      b publish topic=t/a retain`,
+  },
 ]

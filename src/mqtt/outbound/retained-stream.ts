@@ -142,8 +142,10 @@ export class RetainedStream {
   readonly #window = new StorageWindow()
   /** The filters that an earlier connection left pending. */
   readonly #resumed: { filter: string; place: Place }[] = []
-  /** The finished SUBSCRIBEs that stay pending until the client acknowledges their {@link Place.overtaker}. */
+  /** The finished SUBSCRIBEs that stay pending until the client acknowledges their {@link Place.awaited}. */
   #unconfirmed: Place[] = []
+  /** The places whose awaited message has QoS 2, by its packet id. */
+  readonly #awaitsPubrec = new Map<number, Place>()
   /** The topics for which an earlier connection has queued a retained message that it did not send. */
   readonly #owedTopics = new Set<string>()
   /** The SUBSCRIBE whose SUBACK is being sent. */
@@ -190,14 +192,19 @@ export class RetainedStream {
 
   /** Returns false while the next connection would need the place, to retransmit the queue in the order of this one. */
   #confirm(place: Place): boolean {
-    if (place.overtaker?.feed.isUnacknowledged?.(place.overtaker.sequence)) return false
+    const { awaited, hasOvertaken } = place
+    if (hasOvertaken && awaited?.isReceived === false && awaited.feed.isUnacknowledged?.(awaited.entry.sequence))
+      return false
+    if (awaited !== null) this.#awaitsPubrec.delete(awaited.entry.packetId)
     const sent = this.pending.finish(place)
     if (sent.length > 0) this.#filters.confirm!(sent)
     return true
   }
 
   /** Called when the client has acknowledged a message. */
-  acknowledged(): void {
+  acknowledged(packetId: number): void {
+    const received = this.#awaitsPubrec.get(packetId)?.awaited
+    if (received) received.isReceived = true
     if (this.#unconfirmed.length === 0 || this.#stopped) return
     this.#unconfirmed = this.#unconfirmed.filter((place) => !this.#confirm(place))
     this.#idle()
@@ -319,7 +326,7 @@ export class RetainedStream {
         this.finish(dropped.place)
       }
       this.#countSent()
-      if (this.order.entries > 0) place.overtaker = { feed, sequence: entry.sequence }
+      this.#noteQueued(place, feed, entry)
       const deliver = () => {
         if (this.#isOld(message, subscriptionIds[0] ?? 0, place)) feed.acknowledge(entry.sequence)
         else send()
@@ -348,11 +355,18 @@ export class RetainedStream {
       // A PUBREL frees the packet id at the client, whether or not it has the message.
       if (isOvertaken) Object.assign(entry, { message: null, released: true })
       this.#noteLive(live, 0)
-      if (this.order.entries > 0) place.overtaker = { feed, sequence: entry.sequence }
+      this.#noteQueued(place, feed, entry)
       if (!this.order.afterOlder(message, send) && !this.order.afterHeld(place, send)) send()
     } else if (this.passes(live)) send()
     else this.hold(live, messageBytes(message), send)
     this.wake()
+  }
+
+  #noteQueued(place: Place, feed: Feed, entry: FeedEntry): void {
+    place.hasOvertaken ||= this.order.entries > 0
+    if (place.isFinished || place.awaited?.entry.qos === 2) return
+    place.awaited = { feed, entry, isReceived: false }
+    if (entry.qos === 2) this.#awaitsPubrec.set(entry.packetId, place)
   }
 
   /** Resumes sending retained messages after the client acknowledged a message or the socket drained. */

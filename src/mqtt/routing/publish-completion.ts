@@ -208,7 +208,8 @@ export class PublishCompletion {
 
   /** Returns the completion of one slice of this publish's broadcast. */
   slice(dedup: DedupKey, fits: boolean, done: Published): PublishCompletion {
-    const slice = new PublishCompletion(this.#backlog, 'quorum-sync', done, { dedup }, this.hasPublisher)
+    const context = { dedup, isBatchPart: this.context.isBatchPart === true }
+    const slice = new PublishCompletion(this.#backlog, 'quorum-sync', done, context, this.hasPublisher)
     slice.fits = { persistentSessionBytes: fits }
     return slice
   }

@@ -73,6 +73,8 @@ export class PersistentSubscriptions implements Subscriptions {
   readonly #feed: Feed
   /** False until the session has had a subscription on this connection. Nothing is routed to it before that. */
   #hasSubscribed: boolean
+  /** Resolves when the routes of all UNSUBSCRIBEs so far are removed. Null if they are. */
+  #removing: Promise<unknown> | null = null
   /** True from {@link confirm} until the next delivery. */
   #isConfirming = false
 
@@ -301,7 +303,13 @@ export class PersistentSubscriptions implements Subscriptions {
       pending: false,
     }))
     for (const filter of gone) this.#filters.delete(filter)
-    await Promise.all(subscriptions.map((subscription) => this.#removeRoute(subscription)))
+    // A repeated UNSUBSCRIBE finds nothing to remove, and must not be acknowledged before the first.
+    const removals = subscriptions.map((subscription) => this.#removeRoute(subscription))
+    const removing = Promise.all([this.#removing, ...removals])
+    this.#removing = removing
+    await removing.finally(() => {
+      if (this.#removing === removing) this.#removing = null
+    })
     return known
   }
 

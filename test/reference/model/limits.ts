@@ -108,9 +108,14 @@ function mayLackTopics(run: Run, message: Published): boolean {
   return message.retain && message.payload !== '' && isFull
 }
 
-/** A message that cannot be refused is delivered, but not retained, while the store is full. */
-export const mayNotBeRetained = (run: Run, message: Published): boolean =>
-  !message.isRefusable && mayLackTopics(run, message)
+/**
+ * A message that cannot be refused is delivered, but not retained, while the store is full. Under the policy `refuse`, a
+ * delayed one waits for as long as the queues are at their quota.
+ */
+export function mayNotBeRetained(run: Run, message: Published): boolean {
+  const mayWait = message.origin === 'delayed' && run.history.settings.queueDropPolicy === 'refuse'
+  return !message.isRefusable && (mayLackTopics(run, message) || (mayWait && mayLackBytes(run, message)))
+}
 
 /** Whether one of the message's queues has the policy `refuse` and may have been full, so that it waits or is refused. */
 function mayMeetFullQueue(run: Run, message: Published): boolean {

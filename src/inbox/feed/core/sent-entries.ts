@@ -45,9 +45,10 @@ export class SentEntries {
   /** Whether the client's own limits are exhausted, or it has stalled on the window that was estimated for it. */
   isBlockedByClient(nowMs: number): boolean {
     const { inFlight, limit, client } = this.consumer
+    // While the broker does not read the client, its acknowledgements may have been sent.
+    if ((this.#options.pausedSinceMs?.() ?? null) !== null) return false
     if (this.#atClient >= this.#options.credit || (inFlight.size > 0 && this.freeBytes <= 0)) return true
-    const isRead = (this.#options.pausedSinceMs?.() ?? null) === null
-    return this.#atClient >= limit && isRead && client.silenceMs(nowMs) >= STALL_MS
+    return this.#atClient >= limit && client.silenceMs(nowMs) >= STALL_MS
   }
 
   /** The entries in flight, without those that wait behind a SUBSCRIBE. */
