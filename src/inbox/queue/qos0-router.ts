@@ -345,7 +345,7 @@ export class Qos0Router implements InsertLog {
       if (--storing === 0) this.#continue(inbox)
     }
     for (let item = inbox.items.peek(); item !== undefined && inbox.covered-- > 0; item = inbox.items.peek()) {
-      if (item.type !== 'insert' && incarnationOf(item) !== inbox.incarnation) break
+      if (item.type !== 'insert' && (incarnationOf(item) !== inbox.incarnation || this.#writing.has(inbox.name))) break
       // This lookup did not see the messages that are being stored.
       if (item.type === 'turn' && storing > 1) break
       inbox.items.shift()
