@@ -653,7 +653,7 @@ export class RetainedStream {
     if (live === undefined) return false
     const { position, serial, sequence, ids } = this.#sent.get(topic)!
     // A resumed subscription has matched that message, and so it has matched every newer one too.
-    if (place.isResumed && sequence > place.earlierUpTo!) return true
+    if (place.isResumed) return sequence > place.earlierUpTo!
     if (live !== timestamp) return live > timestamp && place.number > 0 && position >= place.number
     // The client has this very message, but perhaps only under the identifier of an earlier subscription.
     return serial >= place.serial && (subscriptionId === 0 || !this.#copiesEach || ids.includes(subscriptionId))

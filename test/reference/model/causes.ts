@@ -1,6 +1,6 @@
 /** Finds the ways in which the model could have sent each message that a client received. */
 import { comesFirst, type Published, precedes } from './events.ts'
-import type { Arrival } from './history.ts'
+import { type Arrival, endingMs } from './history.ts'
 import { mayNotBeRetained } from './limits.ts'
 import { isSame, type Run } from './run.ts'
 import { type Copy, copyFor, isShared, liveCopy, matches, matching, retainedCopy, wantsRetained } from './session.ts'
@@ -45,7 +45,12 @@ function reaches(subscriber: Subscriber, state: State, { connection, qos }: Arri
 }
 
 function liveCauses(run: Run, subscriber: Subscriber, arrival: Arrival, message: Published): Cause[] {
-  const states = subscriber.statesMet(message, arrival.atMs).filter((state) => reaches(subscriber, state, arrival))
+  // A QoS 0 message that was on its way when a connection ended may arrive on the session's next one.
+  const wasOnItsWay = ({ connection }: State) =>
+    subscriber.continues(connection, arrival.connection) && message.sentMs < endingMs(run.history, connection!)
+  const states = subscriber
+    .statesMet(message, arrival.atMs)
+    .filter((state) => reaches(subscriber, state, arrival) || wasOnItsWay(state))
   const slot = `live ${message.sentMs}`
   return states.flatMap((state) => {
     const copy = liveCopy(state, message)

@@ -33,7 +33,9 @@ const describe = (arrival: Arrival): string =>
 function isRetransmission(subscriber: Subscriber, arrival: Arrival): boolean {
   const { connection, qos, atMs } = arrival
   if (!arrival.dup || (qos === 2 && !arrival.isKnown)) return false
-  const copies = subscriber.arrivals.filter((each) => isSame(each, arrival) && each.qos === qos && each.atMs < atMs)
+  const copies = subscriber.arrivals.filter(
+    (each) => isSame(each, arrival) && each.qos === qos && each.retain === arrival.retain && each.atMs < atMs,
+  )
   const earlier = copies.filter(
     (each) => each.connection !== connection && subscriber.continues(each.connection, connection),
   )
