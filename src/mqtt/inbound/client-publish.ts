@@ -84,6 +84,8 @@ export class ClientPublish extends QueuedPublish {
     const obstacle =
       firstWait ?? this.#queue.obstacle(this.#ticket) ?? this.#takePreparation() ?? this.numbered?.awaitNumber()
     if (obstacle) return obstacle
+    const burst = this.message.qos === 0 ? null : this.#home.acks.awaitBurst(this.#position)
+    if (burst !== null) return burst
     const isBehindBlocked = this.message.qos > 0 && this.#queue.blocked?.isEmpty === false
     const wait = isBehindBlocked ? null : this.#attemptRouting(queue)
     if (!isBehindBlocked && wait?.queue === undefined) return wait

@@ -193,7 +193,7 @@ export class Inbound implements PublishHandler, PublishHome {
     const qos = view.qos as QoS
     if (router.holdsBack(client.tenant, topic, this.link)) return reader.unread()
     if (qos > 0) {
-      if (this.acks.isOverLimit(reader)) return
+      if (this.acks.isOverLimit(reader, this.queue?.holds(qos) === true)) return
       this.acks.read(topic)
     } else if (this.queue?.holdsBack(view.end - view.frameStart)) return reader.unread()
     if (this.#generation !== auth.generation) this.permissionsChanged(client.session.identity!.permissions)

@@ -2,7 +2,7 @@ import { IdSet } from '../../base/collections/id-set.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { LINGER_MS } from '../../kv/client/client.ts'
 import { MessageRefused, QueueFull } from '../../model/refusals.ts'
-import { crossed, thresholds } from '../../model/thresholds.ts'
+import { reaches } from '../../model/thresholds.ts'
 import { encodeWithin, type FrameReader, PACKET, REASON } from '../codec/index.ts'
 import type { BackpressureControl } from '../connection/backpressure.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -10,6 +10,7 @@ import type { ReadControl, RequestLimit } from '../connection/read-control.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { Published } from '../routing/publish-completion.ts'
+import { Wait } from '../routing/wait.ts'
 import type { Services } from '../services.ts'
 import { AckOrder } from '../session/ack-order.ts'
 import { boundedReason, publishReason } from '../session/reason-strings.ts'
@@ -100,7 +101,8 @@ export class PublishAcks {
   readonly #inFlightMax: number
   /** True from the first publish of a burst until an outcome or the end of its pause. */
   #isBurstNew = false
-  #cancelBurstWait: (() => void) | null = null
+  #burstPosition = 0
+  #endBurstWaits: (() => void)[] | null = null
 
   constructor(client: Publisher, link: AckLink, services: AckServices) {
     this.#client = client
@@ -163,14 +165,15 @@ export class PublishAcks {
   /**
    * Enforces the in-flight limits, and returns true if the publish must not be handled now. As in MQTT 5.0 4.9, a
    * publish is in flight until its PUBACK, failed PUBREC or PUBREL.
+   * @param isQueued true if it will enter the client's queue. It then waits there for its burst, so that SUBSCRIBEs can pass.
    */
-  isOverLimit(reader: FrameReader): boolean {
+  isOverLimit(reader: FrameReader, isQueued: boolean): boolean {
     if (this.#queueFull !== null) return true
-    if (this.#isBurstNew && this.#pendingPublishes >= thresholds.burstPublishes && this.waiting?.isEmpty !== false) {
+    const burst = isQueued || !this.#isBurstNew ? null : this.awaitBurst(this.nextPosition)
+    if (burst !== null) {
       reader.unread()
-      crossed('burstPublishes')
       this.#link.hold('burst')
-      this.#cancelBurstWait = this.#services.clock.after(BURST_WAIT_MS, () => this.#continueBurst())
+      burst.until(() => this.#link.release('burst'))
       return true
     }
     const inFlight = this.#acks.waiting + this.#recorded.size
@@ -190,12 +193,21 @@ export class PublishAcks {
     return true
   }
 
+  /** Returns the wait of the publish at this position for the first outcome of its burst, or null. */
+  awaitBurst(position: number): Wait | null {
+    if (!this.#isBurstNew || this.waiting?.isEmpty === false) return null
+    if (!reaches('burstPublishes', position - this.#burstPosition)) return null
+    return new Wait('burst', (resume) => {
+      const cancel = this.#services.clock.after(BURST_WAIT_MS, () => this.#continueBurst())
+      this.#endBurstWaits = (this.#endBurstWaits ?? []).concat(cancel, resume)
+    })
+  }
+
   #continueBurst(): void {
     this.#isBurstNew = false
-    if (this.#cancelBurstWait === null) return
-    this.#cancelBurstWait()
-    this.#cancelBurstWait = null
-    this.#link.release('burst')
+    const ends = this.#endBurstWaits
+    this.#endBurstWaits = null
+    for (const end of ends ?? []) end()
   }
 
   resumeIfBelowLimits(): void {
@@ -245,8 +257,10 @@ export class PublishAcks {
     const ticket = this.#acks.open(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId)
     const { session, traffic } = this.#client
     const readAtMs = session.lastInputAtMs
-    if (this.#pendingPublishes === 0 && Math.abs(readAtMs - this.#settledMs) >= BURST_GAP_MS)
+    if (this.#pendingPublishes === 0 && Math.abs(readAtMs - this.#settledMs) >= BURST_GAP_MS) {
       this.#isBurstNew = this.#services.inbox.acceptsQueueUpkeep === true
+      this.#burstPosition = this.nextPosition - 1
+    }
     this.#pendingPublishes++
     this.#pendingBytes += bytes
     this.#services.counters.pendingPublishBytes += bytes
