@@ -169,4 +169,4 @@ export function createInbox(options: InboxOptions): Inbox & {
     },
   })
 }
-export { owedRetainedOf, servingBoth } from './sessions/owed-retained.ts'
+export { owedRetainedOf, servingBoth } from './sessions/store/owed-retained.ts'

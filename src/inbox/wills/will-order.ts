@@ -59,7 +59,7 @@ export class WillOrder {
       await this.#client.earlier
     }
     this.#setPaused(true)
-    if (!(await this.#awaitLeader()) && this.#parts.isOpen('will-order')) await this.#publishHere()
+    if (!(await this.#awaitLeader()) && this.#canReadWills) await this.#publishHere()
     this.#setPaused(false)
   }
 
@@ -79,9 +79,13 @@ export class WillOrder {
     return false
   }
 
+  get #canReadWills(): boolean {
+    return this.#parts.isOpen('will-order')
+  }
+
   async #isPending(deadlineMs: number): Promise<boolean> {
-    const { ranges, isOpen } = this.#parts
-    if (isOpen('will-order')) return (await this.#read({ deadlineMs }))?.length !== 0
+    const { ranges } = this.#parts
+    if (this.#canReadWills) return (await this.#read({ deadlineMs }))?.length !== 0
     const query = { type: 'head', key: this.#key, wills: true } as const
     return (await queryAt(ranges, query, { deadlineMs }).catch(() => 'will-pending')) === 'will-pending'
   }

@@ -8,15 +8,21 @@ import { frozen, onChannel } from '../../formats.ts'
 const TENANT = 't' as TenantId
 const NEVER = new Promise(() => {})
 const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms)
+/** Other test files of this worker may have timers too. */
+const timers = new Set<unknown>()
 const clock = {
   monotonic: () => Date.now(),
   after(ms: number, run: () => void) {
-    const timer = setTimeout(run, ms)
-    return () => clearTimeout(timer)
+    const timer = setTimeout(() => timers.delete(timer) && run(), ms)
+    timers.add(timer)
+    return () => void timers.delete(timer)
   },
 }
 
-beforeEach(() => void vi.useFakeTimers())
+beforeEach(() => {
+  timers.clear()
+  vi.useFakeTimers()
+})
 afterEach(() => void vi.useRealTimers())
 
 /** Processes whose messages take 1 ms. */
@@ -90,7 +96,7 @@ frozen('the response to a list of holds', onChannel(HANDOVERS.answer), {
 
 test('the others hold in order until the work settles, and then no timer is left', async () => {
   const { network, a, b, c } = three()
-  expect([vi.getTimerCount(), network.bytes]).toEqual([0, 0])
+  expect([timers.size, network.bytes]).toEqual([0, 0])
   const [x, y] = [a.announce('x'), a.announce('y')]
   await pass(1)
   expect(y.isConfirmed).toBe(false)
@@ -102,7 +108,7 @@ test('the others hold in order until the work settles, and then no timer is left
   expect(b.held).toEqual(['y'])
   y.end()
   await pass(10)
-  expect([b.log, c.held, vi.getTimerCount()]).toEqual([['+x', '+y', '-x', '-y'], [], 0])
+  expect([b.log, c.held, timers.size]).toEqual([['+x', '+y', '-x', '-y'], [], 0])
 })
 
 test('two holds of one client id leave no gap', async () => {
@@ -165,7 +171,7 @@ test('a hold whose end is lost ends with its lease', async () => {
   network.cut.add('b')
   x.end()
   await pass(3_100)
-  expect([b.held, vi.getTimerCount()]).toEqual([[], 0])
+  expect([b.held, timers.size]).toEqual([[], 0])
 })
 
 test('a process that joins or restarts learns the holds in order', async () => {
@@ -197,7 +203,7 @@ test('a stopped process holds nothing, and its own holds end with their lease', 
   expect([b.held, c.held]).toEqual([['x'], []])
   a.handovers.stop()
   await pass(3_100)
-  expect([b.held, vi.getTimerCount()]).toEqual([[], 0])
+  expect([b.held, timers.size]).toEqual([[], 0])
 })
 
 test('10,000 holds arrive in order, and cost little while they last and end', async () => {

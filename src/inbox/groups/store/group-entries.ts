@@ -85,7 +85,9 @@ export function withGroupQos({ declared }: SharedGroupRecord, entry: FeedEntry):
 export function forMember(entry: FeedEntry, { options }: Pick<GroupMember, 'options'>): FeedEntry {
   if (entry.released) return entry
   // A QoS 2 delivery that has begun is completed, even if the member has subscribed again with a lower QoS.
-  if (entry.qos < 2 || entry.packetId === 0) entry.qos = entry.qos < options.qos ? entry.qos : options.qos
+  if (entry.qos < 2 || entry.packetId === 0) {
+    entry.qos = entry.qos < options.qos ? entry.qos : options.qos
+  }
   entry.retain = entry.retain && options.retainAsPublished
   if (options.subscriptionId !== 0) entry.subscriptionIds = [options.subscriptionId]
   return entry

@@ -3,7 +3,7 @@ import type { InboxSubscription, StreamPosition, SubscribeOutcome } from '../../
 import type { Fenced, Status } from '../../store/command.ts'
 import { PART_FILTER, partStart, textKey } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
-import { owedAfter } from '../owed-retained.ts'
+import { owedAfter } from './owed-retained.ts'
 import { decodeSubscription, encodePending, encodeSubscription } from './subscription-record.ts'
 
 export function subscribe(
