@@ -86,6 +86,8 @@ export function checkDelays(run: Run, subscriber: Subscriber, deliveries: Delive
     // Under `refuse`, a will or a delayed message waits while the tenant's queues are at their quota.
     const mayWait = ({ message }: Cause) => !message.isRefusable && message.qos > 0 && mayLackBytes(run, message)
     if (run.history.settings.queueDropPolicy === 'refuse' && causes.some(mayWait)) continue
+    // A full queue leaves a retained message to the next connection.
+    if (causes.some(({ change }) => change !== undefined && mayBeDropped(run, subscriber, change, qos))) continue
     const what = causes[0]!.way === 'retained' ? 'retained message' : labelOf(causes[0]!.message, qos)
     run.report(`late ${what}`, subscriber.client, `got ${nameOf(delivery)} after ${Math.round(waitedMs)} ms`)
   }
