@@ -9,6 +9,7 @@ import { groupInbox, type WillOwner } from '../../src/inbox/index.ts'
 import type { InboxId } from '../../src/model/ids.ts'
 import { MessageRefused } from '../../src/model/refusals.ts'
 import { Router } from '../../src/mqtt/index.ts'
+import { CallQueues } from '../../src/mqtt/routing/call-queues.ts'
 import { Wills } from '../../src/node/wills.ts'
 import type { AwayClient } from '../../src/plugin/index.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
@@ -52,6 +53,7 @@ test('a retried will does not overwrite a message that its client has retained s
   const ranges = new LocalRanges()
   const { client: retain } = ranges
   const router = {
+    calls: new CallQueues(),
     authorize: () => true,
     publish: (_origin: unknown, _tenant: unknown, will: never) => retain.set(TENANT, will, NO_LIMITS),
   }
@@ -159,7 +161,11 @@ test('the retry of a failed will keeps its user, and a will that a rule refuses 
     users.push(context?.user)
     throw errors.shift()
   }
-  const parts = { router: { authorize: () => true, publish }, hlc: new HybridClock(), nodes: null } as never
+  const parts = {
+    router: { calls: new CallQueues(), authorize: () => true, publish },
+    hlc: new HybridClock(),
+    nodes: null,
+  } as never
   const wills = new Wills(parts, { events: { report() {} } } as never, { now: () => START_MS } as never)
   const attempt = (sender: string) => wills.publishWill({ ...OWNER, sender }, message('c/state', ''), DEDUP)
   await expect(attempt('alice')).rejects.toThrow('no quorum')

@@ -14,7 +14,7 @@ import { TOPIC_BYTES_MAX } from '../../src/mqtt/routing/topic-cache.ts'
 import {
   crossings,
   drawThresholds,
-  LIMITS,
+  isDrawnRarely,
   readCrossings,
   SMALL_VALUES,
   thresholdEnvironment,
@@ -50,7 +50,7 @@ test('the exported constants have the default values', () => {
 test.each([
   [0, 0, []],
   [0.99, 0.95, []],
-  [0.99, 0.5, NAMES.filter((name) => !(name in LIMITS))],
+  [0.99, 0.5, NAMES.filter((name) => !isDrawnRarely(name))],
   [0.99, 0.1, NAMES],
 ])('a first draw of %d, and further ones of %d, lower the expected thresholds', (first, further, lowered) => {
   const draws = [first]

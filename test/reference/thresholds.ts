@@ -107,6 +107,9 @@ const NAMES = Object.keys(THRESHOLD_DEFAULTS) as ThresholdName[]
 const LOWERED_SHARES = [0, 0.5, 0.5, 0.9, 0.9]
 const LIMIT_WEIGHT = 0.15
 
+/** The limits on reading excuse only an expiry, so they are drawn like any other threshold. */
+export const isDrawnRarely = (name: ThresholdName): boolean => name in LIMITS && LIMITS[name] !== LATE_EXPIRY
+
 /**
  * Returns a value for every threshold.
  * @param random returns a number from 0 up to but excluding 1
@@ -114,8 +117,7 @@ const LIMIT_WEIGHT = 0.15
 export function drawThresholds(random: () => number): Record<string, number> {
   const share = LOWERED_SHARES[Math.floor(random() * LOWERED_SHARES.length)]!
   const draw = (name: ThresholdName): number => {
-    if (random() >= share * (name in LIMITS && LIMITS[name] !== LATE_EXPIRY ? LIMIT_WEIGHT : 1))
-      return THRESHOLD_DEFAULTS[name]
+    if (random() >= share * (isDrawnRarely(name) ? LIMIT_WEIGHT : 1)) return THRESHOLD_DEFAULTS[name]
     const values = SMALL_VALUES[name]
     return values[Math.floor(random() * values.length)]!
   }

@@ -156,8 +156,11 @@ export class ConsumerTrial {
 
   /** Creates a subscribed session and leaves it offline. */
   async register(id: string, habits: Habits): Promise<void> {
-    ;(await this.connect(id, habits)).client.leave('disconnect')
-    await this.wait(1_000)
+    const { client } = await this.connect(id, habits)
+    // An unfinished SUBSCRIBE would be completed by the next connection, before its backlog.
+    await this.wait(500)
+    client.leave('disconnect')
+    await this.wait(500)
   }
 
   /** Publishes at an even rate, until all are acknowledged. Publisher `n` sends the payloads that end in `n`. */

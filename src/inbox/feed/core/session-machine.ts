@@ -395,7 +395,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
       const next = this.#cursor.buffer.ready.peek()
       if (next?.qos === 2 && this.#sent.isOmitted(next.packetId))
         this.outbox.push({ type: 'blocked', packetId: next.packetId })
-      this.#sent.consumer.probe(nowMs)
+      // The client may be waiting for a QoS 0 message, which goes first.
+      if (this.#held === null || this.#qos0MayFollow(nowMs) < Number.POSITIVE_INFINITY) this.#sent.consumer.probe(nowMs)
       this.#sent.renewExemption()
     }
     if (this.#isPaused(nowMs) && !this.#cursor.isReading) this.#cursor.clear()
