@@ -589,4 +589,18 @@ export const HARD_PROGRAMS: HardProgram[] = [
       b sleep ms=300
       b publish topic=t/a retain`,
   },
+  {
+    kind: `refused without a limit${BROADCAST}`,
+    cause: 'a retained message counts as a new topic by a read from before the broadcast that it waited for',
+    program: `
+      cluster nodes=3 clientMs=0.3 diskMs=40 broadcastSessionsMax=0 broadcastSlice=2
+      tenant retainTopicsMax=1
+      away crowd topic=t/a qos=1 count=12
+      a connect at=1
+      b connect at=1
+      c connect at=1
+      a publish topic=t/a qos=1 retain wait=no
+      b publish topic=t/a qos=1 retain wait=no
+      c publish topic=t/a qos=1 retain`,
+  },
 ]

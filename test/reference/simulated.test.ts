@@ -26,22 +26,32 @@ const PROGRAMS = 20
 /** Each run of a program has another timing. */
 const TRIES = 10
 
-/** Random programs cross `groupQos0HoldMsMax` too rarely for these few seeds. */
-const STALLED_MEMBER = parseCase(`
+/** Random programs cross `groupQos0HoldMsMax` and `sessionLookupsMax` too rarely for these few seeds. */
+const RARE_PATHS = [
+  parseCase(`
+  cluster nodes=3 clientMs=0.3 sessionLookupsMax=1
+  a connect cleanStart at=1 wait=no
+  b connect cleanStart at=1 wait=no
+  c connect cleanStart at=1 wait=no
+  d connect cleanStart at=1 wait=no
+  e connect cleanStart at=1 wait=no
+  f connect cleanStart at=1`),
+  parseCase(`
   cluster firstWindowLimit=4 groupQos0HoldMsMax=20
   a connect session=600
   a subscribe topic=$share/g/t/a qos=1
   a stop-acks
   b publish topic=t/a qos=1 count=10
-  b publish topic=t/a`)
+  b publish topic=t/a`),
+]
 
 test('random programs take every path, and do not differ from the model', async () => {
   const report = newReport()
   for (const [seed, features] of SEEDS) await runSeed({ ...SIMULATED, features }, seed, PROGRAMS, report)
-  const stalled = await using(SIMULATED, STALLED_MEMBER.shape, 1, (target) =>
-    judge(SIMULATED, target, STALLED_MEMBER, report),
-  )
-  expect(stalled.differences).toEqual([])
+  for (const given of RARE_PATHS) {
+    const outcome = await using(SIMULATED, given.shape, 1, (target) => judge(SIMULATED, target, given, report))
+    expect(outcome.differences).toEqual([])
+  }
   const unexpected = [...report.findings].flatMap(([kind, findings]) =>
     findings.map(
       ({ seed, index, difference }) =>

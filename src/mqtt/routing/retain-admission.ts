@@ -9,6 +9,8 @@ import { type Retain, RetainFull, type RetainStats, retainedBytes } from '../../
 import type { SettingsSource } from '../../tenant/index.ts'
 
 const TENANTS_MAX = 65_536
+/** A message that does not fit is refused after this many further reads, even if writes are still in flight. */
+const REREADS_MAX = 2
 /** A size that was read ahead is used for this many ms, in which another node may have deleted its topic. */
 const AHEAD_MS_MAX = 1_000
 
@@ -18,6 +20,8 @@ export type StoredSizes = ReadonlyMap<string, number>
 /** Carries the result of a read from one attempt of a publish to the next. */
 export interface ReadResult {
   storedSizes?: StoredSizes | BrokerError | undefined
+  /** True if the messages exceeded a quota when the read ended. */
+  didNotFit?: boolean
   ahead?: SizeAhead | undefined
 }
 
@@ -74,7 +78,11 @@ export class RetainAdmission {
     const { storedSizes } = read
     read.storedSizes = undefined
     if (storedSizes instanceof Error) return storedSizes
-    if (storedSizes !== undefined) return this.#excess(tenant, messages, storedSizes) ?? storedSizes
+    if (storedSizes !== undefined) {
+      const excess = this.#excess(tenant, messages, storedSizes)
+      // A message can wait after its read. If it fitted then, its own topic may have been stored since.
+      if (excess === null || read.didNotFit) return excess ?? storedSizes
+    }
     if (this.#exceeded(tenant, messages, ALL_NEW, thresholds.uncheckedQuotaPart) === null) return ALL_NEW
     crossed('uncheckedQuotaPart')
     const { ahead } = read
@@ -85,6 +93,7 @@ export class RetainAdmission {
     return this.#read(tenant, messages).then(
       (sizes) => {
         read.storedSizes = sizes
+        read.didNotFit = this.#excess(tenant, messages, sizes) !== null
       },
       (error: unknown) => {
         read.storedSizes = new MessageBarred(`the quota of retained messages cannot be read (${errorMessage(error)})`)
@@ -138,12 +147,17 @@ export class RetainAdmission {
   }
 
   async #read(tenant: TenantId, messages: readonly Message[]): Promise<StoredSizes> {
-    const { writes } = this.#ledgerOf(tenant)
-    const sizes = await this.#readOnce(tenant, messages)
-    if (this.#exceeded(tenant, messages, sizes, 1) === null) return sizes
-    // An earlier write may free space, or be a replacement that was counted as a new topic.
-    await writes
-    return await this.#readOnce(tenant, messages)
+    const ledger = this.#ledgerOf(tenant)
+    let sizes = await this.#readOnce(tenant, messages)
+    // A write in flight may free space, or store the same topic. Another can begin during the next read.
+    let awaited: unknown = null
+    for (let left = REREADS_MAX; left > 0 && awaited !== ledger.writes; left--) {
+      if (this.#exceeded(tenant, messages, sizes, 1) === null) break
+      awaited = ledger.writes
+      await awaited
+      sizes = await this.#readOnce(tenant, messages)
+    }
+    return sizes
   }
 
   async #readOnce(tenant: TenantId, messages: readonly Message[]): Promise<StoredSizes> {
