@@ -237,7 +237,8 @@ class Runner {
     const delaysMs = this.#program.steps.map(({ delay = 0 }) => delay * 1_000)
     await target.sleep(Math.max(0, ...delaysMs))
     const { waitMsMax, isExpected, timing } = this.#conditions
-    const untilMs = Math.min(tick() + waitMsMax, settlesByMs(new Run(history), tick()))
+    let untilMs = Math.min(tick() + waitMsMax, settlesByMs(new Run(history), tick()))
+    let delivered = Number.POSITIVE_INFINITY
     const expectedMs = tick() + EXPECTED_WAIT_MS
     const mayPass = ({ kind, isPending, client }: Difference) =>
       (isPending || client === AUDITOR) && (timing !== null || tick() < expectedMs || !isExpected?.(kind, history))
@@ -252,6 +253,10 @@ class Runner {
       await this.#audit()
       history.endMs = tick()
       const differences = check(history)
+      // On a real clock, a rate quota can take longer than that. The limit then counts from the last new message.
+      const { size } = new Set(history.connections.flatMap(({ arrivals }) => arrivals).map(({ payload }) => payload))
+      if (timing === null && size > delivered) untilMs = Math.max(untilMs, tick() + waitMsMax)
+      delivered = size
       if (tick() > untilMs || !differences.some(mayPass)) return differences
     }
   }
