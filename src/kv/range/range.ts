@@ -32,6 +32,8 @@ export interface RangeOptions<Command, Response, Query, QueryResult, Effect> {
    * does not see pending writes.
    */
   stored: Reader
+  /** Reads the applied index from the storage engine. Needed if that writes on another thread. */
+  storedIndex?: () => number
   /**
    * Encodes command responses for storage, so that a retried command gets its original response. If null, responses are
    * not persisted and may be lost in a restart.
@@ -132,6 +134,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
    * entry that was applied in that way.
    */
   #aheadIndex: number
+  /** The highest applied index that a query has seen in the storage engine, which may not have reported that write yet. */
+  #seenIndex = 0
   readonly #visible: Reader = {
     get: (key) => this.#visibleReader().get(key),
     getMany: (keys) => getMany(this.#visibleReader(), keys),
@@ -373,13 +377,27 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     return this.#halted === null ? null : this.#haltedError()
   }
 
-  /** Runs a query against the committed state. */
+  /**
+   * Runs a query against the committed state. The writes of an entry that was applied ahead can reach the storage engine
+   * between two reads of the query, which then runs again.
+   */
   query(query: Query, nowMs: number, closedMs?: number, reader: Reader = this.#visibleReader()): QueryResult {
-    return this.#coprocessor.query(query, reader, {
-      nowMs,
-      closedMs,
-      boundary: this.#published.descriptor,
-    })
+    const context = { nowMs, closedMs, boundary: this.#published.descriptor }
+    for (;;) {
+      try {
+        const result = this.#coprocessor.query(query, reader, context)
+        if (!this.#seesNewWrite()) return result
+      } catch (error) {
+        if (!this.#seesNewWrite()) throw error
+      }
+    }
+  }
+
+  #seesNewWrite(): boolean {
+    const known = Math.max(this.#seenIndex, this.#persistedIndex)
+    if (known >= this.#aheadIndex) return false
+    this.#seenIndex = this.#options.storedIndex?.() ?? known
+    return this.#seenIndex > known
   }
 
   due(nowMs: number, limit: number): Command[] {

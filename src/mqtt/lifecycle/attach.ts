@@ -190,7 +190,8 @@ export async function attach(
   } catch (error) {
     // These CONNECT failures are the client's fault and are not logged, because a client could fill the log by
     // reconnecting.
-    if (error instanceof BrokerError && error.code === 'INVALID_ARGUMENT') return RESERVED_CLIENT_ID
+    const isInvalid = error instanceof BrokerError && error.code === 'INVALID_ARGUMENT'
+    if (isInvalid && agreement.clientId.startsWith('\u0001')) return RESERVED_CLIENT_ID
     if (error instanceof BrokerError && error.code === 'CANCELLED') return CLIENT_LEFT
     services.log.warn(
       { err: error, tenant: client.tenant, clientId: agreement.clientId },

@@ -36,6 +36,7 @@ const codec = {
 function setup(limits: Partial<StreamLimits> = {}, descriptor = DESCRIPTOR) {
   const engine = new MemoryEngine()
   const toy = new Toy()
+  const disk = { index: 0 }
   const range = new Range({
     coprocessor: toy,
     descriptor,
@@ -43,12 +44,13 @@ function setup(limits: Partial<StreamLimits> = {}, descriptor = DESCRIPTOR) {
     codec,
     limits,
     stored: engineReader(engine, 'inbox'),
+    storedIndex: () => disk.index,
   })
   const append = (key: string, word: string): ToyCommand => ({ type: 'append', key, word })
   const apply = (runs: Run[], commands: ToyCommand[], nowMs = 1_000) =>
     range.apply(range.propose(runs, commands, nowMs))
   const applyAhead = (runs: Run[], commands: ToyCommand[]) => range.apply(range.propose(runs, commands, 1_000), true)
-  return { engine, toy, range, append, apply, applyAhead }
+  return { engine, disk, toy, range, append, apply, applyAhead }
 }
 const run = (previous: number, first: number, count: number, answered = 0, stream = 'c.1'): Run => ({
   stream,
@@ -79,6 +81,25 @@ describe('range', () => {
     expect(reader.get(bytes('ka'))).toBeUndefined()
     range.persisted(2)
     expect(range.settled).toBe(true)
+  })
+
+  test.each(['returns', 'throws'])('a query that %s after a write has arrived between its reads runs again', (end) => {
+    const { engine, disk, toy, range, append, applyAhead } = setup()
+    const { index, writes } = applyAhead([run(0, 1, 2)], [append('a', 'x'), append('b', 'y')])
+    let runs = 0
+    toy.query = (_, reader) => {
+      const hasFirst = reader.get(bytes('ka')) !== undefined
+      if (++runs === 1) {
+        void engine.write({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: false })
+        disk.index = index
+      }
+      const hasSecond = reader.get(bytes('kb')) !== undefined
+      if (end === 'throws' && hasFirst !== hasSecond) throw new TypeError('One record is missing')
+      return `${hasFirst} ${hasSecond}`
+    }
+    expect(range.query({ key: 'a' }, 0)).toBe('true true')
+    expect(range.query({ key: 'a' }, 0)).toBe('true true')
+    expect(runs).toBe(3)
   })
 
   test('visible writes are never hidden again', () => {

@@ -196,7 +196,7 @@ function withLog(
   return { descriptor, applied, log: begun.log }
 }
 
-function storedApplied(engine: Engine, { service, id }: RangeDescriptor): RangeChild['applied'] {
+export function storedApplied(engine: Engine, { service, id }: RangeDescriptor): RangeChild['applied'] {
   const applied = engine.get('meta', appliedKey(service, id))
   assert(applied !== undefined, `Range "${id}" has no applied state`)
   return decodeApplied(applied)
