@@ -6,7 +6,7 @@ import { Link } from '../../src/loadgen/link.ts'
 import { integerFrom } from '../arguments.ts'
 import type { LocalCluster } from './local-cluster.ts'
 import { PipeliningClient } from './pipelining-client.ts'
-import { compareSides, type Recorder, type SidesOptions, sidesOptions } from './two-sides.ts'
+import { type Cost, compareSides, type SidesOptions, sidesOptions } from './two-sides.ts'
 import { until } from './until.ts'
 
 const SESSIONS = [4_900, 5_100] as const
@@ -57,7 +57,7 @@ export function broadcastCostCommand(program: Command): void {
         {
           nodes: 1,
           headings: [`CPU ms to ${SESSIONS[0]}`, `CPU ms to ${SESSIONS[1]}`],
-          measure: (cluster, record) => measure(cluster, record, given),
+          measure: (cluster) => measure(cluster, given),
         },
         given,
       ),
@@ -65,7 +65,7 @@ export function broadcastCostCommand(program: Command): void {
 }
 
 /** Both sides share one fleet: all devices subscribe to the topics of side 1, and most to those of side 0 too. */
-async function measure(cluster: LocalCluster, record: Recorder, given: Given): Promise<void> {
+async function* measure(cluster: LocalCluster, given: Given): AsyncGenerator<Cost, void> {
   const { host, port } = cluster.target
   const devices = Array.from(
     { length: SESSIONS[1] },
@@ -100,7 +100,7 @@ async function measure(cluster: LocalCluster, record: Recorder, given: Given): P
       for (const side of [0, 1] as const) await cpuMsPerMessage(side, kind, 2 * KINDS[kind].factor, isOnline)
       for (let round = 0; round < given.rounds; round++) {
         for (const side of [0, 1] as const)
-          record(`${state} ${kind}`, side, await cpuMsPerMessage(side, kind, count, isOnline))
+          yield [`${state} ${kind}`, side, await cpuMsPerMessage(side, kind, count, isOnline)]
       }
     }
   }

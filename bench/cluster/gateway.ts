@@ -4,7 +4,7 @@ import { disconnectPacket, encodePublish, encodeSubscribe, SUBACK } from '../../
 import { Link } from '../../src/loadgen/link.ts'
 import { integerFrom } from '../arguments.ts'
 import type { LocalCluster } from './local-cluster.ts'
-import { compareSides, type Recorder, type SidesOptions, sidesOptions } from './two-sides.ts'
+import { type Cost, compareSides, type SidesOptions, sidesOptions } from './two-sides.ts'
 
 interface Given extends SidesOptions {
   entities: number
@@ -55,14 +55,14 @@ export function gatewayCommand(program: Command): void {
         {
           nodes: 3,
           headings: ['ms sorted', 'ms alternating'],
-          measure: (cluster, record) => measure(cluster, record, given),
+          measure: (cluster) => measure(cluster, given),
         },
         given,
       ),
     )
 }
 
-async function measure(cluster: LocalCluster, record: Recorder, { entities, rounds }: Given): Promise<void> {
+async function* measure(cluster: LocalCluster, { entities, rounds }: Given): AsyncGenerator<Cost, void> {
   const { leader } = (await cluster.ranges.list()).find(({ service }) => service === 'dist')!
   const followers = cluster.nodes.filter(({ name }) => name !== leader)
   const open = async (follower: number, clientId: string, clean: boolean) => {
@@ -73,11 +73,13 @@ async function measure(cluster: LocalCluster, record: Recorder, { entities, roun
   }
   const hub = await open(0, 'hub', true)
   await hub.subscribe(['+/+/config'], 0)
-  let gateways = 0
+  // They stay connected, because the removal of one gateway's routes would count as another one's time.
+  const gateways: CountingClient[] = []
 
   const announce = async (clean: boolean, qos: 0 | 1, alternates: boolean) => {
-    const id = `gateway${gateways++}`
+    const id = `gateway${gateways.length}`
     const gateway = await open(1, id, clean)
+    gateways.push(gateway)
     const pairs = Array.from({ length: entities }, (_, i) => {
       const message = { topic: `${id}/${i}/config`, payload: PAYLOAD, qos, retain: false, packetId: 2 * i + 2 }
       return [encodeSubscribe(4, 2 * i + 1, [`${id}/${i}/set`], qos), encodePublish({ version: 4, ...message })]
@@ -85,9 +87,7 @@ async function measure(cluster: LocalCluster, record: Recorder, { entities, roun
     const packets = alternates ? pairs.flat() : [0, 1].flatMap((half) => pairs.map((pair) => pair[half]!))
     const beganMs = performance.now()
     await Promise.all([hub.exchange([], entities), gateway.exchange(packets, entities * (1 + qos))])
-    const ms = performance.now() - beganMs
-    await gateway.close(disconnectPacket)
-    return ms
+    return performance.now() - beganMs
   }
 
   for (let round = -WARMUP_ROUNDS; round < rounds; round++) {
@@ -95,9 +95,10 @@ async function measure(cluster: LocalCluster, record: Recorder, { entities, roun
       for (const qos of [0, 1] as const) {
         for (const side of [0, 1] as const) {
           const ms = await announce(session === 'clean', qos, side === 1)
-          if (round >= 0) record(`${session} qos${qos}`, side, ms)
+          if (round >= 0) yield [`${session} qos${qos}`, side, ms]
         }
       }
     }
   }
+  for (const gateway of gateways) await gateway.close(disconnectPacket)
 }

@@ -4,7 +4,7 @@ import { disconnectPacket } from '../../src/loadgen/codec.ts'
 import { integerFrom } from '../arguments.ts'
 import type { LocalCluster } from './local-cluster.ts'
 import { PipeliningClient } from './pipelining-client.ts'
-import { compareSides, type Recorder, type SidesOptions, sidesOptions } from './two-sides.ts'
+import { type Cost, compareSides, type SidesOptions, sidesOptions } from './two-sides.ts'
 import { until } from './until.ts'
 
 interface Given extends SidesOptions {
@@ -27,14 +27,14 @@ export function retainQuotaCommand(program: Command): void {
         {
           nodes: 3,
           headings: ['ms far from the quota', `ms with a quota of ${QUOTA}`],
-          measure: (cluster, record) => measure(cluster, record, given),
+          measure: (cluster) => measure(cluster, given),
         },
         given,
       ),
     )
 }
 
-async function measure(cluster: LocalCluster, record: Recorder, { updates, rounds }: Given): Promise<void> {
+async function* measure(cluster: LocalCluster, { updates, rounds }: Given): AsyncGenerator<Cost, void> {
   const { leader } = (await cluster.ranges.list()).find(({ service }) => service === 'retain')!
   const places = {
     "on the retained range's leader": cluster.nodes.find(({ name }) => name === leader)!,
@@ -57,7 +57,7 @@ async function measure(cluster: LocalCluster, record: Recorder, { updates, round
   await setQuota(cluster)
   for (let round = 0; round < rounds; round++) {
     for (const [name, { target }] of Object.entries(places)) {
-      for (const side of [0, 1] as const) record(name, side, await timeOf(target, TENANTS[side], topics))
+      for (const side of [0, 1] as const) yield [name, side, await timeOf(target, TENANTS[side], topics)]
     }
   }
 }

@@ -48,6 +48,8 @@ export class Place {
   unfinished = 1
   isFinished = false
   readonly filters: string[] = []
+  /** How many of its filters {@link SendOrder} has indexed. */
+  indexed = 0
 
   constructor(serial: number, isResumed: boolean) {
     this.serial = serial
@@ -85,9 +87,11 @@ export class SendOrder {
   #lastNumber = 0
   /** The number of places that are not finished, including those that were given up. */
   #unfinished = 0
-  /** The SUBSCRIBEs that have not taken their places, in order, and by their filters. */
+  /** The SUBSCRIBEs that have not taken their places, in order. */
   readonly #pending = new Set<Place>()
-  #byFilter = new FilterIndex<Place>()
+  /** The same by their filters. Most get no message meanwhile, so they are indexed only when one arrives. */
+  #byFilter: FilterIndex<Place> | null = null
+  readonly #unindexed = new Set<Place>()
   /** The places that hold messages back, in order. */
   readonly #taken = new Set<Place>()
   #held: Held[] = []
@@ -115,7 +119,7 @@ export class SendOrder {
   /** Call this before the filter can match a message. */
   addFilter(place: Place, filter: string): void {
     place.filters.push(filter)
-    if (this.#pending.has(place)) this.#byFilter.add(filter, place)
+    if (this.#pending.has(place)) this.#unindexed.add(place)
   }
 
   /** Reports that the messages from now on may follow the SUBSCRIBE, except the queue's entries up to `earlierUpTo`. */
@@ -142,7 +146,7 @@ export class SendOrder {
   /** Returns the number of the last place before a message that has just arrived. */
   position({ topic, sequence }: Ordered): number {
     let last = 0
-    for (const places of this.#pending.size === 0 ? [] : this.#byFilter.match(topic))
+    for (const places of this.#pending.size === 0 ? [] : this.#index().match(topic))
       for (const { serial } of places) last = Math.max(last, serial)
     if (last > 0) this.#takeUpTo(last, sequence)
     if (sequence === UNQUEUED) return this.#lastNumber
@@ -204,6 +208,7 @@ export class SendOrder {
   close(): void {
     this.#cancelTimer?.()
     this.#pending.clear()
+    this.#unindexed.clear()
     this.#taken.clear()
     this.#byTopic.clear()
     this.#held = []
@@ -234,9 +239,18 @@ export class SendOrder {
 
   #removePending(place: Place): boolean {
     if (!this.#pending.delete(place)) return false
-    if (this.#pending.size === 0) this.#byFilter = new FilterIndex()
-    else for (const filter of place.filters) this.#byFilter.delete(filter, place)
+    this.#unindexed.delete(place)
+    if (this.#pending.size === 0) this.#byFilter = null
+    else for (let at = 0; at < place.indexed; at++) this.#byFilter!.delete(place.filters[at]!, place)
     return true
+  }
+
+  #index(): FilterIndex<Place> {
+    this.#byFilter ??= new FilterIndex()
+    for (const place of this.#unindexed)
+      while (place.indexed < place.filters.length) this.#byFilter.add(place.filters[place.indexed++]!, place)
+    this.#unindexed.clear()
+    return this.#byFilter
   }
 
   #count({ bytes, sequence }: Held, change: 1 | -1): void {

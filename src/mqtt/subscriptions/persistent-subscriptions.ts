@@ -44,6 +44,12 @@ interface Entry {
   state: 'resumed' | 'checking' | 'changed'
 }
 
+interface Lookup {
+  readonly places: Place[]
+  earlierUpTo: number | null
+  done: Promise<void>
+}
+
 export type PersistentServices = Services<'clock' | 'events' | 'inbox' | 'log' | 'routes'>
 
 /**
@@ -75,6 +81,8 @@ export class PersistentSubscriptions implements Subscriptions {
   #hasSubscribed: boolean
   /** Resolves when the routes of all UNSUBSCRIBEs so far are removed. Null if they are. */
   #removing: Promise<unknown> | null = null
+  /** Set until the synchronous work that began it has ended. */
+  #lookup: Lookup | null = null
   /** True from {@link confirm} until the next delivery. */
   #isConfirming = false
 
@@ -212,15 +220,36 @@ export class PersistentSubscriptions implements Subscriptions {
     return outcome
   }
 
-  /** Finds out which of the session's messages precede a SUBSCRIBE. They may still be in its queue or in flight. */
+  /**
+   * Finds out which of the session's messages precede a SUBSCRIBE. They may still be in its queue or in flight. SUBSCRIBEs
+   * that are handled together had all arrived before the first one's lookup, so they share it.
+   */
   #locate(place: Place | undefined): void {
     if (place === undefined || place.located !== null) return
     const { order } = this.#sender.retained!
-    place.located = new Promise((resolve) => {
-      const found = (earlierUpTo: number) => resolve(order.locate(place, earlierUpTo))
-      if (this.#hasSubscribed) this.#services.inbox.awaitQos0Turn(this.#owner, found)
-      else found(this.#owner.tailAtAttach ?? 0)
-    })
+    if (!this.#hasSubscribed) {
+      place.located = Promise.resolve()
+      return order.locate(place, this.#owner.tailAtAttach ?? 0)
+    }
+    const lookup = this.#lookup ?? this.#beginLookup()
+    place.located = lookup.done
+    if (lookup.earlierUpTo === null) lookup.places.push(place)
+    else order.locate(place, lookup.earlierUpTo)
+  }
+
+  #beginLookup(): Lookup {
+    const { order } = this.#sender.retained!
+    const lookup: Lookup = { places: [], earlierUpTo: null, done: Promise.resolve() }
+    this.#lookup = lookup
+    queueMicrotask(() => (this.#lookup = null))
+    lookup.done = new Promise((resolve) =>
+      this.#services.inbox.awaitQos0Turn(this.#owner, (earlierUpTo) => {
+        lookup.earlierUpTo = earlierUpTo
+        for (const place of lookup.places) order.locate(place, earlierUpTo)
+        resolve()
+      }),
+    )
+    return lookup
   }
 
   /** Records that a command for the filter is about to be proposed. */

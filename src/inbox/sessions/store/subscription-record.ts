@@ -8,6 +8,7 @@ import { RECORD_VERSION } from '../../store/records.ts'
 import { createRecordReader, damaged } from '../../store/wire.ts'
 
 const SUBSCRIPTION_BYTES = 6
+const IS_PENDING = 16
 /** Marks a subscription that ends with a stream position. Used only once the feature gate `streams` is enabled. */
 const HAS_POSITION = 32
 /** Marks a pending subscription that ends with a `SubscriptionExtension` (feature gate `publisher-queues`). */
@@ -17,31 +18,59 @@ export const POSITION = struct<StreamPosition>({ id: TEXT, offsets: listOf(VARIN
 
 /** A subscription with a position has no route, so it is never stored as pending. */
 export function encodeSubscription(options: SubscriptionOptions, pending: boolean, position?: StreamPosition): Buffer {
-  const bytes = Buffer.allocUnsafe(SUBSCRIPTION_BYTES)
-  const state = position !== undefined ? HAS_POSITION : pending ? 16 : 0
-  bytes[0] = RECORD_VERSION
-  bytes[1] = options.qos | (options.noLocal ? 4 : 0) | (options.retainAsPublished ? 8 : 0) | state
-  bytes.writeUInt32BE(options.subscriptionId, 2)
-  if (position === undefined) return bytes
+  if (position === undefined) return encodeRecord(options, pending ? IS_PENDING : 0)
   const writer = new BinaryWriter(32 + position.offsets.length * 4)
   POSITION.write(writer, position)
-  return Buffer.concat([bytes, writer.view()])
+  return encodeRecord(options, HAS_POSITION, writer.view())
+}
+
+type Extension = ReturnType<typeof readExtension<'SubscriptionExtension'>>
+
+/** A client's subscriptions mostly have the same extension, so the last one is remembered (benchmark: `gateway`). */
+let last: { extension: Extension; bytes: Buffer } | null = null
+
+function encodeExtension(extension: Extension): Buffer {
+  const known = last?.extension
+  const isKnown =
+    known !== undefined &&
+    known.retainHandling === extension.retainHandling &&
+    known.owedOptions === extension.owedOptions &&
+    known.earlierUpTo === extension.earlierUpTo &&
+    known.sentUntilMs === extension.sentUntilMs
+  if (isKnown) return last!.bytes
+  const writer = new BinaryWriter(24)
+  writeExtension(writer, 'SubscriptionExtension', extension)
+  last = { extension, bytes: Buffer.from(writer.view()) }
+  return last.bytes
+}
+
+function decodeExtension(record: Buffer): Extension {
+  if (last?.bytes.compare(record, SUBSCRIPTION_BYTES) === 0) return last.extension
+  const reader = createRecordReader(record, SUBSCRIPTION_BYTES)
+  const extension = readExtension(reader, 'SubscriptionExtension')
+  reader.end()
+  last = { extension, bytes: Buffer.from(record.subarray(SUBSCRIPTION_BYTES)) }
+  return extension
 }
 
 export function encodePending(
   options: SubscriptionOptions,
   { retainHandling, owed }: { retainHandling?: number; owed?: OwedRetained | null | undefined },
 ): Buffer {
-  const bytes = encodeSubscription(options, true)
-  if (retainHandling === undefined && owed === undefined) return bytes
-  bytes[1]! |= HAS_EXTENSION
-  const writer = new BinaryWriter(24)
-  writeExtension(writer, 'SubscriptionExtension', {
-    ...(retainHandling !== undefined && { retainHandling }),
-    ...(owed && { owedOptions: packOptions(owed.options), earlierUpTo: owed.earlierUpTo }),
-    ...(owed?.sentUntilMs !== undefined && { sentUntilMs: owed.sentUntilMs }),
-  })
-  return Buffer.concat([bytes, writer.view()])
+  if (retainHandling === undefined && owed === undefined) return encodeSubscription(options, true)
+  const extension: Extension = owed ? { owedOptions: packOptions(owed.options), earlierUpTo: owed.earlierUpTo } : {}
+  if (retainHandling !== undefined) extension.retainHandling = retainHandling
+  if (owed?.sentUntilMs !== undefined) extension.sentUntilMs = owed.sentUntilMs
+  return encodeRecord(options, IS_PENDING | HAS_EXTENSION, encodeExtension(extension))
+}
+
+function encodeRecord(options: SubscriptionOptions, state: number, rest?: Uint8Array): Buffer {
+  const bytes = Buffer.allocUnsafe(SUBSCRIPTION_BYTES + (rest?.length ?? 0))
+  bytes[0] = RECORD_VERSION
+  bytes[1] = options.qos | (options.noLocal ? 4 : 0) | (options.retainAsPublished ? 8 : 0) | state
+  bytes.writeUInt32BE(options.subscriptionId, 2)
+  if (rest !== undefined) bytes.set(rest, SUBSCRIPTION_BYTES)
+  return bytes
 }
 
 export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubscription {
@@ -61,18 +90,19 @@ export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubs
       retainAsPublished: (flags & 8) !== 0,
       subscriptionId: source.readUInt32BE(2),
     },
-    pending: (flags & 16) !== 0,
+    pending: (flags & IS_PENDING) !== 0,
   }
   if (!isLonger) return subscription
-  const reader = createRecordReader(source, SUBSCRIPTION_BYTES)
-  if ((flags & HAS_POSITION) !== 0) subscription.position = POSITION.read(reader)
-  else {
-    const { retainHandling, owedOptions, earlierUpTo = 0, sentUntilMs } = readExtension(reader, 'SubscriptionExtension')
-    if (retainHandling !== undefined) subscription.retainHandling = retainHandling
-    else subscription.owed = owedOptions === undefined ? null : { options: unpackOptions(owedOptions), earlierUpTo }
-    if (subscription.owed && sentUntilMs !== undefined) subscription.owed.sentUntilMs = sentUntilMs
+  if ((flags & HAS_POSITION) !== 0) {
+    const reader = createRecordReader(source, SUBSCRIPTION_BYTES)
+    subscription.position = POSITION.read(reader)
+    reader.end()
+    return subscription
   }
-  reader.end()
+  const { retainHandling, owedOptions, earlierUpTo = 0, sentUntilMs } = decodeExtension(source)
+  if (retainHandling !== undefined) subscription.retainHandling = retainHandling
+  else subscription.owed = owedOptions === undefined ? null : { options: unpackOptions(owedOptions), earlierUpTo }
+  if (subscription.owed && sentUntilMs !== undefined) subscription.owed.sentUntilMs = sentUntilMs
   return subscription
 }
 
