@@ -125,8 +125,8 @@ export const FEATURE_GATES = {
   'retained-order': '0.7.0',
 
   /**
-   * Adds a field to `receive-digest`, the command `mark-routed`, version 3 of a session's numbers, the extension of a
-   * pending subscription, and the channel `handovers`.
+   * Adds a field to `receive-digest`, the commands `mark-routed` and `note-progress`, version 3 of a session's numbers, the
+   * extension of a pending subscription, and the channel `handovers`.
    */
   'publisher-queues': '0.8.0',
 } as const satisfies Record<string, GateRelease>

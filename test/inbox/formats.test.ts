@@ -154,6 +154,14 @@ const commands: EachType<Command> = {
     { type: 'mark-routed', key, numbers: [400, 2 ** 50] },
     '010001 3f057400633100 0c 0a0a 9003 8080808080808002',
   ],
+  'note-progress': [
+    {
+      type: 'note-progress',
+      ...owner,
+      filters: [{ filter: 'a/#', sentUpTo: 'a/b', runs: [{ earlierUpTo: 0, lastSequence: 300 }] }],
+    },
+    '010001 40057400633100ac02027831 13 0a11 0a03612f23 1203612f62 1a05 0800 10ac02',
+  ],
   refuse: [
     { type: 'refuse', ...owner, packetId: 400, digest: 0xdeadbeef },
     '0100011b057400633100ac020278319003effdb6f50d',

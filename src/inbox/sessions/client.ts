@@ -30,6 +30,9 @@ import type { SubscriptionConfirmer } from './subscription-confirmer.ts'
  */
 const LIST_QUERIES_MAX = 20
 
+/** Maximum filters in one `note-progress` command. A filter and its topic can have 64 KiB each. */
+const NOTED_FILTERS_MAX = 16
+
 interface Parts extends OpenGates {
   ranges: InboxRanges
   clock: Clock
@@ -189,6 +192,13 @@ export function subscriptionCalls(
     confirm: (owner, filters, isUrgent) => {
       if (filters.length > 0) confirmer.add(owner, filters)
       if (isUrgent) confirmer.flushIfTrimmed(owner)
+    },
+    notesProgress: () => gates.isOpen('publisher-queues'),
+    noteProgress(owner, all) {
+      for (let at = 0; at < all.length; at += NOTED_FILTERS_MAX) {
+        const filters = all.slice(at, at + NOTED_FILTERS_MAX)
+        proposeAs(ranges, owner, { type: 'note-progress', ...fenceOf(owner), filters }).catch(() => {})
+      }
     },
     async advance(owner, filter, position) {
       await proposeAs(ranges, owner, { type: 'advance', ...fenceOf(owner), filter, position })

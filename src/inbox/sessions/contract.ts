@@ -53,6 +53,10 @@ export interface SubscriptionCalls {
    * @param isUrgent true if this confirmation and the earlier ones must not wait for others to share their Raft entry
    */
   confirm(owner: SessionHandle, filters: readonly string[], isUrgent?: boolean): void
+  /** Whether {@link noteProgress} may be called, which needs the feature gate `publisher-queues`. */
+  notesProgress?(): boolean
+  /** Stores the progress of pending subscriptions in the background. If that fails, the next connection starts anew. */
+  noteProgress?(owner: SessionHandle, filters: readonly FilterProgress[]): void
   /** Stores the position of a stream subscription. Does nothing if the session no longer has that subscription. */
   advance(owner: SessionHandle, filter: string, position: StreamPosition): Promise<void>
   /** Removes subscriptions from the session. The result is false for each filter that was not subscribed. */
@@ -232,12 +236,27 @@ export interface InboxSubscription {
 }
 
 /** A SUBSCRIBE whose retained messages are not all sent. It outlasts a later one that asks for none. */
-export interface OwedRetained {
+export interface OwedRetained extends RetainedProgress {
   options: SubscriptionOptions
   /** The last entry of the session's queue that precedes it. */
   earlierUpTo: number
   /** In the result of an attach: when the previous connection ended, if that is known. */
   sentUntilMs?: number
+}
+
+/** How far a connection had come with the retained messages of a subscription when it closed. */
+export interface RetainedProgress {
+  /** Those at QoS 1 and 2 up to this topic need not be read again. `#` stands for all. */
+  sentUpTo?: string
+  runs?: readonly RetainedRun[]
+}
+
+export type FilterProgress = RetainedProgress & { filter: string }
+
+/** The retained messages of one SUBSCRIBE. They end at `lastSequence` in the queue, but were sent after `earlierUpTo`. */
+export interface RetainedRun {
+  earlierUpTo: number
+  lastSequence: number
 }
 
 /** Where a reader continues: the next offset in each partition of the stream with this id. */

@@ -6,17 +6,21 @@ import type { BinaryWriter } from '../../base/bytes/binary.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type * as proto from '../../rpc/generated/inbox-store.ts'
 import { schemaOf } from '../../rpc/services/schema.ts'
+import type { FilterProgress, RetainedProgress } from '../sessions/contract.ts'
 import { damaged, type RecordReader } from './wire.ts'
 
 export type AsideJob = Readonly<Partial<proto.AsideJob> & { sequence: number; keyHash: number }>
 export type CommandExtension = Partial<proto.CommandExtension>
 export type GroupExtension = Partial<Omit<proto.GroupExtension, 'aside'>> & { aside?: readonly AsideJob[] }
+export type SubscriptionExtension = RetainedProgress &
+  Partial<Record<Exclude<keyof proto.SubscriptionExtension, keyof RetainedProgress>, number>>
 
 interface Extensions {
   CommandExtension: CommandExtension
   GroupExtension: GroupExtension
   MarkRouted: { numbers?: readonly number[] }
-  SubscriptionExtension: Partial<Record<keyof proto.SubscriptionExtension, number>>
+  NoteProgress: { filters?: readonly FilterProgress[] }
+  SubscriptionExtension: SubscriptionExtension
 }
 
 type Type = ReturnType<ReturnType<typeof schemaOf>['lookupType']>

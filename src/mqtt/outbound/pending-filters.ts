@@ -1,10 +1,19 @@
+import type { FilterProgress } from '../../inbox/index.ts'
 import type { Place } from './send-order.ts'
+
+/** The progress of a filter whose retained messages are all sent. No topic contains a wildcard. */
+export const ALL_TOPICS = '#'
+
+/** Maximum SUBSCRIBEs of one filter whose places are stored. The messages of later ones are retransmitted like new ones. */
+const RUNS_MAX = 64
 
 interface Pending {
   /** The unfinished SUBSCRIBEs that name the filter, once for each time that they do. */
   readonly places: Place[]
   /** True if the last of them must confirm it. */
   isDue: boolean
+  /** The latest retained message that the session's queue has delivered. `false` after one has failed to enter it. */
+  last?: { place: Place; topic: string } | false
 }
 
 /**
@@ -27,6 +36,30 @@ export class PendingFilters {
   confirmWhenFinished(filter: string): void {
     const known = this.#filters.get(filter)
     if (known !== undefined) known.isDue = true
+  }
+
+  sent(filter: string, place: Place, topic: string): void {
+    const known = this.#filters.get(filter)
+    if (known !== undefined && known.last !== false) known.last = { place, topic }
+  }
+
+  /** Reports that a retained message will follow later ones, so that no topic marks the progress. */
+  deferred(filter: string): void {
+    const known = this.#filters.get(filter)
+    if (known !== undefined) known.last = false
+  }
+
+  /** Returns what the next connection needs to continue where this one ends. */
+  progress(): FilterProgress[] {
+    return [...this.#filters].flatMap(([filter, { places, last }]) => {
+      const runs = [...new Set(places)]
+        .filter(({ lastSequence }) => lastSequence > 0)
+        .slice(0, RUNS_MAX)
+        .map(({ earlierUpTo, lastSequence }) => ({ earlierUpTo: earlierUpTo ?? 0, lastSequence }))
+      if (runs.length === 0) return []
+      if (places.every(({ isFinished }) => isFinished)) return { filter, runs, sentUpTo: ALL_TOPICS }
+      return last && last.place === places.at(-1) ? { filter, runs, sentUpTo: last.topic } : { filter, runs }
+    })
   }
 
   /** Leaves the stored subscription pending, so that the next connection completes it. */

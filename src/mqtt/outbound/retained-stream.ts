@@ -3,7 +3,14 @@ import { BrokerError, ERRORS, errorMessage, isTemporary } from '../../base/error
 import { sleep } from '../../base/time/clock.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import { type Feed, type FeedEntry, type OwedRetained, StorageWindow, servingBoth } from '../../inbox/index.ts'
+import {
+  type Feed,
+  type FeedEntry,
+  type OwedRetained,
+  type RetainedRun,
+  StorageWindow,
+  servingBoth,
+} from '../../inbox/index.ts'
 import { type Message, messageBytes, type QoS } from '../../model/message.ts'
 import { QueueFull } from '../../model/refusals.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
@@ -66,6 +73,8 @@ export interface SubscribedFilters {
   has(filter: string): boolean
   /** For a persistent session: stores that the retained messages of these filters are sent. */
   confirm?(filters: readonly string[]): void
+  /** For a persistent session: whether its next connection would retransmit this entry of its queue, in its stored place. */
+  keepsPlaceOf?(sequence: number): boolean
 }
 
 interface Job {
@@ -111,7 +120,7 @@ interface Sent {
  * own. A retained message is skipped if the client gets that message live, or a newer one has overtaken it.
  *
  * In a persistent session, a subscription is marked as pending until all its retained messages are sent. If the
- * connection closes before that, the next connection sends them again.
+ * connection closes before that, it stores its progress, and the next connection continues there.
  *
  * After a temporary failure, the read or write is retried until it succeeds, because the SUBACK has promised these
  * messages. The connection stays open meanwhile, so that the client still gets newly published messages.
@@ -142,10 +151,10 @@ export class RetainedStream {
   readonly #window = new StorageWindow()
   /** The filters that an earlier connection left pending. */
   readonly #resumed: { filter: string; place: Place }[] = []
-  /** The finished SUBSCRIBEs that stay pending until the client acknowledges their {@link Place.awaited}. */
+  /** The places of an earlier connection whose retained messages the queue has yet to deliver, in order. */
+  readonly #runs: Place[] = []
+  /** The finished SUBSCRIBEs that stay pending until the client acknowledges their {@link Place.lastSequence}. */
   #unconfirmed: Place[] = []
-  /** The places whose awaited message has QoS 2, by its packet id. */
-  readonly #awaitsPubrec = new Map<number, Place>()
   /** The topics for which an earlier connection has queued a retained message that it did not send. */
   readonly #owedTopics = new Set<string>()
   /** The SUBSCRIBE whose SUBACK is being sent. */
@@ -192,37 +201,52 @@ export class RetainedStream {
 
   /** Returns false while the next connection would need the place, to retransmit the queue in the order of this one. */
   #confirm(place: Place): boolean {
-    const { awaited, hasOvertaken } = place
-    if (hasOvertaken && awaited?.isReceived === false && awaited.feed.isUnacknowledged?.(awaited.entry.sequence))
-      return false
-    if (awaited !== null) this.#awaitsPubrec.delete(awaited.entry.packetId)
+    if (place.hasOvertaken && this.#filters.keepsPlaceOf!(place.lastSequence)) return false
     const sent = this.pending.finish(place)
     if (sent.length > 0) this.#filters.confirm!(sent)
     return true
   }
 
   /** Called when the client has acknowledged a message. */
-  acknowledged(packetId: number): void {
-    const received = this.#awaitsPubrec.get(packetId)?.awaited
-    if (received) received.isReceived = true
+  acknowledged(): void {
     if (this.#unconfirmed.length === 0 || this.#stopped) return
     this.#unconfirmed = this.#unconfirmed.filter((place) => !this.#confirm(place))
     this.#idle()
   }
 
   /**
-   * Takes the place of a SUBSCRIBE whose retained messages an earlier connection did not all send. Call it in the order
-   * of `earlierUpTo`.
+   * Takes the place of a SUBSCRIBE whose retained messages an earlier connection did not all send. Call this and
+   * {@link resumeRun} in the order of `earlierUpTo`.
    */
-  resume(filter: string, { earlierUpTo, sentUntilMs = Number.POSITIVE_INFINITY }: OwedRetained): Place {
-    const place = this.order.begin(true)
+  resume(filter: string, { earlierUpTo, sentUntilMs = Number.POSITIVE_INFINITY, sentUpTo }: OwedRetained): Place {
+    const place = this.#takePlace(earlierUpTo, [filter])
     this.#resumed.push({ filter, place })
     place.sentUntilMs = sentUntilMs
+    place.sentUpTo = sentUpTo
+    return place
+  }
+
+  /** Takes the place at which an earlier connection has sent retained messages, to retransmit them there. */
+  resumeRun({ earlierUpTo, lastSequence }: RetainedRun, filters: readonly string[]): void {
+    const place = this.#takePlace(earlierUpTo, filters)
+    place.lastSequence = lastSequence
+    place.hasOvertaken = true
+    this.#runs.push(place)
+    // The client may have acknowledged them all.
+    queueMicrotask(() => this.#services.inbox.awaitQos0Turn(this.#client.owner!, () => this.#endRuns(lastSequence)))
+  }
+
+  #takePlace(earlierUpTo: number, filters: readonly string[]): Place {
+    const place = this.order.begin(true)
     place.located = Promise.resolve()
     this.order.locate(place, earlierUpTo)
     this.order.acknowledge(place)
-    this.addFilter(place, filter)
+    for (const filter of filters) this.addFilter(place, filter)
     return place
+  }
+
+  #endRuns(upTo: number): void {
+    while (this.#runs.length > 0 && this.#runs[0]!.lastSequence <= upTo) this.finish(this.#runs.shift()!)
   }
 
   /** Ends the wait for these filters. Returns a promise if their UNSUBACK must follow held messages. */
@@ -314,19 +338,25 @@ export class RetainedStream {
 
   /** Calls `send` when it is the turn of an entry of the session's own feed, or skips the entry. */
   deliverEntry(feed: Feed, entry: FeedEntry, send: () => void): void {
-    const { message, standing, dup, subscriptionIds } = entry
-    if (message === null) return send()
+    if (entry.message === null) send()
+    else this.#deliverMessage(feed, entry, entry.message, send)
+    this.#endRuns(entry.sequence)
+  }
+
+  #deliverMessage(feed: Feed, entry: FeedEntry, message: Message, send: () => void): void {
+    const { standing, dup, subscriptionIds } = entry
     const { tailAtAttach = 0 } = this.#client.owner!
     const arrived = standing && entry.sequence > tailAtAttach ? this.#waiting.arrived(message) : null
     if (arrived !== null) {
-      const { place } = arrived.pop()!
+      const { filter, place } = arrived.pop()!
       // Their subscriptions stay marked as incomplete, so that the next connection sends the messages again.
       for (const dropped of arrived) {
         this.pending.abandon(dropped.filter)
         this.finish(dropped.place)
       }
       this.#countSent()
-      this.#noteQueued(place, feed, entry)
+      this.#noteQueued(place, entry)
+      this.pending.sent(filter, place, message.topic)
       const deliver = () => {
         if (this.#isOld(message, subscriptionIds[0] ?? 0, place)) feed.acknowledge(entry.sequence)
         else send()
@@ -341,8 +371,9 @@ export class RetainedStream {
       sequence: entry.sequence || UNQUEUED,
       subscriptionIds,
     }
-    const place = standing && this.#resumed.find(({ filter }) => topicMatches(filter, message.topic))?.place
-    if (place && !dup) {
+    const run = this.#runs.find(({ lastSequence }) => entry.sequence <= lastSequence)
+    const place = standing && (run ?? this.#resumed.find(({ filter }) => topicMatches(filter, message.topic))?.place)
+    if (place && place !== run && !dup) {
       // An earlier connection has queued it, and this one reads the filter again.
       this.#owedTopics.add(message.topic)
       return feed.acknowledge(entry.sequence)
@@ -350,23 +381,23 @@ export class RetainedStream {
     if (!standing) this.#waiting.otherArrived(message)
     if (place) {
       // It is retransmitted at the place of its SUBSCRIBE, ahead of the held entries that it had overtaken.
-      const isOvertaken = (this.#live.get(message.topic) ?? 0) > message.timestamp
+      const isOvertaken =
+        (this.#live.get(message.topic) ?? 0) > message.timestamp &&
+        this.#sent.get(message.topic)!.position >= place.number
       if (isOvertaken && entry.qos === 1) return feed.acknowledge(entry.sequence)
       // A PUBREL frees the packet id at the client, whether or not it has the message.
       if (isOvertaken) Object.assign(entry, { message: null, released: true })
-      this.#noteLive(live, 0)
-      this.#noteQueued(place, feed, entry)
+      if (place !== run) this.#noteLive(live, 0)
+      this.#noteQueued(place, entry)
       if (!this.order.afterOlder(message, send) && !this.order.afterHeld(place, send)) send()
     } else if (this.passes(live)) send()
     else this.hold(live, messageBytes(message), send)
     this.wake()
   }
 
-  #noteQueued(place: Place, feed: Feed, entry: FeedEntry): void {
+  #noteQueued(place: Place, { sequence }: FeedEntry): void {
     place.hasOvertaken ||= this.order.entries > 0
-    if (place.isFinished || place.awaited?.entry.qos === 2) return
-    place.awaited = { feed, entry, isReceived: false }
-    if (entry.qos === 2) this.#awaitsPubrec.set(entry.packetId, place)
+    place.lastSequence = Math.max(place.lastSequence, sequence)
   }
 
   /** Resumes sending retained messages after the client acknowledged a message or the socket drained. */
@@ -467,10 +498,10 @@ export class RetainedStream {
     const { tenant, persistent, owner } = this.#client
     const { router, inbox } = this.#services
     const arrived = router.liveBarrier.arrived(tenant, messages, persistent ? 'persistent' : 'clean')
-    if (!persistent || messages.length === 0) return arrived
+    if (!persistent || (messages.length === 0 && !place.isResumed)) return arrived
     const located = Promise.all([arrived, place.located?.then(() => this.order.heldSent(place))])
     // At QoS 1 and 2, the session's queue keeps the order. At QoS 0, the message bypasses the queue. After a resume, the
-    // queue may have the message already.
+    // queue may have the message already, or one that has been deleted since.
     if (!place.isResumed && !messages.some(({ qos }) => Math.min(qos, options.qos) === 0)) return located
     return located.then(() => new Promise((resolve) => inbox.awaitQos0Turn(owner!, resolve)))
   }
@@ -532,6 +563,7 @@ export class RetainedStream {
     const qos = message.qos < options.qos ? message.qos : options.qos
     // The earlier connection may have sent it, and QoS 0 allows no repeat.
     if (qos === 0 && hlcToMs(message.timestamp) < place.sentUntilMs && !this.#owedTopics.has(message.topic)) return null
+    if (qos > 0 && isUpTo(message.topic, place.sentUpTo)) return null
     return { message, qos, ids: options.subscriptionId === 0 ? [] : [options.subscriptionId], job, failures: 0 }
   }
 
@@ -623,6 +655,7 @@ export class RetainedStream {
    */
   #enqueueFailed(write: Copy, error: Error): void {
     if (!this.#isWanted(write.job)) return
+    this.pending.deferred(write.job.filter)
     const { clock } = this.#services
     const isUnapplied = error instanceof BrokerError && ERRORS[error.code].retry === 'always'
     if (!isUnapplied) return this.#failed(write.job.filter, error)
@@ -671,6 +704,12 @@ export class RetainedStream {
     if (this.#running || this.#stopped || !this.order.isEmpty || this.#unconfirmed.length > 0) return
     if (this.#blocked.length + this.#waiting.length + this.#retrying === 0) this.#target.retainedEnded(this)
   }
+}
+
+/** Compares topics as the retained store sorts them: level by level, by their bytes. */
+function isUpTo(topic: string, last: string | undefined): boolean {
+  const keyOf = (name: string) => Buffer.from(name.replaceAll('/', '\0'))
+  return last !== undefined && keyOf(topic).compare(keyOf(last)) <= 0
 }
 
 function retryDelayMs(failures: number): number {

@@ -9,7 +9,6 @@
  */
 
 import type { Clock } from '../../base/time/clock.ts'
-import type { Feed, FeedEntry } from '../../inbox/index.ts'
 import { FilterIndex } from '../../model/filter-index.ts'
 import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 
@@ -36,13 +35,12 @@ export class Place {
   located: Promise<void> | null = null
   /** An earlier connection may have sent the retained messages from before this time. */
   sentUntilMs = 0
+  /** An earlier connection has sent those at QoS 1 and 2 up to this topic. */
+  sentUpTo: string | undefined = undefined
   /** True if one of its retained messages was sent ahead of earlier entries of the session's queue. */
   hasOvertaken = false
-  /**
-   * The retained message in that queue whose acknowledgement confirms it then. That is the last one. At QoS 2 it is the first, which the next
-   * connection must not read and send again.
-   */
-  awaited: { feed: Pick<Feed, 'isUnacknowledged'>; entry: FeedEntry; isReceived: boolean } | null = null
+  /** The last entry of that queue that is one of its retained messages, or 0. */
+  lastSequence = 0
   isAcknowledged = false
   /** What the messages behind it wait for: its SUBACK, its reads, and its retained messages that are not sent yet. */
   unfinished = 1

@@ -76,8 +76,31 @@ export class GroupDelivery {
     }
   }
 
-  /** Delivers a message to one member of a shared subscription group. */
+  /**
+   * Delivers a message to one member of a shared subscription group. Its members may have changed before a repeat, which
+   * would then go to a new queue or to another process. So this process remembers the numbered messages that a member has taken.
+   */
   deliver(tenant: TenantId, publication: Publication, group: MatchedGroup, expect: Expect): GroupOutcome {
+    const { identity } = publication
+    if (identity === null) return this.#deliver(tenant, publication, group, expect)
+    const { table, settings } = this.#parts
+    const name = `routed\0${receiverOf(group)}`
+    const isQueried = !hasInbox(group) && orderOf(group, settings.of(tenant)) === undefined
+    if (identity.mayBeRepeat && !isQueried && table.repeats.has(tenant, identity, name)) return 'taken'
+    let hasFailed = false
+    const outcome = this.#deliver(tenant, publication, group, () => {
+      const settle = expect()
+      return (error) => {
+        hasFailed ||= error !== null
+        if (hasFailed) table.repeats.revoke(tenant, identity, name)
+        settle(error)
+      }
+    })
+    if (outcome === 'taken' && !hasFailed) table.repeats.admit(tenant, identity, name)
+    return outcome
+  }
+
+  #deliver(tenant: TenantId, publication: Publication, group: MatchedGroup, expect: Expect): GroupOutcome {
     const rest = hasInbox(group) ? 'inbox' : 'nobody'
     if (publication.isForQueuesOnly || (rest === 'inbox' && this.#parts.queuesServeAll?.())) return rest
     const { table, others, node } = this.#parts

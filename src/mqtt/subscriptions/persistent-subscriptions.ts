@@ -7,12 +7,14 @@ import {
   type GroupKey,
   type InboxSubscription,
   owedRetainedOf,
+  type RetainedRun,
   type SessionHandle,
 } from '../../inbox/index.ts'
 import { isShared, parseSharedFilter } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client, ClientCloser } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
+import { ALL_TOPICS } from '../outbound/pending-filters.ts'
 import type { Place } from '../outbound/send-order.ts'
 import { packetLimitOf } from '../routing/packet-limit.ts'
 import type { Services } from '../services.ts'
@@ -102,7 +104,16 @@ export class PersistentSubscriptions implements Subscriptions {
       entries: (entries) => this.#deliver(this.#feed, entries),
       lost: (reason) => closeForLostSession(this.#client, reason),
     })
-    for (const subscription of subscriptions.toSorted(byPlace)) this.#resume(subscription)
+    const runs = runsOf(subscriptions)
+    const resumeRuns = (upTo: number) => {
+      while (runs.length > 0 && runs[0]!.earlierUpTo <= upTo)
+        sender.expectRetained(this).resumeRun(runs[0]!, runs.shift()!.filters)
+    }
+    for (const subscription of subscriptions.toSorted(byPlace)) {
+      if (subscription.owed) resumeRuns(subscription.owed.earlierUpTo)
+      this.#resume(subscription)
+    }
+    resumeRuns(Number.POSITIVE_INFINITY)
   }
 
   get size(): number {
@@ -142,6 +153,10 @@ export class PersistentSubscriptions implements Subscriptions {
     this.#isConfirming = true
   }
 
+  keepsPlaceOf(sequence: number): boolean {
+    return this.#services.inbox.notesProgress?.() === true && this.#feed.isUnacknowledged?.(sequence) === true
+  }
+
   whenResumed(done: () => void): void {
     let left = 1
     const opened = () => {
@@ -164,6 +179,9 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   close(): void {
+    const { inbox } = this.#services
+    const { retained } = this.#sender
+    if (retained !== null && inbox.notesProgress?.()) inbox.noteProgress!(this.#owner, retained.pending.progress())
     this.#feed.close()
     for (const feed of this.#groups?.values() ?? []) feed.close()
   }
@@ -381,7 +399,8 @@ export class PersistentSubscriptions implements Subscriptions {
         this.#openGroup(filter)
         if (retained === null) this.#confirmRoute(filter, 0)
         else {
-          retained.add(filter, owed!.options, place)
+          if (owed!.sentUpTo === ALL_TOPICS) retained.pending.confirmWhenFinished(filter)
+          else retained.add(filter, owed!.options, place)
           retained.finish(place!)
         }
       },
@@ -587,6 +606,18 @@ export class PersistentSubscriptions implements Subscriptions {
 
 function byPlace(a: InboxSubscription, b: InboxSubscription): number {
   return (a.owed?.earlierUpTo ?? 0) - (b.owed?.earlierUpTo ?? 0)
+}
+
+/** Returns the stored runs of retained messages in order, each with the filters of its SUBSCRIBE. */
+function runsOf(subscriptions: readonly InboxSubscription[]): (RetainedRun & { filters: string[] })[] {
+  const runs = new Map<number, RetainedRun & { filters: string[] }>()
+  for (const { filter, owed } of subscriptions) {
+    for (const run of owed?.runs ?? []) {
+      if (!runs.has(run.lastSequence)) runs.set(run.lastSequence, { ...run, filters: [] })
+      runs.get(run.lastSequence)!.filters.push(filter)
+    }
+  }
+  return [...runs.values()].sort((a, b) => a.lastSequence - b.lastSequence)
 }
 
 /** Closes the connection of a client whose stored session has ended or now belongs to another connection. */

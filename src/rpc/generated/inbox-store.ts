@@ -44,6 +44,33 @@ export interface SubscriptionExtension {
   earlierUpTo: number | null
   /** In the response to an attach: when the session's previous connection ended. */
   sentUntilMs: number | null
+  /** In the record: as in `FilterProgress`. */
+  sentUpTo: string | null
+  runs: readonly RetainedRun[]
+}
+
+/** The command `note-progress` (feature gate `publisher-queues`). */
+export interface NoteProgress {
+  /** The pending subscriptions for which the closing connection has sent retained messages. */
+  filters: readonly FilterProgress[]
+}
+
+/** How far a connection has come with the retained messages of a subscription. */
+export interface FilterProgress {
+  /** The subscription's filter. */
+  filter: string
+  /** Those at QoS 1 and 2 up to this topic need not be read again. "#" stands for all. */
+  sentUpTo: string | null
+  /** Where those that may be unacknowledged were sent. */
+  runs: readonly RetainedRun[]
+}
+
+/** The retained messages of one SUBSCRIBE in a session's queue. */
+export interface RetainedRun {
+  /** They were sent right after this entry of the queue. */
+  earlierUpTo: number | null
+  /** The entry of the last one. */
+  lastSequence: number | null
 }
 
 /** The fields of a group's record that follow its fixed layout (feature gate `job-rules`). Each partition has its own. */

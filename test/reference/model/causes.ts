@@ -1,7 +1,7 @@
 /** Finds the ways in which the model could have sent each message that a client received. */
 import { comesFirst, type Published, precedes } from './events.ts'
 import { type Arrival, endingMs } from './history.ts'
-import { mayNotBeRetained } from './limits.ts'
+import { mayBeDropped, mayNotBeRetained } from './limits.ts'
 import { isSame, type Run } from './run.ts'
 import { type Copy, copyFor, isShared, liveCopy, matches, matching, retainedCopy, wantsRetained } from './session.ts'
 import type { Change, State, Subscriber } from './subscriber.ts'
@@ -78,7 +78,8 @@ function retainedCauses(run: Run, subscriber: Subscriber, arrival: Arrival, mess
     if (isReplacedBefore(run, message, change)) return []
     const copy = retainedCopy(subscription, message)
     // The retained messages of a SUBSCRIBE were in flight if its connection has ended, and QoS 1 allows a repeat.
-    const isRepeat = copy.qos === 1 && line !== arrival.connection
+    // They are also sent again if a full queue has dropped one of them.
+    const isRepeat = line !== arrival.connection && (copy.qos === 1 || mayBeDropped(run, subscriber, change, copy.qos))
     const slot = `retained ${i} ${isRepeat ? [arrival.connection.sentMs, arrival.dup] : ''}`
     return { message, way: 'retained', change, copy, slot, isRepeat }
   })

@@ -32,10 +32,11 @@ function rateTasks({ history: { settings }, messages, subscribers, groups }: Run
 function allTasks(run: Run, sinceMs = 0): Task[] {
   const { messageMs = 0, copyMs = 0 } = run.history.timing ?? {}
   const deliveryMs = messageMs + run.subscribers.length * copyMs
-  return rateTasks(run).map(({ sentMs, ms }, i) => ({
-    sentMs,
-    ms: ms + (run.messages[i]!.doneMs < sinceMs ? 0 : deliveryMs),
-  }))
+  return rateTasks(run).map(({ sentMs, ms }, i) => {
+    const { doneMs, origin } = run.messages[i]!
+    // A delayed message must also be taken out of its store.
+    return { sentMs, ms: ms + (doneMs < sinceMs ? 0 : deliveryMs + (origin === 'delayed' ? messageMs : 0)) }
+  })
 }
 
 /**

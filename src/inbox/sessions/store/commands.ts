@@ -6,12 +6,12 @@ import { LIMITS } from '../../queue/store/queue-record.ts'
 import { FENCED } from '../../store/command.ts'
 import { defineCommand, readMessageAt } from '../../store/definition.ts'
 import { readExtension, writeExtension } from '../../store/extensions.ts'
-import { BOOLEAN, listOf, NULLABLE, TEXT, VARINT } from '../../store/fields.ts'
+import { BOOLEAN, listOf, NULLABLE, struct, TEXT, VARINT } from '../../store/fields.ts'
 import type { RecordReader } from '../../store/wire.ts'
 import { type MarkRoutedCommand, markRouted, receive, receiveAgain, receiveDigest, refuse, release } from './qos2.ts'
 import { attach, detach, expire, remove } from './session.ts'
 import { POSITION, SUBSCRIPTIONS } from './subscription-record.ts'
-import { advance, confirm, subscribe, unsubscribe } from './subscriptions.ts'
+import { advance, confirm, type NoteProgressCommand, noteProgress, subscribe, unsubscribe } from './subscriptions.ts'
 import type { AttachCommand, DetachCommand } from './types.ts'
 
 export const SESSION_COMMANDS = {
@@ -42,6 +42,20 @@ export const SESSION_COMMANDS = {
     { write: writeMarkRouted, read: readMarkRouted },
     { bytesOf: ({ numbers }) => 8 * numbers.length },
   ),
+  /** Needs the feature gate `publisher-queues`. */
+  'note-progress': defineCommand(64, noteProgress, { write: writeProgress, read: readProgress }),
+}
+
+const FENCE = struct<Pick<NoteProgressCommand, keyof typeof FENCED>>(FENCED)
+
+function writeProgress(writer: BinaryWriter, command: NoteProgressCommand): void {
+  FENCE.write(writer, command)
+  writeExtension(writer, 'NoteProgress', { filters: command.filters })
+}
+
+function readProgress(reader: RecordReader, key: Uint8Array): NoteProgressCommand {
+  const fence = FENCE.read(reader)
+  return { type: 'note-progress', key, ...fence, filters: readExtension(reader, 'NoteProgress').filters ?? [] }
 }
 
 function writeMarkRouted(writer: BinaryWriter, { numbers }: MarkRoutedCommand): void {

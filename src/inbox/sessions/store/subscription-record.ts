@@ -2,7 +2,7 @@ import { asBuffer, BinaryWriter } from '../../../base/bytes/binary.ts'
 import { packOptions, type SubscriptionOptions, unpackOptions } from '../../../dist/index.ts'
 import type { QoS } from '../../../model/message.ts'
 import type { InboxSubscription, OwedRetained, StreamPosition } from '../../contract.ts'
-import { readExtension, writeExtension } from '../../store/extensions.ts'
+import { type SubscriptionExtension as Extension, readExtension, writeExtension } from '../../store/extensions.ts'
 import { listOf, struct, TEXT, VARINT } from '../../store/fields.ts'
 import { RECORD_VERSION } from '../../store/records.ts'
 import { createRecordReader, damaged } from '../../store/wire.ts'
@@ -24,8 +24,6 @@ export function encodeSubscription(options: SubscriptionOptions, pending: boolea
   return encodeRecord(options, HAS_POSITION, writer.view())
 }
 
-type Extension = ReturnType<typeof readExtension<'SubscriptionExtension'>>
-
 /** A client's subscriptions mostly have the same extension, so the last one is remembered (benchmark: `gateway`). */
 let last: { extension: Extension; bytes: Buffer } | null = null
 
@@ -36,7 +34,9 @@ function encodeExtension(extension: Extension): Buffer {
     known.retainHandling === extension.retainHandling &&
     known.owedOptions === extension.owedOptions &&
     known.earlierUpTo === extension.earlierUpTo &&
-    known.sentUntilMs === extension.sentUntilMs
+    known.sentUntilMs === extension.sentUntilMs &&
+    known.sentUpTo === extension.sentUpTo &&
+    known.runs === extension.runs
   if (isKnown) return last!.bytes
   const writer = new BinaryWriter(24)
   writeExtension(writer, 'SubscriptionExtension', extension)
@@ -58,9 +58,11 @@ export function encodePending(
   { retainHandling, owed }: { retainHandling?: number; owed?: OwedRetained | null | undefined },
 ): Buffer {
   if (retainHandling === undefined && owed === undefined) return encodeSubscription(options, true)
-  const extension: Extension = owed ? { owedOptions: packOptions(owed.options), earlierUpTo: owed.earlierUpTo } : {}
-  if (retainHandling !== undefined) extension.retainHandling = retainHandling
-  if (owed?.sentUntilMs !== undefined) extension.sentUntilMs = owed.sentUntilMs
+  let extension: Extension = retainHandling === undefined ? {} : { retainHandling }
+  if (owed) {
+    const { options: owedOptions, ...rest } = owed
+    extension = { owedOptions: packOptions(owedOptions), ...extension, ...rest }
+  }
   return encodeRecord(options, IS_PENDING | HAS_EXTENSION, encodeExtension(extension))
 }
 
@@ -99,10 +101,10 @@ export function decodeSubscription(filter: string, bytes: Uint8Array): InboxSubs
     reader.end()
     return subscription
   }
-  const { retainHandling, owedOptions, earlierUpTo = 0, sentUntilMs } = decodeExtension(source)
+  const { retainHandling, owedOptions, ...rest } = decodeExtension(source)
   if (retainHandling !== undefined) subscription.retainHandling = retainHandling
-  else subscription.owed = owedOptions === undefined ? null : { options: unpackOptions(owedOptions), earlierUpTo }
-  if (subscription.owed && sentUntilMs !== undefined) subscription.owed.sentUntilMs = sentUntilMs
+  else if (owedOptions === undefined) subscription.owed = null
+  else subscription.owed = { options: unpackOptions(owedOptions), earlierUpTo: 0, ...rest }
   return subscription
 }
 

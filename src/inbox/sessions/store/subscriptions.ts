@@ -1,6 +1,6 @@
 /** A session's stored subscriptions. They are the source of truth from which its routes are derived. */
-import type { InboxSubscription, StreamPosition, SubscribeOutcome } from '../../contract.ts'
-import type { Fenced, Status } from '../../store/command.ts'
+import type { FilterProgress, InboxSubscription, StreamPosition, SubscribeOutcome } from '../../contract.ts'
+import type { Fenced, Keyed, Status } from '../../store/command.ts'
 import { PART_FILTER, partStart, textKey } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { owedAfter } from './owed-retained.ts'
@@ -76,4 +76,19 @@ export function unsubscribe(
   })
   inbox.session.set(session)
   return { type: 'unsubscribed', existed }
+}
+
+export type NoteProgressCommand = Keyed & Fenced & { type: 'note-progress'; filters: readonly FilterProgress[] }
+
+/** Stores how far a closing connection has come with the retained messages that its subscriptions owe. */
+export function noteProgress(txn: InboxTxn, command: NoteProgressCommand): Status {
+  if (txn.owned(txn.inbox(command.key), command) === null) return 'conflict'
+  const prefix = partStart(command.key, command.incarnation, PART_FILTER)
+  for (const { filter, ...progress } of command.filters) {
+    const key = textKey(prefix, filter)
+    const bytes = txn.get(key)
+    const stored = bytes && decodeSubscription(filter, bytes)
+    if (stored?.owed) txn.put(key, encodePending(stored.options, { owed: { ...stored.owed, ...progress } }))
+  }
+  return 'done'
 }
