@@ -603,4 +603,72 @@ export const HARD_PROGRAMS: HardProgram[] = [
       b publish topic=t/a qos=1 retain wait=no
       c publish topic=t/a qos=1 retain`,
   },
+  {
+    kind: 'duplicate',
+    cause: 'the next connection reads the retained messages of an unfinished SUBSCRIBE from the start',
+    program: `
+      cluster diskMs=40 queuedRetainedMessagesMax=1
+      b publish topic=t/a,t/b,t/f,t/g qos=2 retain count=4
+      a connect session=600
+      a subscribe topic=t/# qos=2
+      a sleep ms=100
+      a connect session=600`,
+  },
+  {
+    kind: 'missing retransmission',
+    cause: "a second SUBSCRIBE replaces the stored place of the first one's retained messages",
+    program: `
+      cluster retainedPageBytes=700 queuedRetainedBytesMax=700 trimEntries=1
+      d connect session=600
+      d publish topic=t/g,t/b qos=1 retain count=2 bytes=600
+      d subscribe topic=t/# qos=1
+      d stop-acks
+      d publish topic=t/g qos=1
+      d subscribe topic=t/# qos=1
+      d publish topic=t/g retain
+      d leave`,
+  },
+  {
+    kind: 'duplicate in a group',
+    cause: 'a repeat follows its ordering key to a member that has joined since',
+    program: `
+      cluster nodes=3 workers=2
+      tenant queueDropPolicy=refuse persistentSessionBytesMax=2000
+      away crowd topic=t/# count=10
+      c connect session=600
+      c subscribe topic=t/# qos=1
+      d connect at=3
+      d subscribe topic=$oshare/g/t/#
+      d publish topic=t/b qos=1 delay=1 count=2 bytes=100
+      c sleep ms=1200
+      e subscribe topic=$oshare/g/t/#`,
+  },
+  {
+    kind: 'retained message after a later live one',
+    cause: 'a SUBSCRIBE loses its stored place when the client has received its first message at QoS 2',
+    program: `
+      cluster diskMs=40
+      tenant queueMessagesMax=4 queueDropPolicy=refuse
+      b connect session=600
+      a unsubscribe wait=self topic=t/a
+      c publish topic=t/b qos=2 retain
+      a publish topic=t/a qos=1 retain
+      a subscribe topic=t/+ retainAsPublished
+      b subscribe topic=t/b,t/+ qos=2
+      a subscribe topic=$share/g/t/#
+      a publish topic=t/a qos=1
+      b connect`,
+  },
+  {
+    kind: 'retained message after a later live one',
+    cause: 'a resumed SUBSCRIBE that finds nothing leaves a deleted message in the queue',
+    program: `
+      cluster workers=2 diskMs=40 feedPageBytes=700 feedPushedEntries=2
+      b connect session=600
+      b publish topic=t/a qos=1 retain
+      b subscribe topic=t/a qos=1
+      b publish topic=t/a retain empty
+      b publish topic=t/a qos=1 count=5 bytes=600
+      b leave`,
+  },
 ]
