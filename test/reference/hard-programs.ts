@@ -671,4 +671,17 @@ export const HARD_PROGRAMS: HardProgram[] = [
       b publish topic=t/a qos=1 count=5 bytes=600
       b leave`,
   },
+  {
+    kind: 'missing retained message',
+    cause: 'a resumed SUBSCRIBE skips a value that it has missed at QoS 0, after an older message from its queue',
+    program: `
+      cluster diskMs=40
+      b publish topic=t/a qos=1 retain
+      a connect session=600
+      a subscribe topic=t/a qos=1
+      a leave how=close
+      b sleep ms=300
+      b publish topic=t/a qos=1
+      b publish topic=t/a retain`,
+  },
 ]

@@ -681,12 +681,12 @@ export class RetainedStream {
     })
   }
 
-  #isOld({ topic, timestamp }: Message, subscriptionId: number, place: Place): boolean {
+  #isOld({ topic, timestamp, qos }: Message, subscriptionId: number, place: Place): boolean {
     const live = this.#live.get(topic)
     if (live === undefined) return false
     const { position, serial, sequence, ids } = this.#sent.get(topic)!
-    // A resumed subscription has matched that message, and so it has matched every newer one too.
-    if (place.isResumed) return sequence > place.earlierUpTo!
+    // A resumed subscription has matched that message, and so it has every newer one too, unless it missed that at QoS 0.
+    if (place.isResumed) return sequence > place.earlierUpTo! && (qos > 0 || live >= timestamp)
     if (live !== timestamp) return live > timestamp && place.number > 0 && position >= place.number
     // The client has this very message, but perhaps only under the identifier of an earlier subscription.
     return serial >= place.serial && (subscriptionId === 0 || !this.#copiesEach || ids.includes(subscriptionId))
