@@ -684,4 +684,15 @@ export const HARD_PROGRAMS: HardProgram[] = [
       b publish topic=t/a qos=1
       b publish topic=t/a retain`,
   },
+  {
+    kind: 'out of order on one topic',
+    cause: 'a message passes the write of an earlier one when its subscription is lowered to QoS 0',
+    program: `
+      cluster nodes=3 diskMs=40 clientMs=0.3
+      a connect session=600 receiveMaximum=200 at=1
+      a subscribe topic=t/a qos=1
+      b connect at=2
+      b publish topic=t/a qos=1 count=60 ms=4 wait=self
+      a subscribe topic=t/a`,
+  },
 ]

@@ -99,6 +99,7 @@ export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>>
   heldPacketsMax: LATE_EXPIRY,
   heldBytesMax: LATE_EXPIRY,
   clientRequestsMax: LATE_EXPIRY,
+  surplusWritesMax: LATE_EXPIRY,
 }
 
 const NAMES = Object.keys(THRESHOLD_DEFAULTS) as ThresholdName[]

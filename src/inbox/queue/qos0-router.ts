@@ -35,7 +35,7 @@ import type { InboxRef } from '../store/command.ts'
 import { downgradeInsert, type OpenGates } from '../store/older-releases.ts'
 import { GROUP_MARK, isGroupStart, isOrderedGroup, nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import type { Response } from '../store/tables.ts'
-import { type InsertLog, toCommand, type WriteOptions } from './insert.ts'
+import { type InsertLog, type PendingWrite, pendingWriteOf, toCommand, type WriteOptions } from './insert.ts'
 import { Locator, type Lookup } from './locator.ts'
 import type { InsertCommand, Location, Receiver } from './store/types.ts'
 
@@ -87,6 +87,8 @@ interface WaitingMessage {
   generation: Generation
   sentTo: Insert['sentTo']
   done: ResultCallback
+  /** A write that the message's lookup must see. It is null once a lookup can begin. */
+  earlier: PendingWrite | null
 }
 
 /**
@@ -160,8 +162,11 @@ export class Qos0Router implements InsertLog {
       return null
     }
     const { identity = null } = insert
+    // A message that was published at QoS 1 or 2 must follow those that were queued before its subscription was lowered to 0.
+    const earlier = insert.message.qos > 0 ? pendingWriteOf(tenant, target.inbox) : null
     if (
       identity === null &&
+      earlier === null &&
       observer.isOnlyReplica &&
       scheduler.watching === 0 &&
       !target.inbox.startsWith(GROUP_MARK)
@@ -176,7 +181,7 @@ export class Qos0Router implements InsertLog {
     // copy of the payload, so divide its size among them.
     const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
     const command = toCommand(tenant, insert, target)
-    const waiting = { tenant, command, identity, hops: 0, bytes, sentTo: insert.sentTo, done }
+    const waiting = { tenant, command, identity, hops: 0, bytes, sentTo: insert.sentTo, done, earlier }
     return this.#enqueue(waiting) ? null : 'dropped'
   }
 
@@ -273,6 +278,7 @@ export class Qos0Router implements InsertLog {
       bytes,
       sentTo: undefined,
       done,
+      earlier: null,
     }
     if (!this.#enqueue(waiting)) this.#options.dropped(key)
   }
@@ -306,7 +312,7 @@ export class Qos0Router implements InsertLog {
    * the tenant's waiting messages exceed the memory limit.
    */
   #enqueue(waiting: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
-    const { tenant, command, identity, hops, bytes, sentTo, done } = waiting
+    const { tenant, command, identity, hops, bytes, sentTo, done, earlier } = waiting
     const total = (this.#bytes.get(tenant) ?? 0) + bytes
     if (total > WAITING_BYTES_MAX) return false
     this.#bytes.set(tenant, total)
@@ -315,7 +321,7 @@ export class Qos0Router implements InsertLog {
     const name = nameOf(command.key)
     const inbox = this.#inboxes.get(name) ?? this.#addInbox(name, command)
     if (hops > 0) inbox.forwarded++
-    inbox.items.push({ type: 'message', tenant, command, identity, hops, bytes, generation, sentTo, done })
+    inbox.items.push({ type: 'message', tenant, command, identity, hops, bytes, generation, sentTo, done, earlier })
     return true
   }
 
@@ -346,6 +352,7 @@ export class Qos0Router implements InsertLog {
     }
     for (let item = inbox.items.peek(); item !== undefined && inbox.covered-- > 0; item = inbox.items.peek()) {
       if (item.type !== 'insert' && (incarnationOf(item) !== inbox.incarnation || this.#writing.has(inbox.name))) break
+      if (item.type === 'message' && item.earlier !== null) break
       // This lookup did not see the messages that are being stored.
       if (item.type === 'turn' && storing > 1) break
       inbox.items.shift()
@@ -377,7 +384,11 @@ export class Qos0Router implements InsertLog {
     for (let item = inbox.items.peek(); item !== undefined; item = inbox.items.peek()) {
       if (item.type !== 'insert') {
         inbox.incarnation = incarnationOf(item)
-        return this.#locate(inbox)
+        if (item.type === 'turn' || item.earlier === null) return this.#locate(inbox)
+        return item.earlier.whenEnded(() => {
+          for (const each of inbox.items) if (each.type === 'message' && each.earlier?.hasEnded) each.earlier = null
+          this.#locate(inbox)
+        })
       }
       inbox.items.shift()
       this.#start(item, null)

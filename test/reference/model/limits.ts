@@ -69,6 +69,13 @@ export function mayLackBytes(run: Run, event: Event & { payload?: string }): boo
 export const mayRefuseSession = (run: Run, { sentMs, closedMs, sessionSeconds }: Connection): boolean =>
   sessionSeconds > 0 && mayLackBytes(run, { sentMs, doneMs: closedMs, line: null, happens: 'surely' })
 
+/** Under `refuse`, a will or a delayed message waits for the queues while they are at their quota. Others have it meanwhile. */
+export const mayWaitForQuota = (run: Run, message: Published): boolean =>
+  run.history.settings.queueDropPolicy === 'refuse' &&
+  !message.isRefusable &&
+  message.qos > 0 &&
+  mayLackBytes(run, message)
+
 /** Whether a limit can have kept a message, or the retained messages of a SUBSCRIBE, from this session. */
 export function mayBeDropped(
   run: Run,

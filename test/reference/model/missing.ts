@@ -2,7 +2,7 @@
 import { type Cause, type Delivery, isMember, isReplacedBefore } from './causes.ts'
 import { comesFirst, type Event, type Published, precedes } from './events.ts'
 import { type Arrival, type Connection, patienceOf } from './history.ts'
-import { mayBeDropped, mayGroupDrop, mayLackBytes, mayNotBeRetained } from './limits.ts'
+import { mayBeDropped, mayGroupDrop, mayNotBeRetained, mayWaitForQuota } from './limits.ts'
 import { disorderOf, mayPass } from './order.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { copyFor, isShared, liveCopy, matches, matching, wantsRetained } from './session.ts'
@@ -83,9 +83,7 @@ export function checkDelays(run: Run, subscriber: Subscriber, deliveries: Delive
     if (waitedMs <= patienceOf(run.history)) continue
     if (causes.some((cause) => isShared(cause.way) || atMs <= arrivesByMs(run, subscriber, sentMsOf(cause), qos)))
       continue
-    // Under `refuse`, a will or a delayed message waits while the tenant's queues are at their quota.
-    const mayWait = ({ message }: Cause) => !message.isRefusable && message.qos > 0 && mayLackBytes(run, message)
-    if (run.history.settings.queueDropPolicy === 'refuse' && causes.some(mayWait)) continue
+    if (causes.some(({ message }) => mayWaitForQuota(run, message))) continue
     // A full queue leaves a retained message to the next connection.
     if (causes.some(({ change }) => change !== undefined && mayBeDropped(run, subscriber, change, qos))) continue
     const what = causes[0]!.way === 'retained' ? 'retained message' : labelOf(causes[0]!.message, qos)

@@ -2,7 +2,7 @@
 import { type Cause, type Delivery, isMember } from './causes.ts'
 import { comesFirst, type Published, precedes } from './events.ts'
 import type { Arrival } from './history.ts'
-import { mayBeDropped, mayNotBeRetained } from './limits.ts'
+import { mayBeDropped, mayNotBeRetained, mayWaitForQuota } from './limits.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { liveCopy } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
@@ -50,6 +50,7 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause): string |
   if (a.way === 'live' && b.way === 'live')
     return comesFirst(b.message, a.message) ? disorderOf(b.message, a.message) : null
   if (a.way === 'retained' && b.way === 'live') {
+    if (mayWaitForQuota(run, b.message)) return null
     if (isOneMessage) return 'retained message again as a live one'
     const isEarlier = b.message.doneMs < a.change!.sentMs || (isOneTopic && comesFirst(b.message, a.message))
     return isEarlier ? 'retained message before an earlier live one' : null

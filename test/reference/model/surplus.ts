@@ -33,9 +33,9 @@ const describe = (arrival: Arrival): string =>
 function isRetransmission(subscriber: Subscriber, arrival: Arrival): boolean {
   const { connection, qos, atMs } = arrival
   if (!arrival.dup || (qos === 2 && !arrival.isKnown)) return false
-  const copies = subscriber.arrivals.filter(
-    (each) => isSame(each, arrival) && each.qos === qos && each.retain === arrival.retain && each.atMs < atMs,
-  )
+  // A group's member gets the RETAIN flag of its current subscription.
+  const isAlike = (each: Arrival) => each.qos === qos && (qos === 2 || each.retain === arrival.retain)
+  const copies = subscriber.arrivals.filter((each) => isSame(each, arrival) && isAlike(each) && each.atMs < atMs)
   const earlier = copies.filter(
     (each) => each.connection !== connection && subscriber.continues(each.connection, connection),
   )

@@ -10,6 +10,9 @@ const RATE_SHARES = 3
 /** A connection looks for pings once its reads have been paused for this long. */
 const READ_AHEAD_MS = 1_000
 
+/** A publisher under backpressure learns of free space in a queue within this time. */
+const PROBE_MS = 100
+
 /** A message that occupies a broker which does one thing at a time. */
 interface Task {
   sentMs: number
@@ -31,7 +34,7 @@ function rateTasks({ history: { settings }, messages, subscribers, groups }: Run
 /** Adds the time for delivering each message, unless it was done before `sinceMs`. */
 function allTasks(run: Run, sinceMs = 0): Task[] {
   const { messageMs = 0, copyMs = 0 } = run.history.timing ?? {}
-  const deliveryMs = messageMs + run.subscribers.length * copyMs
+  const deliveryMs = messageMs + run.subscribers.length * copyMs + (backpressure(run).length > 0 ? PROBE_MS : 0)
   return rateTasks(run).map(({ sentMs, ms }, i) => {
     const { doneMs, origin } = run.messages[i]!
     // A delayed message must also be taken out of its store.
