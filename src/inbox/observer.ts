@@ -84,7 +84,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   presenceChanged: (effect: Extract<Effect, { type: 'presence' }>) => void = () => {}
   #early: LeaderEffect[] = []
 
-  constructor(log: Logger, scheduleScan: ScheduleScan, clock: Pick<Clock, 'after'>) {
+  constructor(log: Logger, scheduleScan: ScheduleScan, clock: Pick<Clock, 'after' | 'now'>) {
     this.#log = log
     this.wills = new WillAttempts(log, clock)
     this.#scheduleScan = scheduleScan

@@ -47,6 +47,8 @@ export interface Feed {
   whenOpen?(done: () => void): void
   /** For a session's own queue: whether this entry was delivered, and is not acknowledged yet. */
   isUnacknowledged?(sequence: number): boolean
+  /** True while the session's queue has entries that the feed has not delivered. */
+  readonly hasUnsent?: boolean
   /** For a shared subscription: applies a change of {@link FeedOptions.isListedOrdered} to the group's queue. */
   renew?(): void
   /**

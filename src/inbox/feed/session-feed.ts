@@ -62,6 +62,10 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
     return this.machine.sent?.consumer.inFlight.has(sequence) === true
   }
 
+  get hasUnsent(): boolean {
+    return this.machine.hasUnsent
+  }
+
   get spareUpTo(): number {
     return this.machine.sent?.spareUpTo ?? 0
   }

@@ -82,6 +82,8 @@ export interface WillEffect {
   listener?: string
   /** Set if something of the client's next connection must follow the will, which therefore waits for no rate. */
   isAwaited?: true
+  /** Set with `isAwaited` if that is no will, but the client, which waits for the will's confirmation. */
+  isForClient?: true
 }
 
 /** Reports a change in a node's permission to serve the sessions that this range stores. */

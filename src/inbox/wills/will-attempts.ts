@@ -1,11 +1,13 @@
 import type { Logger } from '../../base/logging.ts'
 import { TaskTracker } from '../../base/scheduling/task-tracker.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import { hlcToMs } from '../../base/time/hlc.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { WillOwner, WillPublisher } from '../contract.ts'
 import type { WillEffect } from '../store/effects.ts'
 import { nameOf, parseStart } from '../store/schema.ts'
+import { WILL_HANDOVER_MS } from './orphaned-wills.ts'
 import { AWAITED_MAX } from './store/will.ts'
 
 /** How long a client's packets, or its next will, wait for the leader's attempts to publish its earlier wills. */
@@ -36,12 +38,12 @@ export class WillAttempts {
   readonly running = new TaskTracker()
   confirm: ConfirmWill = async () => {}
   readonly #log: Logger
-  readonly #clock: Pick<Clock, 'after'>
+  readonly #clock: Pick<Clock, 'after' | 'now'>
   readonly #clients = new Map<string, ClientWills>()
   /** The wills that wait for their tenant's rates. They are not {@link running}, so they delay no timer and no shutdown. */
   readonly #throttled = new Map<string, WillEffect>()
 
-  constructor(log: Logger, clock: Pick<Clock, 'after'>) {
+  constructor(log: Logger, clock: Pick<Clock, 'after' | 'now'>) {
     this.#log = log
     this.#clock = clock
   }
@@ -54,6 +56,9 @@ export class WillAttempts {
     const name = willNameOf(effect)
     // Only a will's first effect has the user whose permission must be checked.
     const throttled = this.#throttled.get(name)
+    // The previous leader is probably still publishing so recent a will. If it is not, `orphaned-wills.ts` retries that.
+    const isRecent = () => Math.abs(this.#clock.now() - hlcToMs(effect.message.timestamp)) < WILL_HANDOVER_MS
+    if (effect.isForClient && throttled === undefined && isRecent()) return
     if (effect.isAwaited || publisher.awaitRates === undefined || this.#clients.has(nameOf(effect.key))) {
       this.#throttled.delete(name)
       return this.#add(throttled ?? effect, publisher)

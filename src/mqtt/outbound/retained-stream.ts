@@ -75,6 +75,8 @@ export interface SubscribedFilters {
   confirm?(filters: readonly string[]): void
   /** For a persistent session: whether its next connection would retransmit this entry of its queue, in its stored place. */
   keepsPlaceOf?(sequence: number): boolean
+  /** For a persistent session: whether its queue has entries that are not delivered yet. */
+  readonly hasBacklog?: boolean
 }
 
 interface Job {
@@ -151,6 +153,8 @@ export class RetainedStream {
   readonly #window = new StorageWindow()
   /** The filters that an earlier connection left pending. */
   readonly #resumed: { filter: string; place: Place }[] = []
+  /** The last entry that the session's queue has delivered since then. */
+  #lastSequence = 0
   /** The places of an earlier connection whose retained messages the queue has yet to deliver, in order. */
   readonly #runs: Place[] = []
   /** The finished SUBSCRIBEs that stay pending until the client acknowledges their {@link Place.lastSequence}. */
@@ -341,6 +345,9 @@ export class RetainedStream {
     if (entry.message === null) send()
     else this.#deliverMessage(feed, entry, entry.message, send)
     this.#endRuns(entry.sequence)
+    if (this.#resumed.length === 0) return
+    this.#lastSequence = Math.max(this.#lastSequence, entry.sequence)
+    this.#idle()
   }
 
   #deliverMessage(feed: Feed, entry: FeedEntry, message: Message, send: () => void): void {
@@ -702,6 +709,9 @@ export class RetainedStream {
 
   #idle(): void {
     if (this.#running || this.#stopped || !this.order.isEmpty || this.#unconfirmed.length > 0) return
+    // The queue may still hold retained messages of the earlier connection, which are outdated.
+    const isEarlier = this.#resumed.length > 0 && this.#lastSequence < (this.#client.owner!.tailAtAttach ?? 0)
+    if (isEarlier && this.#filters.hasBacklog) return
     if (this.#blocked.length + this.#waiting.length + this.#retrying === 0) this.#target.retainedEnded(this)
   }
 }

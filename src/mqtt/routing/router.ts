@@ -101,6 +101,8 @@ export class Router {
   readonly checkRuled: RuleRunner['check']
   readonly #parts: RouterParts
   readonly #rules: RuleRunner
+  /** By tenant and publisher: the latest write of a storing prefix that no acknowledgement waits for. */
+  readonly #storing = new Map<string, Promise<void>>()
   readonly #heavy: WriteWindow
   readonly #dispatcher: Dispatcher
   readonly #rulings: RulingRouter
@@ -295,9 +297,11 @@ export class Router {
     })
   }
 
-  /** See `RulesRow.flushed`. */
-  outputsFlushed(tenant: TenantId, publisher: string): Promise<void> | null {
-    return this.#parts.rules?.flushed(tenant, publisher) ?? null
+  /** Like `RulesRow.flushed`, but also waits for the publisher's unacknowledged messages to a storing prefix. */
+  outputsFlushed(tenant: TenantId, publisher: string): Promise<unknown> | null {
+    const outputs = this.#parts.rules?.flushed(tenant, publisher) ?? null
+    const stored = this.#storing.size === 0 ? undefined : this.#storing.get(`${tenant}\0${publisher}`)
+    return stored === undefined ? outputs : Promise.all([outputs, stored])
   }
 
   #clockOffsetMs(): number {
@@ -539,7 +543,12 @@ export class Router {
     const waits = durability === 'commit' || message.qos > 0
     const completion = new PublishCompletion(this.#dispatcher.backlog, waits ? 'quorum-sync' : 'none', done, context)
     completion.matched = 1
-    prefix.store(tenant, message, completion)
+    const stored = prefix.store(tenant, message, completion)
+    if (!waits && stored) {
+      const key = `${tenant}\0${message.publisher}`
+      this.#storing.set(key, stored)
+      void stored.then(() => this.#storing.get(key) === stored && this.#storing.delete(key))
+    }
     completion.close()
     return null
   }

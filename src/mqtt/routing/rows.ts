@@ -52,8 +52,8 @@ export interface StoringPrefix extends Prefix {
   permits(permissions: Permissions, sent: Sent): boolean
   /** Counts and logs a refused publish, because MQTT 3.x and QoS 0 cannot report the reason to the client. */
   refused(tenant: TenantId, message: Pick<Message, 'topic' | 'qos' | 'publisher'>, error: Error): void
-  /** Stores a message whose topic still has the prefix, and registers the write with `completion`. */
-  store(tenant: TenantId, message: Message, completion: PublishCompletion): void
+  /** Stores a message whose topic still has the prefix, and registers the write with `completion`. Resolves when that has ended. */
+  store(tenant: TenantId, message: Message, completion: PublishCompletion): Promise<void> | undefined
 }
 
 /** The step that changes, refuses or drops a message, and adds further ones. It is synchronous, and never throws. */

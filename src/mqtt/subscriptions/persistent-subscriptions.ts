@@ -157,6 +157,10 @@ export class PersistentSubscriptions implements Subscriptions {
     return this.#services.inbox.notesProgress?.() === true && this.#feed.isUnacknowledged?.(sequence) === true
   }
 
+  get hasBacklog(): boolean {
+    return this.#feed.hasUnsent === true
+  }
+
   whenResumed(done: () => void): void {
     let left = 1
     const opened = () => {

@@ -57,7 +57,7 @@ export class DelayedPrefix implements StoringPrefix {
     log.warn({ tenant, clientId: publisher, topic, reason, error: error.message }, 'Delayed publish refused')
   }
 
-  store(tenant: TenantId, message: Message, completion: PublishCompletion): void {
+  store(tenant: TenantId, message: Message, completion: PublishCompletion): Promise<void> | undefined {
     const { settings, clock } = this.#parts
     const settle = completion.expect()
     const parsed = parseDelayedTopic(message.topic, civilNow(clock))
@@ -68,7 +68,7 @@ export class DelayedPrefix implements StoringPrefix {
     const { topic, delayMs, atMs } = parsed
     const numbered = dedup && { publisher: dedup.publisher, number: dedup.number, floor: dedup.floor ?? 0 }
     const limits = settings.of(tenant)
-    void this.#store
+    return this.#store
       .add(tenant, { message: { ...message, topic }, sender, delayMs, atMs, limits, dedup: numbered })
       .then(
         () => settle(null),

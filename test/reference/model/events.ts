@@ -123,10 +123,11 @@ function published(history: History, line: Connection | Batch, request: Publish)
 
 /** Whether the client left with a DISCONNECT that reached the broker while the connection was still served. */
 function isOrderly(history: History, connection: Connection): boolean {
-  const { client, sentMs, leftBy, leftMs, closedMs } = connection
+  const { client, node, sentMs, leftBy, leftMs, flushedMs, closedMs } = connection
   const next = history.connections.find((each) => each.client === client && each.sentMs > sentMs)
   // A real process may handle the next CONNECT before it reads what has already reached its machine.
   if (history.timing === null && next !== undefined && next.sentMs < closedMs) return false
+  if (maintenanceMs(history, node, { fromMs: sentMs, untilMs: flushedMs }) < Infinity) return false
   return leftBy === 'disconnect' && endingMs(history, connection) === leftMs
 }
 

@@ -122,6 +122,10 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     return this.#state !== 'closed' && !(this.#queuesQos0 && this.#cursor.hasUnsent)
   }
 
+  get hasUnsent(): boolean {
+    return this.#cursor.hasUnsent
+  }
+
   get sent(): Pick<SentEntries, 'consumer' | 'spareUpTo' | 'trims'> | null {
     return this.#lazySent
   }

@@ -170,7 +170,9 @@ export function hurryWills(txn: InboxTxn, inbox: InboxState, before = Number.POS
     const stored = number < before ? txn.get(firingKey(inbox.key, number)) : undefined
     if (stored === undefined) continue
     const { message, sender = '' } = decodeWill(stored)
-    txn.effects.push({ type: 'will', key: inbox.key, number, message, user: null, sender, isAwaited: true })
+    const effect: WillEffect = { type: 'will', key: inbox.key, number, message, user: null, sender, isAwaited: true }
+    if (before === Number.POSITIVE_INFINITY) effect.isForClient = true
+    txn.effects.push(effect)
   }
 }
 
