@@ -695,4 +695,18 @@ export const HARD_PROGRAMS: HardProgram[] = [
       b publish topic=t/a qos=1 count=60 ms=4 wait=self
       a subscribe topic=t/a`,
   },
+  {
+    kind: 'live message again as a retained one',
+    cause: 'a SUBSCRIBE that asks for no retained messages keeps those of a finished one owed',
+    program: `
+      cluster nodes=3 clientMs=0.3
+      b connect session=600
+      c publish topic=t/a qos=2 retain
+      b subscribe topic=t/a qos=2
+      b unsubscribe topic=t/#
+      b subscribe wait=self topic=t/a retainHandling=2
+      b subscribe wait=no topic=t/a
+      http batch wait=self topic=t/a qos=2 retain
+      b connect`,
+  },
 ]

@@ -133,6 +133,10 @@ export class PersistentSubscriptions implements Subscriptions {
     const needsPlace = (request: FilterRequest) =>
       request.refusal === 0 && getsRetained(request, true) && !(request.options.qos > 0 && this.#isRepeated(request))
     if (requests.some(needsPlace)) this.#locate(place)
+    for (const request of place === undefined ? [] : requests) {
+      if (request.refusal === 0 && request.options.qos > 0 && getsRetained(request, true))
+        this.#sender.retained!.pending.asks(request.filter, place!)
+    }
     this.#hasSubscribed = true
     if (!requests.some((request) => this.#isRepeated(request))) return this.#track(this.#subscribe(requests))
     // The filters are started in order, because a packet may name one filter twice.

@@ -1,11 +1,11 @@
 /** Messages arrive in an order in which they can have taken effect. */
 import { type Cause, type Delivery, isMember } from './causes.ts'
 import { comesFirst, type Published, precedes } from './events.ts'
-import type { Arrival } from './history.ts'
+import type { Arrival, Request } from './history.ts'
 import { mayBeDropped, mayNotBeRetained, mayWaitForQuota } from './limits.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { liveCopy } from './session.ts'
-import type { Subscriber } from './subscriber.ts'
+import type { Change, Subscriber } from './subscriber.ts'
 
 /** The smallest window that the broker estimates for a client without a Receive Maximum. */
 const ESTIMATE_MIN = 4
@@ -36,7 +36,7 @@ export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Deliver
   for (const [i, first] of deliveries.entries()) {
     for (const second of deliveries.slice(i + 1)) {
       const sentMs = Math.min(...second.causes.map(({ message }) => message.firstSentMs))
-      const faults = first.causes.flatMap((a) => second.causes.map((b) => faultOf(run, subscriber, a, b)))
+      const faults = first.causes.flatMap((a) => second.causes.map((b) => faultOf(run, subscriber, a, b, second)))
       if (faults.includes(null) || mayPass(run, subscriber, first, { qos: second.qos, sentMs })) continue
       run.report(faults[0]!, subscriber.client, `got ${nameOf(first)} before ${nameOf(second)}`)
     }
@@ -44,7 +44,7 @@ export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Deliver
 }
 
 /** Returns what is wrong if a subscriber gets `a` before `b`, or null. */
-function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause): string | null {
+function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause, second: Delivery): string | null {
   const isOneTopic = a.message.topic === b.message.topic
   const isOneMessage = isSame(a.message, b.message) && a.message.sentMs === b.message.sentMs
   if (a.way === 'live' && b.way === 'live')
@@ -68,7 +68,7 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause): string |
     if (!precedes(b.message, b.change!)) return null
     // A full queue leaves a retained message to the next connection.
     const isPostponed = mayBeDropped(run, subscriber, b.change!, b.copy.qos)
-    return isPostponed ? null : 'retained message after a later live one'
+    return isPostponed || hasLostPlace(subscriber, b.change!, second) ? null : 'retained message after a later live one'
   }
   if (a.way === b.way && a.way.startsWith('$oshare/') && a.message.publisher === b.message.publisher) {
     const isSteady = (each: Subscriber) =>
@@ -78,6 +78,17 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause): string |
     if (comesFirst(b.message, a.message) && run.subscribers.every(isSteady)) return 'out of order in an ordered group'
   }
   return null
+}
+
+/** Whether the client has sent an UNSUBSCRIBE of the filter, and its connection has ended with retained messages in flight. */
+function hasLostPlace(
+  { connections }: Subscriber,
+  { subscription, sentMs }: Change,
+  { connection }: Delivery,
+): boolean {
+  const isRemoval = (request: Request) =>
+    request.type === 'unsubscribe' && request.sentMs > sentMs && request.filters.includes(subscription!.filter)
+  return connections.some((each) => each.sentMs < connection.sentMs && each.requests.some(isRemoval))
 }
 
 export function disorderOf(earlier: Published, later: Published): string {

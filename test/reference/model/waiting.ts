@@ -1,7 +1,7 @@
 /** How long things may take in simulated time. On a real clock, all these times are Infinity. */
 import type { Published } from './events.ts'
 import { endingMs, type Interval, patienceOf, successorOf } from './history.ts'
-
+import { mayWaitForQuota } from './limits.ts'
 import type { Run } from './run.ts'
 import type { Subscriber } from './subscriber.ts'
 
@@ -12,6 +12,8 @@ const READ_AHEAD_MS = 1_000
 
 /** A publisher under backpressure learns of free space in a queue within this time. */
 const PROBE_MS = 100
+
+const WILL_WAIT_MS = 5_000
 
 /** A message that occupies a broker which does one thing at a time. */
 interface Task {
@@ -83,6 +85,15 @@ function backpressure(run: Run): Interval[] {
   return mayBeFull ? connections.flatMap(({ stalls }) => stalls) : []
 }
 
+/** While a quota holds a will back, each further connection of its client waits for it for a time. */
+function willWaits(run: Run): Interval[] {
+  const wills = run.possible.filter((message) => message.origin === 'will' && mayWaitForQuota(run, message))
+  return run.history.connections
+    .filter(({ client, sentMs }) => wills.some(({ publisher, turnMs }) => publisher === client && turnMs <= sentMs))
+    .map(({ sentMs, respondedMs }) => ({ fromMs: sentMs, untilMs: respondedMs + WILL_WAIT_MS }))
+    .filter(({ untilMs }) => untilMs < Infinity)
+}
+
 export function arrivesByMs(run: Run, subscriber: Subscriber, sentMs: number, qos: number): number {
   const stalls = subscriber.connections.flatMap((connection) => connection.stalls)
   // A QoS 0 message does not wait for a backlog that its subscriber does not acknowledge.
@@ -91,7 +102,7 @@ export function arrivesByMs(run: Run, subscriber: Subscriber, sentMs: number, qo
   return finishesByMs(
     run,
     sentMs,
-    [...absencesOf(run, subscriber, qos), ...backpressure(run)],
+    [...absencesOf(run, subscriber, qos), ...backpressure(run), ...willWaits(run)],
     allTasks(run, passes ? sentMs : 0),
   )
 }
@@ -99,7 +110,7 @@ export function arrivesByMs(run: Run, subscriber: Subscriber, sentMs: number, qo
 /** A CONNECT waits for no message, and a ping only while a rate quota pauses the reads. */
 export function respondedByMs(run: Run, type: string, sentMs: number, stalls: Interval[]): number {
   if (type === 'connect') return finishesByMs(run, sentMs, [], [])
-  const pauses = [...stalls, ...backpressure(run)]
+  const pauses = [...stalls, ...backpressure(run), ...willWaits(run)]
   return type === 'ping'
     ? finishesByMs(run, sentMs + READ_AHEAD_MS, pauses, rateTasks(run))
     : finishesByMs(run, sentMs, pauses, allTasks(run))
