@@ -185,7 +185,9 @@ class Runner {
     for (let attempt = 0; attempt < RECONNECTS_MAX; attempt++) {
       const will = options.will && (attempt === 0 ? options.will : { ...options.will, payload: `m${++this.#messages}` })
       if (await client.connect({ ...options, at: options.at + attempt, will })) return
-      if (history.maintenance.length === 0 && attempt > 0) return
+      // Without maintenance, only a quota refuses a client, and that can last.
+      const { sentMs } = history.connections.findLast((each) => each.client === client.id)!
+      if (attempt > 0 && history.maintenance.every(({ untilMs }) => untilMs < sentMs)) return
       await target.sleep(RECONNECT_MS)
     }
   }
