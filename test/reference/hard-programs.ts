@@ -709,4 +709,18 @@ export const HARD_PROGRAMS: HardProgram[] = [
       http batch wait=self topic=t/a qos=2 retain
       b connect`,
   },
+  {
+    kind: 'duplicate',
+    cause: 'a later SUBSCRIBE with Retain Handling 1 hides how far the retained messages have come',
+    program: `
+      cluster diskMs=40 queuedRetainedMessagesMax=1
+      b publish topic=t/a,t/b,t/c,t/d,t/e,t/f qos=2 retain count=6
+      a connect session=600
+      a subscribe topic=t/# qos=2 wait=no
+      a subscribe topic=t/# qos=2 retainHandling=1
+      a sleep ms=60
+      a leave how=close
+      a sleep ms=300
+      a connect session=600`,
+  },
 ]

@@ -9,6 +9,7 @@ import { InsertFeedback } from './insert-feedback.ts'
 import { LimitReviews } from './limit-reviews.ts'
 import type { Qos0Router } from './qos0-router.ts'
 import { decodeEntry } from './store/queue-entry-codec.ts'
+import { TopicWrites } from './topic-writes.ts'
 
 /** An upper bound of all sequence numbers in a queue. */
 const SEQUENCE_MAX = Number.MAX_SAFE_INTEGER - 1
@@ -21,6 +22,7 @@ export function queueCalls(
   const reviews = new LimitReviews(ranges)
   const fullQueues = new FullQueues({ ranges, reviews, clock, random, log, hasUpkeep: acceptsUpkeep })
   const feedback = new InsertFeedback(fullQueues, reviews)
+  const writes = new TopicWrites()
   return {
     fullQueues,
     whenSent: (done) => qos0.whenSent(done),
@@ -30,12 +32,19 @@ export function queueCalls(
       const insert: UpkeptInsert = given.dedup ? { ...given, dedup: { keepsRecent: true, ...given.dedup } } : given
       const hasUpkeep = insert.isAdmitted === true && acceptsUpkeep()
       if (hasUpkeep) insert.limitsAtMs = insert.limits?.changedAtMs(tenant) ?? 0
+      const finish = hasUpkeep ? feedback.track(tenant, insert, done) : done
+      const lowered = writes.lowered(tenant, insert)
+      const write = writes.begin(tenant, insert)
       insertAll(
         qos0,
         tenant,
         insert,
-        (target, later) => qos0.deliverQos0(tenant, insert, target, later),
-        hasUpkeep ? feedback.track(tenant, insert, done) : done,
+        (target, later) =>
+          qos0.deliverQos0(tenant, insert, target, later, lowered?.inboxes.has(target.inbox) ? lowered.write : null),
+        (error, results) => {
+          finish(error, results)
+          if (write !== null) writes.end(write)
+        },
       )
     },
 

@@ -58,31 +58,28 @@ export function insertAll(
   done: InsertDone,
 ): void {
   const { targets, received } = insert
-  const write = new PendingWrite()
   const plain = insert.mayLinger ? LINGERING : insert.precedesQos0 ? PRECEDING : undefined
   if (targets.length === 1 && targets[0]!.qos > 0) {
-    const command = toCommand(tenant, insert, targets[0]!, write)
+    const command = toCommand(tenant, insert, targets[0]!)
     const onResponse = (error: Error | null, response: Response | null) => {
       if (response === 'full') onRefused(ranges, tenant, insert, 0)
-      done(error, error === null ? [response as InsertResult] : null)
-      if (error !== null) ranges.failed?.(tenant, insert.message, error)
-      write.remove()
+      if (error === null) return done(null, [response as InsertResult])
+      done(error, null)
+      ranges.failed?.(tenant, insert.message, error)
     }
-    write.add()
     ranges.mutateWith(command.key, command, onResponse, received ? { received } : plain)
     return
   }
   const options = received ? whenAllReceived(targets, received) : plain
   const refused = (at: number) => onRefused(ranges, tenant, insert, at)
-  const open = new PendingInsert(targets.length, write, refused, (error, results) => {
+  const open = new PendingInsert(targets.length, refused, (error, results) => {
     done(error, results)
     if (error !== null) ranges.failed?.(tenant, insert.message, error)
   })
   for (let i = 0; i < targets.length; i++) {
     const target = targets[i]!
     if (target.qos > 0) {
-      const command = toCommand(tenant, insert, target, write)
-      write.add()
+      const command = toCommand(tenant, insert, target)
       ranges.mutateWith(command.key, command, open.onResponse, options, i)
     } else {
       const result = deliverQos0(target, (error, later) => open.settle(i, error, later))
@@ -113,54 +110,22 @@ function whenAllReceived(targets: readonly InsertTarget[], received: () => void)
   return { received: settle }
 }
 
-/** The writes of one message to its queues. */
-export class PendingWrite {
-  #open = 0
-  #callbacks: (() => void)[] | null = null
-
-  get hasEnded(): boolean {
-    return this.#open === 0
-  }
-
-  whenEnded(callback: () => void): void {
-    if (this.hasEnded) callback()
-    else (this.#callbacks ??= []).push(callback)
-  }
-
-  add(): void {
-    this.#open++
-  }
-
-  remove(): void {
-    if (--this.#open === 0 && this.#callbacks !== null) for (const callback of this.#callbacks.splice(0)) callback()
-  }
-}
-
-/** Returns this process's latest write to a queue, unless it has ended. */
-export function pendingWriteOf(tenant: TenantId, inbox: InboxId): PendingWrite | null {
-  const write = keys.get(tenant)?.get(inbox)?.write
-  return write?.hasEnded === false ? write : null
-}
-
-/** Caches the encoded storage key and the latest write of recently used session queues, by tenant and queue name. */
-const keys = new Map<TenantId, Map<InboxId, { key: Buffer; write: PendingWrite | null }>>()
+/** Cache of the encoded storage keys of recently used session queues, by tenant and queue name. */
+const keys = new Map<TenantId, Map<InboxId, Buffer>>()
 const KEYS_MAX = 65_536
 let keysCount = 0
 
-function keyOf(tenant: TenantId, inbox: InboxId, write: PendingWrite | null): Buffer {
+function keyOf(tenant: TenantId, inbox: InboxId): Buffer {
   let own = keys.get(tenant)
   const known = own?.get(inbox)
-  if (known !== undefined) {
-    if (write !== null) known.write = write
-    return known.key
-  }
+  if (known !== undefined) return known
   if (own === undefined || keysCount >= KEYS_MAX) {
     if (keysCount >= KEYS_MAX) keys.clear()
     if (keys.size === 0) keysCount = 0
     keys.set(tenant, (own = new Map()))
   }
   const key = unpooled(inboxStart(tenant, inbox))
-  own.set(inbox, { key, write })
+  own.set(inbox, key)
   keysCount++
   return key
 }
@@ -181,11 +146,10 @@ export function toCommand(
   tenant: TenantId,
   { message, dedup, allowance, limitsAtMs, isSlice }: UpkeptInsert,
   target: InsertTarget,
-  write: PendingWrite | null = null,
 ): InsertCommand {
   const command: InsertCommand = {
     type: 'insert',
-    key: isSlice ? sliceKeyOf(tenant, target.inbox) : keyOf(tenant, target.inbox, write),
+    key: isSlice ? sliceKeyOf(tenant, target.inbox) : keyOf(tenant, target.inbox),
     incarnation: target.incarnation,
     qos: target.qos,
     retain: target.retain,
@@ -209,14 +173,12 @@ export function toCommand(
  */
 class PendingInsert {
   readonly #refused: (at: number) => void
-  readonly #write: PendingWrite
   readonly #results: InsertResult[]
   readonly #done: InsertDone
   #open: number
   #failed = false
 
-  constructor(targets: number, write: PendingWrite, refused: (at: number) => void, done: InsertDone) {
-    this.#write = write
+  constructor(targets: number, refused: (at: number) => void, done: InsertDone) {
     this.#refused = refused
     this.#results = new Array<InsertResult>(targets).fill('absent')
     this.#open = targets + 1
@@ -226,7 +188,6 @@ class PendingInsert {
   readonly onResponse = (error: Error | null, response: Response | null, at: number): void => {
     if (response === 'full') this.#refused(at)
     this.settle(at, error, response as InsertResult | null)
-    this.#write.remove()
   }
 
   settle(at: number, error: Error | null, result: InsertResult | null): void {

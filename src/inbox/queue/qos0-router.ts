@@ -35,9 +35,10 @@ import type { InboxRef } from '../store/command.ts'
 import { downgradeInsert, type OpenGates } from '../store/older-releases.ts'
 import { GROUP_MARK, isGroupStart, isOrderedGroup, nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import type { Response } from '../store/tables.ts'
-import { type InsertLog, type PendingWrite, pendingWriteOf, toCommand, type WriteOptions } from './insert.ts'
+import { type InsertLog, toCommand, type WriteOptions } from './insert.ts'
 import { Locator, type Lookup } from './locator.ts'
 import type { InsertCommand, Location, Receiver } from './store/types.ts'
+import type { PendingWrite } from './topic-writes.ts'
 
 export interface Qos0RouterOptions extends OpenGates {
   ranges: InboxRanges
@@ -153,8 +154,9 @@ export class Qos0Router implements InsertLog {
   /**
    * Delivers a QoS 0 message to one persistent session or shared subscription. Returns the result, or null if it will
    * be passed to `done` later.
+   * @param earlier a write that the message must follow
    */
-  deliverQos0(tenant: TenantId, insert: Insert, target: InsertTarget, done: ResultCallback): InsertResult | null {
+  deliverQos0(tenant: TenantId, insert: Insert, target: InsertTarget, done: ResultCallback, earlier: PendingWrite | null = null): InsertResult | null {
     const { observer, scheduler, feedOf } = this.#options
     if (target.isDeclared) {
       const command = toCommand(tenant, insert, target)
@@ -162,8 +164,6 @@ export class Qos0Router implements InsertLog {
       return null
     }
     const { identity = null } = insert
-    // A message that was published at QoS 1 or 2 must follow those that were queued before its subscription was lowered to 0.
-    const earlier = insert.message.qos > 0 ? pendingWriteOf(tenant, target.inbox) : null
     if (
       identity === null &&
       earlier === null &&

@@ -55,7 +55,7 @@ export interface SubscriptionCalls {
   confirm(owner: SessionHandle, filters: readonly string[], isUrgent?: boolean): void
   /** Whether {@link noteProgress} may be called, which needs the feature gate `publisher-queues`. */
   notesProgress?(): boolean
-  /** Stores the progress of pending subscriptions in the background. If that fails, the next connection starts anew. */
+  /** Stores the progress of pending subscriptions in the background. If that fails, the next connection reads them all again. */
   noteProgress?(owner: SessionHandle, filters: readonly FilterProgress[]): void
   /** Stores the position of a stream subscription. Does nothing if the session no longer has that subscription. */
   advance(owner: SessionHandle, filter: string, position: StreamPosition): Promise<void>

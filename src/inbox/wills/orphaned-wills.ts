@@ -13,8 +13,9 @@ const WILLS_MAX = 4_096
 /**
  * Makes a range's new leader publish the wills that its predecessors left unconfirmed, by proposing their retry timers
  * early. If a predecessor still finishes one, the receivers drop the repeat.
+ * @param awaiting holds the replicas that have yet to do that
  */
-export function withOrphanedWills(watch: WatchReplicas, clock: Clock): WatchReplicas {
+export function withOrphanedWills(watch: WatchReplicas, clock: Clock, awaiting = new Set<WatchedReplica>()): WatchReplicas {
   return (replica) => {
     const watcher = watch(replica)
     let cancel = () => {}
@@ -23,7 +24,15 @@ export function withOrphanedWills(watch: WatchReplicas, clock: Clock): WatchRepl
       cancel()
       if (!replica.group.established) return
       const sinceMs = clock.now()
-      cancel = clock.after(WILL_HANDOVER_MS, () => retry(replica, sinceMs))
+      awaiting.add(replica)
+      const cancelTimer = clock.after(WILL_HANDOVER_MS, () => {
+        awaiting.delete(replica)
+        retry(replica, sinceMs)
+      })
+      cancel = () => {
+        awaiting.delete(replica)
+        cancelTimer()
+      }
     }
     const closed = (): void => {
       watcher.closed()

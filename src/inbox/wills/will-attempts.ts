@@ -4,6 +4,7 @@ import type { Clock } from '../../base/time/clock.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
+import type { WatchedReplica } from '../../kv/store/replica-observer.ts'
 import type { WillOwner, WillPublisher } from '../contract.ts'
 import type { WillEffect } from '../store/effects.ts'
 import { nameOf, parseStart } from '../store/schema.ts'
@@ -36,6 +37,8 @@ interface ClientWills {
 export class WillAttempts {
   /** The attempts in flight. If one is never confirmed, its will is published again. */
   readonly running = new TaskTracker()
+  /** The replicas that have become leaders within the last {@link WILL_HANDOVER_MS}. */
+  readonly newLeaders = new Set<WatchedReplica>()
   confirm: ConfirmWill = async () => {}
   readonly #log: Logger
   readonly #clock: Pick<Clock, 'after' | 'now'>
@@ -56,9 +59,7 @@ export class WillAttempts {
     const name = willNameOf(effect)
     // Only a will's first effect has the user whose permission must be checked.
     const throttled = this.#throttled.get(name)
-    // The previous leader is probably still publishing so recent a will. If it is not, `orphaned-wills.ts` retries that.
-    const isRecent = () => Math.abs(this.#clock.now() - hlcToMs(effect.message.timestamp)) < WILL_HANDOVER_MS
-    if (effect.isForClient && throttled === undefined && isRecent()) return
+    if (effect.isForClient && throttled === undefined && this.#isPredecessors(effect)) return
     if (effect.isAwaited || publisher.awaitRates === undefined || this.#clients.has(nameOf(effect.key))) {
       this.#throttled.delete(name)
       return this.#add(throttled ?? effect, publisher)
@@ -71,6 +72,12 @@ export class WillAttempts {
       if (refusal === null) this.#add(effect, publisher)
       else this.#logFailure(effect, refusal)
     })
+  }
+
+  /** Whether the previous leader is probably still publishing a will. If it is not, `orphaned-wills.ts` retries that. */
+  #isPredecessors({ key, message }: WillEffect): boolean {
+    if (![...this.newLeaders].some(({ range }) => within(key, range.latest))) return false
+    return Math.abs(this.#clock.now() - hlcToMs(message.timestamp)) < WILL_HANDOVER_MS
   }
 
   /** Called when another leader has taken over a will. */

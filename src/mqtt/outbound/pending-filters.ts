@@ -11,7 +11,7 @@ interface Pending {
   /** The unfinished SUBSCRIBEs that name the filter, once for each time that they do. */
   readonly places: Place[]
   /** The SUBSCRIBEs that may get retained messages at QoS 1 or 2, also finished ones. */
-  asking: Place[]
+  reading: Place[]
   /** True if the last of the places must confirm it. */
   isDue: boolean
   /** The latest retained message that the session's queue has delivered. `false` after one has failed to enter it. */
@@ -27,7 +27,7 @@ export class PendingFilters {
 
   add(filter: string, place: Place): void {
     const known = this.#filters.get(filter)
-    if (known === undefined) this.#filters.set(filter, { places: [place], asking: [], isDue: false })
+    if (known === undefined) this.#filters.set(filter, { places: [place], reading: [], isDue: false })
     else known.places.push(place)
   }
 
@@ -40,9 +40,9 @@ export class PendingFilters {
     if (known !== undefined) known.isDue = true
   }
 
-  asks(filter: string, place: Place): void {
+  willRead(filter: string, place: Place): void {
     const known = this.#filters.get(filter)
-    if (known !== undefined) known.asking = [...known.asking.filter(({ isFinished }) => !isFinished), place]
+    if (known !== undefined) known.reading = [...known.reading.filter(({ isFinished }) => !isFinished), place]
   }
 
   sent(filter: string, place: Place, topic: string): void {
@@ -58,15 +58,15 @@ export class PendingFilters {
 
   /** Returns what the next connection needs to continue where this one ends. */
   progress(): FilterProgress[] {
-    return [...this.#filters].flatMap(([filter, { places, asking, last }]) => {
+    return [...this.#filters].flatMap(([filter, { places, reading, last }]) => {
       const runs = [...new Set(places)]
         .filter(({ lastSequence }) => lastSequence > 0)
         .slice(0, RUNS_MAX)
         .map(({ earlierUpTo, lastSequence }) => ({ earlierUpTo: earlierUpTo ?? 0, lastSequence }))
-      if (asking.length > 0 && asking.every(({ isFinished }) => isFinished))
+      if (reading.length > 0 && reading.every(({ isFinished }) => isFinished))
         return { filter, runs, sentUpTo: ALL_TOPICS }
       if (runs.length === 0) return []
-      return last && last.place === asking.at(-1) ? { filter, runs, sentUpTo: last.topic } : { filter, runs }
+      return last && last.place === reading.findLast(({ isFinished }) => !isFinished) ? { filter, runs, sentUpTo: last.topic } : { filter, runs }
     })
   }
 

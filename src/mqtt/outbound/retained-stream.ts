@@ -224,7 +224,7 @@ export class RetainedStream {
    */
   resume(filter: string, { earlierUpTo, sentUntilMs = Number.POSITIVE_INFINITY, sentUpTo }: OwedRetained): Place {
     const place = this.#takePlace(earlierUpTo, [filter])
-    this.pending.asks(filter, place)
+    this.pending.willRead(filter, place)
     this.#resumed.push({ filter, place })
     place.sentUntilMs = sentUntilMs
     place.sentUpTo = sentUpTo

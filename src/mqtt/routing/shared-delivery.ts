@@ -87,16 +87,21 @@ export class GroupDelivery {
     const name = `routed\0${receiverOf(group)}`
     const isQueried = !hasInbox(group) && orderOf(group, settings.of(tenant)) === undefined
     if (identity.mayBeRepeat && !isQueried && table.repeats.has(tenant, identity, name)) return 'taken'
+    let open = 1
     let hasFailed = false
+    const settled = (isTaken: boolean) => {
+      hasFailed ||= !isTaken
+      if (--open === 0 && !hasFailed) table.repeats.admit(tenant, identity, name)
+    }
     const outcome = this.#deliver(tenant, publication, group, () => {
       const settle = expect()
+      open++
       return (error) => {
-        hasFailed ||= error !== null
-        if (hasFailed) table.repeats.revoke(tenant, identity, name)
+        settled(error === null)
         settle(error)
       }
     })
-    if (outcome === 'taken' && !hasFailed) table.repeats.admit(tenant, identity, name)
+    settled(outcome === 'taken')
     return outcome
   }
 

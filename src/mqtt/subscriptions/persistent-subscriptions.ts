@@ -135,7 +135,7 @@ export class PersistentSubscriptions implements Subscriptions {
     if (requests.some(needsPlace)) this.#locate(place)
     for (const request of place === undefined ? [] : requests) {
       if (request.refusal === 0 && request.options.qos > 0 && getsRetained(request, true))
-        this.#sender.retained!.pending.asks(request.filter, place!)
+        this.#sender.retained!.pending.willRead(request.filter, place!)
     }
     this.#hasSubscribed = true
     if (!requests.some((request) => this.#isRepeated(request))) return this.#track(this.#subscribe(requests))

@@ -84,11 +84,12 @@ export type NoteProgressCommand = Keyed & Fenced & { type: 'note-progress'; filt
 export function noteProgress(txn: InboxTxn, command: NoteProgressCommand): Status {
   if (txn.owned(txn.inbox(command.key), command) === null) return 'conflict'
   const prefix = partStart(command.key, command.incarnation, PART_FILTER)
-  for (const { filter, ...progress } of command.filters) {
+  // The encoding omits empty runs.
+  for (const { filter, runs = [], ...progress } of command.filters) {
     const key = textKey(prefix, filter)
     const bytes = txn.get(key)
     const stored = bytes && decodeSubscription(filter, bytes)
-    if (stored?.owed) txn.put(key, encodePending(stored.options, { owed: { ...stored.owed, ...progress } }))
+    if (stored?.owed) txn.put(key, encodePending(stored.options, { owed: { ...stored.owed, ...progress, runs } }))
   }
   return 'done'
 }
