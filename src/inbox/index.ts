@@ -142,7 +142,11 @@ export function createInbox(options: InboxOptions): Inbox & {
     routeRemovals: () => observer.routeRemovals,
   }
   const coprocessor = withPacedTimers(sweeping, pending, clock)
-  const watch = withUsageHandover(withOrphanedWills(leases.leaders.watch, clock, observer.wills.newLeaders), observer.stored, clock)
+  const watch = withUsageHandover(
+    withOrphanedWills(leases.leaders.watch, clock, observer.wills.newLeaders),
+    observer.stored,
+    clock,
+  )
   const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })
   const { division: policy = NO_DIVISION } = options
   const led = () => observer.readers(options.others.led())

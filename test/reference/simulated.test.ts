@@ -73,6 +73,20 @@ test.each(HARD_PROGRAMS.map(({ kind, cause, program }) => [kind, cause, program]
   },
 )
 
+test("a session's writes stay pipelined between its QoS 0 copies of another topic", async () => {
+  const given = parseCase(`
+    cluster nodes=3 diskMs=40
+    a connect session=600 receiveMaximum=1000
+    a subscribe topic=t/a qos=1
+    a subscribe topic=t/b
+    b publish topic=t/a,t/b qos=1 count=200`)
+  const { history, differences } = await using(SIMULATED, given.shape, 1, (target) => judge(SIMULATED, target, given))
+  const { requests } = history.connections.find(({ client }) => client === 'b')!
+  expect(differences).toEqual([])
+  // One commit for each pair would take more than 4 s of simulated time.
+  expect(requests.at(-1)!.respondedMs - requests[0]!.sentMs).toBeLessThan(1_000)
+})
+
 const restorer = (spy: { mockRestore(): void }) => () => spy.mockRestore()
 
 /** Each bug has the kind of difference that it causes, the first seed of its search, and the features that expose it best. */

@@ -156,7 +156,13 @@ export class Qos0Router implements InsertLog {
    * be passed to `done` later.
    * @param earlier a write that the message must follow
    */
-  deliverQos0(tenant: TenantId, insert: Insert, target: InsertTarget, done: ResultCallback, earlier: PendingWrite | null = null): InsertResult | null {
+  deliverQos0(
+    tenant: TenantId,
+    insert: Insert,
+    target: InsertTarget,
+    done: ResultCallback,
+    earlier: PendingWrite | null = null,
+  ): InsertResult | null {
     const { observer, scheduler, feedOf } = this.#options
     if (target.isDeclared) {
       const command = toCommand(tenant, insert, target)

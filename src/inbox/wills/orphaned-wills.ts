@@ -15,7 +15,11 @@ const WILLS_MAX = 4_096
  * early. If a predecessor still finishes one, the receivers drop the repeat.
  * @param awaiting holds the replicas that have yet to do that
  */
-export function withOrphanedWills(watch: WatchReplicas, clock: Clock, awaiting = new Set<WatchedReplica>()): WatchReplicas {
+export function withOrphanedWills(
+  watch: WatchReplicas,
+  clock: Clock,
+  awaiting = new Set<WatchedReplica>(),
+): WatchReplicas {
   return (replica) => {
     const watcher = watch(replica)
     let cancel = () => {}

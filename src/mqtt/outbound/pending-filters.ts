@@ -66,7 +66,9 @@ export class PendingFilters {
       if (reading.length > 0 && reading.every(({ isFinished }) => isFinished))
         return { filter, runs, sentUpTo: ALL_TOPICS }
       if (runs.length === 0) return []
-      return last && last.place === reading.findLast(({ isFinished }) => !isFinished) ? { filter, runs, sentUpTo: last.topic } : { filter, runs }
+      return last && last.place === reading.findLast(({ isFinished }) => !isFinished)
+        ? { filter, runs, sentUpTo: last.topic }
+        : { filter, runs }
     })
   }
 

@@ -1,7 +1,7 @@
 /** Every message that all of a subscriber's possible states match arrives, and in time. */
 import { type Cause, type Delivery, isMember, isReplacedBefore } from './causes.ts'
 import { comesFirst, type Event, type Published, precedes } from './events.ts'
-import { type Arrival, type Connection, patienceOf } from './history.ts'
+import { type Arrival, type Connection, endingMs, patienceOf } from './history.ts'
 import { mayBeDropped, mayGroupDrop, mayNotBeRetained, mayWaitForQuota } from './limits.ts'
 import { disorderOf, mayPass } from './order.ts'
 import { isSame, nameOf, type Run } from './run.ts'
@@ -123,7 +123,10 @@ function checkValue(run: Run, subscriber: Subscriber, deliveries: Delivery[], ch
     each.payload === '' || (subscription.noLocal && each.publisher === subscriber.client)
   if (values.some((each) => (each.sentMs < dueMs && isWithheld(each)) || hasExpired(each, dueMs))) return
   if (Math.max(...levels) > 0 && mayBeDropped(run, subscriber, change, 1)) return
-  const isServed = (state: State) => isMember(subscription.filter)(state) && (state.isOnline || Math.min(...levels) > 0)
+  // A newer value at QoS 0 can be lost with the connection too.
+  const endMs = endingMs(run.history, change.line as Connection)
+  const isStored = Math.min(...levels) > 0 && !values.some((each) => each.qos === 0 && each.sentMs < endMs)
+  const isServed = (state: State) => isMember(subscription.filter)(state) && (state.isOnline || isStored)
   const subscribed = { ...change, sentMs: change.sentMs + 1e-7 }
   const untilMs = subscriber.passesUntilMs(subscribed, isServed)
   if (untilMs < dueMs) return
