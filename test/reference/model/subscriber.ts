@@ -20,6 +20,7 @@ export class Subscriber {
   readonly arrivals: Arrival[]
   readonly changes: Change[]
   readonly #met = new Map<Event, State[]>()
+  readonly #since = new Map<Event, State[]>()
 
   constructor(history: History, client: string) {
     this.client = client
@@ -44,7 +45,16 @@ export class Subscriber {
 
   /** Returns the states from the first that a message may have met, until `beforeMs`. */
   statesSince(message: Event, beforeMs: number): State[] {
-    return this.#states(message, (each) => each.sentMs > beforeMs && !precedes(each, message))
+    if (beforeMs < Infinity) return this.#states(message, (each) => each.sentMs > beforeMs && !precedes(each, message))
+    return (
+      this.#since.get(message) ??
+      this.#since
+        .set(
+          message,
+          this.#states(message, () => false),
+        )
+        .get(message)!
+    )
   }
 
   /** Returns the states in which the session can have been just before one of its changes. */
