@@ -83,7 +83,7 @@ export class SendOrder {
   readonly #clock: Pick<Clock, 'after' | 'monotonic'>
   readonly #bytesMax: number
   #lastNumber = 0
-  /** The number of places that are not finished, including those that were given up. */
+  /** The number of places that are not finished, including those beyond the bound. */
   #unfinished = 0
   /** The SUBSCRIBEs that have not taken their places, in order. */
   readonly #pending = new Set<Place>()
@@ -271,7 +271,7 @@ export class SendOrder {
     return Math.ceil(sinceMs + waitMs - this.#clock.monotonic())
   }
 
-  /** The retained messages of the places that are given up still follow, unless a newer message has displaced them. */
+  /** The retained messages of the places beyond the bound still follow, unless a newer message has displaced them. */
   #giveUp(): void {
     crossed('retainedHoldMsMax')
     this.#taken.clear()

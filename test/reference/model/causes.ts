@@ -45,7 +45,7 @@ function reaches(subscriber: Subscriber, state: State, { connection, qos }: Arri
 }
 
 function liveCauses(run: Run, subscriber: Subscriber, arrival: Arrival, message: Published): Cause[] {
-  // A QoS 0 message that was on its way when a connection ended may arrive on the session's next one.
+  // A QoS 0 message that was in transit when a connection ended may arrive on the session's next one.
   const wasOnItsWay = ({ connection }: State) =>
     subscriber.continues(connection, arrival.connection) && message.sentMs < endingMs(run.history, connection!)
   const states = subscriber

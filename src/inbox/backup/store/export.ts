@@ -174,7 +174,7 @@ class PageReader {
       position.filter = textOf(cursor.key, prefix)
       if (!this.#reserve(cursor.key.length)) return false
       const subscription = decodeSubscription(position.filter, cursor.value)
-      delete subscription.owed // A restore numbers the queue's entries anew.
+      delete subscription.owed // A restore renumbers the queue's entries.
       subscriptions.push(subscription)
     }
     position.filter = null
