@@ -84,7 +84,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   presenceChanged: (effect: Extract<Effect, { type: 'presence' }>) => void = () => {}
   #early: LeaderEffect[] = []
 
-  constructor(log: Logger, scheduleScan: ScheduleScan, clock: Pick<Clock, 'after' | 'now'>) {
+  constructor(log: Logger, scheduleScan: ScheduleScan, clock: Pick<Clock, 'after'>) {
     this.#log = log
     this.wills = new WillAttempts(log, clock)
     this.#scheduleScan = scheduleScan

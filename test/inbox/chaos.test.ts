@@ -28,7 +28,6 @@ const startOf = (name: string) => inboxStart(TENANT, name as InboxId)
 function chaosOf(seed: number, options: Options) {
   const observer = new InboxObserver(silentLogger, (callback) => callback(), {
     after: (ms, callback) => chaos.world.clock.after(ms, callback),
-    now: () => chaos.world.clock.now(),
   })
   const chaos = chaosWorld<Command, Response, Query, InboxQueryResult, Effect>({
     seed,

@@ -177,6 +177,10 @@ function copyWill({ message, delaySeconds, listener }: Will, sender: string): Wi
   }
 }
 
+function hasPublisherQueues(gates: OpenGates): boolean {
+  return gates.isOpen('publisher-queues')
+}
+
 export function subscriptionCalls(
   ranges: InboxRanges,
   confirmer: SubscriptionConfirmer,
@@ -193,7 +197,7 @@ export function subscriptionCalls(
       if (filters.length > 0) confirmer.add(owner, filters)
       if (isUrgent) confirmer.flushIfTrimmed(owner)
     },
-    notesProgress: () => gates.isOpen('publisher-queues'),
+    notesProgress: () => hasPublisherQueues(gates),
     noteProgress(owner, all) {
       for (let at = 0; at < all.length; at += NOTED_FILTERS_MAX) {
         const filters = all.slice(at, at + NOTED_FILTERS_MAX)
@@ -239,7 +243,7 @@ export function qos2Calls(ranges: InboxRanges, gates: OpenGates): Qos2Calls {
       await proposeAs(ranges, owner, { type: 'refuse', ...fenceOf(owner), packetId, digest: formerOf(digests) })
     },
     async markRouted(owner, numbers) {
-      if (numbers.length > 0 && gates.isOpen('publisher-queues'))
+      if (numbers.length > 0 && hasPublisherQueues(gates))
         await propose(ranges, { type: 'mark-routed', key: inboxKey(owner), numbers })
     },
     async release(owner, packetId) {

@@ -13,12 +13,12 @@ const WILLS_MAX = 4_096
 /**
  * Makes a range's new leader publish the wills that its predecessors left unconfirmed, by proposing their retry timers
  * early. If a predecessor still finishes one, the receivers drop the repeat.
- * @param awaiting holds the replicas that have yet to do that
+ * @param awaiting holds the replicas that have yet to do that, with the start of their leadership
  */
 export function withOrphanedWills(
   watch: WatchReplicas,
   clock: Clock,
-  awaiting = new Set<WatchedReplica>(),
+  awaiting = new Map<WatchedReplica, number>(),
 ): WatchReplicas {
   return (replica) => {
     const watcher = watch(replica)
@@ -28,7 +28,7 @@ export function withOrphanedWills(
       cancel()
       if (!replica.group.established) return
       const sinceMs = clock.now()
-      awaiting.add(replica)
+      awaiting.set(replica, sinceMs)
       const cancelTimer = clock.after(WILL_HANDOVER_MS, () => {
         awaiting.delete(replica)
         retry(replica, sinceMs)

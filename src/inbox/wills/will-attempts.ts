@@ -37,16 +37,16 @@ interface ClientWills {
 export class WillAttempts {
   /** The attempts in flight. If one is never confirmed, its will is published again. */
   readonly running = new TaskTracker()
-  /** The replicas that have become leaders within the last {@link WILL_HANDOVER_MS}. */
-  readonly newLeaders = new Set<WatchedReplica>()
+  /** The replicas that have become leaders within the last {@link WILL_HANDOVER_MS}, and when. */
+  readonly newLeaders = new Map<WatchedReplica, number>()
   confirm: ConfirmWill = async () => {}
   readonly #log: Logger
-  readonly #clock: Pick<Clock, 'after' | 'now'>
+  readonly #clock: Pick<Clock, 'after'>
   readonly #clients = new Map<string, ClientWills>()
   /** The wills that wait for their tenant's rates. They are not {@link running}, so they delay no timer and no shutdown. */
   readonly #throttled = new Map<string, WillEffect>()
 
-  constructor(log: Logger, clock: Pick<Clock, 'after' | 'now'>) {
+  constructor(log: Logger, clock: Pick<Clock, 'after'>) {
     this.#log = log
     this.#clock = clock
   }
@@ -76,8 +76,10 @@ export class WillAttempts {
 
   /** Whether the previous leader is probably still publishing a will. If it is not, `orphaned-wills.ts` retries that. */
   #isPredecessors({ key, message }: WillEffect): boolean {
-    if (![...this.newLeaders].some(({ range }) => within(key, range.latest))) return false
-    return Math.abs(this.#clock.now() - hlcToMs(message.timestamp)) < WILL_HANDOVER_MS
+    const firedMs = hlcToMs(message.timestamp)
+    return [...this.newLeaders].some(
+      ([{ range }, sinceMs]) => within(key, range.latest) && firedMs < sinceMs && sinceMs - firedMs < WILL_HANDOVER_MS,
+    )
   }
 
   /** Called when another leader has taken over a will. */
