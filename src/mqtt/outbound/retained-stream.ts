@@ -506,10 +506,10 @@ export class RetainedStream {
     const { tenant, persistent, owner } = this.#client
     const { router, inbox } = this.#services
     const arrived = router.liveBarrier.arrived(tenant, messages, persistent ? 'persistent' : 'clean')
-    if (!persistent || (messages.length === 0 && !place.isResumed)) return arrived
+    if (!persistent || messages.length === 0) return arrived
     const located = Promise.all([arrived, place.located?.then(() => this.order.heldSent(place))])
     // At QoS 1 and 2, the session's queue keeps the order. At QoS 0, the message bypasses the queue. After a resume, the
-    // queue may have the message already, or one that has been deleted since.
+    // queue may have the message already.
     if (!place.isResumed && !messages.some(({ qos }) => Math.min(qos, options.qos) === 0)) return located
     return located.then(() => new Promise((resolve) => inbox.awaitQos0Turn(owner!, resolve)))
   }
