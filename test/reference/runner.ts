@@ -36,11 +36,20 @@ const CROWD_WAVE = 100
 const AUDITOR = 'audit'
 const CLEAN: Options = { at: 0, version: 5, cleanStart: true, sessionSeconds: 0, receiveMaximum: Infinity, will: null }
 
+/** After a split or merge, the balancer moves leaders for about this long. A new leader can delay a SUBACK by a match lease. */
+const BALANCER_MS = 1_000
+/** How much of that time was left when a target's previous program ended. */
+const rebalancingMs = new WeakMap<Target, number>()
+
 export async function runProgram(target: Target, program: Program, conditions: Conditions): Promise<Outcome> {
   const { moves = {}, ...settings } = program.settings
   return await target.run(async () => {
     const tenant = await target.createTenant({ settings, moves })
-    return await new Runner(target, tenant, program, conditions).run()
+    const outcome = await new Runner(target, tenant, program, conditions, rebalancingMs.get(target) ?? 0).run()
+    const { maintenance, endMs } = outcome.history
+    const ends = maintenance.filter(({ node, fromMs }) => node === null && fromMs > 0).map(({ untilMs }) => untilMs)
+    rebalancingMs.set(target, Math.max(0, Math.max(...ends) + BALANCER_MS - endMs))
+    return outcome
   })
 }
 
@@ -58,12 +67,13 @@ class Runner {
   #crowd = 0
   #lastPacketMs = 0
 
-  constructor(target: Target, tenant: Stage['tenant'], program: Program, conditions: Conditions) {
+  constructor(target: Target, tenant: Stage['tenant'], program: Program, conditions: Conditions, leftMs: number) {
     const { nodes, timing, isAnyBroker } = conditions
     const startMs = target.nowMs()
     let lastMs = 0
     const tick = () => (lastMs = Math.max(target.nowMs() - startMs, lastMs + 1e-5))
-    const lists = { connections: [], batches: [], maintenance: [] }
+    const maintenance = leftMs > 0 ? [{ node: null, fromMs: 0, untilMs: leftMs + BALANCER_MS }] : []
+    const lists = { connections: [], batches: [], maintenance }
     const history = { settings: program.settings, timing, isAnyBroker, ...lists, settledMs: Infinity, endMs: Infinity }
     this.#stage = { target, tenant, history, nodes, tick, onPacket: () => void (this.#lastPacketMs = tick()) }
     this.#program = program

@@ -176,7 +176,13 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
 
   #deliverInOrder(retained: RetainedStream, publication: Publication, target: LocalTarget): void {
     const { topic, timestamp } = publication
-    const live = { topic, timestamp, sequence: UNQUEUED, subscriptionIds: target.subscriptionIds }
+    const live = {
+      topic,
+      timestamp,
+      publisher: publication.publisher,
+      sequence: UNQUEUED,
+      subscriptionIds: target.subscriptionIds,
+    }
     if (retained.passes(live)) return this.#send(publication, target)
     const message = publication.message()
     retained.hold(live, messageBytes(message), () => {

@@ -100,6 +100,8 @@ interface Copy {
 
 interface Live extends Ordered {
   readonly subscriptionIds: readonly number[]
+  /** Absent for packets that are forwarded as they are. */
+  readonly publisher?: string
 }
 
 /** When and how the client got the latest live message on a topic. */
@@ -108,6 +110,8 @@ interface Sent {
   readonly position: number
   readonly serial: number
   readonly sequence: number
+  /** Two processes can give their messages the same timestamp. */
+  readonly publishers: readonly (string | undefined)[]
   /** Only with `copy-each`. */
   readonly ids: readonly number[]
 }
@@ -198,20 +202,23 @@ export class RetainedStream {
 
   /** Reports that no further filter of a SUBSCRIBE will be added, or that another part of its work is done. */
   finish(place: Place): void {
-    if (place.unfinished === 1 && !this.#stopped && !this.#confirm(place)) this.#unconfirmed.push(place)
+    const wasFinished = place.isFinished
+    if (!wasFinished && place.unfinished === 1 && !this.#stopped && !this.#confirm(place)) this.#unconfirmed.push(place)
     this.order.finish(place)
+    if (wasFinished) this.acknowledged()
     this.#idle()
   }
 
-  /** Returns false while the next connection would need the place, to retransmit the queue in the order of this one. */
+  /** Returns false while the next connection would need the place: to retransmit in this order, or to skip a late message. */
   #confirm(place: Place): boolean {
+    if (this.#client.persistent && (place.late > 0 || (place.isFinished && place.unfinished > 0))) return false
     if (place.hasOvertaken && this.#filters.keepsPlaceOf!(place.lastSequence)) return false
     const sent = this.pending.finish(place)
     if (sent.length > 0) this.#filters.confirm!(sent)
     return true
   }
 
-  /** Called when the client has acknowledged a message. */
+  /** Called when the client has acknowledged a message, or a late one has been handled. */
   acknowledged(): void {
     if (this.#unconfirmed.length === 0 || this.#stopped) return
     this.#unconfirmed = this.#unconfirmed.filter((place) => !this.#confirm(place))
@@ -329,12 +336,14 @@ export class RetainedStream {
     })
   }
 
-  #noteLive({ topic, timestamp, sequence, subscriptionIds }: Live, position: number): void {
+  #noteLive({ topic, timestamp, sequence, subscriptionIds, publisher }: Live, position: number): void {
     const known = this.#live.get(topic) ?? 0
     if (timestamp < known) return
-    const earlierIds = timestamp === known ? (this.#sent.get(topic)?.ids ?? []) : []
+    const same = timestamp === known ? this.#sent.get(topic) : undefined
+    const earlierIds = same?.ids ?? []
+    const publishers = same?.publishers.includes(publisher) ? same.publishers : [...(same?.publishers ?? []), publisher]
     const ids = this.#copiesEach ? earlierIds.concat(subscriptionIds) : earlierIds
-    this.#sent.set(topic, { position, serial: this.order.lastSerial, sequence, ids })
+    this.#sent.set(topic, { position, serial: this.order.lastSerial, sequence, publishers, ids })
     if (timestamp === known) return
     this.#liveUpdates++
     const evicted = this.#live.note(topic, timestamp)
@@ -378,6 +387,7 @@ export class RetainedStream {
       timestamp: message.timestamp,
       sequence: entry.sequence || UNQUEUED,
       subscriptionIds,
+      publisher: message.publisher,
     }
     const run = this.#runs.find(({ lastSequence }) => entry.sequence <= lastSequence)
     const place = standing && (run ?? this.#resumed.find(({ filter }) => topicMatches(filter, message.topic))?.place)
@@ -610,7 +620,10 @@ export class RetainedStream {
     if (this.#isOld(message, job.options.subscriptionId, job.place)) return true
     if (!permissions.all && !permissions.receive(message.topic)) return true
     // The message is newer than its SUBSCRIBE, so it is usually among the held ones.
-    if (this.order.afterOlder(message, () => this.#sendLate(copy))) return true
+    if (this.order.afterOlder(message, () => this.#sendLate(copy))) {
+      job.place.late++
+      return true
+    }
     if (qos > 0 && persistent) {
       if (this.#retrying > 0 || !this.#waiting.accepts(message, this.#windowSize, session.settings!)) return false
       this.#enqueue(copy)
@@ -630,6 +643,8 @@ export class RetainedStream {
   /** Sends a retained message between held ones, which do not wait for it. */
   #sendLate(copy: Copy): void {
     if (this.#isWanted(copy.job) && !this.#send(copy)) this.#block(copy)
+    copy.job.place.late--
+    this.acknowledged()
   }
 
   #enqueue(write: Copy): void {
@@ -689,13 +704,14 @@ export class RetainedStream {
     })
   }
 
-  #isOld({ topic, timestamp, qos }: Message, subscriptionId: number, place: Place): boolean {
+  #isOld({ topic, timestamp, qos, publisher }: Message, subscriptionId: number, place: Place): boolean {
     const live = this.#live.get(topic)
     if (live === undefined) return false
-    const { position, serial, sequence, ids } = this.#sent.get(topic)!
+    const { position, serial, sequence, publishers, ids } = this.#sent.get(topic)!
     // A resumed subscription has matched that message, and so it has every newer one too, unless it missed that at QoS 0.
     if (place.isResumed) return sequence > place.earlierUpTo! && (qos > 0 || live >= timestamp)
     if (live !== timestamp) return live > timestamp && place.number > 0 && position >= place.number
+    if (!publishers.includes(publisher) && !publishers.includes(undefined)) return false
     // The client has this very message, but perhaps only under the identifier of an earlier subscription.
     return serial >= place.serial && (subscriptionId === 0 || !this.#copiesEach || ids.includes(subscriptionId))
   }

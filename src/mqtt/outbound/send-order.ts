@@ -45,6 +45,8 @@ export class Place {
   /** What the messages behind it wait for: its SUBACK, its reads, and its retained messages that are not sent yet. */
   unfinished = 1
   isFinished = false
+  /** Its retained messages that follow held ones. The messages behind it do not wait for these. */
+  late = 0
   readonly filters: string[] = []
   /** How many of its filters {@link SendOrder} has indexed. */
   indexed = 0

@@ -106,12 +106,17 @@ function groupCauses(run: Run, subscriber: Subscriber, arrival: Arrival, message
     .filter((state) => reaches(subscriber, state, arrival))
     .flatMap(({ subscriptions }) => subscriptions)
     .filter(({ filter }) => isShared(filter) && matches(filter, message.topic))
+  // A retransmission keeps its QoS, but has the other options of the member's current subscription.
+  const keptQos = (group: string) =>
+    arrival.dup && own.some((each) => each.filter === group && copyFor([each], message).qos === arrival.qos)
+      ? { qos: arrival.qos }
+      : {}
   return own
     .filter(({ filter }) => run.subscribers.some((each) => each.statesMet(message).some(isMember(filter))))
     .map((subscription) => ({
       message,
       way: subscription.filter,
-      copy: copyFor([subscription], message),
+      copy: { ...copyFor([subscription], message), ...keptQos(subscription.filter) },
       slot: `${subscription.filter} ${message.sentMs} ${arrival.connection.sentMs}`,
     }))
 }

@@ -93,7 +93,8 @@ function checkQueuedBytes(run: Run, queues: Stored[]): void {
   if (persistentSessionBytesMax === undefined) return
   for (const message of new Set(queues.map((each) => each.message))) {
     const bytes = storedBefore(run, queues, message).reduce((sum, { payload }) => sum + payload.length, 0)
-    if (bytes > persistentSessionBytesMax * ACCURACY)
+    // The quota counts payloads, so an empty message adds nothing.
+    if (message.payload !== '' && bytes > persistentSessionBytesMax * ACCURACY)
       run.report('storage quota exceeded', message.publisher || 'http', `had ${nameOf(message)} accepted`)
   }
 }
