@@ -1,6 +1,6 @@
 /** When a queue policy or a quota may drop or refuse a message. */
 import { type Event, type Published, precedes } from './events.ts'
-import { type Connection, endingMs, type History, patienceOf } from './history.ts'
+import { type Connection, type History, patienceOf } from './history.ts'
 import { isSame, type Run } from './run.ts'
 import { liveCopy, matches } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
@@ -95,7 +95,8 @@ export function mayBeDropped(
   const droppedByMs = Math.max(event.doneMs, ...later.map(({ doneMs }) => doneMs))
   const wasInFlight = (message: Published) =>
     subscriber.connections.some(
-      (each) => each.sentMs < droppedByMs && endingMs(run.history, each) > message.sentMs - patienceOf(run.history),
+      (each) =>
+        each.sentMs < droppedByMs && Math.min(each.leftMs, each.closedMs) > message.sentMs - patienceOf(run.history),
     )
   return others.filter((each) => !precedes(each, event) || wasInFlight(each)).length >= queueMessagesMax
 }
