@@ -710,8 +710,8 @@ export class RetainedStream {
     const { position, serial, sequence, publishers, ids } = this.#sent.get(topic)!
     // A resumed subscription has matched that message, and so it has every newer one too, unless it missed that at QoS 0.
     if (place.isResumed) return sequence > place.earlierUpTo! && (qos > 0 || live >= timestamp)
-    if (live !== timestamp) return live > timestamp && place.number > 0 && position >= place.number
-    if (!publishers.includes(publisher) && !publishers.includes(undefined)) return false
+    const isSame = live === timestamp && (publishers.includes(publisher) || publishers.includes(undefined))
+    if (!isSame) return live >= timestamp && place.number > 0 && position >= place.number
     // The client has this very message, but perhaps only under the identifier of an earlier subscription.
     return serial >= place.serial && (subscriptionId === 0 || !this.#copiesEach || ids.includes(subscriptionId))
   }
