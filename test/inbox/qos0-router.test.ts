@@ -55,6 +55,17 @@ test('a session receives a message that arrives while its feed is opening, after
   expect(client.seen).toEqual(['queued', 'live'])
 })
 
+test('a turn that is taken while the feed is opening follows the backlog', async () => {
+  const world = new World()
+  const [before] = await offline(world, ['c'])
+  await world.insert('queued', [before!])
+  const owner = await world.owner('c')
+  const client = world.open(owner)
+  const turn = new Promise((resolve) => world.inbox.awaitQos0Turn(owner, (upTo) => resolve([upTo, [...client.seen]])))
+  await world.settle()
+  expect(await turn).toEqual([1, ['queued']])
+})
+
 test('an insert that waits behind a lookup fails with an earlier insert of its publisher, and only of that one', async () => {
   const world = new World()
   const [owner, other] = await offline(world, ['c', 'x'])

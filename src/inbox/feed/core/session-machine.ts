@@ -308,9 +308,9 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     this.outbox.wantsRun = true
   }
 
-  /** The last queue entry that is known so far. */
+  /** The queue's last known entry, also before the feed has read its position. */
   get tail(): number {
-    return this.#cursor.tail
+    return Math.max(this.#cursor.tail, this.#owner.tailAtAttach ?? 0)
   }
 
   /** A QoS 0 message may be sent if it waits for no later queue entry than this one. */
