@@ -723,4 +723,18 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a sleep ms=300
       a connect session=600`,
   },
+  {
+    kind: 'retained message after a later live one',
+    cause: 'a retained message that precedes its SUBSCRIBE waits for a concurrent one with an older timestamp',
+    program: `
+      cluster nodes=3 diskMs=1 clientMs=0.3
+      c connect at=1
+      c subscribe topic=t/+
+      b connect at=2
+      d connect at=1
+      b publish topic=t/b retain wait=no
+      d sleep ms=1
+      d publish topic=t/b retain wait=no
+      d subscribe topic=t/+`,
+  },
 ]

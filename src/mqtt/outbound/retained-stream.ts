@@ -378,7 +378,7 @@ export class RetainedStream {
         if (this.#isOld(message, subscriptionIds[0] ?? 0, place)) feed.acknowledge(entry.sequence)
         else send()
       }
-      if (!this.order.afterOlder(message, deliver) && !this.order.afterHeld(place, deliver)) deliver()
+      if (!this.#afterOlder(message, place, deliver) && !this.order.afterHeld(place, deliver)) deliver()
       this.wake()
       return this.finish(place)
     }
@@ -407,7 +407,7 @@ export class RetainedStream {
       if (isOvertaken) Object.assign(entry, { message: null, released: true })
       if (place !== run) this.#noteLive(live, 0)
       this.#noteQueued(place, entry)
-      if (!this.order.afterOlder(message, send) && !this.order.afterHeld(place, send)) send()
+      if (!this.#afterOlder(message, place, send) && !this.order.afterHeld(place, send)) send()
     } else if (this.passes(live)) send()
     else this.hold(live, messageBytes(message), send)
     this.wake()
@@ -619,8 +619,7 @@ export class RetainedStream {
     const { permissions } = session.identity!
     if (this.#isOld(message, job.options.subscriptionId, job.place)) return true
     if (!permissions.all && !permissions.receive(message.topic)) return true
-    // The message is newer than its SUBSCRIBE, so it is usually among the held ones.
-    if (this.order.afterOlder(message, () => this.#sendLate(copy))) {
+    if (this.#afterOlder(message, job.place, () => this.#sendLate(copy))) {
       job.place.late++
       return true
     }
@@ -633,6 +632,15 @@ export class RetainedStream {
     const isSent = outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set
     if (isSent) this.#countSent()
     return isSent
+  }
+
+  /**
+   * Calls `action` after the held messages that a retained one must follow. Returns false if there are none. One that
+   * precedes its SUBSCRIBE, and does not arrive live, follows none: an older message that does is concurrent with it.
+   */
+  #afterOlder(message: Message, place: Place, action: () => void): boolean {
+    const precedes = hlcToMs(message.timestamp) <= place.beganAtMs && !this.#filters.hasBacklog
+    return this.order.afterOlder(message, precedes, action)
   }
 
   #countSent(): void {

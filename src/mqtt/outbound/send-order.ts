@@ -27,6 +27,8 @@ export class Place {
   readonly serial: number
   /** True for a SUBSCRIBE of an earlier connection. */
   readonly isResumed: boolean
+  /** When the broker began to handle the SUBSCRIBE, or 0 if that is unknown. */
+  readonly beganAtMs: number
   /** Counts the places in the order in which they were taken. It is 0 before that. */
   number = 0
   /** The entries of the session's queue up to this one precede the SUBSCRIBE. Null while that is unknown. */
@@ -51,9 +53,10 @@ export class Place {
   /** How many of its filters {@link SendOrder} has indexed. */
   indexed = 0
 
-  constructor(serial: number, isResumed: boolean) {
+  constructor(serial: number, isResumed: boolean, beganAtMs: number) {
     this.serial = serial
     this.isResumed = isResumed
+    this.beganAtMs = beganAtMs
   }
 }
 
@@ -82,7 +85,7 @@ export class SendOrder {
   lastSerial = 0
   /** Counts the retained messages that have been sent. */
   retainedSent = 0
-  readonly #clock: Pick<Clock, 'after' | 'monotonic'>
+  readonly #clock: Pick<Clock, 'after' | 'monotonic' | 'now'>
   readonly #bytesMax: number
   #lastNumber = 0
   /** The number of places that are not finished, including those beyond the bound. */
@@ -100,7 +103,7 @@ export class SendOrder {
   #cancelTimer: (() => void) | null = null
   #isReleasing = false
 
-  constructor(clock: Pick<Clock, 'after' | 'monotonic'>, bytesMax: number) {
+  constructor(clock: Pick<Clock, 'after' | 'monotonic' | 'now'>, bytesMax: number) {
     this.#clock = clock
     this.#bytesMax = bytesMax
   }
@@ -110,7 +113,7 @@ export class SendOrder {
   }
 
   begin(isResumed: boolean): Place {
-    const place = new Place(++this.lastSerial, isResumed)
+    const place = new Place(++this.lastSerial, isResumed, isResumed ? 0 : this.#clock.now())
     this.#pending.add(place)
     this.#unfinished++
     return place
@@ -192,9 +195,14 @@ export class SendOrder {
     })
   }
 
-  /** Calls `action` after the held messages on a topic up to a timestamp. Returns false if there are none. */
-  afterOlder({ topic, timestamp }: Omit<Ordered, 'sequence'>, action: () => void): boolean {
-    const older = this.#byTopic.get(topic)?.findLast((each) => each.timestamp <= timestamp)
+  /**
+   * Calls `action` after the held messages on a topic up to a timestamp. Returns false if there are none, or if
+   * `onlyIfHeld` is set and none has that very timestamp.
+   */
+  afterOlder({ topic, timestamp }: Omit<Ordered, 'sequence'>, onlyIfHeld: boolean, action: () => void): boolean {
+    const held = this.#byTopic.get(topic)
+    if (onlyIfHeld && !held?.some((each) => each.timestamp === timestamp)) return false
+    const older = held?.findLast((each) => each.timestamp <= timestamp)
     older?.actions.push(action)
     return older !== undefined
   }
