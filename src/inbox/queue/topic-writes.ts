@@ -7,13 +7,15 @@ import type { Insert, InsertTarget } from '../contract.ts'
 
 /** The writes of one message to its queues. */
 export class PendingWrite {
-  readonly name: string
+  readonly tenant: TenantId
+  readonly topic: string
   readonly targets: readonly InsertTarget[]
   hasEnded = false
   #callbacks: (() => void)[] | null = null
 
-  constructor(name: string, targets: readonly InsertTarget[]) {
-    this.name = name
+  constructor(tenant: TenantId, topic: string, targets: readonly InsertTarget[]) {
+    this.tenant = tenant
+    this.topic = topic
     this.targets = targets
   }
 
@@ -36,12 +38,13 @@ export interface Lowered {
 
 /** The latest write in flight on each topic. */
 export class TopicWrites {
-  readonly #latest = new Map<string, PendingWrite>()
+  /** By tenant and topic, because a joined key would be built and hashed for each message. */
+  readonly #latest = new Map<TenantId, Map<string, PendingWrite>>()
 
   /** Call this before {@link begin}. Returns null in the usual case that no session has changed. */
   lowered(tenant: TenantId, { message, targets }: Insert): Lowered | null {
     if (message.qos === 0 || this.#latest.size === 0 || targets.every(isStored)) return null
-    const write = this.#latest.get(nameOf(tenant, message.topic))
+    const write = this.#latest.get(tenant)?.get(message.topic)
     if (write === undefined || write.targets === targets) return null
     const inboxes = new Set(write.targets.filter(isStored).map(({ inbox }) => inbox))
     for (const target of targets) if (isStored(target)) inboxes.delete(target.inbox)
@@ -51,21 +54,21 @@ export class TopicWrites {
   /** Returns null for a message that no later one can pass. A later message waits for a whole broadcast anyway. */
   begin(tenant: TenantId, { message, targets, isSlice }: Insert): PendingWrite | null {
     if (isSlice || targets[0]?.standing || !targets.some(isStored)) return null
-    const write = new PendingWrite(nameOf(tenant, message.topic), targets)
-    this.#latest.set(write.name, write)
+    const write = new PendingWrite(tenant, message.topic, targets)
+    const topics = this.#latest.get(tenant)
+    if (topics === undefined) this.#latest.set(tenant, new Map([[write.topic, write]]))
+    else topics.set(write.topic, write)
     return write
   }
 
   end(write: PendingWrite): void {
-    if (this.#latest.get(write.name) === write) this.#latest.delete(write.name)
+    const topics = this.#latest.get(write.tenant)
+    if (topics?.get(write.topic) === write) topics.delete(write.topic)
+    if (topics?.size === 0) this.#latest.delete(write.tenant)
     write.end()
   }
 }
 
 function isStored({ qos }: InsertTarget): boolean {
   return qos > 0
-}
-
-function nameOf(tenant: TenantId, topic: string): string {
-  return `${tenant}\0${topic}`
 }
