@@ -17,7 +17,7 @@ const QUOTA = 1_000
 const TENANTS = ['far', 'near'] as const
 
 export function retainQuotaCommand(program: Command): void {
-  sidesOptions(program.command('retain-quota'), 1)
+  sidesOptions(program.command('retain-quota'), 9)
     .description(
       `time of pipelined QoS 1 updates of ${TOPICS.length} retained topics, near their quota and far from it`,
     )

@@ -181,19 +181,21 @@ export class Inbound implements PublishHandler, PublishHome {
     )
     if (failure !== 0) return client.fail(failure, 'Malformed PUBLISH packet')
     this.#resolver ??= new TopicResolver(client, router.topics)
-    const slot = this.#resolver.resolve()
+    const qos = view.qos as QoS
+    const isQueued = this.queue?.holds(qos) === true
+    const slot = this.#resolver.resolve(isQueued)
     if (slot instanceof Violation) return this.#refuse(slot)
     // A topic that is not cached yet has to be matched against the subscriptions, which is slow if thousands of filters
     // match. So after such a topic, let other clients run if this event loop turn has used up its time budget.
-    if (slot.entry.derived === null) this.link.yieldIfExhausted()
+    // A queued publish without an alias is matched in its own turn.
+    if (slot.entry.derived === null && (!isQueued || view.topicAlias !== 0)) this.link.yieldIfExhausted()
     const violation = checkSettings(client, slot)
     if (violation !== null) return this.#refuse(violation)
     const { topic } = slot.entry
     const { retain } = view
-    const qos = view.qos as QoS
     if (router.holdsBack(client.tenant, topic, this.link)) return reader.unread()
     if (qos > 0) {
-      if (this.acks.isOverLimit(reader, this.queue?.holds(qos) === true)) return
+      if (this.acks.isOverLimit(reader, isQueued)) return
       this.acks.read(topic)
     } else if (this.queue?.holdsBack(view.end - view.frameStart)) return reader.unread()
     if (this.#generation !== auth.generation) this.permissionsChanged(client.session.identity!.permissions)
@@ -204,7 +206,7 @@ export class Inbound implements PublishHandler, PublishHome {
     if (allowed !== true) return this.#denyOrHold(slot, allowed)
     // Whether a node is still loading the subscriptions is checked only if a topic's subscribers are not cached.
     const isEarly = slot.entry.derived === null && qos === 0 && dist.isStarting?.(client.tenant)
-    if (this.queue?.holds(qos) || isEarly || (!isPlain && !router.topics.isMatched(slot)))
+    if (isQueued || isEarly || (!isPlain && !router.topics.isMatched(slot)))
       return this.#enqueue(this.#hold(slot), isPlain)
     if (isPlain && qos === 0 && !retain) this.#publishQos0(slot)
     else this.#publish(slot, isPlain)

@@ -30,14 +30,15 @@ export class TopicResolver {
     this.#topics = topics
   }
 
-  resolve(): TopicSlot | Violation {
-    return view.topicAlias === 0 ? this.#find() : this.#resolveAlias()
+  /** @param isQueued see {@link Topics.find} */
+  resolve(isQueued: boolean): TopicSlot | Violation {
+    return view.topicAlias === 0 ? this.#find(isQueued) : this.#resolveAlias()
   }
 
-  #find(): TopicSlot | Violation {
+  #find(isQueued: boolean): TopicSlot | Violation {
     const last = this.#last
     if (last?.entry.alive && equalBytes(last.bytes, view.buffer, view.topicStart, view.topicEnd)) return last
-    const found = this.#topics.find(this.#client.tenant, view.buffer, view.topicStart, view.topicEnd)
+    const found = this.#topics.find(this.#client.tenant, view.buffer, view.topicStart, view.topicEnd, isQueued)
     if (typeof found === 'number') return new Violation(found, 'The topic name is not valid')
     this.#last = found
     return found
@@ -47,7 +48,7 @@ export class TopicResolver {
     const { topicAliasMax } = this.#client.session.agreement!
     if (topicAliasMax > 0) this.#aliases ??= new InboundAliases(topicAliasMax)
     if (view.topicStart < view.topicEnd) {
-      const found = this.#find()
+      const found = this.#find(false)
       const slot = found instanceof Violation ? null : found
       // Update the topic alias even if the topic name was refused, so that the alias no longer maps to its old topic
       // (MQTT 5.0 3.3.2.3.4).

@@ -91,6 +91,7 @@ export class TopicCache {
       move: undefined,
       hasControlCharacters: hasControlCharacters(entry.topic),
     }
+    if (!entry.alive) return slot
     if (end - start > thresholds.cachedTopicBytesMax) {
       crossed('cachedTopicBytesMax')
       return slot

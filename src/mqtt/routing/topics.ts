@@ -47,8 +47,11 @@ export class Topics {
     this.#prefixes = [reserved, ...parts.prefixes]
   }
 
-  /** Looks up a topic given as UTF-8 bytes. Returns an MQTT reason code instead if the topic is invalid. */
-  find(tenant: TenantId, buffer: Buffer, start: number, end: number): TopicSlot | number {
+  /**
+   * Looks up a topic given as UTF-8 bytes. Returns an MQTT reason code instead if the topic is invalid.
+   * @param isQueued true if the message will wait, and be matched then. A new topic's entry is then empty and not alive.
+   */
+  find(tenant: TenantId, buffer: Buffer, start: number, end: number, isQueued = false): TopicSlot | number {
     const known = this.#cache.find(tenant, buffer, start, end)
     if (known !== null) return known
     const failure = checkTopicName(buffer, start, end)
@@ -59,7 +62,8 @@ export class Topics {
     const limited = prefix?.kind === 'storing' && prefix.isOn(tenant) ? prefix.innerTopic(topic) || topic : topic
     if (!this.fitsLimits(tenant, limited, end - start - (topic.length - limited.length)))
       return REASON.TOPIC_NAME_INVALID
-    return this.#cache.keep(tenant, buffer, start, end, this.match(tenant, topic), prefix)
+    const entry = isQueued ? unmatchedEntry(tenant, topic) : this.match(tenant, topic)
+    return this.#cache.keep(tenant, buffer, start, end, entry, prefix)
   }
 
   /**
@@ -169,5 +173,23 @@ export class Topics {
       this.#parts.dist.addCacheCost(entry, fanout.bytes)
     }
     return fanout
+  }
+}
+
+const NONE: readonly never[] = []
+
+function unmatchedEntry(tenant: TenantId, topic: string): TopicEntry {
+  return {
+    tenant,
+    topic,
+    alive: false,
+    nodes: NONE,
+    inboxes: NONE,
+    unlisted: null,
+    connectors: NONE,
+    groups: NONE,
+    plugins: NONE,
+    streams: NONE,
+    derived: null,
   }
 }
