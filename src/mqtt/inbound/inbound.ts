@@ -187,8 +187,9 @@ export class Inbound implements PublishHandler, PublishHome {
     if (slot instanceof Violation) return this.#refuse(slot)
     // A topic that is not cached yet has to be matched against the subscriptions, which is slow if thousands of filters
     // match. So after such a topic, let other clients run if this event loop turn has used up its time budget.
-    // A queued publish without an alias is matched in its own turn.
-    if (slot.entry.derived === null && (!isQueued || view.topicAlias !== 0)) this.link.yieldIfExhausted()
+    // A queued publish is matched in its own turn, unless its alias or `holdsBack` needs that now.
+    if (slot.entry.derived === null && (!isQueued || view.topicAlias !== 0 || router.mayHoldBack(client.tenant)))
+      this.link.yieldIfExhausted()
     const violation = checkSettings(client, slot)
     if (violation !== null) return this.#refuse(violation)
     const { topic } = slot.entry

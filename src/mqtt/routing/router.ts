@@ -259,9 +259,14 @@ export class Router {
     else run()
   }
 
+  /** Whether {@link holdsBack} has to match a topic to decide. */
+  mayHoldBack(tenant: TenantId): boolean {
+    return this.#heavy.isFull(tenant)
+  }
+
   /** Holds a publisher, and returns true, if its next message is heavy and must wait for earlier writes. */
   holdsBack(tenant: TenantId, topic: string, source: Source): boolean {
-    if (!this.#heavy.isFull(tenant) || !this.#isHeavy(tenant, topic)) return false
+    if (!this.mayHoldBack(tenant) || !this.#isHeavy(tenant, topic)) return false
     crossed('surplusWritesMax')
     source.hold('heavy-publish')
     this.#heavy.wait(tenant, () => source.release('heavy-publish'))
