@@ -737,4 +737,17 @@ export const HARD_PROGRAMS: HardProgram[] = [
       d publish topic=t/b retain wait=no
       d subscribe topic=t/+`,
   },
+  {
+    kind: 'retained message before an earlier live one',
+    cause: 'a retained message whose live copy a full queue has dropped passes older ones of its publisher',
+    program: `
+      cluster nodes=3 workers=2 diskMs=40 clientMs=0.3
+      tenant queueMessagesMax=2 queueDropPolicy=oldest
+      d connect session=600 at=2
+      d subscribe topic=t/a qos=1
+      a connect at=4
+      a publish topic=t/a qos=1
+      a publish wait=self topic=t/a qos=1 retain count=20
+      d subscribe topic=t/a,t/b,t/# qos=1`,
+  },
 ]

@@ -100,8 +100,6 @@ interface Copy {
 
 interface Live extends Ordered {
   readonly subscriptionIds: readonly number[]
-  /** Absent for packets that are forwarded as they are. */
-  readonly publisher?: string
 }
 
 /** When and how the client got the latest live message on a topic. */
@@ -636,7 +634,7 @@ export class RetainedStream {
 
   /**
    * Calls `action` after the held messages that a retained one must follow. Returns false if there are none. One that
-   * precedes its SUBSCRIBE, and does not arrive live, follows none: an older message that does is concurrent with it.
+   * precedes its SUBSCRIBE passes the older ones of other publishers, because those are concurrent with it.
    */
   #afterOlder(message: Message, place: Place, action: () => void): boolean {
     const precedes = hlcToMs(message.timestamp) <= place.beganAtMs && !this.#filters.hasBacklog

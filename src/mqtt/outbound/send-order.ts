@@ -65,6 +65,8 @@ export interface Ordered {
   readonly timestamp: number
   /** Its position in the session's queue, or {@link UNQUEUED}. */
   readonly sequence: number
+  /** Absent for packets that are forwarded as they are. */
+  readonly publisher?: string | undefined
 }
 
 interface Held extends Ordered {
@@ -162,10 +164,12 @@ export class SendOrder {
     return this.#isReleasing || this.#firstTaken <= position
   }
 
-  hold({ topic, timestamp, sequence }: Ordered, follows: number, contentBytes: number, send: () => void): void {
+  hold(message: Ordered, follows: number, contentBytes: number, send: () => void): void {
+    const { topic, timestamp, sequence, publisher } = message
     const bytes = contentBytes + OVERHEAD_BYTES
     const sinceMs = this.#clock.monotonic()
-    const held = { topic, timestamp, sequence, follows, bytes, sinceMs, sentBefore: this.retainedSent, actions: [send] }
+    const sentBefore = this.retainedSent
+    const held = { topic, timestamp, sequence, publisher, follows, bytes, sinceMs, sentBefore, actions: [send] }
     this.#held.splice(this.#held.findLastIndex((each) => each.follows <= follows) + 1, 0, held)
     const onTopic = this.#byTopic.get(topic)
     if (onTopic === undefined) this.#byTopic.set(topic, [held])
@@ -196,13 +200,13 @@ export class SendOrder {
   }
 
   /**
-   * Calls `action` after the held messages on a topic up to a timestamp. Returns false if there are none, or if
-   * `onlyIfHeld` is set and none has that very timestamp.
+   * Calls `action` after the held messages on a topic up to a timestamp. Returns false if there are none.
+   * @param passesOthers true if the older messages of other publishers do not count
    */
-  afterOlder({ topic, timestamp }: Omit<Ordered, 'sequence'>, onlyIfHeld: boolean, action: () => void): boolean {
-    const held = this.#byTopic.get(topic)
-    if (onlyIfHeld && !held?.some((each) => each.timestamp === timestamp)) return false
-    const older = held?.findLast((each) => each.timestamp <= timestamp)
+  afterOlder(message: Omit<Ordered, 'sequence'>, passesOthers: boolean, action: () => void): boolean {
+    const { topic, timestamp, publisher } = message
+    const counts = (each: Held) => !passesOthers || each.publisher === publisher || each.timestamp === timestamp
+    const older = this.#byTopic.get(topic)?.findLast((each) => each.timestamp <= timestamp && counts(each))
     older?.actions.push(action)
     return older !== undefined
   }
