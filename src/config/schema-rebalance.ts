@@ -25,6 +25,15 @@ export const REBALANCE_OPTIONS = {
     unit: 'per second',
     sentence: 'Default maximum rate at which a node disconnects clients to rebalance or drain.',
   },
+  noticeSeconds: {
+    type: 'integer',
+    default: 5,
+    min: 0,
+    max: 3_600,
+    unit: 'seconds',
+    sentence:
+      'How long a drained or slow node reports that it is not ready before it closes its MQTT ports and disconnects its clients. A load balancer should notice within this time.',
+  },
   reference: {
     type: 'string',
     default: null,

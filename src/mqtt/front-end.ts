@@ -29,6 +29,7 @@ import {
   type ConnectionInfo,
   type Listener,
   ListenerMetrics,
+  ListenerPorts,
   openListeners,
   servesHttp,
   type Transport,
@@ -77,6 +78,7 @@ export class MqttServer implements MetricSource {
   /** Null if no listener serves HTTP. */
   readonly #http: HttpDeviceServer | null
   #listeners: Listener[] = []
+  #ports: ListenerPorts | null = null
   #listenerMetrics: ListenerMetrics | null = null
   #endTicks: () => void = () => {}
   #stopping = false
@@ -139,6 +141,8 @@ export class MqttServer implements MetricSource {
       pace: (accept) => (admission.hasWaiting ? accept() : scheduler.arrive(accept)),
     })
     this.#services.exclusions.useListeners(this.#listeners)
+    const forMqtt = this.#listeners.filter(({ type }) => !servesHttp(type))
+    this.#ports = new ListenerPorts(forMqtt, this.#parts.clock, log)
     this.#listenerMetrics = new ListenerMetrics(this.#listeners)
     const unwatchSettings = this.#parts.settings.onChange((tenant, settings, before) => {
       this.#services.presenceClients.settingsChanged(tenant, settings, before)
@@ -199,6 +203,21 @@ export class MqttServer implements MetricSource {
       const listener = this.#listeners.find((each) => each.name === name)
       listener?.setLimits(connectionsMax, options.connectionRatePerSecond)
     }
+  }
+
+  /** Closes the ports of the MQTT listeners, or opens them again. HTTP listeners stay open, because they can respond with 503. */
+  setListening(isListening: boolean): void {
+    this.#ports?.set(isListening)
+  }
+
+  get isListening(): boolean {
+    return this.#ports?.isWanted ?? true
+  }
+
+  /** Returns a reason for each port that should be open, and is not. */
+  portHealth(): HealthReason[] {
+    const message = this.#ports?.problem
+    return message ? [{ part: 'listeners', message }] : []
   }
 
   /** Starts serving a connection that a listener has accepted. It has a ticket if it is admitted already. */
@@ -347,8 +366,9 @@ export class MqttServer implements MetricSource {
   }
 
   #checkAdmission(flapping: FlapGuard, tenant: TenantId, clientId: string, isTakeover: boolean): Refusal | null {
+    // Without an address to redirect to, the ports are closed. A client that got in before is disconnected like the others.
     const draining = this.redirector.refusal()
-    if (draining !== null) return draining
+    if (draining?.serverReference !== undefined) return draining
     if (flapping.bannedUntilMs(tenant, clientId, this.#parts.clock.monotonic()) > 0) {
       return {
         reasonCode: REASON.BANNED,

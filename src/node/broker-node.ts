@@ -32,7 +32,7 @@ import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { followClaim } from './wiring/claim.ts'
 import { applyConfiguration, type FollowedConfiguration } from './wiring/configuration.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
-import { evictWhenSlow } from './wiring/maintenance.ts'
+import { createDeparture, evictWhenSlow } from './wiring/maintenance.ts'
 import { followRegistry } from './wiring/members.ts'
 import { connectionsOf, hasOverload, memoryRefusalOf, type NodeParts, type StorageParts } from './wiring/parts.ts'
 import { mqttMetadata } from './wiring/settings.ts'
@@ -82,6 +82,7 @@ export class BrokerNode implements NodeParts {
   readonly storedSettings: StoredSettings
   readonly bans: BanList
   readonly services: Services
+  readonly departure: NodeParts['departure']
   readonly workers: WorkerPool | null = null
   readonly retiredWorkers: NodeWorkers['retired']
   readonly audit: NodeAudit
@@ -149,6 +150,7 @@ export class BrokerNode implements NodeParts {
     this.connectors = openConnectors(this)
     this.traffic = openTraffic(this)
     this.mqtt = this.#createMqttServer(handoff)
+    this.departure = createDeparture(this)
   }
 
   /** Applies the configuration, opens the listeners, the admin services and the endpoints, and announces the node. */
@@ -167,6 +169,7 @@ export class BrokerNode implements NodeParts {
     stops.push(() => endpoints.close())
     stops.push(async () => {
       const msMax = this.budget.msFor('clients')
+      this.departure?.stop()
       await Promise.all([mqtt?.stop(msMax), workers?.stop(msMax)])
       await within(this.clock, this.budget.msFor('clients'), this.services.parts.router.finished())
     })

@@ -347,8 +347,9 @@ test('rebalance, drain and shutdown reach the clients of all workers', { tags: '
 
   await a.api('/drain/b', 'POST', { perSecond: 1_000 })
   await until(() => expect(texts).toEqual(Array(40).fill(['disconnect 0x9c'])))
-  await expect(b.client('late')).rejects.toMatchObject({ code: 0x9c })
+  await expect(b.client('late')).rejects.toMatchObject({ code: 'ECONNREFUSED' })
   await a.api('/drain/b', 'DELETE')
+  await until(async () => (await b.client('back')).endAsync().then(() => true))
 
   const last = [received(await b.client('last1')), received(await b.client('last2'))]
   const pids = childrenOf(b.pid)

@@ -186,7 +186,8 @@ abstract class RetryingClient {
     const machine = machines[this.#nextMachine++ % machines.length]!
     const { node } = machine
     counts.attempts++
-    if (!node?.isListening || node.stopping) return this.after(REFUSED_MS, () => this.#retry('refused'))
+    if (!node?.isListening || !node.mqtt.isListening || node.stopping)
+      return this.after(REFUSED_MS, () => this.#retry('refused'))
     let unread: Buffer = Buffer.alloc(0)
     this.#line = it.dial(machine, {
       leaving: (bytes) => () => {

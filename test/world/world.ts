@@ -173,7 +173,7 @@ export class BrokerWorld {
   /** Opens a client connection. Returns null if the node is not listening. */
   dial(machine: Machine, events: FakeSocketEvents): FakeSocket | null {
     const { node, process } = machine
-    if (!node?.isListening) return null
+    if (!node?.isListening || !node.mqtt.isListening) return null
     const line = new FakeSocket(this.world, machine, events)
     this.#lines.add(line)
     line.onGone = () => this.#lines.delete(line)

@@ -2,13 +2,16 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { BalanceController } from '../../kv/controller/balance-controller.ts'
 import type { NodeId } from '../../model/ids.ts'
-import type { RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
+import type { RedirectRequest } from '../../mqtt/index.ts'
 import type { NodeNames } from '../node-names.ts'
+import type { DepartureControl } from './departure.ts'
 
 export interface DrainInfo {
   node: string
   id: NodeId
   draining: boolean
+  /** True while the node still accepts clients, so that load balancers can notice. Nodes of older releases omit this field. */
+  inNotice?: boolean | undefined
   /** Clients still connected to the node. */
   connections: number
   /** The number of ranges whose Raft leadership the draining node has yet to transfer. */
@@ -33,7 +36,7 @@ export interface DrainOptions {
   names: NodeNames
   balanceController: Pick<BalanceController, 'drain' | 'endDrain' | 'draining' | 'leadersToTransfer'>
   /** Disconnects and redirects this node's MQTT clients. Null if this node serves no MQTT clients. */
-  redirector: RedirectControl | null
+  departure: DepartureControl | null
   connections(): number
   /** Whether the node refuses clients because it is slow. It then keeps doing so when a drain is cancelled. */
   isEvicting?(): boolean
@@ -59,8 +62,8 @@ const HAND_OVER_MS_MAX = 10_000
 type Order = Pick<RedirectRequest, 'perSecond' | 'to'>
 
 /**
- * Drains a node for maintenance. The node transfers its range leaderships, rejects new clients and disconnects its
- * existing clients at a limited rate. It keeps its replicas. A restart ends the drain.
+ * Drains a node for maintenance. The node transfers its range leaderships, and its clients leave as {@link Departure}
+ * describes. It keeps its replicas. A restart ends the drain.
  */
 export class Drain {
   readonly #options: DrainOptions
@@ -99,12 +102,12 @@ export class Drain {
 
   /** Starts, cancels or reads the drain of this node. */
   updateLocal(order: DrainAction): DrainStatus {
-    const { balanceController, redirector, connections, isEvicting, quorumAtRisk, announce, log } = this.#options
+    const { balanceController, departure, connections, isEvicting, quorumAtRisk, announce, log } = this.#options
     if (order === null && balanceController.draining) {
       balanceController.endDrain()
       if (isEvicting?.()) log.info({}, 'Drain cancelled: still refusing clients, because this node is slow')
       else {
-        redirector?.reopen()
+        departure?.reopen()
         announce(false)
         log.info({}, 'Drain cancelled: accepting clients again')
       }
@@ -112,11 +115,12 @@ export class Drain {
       const parsed = this.#parseOrder(order)
       void balanceController.drain(HAND_OVER_MS_MAX)
       announce(true)
-      redirector?.drain(parsed)
+      departure?.drain(parsed)
       log.info({ perSecond: parsed.perSecond }, 'Drain started: moving range leaderships and clients to other nodes')
     }
     return {
       draining: balanceController.draining,
+      inNotice: departure?.isInNotice,
       connections: connections(),
       leaders: balanceController.leadersToTransfer,
       quorumAtRisk: quorumAtRisk?.(),

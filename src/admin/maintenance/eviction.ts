@@ -1,8 +1,8 @@
 import type { ClientEviction } from '../../kv/controller/slow-nodes.ts'
-import type { RedirectControl } from '../../mqtt/index.ts'
+import type { DepartureControl } from './departure.ts'
 
 export interface EvictionOptions {
-  redirector: RedirectControl
+  departure: DepartureControl
   connections(): number
   /** Returns the Server References of the nodes that accept clients. */
   references(): readonly string[]
@@ -14,7 +14,7 @@ export interface EvictionOptions {
   perSecond: number
 }
 
-/** All clients leave within this time, because the other nodes keep waiting for this one until then. */
+/** After the notice, all clients leave within this time, because the other nodes keep waiting for this one until then. */
 const EVICTION_SECONDS = 3
 
 /** Moves the clients of a slow node to other nodes, in the same way as a drain. */
@@ -27,15 +27,16 @@ export class Eviction implements ClientEviction {
 
   /** The number of connections cannot tell this, because it includes those that are being refused. */
   get hasClients(): boolean {
-    return this.#options.redirector.progress.left > 0
+    const { isInNotice, progress } = this.#options.departure
+    return isInNotice || progress.left > 0
   }
 
   begin(): void {
-    const { redirector, connections, references, announce, perSecond } = this.#options
+    const { departure, connections, references, announce, perSecond } = this.#options
     const targets = references()
     const count = Math.max(1, Math.ceil(connections() / targets.length))
     announce(true)
-    redirector.drain({
+    departure.drain({
       perSecond: Math.max(perSecond, Math.ceil(connections() / EVICTION_SECONDS)),
       to: targets.map((reference) => ({ reference, count })),
       isSlow: true,
@@ -43,9 +44,9 @@ export class Eviction implements ClientEviction {
   }
 
   end(): void {
-    const { redirector, announce, isDraining } = this.#options
+    const { departure, announce, isDraining } = this.#options
     if (isDraining()) return
-    redirector.reopen()
+    departure.reopen()
     announce(false)
   }
 }

@@ -151,11 +151,12 @@ export function drainActionFromProto({ start, cancel }: proto.UpdateLocalDrainRe
 
 export function drainStatusToProto({
   draining,
+  inNotice = false,
   connections,
   leaders,
   quorumAtRisk: ids,
 }: DrainStatus): proto.DrainProgress {
-  return { draining, connections, leaders, quorumAtRisk: ids === undefined ? null : { ids } }
+  return { draining, inNotice, connections, leaders, quorumAtRisk: ids === undefined ? null : { ids } }
 }
 
 export function drainStatusFromProto(progress: proto.DrainProgress): DrainStatus {

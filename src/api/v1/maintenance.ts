@@ -13,6 +13,9 @@ const DRAIN = object({
   node: field('string'),
   id: field('string'),
   draining: field('boolean'),
+  inNotice: Type.Optional(
+    field('boolean', 'Whether the node still accepts clients, so that load balancers can notice that it is not ready.'),
+  ),
   connections: field('integer', 'Clients still connected to the node.'),
   leaders: field('integer', 'Number of ranges whose Raft leadership the node has yet to transfer.'),
   quorumAtRisk: Type.Optional(

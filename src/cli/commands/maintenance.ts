@@ -59,7 +59,7 @@ async function drain(given: string | undefined, flags: DrainFlags): Promise<numb
   }
   let info = await apiRequest(flags, 'POST /drain/{node}', { ...request, body: { perSecond: flags.rate } })
   print(info)
-  while (info.draining && info.connections + info.leaders > 0) {
+  while (info.draining && (info.inNotice || info.connections + info.leaders > 0)) {
     await delay(POLL_MS)
     info = await apiRequest(flags, 'GET /drain/{node}', request)
     print(info)
@@ -67,8 +67,9 @@ async function drain(given: string | undefined, flags: DrainFlags): Promise<numb
   return info.draining ? EXIT.ok : EXIT.failed
 }
 
-function formatDrain({ node, draining, connections, leaders, quorumAtRisk = [] }: DrainInfo): string {
+function formatDrain({ node, draining, inNotice, connections, leaders, quorumAtRisk = [] }: DrainInfo): string {
   if (!draining) return `${node} is not draining and accepts clients`
+  if (inNotice) return `${node} is draining: waiting for load balancers, with ${connections} clients`
   if (connections + leaders === 0 && quorumAtRisk.length > 0) {
     const cause = 'too few other voters are up, and neither drained nor about to stop'
     return `${node} has no clients, but stopping it leaves ${quorumAtRisk.join(', ')} without a quorum: ${cause}`

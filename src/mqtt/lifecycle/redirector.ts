@@ -94,7 +94,7 @@ export class Redirector {
     if (this.#draining === null) this.#end()
   }
 
-  /** Drains the node: redirects all clients and refuses new ones until {@link reopen}. */
+  /** Drains the node: redirects all clients, also those that connect later, until {@link reopen}. */
   drain(drain: DrainOrder): void {
     this.#draining = drain
     this.#begin({ ...drain, count: this.#connections.size, keep: 0 })

@@ -715,6 +715,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #reportClose(effect: Close): void {
     const { counters, clientEvents } = this.#services
     if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) counters.keepAliveTimeouts++
+    // A load balancer's health check closes its connection without sending anything. It is no client.
+    if (this.readBytes === 0 && effect.initiator === 'network') return
     if (this.#sender === null) return this.#reportRefusal(effect)
     clientEvents.ended(this, effect, this.#openedAtMs)
     counters.disconnected(effect.reasonCode)

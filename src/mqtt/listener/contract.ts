@@ -231,6 +231,11 @@ export interface Listener {
    */
   adopt(handle: HandleOrSocket, received?: Buffer | null): void
   /**
+   * Closes the port or opens it again, and leaves the accepted connections alone. Calls must not overlap. Rejects if the
+   * port has been taken meanwhile.
+   */
+  setListening(isListening: boolean): Promise<void>
+  /**
    * Stops accepting and drops unfinished handshakes. Established transports stay open, because the caller owns them.
    */
   close(): Promise<void>

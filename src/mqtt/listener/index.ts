@@ -37,6 +37,7 @@ export type { AcceptedConnection, Handoff, SharedListener } from './handoff.ts'
 export { postponementMs } from './handshake.ts'
 export type { ListenerContext } from './listener.ts'
 export { ListenerMetrics } from './metrics.ts'
+export { ListenerPorts } from './ports.ts'
 export { type ListenerType, servesHttp } from './types.ts'
 
 /**

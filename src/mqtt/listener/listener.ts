@@ -110,7 +110,8 @@ export class OpenListener implements Listener {
   readonly #options: ListenerOptions
   readonly #context: ListenerContext
   readonly #handler: ConnectionHandler
-  readonly #server: Server
+  /** Null while the port is closed, and in a worker. */
+  #server: Server | null = null
   #bucket: TokenBucket
   #connectionsMax: number | null
   #stages: Stages | null = null
@@ -155,12 +156,11 @@ export class OpenListener implements Listener {
           resumptionChanged: () => this.#configureHandshakes(this.#certificates!.current),
         })
       : null
-    this.#server = createServer({ pauseOnConnect: true, noDelay: true })
   }
 
   /** Starts listening. Rejects with CONFIG_INVALID if that is not possible with the configured options. */
   async open(): Promise<void> {
-    const { type, tls, path, name } = this.#options
+    const { type, tls, name } = this.#options
     if (usesTls(type)) {
       const { clock, logger, certificateCheckMs: everyMs } = this.#context
       const endpoint = `mqtt.listeners.${name}`
@@ -178,10 +178,6 @@ export class OpenListener implements Listener {
     }
     this.#stages = new Stages(this.#options, this.#context, this.#credentials)
     if (this.#context.handoff?.role === 'adopts') return this.#acceptOnCredit(this.#context.handoff)
-    if (type === 'unix') {
-      if (path === null) throw this.#refuse('path: is required for type unix: the path of the socket file')
-      await clearUnixPath(name, path)
-    }
     await this.#listen()
   }
 
@@ -226,17 +222,32 @@ export class OpenListener implements Listener {
     this.#onSocket(socket)
   }
 
+  async setListening(isListening: boolean): Promise<void> {
+    const { handoff } = this.#context
+    if (this.#closed || isListening === (this.#server !== null)) return
+    if (isListening) return await this.#listen()
+    const released = this.#closePort()
+    if (handoff?.role === 'accepts') handoff.unshare(this.name)
+    await released
+  }
+
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true
     this.#certificates?.stop()
     this.trust?.stop()
-    // Closing the server frees the port immediately. The close callback is not used, because it would wait for every
-    // open connection.
-    if (this.#socket === null) this.#server.close()
-    const released = this.#socket?.close()
+    const released = this.#closePort()
     this.#credited?.close()
     this.#stages?.abort()
+    await released
+  }
+
+  async #closePort(): Promise<void> {
+    // Closing the server frees the port immediately. The close callback is not used, because it would wait for every
+    // open connection.
+    if (this.#socket === null) this.#server?.close()
+    const released = this.#socket?.close()
+    this.#server = this.#socket = null
     await released
     await new Promise<void>((resolve) => setImmediate(resolve))
   }
@@ -251,20 +262,26 @@ export class OpenListener implements Listener {
     this.#stages?.use(this.#credentials)
   }
 
-  #listen(): Promise<void> {
-    const { type, host, port, path, backlog } = this.#options
-    const server = this.#server
+  async #listen(): Promise<void> {
+    const { name, type, host, path, backlog } = this.#options
+    if (type === 'unix') {
+      if (path === null) throw this.#refuse('path: is required for type unix: the path of the socket file')
+      await clearUnixPath(name, path)
+    }
+    const server = createServer({ pauseOnConnect: true, noDelay: true })
     server.on('connection', (socket) => this.#onConnection(socket))
-    return new Promise((resolve, reject) => {
+    await new Promise<void>((resolve, reject) => {
       server.once('error', (error: NodeJS.ErrnoException) => reject(this.#explain(error)))
-      const address = type === 'unix' ? { path: path! } : { host, port }
+      const address = type === 'unix' ? { path: path! } : { host, port: this.#port || this.#options.port }
       // Without `exclusive`, the workers of node:cluster would share the port, and split the clients among their brokers.
       server.listen({ ...address, backlog, exclusive: true }, () => {
+        resolve()
+        if (this.#closed) return void server.close()
+        this.#server = server
         server.removeAllListeners('error')
         server.on('error', (error) => this.#onAcceptError(error))
         if (type !== 'unix') this.#port = (server.address() as AddressInfo).port
-        if (this.#context.bareHandles !== false) this.#acceptHandles()
-        resolve()
+        if (this.#context.bareHandles !== false) this.#acceptHandles(server)
       })
     })
   }
@@ -274,11 +291,10 @@ export class OpenListener implements Listener {
     if (missing !== null) logMissing(this.#context.logger, { listener: this.name, ...missing })
   }
 
-  #acceptHandles(): void {
-    this.#noteInternals(checkServer(this.#server, this.type !== 'unix'))
+  #acceptHandles(server: Server): void {
+    if (this.#hasInternals === null) this.#noteInternals(checkServer(server, this.type !== 'unix'))
     if (!this.#hasInternals) return
     const { clock, logger, handoff, pace = immediately } = this.#context
-    const server = this.#server
     const hooks: AcceptHooks = {
       arrived: () => this.#socket?.accepted(),
       pace,
@@ -573,7 +589,7 @@ export class OpenListener implements Listener {
 
   #explain(error: NodeJS.ErrnoException): BrokerError {
     const { type, host, port, path } = this.#options
-    const place = type === 'unix' ? `"${path}"` : `${host}:${port}`
+    const place = type === 'unix' ? `"${path}"` : `${host}:${this.#port || port}`
     const option = type === 'unix' ? 'path' : 'port'
     switch (error.code) {
       case 'EADDRINUSE':

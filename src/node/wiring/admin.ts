@@ -67,7 +67,8 @@ function statusOf(parts: NodeParts, health: Health): Omit<NodeStatus, 'listeners
 
 function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repairs: HealthReason[]): Health {
   const { ready, reasons } = services.health()
-  const waiting = [...repairs.filter(({ part }) => part === STANDBY_PART), ...cluster.health()]
+  const standby = repairs.filter(({ part }) => part === STANDBY_PART)
+  const waiting = [...standby, ...cluster.health(), ...(mqtt?.portHealth() ?? [])]
   const all = [
     ...repairs.filter(({ part }) => part !== STANDBY_PART),
     ...cluster.clocks(),

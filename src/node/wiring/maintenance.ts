@@ -1,3 +1,4 @@
+import { Departure } from '../../admin/maintenance/departure.ts'
 import { Drain, type DrainOptions } from '../../admin/maintenance/drain.ts'
 import { Eviction } from '../../admin/maintenance/eviction.ts'
 import { LogLevels } from '../../admin/maintenance/log-levels.ts'
@@ -5,6 +6,15 @@ import { StopPermission } from '../../admin/maintenance/stop-permission.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
 import { eventLevel } from '../../telemetry/logging.ts'
 import { connectionsOf, type NodeParts, redirectorOf } from './parts.ts'
+
+/** Returns null if this node has no mqtt role. */
+export function createDeparture(parts: NodeParts): Departure | null {
+  const { mqtt, config, clock } = parts
+  const redirector = redirectorOf(parts)
+  if (mqtt === null || redirector === null) return null
+  const noticeMs = config.mqtt.rebalance.noticeSeconds * 1_000
+  return new Departure({ redirector, listen: (isListening) => mqtt.setListening(isListening), noticeMs, clock })
+}
 
 /** Wires draining and log level changes for this node. */
 export function createMaintenance(
@@ -29,7 +39,7 @@ export function createMaintenance(
     redirectTargetsFor,
     log,
     balanceController: ranges.balanceController,
-    redirector: redirectorOf(parts),
+    departure: parts.departure,
     isEvicting: () => ranges.slowNodes.refusesClients,
     quorumAtRisk: () => ranges.readiness.rangesNeedingSelf(),
     announce: (draining) => cluster.announce(draining),
@@ -41,12 +51,11 @@ export function createMaintenance(
 
 /** Lets this node move its clients to other nodes when it is slow. */
 export function evictWhenSlow(parts: NodeParts): void {
-  const { config, cluster, ranges } = parts
-  const redirector = redirectorOf(parts)
-  if (redirector === null) return
+  const { config, cluster, ranges, departure } = parts
+  if (departure === null) return
   const others = () => cluster.registry.instances('mqtt').filter(({ node }) => node !== cluster.underlay.self.id)
   const eviction = new Eviction({
-    redirector,
+    departure,
     connections: () => connectionsOf(parts),
     references: () => others().flatMap(({ draining, reference }) => (draining ? [] : (reference ?? []))),
     announce: (draining) => cluster.announce(draining),

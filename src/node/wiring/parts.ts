@@ -1,3 +1,4 @@
+import type { Departure } from '../../admin/maintenance/departure.ts'
 import type { Random } from '../../base/time/clock.ts'
 import type { ClusterClock } from '../../cluster/time/cluster-clock.ts'
 import type { Config } from '../../config/index.ts'
@@ -24,6 +25,8 @@ export interface NodeParts {
   plugins: Plugins
   /** The MQTT server, or null if this node has no mqtt role. */
   mqtt: MqttServer | null
+  /** Takes the clients off this node. Null if it has no mqtt role. */
+  departure: Departure | null
   /** The workers of this node, or null if this process has none. */
   workers: WorkerPool | null
   retiredWorkers(): NodeId[]
@@ -35,7 +38,7 @@ export interface NodeParts {
 }
 
 /** The components that exist once the ranges have started. */
-export type StorageParts = Omit<NodeParts, 'mqtt' | 'workers' | 'retiredWorkers'>
+export type StorageParts = Omit<NodeParts, 'mqtt' | 'departure' | 'workers' | 'retiredWorkers'>
 
 /** Whether the local copy of the cluster's metadata has every change from before this process started. */
 export function hasCurrentMetadata({ cluster, ranges }: Pick<NodeParts, 'cluster' | 'ranges'>): boolean {

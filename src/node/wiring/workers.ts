@@ -87,6 +87,7 @@ export function openWorkers(
     dispatch: (connection) => pool.dispatch(connection),
     isFull: (open) => pool.isMainFull(open),
     share: (listener) => pool.share(listener),
+    unshare: (listener) => pool.unshare(listener),
   }
   return { pool, handoff, retired }
 }

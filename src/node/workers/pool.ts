@@ -80,7 +80,7 @@ export class WorkerPool {
   readonly workers: readonly Worker[]
   /**
    * True while the node is draining its clients. New connections are then not passed to the workers: the main process
-   * handles them itself, and refuses them.
+   * handles them itself.
    */
   draining = false
   /** The workers whose data directory is to be replaced before they restart. */
@@ -144,6 +144,12 @@ export class WorkerPool {
   share(listener: SharedListener): void {
     const holders = { all: () => this.processes, eligible: () => this.#eligible() }
     this.#credits.set(listener.name, new AcceptCredit(listener, holders))
+  }
+
+  /** Makes the workers close their handles of a listener's socket, which would keep its port open. */
+  unshare(listener: string): void {
+    this.#credits.get(listener)?.recall()
+    this.#credits.delete(listener)
   }
 
   /** The main process serves a connection itself if no worker can take it. */
@@ -301,7 +307,11 @@ export class WorkerPool {
         recentLog: log.recent,
         connectionsMax: this.#options.connectionsPerProcessMax,
         updated: (update) => this.#credits.get(update.listener)?.updated(worker.process!, update),
-        duplicated: (listener, handle) => this.#credits.get(listener)!.listener.socket.addSpare(handle),
+        duplicated: (listener, handle) => {
+          const credit = this.#credits.get(listener)
+          if (credit === undefined) handle.close()
+          else credit.listener.socket.addSpare(handle)
+        },
         exited: (cause, unsent) => this.#onExit(worker, cause, unsent),
       })
       this.#sendBarriers(worker.process)

@@ -520,6 +520,8 @@ export interface DrainProgress {
    * node of an older release.
    */
   quorumAtRisk: DrainProgressRanges | null
+  /** True while the node still accepts clients, so that load balancers can notice that it is not ready. */
+  inNotice: boolean
 }
 
 export interface DrainProgressRanges {

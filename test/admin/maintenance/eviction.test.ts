@@ -1,15 +1,14 @@
 import { expect, test } from 'vitest'
+import type { DepartureControl } from '../../../src/admin/maintenance/departure.ts'
 import { Drain, type DrainOptions } from '../../../src/admin/maintenance/drain.ts'
 import { Eviction } from '../../../src/admin/maintenance/eviction.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import type { RedirectControl } from '../../../src/mqtt/index.ts'
 
 function setUp(connections: number, references: string[] = []) {
   const calls: unknown[] = []
-  const redirector: RedirectControl = {
+  const departure: DepartureControl = {
     progress: { left: 0, moved: 0 },
-    begin: () => {},
-    stop: () => {},
+    isInNotice: true,
     drain: (order) => void calls.push(order),
     reopen: () => void calls.push('reopen'),
   }
@@ -20,7 +19,7 @@ function setUp(connections: number, references: string[] = []) {
     endDrain: () => void (balanceController.draining = false),
   }
   const announce = (draining: boolean): void => void calls.push(draining ? 'away' : 'back')
-  const common = { redirector, announce, connections: () => connections, perSecond: 50 }
+  const common = { departure, announce, connections: () => connections, perSecond: 50 }
   const eviction = new Eviction({
     ...common,
     references: () => references,
@@ -38,6 +37,10 @@ test('an eviction takes at most three seconds, and divides the clients between t
   many.eviction.begin()
   const to = ['n2:1883', 'n3:1883'].map((reference) => ({ reference, count: 4_500 }))
   expect(many.calls).toEqual(['away', { perSecond: 3_000, to, isSlow: true }])
+})
+
+test('a node that is still in its notice has clients, although it has not begun to disconnect them', () => {
+  expect(setUp(10).eviction.hasClients).toBe(true)
 })
 
 test("an eviction and an operator's drain do not end each other", () => {

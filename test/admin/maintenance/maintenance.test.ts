@@ -35,13 +35,17 @@ function flock(channel: string) {
       drain: async () => void (balanceController.draining = true),
       endDrain: () => void (balanceController.draining = false),
     }
-    const redirector = { drain: (way: object) => void done.push(way), reopen: () => void done.push('reopen') }
+    const departure = {
+      isInNotice: true,
+      drain: (way: object) => void done.push(way),
+      reopen: () => void done.push('reopen'),
+    }
     const drain = new Drain({
       nodes,
       names,
       balanceController,
       log,
-      redirector: redirector as never,
+      departure: departure as never,
       connections: () => 5,
       perSecond: 50,
       announce: (draining) => void done.push(draining ? 'away' : 'back'),
@@ -78,7 +82,7 @@ test.each(CHANNELS)(
 
 test.each(CHANNELS)('any node can drain the named node and cancel the drain (%s)', async (channel) => {
   const [one, two] = flock(channel)
-  const left = { connections: 5, leaders: 2 }
+  const left = { inNotice: true, connections: 5, leaders: 2 }
   expect(await one!.drain.begin('n2', 7)).toEqual({ node: 'n2', id: 'id-n2', draining: true, ...left })
   const to = [{ reference: 'n1:1883', count: 5 }]
   expect([one!.done, two!.done]).toEqual([[], ['away', { perSecond: 7, to }]])

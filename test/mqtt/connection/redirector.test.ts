@@ -151,6 +151,14 @@ test('a draining node redirects all clients and refuses new ones until it is reo
   expect(harness.server.connections).toBe(1)
 })
 
+test('with no address to redirect to, a client that got in before the ports closed is served and then disconnected', async () => {
+  const harness = await new Harness().start()
+  harness.server.redirector.drain({ perSecond: 10, to: [] })
+  const [late] = await connected(harness, {})
+  await harness.run(1_100)
+  expect(late!.arrived().find(({ type }) => type === 'disconnect')).toMatchObject({ reasonCode: 0x9c })
+})
+
 test.each([
   [[], { reasonCode: 0x89 }],
   [[{ reference: 'n2:1883', count: 1 }], { reasonCode: 0x9c, properties: { serverReference: 'n2:1883' } }],

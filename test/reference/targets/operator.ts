@@ -1,6 +1,10 @@
 /** What an operator and a back end do through the HTTP API. The simulated and the real cluster share it. */
+import type { DrainInfo } from '../../../src/admin/maintenance/drain.ts'
 import { splitKeysOf } from '../../../src/node/split-points.ts'
 import type { BatchMessage, BatchResult, Target, Tenant, TenantSetup } from './target.ts'
+
+/** A program is over sooner than a drain's notice, so its steps would never meet the disconnects. */
+export const NO_NOTICE = 'mqtt.rebalance.noticeSeconds=0'
 
 export interface ApiCall {
   method: 'GET' | 'PUT' | 'POST' | 'DELETE'
@@ -95,8 +99,8 @@ export class Operator {
       await cluster.call(node, { ...route, method: 'POST', body: {} })
       await cluster.sleep(cluster.reportLagMs)
       await cluster.until(`${route.params.node} has no clients`, async () => {
-        const { connections } = (await cluster.call(node, { ...route, method: 'GET' })) as { connections: number }
-        return connections === 0
+        const { connections, inNotice } = (await cluster.call(node, { ...route, method: 'GET' })) as DrainInfo
+        return connections === 0 && !inNotice
       })
       await cluster.call(node, { ...route, method: 'DELETE' })
     })

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Fleet } from '../../support/fleet.ts'
 import { until } from '../../support/wait.ts'
 import { readCrossings, thresholdEnvironment } from '../thresholds.ts'
-import { type ClusterTarget, Operator } from './operator.ts'
+import { type ClusterTarget, NO_NOTICE, Operator } from './operator.ts'
 import type { Shape } from './target.ts'
 import { Dialer } from './tcp.ts'
 import type { Venue } from './venue.ts'
@@ -22,7 +22,7 @@ export async function processTarget(shape: Shape): Promise<ClusterTarget> {
   try {
     const env = thresholdEnvironment(shape.thresholds, directory)
     if (shape.nodes === 1) fleet.add([], { env })
-    else await fleet.addPeers(shape.nodes, () => ({ env }))
+    else await fleet.addPeers(shape.nodes, () => ({ env, set: [NO_NOTICE] }))
     await fleet.startAll()
     await untilReady()
     await fleet.replicated(shape.nodes)

@@ -38,7 +38,7 @@ export class MainProcess {
   /** Returns the process that gets a new connection, or null if the node accepts none. */
   acceptor(choice: number): Machine | null {
     const { machines, starting, draining } = this.#pool
-    if (!this.#node.isListening || this.#isClosing || starting) return null
+    if (!this.#node.isListening || !this.#node.mqtt.isListening || this.#isClosing || starting) return null
     return machines.length === 0 || draining ? this.#node.machine : machines[choice % machines.length]!
   }
 

@@ -6,7 +6,7 @@ import { configOf } from '../../world/setup.ts'
 import { balancerAdminOf, votersOf } from '../../world/spread-cluster.ts'
 import { BrokerWorld } from '../../world/world.ts'
 import { crossings, useThresholds } from '../thresholds.ts'
-import { type ApiCall, type ClusterTarget, type OperatedCluster, Operator } from './operator.ts'
+import { type ApiCall, type ClusterTarget, NO_NOTICE, type OperatedCluster, Operator } from './operator.ts'
 import { Api, hasStarted, MainProcess, stopProcess } from './simulated-node.ts'
 import { dialSimulated } from './simulated-socket.ts'
 import type { Shape } from './target.ts'
@@ -82,7 +82,7 @@ class Cluster implements OperatedCluster {
     it.world.network.options.delayMsMax = clientMs
     this.#mains = it.machines.slice(0, nodes)
     this.names = this.#mains.map(({ name }) => name)
-    const config = configOf([`node.workers=${Math.max(1, workers)}`])
+    const config = configOf([`node.workers=${Math.max(1, workers)}`, NO_NOTICE])
     for (const main of this.#mains) main.config = config
     for (const { process } of it.machines) process.writeMsMax = diskMs
     for (const [i, machine] of it.machines.slice(nodes).entries())

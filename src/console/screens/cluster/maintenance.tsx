@@ -95,6 +95,7 @@ function QuorumRisk({ ranges = [] }: { ranges: readonly string[] | undefined }):
 export function DrainProgress({ node }: { node: ClusterNode }): VNode | null {
   const { data } = usePoll('GET /drain/{node}', { params: { node: node.id } }, { everyMs: 1000 })
   if (!data?.draining) return null
+  if (data.inNotice) return <Notice title="Draining.">Waiting for load balancers to notice.</Notice>
   if (data.connections > 0 || data.leaders > 0) {
     return (
       <Notice title="Draining.">

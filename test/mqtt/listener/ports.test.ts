@@ -1,0 +1,55 @@
+/** A drained node closes its ports, and opens them again if the drain is cancelled. */
+import { once } from 'node:events'
+import { connect, createServer, type NetConnectOpts } from 'node:net'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { ListenerPorts } from '../../../src/mqtt/listener/index.ts'
+import { recordingLogger } from '../../plugin/helpers.ts'
+import { until } from '../../support/wait.ts'
+import { cleanup, open, temporaryDirectory } from './harness.ts'
+
+async function dial(to: NetConnectOpts) {
+  const socket = connect(to)
+  cleanup(() => socket.destroy())
+  await once(socket, 'connect')
+  return socket.on('error', () => {})
+}
+
+test.each([
+  ['tcp', true],
+  ['tcp', false],
+  ['unix', true],
+] as const)(
+  'a %s listener keeps its connections while its port is closed (bare handles: %s)',
+  async (type, bareHandles) => {
+    const path = type === 'unix' ? join(temporaryDirectory(), 'mqtt.sock') : null
+    const { listener, seen } = await open({ type, path }, { bareHandles })
+    const to = path === null ? { host: '127.0.0.1', port: listener.port } : { path }
+    const earlier = await dial(to)
+    await until(() => seen.length === 1)
+    await listener.setListening(false)
+    await expect(dial(to)).rejects.toThrow(/ECONNREFUSED|ENOENT/)
+    earlier.write('still')
+    await until(() => seen[0]!.text() === 'still')
+    await listener.setListening(true)
+    await dial(to)
+    await until(() => expect(listener.counters).toMatchObject({ accepted: 2, open: 2 }))
+  },
+)
+
+test('a port that another program has taken meanwhile is reported, and opened when it is free', async () => {
+  const logger = recordingLogger()
+  const { listener, context } = await open()
+  const to = { host: '127.0.0.1', port: listener.port }
+  const ports = new ListenerPorts([listener], context.clock, logger)
+  ports.set(false)
+  const other = createServer().listen(to)
+  await once(other, 'listening')
+  ports.set(true)
+  await until(() => expect(ports.problem).toContain(`127.0.0.1:${to.port} is in use`))
+  other.close()
+  await until(() => ports.problem === null)
+  await dial(to)
+  await until(() => listener.counters.accepted === 1)
+  expect(logger.lines).toHaveLength(1)
+})
