@@ -47,11 +47,11 @@ beforeAll(async () => {
   const mapping = { userFromCert: 'cn', roleFromCert: 'ou', clientIdFromCert: 'cn' }
   const tls = { ...own, ...mapping, tenantCas }
   const unbound = { ...own, ...mapping, ca: file('both.pem', acme.cert, beta.cert), requireClientCert: true }
-  const proxied = { port: 0, ...parse(example('yaml')).mqtt.listeners.tcp }
+  const proxied = { ...parse(example('yaml')).mqtt.listeners.proxied, port: 0 }
   const listeners = {
     tcp: { auth: 'none' },
     ...Object.fromEntries(['tls', 'wss', 'https'].map((type) => [type, { type, port: 0, tls }])),
-    ...Object.fromEntries(['tcp', 'ws', 'http'].map((type) => [`proxied-${type}`, { type, ...proxied }])),
+    ...Object.fromEntries(['tcp', 'ws', 'http'].map((type) => [`proxied-${type}`, { ...proxied, type }])),
     hook: { type: 'tls', port: 0, auth: 'http', tls: { ...own, tenantCas } },
     unbound: { type: 'tls', port: 0, tls: { ...unbound, tenantFromCert: 'o' } },
   }
@@ -192,7 +192,7 @@ test('behind HAProxy, as in the manual (skipped without haproxy)', { tags: 'long
     example('haproxy')
       .replace('listen mqtt', `listen ${type}`)
       .replace(':8883', `127.0.0.1:${ports[i]}`)
-      .replace(':1883', `:${node.port(`proxied-${type}`)}`)
+      .replace(':1884', `:${node.port(`proxied-${type}`)}`)
       .replace('verify required', 'verify optional crt-ignore-err all ca-ignore-err all'),
   )
   file('server.pem', SERVER.cert, SERVER.key)
