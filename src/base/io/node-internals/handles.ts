@@ -196,11 +196,20 @@ export function shutDown(handle: Handle): void {
   handle.shutdown(request)
 }
 
+/**
+ * `process.binding` has a pending deprecation, which `--throw-deprecation` would turn into an uncaught exception. This
+ * file has a fallback for its removal, so the warning is suppressed for this one call.
+ */
 function findStreams(): Streams | null {
+  const { noDeprecation } = process as { noDeprecation?: boolean }
+  // `--no-deprecation` makes the property read-only, and an assignment would throw.
+  Reflect.set(process, 'noDeprecation', true)
   try {
     return (process as unknown as { binding(name: string): Streams | undefined }).binding('stream_wrap') ?? null
   } catch {
     return null
+  } finally {
+    Reflect.set(process, 'noDeprecation', noDeprecation)
   }
 }
 
