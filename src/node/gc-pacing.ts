@@ -17,7 +17,7 @@ const MEMORY_BYTES_MIN = 2 * 1024 ** 3
 
 /**
  * Paces marking by the bytes allocated instead of the time. It must never be on the command line, where it implies a single
- * thread and a fixed random seed. When it is set later, Node.js 24 applies none of its implications.
+ * thread and a fixed random seed. When it is set later, Node.js 24 and 26 apply none of its implications.
  */
 const PACED_BY_BYTES = '--predictable'
 /** Counts buffers as part of the heap. The second flag bounds the garbage, which could otherwise be thrice the live data. */
@@ -27,14 +27,17 @@ const BUFFERS_AS_HEAP = ['--external-memory-accounted-in-global-limit', '--heap-
 const LARGE_BYTES = 512 * 1024 ** 2
 const CHECK_MS = 5_000
 
+/** The versions of Node.js on which test/node/gc-pacing.test.ts shows the effect of each flag. */
+const PACED_MAJORS = [24, 26]
+
 /**
- * Only Node.js 24 gets flags. Version 22 does apply the implications of `PACED_BY_BYTES`, and aborts in its next major
+ * Only `PACED_MAJORS` get flags. Version 22 does apply the implications of `PACED_BY_BYTES`, and aborts in its next major
  * collection. On version 20, `--no-incremental-marking-task` keeps an idle process from finishing the collection that
  * `MemoryGuard` requests.
  * @param usedBytes the size of the heap and its buffers
  */
 export function markingFlags(nodeVersion: string, memory: number, usedBytes: number): readonly string[] {
-  if (memory < MEMORY_BYTES_MIN || Number.parseInt(nodeVersion, 10) !== 24) return []
+  if (memory < MEMORY_BYTES_MIN || !PACED_MAJORS.includes(Number.parseInt(nodeVersion, 10))) return []
   return usedBytes >= LARGE_BYTES ? [PACED_BY_BYTES, ...BUFFERS_AS_HEAP] : [PACED_BY_BYTES]
 }
 
