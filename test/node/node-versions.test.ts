@@ -47,6 +47,8 @@ for (const { major, program, isSkipped } of NODE_MAJORS.map(nodeVersion)) {
       using(async (fleet) => {
         const node = fleet.add([], {
           engine: 'rocksdb',
+          // Workers use further internals, which the newest version is the most likely to have changed.
+          workers: major === NODE_MAJORS.at(-1) ? 2 : 1,
           env: STRICT,
           prefix: ['sh', '-c', 'shift; exec "$0" "$@"', program],
           nodeFlags: [...markingThreadFlags(2), '--import', `data:text/javascript,${encodeURIComponent(ALLOCATOR)}`],
