@@ -27,7 +27,7 @@ const BUFFERS_AS_HEAP = ['--external-memory-accounted-in-global-limit', '--heap-
 const LARGE_BYTES = 512 * 1024 ** 2
 const CHECK_MS = 5_000
 
-/** The versions of Node.js on which test/node/gc-pacing.test.ts shows the effect of each flag. */
+/** The versions of Node.js on which each flag is known to have its effect. V8 may change a flag in any version. */
 const PACED_MAJORS = [24, 26]
 
 /**

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 /** The major versions of Node.js that docs/platforms.md lists. */
 export const NODE_MAJORS: readonly number[] = [20, 22, 24, 26]
 
-export interface NodeVersion {
+interface NodeVersion {
   major: number
   program: string
   /** Whether the program is missing. CI never skips a test. */
