@@ -226,15 +226,18 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # Keeps the node running while a quorum needs it. Then waits for the services to remove the pod, and moves leaders and
-              # clients to other nodes at a limited rate. SIGTERM closes the remaining connections. A failed step does not block it.
+              # Keeps the node running while a quorum needs it. Then moves leaders and clients to other nodes at a limited rate.
+              # SIGTERM closes the remaining connections. A failed step does not block it.
+              # The service's name is absolute, in the pod's first search domain. A short name without an address would also
+              # be tried outside the cluster, and a DNS failure there would not end the wait.
               exec:
                 command:
                   - sh
                   - -c
                   - >-
-                    timeout 86400 flockmq safe-to-stop --wait --while-resolves flockmq-ready -c /etc/flockmq/flockmq.yml;
-                    sleep 5; timeout 20 flockmq drain -c /etc/flockmq/flockmq.yml; true
+                    domain=$(sed -n 's/^search *\([^ ]*[^ .]\).*/\1/p' /etc/resolv.conf);
+                    timeout 86400 flockmq safe-to-stop --wait --while-resolves "flockmq-ready.$domain." -c /etc/flockmq/flockmq.yml;
+                    timeout 25 flockmq drain -c /etc/flockmq/flockmq.yml; true
           resources:
             requests: { cpu: "1", memory: 2Gi }
             # The node refuses new connections above 75 % of this limit.

@@ -10,7 +10,9 @@ export async function upgradeOver(
   values: object,
   chart = CHART,
 ): Promise<Map<string, Document>> {
-  const known = manifests(`${textOf('kubernetes/flockmq.yml')}---\n${textOf('kubernetes/zones.yml')}`)
+  const known = manifests(
+    ['flockmq', 'zones', 'backup', 'maintenance'].map((name) => textOf(`kubernetes/${name}.yml`)).join('---\n'),
+  )
   const server = await mockApiServer([...known.values(), { apiVersion: 'v1', kind: 'Secret' }], [stored].flat())
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   const args = ['template', 'flockmq', chart, '--is-upgrade', '--dry-run=server', '--disable-openapi-validation']

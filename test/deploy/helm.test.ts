@@ -22,7 +22,7 @@ import { upgradeOver } from './helm-upgrade.ts'
 
 type Manifests = Map<string, Document>
 
-const NAMESPACED = /^(ConfigMap|NetworkPolicy|PodDisruptionBudget|Secret|Service|ServiceAccount|StatefulSet)\//
+const NAMESPACED = /^(ConfigMap|Job|NetworkPolicy|PodDisruptionBudget|Secret|Service|ServiceAccount|StatefulSet)\//
 const FILLED = {
   'metadata.name': 'flockmq-0',
   'status.podIP': '10.1.2.3',
@@ -164,7 +164,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     const files = [mqtt.listeners.tls!.tls.key, mqtt.listeners.tls!.tls.ca, rpc.tls.ca, plugins.authFile.path]
     expect(files.map(secretAt)).toEqual(['server', 'server', 'nodes', 'mine'])
     expect(pod.terminationGracePeriodSeconds).toBeGreaterThan(86_400 + 5 + 100 + 45)
-    expect(container.lifecycle.preStop.exec.command[2]).toContain('timeout 100 ')
+    expect(container.lifecycle.preStop.exec.command[2]).toContain('timeout 105 ')
     expect(container.image).toBe('registry.example/flockmq:1.2')
     expect(pod).toMatchObject({ nodeSelector: { disk: 'ssd' }, imagePullSecrets: [{ name: 'pull' }] })
     expect(all.get('Service/flockmq').metadata.annotations).toEqual(EVERYTHING.service.annotations)
@@ -301,7 +301,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     const summaries = storage.map((name) => {
       const { replicas, serviceName, template, volumeClaimTemplates } = all.get(`StatefulSet/${name}`).spec
       const { affinity, containers, nodeSelector } = template.spec
-      const ready = /--while-resolves (\S+)/.exec(containers[0].lifecycle.preStop.exec.command[2])![1]
+      const ready = /--while-resolves "(\S+)\.\$domain\."/.exec(containers[0].lifecycle.preStop.exec.command[2])![1]
       for (const service of [serviceName, ready])
         expect(all.get(`Service/${service}`).spec.selector).toEqual(template.metadata.labels)
       expect(affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].labelSelector).toEqual(selector)
@@ -426,6 +426,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     [{ ...INDEPENDENT, retainNodes: { replicaCount: 0 } }, 'no other nodes have these roles: retain'],
     [{ zone: { label: "a'b" } }, 'label'],
     [{ replicas: 5 }, 'replicas'],
+    [{ fullnameOverride: '1st' }, 'fullnameOverride'],
     [{ tls: { requireClientCert: true } }, 'tls.requireClientCert needs tls.secretName'],
     [{ auth: { users: 'users: []', existingSecret: 'mine' } }, 'only one of auth.users and auth.existingSecret'],
     [{ config: { mqtt: { listeners: { extra: { port: 1884 } } } } }, 'listeners.extra needs a port and a host'],

@@ -37,11 +37,14 @@ export interface Pod {
   preStop(): CliProcess
 }
 
+const DOMAIN = 'default.svc.cluster.local'
+
 /** Answers every DNS lookup of a process from the file in RECORDS. */
 const RESOLVER = `
 const dns = require('node:dns')
 dns.promises.lookup = async (name, options) => {
   const records = JSON.parse(require('node:fs').readFileSync(process.env.RECORDS, 'utf8'))
+  name = name.replace('.${DOMAIN}.', '')
   const found = (require('node:net').isIP(name) ? [name] : (records[name] ?? [])).map((address) => ({ address, family: address.includes(':') ? 6 : 4 }))
   if (found.length === 0) throw Object.assign(new Error('getaddrinfo ENOTFOUND ' + name), { code: 'ENOTFOUND' })
   return options?.all ? found : found[0]
@@ -82,6 +85,7 @@ export class Pods {
     this.#documents = documents
     this.#directory = directory
     writeFileSync(join(directory, 'resolver.cjs'), RESOLVER)
+    writeFileSync(join(directory, 'resolv.conf'), `search ${DOMAIN} svc.cluster.local\n`)
     for (const { kind, metadata, spec } of documents.values()) {
       if (kind !== 'StatefulSet') continue
       for (let i = 0; i < spec.replicas; i++) this.all.push(this.#create(`${metadata.name}-${i}`, spec.template, path))
@@ -152,6 +156,7 @@ export class Pods {
       const field = valueFrom?.fieldRef && (fields[valueFrom.fieldRef.fieldPath] ?? '')
       env[variable] = local(value ?? field ?? secret(valueFrom.secretKeyRef))
     }
+    const resolvConf = join(this.#directory, 'resolv.conf')
     const exec = (line: string) => spawnShell(local(line), env, network?.prefix ?? prefix)
     return {
       name,
@@ -161,7 +166,7 @@ export class Pods {
       isEndpoint: true,
       exec,
       start: () => exec(`exec flockmq ${container.args.join(' ')}`),
-      preStop: () => exec(container.lifecycle.preStop.exec.command[2]),
+      preStop: () => exec(container.lifecycle.preStop.exec.command[2].replace('/etc/resolv.conf', resolvConf)),
     }
   }
 }

@@ -1,3 +1,6 @@
+# The name of the resources, instead of one from the release's name. It cannot change after the installation.
+fullnameOverride: ""
+
 # Number of nodes. Decommission a node before you lower it: see docs/kubernetes.md.
 replicaCount: 3
 
@@ -5,7 +8,7 @@ replicaCount: 3
 clientNodes:
   replicaCount: 0
   # These keys may be set here too, and default to the top-level values:
-  # resources, persistence, antiAffinity, nodeSelector, tolerations, podAnnotations, drainSeconds.
+  # resources, persistence, antiAffinity, nodeSelector, tolerations, podAnnotations, podLabels, priorityClassName, drainSeconds.
 
 # Separate nodes for the routes, for the sessions and streams, and for the retained messages. Each takes the keys of
 # clientNodes. The nodes of replicaCount keep the roles that have no nodes of their own. If none is left, it may be 0.
@@ -71,6 +74,10 @@ service:
   externalTrafficPolicy: Cluster
   # PreferDualStack or RequireDualStack accepts clients over both IPv4 and IPv6.
   ipFamilyPolicy: ""
+  # For LoadBalancer: the networks that may connect, such as 10.0.0.0/8. When empty, all may.
+  loadBalancerSourceRanges: []
+  # For LoadBalancer: an implementation other than the cluster's default. Kubernetes does not allow an upgrade to change it.
+  loadBalancerClass: ""
 
 # Kubernetes does not allow an upgrade to change these.
 persistence:
@@ -96,6 +103,16 @@ antiAffinity: required
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
+# These, the priority and the security contexts also apply to the pods for backups, maintenance and the check before an upgrade.
+podLabels: {}
+priorityClassName: ""
+
+# Each key replaces the chart's. By default, a pod runs without root, with the RuntimeDefault seccomp profile.
+podSecurityContext: {}
+# The same for the container, which by default has no capabilities and a read-only root file system.
+securityContext: {}
+# Runs the pods as user and group 1000. Set it to false where the platform assigns them, as OpenShift does.
+fixedUser: true
 
 # Nodes learn their zone from a label of their pod, or else of its machine, and spread each range's replicas over the zones.
 zone:
@@ -139,7 +156,7 @@ backup:
   # With config.api.tls: the Secret whose tls.crt is the API's certificate. Defaults to tls.secretName.
   # The certificate of `init` needs no value here.
   apiSecretName: ""
-  # Also those of the maintenance pod.
+  # Also those of the maintenance pod, and of the check before an upgrade.
   resources:
     requests: { cpu: 100m, memory: 512Mi }
     limits: { memory: 2Gi }

@@ -36,7 +36,7 @@ The spec of a pod that runs commands against the cluster's API, and has the back
 {{- else if eq $scheme "https" -}}
 {{- $apiSecret = $backup.apiSecretName | default $root.Values.tls.secretName | required "The API has TLS, so set backup.apiSecretName to the Secret with its tls.crt" -}}
 {{- end -}}
-{{- $placement := pick $root.Values.AsMap "imagePullSecrets" "nodeSelector" "tolerations" -}}
+{{- $placement := pick $root.Values.AsMap "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" -}}
 {{- /* A node's volume may be bound to the machines of its StatefulSet. */ -}}
 {{- range $suffix, $key := dict "clients" "clientNodes" "dist" "distNodes" "inbox" "inboxNodes" "retain" "retainNodes" -}}
 {{- if regexMatch (printf "-%s-[0-9]+$" $suffix) ($.pod | default "") -}}
@@ -50,16 +50,10 @@ automountServiceAccountToken: false
 {{ $key }}: {{ toJson $value }}
 {{- end }}
 {{- end }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 1000
-  runAsGroup: 1000
-  fsGroup: 1000
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: { type: RuntimeDefault }
+securityContext: {{ include "flockmq.podSecurityContext" $root }}
 containers:
   - name: flockmq
-    image: {{ printf "%s:%s" $root.Values.image.repository ($root.Values.image.tag | default $root.Chart.AppVersion) | quote }}
+    image: {{ include "flockmq.image" $root }}
     imagePullPolicy: {{ $root.Values.image.pullPolicy }}
     {{- range $key, $value := .container }}
     {{ $key }}: {{ toJson $value }}
@@ -74,10 +68,7 @@ containers:
         valueFrom: { secretKeyRef: { name: {{ include "flockmq.secretName" $root | quote }}, key: api-token } }
       {{- end }}
     resources: {{ toJson $backup.resources }}
-    securityContext:
-      allowPrivilegeEscalation: false
-      readOnlyRootFilesystem: true
-      capabilities: { drop: [ ALL ] }
+    securityContext: {{ include "flockmq.securityContext" $root }}
     volumeMounts:
       - { name: backups, mountPath: /var/backups/flockmq }
       - { name: tmp, mountPath: /tmp }

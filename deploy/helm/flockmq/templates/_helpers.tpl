@@ -1,7 +1,7 @@
 {{/* The name of the resources. A StatefulSet's name has at most 52 characters. */}}
 {{- define "flockmq.name" -}}
 {{- $name := contains "flockmq" .Release.Name | ternary .Release.Name (printf "%s-flockmq" .Release.Name) -}}
-{{- $name | trunc 52 | trimSuffix "-" -}}
+{{- .Values.fullnameOverride | default $name | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
 
 {{- define "flockmq.secretName" -}}
@@ -233,6 +233,21 @@ log:
 
 {{- define "flockmq.config" -}}
 {{- mergeOverwrite (include "flockmq.initConfig" . | fromYaml) (include "flockmq.baseConfig" . | fromYaml) (deepCopy .Values.config) | toYaml -}}
+{{- end -}}
+
+{{/*
+Each configuration has its own key, so a change restarts the pods, and a pod keeps its configuration until it is replaced.
+cluster.expect matters only until the cluster has formed, so a change of replicaCount restarts no pod.
+*/}}
+{{- define "flockmq.configKey" -}}
+{{- $config := include "flockmq.config" . | fromYaml -}}
+{{- $_ := unset $config.cluster "expect" -}}
+flockmq-{{ toYaml $config | sha256sum | trunc 10 }}.yml
+{{- end -}}
+
+{{/* Changes with everything that decides whether a node accepts its configuration. */}}
+{{- define "flockmq.settingsChecksum" -}}
+{{- list (include "flockmq.configKey" .) (include "flockmq.image" .) .Values.extraEnv | toJson | sha256sum -}}
 {{- end -}}
 
 {{/* https if the configuration or the environment gives the HTTP API a certificate, and otherwise http. */}}

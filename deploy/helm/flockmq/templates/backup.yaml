@@ -43,7 +43,7 @@ spec:
       activeDeadlineSeconds: {{ int $backup.deadlineSeconds }}
       template:
         metadata:
-          labels: {{ toJson $own }}
+          labels: {{ include "flockmq.podLabels" (list $own .Values.podLabels) }}
         spec:
           restartPolicy: Never
           {{- include "flockmq.toolPod" (dict "root" . "container" (dict "args" $args)) | nindent 10 }}

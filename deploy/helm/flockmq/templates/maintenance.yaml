@@ -17,7 +17,7 @@ spec:
     matchLabels: {{ toJson $own }}
   template:
     metadata:
-      labels: {{ toJson $own }}
+      labels: {{ include "flockmq.podLabels" (list $own .Values.podLabels) }}
     spec:
       # As process 1, `sleep` ignores SIGTERM.
       terminationGracePeriodSeconds: 1

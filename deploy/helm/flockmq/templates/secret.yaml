@@ -24,10 +24,6 @@ data:
   api-token: {{ randAlphaNum 44 | b64enc | quote }}
 ---
 {{- end }}
-{{- $users := (lookup "v1" "Secret" .Release.Namespace (include "flockmq.usersSecretName" .)).data | default $data }}
-{{- /* Earlier charts keep the users in the other Secret, which is the current one while the pods mount it. */}}
-{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- if contains (printf `"secretName":%q` $name) (toJson (dig "spec" "template" dict $live)) }}{{ $users = $data }}{{ end }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -37,5 +33,5 @@ metadata:
     helm.sh/resource-policy: keep
 type: Opaque
 data:
-  users.yml: {{ coalesce (b64enc .Values.auth.users) (get $users "users.yml") (b64enc "users: []\n") | quote }}
+  users.yml: {{ include "flockmq.users" . | quote }}
 {{- end }}

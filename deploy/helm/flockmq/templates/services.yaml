@@ -51,6 +51,13 @@ spec:
   {{- if ne .Values.service.type "ClusterIP" }}
   externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy }}
   {{- end }}
+  {{- if eq .Values.service.type "LoadBalancer" }}
+  {{- range $key, $value := pick .Values.service "loadBalancerClass" "loadBalancerSourceRanges" }}
+  {{- if $value }}
+  {{ $key }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
+  {{- end }}
   selector: {{ include "flockmq.clientSelector" . }}
   ports:
     {{- range $portName, $port := include "flockmq.clientPorts" . | fromYaml }}

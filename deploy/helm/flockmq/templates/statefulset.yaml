@@ -10,21 +10,22 @@
 {{- range .Values.extraVolumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $needsTmp = false }}{{ end }}{{ end }}
 {{- $stopSeconds := int $config.node.stopSecondsMax }}
 {{- if not $stopSeconds }}{{ fail "config.node.stopSecondsMax must be a number of seconds, without a unit" }}{{ end }}
-{{- /* cluster.expect matters only until the cluster has formed, so a change of replicaCount restarts no pod. */}}
-{{- $_ := unset $config.cluster "expect" }}
+{{- $configItems := list (dict "key" (include "flockmq.configKey" .) "path" "flockmq.yml") | toJson }}
 {{- $zone := include "flockmq.zone" . | fromJson }}
 {{- range $set := include "flockmq.sets" . | fromJsonArray }}
 {{- $own := get $.Values $set.valuesKey | default dict }}
 {{- $values := deepCopy $.Values.AsMap }}
-{{- range $key, $value := $own }}{{ $_ = set $values $key $value }}{{ end }}
-{{- $_ = set $values "persistence" (merge (dict) ($own.persistence | default dict) $.Values.persistence) }}
+{{- range $key, $value := $own }}{{ $_ := set $values $key $value }}{{ end }}
+{{- $_ := set $values "persistence" (merge (dict) ($own.persistence | default dict) $.Values.persistence) }}
 {{- $waitSeconds := 0 }}
 {{- $rivals := print "matchLabels: " $set.selector }}
 {{- if $set.readyService }}
 {{- $waitSeconds = include "flockmq.quorumWaitSeconds" $ | int }}
 {{- $rivals = include "flockmq.votingPods" $ }}
 {{- end }}
-{{- $shutdownSeconds := add 5 $values.drainSeconds $stopSeconds 5 }}
+{{- /* A drain serves for 5 s more, until the services have removed the pod. */}}
+{{- $drainSeconds := add 5 $values.drainSeconds }}
+{{- $shutdownSeconds := add $drainSeconds $stopSeconds 5 }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -33,12 +34,15 @@ metadata:
   labels: {{ include "flockmq.labels" $ }}
   annotations:
     flockmq/zone-rbac: {{ and $zone.enabled $zone.rbac | quote }}
+    flockmq/replica-count: {{ int $set.replicas | quote }}
+    flockmq/settings-checksum: {{ include "flockmq.settingsChecksum" $ | quote }}
+    flockmq/users-checksum: {{ sha256sum $.Values.auth.users | quote }}
     {{- with $init }}
     flockmq/init-secret: {{ quote . }}
     {{- end }}
 spec:
   serviceName: {{ $set.service }}
-  replicas: {{ $values.replicaCount }}
+  replicas: {{ include "flockmq.replicas" (list $ $set) }}
   # Start all pods together, because none can become ready before it sees the others. With this policy, a rolling
   # update deletes a pod even while a lower one is down, so the preStop hook protects the quorum.
   podManagementPolicy: Parallel
@@ -52,13 +56,10 @@ spec:
     matchLabels: {{ $set.selector }}
   template:
     metadata:
-      labels: {{ $set.selector }}
-      annotations:
-        # A node reads its configuration at start-up, so a change to it must restart the pods.
-        checksum/config: {{ toYaml $config | sha256sum | quote }}
-        {{- with $values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      labels: {{ include "flockmq.podLabels" (list (fromYaml $set.selector) $values.podLabels) }}
+      {{- with $values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       # Service link variables would start with FLOCKMQ_, and the node would reject them as unknown settings.
       enableServiceLinks: false
@@ -68,18 +69,12 @@ spec:
       {{- end }}
       # Must exceed the preStop hook plus node.stopSecondsMax.
       terminationGracePeriodSeconds: {{ add $waitSeconds $shutdownSeconds }}
-      {{- range $key, $value := pick $values "imagePullSecrets" "nodeSelector" "tolerations" }}
+      {{- range $key, $value := pick $values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
       {{- end }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+      securityContext: {{ include "flockmq.podSecurityContext" $ }}
       affinity:
         podAntiAffinity:
           {{- if eq $values.antiAffinity "required" }}
@@ -104,7 +99,7 @@ spec:
             matchLabels: {{ $set.selector }}
       containers:
         - name: flockmq
-          image: {{ printf "%s:%s" $values.image.repository ($values.image.tag | default $.Chart.AppVersion) | quote }}
+          image: {{ include "flockmq.image" $ }}
           imagePullPolicy: {{ $values.image.pullPolicy }}
           args: [ start, -c, /etc/flockmq/flockmq.yml ]
           env:
@@ -172,22 +167,22 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop:
-              # Keeps the node running while a quorum needs it. Then waits for the services to remove the pod, and moves leaders and
-              # clients to other nodes at a limited rate. SIGTERM closes the remaining connections. A failed step does not block it.
+              # Keeps the node running while a quorum needs it. Then moves leaders and clients to other nodes at a limited rate.
+              # SIGTERM closes the remaining connections. A failed step does not block it.
+              # The service's name is absolute, in the pod's first search domain. A short name without an address would also
+              # be tried outside the cluster, and a DNS failure there would not end the wait.
               exec:
                 command:
                   - sh
                   - -c
                   - >-
                     {{- with $waitSeconds }}
-                    timeout {{ . }} flockmq safe-to-stop --wait --while-resolves {{ $set.readyService }} -c /etc/flockmq/flockmq.yml;
+                    domain=$(sed -n 's/^search *\([^ ]*[^ .]\).*/\1/p' /etc/resolv.conf);
+                    timeout {{ . }} flockmq safe-to-stop --wait --while-resolves "{{ $set.readyService }}.$domain." -c /etc/flockmq/flockmq.yml;
                     {{- end }}
-                    sleep 5; timeout {{ $values.drainSeconds }} flockmq drain -c /etc/flockmq/flockmq.yml; true
+                    timeout {{ $drainSeconds }} flockmq drain -c /etc/flockmq/flockmq.yml; true
           resources: {{ $values.resources | default dict | toJson }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ ALL ] }
+          securityContext: {{ include "flockmq.securityContext" $ }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/flockmq }
             {{- if $needsTmp }}
@@ -220,12 +215,12 @@ spec:
         {{- if $init }}
         # The mode is 0440 in decimal.
         - name: config
-          secret: { secretName: {{ $name }}-config, defaultMode: 288 }
+          secret: { secretName: {{ $name }}-config, defaultMode: 288, items: {{ $configItems }} }
         - name: flockmq-init
           secret: { secretName: {{ quote $init }}, defaultMode: 288 }
         {{- else }}
         - name: config
-          configMap: { name: {{ $name }} }
+          configMap: { name: {{ $name }}, items: {{ $configItems }} }
         {{- end }}
         {{- if $usersFile }}
         - name: secret

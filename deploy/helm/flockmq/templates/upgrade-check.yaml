@@ -11,3 +11,16 @@ chart, must not be replaced while another pod is down. With no pod ready, there 
 {{- fail (printf "Only %d of %d pods are ready, so replacing one can cost the quorum. %s" $ready $replicas $advice) }}
 {{- end }}
 {{- end }}
+{{- /* Under another name, the StatefulSet would start an empty cluster on new volumes. */}}
+{{- if and .Release.IsUpgrade (not $live) }}
+{{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
+{{- $labels := .metadata.labels | default dict }}
+{{- $installed := regexReplaceAll "-[0-9]+$" .metadata.name "" }}
+{{- $isNode := and (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (has (get $labels "app.kubernetes.io/name") (list "flockmq" "flockmq-inbox")) }}
+{{- $names := list }}
+{{- range include "flockmq.sets" $ | fromJsonArray }}{{ $names = append $names .name }}{{ end }}
+{{- if and $isNode (not (has $installed $names)) }}
+{{- fail (printf "This release has the StatefulSet %s, so fullnameOverride cannot change: the new pods would have empty volumes" $installed) }}
+{{- end }}
+{{- end }}
+{{- end }}
