@@ -287,6 +287,7 @@ export const LONG: readonly string[] = [
   'deploy/install',
   'deploy/kubernetes-acceptance',
   'deploy/kubernetes-released',
+  'deploy/kubernetes/upgrades',
   'deploy/rolling-restart',
   'deploy/runbook-kubernetes',
   'deploy/runbook-systemd',
