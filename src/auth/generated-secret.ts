@@ -2,7 +2,7 @@
 import { createHash, randomInt } from 'node:crypto'
 import type { StoredPassword } from './password-formats.ts'
 
-/** Keeps a spreadsheet or a YAML parser from reading a secret as a number or a date. */
+/** Lets `maskTokens` recognize a secret, and keeps a spreadsheet or a YAML parser from reading it as a number or a date. */
 const SECRET_PREFIX = 'fmq'
 /** These characters need no quoting in a shell, a URL, a CSV file or a modem's AT command. */
 const ALPHABET = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789'

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import { generateSecret } from '../../auth/generated-secret.ts'
 import { hostname, networkInterfaces } from 'node:os'
 import { join, resolve, sep } from 'node:path'
 import { canonicalHost } from '../../admin/pki/hosts.ts'
@@ -61,7 +62,7 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
   const nodes = parseNodes(flags.cluster)
   const seeds = nodes.map(({ host, port }) => addressOf(host, port))
   const hosts = [...tlsName.map((name) => checkedHost('--tls-name', name)), ...nodes.map(({ host }) => host)]
-  const password = flags.stdin ? await readLineFromStdin() : randomBytes(12).toString('hex')
+  const password = flags.stdin ? await readLineFromStdin() : generateSecret().password
   if (password === '') throw usageError('An empty password is not allowed')
   const passwordHash = await hashPassword(password)
   const [problem] = checkFirstUser({ name: user, passwordHash })

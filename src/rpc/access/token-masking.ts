@@ -7,6 +7,8 @@ import { STORED_TOKEN_PREFIX } from './api-access.ts'
 const TOKEN_MASK = '[token]'
 /** A stored API token. */
 const STORED_TOKEN = `${STORED_TOKEN_PREFIX}[\\w-]{40,}`
+/** A password from `generateSecret`. A longer run is masked whole, because the secret may begin anywhere in it. */
+const GENERATED_SECRET = 'fmq[A-Za-z0-9]{24,}'
 /** The start of a JSON object in base64url. It is a JWT if more parts follow. They are optional to avoid backtracking. */
 const JWT = '((?:eyJ|(?<![\\w-])(?:eyA[ig]|ewo[gJi]|ew0K))[\\w-]{12,})(\\.[\\w-]*\\.[\\w.-]*)?'
 
@@ -24,7 +26,7 @@ export function maskSecrets(added: readonly string[]): void {
   pattern = compile()
 }
 
-/** Replaces each stored API token, JWT and configured secret in a text. */
+/** Replaces each stored API token, generated secret, JWT and configured secret in a text. */
 export function maskTokens(text: string): string {
   if (text.search(pattern) < 0) return text
   return text.replace(pattern, (match, header?: string, rest?: string) =>
@@ -50,5 +52,5 @@ export function withoutToken(name: string): string {
 
 function compile(): RegExp {
   const literals = [...secrets].sort((a, b) => b.length - a.length).map((each) => each.replace(/[^\w]/g, '\\$&'))
-  return new RegExp([...literals, STORED_TOKEN, JWT].join('|'), 'g')
+  return new RegExp([...literals, STORED_TOKEN, GENERATED_SECRET, JWT].join('|'), 'g')
 }

@@ -92,6 +92,20 @@ test('the operator learns why a login failed, and the client does not', async ()
   expect(await flockmq('events', '--tenant', 'default', '--json')).not.toContain('acme')
 })
 
+test('a generated secret in the wrong field is in neither the events nor the log', async () => {
+  const secret = secrets.get('alice')!
+  const logins: [string, IClientOptions][] = [
+    ['swapped', { username: secret, password: 'acme/alice' }],
+    ['joined', { username: `acme/alice:${secret}`, password: '' }],
+    [secret, { username: 'nobody' }],
+  ]
+  for (const [clientId, login] of logins) await expect(connect(clientId, login)).rejects.toThrow()
+  const events = await flockmq('events', '--problems', '--json')
+  for (const clientId of ['swapped', 'joined', '[token]']) expect(events).toContain(`"clientId": "${clientId}"`)
+  await until(() => expect(used.output).toContain('swapped'))
+  expect(events + used.output).not.toContain(secret)
+})
+
 test('doctor names clients that share an id, or whose publishes are denied', async () => {
   expect(await flockmq('doctor')).not.toContain('clients:')
   for (let i = 0; i < 5; i++) {

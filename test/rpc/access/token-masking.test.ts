@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { entryOf } from '../../../src/admin/audit/entries.ts'
 import { Trace } from '../../../src/admin/sessions/trace.ts'
+import { generateSecret } from '../../../src/auth/generated-secret.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { EventBus } from '../../../src/events/index.ts'
@@ -21,8 +22,18 @@ test.each([
   ['tenant=first+half+0 user=second+half+1', 'tenant=[token] user=[token]'],
 ])('%s is masked', (text, masked) => expect(maskTokens(text)).toBe(masked))
 
+test.each([
+  ['%', '[token]'],
+  ['dev:%', 'dev:[token]'],
+  ['%/dev', '[token]/dev'],
+  ['dev%', 'dev[token]'],
+  ['fmq%', '[token]'],
+])('a generated secret is masked in %j', (text, masked) => {
+  expect(maskTokens(text.replace('%', generateSecret().password))).toBe(masked)
+})
+
 test('ordinary text is kept', () => {
-  for (const text of ['fmq_sensor', 'eye-tracking-camera.hall.1', 'password 12345678', 'eyJ'.repeat(20_000)])
+  for (const text of ['fmq_sensor', 'fmqSensor17', 'eye-tracking-camera.hall.1', 'password 12345678', 'eyJ'.repeat(20_000)])
     expect(maskTokens(text)).toBe(text)
 })
 
