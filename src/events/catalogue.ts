@@ -171,6 +171,11 @@ export const EVENTS = {
     detail: { ...TOPIC_AND_QOS, bytes: 'number', receivers: 'number' },
   },
   'publish.denied': { level: 'info', sentence: 'Publish not authorized', detail: TOPIC_AND_QOS },
+  'publish.refused': {
+    level: 'info',
+    sentence: 'Publish refused by a rule',
+    detail: { ...TOPIC_AND_QOS, message: 'string' },
+  },
   'publish.failed': {
     level: 'warn',
     sentence: 'Publish failed',

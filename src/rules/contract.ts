@@ -3,6 +3,7 @@
 import { BrokerError } from '../base/errors.ts'
 import type { CivilMs } from '../base/time/civil-time.ts'
 import type { Message } from '../model/message.ts'
+import type { RuleEffect } from '../model/rule-effects.ts'
 
 /** The version of the rule language. It is stored with the definitions, and rises when their meaning changes. */
 export const RULE_LANGUAGE_VERSION = 1
@@ -234,6 +235,12 @@ export interface RuleStep {
   warnings: RuleWarning[]
 }
 
+export interface Forecast {
+  effects: RuleEffect[]
+  /** The known topics on which the message and its copies are routed, the message's own first. */
+  destinations: { topic: string; conditional: boolean }[]
+}
+
 /** The compiled rules of one tenant. `compileRules` in compile.ts builds it. */
 export interface RuleSet {
   readonly definitions: readonly RuleDefinition[]
@@ -250,6 +257,8 @@ export interface RuleSet {
    * rules that apply. Otherwise returns null. It counts nothing.
    */
   move(topic: string, context: RuleContext): { topic: string; ruleIndexes: number[] } | null
+  /** Returns what the rules do with the messages on a topic, without knowing a message. It counts nothing. */
+  forecast(topic: string): Forecast
   /** Runs the rules on a message, and counts. It never throws for any message. */
   evaluate(message: Message, context: RuleContext): RuleResult
   /** Runs the same code as {@link evaluate}, records each step, and counts nothing. */

@@ -12,6 +12,7 @@ import { topicMatches } from '../model/topic.ts'
 import { attempt, type CompiledMemory, comparisonOf } from './changed.ts'
 import {
   type Comparison,
+  type Forecast,
   newRuleCounters,
   RULE_LIMITS,
   type RuleContext,
@@ -29,6 +30,7 @@ import {
 } from './contract.ts'
 import { Fault, NO_PAYLOAD } from './errors.ts'
 import type { Expression } from './expression.ts'
+import { forecast } from './forecast.ts'
 import { toJson } from './json.ts'
 import { type CompiledFields, rewrite, topicOf, unlessDeleted } from './rewrite.ts'
 import { Scope } from './scope.ts'
@@ -107,6 +109,10 @@ export class Evaluator implements RuleSet {
       ruleIndexes.push(index)
     }
     return ruleIndexes.length === 0 ? null : { topic: scope.message.topic, ruleIndexes }
+  }
+
+  forecast(topic: string): Forecast {
+    return forecast(this.#rules, this.#host, { ...EMPTY, topic })
   }
 
   evaluate(message: Message, context: RuleContext): RuleResult {

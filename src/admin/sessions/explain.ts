@@ -10,11 +10,15 @@ import type { DistRpc, MatchedGroup, MatchedNode, MatchedSession } from '../../r
 import type { ListLocalSubscribersRequest, ListLocalSubscribersResponse } from '../../rpc/generated/mqtt.ts'
 import type { Stub, UnreachableNode } from '../../rpc/index.ts'
 import type { LegacyControl } from '../../rpc/legacy-control.ts'
+import type { RuleEffect } from '../../model/rule-effects.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import type { NodeNames } from '../node-names.ts'
 import { findNearMisses, type NearMisses } from './near-misses.ts'
+import type { TopicPath } from './topic-path.ts'
 
 export interface ExplainOptions {
+  /** The name of this node. */
+  node: string
   control: LegacyControl
   mqtt: Pick<MqttServiceClient, 'subscribers'>
   names: NodeNames
@@ -23,11 +27,12 @@ export interface ExplainOptions {
   auth: Pick<ListenerAuth, 'offlinePermissions'>
   inbox: Pick<InboxClient, 'head' | 'groupQueue'>
   declared?: DeclaredGroups
+  path(tenant: TenantId, topic: string): TopicPath
   /** Returns the status of each range that stores persistent sessions, as gossiped by the range's leader. */
   gossiped(): readonly ReportedRange[]
 }
 
-/** The state of one explanation while its parts are collected. */
+/** The state of the explanation of one destination while its parts are collected. */
 interface Context {
   tenant: TenantId
   topic: string
@@ -41,10 +46,18 @@ interface Context {
 }
 
 /** A client whose subscription matches, but whose permissions deny the topic. `node` is null if it is offline. */
-interface Withheld {
+interface Withheld extends Pick<Reached, 'topic'> {
   client: string
   node: string | null
   rule: string
+}
+
+/** How a message reaches a receiver. */
+interface Reached {
+  /** Set if the message arrives on another topic than the one that it was published to. */
+  topic?: string
+  /** Set if only some messages arrive, because a rule reads more than the topic. */
+  conditional?: boolean
 }
 
 /** The size and location of the message queue of a persistent session or shared subscription. */
@@ -95,7 +108,9 @@ export interface Explanation extends NearMisses {
    * incomplete, and QoS 1 and 2 publishes wait.
    */
   complete: boolean
-  receivers: Receiver[]
+  notes: string[]
+  rules: RuleEffect[]
+  receivers: (Receiver & Reached)[]
   /** The number of matching subscribers that were left out because the list reached its limit. */
   more: number
   withheld: Withheld[]
@@ -104,6 +119,8 @@ export interface Explanation extends NearMisses {
   silent: UnreachableNode[]
 }
 
+type Matched = Omit<Explanation, 'topic' | 'notes' | 'rules' | keyof NearMisses>
+
 /** Maximum subscribers of each kind that `flockmq explain` lists, and maximum filters per subscriber. */
 const RECEIVERS_MAX = 100
 const CLIENTS_MAX = 20
@@ -111,8 +128,8 @@ const HEAD_MS = 1_000
 const NO_QUEUE: Queue = { queuedMessages: null, queuedBytes: null, range: null, leader: null }
 
 /**
- * Lists the subscribers that would receive a message on a topic, by matching the topic against the subscriptions as a
- * publish would. It uses this node's route table if it has one.
+ * Lists the subscribers that would receive a message on a topic, by following the prefixes and rules, and matching
+ * the resulting topics as a publish would. It uses this node's route table if it has one.
  */
 export class Explain {
   readonly #options: ExplainOptions
@@ -126,11 +143,33 @@ export class Explain {
 
   /** @param otherTenants whether the caller may see the subscribers of other tenants */
   async topic(tenant: TenantId, topic: string, otherTenants = false): Promise<Explanation> {
-    const { dist, names, gossiped } = this.#options
-    const [match, nearMisses] = await Promise.all([
-      dist.match({ tenant, topic, limit: RECEIVERS_MAX }),
-      findNearMisses(this.#options, { tenant, topic, otherTenants }),
+    const { notes, effects, destinations } = this.#options.path(tenant, topic)
+    const [nearMisses, found] = await Promise.all([
+      findNearMisses(this.#options, { tenant, topic: destinations[0]?.topic ?? topic, otherTenants }),
+      Promise.all(
+        destinations.map(({ topic: to, conditional }) =>
+          this.#destination(tenant, to, { ...(to !== topic && { topic: to }), ...(conditional && { conditional }) }),
+        ),
+      ),
     ])
+    return {
+      topic,
+      node: found[0]?.node ?? this.#options.node,
+      complete: found.every(({ complete }) => complete),
+      notes,
+      rules: effects,
+      receivers: found.flatMap(({ receivers }) => receivers),
+      more: found.reduce((sum, { more }) => sum + more, 0),
+      withheld: found.flatMap(({ withheld }) => withheld).sort((a, b) => (a.client < b.client ? -1 : 1)),
+      unchecked: found.reduce((sum, { unchecked }) => sum + unchecked, 0),
+      silent: [...new Map(found.flatMap(({ silent }) => silent.map((each) => [each.node, each] as const))).values()],
+      ...nearMisses,
+    }
+  }
+
+  async #destination(tenant: TenantId, topic: string, reached: Reached): Promise<Matched> {
+    const { dist, names, gossiped } = this.#options
+    const match = await dist.match({ tenant, topic, limit: RECEIVERS_MAX })
     const context: Context = { tenant, topic, ranges: gossiped(), silent: new Map(), withheld: new Map(), unchecked: 0 }
     const receivers = await Promise.all([
       ...match.nodes.map((node) => this.#clients(context, node)),
@@ -146,15 +185,13 @@ export class Explain {
     ])
     const { nodeId, complete, more } = match
     return {
-      topic,
       node: names.of(nodeId),
       complete,
-      receivers: receivers.flat(),
+      receivers: receivers.flat().map((receiver) => ({ ...receiver, ...reached })),
       more,
-      withheld: [...context.withheld.values()].sort((a, b) => (a.client < b.client ? -1 : 1)),
+      withheld: [...context.withheld.values()].map((each) => (reached.topic ? { topic, ...each } : each)),
       unchecked: context.unchecked,
       silent: [...context.silent.values()],
-      ...nearMisses,
     }
   }
 

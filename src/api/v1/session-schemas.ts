@@ -1,5 +1,6 @@
 /** Response schemas of the session routes. */
 
+import { RULE_ACTIONS } from '../../model/rule-effects.ts'
 import { type TProperties, Type } from '@sinclair/typebox'
 import { DIFFERENCES, NEAR_MISS_KINDS } from '../../admin/sessions/near-misses.ts'
 import { TENANT_STATES } from '../../tenant/index.ts'
@@ -129,8 +130,15 @@ const QUEUE = {
     'The node that is the Raft leader of the range (storage shard) that holds the message queue.',
   ),
 }
+const OTHER_TOPIC = Type.Optional(
+  field('string', 'The topic on which the message arrives, if a rule or a prefix has changed it.'),
+)
+const REACHED = {
+  topic: OTHER_TOPIC,
+  conditional: Type.Optional(field('boolean', 'true if a rule lets only some of the messages through.')),
+}
 const receiver = <Kind extends string, Fields extends TProperties>(kind: Kind, properties: Fields) =>
-  object({ kind: Type.Literal(kind), filter: TEXT, ...properties })
+  object({ kind: Type.Literal(kind), filter: TEXT, ...properties, ...REACHED })
 const MEMBERS = object({
   node: orNull(
     'string',
@@ -162,6 +170,17 @@ export const EXPLANATION = object({
     'boolean',
     'If false, the node cannot confirm that its copy of the subscriptions is current: subscriptions may be missing, and QoS 1 and 2 publishes wait.',
   ),
+  notes: list(TEXT, 'What refuses or postpones a publish, apart from the rules.'),
+  rules: list(
+    object({
+      rule: TEXT,
+      topic: field('string', 'The topic that the message has when it reaches the rule.'),
+      action: choice(RULE_ACTIONS),
+      to: orNull('string', 'The topic of a move or a copy. null if it depends on the message: its receivers are not listed.'),
+      conditional: field('boolean', 'true if it depends on the message whether this happens.'),
+    }),
+    "What the tenant's rules do with a message on the topic, in order.",
+  ),
   receivers: list(Type.Union(RECEIVERS)),
   more: field('integer', 'Number of matching subscribers omitted from `receivers`.'),
   withheld: list(
@@ -169,6 +188,7 @@ export const EXPLANATION = object({
       client: TEXT,
       node: orNull('string', 'The node that the client is connected to. null if it is offline.'),
       rule: field('string', 'Names the rule that denies the topic.'),
+      topic: OTHER_TOPIC,
     }),
     'Clients of `receivers` that do not get the message, because their permissions deny the topic.',
   ),

@@ -1,4 +1,5 @@
 import type { Result } from '../../api-client/client.ts'
+import { describeEffect } from '../../model/rule-effects.ts'
 import { apiRequest } from '../api-client.ts'
 import { type TenantFlags, withTenantTitle } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
@@ -26,14 +27,21 @@ export async function explain(topic: string, flags: TenantFlags & WatchFlags): P
 export function formatExplanation(explanation: Explanation): string {
   const { topic, node, complete, receivers, more, silent } = explanation
   // A node of an older release reports none of these.
-  const { withheld = [], unchecked = 0, nearMisses = [], nearMissesComplete = true } = explanation
+  const { withheld = [], unchecked = 0, nearMisses = [], nearMissesComplete = true, notes = [], rules = [] } = explanation
   const header = ['FILTER', 'RECEIVER', 'WHERE', 'QUEUED', 'BYTES', 'RANGE', 'LEADER']
-  const denied = new Set(withheld.map(({ client }) => client))
-  const nameOf = (client: string) => (denied.has(client) ? `${client} (withheld)` : client || HTTP_SUBSCRIBER)
-  const rows = receivers.map((receiver) => rowOf(receiver, nameOf))
+  const isRedirected = receivers.some((each) => each.topic !== undefined || each.conditional)
+  if (isRedirected) header.push('ARRIVES ON')
+  const rows = receivers.map((receiver) => {
+    const isDenied = (client: string) => withheld.some((each) => each.client === client && each.topic === receiver.topic)
+    const row = rowOf(receiver, (client) => (isDenied(client) ? `${client} (withheld)` : client || HTTP_SUBSCRIBER))
+    return isRedirected ? [...row, `${receiver.topic ?? topic}${receiver.conditional ? ' (some messages)' : ''}`] : row
+  })
+  const steps = [...notes.map((note) => `${note}.`), ...rules.map(describeEffect)]
+  const none = steps.length === 0 ? `No subscription matches ${topic}.` : 'No receiver was found.'
   const table = formatTable([header, ...rows], new Set(['QUEUED', 'BYTES']))
   const lines = [
-    receivers.length === 0 ? formatLine(`No subscription matches ${topic}.`) : table,
+    ...steps.map((step) => formatLine(step)),
+    receivers.length === 0 ? formatLine(none) : table,
     ...withheld.map(({ client, rule }) => formatLine(`The message is withheld from ${client}: ${rule}.`)),
     unchecked > 0 ? `The permissions of ${unchecked} of these clients could not be checked.\n` : '',
     more === 0 ? '' : `${more} more subscribers are not shown.\n`,

@@ -162,7 +162,7 @@ export class ClientEvents {
   ): void {
     const { events } = this.#services
     const { tenant, clientId, session } = client
-    // A rule's refusal is no failure of the broker, and the router has reported it as a drop.
+    // A rule's refusal is no failure of the broker, and the router has reported it.
     if (error instanceof MessageRefused) return
     if (error !== null) {
       const reasonCode = error instanceof BrokerError ? error.reasonCode : REASON.UNSPECIFIED_ERROR

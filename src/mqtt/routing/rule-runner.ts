@@ -16,7 +16,7 @@ import type { Topics, TopicsParts } from './topics.ts'
 const HEADER_BYTES_MAX = 32
 
 export interface RuleRunnerParts extends Pick<TopicsParts, 'rules' | 'metadata' | 'settings' | 'table'> {
-  events: Pick<EventBus, 'drop'>
+  events: Pick<EventBus, 'drop' | 'report'>
   clock: Clock
   /** The node's packet size limit, which messages from rules obey besides the tenant's. */
   packetBytesMax?: number | undefined
@@ -86,7 +86,9 @@ export class RuleRunner {
     this.#countTime(tenant, startMs)
     if (ruling.refusal !== null) {
       events.drop('rule-refused', tenant, publisher, topic, qos)
-      return new MessageRefused(ruling.refusal)
+      const refusal = new MessageRefused(ruling.refusal)
+      events.report('publish.refused', tenant, publisher, refusal.reasonCode, { topic, qos, message: ruling.refusal })
+      return refusal
     }
     if (ruling.message === null) events.drop('rule-dropped', tenant, publisher, topic, qos)
     for (const { message, isBuiltIn } of ruling.outputs)

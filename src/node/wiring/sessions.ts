@@ -18,6 +18,7 @@ import { SubscriptionSearch } from '../../admin/sessions/subscription-search.ts'
 import { SessionSubscriptions } from '../../admin/sessions/subscriptions.ts'
 import { TenantLister } from '../../admin/sessions/tenant-list.ts'
 import { TopClients } from '../../admin/sessions/top.ts'
+import { topicPath } from '../../admin/sessions/topic-path.ts'
 import { Traces } from '../../admin/sessions/traces.ts'
 import { SessionWills } from '../../admin/sessions/will.ts'
 import { TOPICS_SERVICE } from '../../admin/topics/service.ts'
@@ -58,7 +59,10 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
       groupQosProblem(parts.services.parts.inbox.declared, tenant, subscription, parts.plugins.settings.of(tenant)),
   })
   serveMqtt(parts, subscriptions)
+  const { topics } = parts.services.mqtt.router
   const explain = new Explain({
+    node: parts.config.node.name,
+    path: (tenant, topic) => topicPath({ topics, forecast: parts.services.parts.forecast }, tenant, topic),
     control,
     mqtt,
     names,

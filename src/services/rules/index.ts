@@ -51,6 +51,7 @@ export const rulesService = {
     const changes = new ChangeFilter(memory, clock)
     return {
       parts: {
+        forecast: (tenant: TenantId, topic: string) => catalog.of(tenant)?.set.forecast(topic) ?? null,
         ruleLists: {
           section: RULES_SECTION,
           sizeOf: (tenant: TenantId) => sizeOf(local.state.setting(RULES_SECTION, keyOf(tenant))?.value ?? null),

@@ -1,6 +1,8 @@
 /** "Why does my device not work?" Each answer takes one command, on another node than the client's. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { connect as connectTls } from 'node:tls'
 import mqtt, { type IClientOptions } from 'mqtt'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
@@ -123,6 +125,36 @@ test('doctor names clients that share an id, or whose publishes are denied', asy
   expect(report).toMatch(
     /warning +clients: Publishes denied .* client "old" of tenant default \(once, last to "private\/x"\)/,
   )
+})
+
+test('explain names the rules and follows a move, and a refusal appears with its client', async () => {
+  const rules = [
+    { name: 'move', filter: 'public/old', set: { topic: 'public/new' } },
+    { name: 'mute', filter: 'public/muted', drop: true },
+    { name: 'valid', filter: 'public/checked', require: 'has(payload.temp)' },
+  ]
+  const file = join(asked.data, '..', 'rules.json')
+  writeFileSync(file, JSON.stringify({ rules }))
+  await asked.runUntilOk('rules', 'apply', file)
+  const [old, current] = [await connect('reads-old'), await connect('reads-new', { protocolVersion: 5 })]
+  await old.subscribeAsync(['public/old', 'public/muted', 'public/checked'])
+  await current.subscribeAsync('public/new')
+  await until(async () =>
+    expect(await flockmq('explain', 'public/old')).toMatch(
+      /^Rule "move" moves messages on public\/old to public\/new.\nFILTER.*\npublic\/new +reads-new .* public\/new\n$/,
+    ),
+  )
+  expect(await flockmq('explain', 'public/muted')).toBe(
+    'Rule "mute" drops messages on public/muted.\nNo receiver was found.\n',
+  )
+  expect(await flockmq('explain', 'public/checked')).toMatch(/"valid" may refuse .*reads-old .*\(some messages\)/s)
+  await asked.runUntilOk('settings', 'set', 'default', 'delayedPublish=true')
+  expect(await flockmq('explain', '$delayed/5/public/old')).toMatch(/later publishes it to public\/old.*reads-new/s)
+  await until(() => expect(current.publishAsync('public/checked', '{}', { qos: 1 })).rejects.toThrow())
+  expect(await flockmq('sessions', 'show', 'reads-new')).toMatch(
+    /publish.refused +The message does not meet rule "valid" \[topic public\/checked\]/,
+  )
+  await Promise.all([old.endAsync(), current.endAsync()])
 })
 
 test('TLS and WebSocket on the plain port are named, and events can be followed', async () => {

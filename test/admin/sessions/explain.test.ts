@@ -77,6 +77,8 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
     const mqtt = serveMqtt({ ...node, services: hub }, { subscribers, withheld })
     const auth = { offlinePermissions: () => ALL_PERMISSIONS }
     return new Explain({
+      node: `n${index + 1}`,
+      path: (_, topic) => ({ notes: [], effects: [], destinations: [{ topic, conditional: false }] }),
       auth,
       settings: { of: defaultSettings },
       control,

@@ -1,5 +1,6 @@
 import type { ComponentChildren, VNode } from 'preact'
 import { useLayoutEffect, useState } from 'preact/hooks'
+import { describeEffect } from '../../../model/rule-effects.ts'
 import { type Result, usePoll, useTenant } from '../../api/index.ts'
 import { formatCount, plural } from '../../format.ts'
 import { topicProblem } from '../../name-problems.ts'
@@ -70,6 +71,8 @@ export function Receivers({ topic }: { topic: string }): VNode {
         complete,
         more,
         silent,
+        notes = [],
+        rules = [],
         withheld = [],
         unchecked = 0,
         nearMisses = [],
@@ -82,12 +85,17 @@ export function Receivers({ topic }: { topic: string }): VNode {
               The node cannot confirm that it knows all subscriptions, so some may be missing.
             </Notice>
           )}
+          {[...notes.map((note) => `${note}.`), ...rules.map(describeEffect)].map((step) => (
+            <Notice key={step} tone="info">
+              <Text value={step} />
+            </Notice>
+          ))}
           <Table<Receiver>
             label="Receivers"
             rows={receivers}
             rowKey={(_, index) => index}
             empty={
-              <Empty title="No receivers">No subscription matches this topic. Check its spelling and the tenant.</Empty>
+              <Empty title="No receivers">{notes.length + rules.length === 0 && 'No subscription matches this topic. Check its spelling and the tenant.'}</Empty>
             }
             columns={[
               {
@@ -95,7 +103,7 @@ export function Receivers({ topic }: { topic: string }): VNode {
                 cell: (row) => (
                   <>
                     {nameOf(row, withheld)}
-                    <small>{KINDS[row.kind]}</small>
+                    <small>{KINDS[row.kind]}{row.conditional && ', some messages'}{row.topic !== undefined && <>, on <Text mono value={row.topic} /></>}</small>
                   </>
                 ),
               },
@@ -127,7 +135,7 @@ function WithheldClients({ rows }: { rows: readonly Withheld[] }): VNode {
       label="Withheld"
       empty={null}
       rows={rows}
-      rowKey={({ client }) => client}
+      rowKey={(_, index) => index}
       columns={[
         { header: 'Withheld from', cell: ({ client }) => <ClientLink client={client} /> },
         { header: 'Reason', cell: ({ rule }) => <Text value={rule} /> },
@@ -173,7 +181,7 @@ function nameOf(receiver: Receiver, withheld: readonly Withheld[]): ComponentChi
   const linkTo = (client: string) => (
     <span key={client}>
       <ClientLink client={client} />{' '}
-      {withheld.some((each) => each.client === client) && <Badge tone="warn">Withheld</Badge>}
+      {withheld.some((each) => each.client === client && each.topic === receiver.topic) && <Badge tone="warn">Withheld</Badge>}
     </span>
   )
   switch (receiver.kind) {
