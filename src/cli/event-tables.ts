@@ -7,9 +7,9 @@ export type RecentEvent = Result<'GET /events'>['events'][number]
 /** The detail fields that say who or what an event concerns. `--json` has the others. */
 const SHOWN_FIELDS = ['user', 'login', 'address', 'listener', 'topic', 'filter', 'resource', 'plugin', 'stream']
 
-function detailsOf({ detail, description }: RecentEvent): string {
+function detailsOf({ type, detail, description }: RecentEvent): string {
   const fields = SHOWN_FIELDS.filter((name) => (detail[name] ?? '') !== '').map((name) => `${name} ${detail[name]}`)
-  const cause = describeEvent(detail) ?? description
+  const cause = describeEvent({ type, detail }) ?? description
   return (
     (cause === detail.reason ? `${description}: ${cause}` : cause) +
     (fields.length > 0 ? ` [${fields.join(', ')}]` : '')

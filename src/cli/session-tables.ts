@@ -58,11 +58,10 @@ export function formatSession(session: SessionInfo, nowMs: number): string {
       'queue',
       `${formatNumber(queuedMessages)} messages, ${formatNumber(queuedBytes, formatBytes)}, ${formatNumber(inFlight)} in flight`,
     ],
-    [
-      'traffic',
-      `${formatNumber(bytesIn, formatBytes)} in, ${formatNumber(bytesOut, formatBytes)} out, ${formatNumber(lost)} messages lost`,
-    ],
+    ['traffic', `${formatNumber(bytesIn, formatBytes)} in, ${formatNumber(bytesOut, formatBytes)} out`],
     ['messages', `${formatNumber(messagesIn)} in, ${formatNumber(messagesOut)} out`],
+    ['dropped', `${formatNumber(lost)} by a full queue${state === 'online' ? ' or by this connection' : ''}`],
+    ['', 'QoS 0 while offline, expiry and Clean Start lose messages too: recent cases appear as events'],
     ...backpressureLines(session),
   ]
   return lines.map(([name, value]) => formatLine(`${name!.padEnd(12)}${value}`)).join('')

@@ -149,6 +149,7 @@ export const EVENTS = {
     level: 'debug',
     sentence: 'Session ended and its state was deleted',
     reasons: ['disconnected', 'expired', 'clean-start', 'removed'],
+    detail: { subscriptions: 'number' },
   },
 
   // Events about messages from publishers

@@ -6,6 +6,7 @@ import type { TenantId } from '../model/ids.ts'
 import type { QoS } from '../model/message.ts'
 import { maskTokens, maskTokensIn } from '../rpc/access/token-masking.ts'
 import { type DropReason, EVENTS, type EventDetail, type EventType, isEventType } from './catalogue.ts'
+import { ClientDrops } from './client-drops.ts'
 import type { BrokerEvent, EventPlugin } from './contract.ts'
 import { DropCounters } from './drop-counters.ts'
 import { QueueDrops } from './queue-drops.ts'
@@ -36,6 +37,7 @@ const DROP_REASON_CODES: { readonly [Reason in DropReason]?: number } = {
 export class EventBus implements MetricSource {
   readonly drops: DropCounters
   readonly queueDrops = new QueueDrops()
+  readonly clientDrops = new ClientDrops()
   /**
    * True if there is a listener for any event type that is emitted for individual MQTT messages. Hot paths check only
    * this field.
@@ -129,6 +131,7 @@ export class EventBus implements MetricSource {
     rule?: string,
   ): void {
     this.drops.add(tenant, reason, count)
+    this.clientDrops.add(tenant, clientId, reason, count, this.#clock.now())
     if (reason === 'queue-full') {
       this.queueDrops.add(tenant, clientId, count)
       this.drops.overflows.add(tenant, maskTokens(clientId), count)

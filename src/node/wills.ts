@@ -111,7 +111,8 @@ export class Wills implements WillPublisher {
   }
 
   sessionEnded(...[key, incarnation, subscriptions, , reason]: Parameters<WillPublisher['sessionEnded']>): void {
-    if (!isConnectorInbox(key.inbox)) this.#events.report('session.stopped', key.tenant, key.inbox, 0, { reason })
+    const detail = { reason, subscriptions: subscriptions.length }
+    if (!isConnectorInbox(key.inbox)) this.#events.report('session.stopped', key.tenant, key.inbox, 0, detail)
     this.routeRemovals += subscriptions.length
     const removal = this.#routes.removeEnded(key, incarnation, subscriptions)
     this.#removals.add(removal.then(() => (this.routeRemovals -= subscriptions.length)))

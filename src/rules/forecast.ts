@@ -4,9 +4,9 @@
  */
 import type { CivilMs } from '../base/time/civil-time.ts'
 import type { Message } from '../model/message.ts'
+import type { RuleEffect } from '../model/rule-effects.ts'
 import { topicMatches } from '../model/topic.ts'
 import type { Forecast, RuleHost } from './contract.ts'
-import type { RuleEffect } from '../model/rule-effects.ts'
 import type { Expression } from './expression.ts'
 import { type CompiledFields, topicOf } from './rewrite.ts'
 import { Scope } from './scope.ts'

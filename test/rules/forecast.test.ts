@@ -45,7 +45,7 @@ test('a message reaches every unconditional destination, and none that is not li
     fc.record({ require: condition, otherwise: fields, set: fields }, { requiredKeys: ['require'] }),
     fc.record({ publish: fields, drop: fc.constant(true) }, { requiredKeys: ['publish'] }),
   )
-  const scope = fc.record({ filter: fc.constantFrom('#', 'a', 'b/#'), when: condition }, { requiredKeys: ['filter'] })
+  const scope = fc.record({ filter: fc.constantFrom('#', 'a/#', 'b/#'), when: condition }, { requiredKeys: ['filter'] })
   const rule = fc.tuple(scope, action).map(([first, second]) => ({ ...first, ...second }))
   const payload = fc.constantFrom('{"x":1,"y":0}', '{"x":0,"y":1}', 'text')
   fc.assert(

@@ -14,7 +14,7 @@ const NAMED_MAX = 5
 const NAME_CHARACTERS_MAX = 64
 
 /**
- * Warns of shared client ids and denied publishes, for which a client may get no error. It reads all nodes' recent events.
+ * Warns of shared client ids and of denied or refused publishes, for which a client may get no error. It reads all nodes' recent events.
  * @param checked the names of the nodes that doctor has reached. The others have findings of their own.
  */
 export async function clientNotices(
@@ -29,7 +29,11 @@ export async function clientNotices(
     for (const { node } of page.silent) silent.add(node)
     return page.events.filter(({ time }) => nowMs - Date.parse(time) <= RECENT_MINUTES * 60_000)
   }
-  const [ended, denied] = await Promise.all([recent('client.disconnected', 'taken-over'), recent('publish.denied', '')])
+  const [ended, denied, refused] = await Promise.all([
+    recent('client.disconnected', 'taken-over'),
+    recent('publish.denied', ''),
+    recent('publish.refused', ''),
+  ])
   const takeovers = byClient(ended.filter(({ detail }) => detail.reason === 'taken-over')).filter(
     ({ length }) => length >= TAKEOVERS_MIN,
   )
@@ -39,10 +43,16 @@ export async function clientNotices(
     const remedy = 'Devices that share a client id disconnect each other: give each its own'
     notices.push(warning('clients', `Taken over in the last ${RECENT_MINUTES} minutes: ${clients}. ${remedy}`))
   }
-  if (denied.length > 0) {
-    const clients = name(byClient(denied), ([last]) => `last to ${quoted(last!.detail.topic)}`)
-    const remedy = 'A client with MQTT 3 or QoS 0 is not told: correct its topic, or allow that in its role or ACL'
-    notices.push(warning('clients', `Publishes denied in the last ${RECENT_MINUTES} minutes: ${clients}. ${remedy}`))
+  for (const [events, outcome, action] of [
+    [denied, 'denied', 'correct its topic, or allow that in its role or ACL'],
+    [refused, 'refused by a rule', '`flockmq sessions show` names the rule'],
+  ] as const) {
+    if (events.length === 0) continue
+    const clients = name(byClient(events), ([last]) => `last to ${quoted(last!.detail.topic)}`)
+    const remedy = `A client with MQTT 3 or QoS 0 is not told: ${action}`
+    notices.push(
+      warning('clients', `Publishes ${outcome} in the last ${RECENT_MINUTES} minutes: ${clients}. ${remedy}`),
+    )
   }
   const missed = (await checked).filter((node) => silent.has(node))
   if (missed.length > 0)

@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/time/clock.ts'
 import { EVENTS, type EventBus, type EventType } from '../../events/index.ts'
 import type { BrokerEvent } from '../../plugin/index.ts'
+import { maskTokens } from '../../rpc/access/token-masking.ts'
 import type { ListRecentEventsRequest } from '../../rpc/generated/diagnostics.ts'
 import { bytesOf, type TracedEvent } from './trace.ts'
 
@@ -24,7 +25,7 @@ const BYTES_MAX = 8 * 1024 * 1024
  */
 const CLIENT_EVENTS_MAX = 50
 /**
- * The most client-requested disconnects that are recorded per tenant and second. Recording all of them would make short
+ * The most client-requested disconnects, and the most ends of sessions, that are recorded per tenant and second. Recording all of them would make short
  * connections slower (benchmark: `connect`), and would push other events out of the history within seconds.
  */
 const REQUESTED_DISCONNECTS_MAX = 100
@@ -40,6 +41,7 @@ const WATCH_MS = 600_000
 const NOTABLE = [
   ...(Object.keys(EVENTS) as EventType[]).filter((type): type is LoggedType => EVENTS[type].level !== 'debug'),
   'client.disconnected',
+  'session.stopped',
   'will.published',
   'handshake.failed',
   'node.changed',
@@ -52,12 +54,11 @@ type LoggedType = { [Type in EventType]: (typeof EVENTS)[Type]['level'] extends 
 const ROUTINE = [
   'client.connected',
   'client.authenticated-again',
-  'session.stopped',
   'subscribe.acknowledged',
   'unsubscribe.acknowledged',
   'settings.changed',
 ] as const
-export const RECENT_EVENT_TYPES = [...NOTABLE, ...ROUTINE].sort()
+export const RECENT_EVENT_TYPES = [...NOTABLE, ...ROUTINE, 'message.dropped' as const].sort()
 
 /** True for a failure, a refusal, or a disconnect that the client did not request. */
 export function isProblem({ type, detail }: Pick<BrokerEvent, 'type' | 'detail'>): boolean {
@@ -76,7 +77,7 @@ export function tenantOfEvent({ tenant, detail }: Pick<RecentEvent, 'tenant' | '
 
 /**
  * Keeps this node's latest broker events in memory. Events about individual MQTT messages are not kept; operators use a
- * trace to see those.
+ * trace to see those. A query for `message.dropped` gets one event for each client and reason, with the total.
  */
 export class RecentEvents {
   readonly #bus: EventBus
@@ -88,7 +89,7 @@ export class RecentEvents {
    * increasing across a restart.
    */
   #sequence: number
-  /** The number of disconnects that each tenant's clients requested in the current second. */
+  /** The number of such events in the current second, by type and tenant. */
   #requested = { second: 0, counts: new Map<string, number>() }
   #watchedUntilMs = 0
   #endWatch: (() => void) | null = null
@@ -109,7 +110,7 @@ export class RecentEvents {
     const matches = matcherOf(query)
     const events: RecentEvent[] = []
     let bytes = 0
-    for (const event of this.#events.toReversed()) {
+    for (const event of (query.type === 'message.dropped' ? this.#dropTotals(query) : this.#events).toReversed()) {
       if (event.sequence >= before || !matches(event)) continue
       if (events.length === query.limit || bytes >= PAGE_BYTES) return { events, more: true }
       events.push(event)
@@ -120,8 +121,21 @@ export class RecentEvents {
 
   /** Drops the events of a deleted tenant. */
   forget(tenant: string): void {
+    this.#bus.clientDrops.forget(tenant)
     for (const event of this.#events) if (tenantOfEvent(event) === tenant) this.#bytes -= bytesOf(event)
     this.#events = this.#events.filter((event) => tenantOfEvent(event) !== tenant)
+  }
+
+  #dropTotals(query: Pick<ListRecentEventsRequest, 'tenant' | 'clientId'>): RecentEvent[] {
+    return this.#bus.clientDrops.list(query.tenant, query.clientId).map(({ clientId, reason, count, ...latest }) => {
+      return {
+        type: 'message.dropped',
+        clientId: maskTokens(clientId),
+        reasonCode: 0,
+        detail: { reason, count },
+        ...latest,
+      }
+    })
   }
 
   #watch(): void {
@@ -134,12 +148,18 @@ export class RecentEvents {
   }
 
   #recordNotable(event: BrokerEvent): void {
-    if (event.type === 'client.disconnected' && !isProblem(event)) {
+    if (event.type === 'session.stopped') {
+      // `client.disconnected` already shows the end of a clean session. Without a subscription, no message is missed.
+      if (event.detail.reason === 'disconnected') return
+      if (!event.detail.subscriptions && this.#clock.monotonic() > this.#watchedUntilMs) return
+    }
+    if (event.type === 'session.stopped' || (event.type === 'client.disconnected' && !isProblem(event))) {
+      const key = event.type === 'session.stopped' ? `\0${event.tenant}` : event.tenant
       const second = Math.floor(event.timeMs / 1_000)
       if (second !== this.#requested.second) this.#requested = { second, counts: new Map() }
-      const count = this.#requested.counts.get(event.tenant) ?? 0
+      const count = this.#requested.counts.get(key) ?? 0
       if (count === REQUESTED_DISCONNECTS_MAX) return
-      this.#requested.counts.set(event.tenant, count + 1)
+      this.#requested.counts.set(key, count + 1)
     }
     this.#record(event)
   }
@@ -148,10 +168,7 @@ export class RecentEvents {
     if (this.#clock.monotonic() > this.#watchedUntilMs) {
       this.#endWatch?.()
       this.#endWatch = null
-    }
-    // A clean session ends when its client disconnects. Skip that event, because `client.disconnected` already shows
-    // it.
-    else if (event.detail.reason !== 'disconnected') this.#record(event)
+    } else this.#record(event)
   }
 
   #record({ type, tenant, clientId, timeMs, reasonCode, detail }: BrokerEvent): void {

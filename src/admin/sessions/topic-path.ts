@@ -1,4 +1,4 @@
-/** The steps of the publish stage that precede the match, for `flockmq explain`. */
+/** The steps of the publish stage that precede the match, for `flockmq explain` and `flockmq users test`. */
 import type { TenantId } from '../../model/ids.ts'
 import type { Router } from '../../mqtt/index.ts'
 import type { Forecast } from '../../rules/contract.ts'

@@ -50,6 +50,7 @@ export interface SessionInfo {
   messagesOut: number | null
   /**
    * Messages that a full queue dropped, plus those that the current connection dropped as too many or too large.
+   * Null if none is known and the stored queue could not be read.
    */
   lost: number | null
   /** The verified certificate of the current connection, if any. */
@@ -132,7 +133,7 @@ export function sessionOf({ client, open, node, head }: CollectedSession, nameOf
     bytesOut: open.bytesOut,
     messagesIn: open.messagesIn,
     messagesOut: open.messagesOut,
-    lost: open.lost + (queued?.droppedMessages ?? 0),
+    lost: persistent && queued === null && open.lost === 0 ? null : open.lost + (queued?.droppedMessages ?? 0),
     certificate: open.certificate,
     backpressure: open.backpressure,
   }

@@ -1,8 +1,8 @@
 /** Response schemas of the session routes. */
 
-import { RULE_ACTIONS } from '../../model/rule-effects.ts'
 import { type TProperties, Type } from '@sinclair/typebox'
 import { DIFFERENCES, NEAR_MISS_KINDS } from '../../admin/sessions/near-misses.ts'
+import { RULE_ACTIONS } from '../../model/rule-effects.ts'
 import { TENANT_STATES } from '../../tenant/index.ts'
 import { choice, field, list, nullable, object, orNull, record, TEXT } from '../schema.ts'
 
@@ -69,7 +69,7 @@ export const SESSION = object({
   messagesOut: orNull('integer', 'Messages sent on the current connection. null if its node runs an earlier release.'),
   lost: orNull(
     'integer',
-    'Messages that a full queue dropped, plus those that the current connection dropped as too many or too large.',
+    'Messages that a full queue dropped, plus those that the current connection dropped as too many or too large. The events `message.dropped` and `session.stopped` show other losses.',
   ),
   certificate: nullable(
     object({
@@ -176,7 +176,10 @@ export const EXPLANATION = object({
       rule: TEXT,
       topic: field('string', 'The topic that the message has when it reaches the rule.'),
       action: choice(RULE_ACTIONS),
-      to: orNull('string', 'The topic of a move or a copy. null if it depends on the message: its receivers are not listed.'),
+      to: orNull(
+        'string',
+        'The topic of a move or a copy. null if it depends on the message: its receivers are not listed.',
+      ),
       conditional: field('boolean', 'true if it depends on the message whether this happens.'),
     }),
     "What the tenant's rules do with a message on the topic, in order.",

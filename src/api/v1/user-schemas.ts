@@ -152,6 +152,7 @@ export const ACCESS = object({
     object({ role: TEXT, rule: field('integer', 'Position in the role, from 1.'), effect: EFFECT, pattern: TEXT }),
     'The first 100 patterns that match the topic or overlap the filter, in the order of checking.',
   ),
+  notes: list(TEXT, "What else affects a request that the roles allow: a ban, the tenant's state, a prefix or a rule."),
 })
 
 export const RULES = list(

@@ -1,6 +1,6 @@
 import { Type } from '@sinclair/typebox'
 import { withWarnings } from '../../admin/typing-warnings.ts'
-import { ACCESS_ACTIONS, testAccess } from '../../admin/users/access.ts'
+import { ACCESS_ACTIONS, type AccessQuery, testAccess } from '../../admin/users/access.ts'
 import type { Ceiling } from '../../admin/users/ceiling.ts'
 import {
   CONFLICT_POLICIES,
@@ -31,6 +31,12 @@ export interface UserServices {
   roles: RoleAdmin
   tokens: Tokens
   settings: SettingsSource
+  /** Returns sentences about what affects a request that the user's roles allow. */
+  accessNotes(
+    user: { tenant: string; name: string },
+    clientId: string,
+    query: Pick<AccessQuery, 'action' | 'topic'>,
+  ): string[]
   /** Whether the feature gate `capped-limits` is open. */
   storesCappedLimits(): boolean
 }
@@ -64,7 +70,7 @@ export function userRoutes(services: UserServices) {
 }
 
 function accountRoutes(services: UserServices) {
-  const { records, users, roles, settings } = services
+  const { records, users, roles, settings, accessNotes } = services
   return [
     route('GET /tenants/{tenant}/users', {
       tag: 'users',
@@ -122,7 +128,8 @@ function accountRoutes(services: UserServices) {
         }
         const user = users.show(params.tenant, params.name)
         const { streamReplay, delayedPublish } = settings.of(user.tenant as TenantId)
-        return testAccess(records, roles, user, { action, topic, clientId, streamReplay, delayedPublish })
+        const result = testAccess(records, roles, user, { action, topic, clientId, streamReplay, delayedPublish })
+        return { ...result, notes: result.allowed ? accessNotes(user, result.clientId, { action, topic }) : [] }
       },
     }),
   ]

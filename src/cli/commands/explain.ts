@@ -27,12 +27,20 @@ export async function explain(topic: string, flags: TenantFlags & WatchFlags): P
 export function formatExplanation(explanation: Explanation): string {
   const { topic, node, complete, receivers, more, silent } = explanation
   // A node of an older release reports none of these.
-  const { withheld = [], unchecked = 0, nearMisses = [], nearMissesComplete = true, notes = [], rules = [] } = explanation
+  const {
+    withheld = [],
+    unchecked = 0,
+    nearMisses = [],
+    nearMissesComplete = true,
+    notes = [],
+    rules = [],
+  } = explanation
   const header = ['FILTER', 'RECEIVER', 'WHERE', 'QUEUED', 'BYTES', 'RANGE', 'LEADER']
   const isRedirected = receivers.some((each) => each.topic !== undefined || each.conditional)
   if (isRedirected) header.push('ARRIVES ON')
   const rows = receivers.map((receiver) => {
-    const isDenied = (client: string) => withheld.some((each) => each.client === client && each.topic === receiver.topic)
+    const isDenied = (client: string) =>
+      withheld.some((each) => each.client === client && each.topic === receiver.topic)
     const row = rowOf(receiver, (client) => (isDenied(client) ? `${client} (withheld)` : client || HTTP_SUBSCRIBER))
     return isRedirected ? [...row, `${receiver.topic ?? topic}${receiver.conditional ? ' (some messages)' : ''}`] : row
   })

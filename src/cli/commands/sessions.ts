@@ -1,5 +1,5 @@
 import type { Problem } from '../../api/problems.ts'
-import type { Result } from '../../api-client/client.ts'
+import type { Input, Result } from '../../api-client/client.ts'
 import { escapeLines } from '../../base/text/escape.ts'
 import { apiRequest } from '../api-client.ts'
 import { type TenantFlags, withTenantTitle } from '../common-options.ts'
@@ -7,11 +7,18 @@ import { formatClientEvents, type RecentEvent } from '../event-tables.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { printFailure } from '../report-error.ts'
-import { formatSession, formatSessions, formatSubscriptions, type SessionList } from '../session-tables.ts'
+import {
+  formatSession,
+  formatSessions,
+  formatSubscriptions,
+  formatUnreachableNodes,
+  type SessionList,
+} from '../session-tables.ts'
 import { formatLine } from '../table.ts'
 import { fetchSubscriptions } from './subscriptions.ts'
 
 type Expired = Result<'POST /tenants/{tenant}/sessions/expire'>
+type History = Pick<Result<'GET /events'>, 'events' | 'silent'>
 
 interface ListFlags extends TenantFlags, WatchFlags {
   online?: boolean
@@ -25,6 +32,7 @@ interface ListFlags extends TenantFlags, WatchFlags {
 const PAGE = 1_000
 /** Maximum events that `sessions show` lists. */
 const EVENTS_MAX = 10
+const NO_HISTORY: History = { events: [], silent: [] }
 const EXPIRE_MS_MAX = 60_000
 
 export async function listSessions(flags: ListFlags): Promise<number> {
@@ -54,59 +62,69 @@ async function fetchSessions(flags: ListFlags): Promise<SessionList> {
   return { sessions, next, silent: [...silent.values()] }
 }
 
-/** Prints one session with its subscriptions and recent events. Without a session, the events follow the error. */
+/**
+ * Prints one session with its subscriptions and recent events. If there is no session, or a node that could have it does
+ * not respond, what the other nodes know follows the error.
+ */
 export async function showSession(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
+  let known = ''
   const query = async () => {
+    known = ''
     const session = await apiRequest(flags, 'GET /tenants/{tenant}/sessions/{client}', {
       to: 'show a session',
       params: { tenant: flags.tenant, client },
     })
-    const [subscriptions, events] = await Promise.all([fetchSubscriptions(client, flags), clientEvents(client, flags)])
-    return { session, ...subscriptions, events }
+    known = formatSession(session, Date.now())
+    const [subscriptions, history] = await Promise.all([fetchSubscriptions(client, flags), clientEvents(client, flags)])
+    return { session, ...subscriptions, ...history }
   }
-  const format = ({ session, subscriptions, events }: Awaited<ReturnType<typeof query>>) => {
+  const format = ({ subscriptions, events, silent }: Awaited<ReturnType<typeof query>>) => {
     const history = events.length === 0 ? '' : `\n${formatClientEvents(events, Date.now())}`
-    return `${formatSession(session, Date.now())}\n${formatSubscriptions({ subscriptions })}${history}`
+    return `${known}\n${formatSubscriptions({ subscriptions })}${history}${formatUnreachableNodes(silent)}`
   }
   try {
     await watch(flags, { query, format })
     return EXIT.ok
   } catch (error) {
-    const isAbsent = error instanceof CommandError && (error.cause as Problem | undefined)?.code === 'NOT_FOUND'
-    if (!isAbsent || flags.json) throw error
-    const events = await clientEvents(client, flags, true)
-    const absent = (error as Error).message
-    if (events.length === 0)
-      throw new CommandError(
-        EXIT.failed,
-        `${absent}, and no recent event in tenant ${flags.tenant}. Select another with --tenant`,
-      )
-    printFailure(`${absent}. These are its recent events:`)
-    process.stderr.write(escapeLines(formatClientEvents(events, Date.now())))
+    if (!(error instanceof CommandError) || flags.json) throw error
+    const { code, status = 0 } = (error.cause ?? {}) as Partial<Problem>
+    if (code !== 'NOT_FOUND' && status < 500) throw error
+    const { events, silent } = await clientEvents(client, flags, true)
+    process.stdout.write(escapeLines(known))
+    const where = silent.length === 0 ? '' : ' on the nodes that responded'
+    if (events.length > 0) printFailure(`${error.message}. These are its recent events${where}:`)
+    else if (code !== 'NOT_FOUND') printFailure(`${error.message}. It has no recent event${where}`)
+    else printFailure(`${error.message}, and no recent event in tenant ${flags.tenant}. Select another with --tenant`)
+    const history = events.length === 0 ? '' : formatClientEvents(events, Date.now())
+    process.stderr.write(escapeLines(history + formatUnreachableNodes(silent)))
     return EXIT.failed
   }
 }
 
 /**
- * Returns a client's latest problems and disconnects, newest first. It leaves out what the token may not read.
+ * Returns a client's latest problems, disconnects and lost messages, newest first. It leaves out what the token may not
+ * read, and the types that a node of an earlier release does not know.
  * @param mayLackTenant also looks for logins without their tenant, which belong to no tenant's events
  */
-async function clientEvents(client: string, flags: TenantFlags, mayLackTenant = false): Promise<RecentEvent[]> {
-  const list = (
-    scope: string | undefined,
-    only: { problems: true } | { type: 'client.disconnected' | 'login.tenant-missing' },
-  ) =>
-    apiRequest(flags, 'GET /events', { to: 'list events', scope, query: { client, limit: EVENTS_MAX, ...only } }).then(
-      ({ events }) => events,
-      (error) => (error instanceof CommandError ? [] : Promise.reject(error)),
+async function clientEvents(client: string, flags: TenantFlags, mayLackTenant = false): Promise<History> {
+  const list = (scope: string | undefined, only: NonNullable<Input<'GET /events'>['query']>): Promise<History> =>
+    apiRequest(flags, 'GET /events', { to: 'list events', scope, query: { client, limit: EVENTS_MAX, ...only } }).catch(
+      (error) => (error instanceof CommandError ? NO_HISTORY : Promise.reject(error)),
     )
   const lists = await Promise.all([
+    list(flags.tenant, { type: 'message.dropped', limit: PAGE }),
+    list(flags.tenant, { type: 'session.stopped', limit: 1 }),
     list(flags.tenant, { problems: true }),
     list(flags.tenant, { type: 'client.disconnected' }),
-    mayLackTenant ? list(undefined, { type: 'login.tenant-missing' }) : [],
+    mayLackTenant ? list(undefined, { type: 'login.tenant-missing' }) : NO_HISTORY,
   ])
-  const distinct = new Map(lists.flat().map((event) => [event.id, event]))
-  return [...distinct.values()].sort((a, b) => Date.parse(b.time) - Date.parse(a.time)).slice(0, EVENTS_MAX)
+  const [drops, ends, ...others] = lists
+  const newestFirst = (a: RecentEvent, b: RecentEvent) => Date.parse(b.time) - Date.parse(a.time)
+  const distinct = new Map(others.flatMap(({ events }) => events).map((event) => [event.id, event]))
+  // Losses do not count towards the limit, so that reconnects cannot hide them.
+  const latest = [...distinct.values()].sort(newestFirst).slice(0, EVENTS_MAX)
+  const silent = new Map(lists.flatMap(({ silent }) => silent).map((each) => [each.node, each]))
+  return { events: [...drops.events, ...ends.events, ...latest].sort(newestFirst), silent: [...silent.values()] }
 }
 
 /** Disconnects a client. With `remove`, also deletes its session. */

@@ -12,7 +12,7 @@ import { collect, examples, type TenantFlags, withTenant, withTenantTitle } from
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { readNewPassword } from '../prompt.ts'
-import { formatJson, formatTable } from '../table.ts'
+import { formatJson, formatLine, formatTable } from '../table.ts'
 import { targetOf } from '../target.ts'
 import { EXACT, formatWarnings } from '../typed-names.ts'
 import { warnOfFullAccess } from './default-role.ts'
@@ -259,10 +259,10 @@ async function testUser(flags: UserFlags, login: string, action: string, topic: 
     params: await nameOf(login, flags),
     query: { action: action as 'publish' | 'subscribe', topic, clientId: flags.clientId },
   })
-  show(flags, result, ({ allowed, reason, matches }) => {
+  show(flags, result, ({ allowed, reason, matches, notes = [] }) => {
     const rows = matches.map(({ role, rule, effect, pattern }) => [role, String(rule), effect, markStray(pattern)])
     const table = rows.length > 1 ? formatTable([['ROLE', 'RULE', 'EFFECT', 'PATTERN'], ...rows]) : ''
-    return `${allowed ? 'allowed' : 'denied'}: ${reason}\n${table}`
+    return `${allowed ? 'allowed' : 'denied'}: ${reason}\n${table}${notes.map((note) => formatLine(`note: ${note}`)).join('')}`
   })
   return result.allowed ? EXIT.ok : EXIT.failed
 }

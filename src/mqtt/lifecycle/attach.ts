@@ -324,7 +324,8 @@ async function attachSession(
   client.abortOnClose(null)
   if (attached.sessionPresent || attached.ended !== null) persistentSessions.claim(-claimed)
   if (attached.ended !== null) {
-    services.events.report('session.stopped', key.tenant, key.inbox, 0, { reason: 'clean-start' })
+    const detail = { reason: 'clean-start', subscriptions: attached.ended.subscriptions.length } as const
+    services.events.report('session.stopped', key.tenant, key.inbox, 0, detail)
     void services.routes.removeEnded(key, attached.ended.incarnation, attached.ended.subscriptions)
   }
   // The response to a repeated attach no longer knows the previous user.

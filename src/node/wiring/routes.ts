@@ -1,6 +1,7 @@
 import { ApiPublisher } from '../../admin/messages/publisher.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { type RangeAdminServices, rangeRoutes } from '../../api/v1/ranges.ts'
+import type { BanList } from '../../auth/index.ts'
 import { MqttServiceClient } from '../../mqtt/index.ts'
 import { wireBackup } from './backup.ts'
 import { messageRoutes } from './messages.ts'
@@ -12,7 +13,7 @@ import { wireTopics } from './topics.ts'
 import { wireUsers } from './users.ts'
 
 /** Builds the `/api/v1` routes for ranges, messages, tenants and sessions, and those of the services. */
-export function nodeRoutes(parts: NodeParts, rangeAdmin: RangeAdminServices): ApiRoute[] {
+export function nodeRoutes(parts: NodeParts & { bans: BanList }, rangeAdmin: RangeAdminServices): ApiRoute[] {
   const { config, cluster, services, plugins, clock } = parts
   const { settings, events } = plugins
   const { packetBytesMax } = config.mqtt.limits
@@ -39,7 +40,7 @@ export function nodeRoutes(parts: NodeParts, rangeAdmin: RangeAdminServices): Ap
     ...wireRequests(parts, publisher),
     ...wireTopics(parts),
     ...tenantRoutes(parts),
-    ...wireUsers(parts),
+    ...wireUsers(parts, parts.bans),
     ...sessionRoutes({ ...parts, mqttClient, publisher }),
     ...services.running.flatMap((service) => service.routes?.(context) ?? []),
   ]

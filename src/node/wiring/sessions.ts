@@ -59,10 +59,10 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
       groupQosProblem(parts.services.parts.inbox.declared, tenant, subscription, parts.plugins.settings.of(tenant)),
   })
   serveMqtt(parts, subscriptions)
-  const { topics } = parts.services.mqtt.router
+  const { router, forecast } = parts.services.parts
   const explain = new Explain({
     node: parts.config.node.name,
-    path: (tenant, topic) => topicPath({ topics, forecast: parts.services.parts.forecast }, tenant, topic),
+    path: (tenant, topic) => topicPath({ topics: router.topics, forecast }, tenant, topic),
     control,
     mqtt,
     names,

@@ -1,16 +1,20 @@
+import { topicPath } from '../../admin/sessions/topic-path.ts'
 import { RoleAdmin } from '../../admin/users/role-admin.ts'
 import { Tokens } from '../../admin/users/tokens.ts'
 import { UserAdmin } from '../../admin/users/user-admin.ts'
 import { gatesOfLimits, type LimitsGate } from '../../admin/users/user-input.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { userRoutes } from '../../api/v1/users.ts'
+import type { BanList } from '../../auth/index.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { describeEffect } from '../../model/rule-effects.ts'
 import { HiddenAddresses } from '../hidden-addresses.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Returns the routes for users, roles and tokens, and makes the gRPC services accept stored tokens. */
-export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): ApiRoute[] {
+export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts, bans: BanList): ApiRoute[] {
   const { records } = parts.ranges
   const requireLimitsGate = limitsGateOf(parts)
   const clock = civilClock(parts.clock)
@@ -36,6 +40,17 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
     roles: new RoleAdmin(records, requireLimitsGate, networkWarnings, plugins.settings),
     tokens,
     settings: plugins.settings,
+    accessNotes({ tenant, name: user }, clientId, { action, topic }) {
+      const { router, forecast } = parts.services.parts
+      const { topics } = router
+      const ban = bans.match({ clientId, address: '', fingerprint: null, identity: { tenant, user } })
+      const inactive = topics.states.refusal(tenant)
+      if (inactive !== null) return [`${inactive.message}.`]
+      const banned = ban === null ? [] : [`The client cannot connect, because of a ${ban} ban.`]
+      if (action === 'subscribe') return banned
+      const { notes, effects } = topicPath({ topics, forecast }, tenant as TenantId, topic)
+      return [...banned, ...notes.map((note) => `${note}.`), ...effects.map(describeEffect)]
+    },
     storesCappedLimits: () => parts.ranges.meta.state.isOpen('capped-limits'),
   })
 }

@@ -141,10 +141,10 @@ test('explain names the rules and follows a move, and a refusal appears with its
   await current.subscribeAsync('public/new')
   await until(async () =>
     expect(await flockmq('explain', 'public/old')).toMatch(
-      /^Rule "move" moves messages on public\/old to public\/new.\nFILTER.*\npublic\/new +reads-new .* public\/new\n$/,
+      /\nRule "move" moves messages on public\/old to public\/new.\nFILTER.*\npublic\/new +reads-new .* public\/new\n$/,
     ),
   )
-  expect(await flockmq('explain', 'public/muted')).toBe(
+  expect(await flockmq('explain', 'public/muted')).toContain(
     'Rule "mute" drops messages on public/muted.\nNo receiver was found.\n',
   )
   expect(await flockmq('explain', 'public/checked')).toMatch(/"valid" may refuse .*reads-old .*\(some messages\)/s)
@@ -154,7 +154,51 @@ test('explain names the rules and follows a move, and a refusal appears with its
   expect(await flockmq('sessions', 'show', 'reads-new')).toMatch(
     /publish.refused +The message does not meet rule "valid" \[topic public\/checked\]/,
   )
+  expect(await flockmq('doctor')).toMatch(/clients: Publishes refused by a rule .* client "reads-new"/)
   await Promise.all([old.endAsync(), current.endAsync()])
+})
+
+test('users test names what stops a publish that the roles allow', async () => {
+  await asked.runUntilOk('bans', 'add', 'client', 'outlaw')
+  const { code, stdout } = await asked.run('users', 'test', 'dev', 'publish', 'public/muted', '--client-id', 'outlaw')
+  expect(code).toBe(0)
+  expect(stdout.split('\n').slice(1)).toEqual([
+    'note: The client cannot connect, because of a client ban.',
+    'note: Rule "mute" drops messages on public/muted.',
+    '',
+  ])
+})
+
+test('sessions show gives the count or the cause of what an offline session has missed', async () => {
+  const persistent = (sessionExpiryInterval: number) =>
+    ({ protocolVersion: 5, clean: false, properties: { sessionExpiryInterval } }) as const
+  for (const [clientId, seconds] of [
+    ['sleeper', 3_600],
+    ['brief', 1],
+  ] as const) {
+    const client = await connect(clientId, persistent(seconds))
+    await client.subscribeAsync(`public/${clientId}`, { qos: 1 })
+    await client.endAsync()
+  }
+  const shows = (clientId: string, text: string) =>
+    until(async () => expect(await flockmq('sessions', 'show', clientId)).toContain(text))
+  await shows('sleeper', 'state       offline')
+  const publisher = await connect('waker', { protocolVersion: 5 })
+  for (let i = 0; i < 3; i++) await publisher.publishAsync('public/sleeper', 'x')
+  await publisher.publishAsync('public/sleeper', 'x', { qos: 1, properties: { messageExpiryInterval: 1 } })
+  const expiredMs = Date.now() + 2_000
+  await shows('sleeper', '3 messages dropped: QoS 0 is not queued for an offline session')
+  await shows('brief', 'The session expired')
+  await until('the message has expired', () => Date.now() > expiredMs)
+  const returned = await connect('sleeper', persistent(3_600))
+  await shows('sleeper', '1 message dropped: the Message Expiry Interval passed')
+  await returned.endAsync()
+  await shows('sleeper', 'state       offline')
+  for (let i = 0; i < 2; i++) await publisher.publishAsync('public/sleeper', 'x', { qos: 1 })
+  await (await connect('sleeper', { ...persistent(3_600), clean: true })).endAsync()
+  await shows('sleeper', '2 messages dropped: the session ended before its queue was delivered')
+  await shows('sleeper', 'A Clean Start discarded the session')
+  await publisher.endAsync()
 })
 
 test('TLS and WebSocket on the plain port are named, and events can be followed', async () => {

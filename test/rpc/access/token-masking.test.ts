@@ -33,7 +33,13 @@ test.each([
 })
 
 test('ordinary text is kept', () => {
-  for (const text of ['fmq_sensor', 'fmqSensor17', 'eye-tracking-camera.hall.1', 'password 12345678', 'eyJ'.repeat(20_000)])
+  for (const text of [
+    'fmq_sensor',
+    'fmqSensor17',
+    'eye-tracking-camera.hall.1',
+    'password 12345678',
+    'eyJ'.repeat(20_000),
+  ])
     expect(maskTokens(text)).toBe(text)
 })
 

@@ -93,7 +93,7 @@ function Absence({ of: { tenant, client }, hasSession }: { of: ClientKey; hasSes
   const isSame =
     last?.type === 'client.disconnected' &&
     Math.abs(new Date(last.time).getTime() - (lastSeen?.timeMs ?? 0)) < SAME_DISCONNECT_MS
-  const detail = isSame ? describeEvent(last.detail) : null
+  const detail = isSame ? describeEvent(last) : null
   return (
     <Notice
       tone={last?.problem ? 'warn' : 'info'}
@@ -108,7 +108,7 @@ function Absence({ of: { tenant, client }, hasSession }: { of: ClientKey; hasSes
       {last && (lastSeen === null || last.type === 'client.refused') && (
         <>
           {last.type === 'client.refused' ? 'Refused' : 'Disconnected'} <Time at={last.time} />:{' '}
-          <Text value={describeEvent(last.detail) ?? UNKNOWN} max={500} />.
+          <Text value={describeEvent(last) ?? UNKNOWN} max={500} />.
         </>
       )}
       {!hasSession && can('GET /events') && <MissingTenant client={client} />}

@@ -188,5 +188,7 @@ function usePresenceSettings(tenant: string): ReturnType<typeof presenceSettings
 }
 
 function reasonOf({ reason }: Presence): string {
-  return reason === undefined ? UNKNOWN : (REASONS[reason] ?? describeEvent({ reason })!)
+  return reason === undefined
+    ? UNKNOWN
+    : (REASONS[reason] ?? describeEvent({ type: 'client.disconnected', detail: { reason } })!)
 }

@@ -40,12 +40,12 @@ const COLUMNS: Column<Row>[] = [
           {type}
         </Badge>
         <div class="events-narrow">
-          <EventDetails detail={detail} />
+          <EventDetails type={type} detail={detail} />
         </div>
       </>
     ),
   },
-  { header: 'Details', wide: true, cell: ({ detail }) => <EventDetails detail={detail} /> },
+  { header: 'Details', wide: true, cell: ({ type, detail }) => <EventDetails type={type} detail={detail} /> },
   { header: 'Node', wide: true, cell: ({ node }) => <Text value={node} /> },
 ]
 

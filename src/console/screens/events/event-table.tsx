@@ -64,8 +64,8 @@ function describeField(name: string, value: unknown): [label: string, text: stri
   return [label, String(value)]
 }
 
-export function EventDetails({ detail }: { detail: Detail }): VNode {
-  const cause = describeEvent(detail)
+export function EventDetails({ type, detail }: { type: string; detail: Detail }): VNode {
+  const cause = describeEvent({ type, detail })
   return (
     <>
       {cause !== null && (
@@ -99,14 +99,14 @@ export function eventColumns(show: { client: boolean; tenant: boolean }): (Colum
           </span>
           <div class="events-narrow">
             {show.client && event.clientId !== '' && client(event)}
-            <EventDetails detail={event.detail} />
+            <EventDetails type={event.type} detail={event.detail} />
           </div>
         </>
       ),
     },
     show.tenant && { header: 'Tenant', wide: true, cell: ({ tenant }) => <Text value={tenant || UNKNOWN} max={64} /> },
     show.client && { header: 'Client', wide: true, cell: client },
-    { header: 'Details', wide: true, cell: ({ detail }) => <EventDetails detail={detail} /> },
+    { header: 'Details', wide: true, cell: ({ type, detail }) => <EventDetails type={type} detail={detail} /> },
     { header: 'Node', wide: true, cell: ({ node }) => <Text value={node} /> },
   ]
 }

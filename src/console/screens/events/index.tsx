@@ -45,6 +45,7 @@ const TYPES: Record<EventType, string> = {
   'publish.failed': 'Publish failed',
   'deliver.refused': 'Delivery rejected',
   'deliver.failed': 'Delivery failed',
+  'message.dropped': 'Messages dropped',
   'will.published': 'Will published',
   'will.failed': 'Will failed',
   'retain.failed': 'Retain failed',

@@ -87,7 +87,7 @@ export function Receivers({ topic }: { topic: string }): VNode {
           )}
           {[...notes.map((note) => `${note}.`), ...rules.map(describeEffect)].map((step) => (
             <Notice key={step} tone="info">
-              <Text value={step} />
+              <Text value={step} max={1000} />
             </Notice>
           ))}
           <Table<Receiver>
@@ -95,7 +95,10 @@ export function Receivers({ topic }: { topic: string }): VNode {
             rows={receivers}
             rowKey={(_, index) => index}
             empty={
-              <Empty title="No receivers">{notes.length + rules.length === 0 && 'No subscription matches this topic. Check its spelling and the tenant.'}</Empty>
+              <Empty title="No receivers">
+                {notes.length + rules.length === 0 &&
+                  'No subscription matches this topic. Check its spelling and the tenant.'}
+              </Empty>
             }
             columns={[
               {
@@ -103,7 +106,15 @@ export function Receivers({ topic }: { topic: string }): VNode {
                 cell: (row) => (
                   <>
                     {nameOf(row, withheld)}
-                    <small>{KINDS[row.kind]}{row.conditional && ', some messages'}{row.topic !== undefined && <>, on <Text mono value={row.topic} /></>}</small>
+                    <small>
+                      {KINDS[row.kind]}
+                      {row.conditional && ', some messages'}
+                      {row.topic !== undefined && (
+                        <>
+                          , on <Text mono value={row.topic} />
+                        </>
+                      )}
+                    </small>
                   </>
                 ),
               },
@@ -181,7 +192,9 @@ function nameOf(receiver: Receiver, withheld: readonly Withheld[]): ComponentChi
   const linkTo = (client: string) => (
     <span key={client}>
       <ClientLink client={client} />{' '}
-      {withheld.some((each) => each.client === client && each.topic === receiver.topic) && <Badge tone="warn">Withheld</Badge>}
+      {withheld.some((each) => each.client === client && each.topic === receiver.topic) && (
+        <Badge tone="warn">Withheld</Badge>
+      )}
     </span>
   )
   switch (receiver.kind) {

@@ -147,12 +147,17 @@ function Answer({ user, action, topic, client }: Question): VNode {
   }
   return (
     <Loaded resource={answer}>
-      {({ allowed, reason, clientId, matches }) => (
+      {({ allowed, reason, clientId, matches, notes = [] }) => (
         <>
           <Notice tone={allowed ? 'ok' : 'bad'} title={allowed ? 'Allowed.' : 'Denied.'}>
             <Text mono value={user} /> as client <Text mono value={clientId} /> may {!allowed && 'not '}
             {action} to <Text mono value={topic} />. <Text value={reason} max={1000} />
           </Notice>
+          {notes.map((note) => (
+            <Notice key={note} tone="warn">
+              <Text value={note} max={1000} />
+            </Notice>
+          ))}
           {matches.length > 0 && (
             <Card
               flush
