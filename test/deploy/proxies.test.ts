@@ -62,7 +62,9 @@ test('a device logs in through a HAProxy that ends TLS', { tags: 'long' }, ({ sk
     await node.runUntilOk('roles', 'set', 'device', 'allow both devices/%u/#', '--tenant', 'acme')
 
     const options = { ...presenting(await issue('O=acme, OU=device, CN=sensor-1', ca)), reconnectPeriod: 0 }
-    const device = await until(() => connectAsync(`mqtts://127.0.0.1:${port}`, { ...options, protocolVersion: 5 }, false))
+    const device = await until(() =>
+      connectAsync(`mqtts://127.0.0.1:${port}`, { ...options, protocolVersion: 5 }, false),
+    )
     await device.publishAsync('devices/sensor-1/state', 'on', { qos: 1 })
     await expect(device.publishAsync('devices/sensor-2/state', 'on', { qos: 1 })).rejects.toMatchObject({ code: 0x87 })
     await device.endAsync()

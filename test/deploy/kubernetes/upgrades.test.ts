@@ -136,7 +136,10 @@ describe.skipIf(skips())('on a real control plane', { timeout: 900_000 }, () => 
       )
       const { data } = await get('secret/flockmq-config')
       await expectRefusal('did you mean log.level?', '--set=config.log.levl=debug')
-      await expectRefusal('must be one of error, warn', '--set=extraEnv[0].name=FLOCKMQ_LOG_LEVEL,extraEnv[0].value=loud')
+      await expectRefusal(
+        'must be one of error, warn',
+        '--set=extraEnv[0].name=FLOCKMQ_LOG_LEVEL,extraEnv[0].value=loud',
+      )
       // The check does not mount the Secret of `tls`.
       await upgrade('--set=config.log.level=debug,tls.secretName=later')
       expect((await get('secret/flockmq-config')).data).toMatchObject(data)
