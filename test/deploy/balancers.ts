@@ -46,6 +46,18 @@ export function composeHaproxy(nodes: readonly NodeProcess[], port: number, apiP
   return config
 }
 
+/** Ends TLS, to send each client id back to its previous node. HAProxy does that even while the node is drained. */
+export function stickyHaproxy(config: string, pem: string): string {
+  const stickiness = `stick-table type string len 64 size 1k
+    tcp-request inspect-delay 5s
+    tcp-request content reject unless { req.payload(0,0),mqtt_is_valid }
+    stick on req.payload(0,0),mqtt_field_value(connect,client_identifier)`
+  return config
+    .replace(/bind \S+/, `$& ssl crt ${pem}`)
+    .replace('balance leastconn', `$&\n${stickiness}`)
+    .replace('send-proxy-v2', '$& ssl')
+}
+
 /** nginx has no health checks, and prefers the node with the fewest connections: the one that is being drained. */
 export function leastConnNginx(nodes: readonly NodeProcess[], port: number): string {
   const servers = nodes.map((node) => `server 127.0.0.1:${node.mqttPort};`).join(' ')

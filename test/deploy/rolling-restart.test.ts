@@ -8,7 +8,7 @@ import { PAHO, Program, skips } from '../clients/programs.ts'
 import { using } from '../support/fleet.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { until } from '../support/wait.ts'
-import { type Balancer, composeHaproxy, lacks, leastConnNginx, runBalancer } from './balancers.ts'
+import { type Balancer, composeHaproxy, lacks, leastConnNginx, runBalancer, stickyHaproxy } from './balancers.ts'
 
 const DEVICES = 45
 const LOGIN = { username: 'device', password: 'secret' }
@@ -32,7 +32,7 @@ client.connect("127.0.0.1", int(sys.argv[1]))
 client.loop_forever()
 `
 
-async function restartBehind(balancer: Balancer, workers: number): Promise<void> {
+async function restartBehind(balancer: Balancer, workers: number, isSticky: boolean): Promise<void> {
   await using(
     async (fleet) => {
       const set = ['mqtt.listeners.tls.proxyProtocol=required']
@@ -46,7 +46,9 @@ async function restartBehind(balancer: Balancer, workers: number): Promise<void>
       for (const node of nodes) await until(() => node.call('GET', `/tenants/default/users/${LOGIN.username}`))
       const [port, apiPort] = (await freePorts(2)) as [number, number]
       const config = balancer === 'nginx' ? leastConnNginx(nodes, port) : composeHaproxy(nodes, port, apiPort)
-      await runBalancer(balancer, directory, config)
+      const pem = join(directory, 'server.pem')
+      writeFileSync(pem, `${ca}\n${readFileSync(join(directory, 'init/tls-key.pem'))}`)
+      await runBalancer(balancer, directory, isSticky ? stickyHaproxy(config, pem) : config)
 
       const refusals: string[] = []
       const open = (clientId: string) => {
@@ -88,7 +90,8 @@ async function restartBehind(balancer: Balancer, workers: number): Promise<void>
           const result = await node.run(...args, '-c', config)
           expect(result, result.stderr).toMatchObject({ code: 0 })
         }
-        await node.ends()
+        await until(() => node.exitReport !== null)
+        expect(await node.kill()).toMatchObject({ code: 0 })
         await node.start()
         await fleet.ready()
       }
@@ -104,12 +107,13 @@ async function restartBehind(balancer: Balancer, workers: number): Promise<void>
   )
 }
 
-for (const [balancer, workers] of [
-  ['haproxy', 1],
-  ['nginx', 2],
+for (const [balancer, workers, isSticky] of [
+  ['haproxy', 1, false],
+  ['haproxy', 1, true],
+  ['nginx', 2, false],
 ] as const) {
   test.skipIf(lacks(balancer) || skips('paho-mqtt', join(PAHO, 'paho'), 'PAHO_DIR'))(
-    `behind ${balancer}, every client returns by itself, is never refused, and loses no message`,
-    () => restartBehind(balancer, workers),
+    `behind ${isSticky ? 'sticky ' : ''}${balancer}, every client returns by itself, is never refused, and loses no message`,
+    () => restartBehind(balancer, workers, isSticky),
   )
 }
