@@ -47,6 +47,7 @@ const SHARED_WITH_CONSOLE = [
   'src/admin/users/secrets-csv.ts',
   'src/model/stray-characters.ts',
   'src/events/describe.ts',
+  'src/model/rule-effects.ts',
 ]
 /** Folders that are imported through their index.ts. Only `services/NAME/` also sees the other files of NAME. */
 const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
@@ -348,6 +349,7 @@ const SLEEPING_LOOPS = [
   'test/suite/await-tools.ts',
   // These generate load.
   'test/chaos/probes.ts',
+  'test/deploy/rolling-restart.test.ts',
   'test/durability/bad-disk.test.ts',
   // These collect what arrives until it stops, and their callers report what is missing.
   'test/admin/import/differential/observe.ts',

@@ -23,7 +23,7 @@ interface Given {
 const WARM_UP_MS = 6_000
 const MEASURE_MS = 5_000
 /** The second measurement begins this long after the fault. */
-const REACTION_MS = 25_000
+const REACTION_MS = 30_000
 const POLL_MS = 500
 const RETURN_MS_MAX = 120_000
 const DELIVERY_MS_MAX = 15_000
@@ -35,7 +35,7 @@ export function slowNodeCommand(program: Command): void {
   const cases = Object.entries(CASES).map(([name, { about }]) => `  ${name.padEnd(16)} ${about}`)
   program
     .command('slow-node')
-    .description('the clients of healthy nodes, before and 25 s after one node becomes slow; requires root')
+    .description('the clients of healthy nodes, before and 30 s after one node becomes slow; requires root')
     .addArgument(new Argument('[case...]', 'names from the list below (default: all)').choices(Object.keys(CASES)))
     .addOption(new Option('--nodes <n>', 'number of nodes').choices(['3', '4', '5', '6']).default('3'))
     .option('--checkout <directory>', 'measure the FlockMQ built in this checkout instead')

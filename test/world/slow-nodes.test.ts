@@ -14,8 +14,8 @@ import { setRule, until } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 const REACTION_MS = 25_000
+const NOTICE_MS = 5_000
 const MEDIAN_MS_MAX = 60
-const SERVER_BUSY = 0x89
 /** Work costs this many times its real CPU time, so that a few messages per second need more than a tenth of a core. */
 const SLOWDOWN = 25
 const PUBLISH_EVERY_MS = 100
@@ -129,7 +129,7 @@ test.each(
   const scene = await Scene.start(nodes)
   const { it, victim, others } = scene
   SLOWNESS[slowness](it, victim)
-  await it.world.run(REACTION_MS)
+  await it.world.run(REACTION_MS + NOTICE_MS)
   expect(scene.slowNodes()).toEqual([`${victim.name} ${cause} withdrawn`])
   expect(await scene.slowRequests()).toEqual([])
   expect(leadsAny(victim)).toBe(false)
@@ -140,7 +140,7 @@ test.each(
   })
   expect(others[0]!.node!.ranges.readiness.tolerance().nodeFailures).toBe(1)
   expect(scene.resident.closed).toBe(true)
-  expect((await it.world.resolve(new ScriptedClient(it, victim).connect('late'))).code).toBe(SERVER_BUSY)
+  expect(victim.node!.mqtt.isListening).toBe(false)
   await scene.expectNoLoss()
 })
 
