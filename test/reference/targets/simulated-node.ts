@@ -2,6 +2,7 @@
 import type { ApiRequest, ApiRoute } from '../../../src/api/routes.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { within } from '../../../src/base/time/clock.ts'
+import { createDeparture } from '../../../src/node/wiring/maintenance.ts'
 import { hasCurrentMetadata } from '../../../src/node/wiring/parts.ts'
 import { nodeRoutes } from '../../../src/node/wiring/routes.ts'
 import type { WorkerCommand } from '../../../src/node/workers/messages.ts'
@@ -26,7 +27,10 @@ export class MainProcess {
     this.#node = node
     this.#pool = new Pool(it, workers)
     this.#api = new Api(node)
-    if (workers.length > 0) Object.assign(node.broker, { workers: this.#pool })
+    if (workers.length > 0) {
+      Object.assign(node.broker, { workers: this.#pool })
+      Object.assign(node.broker, { departure: createDeparture(node.broker) })
+    }
     const { mqtt } = node
     const stop = mqtt.stop.bind(mqtt)
     mqtt.stop = (msMax) => {
