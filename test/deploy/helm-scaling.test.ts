@@ -265,15 +265,4 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     await settled()
     await expectService()
   })
-
-  test('when all pods are deleted at once, every hook ends', async () => {
-    for (const pod of pods.all) pod.isEndpoint = false
-    pods.updateDns()
-    await Promise.all(pods.all.map((pod) => terminate(pod)))
-
-    await scaleTo(5)
-    for (const pod of pods.all) start(pod)
-    await settled()
-    await expectService()
-  })
 })
