@@ -154,8 +154,8 @@ spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
       serviceAccountName: flockmq
-      # Must exceed the preStop hook (one day and 25 s) plus node.stopSecondsMax.
-      terminationGracePeriodSeconds: 86460
+      # Must exceed the preStop hook (one day and 30 s) plus node.stopSecondsMax.
+      terminationGracePeriodSeconds: 86465
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -211,14 +211,14 @@ spec:
             httpGet: { path: /healthz, port: api }
             periodSeconds: 5
             failureThreshold: 60
-            terminationGracePeriodSeconds: 60
+            terminationGracePeriodSeconds: 65
           # Checks only that the process responds. Never use /readyz here: a restart cannot restore a lost quorum.
           livenessProbe:
             httpGet: { path: /healthz, port: api }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-            terminationGracePeriodSeconds: 60
+            terminationGracePeriodSeconds: 65
           readinessProbe:
             httpGet: { path: /readyz, port: api }
             periodSeconds: 2
@@ -237,7 +237,7 @@ spec:
                   - >-
                     domain=$(sed -n 's/^search *\([^ ]*[^ .]\).*/\1/p' /etc/resolv.conf);
                     timeout 86400 flockmq safe-to-stop --wait --while-resolves "flockmq-ready.$domain." -c /etc/flockmq/flockmq.yml;
-                    timeout 25 flockmq drain -c /etc/flockmq/flockmq.yml; true
+                    sleep 5; timeout 25 flockmq drain -c /etc/flockmq/flockmq.yml; true
           resources:
             requests: { cpu: "1", memory: 2Gi }
             # The node refuses new connections above 75 % of this limit.

@@ -213,13 +213,13 @@ describe('kubernetes', () => {
 
   test('the grace period covers the drain and the stop, service links are off, and the probes use the right paths', () => {
     const script =
-      /^domain=\$\(.*\); timeout (\d+) flockmq safe-to-stop --wait --while-resolves "(\S+)\.\$domain\." -c (\S+); timeout (\d+) flockmq drain -c \3; true$/
-    const [, wait, service, file, drain] = script.exec(container.lifecycle.preStop.exec.command[2])!
+      /^domain=\$\(.*\); timeout (\d+) flockmq safe-to-stop --wait --while-resolves "(\S+)\.\$domain\." -c (\S+); sleep (\d+); timeout (\d+) flockmq drain -c \3; true$/
+    const [, wait, service, file, sleep, drain] = script.exec(container.lifecycle.preStop.exec.command[2])!
     expect(file).toBe(container.args[2])
     expect(all.get(`Service/${service}`).spec.clusterIP).toBe('None')
     expect(all.get(`Service/${service}`).spec.publishNotReadyAddresses).toBeUndefined()
     expect(container.livenessProbe.terminationGracePeriodSeconds).toBe(pod.terminationGracePeriodSeconds - Number(wait))
-    const before = Number(wait) + Number(drain)
+    const before = Number(wait) + Number(sleep) + Number(drain)
     expect(pod.terminationGracePeriodSeconds).toBeGreaterThan(before + config.node.stopSecondsMax)
     expect(pod.enableServiceLinks).toBe(false)
     for (const probe of ['startupProbe', 'livenessProbe', 'readinessProbe']) {

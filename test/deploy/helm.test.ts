@@ -426,6 +426,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     [{ ...INDEPENDENT, retainNodes: { replicaCount: 0 } }, 'no other nodes have these roles: retain'],
     [{ zone: { label: "a'b" } }, 'label'],
     [{ replicas: 5 }, 'replicas'],
+    [{ config: { mqtt: { rebalance: { noticeSeconds: '1m' } } } }, 'noticeSeconds must be a whole number'],
     [{ fullnameOverride: '1st' }, 'fullnameOverride'],
     [{ tls: { requireClientCert: true } }, 'tls.requireClientCert needs tls.secretName'],
     [{ auth: { users: 'users: []', existingSecret: 'mine' } }, 'only one of auth.users and auth.existingSecret'],

@@ -144,6 +144,12 @@ describe.skipIf(skips())('on a real control plane', { timeout: 900_000 }, () => 
       await upgrade('--set=config.log.level=debug,tls.secretName=later')
       expect((await get('secret/flockmq-config')).data).toMatchObject(data)
       expect(await names('job')).toEqual([])
+      // It has the variables of the nodes, and leaves a Secret that does not exist yet to them.
+      const reference = 'extraEnv[0].valueFrom.secretKeyRef'
+      await upgrade(
+        `--set=config.node.zone=$\{LATER},extraEnv[0].name=LATER,${reference}.name=later,${reference}.key=zone`,
+      )
+      await upgrade(`--set=config.node.zone=$\{K8S_NODE_NAME}`, '--set-json=extraEnv=[]')
 
       // A rollout does not proceed past a pending pod.
       await kubectl('delete pod -l app.kubernetes.io/name=flockmq')

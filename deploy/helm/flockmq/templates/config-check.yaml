@@ -1,11 +1,20 @@
 {{- /*
 Checks a changed configuration with the new image before an upgrade changes anything, because a pod that is deleted during
 a failed rollout comes back with the new revision. The check mounts none of the user's volumes, which the same upgrade may
-create or another machine may hold, so it accepts files that it cannot read.
+create or another machine may hold, so it accepts files that it cannot read. For the same reason, there is no check while
+a variable of extraEnv refers to something that does not exist yet.
 */}}
 {{- $name := include "flockmq.name" . }}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- if and $live (ne (dig "metadata" "annotations" "flockmq/settings-checksum" "" $live) (include "flockmq.settingsChecksum" .)) }}
+{{- $hasVariables := true }}
+{{- range .Values.extraEnv }}
+{{- range $kind, $source := dict "Secret" (.valueFrom).secretKeyRef "ConfigMap" (.valueFrom).configMapKeyRef }}
+{{- if and $source (not ($source).optional) }}
+{{- if not (hasKey ((lookup "v1" $kind $.Release.Namespace $source.name).data | default dict) $source.key) }}{{ $hasVariables = false }}{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if and $live $hasVariables (ne (dig "metadata" "annotations" "flockmq/settings-checksum" "" $live) (include "flockmq.settingsChecksum" .)) }}
 {{- $check := printf "%s-check" (include "flockmq.toolPrefix" .) }}
 {{- $init := include "flockmq.initSecret" . }}
 {{- $own := dict "app.kubernetes.io/name" "flockmq-check" "app.kubernetes.io/instance" .Release.Name }}
@@ -63,18 +72,11 @@ spec:
               problems=$(flockmq config check --no-files -c /etc/flockmq/flockmq.yml 2>&1) ||
               ! printf '%s\n' "$problems" | grep '^flockmq: ' | grep -v 'cannot read the file'
           env:
-            - name: FLOCKMQ_NODE_NAME
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            - name: FLOCKMQ_CLUSTER_ADVERTISE
-              valueFrom: { fieldRef: { fieldPath: status.podIP } }
             {{- if not $init }}
             - { name: FLOCKMQ_CLUSTER_SECRET, value: only-for-the-check-of-the-configuration }
             - { name: FLOCKMQ_API_TOKEN, value: only-for-the-check-of-the-configuration-too }
             {{- end }}
-            {{- range deepCopy .Values.extraEnv }}
-            {{- with or (.valueFrom).secretKeyRef (.valueFrom).configMapKeyRef }}{{ $_ := set . "optional" true }}{{ end }}
-            - {{ toJson . }}
-            {{- end }}
+            {{- include "flockmq.nodeEnv" (list . (include "flockmq.sets" . | fromJsonArray | first) .Values.extraEnv "") | nindent 12 }}
           resources: {{ (include "flockmq.backup" . | fromJson).resources | toJson }}
           securityContext: {{ include "flockmq.securityContext" . }}
           volumeMounts:

@@ -10,6 +10,8 @@
 {{- range .Values.extraVolumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $needsTmp = false }}{{ end }}{{ end }}
 {{- $stopSeconds := int $config.node.stopSecondsMax }}
 {{- if not $stopSeconds }}{{ fail "config.node.stopSecondsMax must be a number of seconds, without a unit" }}{{ end }}
+{{- $noticeSeconds := (($config.mqtt).rebalance | default dict) | dig "noticeSeconds" 5 | toString }}
+{{- if not (regexMatch "^[0-9]+$" $noticeSeconds) }}{{ fail "mqtt.rebalance.noticeSeconds must be a whole number of seconds, without a unit" }}{{ end }}
 {{- $configItems := list (dict "key" (include "flockmq.configKey" .) "path" "flockmq.yml") | toJson }}
 {{- $zone := include "flockmq.zone" . | fromJson }}
 {{- range $set := include "flockmq.sets" . | fromJsonArray }}
@@ -23,9 +25,8 @@
 {{- $waitSeconds = include "flockmq.quorumWaitSeconds" $ | int }}
 {{- $rivals = include "flockmq.votingPods" $ }}
 {{- end }}
-{{- /* A drain serves for 5 s more, until the services have removed the pod. */}}
-{{- $drainSeconds := add 5 $values.drainSeconds }}
-{{- $shutdownSeconds := add $drainSeconds $stopSeconds 5 }}
+{{- $drainSeconds := add $noticeSeconds $values.drainSeconds }}
+{{- $shutdownSeconds := add 5 $drainSeconds $stopSeconds 5 }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -103,42 +104,7 @@ spec:
           imagePullPolicy: {{ $values.image.pullPolicy }}
           args: [ start, -c, /etc/flockmq/flockmq.yml ]
           env:
-            - name: FLOCKMQ_NODE_NAME
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            - name: FLOCKMQ_CLUSTER_ADVERTISE
-              valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            - name: FLOCKMQ_NODE_DATA
-              value: /var/lib/flockmq/node
-            {{- if $init }}
-            - { name: FLOCKMQ_CONFIG, value: /etc/flockmq/flockmq.yml }
-            {{- else }}
-            - name: FLOCKMQ_CLUSTER_SECRET
-              valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: cluster-secret } }
-            - name: FLOCKMQ_API_TOKEN
-              valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: api-token } }
-            {{- end }}
-            {{- if $zone.enabled }}
-            # Without node.zone, the zone is this label of the pod, or else of its machine, from the API server.
-            - { name: K8S_ZONE_LABEL, value: {{ quote $zone.label }} }
-            - name: K8S_POD_ZONE
-              valueFrom: { fieldRef: { fieldPath: "metadata.labels['{{ $zone.label }}']" } }
-            - name: K8S_NODE_NAME
-              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
-            - { name: K8S_CREDENTIALS, value: /etc/flockmq/kubernetes }
-            {{- end }}
-            {{- if include "flockmq.hidesAddresses" $ }}
-            # Makes the node warn of rules on source networks.
-            - { name: K8S_EXTERNAL_TRAFFIC_POLICY, value: Cluster }
-            {{- end }}
-            {{- with $set.roles }}
-            - { name: FLOCKMQ_NODE_ROLES, value: {{ join "," . | quote }} }
-            {{- if not (has "mqtt" .) }}
-            - { name: FLOCKMQ_NODE_WORKERS, value: "1" }
-            {{- end }}
-            {{- end }}
-            {{- range $values.extraEnv }}
-            - {{ toJson . }}
-            {{- end }}
+            {{- include "flockmq.nodeEnv" (list $ $set $values.extraEnv $secret) | nindent 12 }}
           ports:
             {{- range $portName, $port := include "flockmq.clientPorts" $ | fromYaml }}
             - { name: {{ $portName }}, containerPort: {{ $port }}, protocol: TCP }
@@ -180,7 +146,7 @@ spec:
                     domain=$(sed -n 's/^search *\([^ ]*[^ .]\).*/\1/p' /etc/resolv.conf);
                     timeout {{ . }} flockmq safe-to-stop --wait --while-resolves "{{ $set.readyService }}.$domain." -c /etc/flockmq/flockmq.yml;
                     {{- end }}
-                    timeout {{ $drainSeconds }} flockmq drain -c /etc/flockmq/flockmq.yml; true
+                    sleep 5; timeout {{ $drainSeconds }} flockmq drain -c /etc/flockmq/flockmq.yml; true
           resources: {{ $values.resources | default dict | toJson }}
           securityContext: {{ include "flockmq.securityContext" $ }}
           volumeMounts:
