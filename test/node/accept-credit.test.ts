@@ -146,3 +146,18 @@ test('a worker with slow turns accepts many connections in each', async () => {
   await node.run(20, 100)
   expect((before - node.backlog) / 20 / node.workers.length).toBeGreaterThan(8)
 })
+
+test('the main process accepts until a stalled worker has closed its handle of a port that is to be closed', async () => {
+  const node = new Node()
+  await node.run(3)
+  const stalled = node.workers[0]!
+  stalled.isRunning = stalled.isResponsive = false
+  let isEnded = false
+  void node.credit.end().then(() => (isEnded = true))
+  await node.run(3)
+  for (let i = 0; i < BURST_MIN; i++) node.credit.dispatched()
+  expect([stalled.handles.size, node.isPaused, isEnded]).toEqual([1, false, false])
+  stalled.isRunning = true
+  await node.run(3)
+  expect([stalled.handles.size, isEnded]).toEqual([0, true])
+})

@@ -40,14 +40,15 @@ export type Handoff =
    * The mode of the listeners in a node's main process. They bind the ports, accept connections and apply the
    * connection limits. `dispatch` then chooses the process that serves each connection. `isFull` gets the node's open
    * connections, and returns true if those that are still in this process leave it no file descriptor for another.
-   * `share` is called for each listener whose socket can be shared, and `unshare` before that socket is closed to be opened again.
+   * `share` is called for each listener whose socket can be shared. `unshare` is called before that socket is closed to
+   * be opened again, and resolves when no other process holds it.
    */
   | {
       role: 'accepts'
       dispatch(connection: AcceptedConnection): void
       isFull(open: number): boolean
       share(listener: SharedListener): void
-      unshare(listener: string): void
+      unshare(listener: string): Promise<void>
     }
   /**
    * Used in a worker process. Its listeners bind no port. They receive accepted connections through `adopt`, or accept

@@ -44,7 +44,7 @@ import { ListeningSocket } from './listening-socket.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { Stages } from './stages.ts'
 import { type ListenerType, usesTls } from './types.ts'
-import { clearUnixPath } from './unix-path.ts'
+import { clearUnixPath, saveAccess } from './unix-path.ts'
 
 /** TCP keep-alive idle time. It detects dead peers that have disabled MQTT keep-alive. */
 const TCP_KEEPALIVE_SECONDS = 60
@@ -123,6 +123,8 @@ export class OpenListener implements Listener {
   #errorLoggedAtMs = Number.NEGATIVE_INFINITY
   #closed = false
   #port = 0
+  /** Gives the file of a unix socket the owner and mode that it had before its port was closed. */
+  #restoreAccess: (() => Promise<void>) | undefined
   /** Whether Node.js has the internals to serve bare handles, or null until that is checked. */
   #hasInternals: boolean | null = null
   /** Null in a worker, and if the socket cannot be duplicated. */
@@ -225,10 +227,10 @@ export class OpenListener implements Listener {
   async setListening(isListening: boolean): Promise<void> {
     const { handoff } = this.#context
     if (this.#closed || isListening === (this.#server !== null)) return
-    if (isListening) return await this.#listen()
-    const released = this.#closePort()
-    if (handoff?.role === 'accepts') handoff.unshare(this.name)
-    await released
+    if (isListening) return await this.#listen().then(this.#restoreAccess)
+    if (handoff?.role === 'accepts') await handoff.unshare(this.name)
+    if (this.type === 'unix') this.#restoreAccess = await saveAccess(this.address)
+    await this.#closePort()
   }
 
   async close(): Promise<void> {

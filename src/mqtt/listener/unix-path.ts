@@ -1,4 +1,4 @@
-import { lstat, unlink } from 'node:fs/promises'
+import { chmod, chown, lstat, unlink } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { BrokerError } from '../../base/errors.ts'
 
@@ -20,6 +20,15 @@ export async function clearUnixPath(listener: string, path: string): Promise<voi
   await unlink(path).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ENOENT') throw refuse(`is a stale socket that cannot be removed: ${error.code}`)
   })
+}
+
+/** Returns a function that gives a new socket file at this path the owner and mode of the present one. */
+export async function saveAccess(path: string): Promise<() => Promise<void>> {
+  const file = await lstat(path).catch(() => null)
+  return async () => {
+    // Only root may give a file to another user. The mode is restored even then.
+    if (file?.isSocket()) await Promise.allSettled([chown(path, file.uid, file.gid), chmod(path, file.mode)])
+  }
 }
 
 /**

@@ -56,6 +56,8 @@ export class AcceptCredit {
   /** The connections that were accepted in the current period. */
   #accepted = 0
   #polls = 0
+  /** Set by {@link end}. */
+  #onEnded: (() => void) | null = null
   /** The workers that are known to have a handle of the socket, or to get one with a message in flight. */
   readonly #hasHandle = new WeakSet<CreditHolder>()
 
@@ -68,7 +70,7 @@ export class AcceptCredit {
   dispatched(): void {
     if (++this.#accepted < BURST_MIN || this.#acceptor !== 'main' || !this.listener.socket.canPause) return
     const workers = this.#holders.eligible().length
-    if (workers === 0 || this.listener.capacity() < workers * WINDOW_MIN) return
+    if (workers === 0 || this.#onEnded !== null || this.listener.capacity() < workers * WINDOW_MIN) return
     this.#acceptor = 'workers'
     this.listener.socket.pause()
     this.review()
@@ -83,7 +85,7 @@ export class AcceptCredit {
 
   poll(): void {
     const eligible = this.#holders.eligible()
-    if (this.#acceptor === 'main' && !this.listener.socket.canPause) {
+    if (this.#acceptor === 'main' && this.#onEnded === null && !this.listener.socket.canPause) {
       eligible.find(({ isResponsive }) => isResponsive)?.duplicate(this.listener)
     }
     if (++this.#polls % PERIOD_POLLS === 0) {
@@ -102,12 +104,26 @@ export class AcceptCredit {
     this.review()
   }
 
+  /**
+   * Recalls all credit for good. Resolves when no worker has any, and so none has a handle of the socket. A stalled worker
+   * keeps the port open, so the main process accepts until then.
+   */
+  end(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onEnded = resolve
+      this.recall()
+      this.review()
+    })
+  }
+
   /** Grants or recalls credit after anything has changed. */
   review(): void {
     if (this.#acceptor === 'workers') return this.#grant()
-    if (this.#acceptor === 'main') return
+    if (this.#acceptor === 'main' && this.#onEnded === null) return
+    const holders = this.#holders.all().filter((holder) => holder.creditOf(this.listener) > 0)
+    if (holders.length === 0) this.#onEnded?.()
     // Credit counts towards the limits, so the main process would refuse connections too early while any is left.
-    if (this.#holders.all().some((holder) => holder.isResponsive && holder.creditOf(this.listener) > 0)) return
+    if (this.#acceptor === 'main' || holders.some(({ isResponsive }) => isResponsive)) return
     this.#acceptor = 'main'
     this.listener.socket.resume()
   }

@@ -147,8 +147,8 @@ export class WorkerPool {
   }
 
   /** Makes the workers close their handles of a listener's socket, which would keep its port open. */
-  unshare(listener: string): void {
-    this.#credits.get(listener)?.recall()
+  async unshare(listener: string): Promise<void> {
+    await this.#credits.get(listener)?.end()
     this.#credits.delete(listener)
   }
 

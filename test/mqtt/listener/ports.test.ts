@@ -1,5 +1,6 @@
 /** A drained node closes its ports, and opens them again if the drain is cancelled. */
 import { once } from 'node:events'
+import { chmodSync, statSync } from 'node:fs'
 import { connect, createServer, type NetConnectOpts } from 'node:net'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -36,6 +37,15 @@ test.each([
     await until(() => expect(listener.counters).toMatchObject({ accepted: 2, open: 2 }))
   },
 )
+
+test('a unix socket has the same mode when it is opened again', async () => {
+  const path = join(temporaryDirectory(), 'mqtt.sock')
+  const { listener } = await open({ type: 'unix', path })
+  chmodSync(path, 0o770)
+  await listener.setListening(false)
+  await listener.setListening(true)
+  expect(statSync(path).mode & 0o777).toBe(0o770)
+})
 
 test('a port that another program has taken meanwhile is reported, and opened when it is free', async () => {
   const logger = recordingLogger()
