@@ -22,7 +22,10 @@ export interface GeneratedSecret {
 }
 
 export function generateSecret(): GeneratedSecret {
-  const password = SECRET_PREFIX + randomText(RANDOM_CHARS)
+  let random = ''
+  // `maskTokens` recognizes only a secret with letters of both cases.
+  while (!/[a-z]/.test(random) || !/[A-Z]/.test(random)) random = randomText(RANDOM_CHARS)
+  const password = SECRET_PREFIX + random
   const salt = SALT_MARKER + randomText(SALT_RANDOM_CHARS)
   return { password, passwordHash: hashOf(password, salt) }
 }

@@ -6,7 +6,7 @@ import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { LoginDiagnosis } from '../../plugin/contract.ts'
 import type { AuthRequest, AuthResult, Identity, TenantSettings } from '../../plugin/index.ts'
 import { LoginWait } from '../../plugin/login-wait.ts'
-import { withoutToken } from '../../rpc/access/token-masking.ts'
+import { hasToken, withoutToken } from '../../rpc/access/token-masking.ts'
 import { withUserLimits } from '../../tenant/index.ts'
 import { BUSY, type Ticket } from '../admission/index.ts'
 import { hasControlCharacters, REASON } from '../codec/index.ts'
@@ -157,8 +157,7 @@ export class ConnectionLogin {
   #claimOf(socket: ConnectionInfo, { username, password }: Credentials, given: string | null): Claim {
     const { auth, assignClientId } = this.#services
     // The id omits even an invalid tenant: a webhook may accept such a name, and its device must keep its id.
-    const user =
-      username !== null && withoutToken(username) === username && userNameReader(auth.tenantFromUser)(username).user
+    const user = username !== null && !hasToken(username) && userNameReader(auth.tenantFromUser)(username).user
     const name =
       socket.certificateClientId ??
       given ??

@@ -3,7 +3,7 @@
  * cannot be changed and may never retry, so they are repaired instead of refused. No error quotes the query.
  */
 import { isUtf8 } from 'node:buffer'
-import { maskTokens } from '../../rpc/access/token-masking.ts'
+import { hasToken } from '../../rpc/access/token-masking.ts'
 import { RequestRefused } from './responses.ts'
 
 const USER_PROPERTIES_MAX = 256
@@ -76,7 +76,7 @@ export function percentDecoded(text: string): Buffer {
 
 /** Checks `NAME=VALUE`. The value may itself be a URL or a query. */
 function hasCredentials(pair: string): boolean {
-  if (maskTokens(pair) !== pair || /:\/\/[^/@]*@/.test(pair)) return true
+  if (hasToken(pair) || /:\/\/[^/@]*@/.test(pair)) return true
   const names = pair.split(/[?&;]/).flatMap((part) => (part.includes('=') ? part.split('=', 1) : []))
   return names.some(isCredentialName)
 }

@@ -7,7 +7,7 @@ import { systemClock } from '../../../src/base/time/clock.ts'
 import { EventBus } from '../../../src/events/index.ts'
 import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
 import { ANONYMOUS } from '../../../src/rpc/access/api-access.ts'
-import { maskSecrets, maskTokens } from '../../../src/rpc/access/token-masking.ts'
+import { hasToken, maskSecrets, maskTokens } from '../../../src/rpc/access/token-masking.ts'
 
 const STORED = `fmq_${'Ab-_'.repeat(13)}`
 const jwt = (header: string) => `${Buffer.from(header).toString('base64url')}.eyJzdWIiOiJ4In0.c2lnbmF0dXJl`
@@ -32,10 +32,16 @@ test.each([
   expect(maskTokens(text.replace('%', generateSecret().password))).toBe(masked)
 })
 
+test('a name with the form of a generated secret may be passed on, unlike a token', () => {
+  expect(['fmqSensorNorthBuildingFloor12', `a=${STORED}`].map(hasToken)).toEqual([false, true])
+})
+
 test('ordinary text is kept', () => {
   for (const text of [
     'fmq_sensor',
     'fmqSensor17',
+    'fmq0f8fad5bd9cb469fa16570867728950e',
+    'fmq0F8FAD5BD9CB469FA16570867728950E',
     'eye-tracking-camera.hall.1',
     'password 12345678',
     'eyJ'.repeat(20_000),
