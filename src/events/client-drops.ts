@@ -15,7 +15,10 @@ export interface ClientDrop {
 
 type Reasons = { [Reason in DropReason]?: ClientDrop }
 
-/** Counts, in memory, the messages that this process has dropped for each client and reason. Hot path while messages are dropped. */
+/**
+ * Counts, in memory, the messages that this process has dropped for each client and reason. A count is a lower bound,
+ * because it begins again after a restart or an overflow. Hot path while messages are dropped.
+ */
 export class ClientDrops {
   readonly #tenants = new Map<string, Map<string, Reasons>>()
   #size = 0

@@ -27,7 +27,7 @@ export function describeEvent({
 }): string | null {
   const { reason, message, count } = detail
   if (type === 'message.dropped')
-    return `${count} ${count === 1 ? 'message' : 'messages'} dropped: ${DROPS[String(reason)] ?? reason}`
+    return `At least ${count} ${count === 1 ? 'message' : 'messages'} dropped: ${DROPS[String(reason)] ?? reason}`
   if (type === 'session.stopped' && String(reason) in SESSION_ENDS)
     return `${SESSION_ENDS[String(reason)]}, with its queue and subscriptions`
   if (reason === undefined) return message === undefined ? null : String(message)

@@ -25,8 +25,9 @@ const BYTES_MAX = 8 * 1024 * 1024
  */
 const CLIENT_EVENTS_MAX = 50
 /**
- * The most client-requested disconnects, and the most ends of sessions, that are recorded per tenant and second. Recording all of them would make short
- * connections slower (benchmark: `connect`), and would push other events out of the history within seconds.
+ * The most client-requested disconnects, and the most unwatched ends of sessions, that are recorded per tenant and
+ * second. Recording all of them would make short connections slower (benchmark: `connect`), and would push other events
+ * out of the history within seconds.
  */
 const REQUESTED_DISCONNECTS_MAX = 100
 /** Maximum bytes of events in one response. Further events are left for the next page. */
@@ -106,7 +107,9 @@ export class RecentEvents {
    * @param before returns only events with a lower sequence number
    */
   read(query: Omit<ListRecentEventsRequest, 'before'>, before: number): { events: RecentEvent[]; more: boolean } {
-    if (!query.problemsOnly && (query.type === null || ROUTINE.some((type) => type === query.type))) this.#watch()
+    const isRoutine =
+      query.type === 'session.stopped' ? query.clientId === null : ROUTINE.some((type) => type === query.type)
+    if (!query.problemsOnly && (query.type === null || isRoutine)) this.#watch()
     const matches = matcherOf(query)
     const events: RecentEvent[] = []
     let bytes = 0
@@ -149,9 +152,9 @@ export class RecentEvents {
 
   #recordNotable(event: BrokerEvent): void {
     if (event.type === 'session.stopped') {
+      if (this.#clock.monotonic() < this.#watchedUntilMs) return this.#record(event)
       // `client.disconnected` already shows the end of a clean session. Without a subscription, no message is missed.
-      if (event.detail.reason === 'disconnected') return
-      if (!event.detail.subscriptions && this.#clock.monotonic() > this.#watchedUntilMs) return
+      if (!event.detail.subscriptions) return
     }
     if (event.type === 'session.stopped' || (event.type === 'client.disconnected' && !isProblem(event))) {
       const key = event.type === 'session.stopped' ? `\0${event.tenant}` : event.tenant

@@ -187,7 +187,7 @@ test('sessions show gives the count or the cause of what an offline session has 
   for (let i = 0; i < 3; i++) await publisher.publishAsync('public/sleeper', 'x')
   await publisher.publishAsync('public/sleeper', 'x', { qos: 1, properties: { messageExpiryInterval: 1 } })
   const expiredMs = Date.now() + 2_000
-  await shows('sleeper', '3 messages dropped: QoS 0 is not queued for an offline session')
+  await shows('sleeper', 'At least 3 messages dropped: QoS 0 is not queued for an offline session')
   await shows('brief', 'The session expired')
   await until('the message has expired', () => Date.now() > expiredMs)
   const returned = await connect('sleeper', persistent(3_600))

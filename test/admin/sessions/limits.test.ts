@@ -50,6 +50,15 @@ describe('recent events', () => {
     expect(read('acme', 'later').events).toHaveLength(1)
   })
 
+  test('keep 100 ends of sessions per tenant and second, and all while they are watched', () => {
+    const { bus, read } = setUp()
+    for (const kept of [100, 400]) {
+      for (let i = 0; i < 300; i++)
+        bus.report('session.stopped', acme, `d${i}`, 0, { reason: 'expired', subscriptions: 1 })
+      expect(read('acme').events).toHaveLength(kept)
+    }
+  })
+
   test('of one tenant or client survive a flood from another', () => {
     const { bus, read, end } = setUp()
     end('acme', 'quiet')
