@@ -8,7 +8,7 @@ import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { unlessClosed } from './unless-closed.ts'
 
-const LOGIN = { username: 'alice', password: 'secret', protocolVersion: 5, reconnectPeriod: 0 } as const
+export const LOGIN = { username: 'alice', password: 'secret', protocolVersion: 5, reconnectPeriod: 0 } as const
 const DEVICE = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 86_400 } }
 
 /** Returns the code blocks under a heading. */

@@ -277,6 +277,7 @@ export const LONG: readonly string[] = [
   'deploy/alerts',
   'deploy/arm64',
   'deploy/guest/docker',
+  'deploy/guest/kubernetes',
   'deploy/guest/systemd',
   'deploy/haproxy',
   'deploy/helm',

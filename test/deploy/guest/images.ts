@@ -8,7 +8,10 @@ const PATH = '--env=PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin
 /** The user, the command and the stop signal of the official HAProxy image. */
 const HAPROXY = ['--user=99:99', '--cmd=haproxy -W -db -f /usr/local/etc/haproxy/haproxy.cfg', '--stop-signal=SIGUSR1']
 
-/** Writes `flockmq.tar` and `haproxy.tar` for `docker load`. The images have the names that the Compose file uses. */
+/**
+ * Writes `flockmq.tar` and `haproxy.tar` for `docker load`, with the image names that the Compose file uses.
+ * It also writes `pause.tar`, whose container holds the namespaces of a Kubernetes pod.
+ */
 export async function buildImages(directory: string): Promise<void> {
   const scratch = mkdtempSync(join(tmpdir(), 'flockmq-images-'))
   const storage = [`--root=${scratch}/root`, `--runroot=${scratch}/run`, '--storage-driver=vfs']
@@ -25,6 +28,7 @@ export async function buildImages(directory: string): Promise<void> {
   try {
     const [haproxy] = /haproxy:\d\S*/.exec(readFileSync('deploy/docker/compose.yml', 'utf8'))!
     await importRoot(installed('haproxy.tar'), archive('haproxy.tar', haproxy), ...HAPROXY)
+    await importRoot(installed('pause.tar'), archive('pause.tar', 'pause:latest'), '--cmd=busybox sleep inf')
     await importRoot(installed('node.tar'), 'localhost/node')
     await buildah(
       'build',

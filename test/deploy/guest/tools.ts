@@ -7,7 +7,7 @@ import { promisify } from 'node:util'
 export const GUEST_MS_MAX = 3_600_000
 
 /** Returns the path of a file that the script `install` made. */
-export function installed(name: 'disk' | 'kernel' | 'initrd' | 'node.tar' | 'haproxy.tar'): string {
+export function installed(name: 'disk' | 'kernel' | 'initrd' | 'node.tar' | 'haproxy.tar' | 'pause.tar'): string {
   return resolve(process.env.GUEST_DIR ?? '', name)
 }
 
