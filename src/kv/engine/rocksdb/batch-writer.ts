@@ -19,6 +19,7 @@ import type { BatchWriter } from '../disk/storage-worker.ts'
 import { FAMILIES } from '../engine.ts'
 import { corruptionOf } from './corruption.ts'
 import { withIterator } from './database.ts'
+import { GroupPuts } from './group-puts.ts'
 import { PENDING_KEY, STATE_VERSION } from './layout.ts'
 
 /**
@@ -71,6 +72,7 @@ export class RocksBatchWriter implements BatchWriter {
    */
   writeGroup(group: Uint8Array, first: number, sync: boolean): void {
     const view = viewOf(group)
+    const puts = new GroupPuts(group)
     let number = first
     let unwritten = 0
     for (let at = 0; at < group.length; number++) {
@@ -79,7 +81,7 @@ export class RocksBatchWriter implements BatchWriter {
       if (ranges === null) {
         this.#writePending(group.subarray(at, end), number, sync)
         unwritten = end
-      } else this.#append(group, at, end, { ranges, unwritten })
+      } else this.#append(group, at, end, { ranges, puts })
       at = end
     }
     if (unwritten < group.length) this.#write(number - 1, sync)
@@ -140,13 +142,13 @@ export class RocksBatchWriter implements BatchWriter {
 
   /**
    * Copies the writes serialized in `group[from, to)` into the native RocksDB write batch. `group` holds all writes
-   * that are committed together. Those from offset `unwritten` onwards are not in the database yet.
+   * that are committed together.
    */
   #append(
     group: Uint8Array,
     from: number,
     to: number,
-    { ranges, unwritten }: { ranges: Uint8Array[][]; unwritten: number },
+    { ranges, puts }: { ranges: Uint8Array[][]; puts: GroupPuts },
   ): void {
     const view = viewOf(group)
     let range = 0
@@ -157,9 +159,7 @@ export class RocksBatchWriter implements BatchWriter {
       else if (type === DELETE) binding.batch_del(this.#batch, key, column)
       else {
         for (const covered of ranges[range++]!) binding.batch_del(this.#batch, covered, column)
-        for (const put of earlierPuts(group, unwritten, at, { family, key, value })) {
-          binding.batch_del(this.#batch, put, column)
-        }
+        for (const put of puts.before({ type, family, key, value })) binding.batch_del(this.#batch, put, column)
       }
       at += WRITE_HEADER_BYTES + key.length + value.length
     }
@@ -216,26 +216,3 @@ export class RocksBatchWriter implements BatchWriter {
 }
 
 const NO_RANGES: Uint8Array[][] = []
-
-/**
- * Yields the keys that a deleteRange must remove although they are not stored yet, because they were put earlier in the
- * same group commit.
- * @param from the offset of the first batch to search
- * @param to the offset of the deleteRange
- */
-function* earlierPuts(
-  group: Uint8Array,
-  from: number,
-  to: number,
-  range: Pick<Write, 'family' | 'key' | 'value'>,
-): Generator<Uint8Array> {
-  const view = viewOf(group)
-  for (let at = from; at < to; ) {
-    const end = Math.min(to, at + view.getUint32(at, true))
-    for (const { type, family, key } of writesOf(group, at + BATCH_HEADER_BYTES, end)) {
-      if (type !== PUT || family !== range.family) continue
-      if (Buffer.compare(key, range.key) >= 0 && Buffer.compare(key, range.value) < 0) yield key
-    }
-    at = end
-  }
-}
