@@ -206,8 +206,8 @@ export class MqttServer implements MetricSource {
   }
 
   /** Closes the ports of the MQTT listeners, or opens them again. HTTP listeners stay open, because they can respond with 503. */
-  setListening(isListening: boolean): void {
-    this.#ports?.set(isListening)
+  async setListening(isListening: boolean): Promise<void> {
+    await this.#ports?.set(isListening)
   }
 
   get isListening(): boolean {

@@ -4,7 +4,7 @@ import type { DrainOrder, RedirectControl } from '../../mqtt/index.ts'
 export interface DepartureOptions {
   redirector: Pick<RedirectControl, 'progress' | 'drain' | 'reopen'>
   /** Opens or closes the ports of the MQTT listeners. */
-  listen(isListening: boolean): void
+  listen(isListening: boolean): Promise<unknown>
   /** How long the node serves as before, so that load balancers notice that it is not ready. */
   noticeMs: number
   clock: Pick<Clock, 'after'>
@@ -47,10 +47,11 @@ export class Departure {
     if (!this.isInNotice) this.#leave()
   }
 
-  reopen(): void {
+  /** Resolves when the ports are open again. */
+  async reopen(): Promise<void> {
     this.stop()
     this.#options.redirector.reopen()
-    this.#options.listen(true)
+    await this.#options.listen(true)
   }
 
   /** Takes no further step. */
@@ -62,7 +63,7 @@ export class Departure {
   #leave(): void {
     const order = this.#order!
     this.#cancelNotice = null
-    this.#options.listen(order.to.length > 0)
+    void this.#options.listen(order.to.length > 0)
     this.#options.redirector.drain(order)
   }
 }

@@ -100,15 +100,16 @@ export class Drain {
     return { node: names.of(id), id, ...(await nodes.updateDrain(id, action)) }
   }
 
-  /** Starts, cancels or reads the drain of this node. */
-  updateLocal(order: DrainAction): DrainStatus {
+  /** Starts, cancels or reads the drain of this node. A cancellation resolves when clients can connect again. */
+  async updateLocal(order: DrainAction): Promise<DrainStatus> {
     const { balanceController, departure, connections, isEvicting, quorumAtRisk, announce, log } = this.#options
     if (order === null && balanceController.draining) {
       balanceController.endDrain()
       if (isEvicting?.()) log.info({}, 'Drain cancelled: still refusing clients, because this node is slow')
       else {
-        departure?.reopen()
+        const reopened = departure?.reopen()
         announce(false)
+        await reopened
         log.info({}, 'Drain cancelled: accepting clients again')
       }
     } else if (order !== undefined && order !== null) {

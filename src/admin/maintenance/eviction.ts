@@ -46,7 +46,7 @@ export class Eviction implements ClientEviction {
   end(): void {
     const { departure, announce, isDraining } = this.#options
     if (isDraining()) return
-    departure.reopen()
+    void departure.reopen()
     announce(false)
   }
 }

@@ -133,7 +133,7 @@ export class NodeServer implements proto.NodeRpc {
   }
 
   async updateLocalDrain(request: proto.UpdateLocalDrainRequest): Promise<proto.DrainProgress> {
-    return drainStatusToProto(this.#parts.drain.updateLocal(drainActionFromProto(request)))
+    return drainStatusToProto(await this.#parts.drain.updateLocal(drainActionFromProto(request)))
   }
 
   async updateLocalLogLevel({ level }: proto.UpdateLocalLogLevelRequest): Promise<proto.LocalLogLevel> {

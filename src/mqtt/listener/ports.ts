@@ -14,6 +14,7 @@ export class ListenerPorts {
   readonly #listeners: readonly Pick<Listener, 'setListening'>[]
   readonly #clock: Pick<Clock, 'after'>
   readonly #logger: Logger
+  readonly #waiting: (() => void)[] = []
   #isChanging = false
 
   constructor(listeners: readonly Pick<Listener, 'setListening'>[], clock: Pick<Clock, 'after'>, logger: Logger) {
@@ -22,10 +23,12 @@ export class ListenerPorts {
     this.#logger = logger
   }
 
-  set(isWanted: boolean): void {
+  /** Resolves when the ports are as wanted, or an attempt to open one has failed. */
+  async set(isWanted: boolean): Promise<void> {
     if (isWanted === this.isWanted) return
     this.isWanted = isWanted
     if (!this.#isChanging) void this.#change()
+    await new Promise<void>((resolve) => this.#waiting.push(resolve))
   }
 
   async #change(): Promise<void> {
@@ -39,6 +42,7 @@ export class ListenerPorts {
       if (problem !== null && problem !== this.problem)
         this.#logger.error({ reason: problem }, 'Cannot open an MQTT port again: retrying')
       this.problem = problem
+      if (applied === this.isWanted) for (const resolve of this.#waiting.splice(0)) resolve()
       if (problem !== null) await sleep(this.#clock, RETRY_MS)
     } while (applied !== this.isWanted || this.problem !== null)
     this.#isChanging = false

@@ -4,8 +4,12 @@ import { Eviction } from '../../admin/maintenance/eviction.ts'
 import { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import { StopPermission } from '../../admin/maintenance/stop-permission.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
+import { within } from '../../base/time/clock.ts'
 import { eventLevel } from '../../telemetry/logging.ts'
 import { connectionsOf, type NodeParts, redirectorOf } from './parts.ts'
+
+/** The longest wait for the MQTT ports to open or close, which a stalled worker can delay. */
+const PORTS_MS_MAX = 1_000
 
 /** Returns null if this node has no mqtt role. */
 export function createDeparture(parts: NodeParts): Departure | null {
@@ -13,7 +17,8 @@ export function createDeparture(parts: NodeParts): Departure | null {
   const redirector = redirectorOf(parts)
   if (mqtt === null || redirector === null) return null
   const noticeMs = config.mqtt.rebalance.noticeSeconds * 1_000
-  return new Departure({ redirector, listen: (isListening) => mqtt.setListening(isListening), noticeMs, clock })
+  const listen = (isListening: boolean) => within(clock, PORTS_MS_MAX, mqtt.setListening(isListening))
+  return new Departure({ redirector, listen, noticeMs, clock })
 }
 
 /** Wires draining and log level changes for this node. */

@@ -34,7 +34,7 @@ test('a node serves as before during the notice, then closes its ports, and then
   expect([calls, [...timers.values()], departure.isInNotice]).toEqual([[], [5_000], true])
   endNotice()
   expect([calls, departure.isInNotice]).toEqual([['close ports', ORDER], false])
-  departure.reopen()
+  void departure.reopen()
   expect(calls.slice(2)).toEqual(['reopen', 'open ports'])
 })
 
@@ -59,7 +59,7 @@ test('a further order replaces the first, and does not repeat the notice', () =>
 test('a drain that is cancelled during its notice disconnects no client, and the next one gives notice again', () => {
   const { departure, calls, endNotice } = setUp()
   departure.drain(ORDER)
-  departure.reopen()
+  void departure.reopen()
   endNotice()
   departure.drain(ORDER)
   expect([calls, departure.isInNotice]).toEqual([['reopen', 'open ports'], true])

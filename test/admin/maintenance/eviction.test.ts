@@ -43,12 +43,12 @@ test('a node that is still in its notice has clients, although it has not begun 
   expect(setUp(10).eviction.hasClients).toBe(true)
 })
 
-test("an eviction and an operator's drain do not end each other", () => {
+test("an eviction and an operator's drain do not end each other", async () => {
   const { calls, eviction, drain } = setUp(10)
   eviction.begin()
-  drain.updateLocal({ perSecond: null, to: [] })
+  await drain.updateLocal({ perSecond: null, to: [] })
   calls.length = 0
   eviction.end()
-  expect(drain.updateLocal(null).draining).toBe(false)
+  expect((await drain.updateLocal(null)).draining).toBe(false)
   expect(calls).toEqual([])
 })

@@ -47,15 +47,24 @@ test('a unix socket has the same mode when it is opened again', async () => {
   expect(statSync(path).mode & 0o777).toBe(0o770)
 })
 
+test('a port is open when its opening resolves, also if it was still being closed', async () => {
+  const { listener, context } = await open()
+  const ports = new ListenerPorts([listener], context.clock, recordingLogger())
+  void ports.set(false)
+  await ports.set(true)
+  await dial({ host: '127.0.0.1', port: listener.port })
+  await until(() => listener.counters.accepted === 1)
+})
+
 test('a port that another program has taken meanwhile is reported, and opened when it is free', async () => {
   const logger = recordingLogger()
   const { listener, context } = await open()
   const to = { host: '127.0.0.1', port: listener.port }
   const ports = new ListenerPorts([listener], context.clock, logger)
-  ports.set(false)
+  await ports.set(false)
   const other = createServer().listen(to)
   await once(other, 'listening')
-  ports.set(true)
+  await ports.set(true)
   await until(() => expect(ports.problem).toContain(`127.0.0.1:${to.port} is in use`))
   other.close()
   await until(() => ports.problem === null)
