@@ -5,7 +5,7 @@ import { until } from './support/wait.ts'
 
 const MAIN = resolve('build/main.js')
 const TYPES = resolve('build/types/plugin/contract.d.ts')
-const FLEET = resolve('build/dev/bench/kv/process.js')
+const FLEET = resolve('build/dev/bench/cluster/ranges/process.js')
 const MODULES = resolve('build/dev/src')
 const LOCK = resolve('node_modules/.flockmq-build')
 const LOCK_MS_MAX = 60_000
@@ -26,7 +26,7 @@ export async function builtTypes(): Promise<void> {
   await built(TYPES, [...compiler('tsconfig.json'), '--declaration', '--emitDeclarationOnly'], ['src'])
 }
 
-/** Builds and returns the path of the `bench/kv` store process. */
+/** Builds and returns the path of the `bench/cluster/ranges` store process. */
 export function builtFleet(): Promise<string> {
   return built(FLEET, compiler('bench/tsconfig.json'), ['src', 'bench'])
 }

@@ -284,6 +284,14 @@ function checkDirection(path: string, target: string): string[] {
  * cycle that a depth-first search meets, so the result is empty only if there is none.
  */
 export function checkCycles(sources: ReadonlyMap<string, string>): string[] {
+  return cyclesOf(new Map([...sources].map(([path, text]) => [path, relativeImports(path, text)])))
+}
+
+function relativeImports(path: string, text: string): string[] {
+  return importsOf(text).flatMap((specifier) => (specifier.startsWith('.') ? resolvePath(path, specifier) : []))
+}
+
+function cyclesOf(imports: ReadonlyMap<string, readonly string[]>): string[] {
   const problems: string[] = []
   const visited = new Set<string>()
   const visit = (path: string, importers: readonly string[]): void => {
@@ -292,12 +300,27 @@ export function checkCycles(sources: ReadonlyMap<string, string>): string[] {
     }
     if (visited.has(path)) return
     visited.add(path)
-    for (const specifier of new Set(importsOf(sources.get(path) ?? ''))) {
-      if (specifier.startsWith('.')) visit(resolvePath(path, specifier), [...importers, path])
+    for (const target of new Set(imports.get(path))) visit(target, [...importers, path])
+  }
+  for (const path of imports.keys()) visit(path, [])
+  return problems
+}
+
+/**
+ * Finds the cycles between files and folders that have the same parent. A folder imports whatever its files import, so
+ * two folders can form a cycle although their files form none.
+ */
+export function checkFolderCycles(sources: ReadonlyMap<string, string>): string[] {
+  const siblings = new Map<string, string[]>()
+  for (const [path, text] of sources) {
+    for (const target of relativeImports(path, text)) {
+      const [from, to] = [path.split('/'), target.split('/')]
+      const depth = from.findIndex((part, at) => part !== to[at]) + 1
+      const importer = from.slice(0, depth).join('/')
+      siblings.set(importer, [...(siblings.get(importer) ?? []), to.slice(0, depth).join('/')])
     }
   }
-  for (const path of sources.keys()) visit(path, [])
-  return problems
+  return cyclesOf(siblings)
 }
 
 /** Pure folders take time, randomness and I/O as inputs. */

@@ -5,6 +5,7 @@ import { TABLE } from './telemetry/table.ts'
 import {
   checkCycles,
   checkEnvironment,
+  checkFolderCycles,
   checkImports,
   checkPurity,
   checkSource,
@@ -43,6 +44,12 @@ describe('the source tree', () => {
   test('src has no import cycle', () => {
     const code = sources.filter((path) => /\.tsx?$/.test(path))
     expect(checkCycles(new Map(code.map((path) => [path, readFileSync(path, 'utf8')])))).toEqual([])
+  })
+
+  test('bench has no import cycle, between files or between folders', () => {
+    const code = filesOf('bench').filter((path) => path.endsWith('.ts'))
+    expect(code.length).toBeGreaterThan(10)
+    expect(checkFolderCycles(new Map(code.map((path) => [path, readFileSync(path, 'utf8')])))).toEqual([])
   })
 
   test("the feeds' machines reach no clock, scheduler or range client", () => {
@@ -230,6 +237,20 @@ describe('planted import cycles are caught', () => {
     expect(checkCycles(tree(line))).toEqual([
       'import cycle: src/kv/a.ts -> src/kv/store/b.ts -> src/kv/c.ts -> src/kv/a.ts',
     ])
+  })
+
+  test('a cycle between two folders, or between two files of one', () => {
+    const folders = new Map([
+      ['bench/a/x.ts', "import { y } from '../b/deep/y.ts'"],
+      ['bench/b/z.ts', "import type { W } from '../a/w.ts'"],
+    ])
+    expect(checkCycles(folders)).toEqual([])
+    expect(checkFolderCycles(folders)).toEqual(['import cycle: bench/a -> bench/b -> bench/a'])
+    const files = new Map([
+      ['bench/a/x.ts', "import { y } from './y.ts'"],
+      ['bench/a/y.ts', "import { x } from './x.ts'"],
+    ])
+    expect(checkFolderCycles(files)).toEqual(['import cycle: bench/a/x.ts -> bench/a/y.ts -> bench/a/x.ts'])
   })
 
   test('two paths to one file, and an import in a comment, are not cycles', () => {

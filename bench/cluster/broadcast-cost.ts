@@ -3,11 +3,11 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { type Command, Option } from 'commander'
 import { disconnectPacket, PUBACK } from '../../src/loadgen/codec.ts'
 import { Link } from '../../src/loadgen/link.ts'
-import { integerFrom } from '../arguments.ts'
-import type { LocalCluster } from './local-cluster.ts'
-import { PipeliningClient } from './pipelining-client.ts'
+import { integerFrom } from '../harness/arguments.ts'
+import type { LocalCluster } from '../harness/brokers/local-cluster.ts'
+import { PipeliningClient } from '../harness/clients/pipelining-client.ts'
+import { until } from '../harness/until.ts'
 import { type Cost, compareSides, type SidesOptions, sidesOptions } from './two-sides.ts'
-import { until } from './until.ts'
 
 const SESSIONS = [4_900, 5_100] as const
 const STATES = ['online', 'offline'] as const

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { completeSpec, type Qos, type ScenarioName, type Spec } from '../../src/loadgen/spec.ts'
-import { describeSpec, formatNumber, progressLine, resultText } from '../report.ts'
+import { describeSpec, formatNumber, progressLine, resultText } from '../harness/report.ts'
 import { type ScaleOptions, scale, scaleText } from './scale.ts'
 import { load, start, subscriptions } from './workloads.ts'
 

@@ -2,9 +2,9 @@
 import type { Command } from 'commander'
 import { disconnectPacket } from '../../src/loadgen/codec.ts'
 import { setOnLost } from '../../src/loadgen/link.ts'
-import { type Address, Cloud } from '../consumers/sites.ts'
-import { formatNumber, table } from '../report.ts'
-import { TimedClient } from './timed-client.ts'
+import { TimedClient } from '../harness/clients/timed-client.ts'
+import { formatNumber, table } from '../harness/report.ts'
+import { type Address, Cloud } from './consumers/sites.ts'
 
 interface Given {
   apart: string[]

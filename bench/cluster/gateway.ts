@@ -2,8 +2,8 @@
 import type { Command } from 'commander'
 import { disconnectPacket, encodePublish, encodeSubscribe, SUBACK } from '../../src/loadgen/codec.ts'
 import { Link } from '../../src/loadgen/link.ts'
-import { integerFrom } from '../arguments.ts'
-import type { LocalCluster } from './local-cluster.ts'
+import { integerFrom } from '../harness/arguments.ts'
+import type { LocalCluster } from '../harness/brokers/local-cluster.ts'
 import { type Cost, compareSides, type SidesOptions, sidesOptions } from './two-sides.ts'
 
 interface Given extends SidesOptions {

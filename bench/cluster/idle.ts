@@ -2,10 +2,10 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Command, Option } from 'commander'
 import { STREAMS_PER_TENANT_MAX } from '../../src/stream/definition.ts'
-import { type Api, request } from '../connectors/api.ts'
-import { formatNumber, table } from '../report.ts'
-import { LocalCluster } from './local-cluster.ts'
-import { until } from './until.ts'
+import { type Api, request } from '../harness/api.ts'
+import { LocalCluster } from '../harness/brokers/local-cluster.ts'
+import { formatNumber, table } from '../harness/report.ts'
+import { until } from '../harness/until.ts'
 
 interface Given {
   nodes: string[]

@@ -1,11 +1,11 @@
 /** `retain-quota`: pipelined updates of retained topics on three nodes, near `retainTopicsMax` and far from it. */
 import type { Command } from 'commander'
 import { disconnectPacket } from '../../src/loadgen/codec.ts'
-import { integerFrom } from '../arguments.ts'
-import type { LocalCluster } from './local-cluster.ts'
-import { PipeliningClient } from './pipelining-client.ts'
+import { integerFrom } from '../harness/arguments.ts'
+import type { LocalCluster } from '../harness/brokers/local-cluster.ts'
+import { PipeliningClient } from '../harness/clients/pipelining-client.ts'
+import { until } from '../harness/until.ts'
 import { type Cost, compareSides, type SidesOptions, sidesOptions } from './two-sides.ts'
-import { until } from './until.ts'
 
 interface Given extends SidesOptions {
   updates: number

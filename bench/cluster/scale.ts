@@ -1,9 +1,9 @@
 /** `cluster scale`: grows one running cluster under a constant load, and reports the work per node at each size. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { cpuMicros } from '../../src/loadgen/proc.ts'
-import { formatNumber, table } from '../report.ts'
-import { LocalCluster, type LocalClusterOptions } from './local-cluster.ts'
-import { type Accounting, type PairsOptions, PersistentPairs } from './persistent-pairs.ts'
+import { LocalCluster, type LocalClusterOptions } from '../harness/brokers/local-cluster.ts'
+import { type Accounting, type PairsOptions, PersistentPairs } from '../harness/clients/persistent-pairs.ts'
+import { formatNumber, table } from '../harness/report.ts'
 import { parseCommands, type WriteCounters, type WriteShare, writeShares } from './write-shares.ts'
 
 export interface ScaleOptions extends Omit<LocalClusterOptions, 'nodes'>, PairsOptions {

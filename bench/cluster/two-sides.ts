@@ -1,10 +1,10 @@
 /** Compares the cost of the same work in a cheap and in a costly form, in this build and optionally in another. */
 import type { Command } from 'commander'
 import { setOnLost } from '../../src/loadgen/link.ts'
-import { integerFrom } from '../arguments.ts'
-import { flockmqProgram } from '../brokers/flockmq.ts'
-import { formatNumber, medianOf, table } from '../report.ts'
-import { LocalCluster } from './local-cluster.ts'
+import { integerFrom } from '../harness/arguments.ts'
+import { flockmqProgram } from '../harness/brokers/flockmq.ts'
+import { LocalCluster } from '../harness/brokers/local-cluster.ts'
+import { formatNumber, medianOf, table } from '../harness/report.ts'
 
 export interface SidesOptions {
   rounds: number

@@ -4,9 +4,10 @@ import { encodePublish } from '../../src/loadgen/codec.ts'
 import { Link, setOnLost } from '../../src/loadgen/link.ts'
 import { rssMib } from '../../src/loadgen/proc.ts'
 import type { Result, Spec } from '../../src/loadgen/spec.ts'
-import { generate, type Line } from '../run.ts'
-import { LocalCluster, type LocalClusterOptions } from './local-cluster.ts'
-import { until } from './until.ts'
+import { LocalCluster, type LocalClusterOptions } from '../harness/brokers/local-cluster.ts'
+import type { Line } from '../harness/report.ts'
+import { generate } from '../harness/scenarios/run.ts'
+import { until } from '../harness/until.ts'
 
 export type OnLine = (line: Line) => void
 

@@ -6,8 +6,8 @@ import type { Fleet } from '../../src/loadgen/fleet/fleet.ts'
 import type { Mark } from '../../src/loadgen/remote/html-report.ts'
 import { formatCount } from '../../src/loadgen/remote/result.ts'
 import { until } from '../../test/support/wait.ts'
-import type { LocalCluster, LocalClusterNode } from '../cluster/local-cluster.ts'
-import { Ranges } from '../cluster/ranges.ts'
+import type { LocalCluster, LocalClusterNode } from '../harness/brokers/local-cluster.ts'
+import { Ranges } from '../harness/brokers/ranges.ts'
 import type { Partition, Peer } from './partition.ts'
 
 /** The range that stores the sessions and their queues. Each fault hits its leader, which is the hardest case. */

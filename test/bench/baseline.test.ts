@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { baselineText, type Series } from '../../bench/baseline.ts'
+import { baselineText, type Series } from '../../bench/comparisons/baseline.ts'
 
 function series(name: Series['name'], build: Series['build'], rates: number[], problems: string[] = []): Series {
   return { name, build, runs: rates.map((perSecond) => ({ perSecond })), problems }

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { metricOf } from '../../bench/generator/disk-cost.ts'
-import { StridedTracker } from '../../bench/generator/strided-tracker.ts'
+import { metricOf } from '../../bench/harness/generator/disk-cost.ts'
+import { StridedTracker } from '../../bench/harness/generator/strided-tracker.ts'
 
 test('a metric is the sum over its labels', () => {
   const page = [

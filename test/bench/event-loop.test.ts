@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, test } from 'vitest'
-import { watchEventLoop } from '../../bench/event-loop.ts'
+import { watchEventLoop } from '../../bench/harness/scenarios/event-loop.ts'
 import { completeSpec } from '../../src/loadgen/spec.ts'
 
 const spec = completeSpec('flood', { seconds: 10, warmup: 1 })

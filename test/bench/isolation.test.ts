@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { compare } from '../../bench/isolation.ts'
-import type { Second } from '../../bench/probe.ts'
+import type { Second } from '../../bench/harness/clients/probe.ts'
+import { compare } from '../../bench/isolation/noisy-tenant.ts'
 
 /** Returns `count` seconds of 1,000 messages each. They take 200 µs, except for `slow` per second. */
 function seconds(count: number, { slow = 0, stolen = false } = {}): Second[] {

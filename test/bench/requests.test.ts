@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { runRequests } from '../../bench/requests/cases.ts'
-import { parsePerf, perRequest, ratesOf } from '../../bench/requests/counters.ts'
+import { runRequests } from '../../bench/cluster/requests/cases.ts'
+import { parsePerf, perRequest, ratesOf } from '../../bench/cluster/requests/counters.ts'
 
 test('the cost of a request leaves out idling for the same time', () => {
   const idle = { rates: { hops: 10, syncs: NaN }, seconds: 2 }

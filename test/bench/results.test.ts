@@ -2,10 +2,10 @@
  * Tests how the benchmarks turn raw observations into results: latencies, plans, /proc, /metrics, medians and goals.
  */
 import { expect, test } from 'vitest'
-import { type Cell, comparisonText, median } from '../../bench/compare.ts'
-import { eventLoopP99Seconds } from '../../bench/event-loop.ts'
-import { durableTable, goalTable, judge } from '../../bench/goals.ts'
-import { formatNumber, table } from '../../bench/report.ts'
+import { type Cell, comparisonText, median } from '../../bench/comparisons/compare.ts'
+import { durableTable, goalTable, judge } from '../../bench/comparisons/goals.ts'
+import { formatNumber, table } from '../../bench/harness/report.ts'
+import { eventLoopP99Seconds } from '../../bench/harness/scenarios/event-loop.ts'
 import { LatencyRecorder } from '../../src/loadgen/latency.ts'
 import { planTraffic } from '../../src/loadgen/plan.ts'
 import { parseCpuMicros } from '../../src/loadgen/proc.ts'

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { natsUsers } from '../../bench/brokers/nats.ts'
+import { natsUsers } from '../../bench/harness/brokers/nats.ts'
 import { builtFleet, builtMain } from '../build.ts'
 
 test("NATS gets each device's login and rules, and an unrestricted back end", () => {

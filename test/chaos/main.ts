@@ -4,7 +4,7 @@
  */
 import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
-import { CpuQuotas } from '../../bench/scale-model/cpu-quotas.ts'
+import { CpuQuotas } from '../../bench/harness/cpu-quotas.ts'
 import { hasMosquittoBroker } from '../clients/programs.ts'
 import { skipsKafka } from '../support/kafka/server.ts'
 import { skipsPostgres } from '../support/postgres.ts'

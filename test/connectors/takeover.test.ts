@@ -1,6 +1,6 @@
 import { connectAsync, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { createConnector, showConnector } from '../../bench/connectors/api.ts'
+import { createConnector, showConnector } from '../../bench/features/connectors/api.ts'
 import { builtMain } from '../build.ts'
 import { HttpTarget } from '../chaos/connectors/http-target.ts'
 import type { Arrival } from '../chaos/connectors/target.ts'

@@ -2,7 +2,7 @@
  * `npm run sim -- scale`: saturates a cluster whose nodes have a finite CPU and disk, and counts its work for each
  * persistent message and for each arriving device.
  */
-import { table } from '../../bench/report.ts'
+import { table } from '../../bench/harness/report.ts'
 import { RULES } from '../../src/kv/balance/rules.ts'
 import { SAMPLING } from '../../src/kv/store/replica/load-stats.ts'
 import { slowedBy } from './budget.ts'

@@ -1,4 +1,4 @@
-/** Reads the values at fixed paths from one payload after another. It is on the hot path of a query (bench/streams). */
+/** Reads the values at fixed paths from one payload after another. It is on the hot path of a query (bench/features/streams). */
 import { ExactJson } from './exact-json.ts'
 import { type Json, tryReadJson, unframed } from './json.ts'
 import { DECIMAL, isExact, mayBeId, numberOfText, stateOf } from './numbers.ts'

@@ -1,4 +1,4 @@
-/** Reads the fields of messages. This is the hot path of a query (bench/streams): each payload is parsed at most once. */
+/** Reads the fields of messages. This is the hot path of a query (bench/features/streams): each payload is parsed at most once. */
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../../base/bytes/binary.ts'
 import type { Message } from '../../model/message.ts'

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { createConnector } from '../../../bench/connectors/api.ts'
+import { createConnector } from '../../../bench/features/connectors/api.ts'
 import type { History } from '../../durability/checker.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import type { Cluster } from '../cluster.ts'

@@ -1,5 +1,5 @@
 import type { Packet } from 'mqtt-packet'
-import { until } from '../../../bench/cluster/until.ts'
+import { until } from '../../../bench/harness/until.ts'
 import { Peer, type PeerOptions } from '../../durability/peer.ts'
 import { untilReal } from '../../durability/process-node.ts'
 import type { Cluster } from '../cluster.ts'

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Client, credentials, Metadata } from '@grpc/grpc-js'
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader'
-import { saveRules } from '../../../bench/rules/api.ts'
+import { saveRules } from '../../../bench/features/rules/api.ts'
 import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { Peer } from '../../durability/peer.ts'
 import { untilReal } from '../../durability/process-node.ts'

@@ -1,6 +1,7 @@
 /** Creates and queries streams of the default tenant through the HTTP API. */
-import { until } from '../../../bench/cluster/until.ts'
-import type { Api } from '../../../bench/connectors/api.ts'
+
+import type { Api } from '../../../bench/harness/api.ts'
+import { until } from '../../../bench/harness/until.ts'
 import type { Listed } from './checker.ts'
 import type { Identify } from './workload.ts'
 

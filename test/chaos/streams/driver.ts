@@ -1,6 +1,6 @@
 /** Runs the stream workload against real nodes, through their MQTT listeners and the HTTP API. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { Ranges } from '../../../bench/cluster/ranges.ts'
+import { Ranges } from '../../../bench/harness/brokers/ranges.ts'
 import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { Peer } from '../../durability/peer.ts'
 import { untilReal } from '../../durability/process-node.ts'

@@ -1,5 +1,5 @@
 import { beforeAll, describe, expect, test } from 'vitest'
-import { type FailureOptions, failures, idle, move } from '../../../bench/kv/workloads.ts'
+import { type FailureOptions, failures, idle, move } from '../../../bench/cluster/ranges/workloads.ts'
 import { builtFleet } from '../../build.ts'
 
 /** Failures to inject per kind; the full test uses 50. By default, one failure of one kind. */
