@@ -1,3 +1,5 @@
+import { setBounded } from '../base/collections/bounded-map.ts'
+
 /** An LRU cache in which each entry has its own expiry time. */
 export class ExpiringMap<Value> {
   readonly #entries = new Map<string, { value: Value; untilMs: number }>()
@@ -25,11 +27,6 @@ export class ExpiringMap<Value> {
   }
 
   set(key: string, value: Value, untilMs: number): void {
-    this.#entries.delete(key)
-    if (this.#entries.size >= this.#entriesMax) {
-      const oldest = this.#entries.keys().next()
-      if (!oldest.done) this.#entries.delete(oldest.value)
-    }
-    this.#entries.set(key, { value, untilMs })
+    setBounded(this.#entries, key, { value, untilMs }, this.#entriesMax)
   }
 }

@@ -1,3 +1,4 @@
+import { setBounded } from '../base/collections/bounded-map.ts'
 import type { OptionTable, OptionValues } from '../base/options/option.ts'
 
 /**
@@ -76,16 +77,13 @@ export class FlapGuard {
   disconnected(tenant: string, clientId: string, nowMs: number): boolean {
     if (!this.#options.enabled) return false
     const key = `${tenant}\0${clientId}`
-    const known = this.#records.get(key)
-    this.#records.delete(key)
-    const record = this.#counted(known, nowMs)
+    const record = this.#counted(this.#records.get(key), nowMs)
     const banned = record.disconnects >= this.#options.disconnectsMax && record.bannedUntilMs <= nowMs
     if (banned) {
       record.bannedUntilMs = nowMs + this.#options.banSeconds * 1000
       record.disconnects = 0
     }
-    this.#evictIfFull()
-    this.#records.set(key, record)
+    setBounded(this.#records, key, record, this.#options.clientsMax)
     return banned
   }
 
@@ -110,11 +108,5 @@ export class FlapGuard {
       known.windowEndMs = windowEndMs
     }
     return known
-  }
-
-  #evictIfFull(): void {
-    if (this.#records.size < this.#options.clientsMax) return
-    const oldest = this.#records.keys().next()
-    if (!oldest.done) this.#records.delete(oldest.value)
   }
 }

@@ -6,6 +6,7 @@ import { BrokerError } from '../base/errors.ts'
 import { yaml } from '../base/io/libraries.ts'
 import { syncDirectory } from '../base/io/sync-directory.ts'
 import { readListFile } from '../base/io/text-file.ts'
+import { compareAndSet, RETRY } from '../base/scheduling/compare-and-set.ts'
 import { DEFAULT_TENANT } from '../model/ids.ts'
 import { fingerprint } from './file-watch.ts'
 import { splitUserName, type UserNameReader } from './identity.ts'
@@ -158,13 +159,14 @@ async function edit(
   }
 }
 
-async function editAlone(
+function editAlone(
   target: string,
   shown: string,
   readName: UserNameReader,
   change: (text: string) => string | Promise<string>,
 ): Promise<void> {
-  for (let tries = 0; tries < TRIES_MAX; tries++) {
+  const contended = () => new BrokerError('CONFLICT', `Cannot change "${shown}": another process keeps modifying it`)
+  return compareAndSet(TRIES_MAX, contended, async () => {
     const before = await fingerprint(target)
     const text = before === 'missing' ? NEW_FILE : await readListFile(target)
     const changed = await change(text)
@@ -172,9 +174,8 @@ async function editAlone(
     // Parse the edited text before saving it, so that a good users file is never replaced by one that the broker cannot
     // read.
     parseUsersFile(changed, shown, readName)
-    if (await replace(target, changed, before)) return
-  }
-  throw new BrokerError('CONFLICT', `Cannot change "${shown}": another process keeps modifying it`)
+    return (await replace(target, changed, before)) ? undefined : RETRY
+  })
 }
 
 /**

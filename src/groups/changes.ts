@@ -4,14 +4,16 @@
  *     create, update   store the record as `starting`; declare the partitions; add the route; store it as `collecting`
  *     delete           replace the record with a tombstone; undeclare the partitions; update the route; remove the tombstone
  */
+
 import { isDeepStrictEqual } from 'node:util'
 import { BrokerError } from '../base/errors.ts'
 import { invalidOptions, quoted } from '../base/options/option-mapping.ts'
+import { RETRY } from '../base/scheduling/compare-and-set.ts'
 import { type Clock, type Random, randomName } from '../base/time/clock.ts'
 import type { Gate } from '../cluster/feature-gates.ts'
 import type { Dist } from '../dist/index.ts'
 import { type DeclaredQueues, groupInbox, groupRoute, type QueueClient } from '../inbox/index.ts'
-import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH } from '../kv/catalog/changes.ts'
+import { CatalogChanges, ID_LENGTH } from '../kv/catalog/changes.ts'
 import type { CatalogCopy } from '../kv/catalog/copy.ts'
 import { keyOf, type Named } from '../kv/catalog/kind.ts'
 import type { MetaSettings } from '../kv/controller/meta-settings.ts'
@@ -67,9 +69,9 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     return this.#parts.settings.of(record.tenant).declaredGroupsMax
   }
 
-  async apply(first: GroupRecord): Promise<GroupRecord | null> {
+  apply(first: GroupRecord): Promise<GroupRecord | null> {
     let record = first
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    return this.retrying(keyOf(first), async () => {
       const { id, version, state } = record
       if (state === 'collecting') return record
       await this.#purgePredecessors(record)
@@ -81,8 +83,8 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
       })
       if (latest?.id !== id) return null
       record = latest
-    }
-    throw this.busy(keyOf(first))
+      return RETRY
+    })
   }
 
   /** Makes the queue and its route match a record. If the queue refuses, returns the lowest version that it accepts. */

@@ -1,3 +1,4 @@
+import { evictOldest } from '../base/collections/bounded-map.ts'
 import { BrokerError } from '../base/errors.ts'
 import { TaskTracker } from '../base/scheduling/task-tracker.ts'
 import type { Clock } from '../base/time/clock.ts'
@@ -96,8 +97,8 @@ export class Wills implements WillPublisher {
       this.#reportFailed(owner, will, error as Error)
       // A will that was rejected by a tenant quota is not retried, because a retry would exceed the quota again.
       if (isOverQuota(error)) return
-      if (this.#senders.size === SENDERS_MAX) this.#senders.delete(this.#senders.keys().next().value!)
       this.#senders.set(name, senderName)
+      evictOldest(this.#senders, SENDERS_MAX)
       throw error
     } finally {
       if (followsHold) this.#held.delete(name)

@@ -3,6 +3,7 @@
  * counters that exist anyway, so it adds no cost to a message.
  */
 
+import { setBounded } from '../base/collections/bounded-map.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { DropCounters } from '../events/drop-counters.ts'
 import { DROP_REASONS, OTHER_TENANTS } from '../events/index.ts'
@@ -87,10 +88,9 @@ export class History {
   read(tenant: string | null, fromSlot: number): Sample[] {
     if (tenant === null) return this.#total.read(fromSlot)
     const isFull = this.#tenants.size >= HISTORY_TENANTS_MAX
-    const series = this.#tenants.get(tenant) ?? (isFull ? this.#replaceOldest(tenant) : null)
+    const series = this.#tenants.get(tenant) ?? (isFull ? this.#newSeries(tenant) : null)
     if (series === null) return []
-    this.#tenants.delete(tenant)
-    this.#tenants.set(tenant, series)
+    setBounded(this.#tenants, tenant, series, HISTORY_TENANTS_MAX)
     return series.read(fromSlot)
   }
 
@@ -103,7 +103,8 @@ export class History {
     return this.#total.read(this.#total.lastSlot)[0] ?? null
   }
 
-  #replaceOldest(tenant: string): Series | null {
+  /** Returns null for a tenant without traffic or stored data. */
+  #newSeries(tenant: string): Series | null {
     const stored = this.#stored()
     const { traffic, drops } = this.#sources
     const sources = [
@@ -112,7 +113,6 @@ export class History {
       ...stored.flatMap(({ sessions, retained }) => [sessions, retained]),
     ]
     if (!sources.some((source) => source.has(tenant))) return null
-    this.#tenants.delete(this.#tenants.keys().next().value!)
     return new Series(this.#rowOf(tenant, stored))
   }
 

@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { evictOldest } from '../base/collections/bounded-map.ts'
 import { firstKeys, SortedMap } from '../base/collections/sorted-map.ts'
 import { errorMessage } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
@@ -343,13 +344,10 @@ export class SettingsSource {
   }
 
   #load(tenant: TenantId): TenantSettings {
-    if (this.#byTenant.size >= this.#tenantsMax) {
-      const oldest = this.#byTenant.keys().next()
-      if (!oldest.done) {
-        this.#byTenant.delete(oldest.value)
-        this.#incomplete.delete(oldest.value)
-        this.#polled.delete(oldest.value)
-      }
+    const evicted = evictOldest(this.#byTenant, this.#tenantsMax - 1)
+    if (evicted !== undefined) {
+      this.#incomplete.delete(evicted)
+      this.#polled.delete(evicted)
       // A change of the evicted tenant's settings would go unnoticed.
       this.revision++
     }

@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from '../../base/logging.ts'
+import { RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { type Clock, type Random, randomName, within } from '../../base/time/clock.ts'
-import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH, type Versioned } from '../../kv/catalog/changes.ts'
+import { CatalogChanges, ID_LENGTH, type Versioned } from '../../kv/catalog/changes.ts'
 import { CatalogCopy } from '../../kv/catalog/copy.ts'
 import { keyOf } from '../../kv/catalog/kind.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -120,9 +121,9 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
     return true
   }
 
-  async apply(first: ConnectorRecord): Promise<ConnectorRecord | null> {
+  apply(first: ConnectorRecord): Promise<ConnectorRecord | null> {
     let record = first
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    return this.retrying(keyOf(first), async () => {
       const { id, version, state } = record
       if (state === 'applied') return record
       await this.#options.queues.ensure(this.connectorOf(record))
@@ -133,8 +134,8 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
       )
       if (latest?.id !== id) return null
       record = latest
-    }
-    throw this.busy(keyOf(first))
+      return RETRY
+    })
   }
 
   protected deleteData(tombstone: ConnectorRecord): Promise<void> {

@@ -14,6 +14,7 @@
  * A reason code about the broker's state, such as quota exceeded, makes a message a suspect only after a grace period.
  * Then each strike needs its own witness, and a failed witness clears the strikes.
  */
+import { evictOldest } from '../../base/collections/bounded-map.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
 import type { OutboundMessage, SendResult } from '../contract.ts'
 
@@ -143,7 +144,8 @@ export class RetryState {
   }
 
   record(id: string, result: SendResult): void {
-    setBounded(this.#results, id, result)
+    this.#results.set(id, result)
+    evictOldest(this.#results, ENTRIES_MAX)
   }
 
   /** Called for each message of a batch that has its results. */
@@ -318,7 +320,8 @@ export class RetryState {
   }
 
   #reject(id: string, reason: string): void {
-    setBounded(this.#rejected, id, { rejected: reason })
+    this.#rejected.set(id, { rejected: reason })
+    evictOldest(this.#rejected, ENTRIES_MAX)
     this.#suspect = null
     this.#aloneLeft = 0
   }
@@ -335,9 +338,4 @@ function newSuspect(id: string, nowMs: number): Suspect {
     isBusy: false,
     failedWitnesses: new Set(),
   }
-}
-
-function setBounded(map: Map<string, SendResult>, id: string, result: SendResult): void {
-  map.set(id, result)
-  if (map.size > ENTRIES_MAX) map.delete(map.keys().next().value!)
 }

@@ -1,4 +1,5 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { CountLimit, MetaSettings } from '../controller/meta-settings.ts'
 import { type Fields, isEmpty, isWaiting } from '../files/decide.ts'
 import { fileRecord } from '../files/records.ts'
@@ -8,7 +9,7 @@ import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, type CatalogKind, keyOf, titleOf } from './kind.ts'
 
 /** Maximum compare-and-set attempts for one change. Nodes that start together conflict, as each stores its file. */
-export const ATTEMPTS_MAX = 16
+const ATTEMPTS_MAX = 16
 export const ID_LENGTH = 12
 
 /** A record with the version of its setting, which is 0 if there is none. */
@@ -57,14 +58,13 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
     edit: (stored: Entry | null) => Result | Promise<Result>,
   ): Promise<Result> {
     await this.#settings.requireGate(this.#kind.gate, `${titleOf(this.#kind)}s are not enabled yet`)
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    return this.retrying(key, async () => {
       const stored = await this.#readVersioned(key)
       const next: Result = await edit(stored.record)
       // The operator may just have changed a limit through another node.
       if (stored.record === null && next !== null) await this.#settings.catchUp()
-      if (await this.replace(key, stored, next, [])) return next
-    }
-    throw this.busy(key)
+      return (await this.replace(key, stored, next, [])) ? next : RETRY
+    })
   }
 
   /** Makes one attempt of {@link change}, in one write with `others`. Returns false after a version conflict. */
@@ -142,8 +142,11 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
     return next
   }
 
-  protected busy(key: string): BrokerError {
-    return new BrokerError('OVERLOADED', `${this.#subjectOf(key)} is being changed concurrently; try again`)
+  /** Repeats an attempt to change the record `key` while concurrent changes overtake it. */
+  protected retrying<Result>(key: string, attempt: () => Promise<Result | typeof RETRY>): Promise<Result> {
+    const contended = () =>
+      new BrokerError('OVERLOADED', `${this.#subjectOf(key)} is being changed concurrently; try again`)
+    return compareAndSet(ATTEMPTS_MAX, contended, attempt)
   }
 
   #subjectOf(name: string): string {

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { BrokerError, errorMessage, isTemporary } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { RetriedTasks, type WantedTask } from '../../base/scheduling/retried-tasks.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
 import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
@@ -353,17 +354,17 @@ export class FileFollower {
     }
   }
 
-  async #store(keys: readonly string[], write: (plans: Plan[]) => Promise<boolean>): Promise<void> {
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+  #store(keys: readonly string[], write: (plans: Plan[]) => Promise<boolean>): Promise<void> {
+    const contended = () => new BrokerError('OVERLOADED', `"${keys[0]}" is being changed concurrently`)
+    return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       if (!(await this.#parts.meta.catchUp()))
         throw new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is behind")
       const plans = keys.map((key) => this.#plan(key)).filter(({ isDue }) => isDue)
       if (plans.length === 0 || this.#unwatch === null) return
-      if (!(await write(plans))) continue
+      if (!(await write(plans))) return RETRY
       for (const { key, file, value } of plans) this.#last.set(key, { file, value })
       return
-    }
-    throw new BrokerError('OVERLOADED', `"${keys[0]}" is being changed concurrently`)
+    })
   }
 }
 

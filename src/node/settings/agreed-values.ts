@@ -5,6 +5,7 @@
 
 import { filesOf, TENANTS_KIND } from '../../admin/tenants/file-fields.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { type Fields, type FileRecord, isWaiting } from '../../kv/files/decide.ts'
 import { allRecords, encodeFileRecord, fileRecord, hasReported, sectionOf } from '../../kv/files/records.ts'
@@ -47,15 +48,14 @@ export async function agreedSubjects(meta: MetaSettings): Promise<{ kind: string
 /** Records each agreed value as a waiting edit of all files, which the first running node applies. Returns the number of subjects. */
 export async function applyAgreedValues(meta: MetaSettings): Promise<number> {
   const subjects = await agreedSubjects(meta)
+  const contended = () => new BrokerError('OVERLOADED', 'The stored values are being changed concurrently; try again')
   for (let at = 0; at < subjects.length; at += META_LIMITS.changesMax) {
     const batch = subjects.slice(at, at + META_LIMITS.changesMax)
-    for (let attempt = 1; ; attempt++) {
+    await compareAndSet(ATTEMPTS_MAX, contended, async (conflicts) => {
+      if (conflicts > 0) await meta.catchUp()
       const changes = batch.flatMap(({ kind, key }) => asEdits(meta.state, kind, key))
-      if (changes.length === 0 || (await meta.write('setting', changes))) break
-      if (attempt === ATTEMPTS_MAX)
-        throw new BrokerError('OVERLOADED', 'The stored values are being changed concurrently; try again')
-      await meta.catchUp()
-    }
+      return changes.length === 0 || (await meta.write('setting', changes)) ? undefined : RETRY
+    })
   }
   return subjects.length
 }

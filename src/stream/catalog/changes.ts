@@ -11,9 +11,10 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { BrokerError } from '../../base/errors.ts'
+import { RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { type Clock, type Random, randomName } from '../../base/time/clock.ts'
 import type { Dist, MatchedStream } from '../../dist/index.ts'
-import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH } from '../../kv/catalog/changes.ts'
+import { CatalogChanges, ID_LENGTH } from '../../kv/catalog/changes.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { streamInbox } from '../../model/stream-inbox.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
@@ -49,9 +50,9 @@ export class StreamChanges extends CatalogChanges<CatalogRecord> {
     return { ...definition, id, version: 1, createdMs, state: 'starting', declaredBy: [], removedFilters: [] }
   }
 
-  async apply(first: CatalogRecord): Promise<CatalogRecord | null> {
+  apply(first: CatalogRecord): Promise<CatalogRecord | null> {
     let record = first
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    return this.retrying(keyOf(first), async () => {
       const { id, version, state, filters } = record
       if (state === 'recording') return record
       // An earlier version may have recorded, so a partition that is absent now must not start at offset 0 again.
@@ -74,8 +75,8 @@ export class StreamChanges extends CatalogChanges<CatalogRecord> {
       if (latest.version === version) return latest
       await this.#changeRoutes('remove', record, without(routed, latest.filters))
       record = latest
-    }
-    throw this.busy(keyOf(first))
+      return RETRY
+    })
   }
 
   protected quotaFor({ tenant, name, state, partitions }: CatalogRecord): number {
