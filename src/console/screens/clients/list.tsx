@@ -59,7 +59,7 @@ export function SessionList(): VNode {
     }
     return (
       <Empty icon="clients" title="No clients yet">
-        Connect an MQTT client to this tenant, for example with <code>flockmq sub '#'</code>.
+        Connect an MQTT client to this tenant, for example with <code>flockmq sub -t '#'</code>.
       </Empty>
     )
   }
