@@ -39,6 +39,6 @@ test.each(RELEASES)('what %s accepted means the same today, apart from the liste
 })
 
 test('the upgrade guide lists every correction', () => {
-  const guide = readFileSync('docs/upgrading.md', 'utf8')
+  const guide = ['docs/upgrading.md', 'docs/upgrading-older.md'].map((path) => readFileSync(path, 'utf8')).join('\n')
   expect(CORRECTIONS.filter(({ documented }) => !guide.includes(documented))).toEqual([])
 })

@@ -34,6 +34,7 @@ test('missing files and missing or ambiguous anchors are reported, and code and 
     '## The first heading, twice',
     '## A `unique` heading, once',
     '[a](#the-first-heading-twice) [b](#the-first-heading-twice-1) [m](#a-unique-heading-once)',
+    '<a id="moved"></a> <a id="again"></a> <a id="again"></a> [n](#moved) [o](#again)',
     '[c](concepts.md#glossary) [d](../deploy)',
     '[`e`](missing.md) [f](concepts.md#missing) [g](#comment) [h](untitled.md "title")',
     '`[i](code.md)` [j](https://example.org/missing)',
@@ -46,6 +47,7 @@ test('missing files and missing or ambiguous anchors are reported, and code and 
   expect(brokenLinks('docs/example.md', markdown)).toEqual([
     '#the-first-heading-twice',
     '#the-first-heading-twice-1',
+    '#again',
     'missing.md',
     'concepts.md#missing',
     '#comment',

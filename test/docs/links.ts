@@ -22,16 +22,18 @@ function relativeLinks(markdown: string): string[] {
 
 /**
  * The anchors that GitHub generates for the headings that occur once. GitHub numbers repeated headings in their order,
- * so a link to one of them can reach the wrong section.
+ * so a link to one of them can reach the wrong section. An `<a id="...">` counts as a heading.
  */
 function anchors(markdown: string): Set<string> {
-  const slugs = [...withoutCodeBlocks(markdown).matchAll(/^#{1,6} +(.+?) *$/gm)].map(([, heading]) =>
+  const prose = withoutCodeBlocks(markdown)
+  const slugs = [...prose.matchAll(/^#{1,6} +(.+?) *$/gm)].map(([, heading]) =>
     heading!
       .replaceAll(/\]\([^)]*\)/g, '')
       .replaceAll(/[^\p{L}\p{N} _-]/gu, '')
       .replaceAll(' ', '-')
       .toLowerCase(),
   )
+  slugs.push(...(prose.match(/(?<=<a id=")[^"]+/g) ?? []))
   return new Set(slugs.filter((slug) => slugs.indexOf(slug) === slugs.lastIndexOf(slug)))
 }
 

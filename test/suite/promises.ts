@@ -4,7 +4,7 @@
  */
 type Tests = Readonly<Record<string, readonly [string, ...string[]]>>
 
-/** By the headings of docs/guarantees.md. */
+/** By the headings of the promises in docs/exceptions.md. */
 export const GUARANTEES: Tests = {
   'A cluster behaves like one simple broker': ['reference/simulated', 'delivery/large-fleet', 'delivery/order'],
   'An acknowledgement means stored': [

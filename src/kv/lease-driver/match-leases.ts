@@ -185,7 +185,7 @@ export class MatchLeases implements MetricSource {
     }
     sink.gauge(
       'flockmq_match_leases',
-      'Subscription ranges whose copy on this node is confirmed current by a lease, as QoS 1 and 2 publishes require',
+      'Subscription ranges whose copy on this node is confirmed current by a match lease, as QoS 1 and 2 publishes require',
       holds,
     )
     sink.gauge('flockmq_match_lease_ranges', 'Subscription ranges with a replica on this node', this.#replicas.size)

@@ -39,11 +39,11 @@ function collect(sink: MetricSink, dist: DistService): void {
   )
   const { publishesWaiting, publishesWaited, publishesRefused } = routes
   const waiting =
-    "QoS 1 and 2 publishes waiting for the lease confirming that this node's copy of the subscriptions is current"
+    "QoS 1 and 2 publishes waiting for the match lease confirming that this node's copy of the subscriptions is current"
   sink.gauge('flockmq_dist_publishes_waiting', waiting, publishesWaiting)
   sink.counter(
     'flockmq_dist_publishes_waited_total',
-    "Publishes that waited for the lease confirming that this node's copy of the subscriptions is current",
+    "Publishes that waited for the match lease confirming that this node's copy of the subscriptions is current",
     publishesWaited,
   )
   sink.counter(

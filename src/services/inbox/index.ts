@@ -55,11 +55,11 @@ function collect(sink: MetricSink, sessions: InboxStats): void {
   )
   sink.gauge(
     'flockmq_node_leases',
-    'Leases held that allow this node to serve persistent sessions, one per range (shard) of the session store',
+    'Node leases held that allow this node to serve persistent sessions, one per range (shard) of the session store',
     sessions.leasesHeld,
   )
   const closedHelp =
-    'Connections closed because this node lacked the lease that allows it to serve their persistent sessions'
+    'Connections closed because this node lacked the node lease that allows it to serve their persistent sessions'
   sink.counter('flockmq_node_lease_closed_total', closedHelp, sessions.leaseClosed)
   sink.counter(
     'flockmq_node_held_for_gone_total',

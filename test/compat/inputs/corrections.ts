@@ -3,7 +3,7 @@ import type { Release } from '../release.ts'
 import { type Kind, REFUSED } from './readers.ts'
 
 interface Correction {
-  /** A text from the row of docs/upgrading.md that tells users about it. */
+  /** A text from the item of docs/upgrading.md or docs/upgrading-older.md that tells users about it. */
   documented: string
   releases: readonly Release[]
   kinds: readonly Kind[]
