@@ -27,12 +27,11 @@ export const LAYERS: readonly string[] = [
   'mqtt-client',
   'connectors',
   'telemetry',
-  'admin',
   'api',
   'config',
   'services',
-  'api-client',
   'node',
+  'api-client',
   'loadgen',
   'cli',
 ]
@@ -44,13 +43,18 @@ const SHARED_WITH_CONSOLE = [
   'src/stream/fields/held-value.ts',
   'src/stream/fields/mean.ts',
   ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/model/payload/${name}.ts`),
-  'src/admin/users/secrets-csv.ts',
+  'src/services/users/secrets-csv.ts',
   'src/model/stray-characters.ts',
   'src/events/describe.ts',
   'src/model/rule-effects.ts',
 ]
 /** Folders that are imported through their index.ts. Only `services/NAME/` also sees the other files of NAME. */
 const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
+
+const DESCRIPTOR = /^src\/services\/[^/]+\/index\.ts$/
+/** What only a running node needs: the routes with their schemas, the wirings and the descriptors. */
+const OF_SERVER =
+  /^(@sinclair\/typebox|src\/api\/(define-route|schema)|src\/api-client\/contract|src\/services\/(index|operations|[^/]+\/index|.+[/-](routes|schemas|wiring))\.ts)/
 
 /** The folders of `src/inbox` that have a part of its state machine. */
 const INBOX_SUBJECTS = [
@@ -177,8 +181,8 @@ const OWN_FILES = [
 
 /** The code that opens a path itself: to write it, to read it in parts for a command, or for everyone else. */
 const OPENS_FILES = [
-  'src/admin/backup/format/file.ts',
-  'src/admin/import/mosquitto-db.ts',
+  'src/services/backup/format/file.ts',
+  'src/services/import/mosquitto-db.ts',
   'src/auth/users-edit.ts',
   'src/base/io/bounded-read.ts',
   'src/base/io/sync-directory.ts',
@@ -201,7 +205,7 @@ const READS_SYNCHRONOUSLY: readonly [RegExp, readonly string[]][] = [
 
 /** Every other file or stream is read through `base/io/bounded-read.ts`, so that it has limits on size and time. */
 function checkWholeReads(path: string, text: string): string[] {
-  const isIn = (starts: readonly string[]): boolean => starts.some((start) => path.startsWith(start))
+  const isIn = (starts: readonly string[]): boolean => starts.some((start) => placeOf(path).startsWith(start))
   if (isIn(OWN_FILES)) return []
   const code = stripComments(text, false)
   const problems: string[] = []
@@ -240,14 +244,25 @@ function checkLoaded(path: string, text: string): string[] {
     if (SHARED_WITH_CONSOLE.includes(path) && !SHARED_WITH_CONSOLE.includes(target)) {
       return [`${path}: is shared with the console, and may import only types from ${target}`]
     }
-    const isOfRoutes = /^(@sinclair\/typebox|src\/api\/(v1\/|define-route|schema)|src\/api-client\/contract)/.test(
-      target,
-    )
     const isServer = ['api', 'services', 'node'].includes(folderOf(path))
     // A command that needs the services loads them with `import()`, so that the other commands start without them.
-    const isOfServices = folderOf(target) === 'services' && !code.includes(`import('${specifier}')`)
-    return (isOfRoutes || isOfServices) && !isServer ? [`${path}: may import only types from ${target}`] : []
+    const isLazy = target.startsWith('src/services/') && code.includes(`import('${specifier}')`)
+    return OF_SERVER.test(target) && !isLazy && !isServer ? [`${path}: may import only types from ${target}`] : []
   })
+}
+
+/** Finds the server's modules that `entry` loads through any chain of static imports. */
+export function checkStartup(entry: string, read: (path: string) => string): string[] {
+  const problems: string[] = []
+  const loaded = new Set([entry])
+  for (const path of loaded) {
+    for (const [, specifier] of read(path).matchAll(/^(?:import|export) (?!type )[\w\s,{}*]* from '([^']*)'/gm)) {
+      const target = specifier!.startsWith('.') ? resolvePath(path, specifier!) : specifier!
+      if (OF_SERVER.test(target)) problems.push(`${entry} loads ${target} through ${path}`)
+      else if (target.startsWith('src/')) loaded.add(target)
+    }
+  }
+  return problems
 }
 
 function checkDirection(path: string, target: string): string[] {
@@ -260,6 +275,9 @@ function checkDirection(path: string, target: string): string[] {
   ) {
     return [`${path}: imports ${target}, which is above ${INBOX_FOUNDATION}`]
   }
+  if (DESCRIPTOR.test(target) && path !== 'src/services/index.ts') {
+    return [`${path}: imports ${target}; a descriptor is reached only through src/services/index.ts`]
+  }
   if (from === to) return []
   if (from === 'console' && SHARED_WITH_CONSOLE.includes(target)) return []
   if (from === 'console' || to === 'console') {
@@ -270,10 +288,7 @@ function checkDirection(path: string, target: string): string[] {
   if (toRank < 0) return [`${path}: imports ${target}, a folder that is not in the layer table`]
   if (from !== '' && LAYERS.indexOf(from) < 0) return [`${path}: is in a folder that is not in the layer table`]
   if (from !== '' && toRank > LAYERS.indexOf(from)) return [`${path}: imports ${target}, which is above ${from}`]
-  if (to === 'services' && target.split('/').length > 3) {
-    return [`${path}: imports ${target}; a descriptor is reached only through src/services/index.ts`]
-  }
-  if (STORES.includes(to) && target !== `src/${to}/index.ts` && !path.startsWith(`src/services/${to}/`)) {
+  if (STORES.includes(to) && target !== `src/${to}/index.ts` && !new RegExp(`^src/services/${to}s?/`).test(path)) {
     return [`${path}: imports ${target}; ${to} is reached only through src/${to}/index.ts`]
   }
   return []
@@ -337,7 +352,7 @@ export function checkPurity(path: string, text: string): string[] {
 
 /** Only the composition root may read the environment. Lower layers receive their configuration as arguments. */
 export function checkEnvironment(path: string, text: string): string[] {
-  if (/^src\/(main\.ts|node\/|cli\/)/.test(path)) return []
+  if (/^src\/(main\.ts|node\/|cli\/)/.test(placeOf(path))) return []
   return /\bprocess\s*\.\s*env\b/.test(stripComments(text, true)) ? [`${path}: reads process.env`] : []
 }
 
@@ -418,8 +433,14 @@ export function importsOf(text: string): string[] {
 }
 
 /** Returns the top-level folder under src/, or '' for a file directly in src/. */
+/** A feature's wiring is on the layer of `node`, and its commands are on that of `cli`. They follow those folders' rules. */
+function placeOf(path: string): string {
+  if (/^src\/services\/[^/]+\/cli\//.test(path)) return path.replace('services', 'cli')
+  return /^src\/services\/(operations|.+\/wiring)\.ts$/.test(path) ? path.replace('services', 'node') : path
+}
+
 function folderOf(path: string): string {
-  const parts = path.split('/')
+  const parts = placeOf(path).split('/')
   return parts.length > 2 ? parts[1]! : ''
 }
 

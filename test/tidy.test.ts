@@ -9,6 +9,7 @@ import {
   checkImports,
   checkPurity,
   checkSource,
+  checkStartup,
   checkTestReferences,
   checkText,
   checkWaits,
@@ -39,6 +40,18 @@ describe('the source tree', () => {
   test('src/README.md lists the folders in the order of the layer table', () => {
     const rows = [...readFileSync('src/README.md', 'utf8').matchAll(/^\| \[`([\w-]+)\/`\]/gm)].map(([, name]) => name)
     expect(rows.reverse()).toEqual([...LAYERS, 'console'])
+  })
+
+  test('the CLI starts without the routes, their schemas and the descriptors', () => {
+    expect(checkStartup('src/cli/index.ts', (path) => readFileSync(path, 'utf8'))).toEqual([])
+    const planted = (path: string) =>
+      path === 'src/cli/x.ts' ? "import { a } from '../services/bans/admin.ts'" : "import { b } from './routes.ts'"
+    expect(checkStartup('src/cli/x.ts', planted)).toHaveLength(1)
+  })
+
+  test('each screen of the console has the name of its feature', () => {
+    const features = readdirSync('src/services')
+    expect(readdirSync('src/console/screens').filter((name) => !features.includes(name))).toEqual([])
   })
 
   test('src has no import cycle', () => {
@@ -159,7 +172,7 @@ describe('planted violations of the layer table are caught', () => {
     ['src/kv/x.ts', "import {\n  a,\n} from '../dist/index.ts'", 'above kv'],
     ['src/mqtt/x.ts', "import { a } from '../dist/client.ts'", 'only through src/dist/index.ts'],
     ['src/inbox/store/x.ts', "import { a } from '../../dist/store/schema.ts'", 'only through src/dist/index.ts'],
-    ['src/inbox/service/x.ts', "import type { A } from '../../admin/index.ts'", 'above inbox'],
+    ['src/inbox/service/x.ts', "import type { A } from '../../telemetry/index.ts'", 'above inbox'],
     ['src/inbox/queue/store/x.ts', "import { a } from '../../groups/store/group.ts'", 'above src/inbox/queue/store/'],
     ['src/inbox/queue/store/x.ts', "import type { A } from '../../sessions/store/types.ts'", 'above src/inbox/queue/'],
     ['src/inbox/queue/store/x.ts', "import { a } from '../insert.ts'", 'above src/inbox/queue/store/'],
@@ -170,18 +183,22 @@ describe('planted violations of the layer table are caught', () => {
     ['src/node/x.ts', "import { a } from '../../test/sim/world.ts'", 'outside of src'],
     ['src/node/x.ts', "import { a } from './contract'", 'without .ts'],
     ['src/console/x.tsx', "import { a } from '../base/ids.ts'", 'only over HTTP'],
-    ['src/console/x.tsx', "import type { A } from '../api/v1/bans.ts'", 'only over HTTP'],
+    ['src/console/x.tsx', "import type { A } from '../services/bans/routes.ts'", 'only over HTTP'],
     ['src/api-client/client.ts', "import { a } from './contract.ts'", 'only types'],
-    ['src/cli/x.ts', "import { a } from '../api/v1/bans.ts'", 'only types'],
-    ['src/admin/x.ts', "import { Type } from '@sinclair/typebox'", 'only types'],
+    ['src/cli/x.ts', "import { a } from '../services/bans/routes.ts'", 'only types'],
+    ['src/telemetry/x.ts', "import { Type } from '@sinclair/typebox'", 'only types'],
     ['src/api/x.ts', "import { a } from '../console/format.ts'", 'only over HTTP'],
-    ['src/stream/x.ts', "import type { A } from '../services/stream/admin.ts'", 'above stream'],
+    ['src/stream/x.ts', "import type { A } from '../services/streams/admin.ts'", 'above stream'],
     ['src/stream/x.ts', "import { a } from '../api/define-route.ts'", 'above stream'],
     ['src/api/x.ts', "import type { A } from '../services/index.ts'", 'above api'],
-    ['src/admin/x.ts', "import type { A } from '../services/delayed/admin.ts'", 'above admin'],
-    ['src/services/stream/x.ts', "import type { A } from '../../node/services.ts'", 'above services'],
-    ['src/services/stream/x.ts', "import { a } from '../../inbox/client.ts'", 'only through src/inbox/index.ts'],
-    ['src/node/x.ts', "import { a } from '../services/stream/index.ts'", 'only through src/services/'],
+    ['src/config/x.ts', "import type { A } from '../services/delayed/admin.ts'", 'above config'],
+    ['src/services/bans/admin.ts', "import type { A } from './wiring.ts'", 'above services'],
+    ['src/services/bans/wiring.ts', "import { a } from './cli/command.ts'", 'above node'],
+    ['src/services/bans/cli/x.ts', "import { a } from '../routes.ts'", 'only types'],
+    ['src/services/bans/x.ts', "import { a } from '../rules/index.ts'", 'only through src/services/'],
+    ['src/services/streams/x.ts', "import type { A } from '../../node/services.ts'", 'above services'],
+    ['src/services/streams/x.ts', "import { a } from '../../inbox/client.ts'", 'only through src/inbox/index.ts'],
+    ['src/node/x.ts', "import { a } from '../services/streams/index.ts'", 'only through src/services/'],
     ['src/cli/x.ts', "import { a } from '../services/index.ts'", 'only types'],
     ['src/console/x.tsx', "import { a } from '../services/index.ts'", 'only over HTTP'],
     ['src/main.ts', "import { a } from './inbox/client.ts'", 'only through src/inbox/index.ts'],

@@ -1,7 +1,6 @@
 /** Declares routes. The types of a handler, and of a client's call, are derived from the route's name and schemas. */
 import type { Static, TObject, TProperties, TSchema } from '@sinclair/typebox'
 import type { TenantId } from '../model/ids.ts'
-import { type Access, accessOf, type CoreOperation, type ParamsIn } from '../rpc/access/api-roles.ts'
 import type { ApiRequest, ApiRoute, Download, RouteOptions } from './routes.ts'
 import type { Output } from './schema.ts'
 import type { EventSink } from './sse.ts'
@@ -11,8 +10,8 @@ export type Scope = '' | '/tenants/{tenant}'
 
 type OperationName = `${ApiRoute['method']} /${string}`
 
-/** A route declares its role, unless its operation is in the role table. */
-type AccessOf<Name> = [Name] extends [CoreOperation] ? { role?: never } : Omit<Access, 'anyTenant'>
+/** The names of an operation's path parameters. */
+export type ParamsIn<Name> = Name extends `${string}{${infer Param}}${infer Rest}` ? Param | ParamsIn<Rest> : never
 
 /** The query that a handler receives. */
 export type QueryOf<Query extends TProperties> = Partial<Static<TObject<Query>>>
@@ -73,11 +72,10 @@ export function route<
   Body extends BodySchema = undefined,
 >(
   name: Name,
-  definition: NoInfer<AccessOf<Name>> &
-    Inputs<Query, Required, Body> & {
-      result: Result
-      handle: (request: NoInfer<Request<Name, Query, Body>>) => Awaitable<Returned>
-    } & NoInfer<Lacks<Undeclared<Returned, Static<Result>>>>,
+  definition: Inputs<Query, Required, Body> & {
+    result: Result
+    handle: (request: NoInfer<Request<Name, Query, Body>>) => Awaitable<Returned>
+  } & NoInfer<Lacks<Undeclared<Returned, Static<Result>>>>,
 ): NoInfer<TypedRoute<Name, Query, Required, Body, Static<Result>>> {
   return erased(name, definition)
 }
@@ -90,14 +88,10 @@ export function streamRoute<
   Required extends keyof Query = never,
 >(
   name: Name,
-  definition: NoInfer<AccessOf<Name>> &
-    Inputs<Query, Required, undefined> & {
-      result: Events
-      stream: (
-        request: NoInfer<Request<Name, Query, undefined>>,
-        sink: NoInfer<SinkOf<Events>>,
-      ) => Awaitable<() => void>
-    },
+  definition: Inputs<Query, Required, undefined> & {
+    result: Events
+    stream: (request: NoInfer<Request<Name, Query, undefined>>, sink: NoInfer<SinkOf<Events>>) => Awaitable<() => void>
+  },
 ): NoInfer<TypedRoute<Name, Query, Required, undefined, Static<TObject<Events>>>> {
   return erased(name, definition)
 }
@@ -107,11 +101,10 @@ export type SinkOf<Events extends TProperties> = EventSink<{ [Event in keyof Eve
 /** Declares a route that responds with bytes. */
 export function downloadRoute<Name extends OperationName, Query extends TProperties = Record<never, never>>(
   name: Name,
-  definition: NoInfer<AccessOf<Name>> &
-    Inputs<Query, never, undefined> & {
-      result: { description: string }
-      download: (request: NoInfer<Request<Name, Query, undefined>>) => Awaitable<Download>
-    },
+  definition: Inputs<Query, never, undefined> & {
+    result: { description: string }
+    download: (request: NoInfer<Request<Name, Query, undefined>>) => Awaitable<Download>
+  },
 ): NoInfer<TypedRoute<Name, Query, never, undefined, Blob>> {
   return erased(name, definition)
 }
@@ -119,5 +112,5 @@ export function downloadRoute<Name extends OperationName, Query extends TPropert
 /** Drops the types. This is safe because the server validates each request against the same schemas. */
 function erased(name: OperationName, definition: object): ApiRoute {
   const [method, path] = name.replaceAll(/\{(\w+)\}/g, ':$1').split(' ')
-  return { method, path, ...accessOf(name), ...definition } as ApiRoute
+  return { method, path, ...definition } as ApiRoute
 }

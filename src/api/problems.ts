@@ -1,5 +1,5 @@
-import { InterruptedImport } from '../admin/users/secrets.ts'
-import type { DeviceSecret } from '../admin/users/secrets-csv.ts'
+import type { DeviceSecret } from '../auth/device-secrets.ts'
+import { InterruptedImport } from '../auth/device-secrets.ts'
 import { BrokerError, type ErrorCode } from '../base/errors.ts'
 import { TenantInactive } from '../model/refusals.ts'
 import { InvalidRule, type RuleProblem } from '../rules/contract.ts'

@@ -1,5 +1,5 @@
-import type { NodeNames } from '../admin/node-names.ts'
 import { BrokerError } from '../base/errors.ts'
+import type { NodeNames } from '../cluster/node-names.ts'
 import type { MetaSettings } from '../kv/controller/meta-settings.ts'
 import type { ApiRoute } from './index.ts'
 

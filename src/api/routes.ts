@@ -32,7 +32,7 @@ export interface ApiRequest<Params = Readonly<Record<string, string>>, Query = u
 export type Schema = Readonly<Record<string, unknown>>
 
 /** The parts of a route's declaration that do not affect its types. */
-export interface RouteOptions {
+export interface RouteOptions extends Access {
   /** Whether calls are recorded in the audit log. By default, downloads and all methods but GET are. */
   audited?: boolean
   /**
@@ -41,6 +41,8 @@ export interface RouteOptions {
    * response may be large, and it takes none of the download slots that backups need.
    */
   concurrent?: true
+  /** Set if the route changes the state of its tenant, so that no state forbids it. */
+  inAnyState?: true
   /** While this feature gate is closed, requests are refused and do not reach the handler. */
   requires?: GateRequirement
   /** The section of the API documentation that lists the route, such as `ranges`. */
@@ -54,7 +56,7 @@ export interface RouteOptions {
 }
 
 /** The routing, authorization and documentation metadata of a route under `/api/v1`. */
-interface RouteMetadata extends RouteOptions, Access {
+interface RouteMetadata extends RouteOptions {
   method: 'GET' | 'POST' | 'PUT' | 'DELETE'
   /**
    * The path, with `:name` for parameters. Tenant resources are under `/tenants/:tenant`, and a token restricted to one

@@ -1,5 +1,5 @@
 import type { ApiCaller, Grant, TenantCheck } from '../rpc/access/api-access.ts'
-import { LIFE_CYCLE, PAYLOAD_ROLE } from '../rpc/access/api-roles.ts'
+import { PAYLOAD_ROLE } from '../rpc/access/api-roles.ts'
 import type { ApiRoute } from './routes.ts'
 
 /**
@@ -30,7 +30,7 @@ export function checkTenantState(tenants: TenantCheck, caller: ApiCaller, change
 }
 
 /** Whether a route changes the data of the tenant in its path. A stream of messages does, by storing a subscription. */
-export function changesTenant(route: Pick<ApiRoute, 'path' | 'role'>, method: string): boolean {
+export function changesTenant(route: Pick<ApiRoute, 'inAnyState' | 'role'>, method: string): boolean {
   if (method === 'GET' || method === 'HEAD') return 'stream' in route && route.role === PAYLOAD_ROLE
-  return !LIFE_CYCLE.test(`${method} ${route.path.replace(':tenant', '{tenant}')}`)
+  return route.inAnyState !== true
 }

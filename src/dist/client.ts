@@ -1,4 +1,3 @@
-import { ROLE_OF } from '../rpc/access/api-roles.ts'
 import { DIST_PROTO, type DistRpc } from '../rpc/generated/dist.ts'
 import type { LegacyAdapter, ServiceClient, ServiceDefinition, ServiceHost } from '../rpc/index.ts'
 
@@ -8,7 +7,7 @@ import type { LegacyAdapter, ServiceClient, ServiceDefinition, ServiceHost } fro
  */
 const LIST_DEADLINE_MS = 15_000
 
-const READ = { access: ROLE_OF['GET /tenants/{tenant}/explain'], tenantField: 'tenant', idempotent: true } as const
+const READ = { access: 'read', tenantField: 'tenant', idempotent: true } as const
 
 export const DIST_SERVICE: ServiceDefinition<DistRpc> = {
   proto: DIST_PROTO,

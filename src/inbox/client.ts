@@ -2,7 +2,7 @@ import { nullIfNotFound } from '../base/errors.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
 import type { InboxId, TenantId } from '../model/ids.ts'
 import type { QoS } from '../model/message.ts'
-import { PAYLOAD_ROLE, ROLE_OF } from '../rpc/access/api-roles.ts'
+import { PAYLOAD_ROLE } from '../rpc/access/api-roles.ts'
 import {
   type ExpireSessionsResponse,
   type GroupQueue,
@@ -34,19 +34,19 @@ export const INBOX_SERVICE: ServiceDefinition<InboxRpc> = {
   proto: INBOX_PROTO,
   role: 'inbox',
   methods: {
-    getSession: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions/{client}'] },
-    listSessions: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions'] },
+    getSession: { ...READ, access: 'read' },
+    listSessions: { ...READ, access: 'read' },
     peekMessages: { ...READ, access: PAYLOAD_ROLE },
     expireSessions: {
       ...CHANGE,
       deadlineMs: EXPIRE_DEADLINE_MS,
-      access: ROLE_OF['POST /tenants/{tenant}/sessions/expire'],
+      access: 'operate',
     },
-    deleteSession: { ...CHANGE, access: ROLE_OF['DELETE /tenants/{tenant}/sessions/{client}'] },
-    listSubscriptions: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions/{client}/subscriptions'] },
-    subscribe: { ...CHANGE, access: ROLE_OF['POST /tenants/{tenant}/sessions/{client}/subscriptions'] },
-    unsubscribe: { ...CHANGE, access: ROLE_OF['DELETE /tenants/{tenant}/sessions/{client}/subscriptions'] },
-    getGroupQueue: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/groups'] },
+    deleteSession: { ...CHANGE, access: 'operate' },
+    listSubscriptions: { ...READ, access: 'read' },
+    subscribe: { ...CHANGE, access: 'operate' },
+    unsubscribe: { ...CHANGE, access: 'operate' },
+    getGroupQueue: { ...READ, access: 'read' },
   },
 }
 

@@ -1,5 +1,4 @@
 import { PUBLISH_CALL_MS_MAX } from '../model/broadcast.ts'
-import { ROLE_OF } from '../rpc/access/api-roles.ts'
 import { MQTT_PROTO, type MqttRpc } from '../rpc/generated/mqtt.ts'
 import type { ServiceDefinition } from '../rpc/index.ts'
 
@@ -40,18 +39,18 @@ export const MQTT_SERVICE: ServiceDefinition<MqttRpc> = {
   proto: MQTT_PROTO,
   role: 'mqtt',
   methods: {
-    getClient: { ...READ, deadlineMs: CLUSTER_DEADLINE_MS, access: ROLE_OF['GET /tenants/{tenant}/sessions/{client}'] },
-    listClients: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions'] },
-    disconnectClient: { ...OPERATE, access: ROLE_OF['DELETE /tenants/{tenant}/sessions/{client}'] },
+    getClient: { ...READ, deadlineMs: CLUSTER_DEADLINE_MS, access: 'read' },
+    listClients: { ...READ, access: 'read' },
+    disconnectClient: { ...OPERATE, access: 'operate' },
     listSubscriptions: {
       ...READ,
       deadlineMs: CLUSTER_DEADLINE_MS,
-      access: ROLE_OF['GET /tenants/{tenant}/sessions/{client}/subscriptions'],
+      access: 'read',
     },
-    subscribe: { ...OPERATE, access: ROLE_OF['POST /tenants/{tenant}/sessions/{client}/subscriptions'] },
-    unsubscribe: { ...OPERATE, access: ROLE_OF['DELETE /tenants/{tenant}/sessions/{client}/subscriptions'] },
-    publish: { ...PUBLISH, access: ROLE_OF['POST /tenants/{tenant}/publish'] },
-    publishBatch: { ...PUBLISH, access: ROLE_OF['POST /tenants/{tenant}/publish/batch'] },
+    subscribe: { ...OPERATE, access: 'operate' },
+    unsubscribe: { ...OPERATE, access: 'operate' },
+    publish: { ...PUBLISH, access: 'publish' },
+    publishBatch: { ...PUBLISH, access: 'publish' },
     getLocalClient: LOCAL_READ,
     listLocalClients: LOCAL_READ,
     disconnectLocalClient: LOCAL_CHANGE,

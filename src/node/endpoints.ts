@@ -1,13 +1,14 @@
-import type { NodeStatus } from '../admin/node-service/status.ts'
-import { Tokens } from '../admin/users/tokens.ts'
 import { type Api, type ApiRoute, startApi } from '../api/index.ts'
 import { withGateChecks, withNodeNamesInErrors } from '../api/route-wrappers.ts'
-import { clusterRoutes } from '../api/v1/cluster.ts'
-import { configRoutes } from '../api/v1/config.ts'
-import { rebalanceRoutes } from '../api/v1/rebalance.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { civilClock } from '../base/time/civil-time.ts'
 import type { HealthReason } from '../cluster/health.ts'
+import { backupFreshness } from '../services/backup/wiring.ts'
+import type { NodeStatus } from '../services/cluster/node-service/status.ts'
+import { startDoctor } from '../services/doctor/wiring.ts'
+import { wireRoutes } from '../services/operations.ts'
+import { startMonitor } from '../services/overview/wiring.ts'
+import { Tokens } from '../services/users/tokens.ts'
 import type { BrokerNode, EndpointsPort } from './broker-node.ts'
 import type { CertificateMonitor } from './certificates/monitor.ts'
 import { waitForAdmission } from './cluster-admission.ts'
@@ -16,16 +17,9 @@ import { apiTokens } from './options.ts'
 import type { Repair } from './repair/repair.ts'
 import type { TrustDigests } from './trust/trust-digests.ts'
 import type { NodeAdmin } from './wiring/admin.ts'
-import { backupFreshness } from './wiring/backup.ts'
-import { wireBans } from './wiring/bans.ts'
 import { startCertificates } from './wiring/certificates.ts'
-import { wireDoctor } from './wiring/doctor.ts'
-import { startMonitor } from './wiring/monitor.ts'
 import { createReloader } from './wiring/reload.ts'
-import { nodeRoutes } from './wiring/routes.ts'
-import { applyAgreed } from './wiring/settings.ts'
 import { startMetrics } from './wiring/telemetry.ts'
-import { withDeletionRoutes } from './wiring/tenant-deletion.ts'
 import { startTrustDigests } from './wiring/trust.ts'
 import { workerControl } from './wiring/workers.ts'
 import { NodeMetrics } from './workers/metrics.ts'
@@ -58,20 +52,10 @@ export class Endpoints implements EndpointsPort<ServedNode> {
     const api = () => starting
     const reloader = createReloader({ ...node, logLevels: admin.logLevels, api })
     this.#trust = startTrustDigests(node, reloader, listening)
-    const { routes: monitorRoutes, usage } = startMonitor(node, admin.rangeAdmin)
+    const { monitor, usage } = startMonitor(node, admin.rangeAdmin)
     const { engine } = node.ports.disk
-    // A worker needs this too, because the wiring of these routes also serves their gRPC services.
-    const routes = [
-      ...clusterRoutes(cluster, admin.status),
-      ...nodeRoutes(node, admin.rangeAdmin),
-      ...configRoutes(reloader, (dryRun) => applyAgreed(node, dryRun)),
-      ...rebalanceRoutes(admin.rebalance),
-      ...[node.traffic, admin, connectors].flatMap((each) => each.routes),
-      ...wireBans(node, node.bans, listening),
-      ...node.audit.routes,
-      ...monitorRoutes,
-      ...wireDoctor(node, { ...admin, certificates, reloader, listening, usage, engine, metrics, api }),
-    ]
+    const doctor = startDoctor(node, { ...admin, certificates, reloader, listening, usage, engine, metrics, api })
+    const routes = wireRoutes({ ...node, ...admin, reloader, monitor, doctor })
     const starting: Promise<Api | null> = isWorker ? Promise.resolve(null) : this.#startHttp(admin, routes, metrics)
     this.#api = await starting
     return {
@@ -127,10 +111,10 @@ export class Endpoints implements EndpointsPort<ServedNode> {
   }
 
   /** Starts collecting node-level metrics, adds their source to `metrics`, and then starts the HTTP server. */
-  #startHttp({ health, deletion }: NodeAdmin, routes: ApiRoute[], metrics: MetricSource[]): Promise<Api> {
+  #startHttp({ health }: NodeAdmin, routes: ApiRoute[], metrics: MetricSource[]): Promise<Api> {
     const { config, context, cluster, ranges, services, audit, ports, clock, log, clientsLog } = this.#node
     metrics.push(startMetrics({ ...this.#node, health, sources: [...metrics] }))
-    const checked = withGateChecks(withDeletionRoutes(routes, deletion), ranges.metaSettings)
+    const checked = withGateChecks(routes, ranges.metaSettings)
     return startApi({
       host: config.api.host,
       port: config.api.port,

@@ -1,6 +1,3 @@
-import { COMMON_SECTION, TENANT_SECTION } from '../admin/tenants/records.ts'
-import { STATE_SECTION } from '../admin/tenants/state-records.ts'
-import { TRAFFIC_SECTION } from '../admin/traffic-rules/records.ts'
 import { FIRST_USER_MARKER } from '../auth/builtin/first-user.ts'
 import { BrokerError } from '../base/errors.ts'
 import { CONNECTORS_SECTION, decodeRecord } from '../connectors/manager/records.ts'
@@ -12,6 +9,9 @@ import { engineReader } from '../kv/range/boundary.ts'
 import { readNumber, recordBounds, recordKey } from '../kv/records/schema.ts'
 import type { StoredKeySpace, StoredSection } from '../services/descriptor.ts'
 import { SERVICES } from '../services/index.ts'
+import { COMMON_SECTION, TENANT_SECTION } from '../services/tenants/records.ts'
+import { STATE_SECTION } from '../services/tenants/state-records.ts'
+import { TRAFFIC_SECTION } from '../services/traffic/records.ts'
 
 /**
  * The tables whose records count as user data, because an operator created them. Audit entries, verifiers and internal

@@ -1,6 +1,3 @@
-import { followRestores } from '../admin/backup/restore/state.ts'
-import { joinQuotas, type UsageMeter } from '../admin/tenants/quota-sync.ts'
-import { followStates } from '../admin/tenants/state-records.ts'
 import type { BanList, ClientAuth } from '../auth/index.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
@@ -58,8 +55,11 @@ import {
   type RetainStats,
 } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
+import { followRestores } from '../services/backup/restore/state.ts'
 import type { RunningService, ServiceContext, ServiceRanges } from '../services/descriptor.ts'
 import { SERVICES, type ServiceParts } from '../services/index.ts'
+import { joinQuotas, type UsageMeter } from '../services/tenants/quota-sync.ts'
+import { followStates } from '../services/tenants/state-records.ts'
 import type { StoredTotals } from '../telemetry/node-stats.ts'
 import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
 import type { Quotas, SettingsSource, TenantStates } from '../tenant/index.ts'

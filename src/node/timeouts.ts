@@ -3,7 +3,6 @@
  * the one place that checks them against each other, as TigerBeetle's `constants.zig` does.
  */
 
-import { RESTORE_LEASE_MS } from '../admin/backup/restore/state.ts'
 import { assert } from '../base/assert.ts'
 import { STRETCH_MAX } from '../base/scheduling/queueing-delay.ts'
 import { TOLERANCE_MS } from '../cluster/time/cluster-clock.ts'
@@ -44,6 +43,7 @@ import { TOMBSTONE_MS } from '../retain/index.ts'
 import { LINK_OPTIONS } from '../rpc/link/core/options.ts'
 import { KNOWN_MS_MAX } from '../rpc/no-response.ts'
 import { BROADCAST_MS_MAX, ROUND_MS_MAX } from '../rpc/peers/batch-pacer.ts'
+import { RESTORE_LEASE_MS } from '../services/backup/restore/state.ts'
 import { LATE_MS } from './wills.ts'
 
 /** docs/guarantees.md: within this time, writes resume after a node's failure, and a node that is cut off refuses them. */

@@ -1,4 +1,4 @@
-import { PAYLOAD_ROLE, ROLE_OF } from '../rpc/access/api-roles.ts'
+import { PAYLOAD_ROLE } from '../rpc/access/api-roles.ts'
 import { RETAIN_PROTO, type RetainRpc } from '../rpc/generated/retain.ts'
 import type { ServiceDefinition, ServiceHost, Stub } from '../rpc/index.ts'
 
@@ -17,13 +17,13 @@ export const RETAIN_SERVICE: ServiceDefinition<RetainRpc> = {
   proto: RETAIN_PROTO,
   role: 'retain',
   methods: {
-    get: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/retained/message'] },
+    get: { ...READ, access: 'publish' },
     match: { ...READ, access: PAYLOAD_ROLE },
-    list: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/retained'] },
-    set: { ...CHANGE, access: ROLE_OF['PUT /tenants/{tenant}/retained/message'] },
-    clear: { ...CHANGE, access: ROLE_OF['DELETE /tenants/{tenant}/retained/message'] },
-    clearMatching: { ...CHANGE, access: ROLE_OF['DELETE /tenants/{tenant}/retained'] },
-    expire: { ...CHANGE, deadlineMs: EXPIRE_DEADLINE_MS, access: ROLE_OF['POST /tenants/{tenant}/retained/expire'] },
+    list: { ...READ, access: 'read' },
+    set: { ...CHANGE, access: 'publish' },
+    clear: { ...CHANGE, access: 'publish' },
+    clearMatching: { ...CHANGE, access: 'publish' },
+    expire: { ...CHANGE, deadlineMs: EXPIRE_DEADLINE_MS, access: 'publish' },
   },
 }
 

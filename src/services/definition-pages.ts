@@ -1,9 +1,9 @@
 /** Optional paging for the lists of streams and declared groups. */
 import { Type } from '@sinclair/typebox'
 import type { QueryOf } from '../api/define-route.ts'
-import { PAGE } from '../api/v1/sessions.ts'
 import { keyOf, type Named } from '../kv/catalog/kind.ts'
 import { PAGE_MAX } from '../mqtt/paging.ts'
+import { PAGE } from './clients/routes.ts'
 
 export const DEFINITION_PAGE = {
   after: PAGE.after,

@@ -1,9 +1,5 @@
 /** What a stored service declares, and what the node gives it. README.md describes how to add one. */
 
-import type { BackupStage } from '../admin/backup/stage.ts'
-import type { NodeNames } from '../admin/node-names.ts'
-import type { TenantData } from '../admin/tenants/deletion/tenant-data.ts'
-import type { UsageMeter } from '../admin/tenants/quota-sync.ts'
 import type { ApiRoute } from '../api/index.ts'
 import type { BanList } from '../auth/index.ts'
 import type { Logger } from '../base/logging.ts'
@@ -12,6 +8,7 @@ import type { QueueingDelay } from '../base/scheduling/queueing-delay.ts'
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import type { Clock, Random } from '../base/time/clock.ts'
 import type { Gate } from '../cluster/feature-gates.ts'
+import type { NodeNames } from '../cluster/node-names.ts'
 import type { Config, LoadedConfig } from '../config/index.ts'
 import type { DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
@@ -35,7 +32,10 @@ import type { createRetain } from '../retain/index.ts'
 import type { Peers, ServiceHost } from '../rpc/index.ts'
 import type { QuotaIndex, SettingsSource, TenantStates } from '../tenant/index.ts'
 import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
+import type { BackupStage } from './backup/stage.ts'
 import type { KeySpaceSalvage } from './salvage.ts'
+import type { TenantData } from './tenants/deletion/tenant-data.ts'
+import type { UsageMeter } from './tenants/quota-sync.ts'
 
 /** The members other than `open` need no running node, so offline commands such as `check` can use them. */
 export interface ServiceDescriptor {

@@ -6,7 +6,7 @@ import { inboxService } from './inbox/index.ts'
 import { presenceService } from './presence/index.ts'
 import { retainService } from './retain/index.ts'
 import { rulesService } from './rules/index.ts'
-import { streamService } from './stream/index.ts'
+import { streamService } from './streams/index.ts'
 import { usageService } from './usage/index.ts'
 
 /** To register a service, add its descriptor here. Services open, start and stop in this order. */
@@ -25,12 +25,14 @@ const REGISTERED = [
 export const SERVICES: readonly ServiceDescriptor[] = REGISTERED
 
 type Running = ReturnType<(typeof REGISTERED)[number]['open']>
-type Intersection<Union> = (Union extends unknown ? (each: Union) => void : never) extends (all: infer All) => void
+export type Intersection<Union> = (Union extends unknown ? (each: Union) => void : never) extends (
+  all: infer All,
+) => void
   ? All
   : never
 
 /** The `parts` of all services, as one object. */
 export type ServiceParts = Intersection<Extract<Running, { parts: object }>['parts']>
 
-/** The routes of all services. The CLI and the console get their types from it. */
+/** The routes of all services. */
 export type ServiceRoute = ReturnType<Extract<Running, { routes: unknown }>['routes']>[number]

@@ -1,8 +1,9 @@
 /** What a key space supplies for `flockmq salvage`, which works on a writable copy of the readable records. */
-import type { BackupRecord } from '../admin/backup/format/index.ts'
+
 import type { MetaState } from '../kv/meta/index.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
 import type { ErasedCoprocessor } from '../kv/store/erased-types.ts'
+import type { BackupRecord } from './backup/format/index.ts'
 
 export interface KeySpaceSalvage {
   /** What the key space holds, as a plural noun. */

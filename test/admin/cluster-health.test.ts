@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { clusterHealth, type NodeCondition } from '../../src/admin/monitor/cluster-health.ts'
+import { clusterHealth, type NodeCondition } from '../../src/services/overview/cluster-health.ts'
 
 type Change = Partial<NodeCondition>
 

@@ -1,10 +1,10 @@
-import { NodeClient } from '../../src/admin/node-service/client.ts'
-import { legacyNodeAdapter, serveLegacyNodes } from '../../src/admin/node-service/legacy.ts'
-import { NodeServer, type NodeServerParts } from '../../src/admin/node-service/server.ts'
-import { NODE_SERVICE } from '../../src/admin/node-service/service.ts'
 import type { NodeId } from '../../src/model/ids.ts'
 import type { ServiceHost } from '../../src/rpc/index.ts'
 import type { ControlHandler, ControlRequest } from '../../src/rpc/legacy-control.ts'
+import { NodeClient } from '../../src/services/cluster/node-service/client.ts'
+import { legacyNodeAdapter, serveLegacyNodes } from '../../src/services/cluster/node-service/legacy.ts'
+import { NodeServer, type NodeServerParts } from '../../src/services/cluster/node-service/server.ts'
+import { NODE_SERVICE } from '../../src/services/cluster/node-service/service.ts'
 
 /** Serves the Node service with only the parts that a test needs. */
 export function serveNode(services: ServiceHost, parts: Partial<NodeServerParts>): void {

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { NodeNames } from '../../src/admin/node-names.ts'
-import { NODE_SERVICE } from '../../src/admin/node-service/service.ts'
 import type { ApiRequest, ApiRoute, EventSink } from '../../src/api/index.ts'
 import { withNodeNamesInErrors } from '../../src/api/route-wrappers.ts'
 import { BrokerError } from '../../src/base/errors.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
+import { NodeNames } from '../../src/cluster/node-names.ts'
+import { NODE_SERVICE } from '../../src/services/cluster/node-service/service.ts'
 import { InProcessServices } from '../rpc/service-rig.ts'
 
 const members = [{ id: '3bfc5946-97a3', name: 'n3', state: 'alive', roles: [] }] as unknown as Member[]

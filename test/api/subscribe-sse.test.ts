@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest'
-import { LiveMessages } from '../../src/api/v1/subscribe-sse.ts'
 import { RepeatFilter } from '../../src/inbox/index.ts'
 import { DEFAULT_TENANT } from '../../src/model/ids.ts'
 import { encodePresence, presenceTopic } from '../../src/model/presence.ts'
@@ -7,6 +6,7 @@ import type { InternalSubscriber } from '../../src/mqtt/index.ts'
 import { fromMessageJson } from '../../src/mqtt/message-json.ts'
 import { LiveBarrier } from '../../src/mqtt/outbound/live-barrier.ts'
 import { LIVE_TOPICS_MAX } from '../../src/mqtt/outbound/live-topics.ts'
+import { LiveMessages } from '../../src/services/messages/subscribe-sse.ts'
 import { World } from '../sim/world.ts'
 
 const messageOf = (topic: string, timestamp: number) => ({

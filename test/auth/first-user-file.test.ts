@@ -1,8 +1,4 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { entryOf } from '../../src/admin/audit/entries.ts'
-import { BackupExport } from '../../src/admin/backup/export.ts'
-import { decodeRecords, encodeRecords } from '../../src/admin/backup/format/index.ts'
-import { restoreBatch } from '../../src/admin/backup/restore/restore.ts'
 import {
   FIRST_USER_MARKER,
   FirstUser,
@@ -19,6 +15,10 @@ import { sectionOf } from '../../src/kv/files/records.ts'
 import { FIRST_USER_KIND, FirstUserFile } from '../../src/node/settings/first-user-file.ts'
 import { storedValues } from '../../src/node/settings/in-force.ts'
 import { StoredTenantIndex } from '../../src/node/settings/stored-index.ts'
+import { entryOf } from '../../src/services/audit/entries.ts'
+import { BackupExport } from '../../src/services/backup/export.ts'
+import { decodeRecords, encodeRecords } from '../../src/services/backup/format/index.ts'
+import { restoreBatch } from '../../src/services/backup/restore/restore.ts'
 import { metadataCluster } from '../admin/backup/metadata-cluster.ts'
 import { FakeCluster } from '../connectors/manager/cluster.ts'
 import { MemoryRecords } from '../support/memory-records.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { parseDefinition } from '../../src/cli/connector-file.ts'
+import { parseDefinition } from '../../src/services/connectors/cli/file.ts'
 
 const parse = (text: string) => parseDefinition(text, 'hook.yml', 'hook', { SECRET: 'planted' })
 const reference = (name: string) => `\${${name}}`

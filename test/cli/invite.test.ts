@@ -12,7 +12,6 @@ import {
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterAll, afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { createServerCertificate } from '../../src/cli/certs/run.ts'
 import { type InitFlags, init } from '../../src/cli/init/init.ts'
 import type { CertificateFlags } from '../../src/cli/invite/certificates.ts'
 import {
@@ -26,6 +25,7 @@ import { type Invitee, type Inviter, planInvitation } from '../../src/cli/invite
 import { loadFlags } from '../../src/cli/load-config.ts'
 import { maskConfig } from '../../src/config/index.ts'
 import { checkFiles } from '../../src/node/check-files.ts'
+import { createServerCertificate } from '../../src/services/certificates/cli/run.ts'
 import { frozen } from '../formats.ts'
 import { repeatCommand } from '../support/repeat.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from './run-cli.ts'

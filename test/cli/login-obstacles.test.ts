@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { inspectFlags } from '../../src/cli/load-config.ts'
-import { type LoginFacts, loginObstacles } from '../../src/cli/users/login-obstacles.ts'
+import { type LoginFacts, loginObstacles } from '../../src/services/users/cli/login-obstacles.ts'
 
 const configOf = (auth: string, ...listeners: string[]) =>
   inspectFlags({ set: [`plugins.auth=${auth}`, ...listeners.map((each) => `mqtt.listeners.${each}`)] }).config

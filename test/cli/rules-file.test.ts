@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
 import { parseYaml } from '../../src/base/io/yaml-document.ts'
 import { escapeLines } from '../../src/base/text/escape.ts'
-import { formatCaret } from '../../src/cli/rules/caret.ts'
-import { formatYaml } from '../../src/cli/rules/export.ts'
-import { RuleFile } from '../../src/cli/rules/file.ts'
-import { planApply } from '../../src/cli/rules/plan.ts'
 import { parseRules } from '../../src/rules/compile.ts'
+import { formatCaret } from '../../src/services/rules/cli/caret.ts'
+import { formatYaml } from '../../src/services/rules/cli/export.ts'
+import { RuleFile } from '../../src/services/rules/cli/file.ts'
+import { planApply } from '../../src/services/rules/cli/plan.ts'
 
 const RULE = { name: 'a', filter: 'x/#', enabled: true, drop: true } as const
 

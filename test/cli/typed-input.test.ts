@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { formatInBothZones, zoneAdvice } from '../../src/cli/streams/times.ts'
+import { formatInBothZones, zoneAdvice } from '../../src/services/streams/cli/times.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { rawConnect } from '../support/raw-connect.ts'

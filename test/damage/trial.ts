@@ -1,6 +1,6 @@
 import { cpSync, existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import type { RangeInfo } from '../../src/admin/ranges/views.ts'
+import type { RangeInfo } from '../../src/services/ranges/views.ts'
 import { Violation } from '../kv/sim/violation.ts'
 import type { NodeProcess } from '../support/node-process.ts'
 import { type Cluster, lead, rangesOf, requestLead, requireReplicated } from './cluster.ts'

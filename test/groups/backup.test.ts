@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import type { RestoreReport } from '../../src/admin/backup/restore/report.ts'
-import { createBackup } from '../../src/cli/backup/create.ts'
-import { restore } from '../../src/cli/backup/restore.ts'
 import { type Broker, startBroker } from '../../src/index.ts'
+import { createBackup } from '../../src/services/backup/cli/create.ts'
+import { restore } from '../../src/services/backup/cli/restore.ts'
+import type { RestoreReport } from '../../src/services/backup/restore/report.ts'
 import { until } from '../support/wait.ts'
 
 async function connect({ url }: Broker): Promise<MqttClient> {

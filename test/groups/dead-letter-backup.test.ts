@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
-import type { DeadLetterView } from '../../src/admin/queues/dead-letter-admin.ts'
-import { createBackup } from '../../src/cli/backup/create.ts'
-import { restore } from '../../src/cli/backup/restore.ts'
 import { type Broker, startBroker } from '../../src/index.ts'
+import { createBackup } from '../../src/services/backup/cli/create.ts'
+import { restore } from '../../src/services/backup/cli/restore.ts'
+import type { DeadLetterView } from '../../src/services/groups/dead-letter-admin.ts'
 import { until } from '../support/wait.ts'
 
 async function deadLettersOf({ addresses }: Broker): Promise<DeadLetterView[]> {

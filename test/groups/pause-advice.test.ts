@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { describeProblems } from '../../src/cli/queues/problems.ts'
+import { describeProblems } from '../../src/services/queues/cli/problems.ts'
 
 const QUEUE = { name: '$share/g/jobs/#', kind: 'group', stuck: true, consumers: 0, messages: 2, oldestAgeSeconds: 90 }
 const describe = (fields: object) => describeProblems({ ...QUEUE, ...fields } as never, 'acme')

@@ -7,9 +7,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync, type IClientOptions } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
-import { createBackup } from '../../src/cli/backup/create.ts'
-import { restore } from '../../src/cli/backup/restore.ts'
 import { startBroker } from '../../src/index.ts'
+import { createBackup } from '../../src/services/backup/cli/create.ts'
+import { restore } from '../../src/services/backup/cli/restore.ts'
 import { until } from '../support/wait.ts'
 
 test('a purged group gets its jobs back before the newer ones, and every other queue has each message once', async () => {

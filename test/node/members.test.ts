@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { formatMembers } from '../../src/cli/commands/members.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
 import { identityOf, metadataOf, rpcAddressOf } from '../../src/cluster/member-metadata.ts'
 import { metadataBytes } from '../../src/cluster/underlay/core/index.ts'
 import type { Address, MemberRecord } from '../../src/cluster/underlay/index.ts'
 import { METADATA_BYTES_MAX } from '../../src/cluster/underlay/index.ts'
 import type { NodeId } from '../../src/model/ids.ts'
+import { formatMembers } from '../../src/services/cluster/cli/members.ts'
 
 const NOW = Date.parse('2026-01-02T03:04:05Z')
 

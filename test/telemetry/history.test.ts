@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { mergeHistories } from '../../src/admin/monitor/history.ts'
 import { SortedMap } from '../../src/base/collections/sorted-map.ts'
 import { DropCounters } from '../../src/events/drop-counters.ts'
 import { emptyInboxUsage } from '../../src/inbox/tenants/tenant-usage.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'
+import { mergeHistories } from '../../src/services/overview/history.ts'
 import { HISTORY_TENANTS_MAX, History, SLOT_MS, SLOTS_KEPT } from '../../src/telemetry/history.ts'
 import { UsageView } from '../../src/tenant/usage/usage-view.ts'
 

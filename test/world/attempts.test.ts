@@ -1,8 +1,8 @@
 /** Attempts, acknowledgement timeouts and dead letters of a declared group, on a simulated cluster. */
 import { describe, expect, test } from 'vitest'
-import { DeadLetterAdmin } from '../../src/admin/queues/dead-letter-admin.ts'
 import type { GroupSettings } from '../../src/model/group-settings.ts'
 import type { TenantId } from '../../src/model/ids.ts'
+import { DeadLetterAdmin } from '../../src/services/groups/dead-letter-admin.ts'
 import { seeds } from '../sim/seeds.ts'
 import { fewerInCi } from '../suite/long.ts'
 import { ConsumerTrial, type Habits, type TrialConsumer } from './consumer-trial.ts'

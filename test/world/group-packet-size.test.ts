@@ -1,8 +1,8 @@
 /** A group's message that exceeds the Maximum Packet Size of some members, on three simulated nodes. */
 import type { QoS } from 'mqtt-packet'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { DeadLetterAdmin } from '../../src/admin/queues/dead-letter-admin.ts'
 import type { TenantId } from '../../src/model/ids.ts'
+import { DeadLetterAdmin } from '../../src/services/groups/dead-letter-admin.ts'
 import { ConsumerTrial } from './consumer-trial.ts'
 import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
 

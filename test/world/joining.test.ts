@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { SettingsAdmin } from '../../src/admin/tenants/settings-admin.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
+import { SettingsAdmin } from '../../src/services/tenants/settings-admin.ts'
 import { connected, ScriptedClient, TENANT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 

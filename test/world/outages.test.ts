@@ -1,9 +1,9 @@
 /** A declared group whose workers cannot finish any job for a while, as when their database is down. */
 import { describe, expect, test } from 'vitest'
-import { DeadLetterAdmin } from '../../src/admin/queues/dead-letter-admin.ts'
 import { groupInbox } from '../../src/inbox/index.ts'
 import type { GroupSettings } from '../../src/model/group-settings.ts'
 import type { TenantId } from '../../src/model/ids.ts'
+import { DeadLetterAdmin } from '../../src/services/groups/dead-letter-admin.ts'
 import { fewerInCi } from '../suite/long.ts'
 import { ConsumerTrial, type Habits, TrialConsumer } from './consumer-trial.ts'
 import { checkDisk } from './disks.ts'

@@ -1,14 +1,14 @@
 /** `$delayed/`, `$stream/`, `$presence/` and `$sparkplug/` stay ordinary for the programs that used them before an upgrade. */
 
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { FeatureGateAdmin } from '../../src/admin/ranges/feature-gates.ts'
-import { PrefixCheck } from '../../src/admin/tenants/prefix-check.ts'
-import { recordChecks } from '../../src/admin/tenants/prefix-gates.ts'
 import { ALL_GATES } from '../../src/cluster/feature-gates.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { MetaState } from '../../src/kv/meta/state.ts'
 import type { NodeId, TenantId } from '../../src/model/ids.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
+import { FeatureGateAdmin } from '../../src/services/ranges/feature-gates.ts'
+import { PrefixCheck } from '../../src/services/tenants/prefix-check.ts'
+import { recordChecks } from '../../src/services/tenants/prefix-gates.ts'
 import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
@@ -32,7 +32,9 @@ async function upgraded(seed: number, nodes: number, beforeUpgrade: (it: BrokerW
   const gates = ALL_GATES.filter((gate) => !['delayed', 'streams', 'presence', 'rules'].includes(gate))
   const it = new BrokerWorld({ seed, nodes, gates })
   // The nodes stand for a release that records no checks.
-  const setting = vi.spyOn(await import('../../src/admin/tenants/prefix-gates.ts'), 'recordChecks').mockResolvedValue()
+  const setting = vi
+    .spyOn(await import('../../src/services/tenants/prefix-gates.ts'), 'recordChecks')
+    .mockResolvedValue()
   onTestFinished(() => setting.mockRestore())
   for (const machine of it.machines) it.start(machine)
   await it.untilReady()

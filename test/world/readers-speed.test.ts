@@ -1,11 +1,11 @@
 /** Retained messages, stream readers and connectors are limited by their consumer, whatever the nodes' distance. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import { ApiPublisher } from '../../src/admin/messages/publisher.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { Connector, ConnectorDriver, OutboundMessage } from '../../src/connectors/contract.ts'
 import { InboxConnectorQueues } from '../../src/connectors/queue/index.ts'
 import { startRunner } from '../../src/connectors/runner/index.ts'
 import type { TenantId } from '../../src/model/ids.ts'
+import { ApiPublisher } from '../../src/services/messages/publisher.ts'
 import { connectorOf, messageOf } from '../connectors/runner/rig.ts'
 import { ConsumerTrial, type Habits } from './consumer-trial.ts'
 import type { Machine } from './node.ts'

@@ -4,7 +4,7 @@ import { PublishCompletion } from '../../src/mqtt/routing/publish-completion.ts'
 import { SessionReceiver } from '../../src/mqtt/routing/session-receiver.ts'
 import { TenantBackpressure } from '../../src/mqtt/routing/tenant-backpressure.ts'
 import { RulesStep } from '../../src/services/rules/step.ts'
-import { StreamReceiver } from '../../src/services/stream/receiver.ts'
+import { StreamReceiver } from '../../src/services/streams/receiver.ts'
 import { fewerInCi } from '../suite/long.ts'
 import { type RuleRunOptions, runRules } from './rule-check.ts'
 

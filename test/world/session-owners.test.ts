@@ -11,7 +11,9 @@ import { BrokerWorld } from './world.ts'
 
 async function started(release: Parameters<typeof gatesOfRelease>[0], nodes: number): Promise<BrokerWorld> {
   // The released versions record nothing about the gate.
-  const record = vi.spyOn(await import('../../src/admin/tenants/prefix-gates.ts'), 'recordChecks').mockResolvedValue()
+  const record = vi
+    .spyOn(await import('../../src/services/tenants/prefix-gates.ts'), 'recordChecks')
+    .mockResolvedValue()
   onTestFinished(() => record.mockRestore())
   const it = new BrokerWorld({ seed: 1, nodes, gates: gatesOfRelease(release) })
   it.auth = { name: 'test', generation: 0, authenticate: (request) => new NoAuth().authenticate(request) }

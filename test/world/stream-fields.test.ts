@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Scheduler } from '../../src/base/scheduling/scheduler.ts'
-import { FieldQueries } from '../../src/services/stream/field-queries.ts'
+import { FieldQueries } from '../../src/services/streams/field-queries.ts'
 import { messageOf, STREAM } from '../stream/store/harness.ts'
 import { settledCluster } from './settled-cluster.ts'
 

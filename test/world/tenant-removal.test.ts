@@ -1,11 +1,11 @@
 /** The key spaces' part of deleting a tenant. */
 import { expect, test } from 'vitest'
-import type { TenantData } from '../../src/admin/tenants/deletion/tenant-data.ts'
 import { rowsOf } from '../../src/kv/engine/scan.ts'
 import { areAdjacent } from '../../src/kv/range/merge.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import type { ServiceContext, ServiceDescriptor } from '../../src/services/descriptor.ts'
 import { SERVICES } from '../../src/services/index.ts'
+import type { TenantData } from '../../src/services/tenants/deletion/tenant-data.ts'
 import { messageOf, STREAM } from '../stream/store/harness.ts'
 import { checkDisk } from './disks.ts'
 import type { Machine } from './node.ts'

@@ -3,14 +3,14 @@ import type { Result } from '../../api-client/client.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Health } from '../../cluster/health.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
+import { formatProblems, type Problems } from '../../services/queues/cli/problems.ts'
+import { formatQuotaProblems, type QuotaProblems } from '../../services/tenants/cli/quotas.ts'
 import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
 import { type FoundTarget, findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
-import { formatProblems, type Problems } from '../queues/problems.ts'
 import { formatAge, formatLine } from '../table.ts'
 import { type NodeFlags, requireHolder, type Target } from '../target.ts'
-import { formatQuotaProblems, type QuotaProblems } from './quotas.ts'
 
 /** Maximum stored values in the text of `status`. */
 const STORED_SHOWN_MAX = 20

@@ -1,7 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { hostname, networkInterfaces } from 'node:os'
 import { join, resolve, sep } from 'node:path'
-import { canonicalHost } from '../../admin/pki/hosts.ts'
 import { checkFirstUser } from '../../auth/builtin/first-user.ts'
 import { generateSecret } from '../../auth/generated-secret.ts'
 import { hashPassword } from '../../auth/password.ts'
@@ -9,7 +8,8 @@ import { systemClock, within } from '../../base/time/clock.ts'
 import { addressOf, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import { resolveName } from '../../cluster/underlay/shell/dns.ts'
 import { CLUSTER_OPTIONS } from '../../config/schema-cluster.ts'
-import { printWarnings } from '../commands/config-check.ts'
+import { canonicalHost } from '../../services/certificates/pki/hosts.ts'
+import { printWarnings } from '../../services/config/cli/check.ts'
 import { usageError } from '../exit.ts'
 import { expandedHome } from '../load-config.ts'
 import { show } from '../output.ts'
@@ -135,7 +135,7 @@ function resolveHosts(nodes: readonly Endpoint[]): Promise<{ host: string; ips: 
 }
 
 async function certificateFiles(hosts: readonly string[], rsa: boolean): Promise<NewFile[]> {
-  const { createAuthority, issueServer } = await import('../../admin/pki/issue.ts')
+  const { createAuthority, issueServer } = await import('../../services/certificates/pki/issue.ts')
   const authority = await createAuthority('servers', { rsa })
   const server = await issueServer(authority, hosts)
   return [

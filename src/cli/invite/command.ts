@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { CERTIFICATE_FILES } from '../certs/file-names.ts'
+import { CERTIFICATE_FILES } from '../../services/certificates/cli/file-names.ts'
 import { collect, examples, integerBetween, withConfig } from '../common-options.ts'
 
 export function addInvite(program: Command, finish: (exitCode: number) => void): void {

@@ -4,9 +4,9 @@
  */
 
 import { createHash } from 'node:crypto'
-import { canonicalHost } from '../../admin/pki/hosts.ts'
 import { isMapping } from '../../base/options/mapping.ts'
 import { jsonFields } from '../../base/text/json.ts'
+import { canonicalHost } from '../../services/certificates/pki/hosts.ts'
 import type { SeedName } from './seed-names.ts'
 
 export interface Invitation {

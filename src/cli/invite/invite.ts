@@ -1,7 +1,7 @@
 import { lookup } from 'node:dns/promises'
 import { basename, dirname, resolve } from 'node:path'
+import { printWarnings } from '../../services/config/cli/check.ts'
 import { apiRequestTo } from '../api-client.ts'
-import { printWarnings } from '../commands/config-check.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'
 import { literal } from '../init/config-text.ts'
 import { checkedHost, ownAddresses, shellWord } from '../init/init.ts'

@@ -1,5 +1,3 @@
-import { COMMON_SECTION, TENANT_SECTION } from '../../admin/tenants/records.ts'
-import { STATE_SECTION } from '../../admin/tenants/state-records.ts'
 import { banEveryone, denyLostPermissions } from '../../auth/mend.ts'
 import { mendConnectors } from '../../connectors/manager/mend.ts'
 import type { Damage } from '../../kv/engine/damage.ts'
@@ -13,6 +11,8 @@ import type { ServiceName } from '../../kv/range/coprocessor.ts'
 import type { Reconciler } from '../../kv/range/reconcile.ts'
 import type { RecordTable } from '../../kv/records/contract.ts'
 import { SERVICES } from '../../services/index.ts'
+import { COMMON_SECTION, TENANT_SECTION } from '../../services/tenants/records.ts'
+import { STATE_SECTION } from '../../services/tenants/state-records.ts'
 
 /** What a node knows without its database. */
 export interface MendSources extends MetadataSources, Pick<RangeMendOptions, 'nowMs' | 'running'> {

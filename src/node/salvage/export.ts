@@ -1,9 +1,9 @@
-import { toBackupRecord } from '../../admin/backup/export.ts'
-import type { BackupHeader, BackupRecord } from '../../admin/backup/format/index.ts'
-import { RecordSequence } from '../../admin/backup/format/validation.ts'
-import type { ExportParts } from '../../admin/backup/stage.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { ExportPosition } from '../../inbox/index.ts'
+import { toBackupRecord } from '../../services/backup/export.ts'
+import type { BackupHeader, BackupRecord } from '../../services/backup/format/index.ts'
+import { RecordSequence } from '../../services/backup/format/validation.ts'
+import type { ExportParts } from '../../services/backup/stage.ts'
 import type { Findings } from './findings.ts'
 import { SALVAGED } from './key-spaces.ts'
 

@@ -3,7 +3,6 @@
  * in force has left, because a departure is no edit.
  */
 
-import { filesOf, TENANTS_KIND } from '../../admin/tenants/file-fields.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -11,6 +10,7 @@ import { type Fields, type FileRecord, isWaiting } from '../../kv/files/decide.t
 import { allRecords, encodeFileRecord, fileRecord, hasReported, sectionOf } from '../../kv/files/records.ts'
 import type { MetaState, SettingChange } from '../../kv/meta/index.ts'
 import { META_LIMITS } from '../../kv/meta/limits.ts'
+import { filesOf, TENANTS_KIND } from '../../services/tenants/file-fields.ts'
 import { FIRST_USER_KIND } from './first-user-file.ts'
 
 /** Maximum compare-and-set attempts for one batch of records. */

@@ -2,7 +2,7 @@
  * Connects `plugins.authBuiltin.firstUser` to the rules of `kv/files`. Commands change the same user, so the stored value
  * is not the user but the version of the file that was applied last. Only an edit replaces it, even if all files agree.
  */
-import { mayHaveBeenDeleted } from '../../admin/audit/deletions.ts'
+
 import {
   editFirstUser,
   type FirstUserEdit,
@@ -17,6 +17,7 @@ import { defined, type Fields } from '../../kv/files/decide.ts'
 import { FileFollower, type FollowerParts } from '../../kv/files/follower.ts'
 import { digestField, fileRecord, sectionOf } from '../../kv/files/records.ts'
 import type { SettingChange } from '../../kv/meta/index.ts'
+import { mayHaveBeenDeleted } from '../../services/audit/deletions.ts'
 
 export const FIRST_USER_KIND = 'first-user'
 const KEY = 'plugins.authBuiltin.firstUser'

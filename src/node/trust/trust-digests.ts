@@ -7,7 +7,6 @@
 
 import { createHash, scrypt } from 'node:crypto'
 import { promisify } from 'node:util'
-import type { NodeStatus } from '../../admin/node-service/status.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { isMapping } from '../../base/options/mapping.ts'
@@ -16,6 +15,7 @@ import { identityOf, parentOf } from '../../cluster/member-metadata.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { SettingDifference } from '../../rpc/generated/node.ts'
+import type { NodeStatus } from '../../services/cluster/node-service/status.ts'
 import { TOKENS_KEY, type TrustItem } from './item.ts'
 
 /** The prefix of the gossip keys, and of the keys of differences. Older releases relay them, and read none. */

@@ -1,13 +1,13 @@
 import type { LoadedConfig } from '../../config/index.ts'
+import type { NodeAudit } from '../../services/audit/wiring.ts'
 import type { ServiceConfiguration } from '../../services/descriptor.ts'
+import { startPrefixCheck } from '../../services/tenants/wiring.ts'
 import { CONFIGURED_MS_MAX, PendingDefinitions } from '../pending-definitions.ts'
 import { reportOf } from '../settings/report.ts'
 import type { StoredSettings } from '../settings/stored-settings.ts'
-import type { NodeAudit } from './audit.ts'
 import type { NodeConnectors } from './connectors.ts'
 import { type ConfiguredFirstUser, startFirstUser } from './first-user.ts'
 import type { NodeParts } from './parts.ts'
-import { startPrefixCheck } from './tenants.ts'
 
 /** The parts of a node that store the definitions of its configuration file in the cluster. */
 export interface FollowedConfiguration {

@@ -1,5 +1,3 @@
-import { ApiPublisher } from '../../admin/messages/publisher.ts'
-import type { ApiRoute } from '../../api/index.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import { kindOf } from '../../connectors/kinds.ts'
@@ -8,22 +6,18 @@ import { probe } from '../../connectors/probe.ts'
 import { InboxConnectorQueues } from '../../connectors/queue/index.ts'
 import { startRunner } from '../../connectors/runner/index.ts'
 import { DEFAULT_TENANT, type NodeId } from '../../model/ids.ts'
+import { startConnectorStatus } from '../../services/connectors/wiring.ts'
 import type { ServiceConfiguration } from '../../services/descriptor.ts'
+import { ApiPublisher } from '../../services/messages/publisher.ts'
 import type { OutgoingTls } from '../certificates/outgoing.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import { httpEnvironment } from '../http-environment.ts'
-import { wireRestore } from './backup.ts'
-import { startConnectorAdmin } from './connector-admin.ts'
 import type { NodeParts } from './parts.ts'
 
 export interface NodeConnectors {
   manager: Pick<ConnectorManager, 'start' | 'stop'>
   configuration: ServiceConfiguration
-  /**
-   * The HTTP API routes for connectors. The route that restores a backup is among them, because a restore also creates
-   * connectors.
-   */
-  routes: ApiRoute[]
+  control: ConnectorControl
   metrics: MetricSource
   /** The TLS options of the connectors that are not paused. A tenant's token cannot define or resume one. */
   outgoingTls(): OutgoingTls[]
@@ -70,7 +64,7 @@ export function openConnectors(parts: NodeParts): NodeConnectors {
     test: async (connector) => probe(await loadDriver(connector.definition.type), { ...driverContext(), connector }),
   })
   manager.follow()
-  const { routes, metrics } = startConnectorAdmin(control, parts)
+  const metrics = startConnectorStatus(control, parts)
   // This step runs after the clients have disconnected, so that their last events are queued.
   parts.stops.push(async () => {
     const msMax = parts.budget.msFor('records')
@@ -86,7 +80,7 @@ export function openConnectors(parts: NodeParts): NodeConnectors {
       const endpoint = `connectors.${tenant === DEFAULT_TENANT ? name : `${tenant}/${name}`}`
       return paused || isSuspended ? [] : { endpoint, tls: definition.tls as OutgoingTls['tls'] }
     })
-  return { manager, configuration, outgoingTls, routes: [...routes, ...wireRestore(parts, control)], metrics }
+  return { manager, configuration, outgoingTls, control, metrics }
 }
 
 function configurationOf(manager: ConnectorManager): ServiceConfiguration {

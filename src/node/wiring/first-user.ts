@@ -5,11 +5,11 @@ import { usesAuth } from '../../config/auth-providers.ts'
 import type { Config } from '../../config/index.ts'
 import type { ApiCaller } from '../../rpc/access/api-access.ts'
 import type { AuditedCall } from '../../rpc/access/audit.ts'
+import type { NodeAudit } from '../../services/audit/wiring.ts'
+import { limitsGateOf } from '../../services/users/wiring.ts'
 import { CONFIGURED_MS_MAX } from '../pending-definitions.ts'
 import { FirstUserFile } from '../settings/first-user-file.ts'
-import type { NodeAudit } from './audit.ts'
 import type { NodeParts } from './parts.ts'
-import { limitsGateOf } from './users.ts'
 
 const FILE_CALLER: ApiCaller = { name: 'configuration file', role: 'admin', tenant: null }
 

@@ -1,8 +1,8 @@
-import { ProfileWriter, storedProfile } from '../../admin/members/profiles.ts'
-import { Replacement, type SuccessionStore } from '../../admin/members/replacement.ts'
-import type { Decommissioner } from '../../admin/ranges/decommission.ts'
 import type { MemberProfile, MemberRegistry } from '../../cluster/member-list.ts'
 import type { NodeId } from '../../model/ids.ts'
+import { ProfileWriter, storedProfile } from '../../services/cluster/profiles.ts'
+import { Replacement, type SuccessionStore } from '../../services/cluster/replacement.ts'
+import type { Decommissioner } from '../../services/ranges/decommission.ts'
 import type { KnownNode } from '../data-dir/address-book.ts'
 import { hasCurrentMetadata, type NodeParts } from './parts.ts'
 

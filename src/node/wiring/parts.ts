@@ -1,9 +1,14 @@
-import type { Departure } from '../../admin/maintenance/departure.ts'
+import type { BanList } from '../../auth/index.ts'
 import type { Random } from '../../base/time/clock.ts'
 import type { ClusterClock } from '../../cluster/time/cluster-clock.ts'
 import type { Config } from '../../config/index.ts'
+import type { InboxClient } from '../../inbox/index.ts'
 import type { NodeId } from '../../model/ids.ts'
-import type { MqttServer, RedirectControl } from '../../mqtt/index.ts'
+import type { MqttServer, MqttServiceClient, RedirectControl } from '../../mqtt/index.ts'
+import type { Listener } from '../../mqtt/listener/contract.ts'
+import type { DiagnosticsClient } from '../../services/diagnostics/service/client.ts'
+import type { Departure } from '../../services/maintenance/departure.ts'
+import type { ApiPublisher } from '../../services/messages/publisher.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { ServingContext } from '../contract.ts'
@@ -35,6 +40,16 @@ export interface NodeParts {
   log: LeveledLogger
   stops: Stops
   budget: Pick<ShutdownBudget, 'msFor'>
+}
+
+/** A node that serves clients, with what the routes of several features share. */
+export interface ServingParts extends NodeParts {
+  bans: BanList
+  listening: readonly Listener[]
+  publisher: ApiPublisher
+  mqttClient: MqttServiceClient
+  inboxClient: InboxClient
+  diagnostics: DiagnosticsClient
 }
 
 /** The components that exist once the ranges have started. */

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
-import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import type { Api } from '../../api/index.ts'
 import type { Config, LoadedConfig } from '../../config/index.ts'
+import type { LogLevels } from '../../services/maintenance/log-levels.ts'
 import type { BrokerNode } from '../broker-node.ts'
 import { checkReloadedFiles } from '../check-files.ts'
 import type { ConfigSource } from '../contract.ts'

@@ -3,13 +3,13 @@
  * node inside each worker.
  */
 
-import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
 import type { Health } from '../../cluster/health.ts'
 import type { Config } from '../../config/index.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
+import type { LogLevels } from '../../services/maintenance/log-levels.ts'
 import type { WorkerControl } from '../contract.ts'
 import { isExchanged } from '../data-dir/pinned-directory.ts'
 import { connectionsWithin, openFilesMax } from '../fd-limit.ts'

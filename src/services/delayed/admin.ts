@@ -1,5 +1,3 @@
-import { type MessageOutput, quote } from '../../admin/messages/dto.ts'
-import { showStoredMessage, toStoredMessage } from '../../admin/messages/proto.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { formatCivil } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -14,6 +12,8 @@ import { civilDueTime } from '../../delayed/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../model/message.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
+import { type MessageOutput, quote } from '../messages/dto.ts'
+import { showStoredMessage, toStoredMessage } from '../messages/proto.ts'
 
 export interface DelayedAdminParts {
   delayed: DelayedStoreClient

@@ -1,17 +1,17 @@
-import { backupMessage, named, ownTenant, type RecordType, type Typed } from '../../admin/backup/format/index.ts'
-import { isShort, isTime, messageProblem } from '../../admin/backup/format/validation.ts'
-import { hasAny } from '../../admin/backup/restore/times.ts'
-import { type BackupStage, ofType, positionAt, type RestoreStep } from '../../admin/backup/stage.ts'
 import { asCivil, civilNow, toCivil } from '../../base/time/civil-time.ts'
 import { gateClosed } from '../../cluster/feature-gates.ts'
 import { civilDueTime, type DelayedStoreClient, withDueTime } from '../../delayed/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
 import type * as proto from '../../rpc/generated/backup.ts'
+import { backupMessage, named, ownTenant, type RecordType, type Typed } from '../backup/format/index.ts'
+import { isShort, isTime, messageProblem } from '../backup/format/validation.ts'
+import { hasAny } from '../backup/restore/times.ts'
+import { type BackupStage, ofType, positionAt, type RestoreStep } from '../backup/stage.ts'
 
 export type DelayedRecord = Typed<'delayed', proto.Delayed, { tenant: TenantId; message: Message }>
 
-declare module '../../admin/backup/format/records.ts' {
+declare module '../backup/format/records.ts' {
   interface BackupRecords {
     delayed: DelayedRecord
   }

@@ -1,7 +1,7 @@
-import type { TenantData } from '../../admin/tenants/deletion/tenant-data.ts'
 import type { DistService } from '../../dist/index.ts'
 import { TenantWalk } from '../../kv/client/tenant-walk.ts'
 import type { TenantId } from '../../model/ids.ts'
+import type { TenantData } from '../tenants/deletion/tenant-data.ts'
 
 const PAGE = { limit: 500, bytesMax: 256 * 1024 }
 

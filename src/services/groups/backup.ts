@@ -1,18 +1,18 @@
 import { isDeepStrictEqual } from 'node:util'
-import { backupMessage, named, ownTenant, type RecordType } from '../../admin/backup/format/index.ts'
-import { isWritten, type Outcome } from '../../admin/backup/restore/report.ts'
-import { type BackupStage, ofType, type RestoreStep } from '../../admin/backup/stage.ts'
-import { admission } from '../../admin/backup/stages/connectors.ts'
-import { readInOrder, type SectionRecord, settingsIn } from '../../admin/backup/stages/section.ts'
 import { BrokerError, nullIfNotFound } from '../../base/errors.ts'
 import type { GroupCatalog } from '../../groups/catalog.ts'
 import { type DeclaredGroup, groupKeyOf } from '../../groups/contract.ts'
 import { GROUP_KIND, optionsOf } from '../../groups/records.ts'
 import { groupInbox } from '../../inbox/index.ts'
+import { backupMessage, named, ownTenant, type RecordType } from '../backup/format/index.ts'
+import { isWritten, type Outcome } from '../backup/restore/report.ts'
+import { type BackupStage, ofType, type RestoreStep } from '../backup/stage.ts'
+import { readInOrder, type SectionRecord, settingsIn } from '../backup/stages/section.ts'
+import { admission } from '../connectors/backup.ts'
 
 export type DeclaredGroupRecord = SectionRecord<'declaredGroup'>
 
-declare module '../../admin/backup/format/records.ts' {
+declare module '../backup/format/records.ts' {
   interface BackupRecords {
     declaredGroup: DeclaredGroupRecord
   }

@@ -1,11 +1,11 @@
-import type { NodeNames } from '../../admin/node-names.ts'
-import { type QueueDetails, type QueueView, storedView } from '../../admin/queues/views.ts'
-import { filterWarnings, type Warned, withWarnings } from '../../admin/typing-warnings.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { formatEventTime } from '../../base/time/civil-time.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
+import type { NodeNames } from '../../cluster/node-names.ts'
 import { type DeclaredGroup, type GroupDefinition, groupKeyOf } from '../../groups/contract.ts'
 import { groupInbox, ownerNameOf, type QueueClient } from '../../inbox/index.ts'
+import { type QueueDetails, type QueueView, storedView } from '../queues/views.ts'
+import { filterWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 
 /** The number of queues that a listing reads concurrently. */
 const LIST_BATCH = 16

@@ -1,4 +1,3 @@
-import { named } from '../../admin/backup/format/index.ts'
 import { CONNECTORS_SECTION, recordKey } from '../../connectors/manager/records.ts'
 import { InboxExporter } from '../../inbox/backup/export.ts'
 import { decodeEntry } from '../../inbox/queue/store/queue-entry-codec.ts'
@@ -21,6 +20,7 @@ import {
   withKind,
 } from '../../inbox/store/schema.ts'
 import { parseConnectorInbox } from '../../model/connector-inbox.ts'
+import { named } from '../backup/format/index.ts'
 import type { KeySpaceSalvage } from '../salvage.ts'
 
 /** The length of KIND_PARTS and an incarnation in a key. */

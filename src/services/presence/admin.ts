@@ -1,4 +1,3 @@
-import { quote } from '../../admin/messages/dto.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { civilNow, requireCivilSettled } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -9,6 +8,7 @@ import { type ScanStatus, SharedScans } from '../../presence/shared-scans.ts'
 import { READ_BYTES_MAX, stateKeys } from '../../presence/state-keys.ts'
 import { PAGE_MESSAGES_MAX, type Retain, topicKey } from '../../retain/index.ts'
 import { isPresenceClient, type SettingsSource } from '../../tenant/index.ts'
+import { quote } from '../messages/dto.ts'
 
 /** Maximum reads of retained messages per request. It bounds the cost of a filter that few states match. */
 const READS_MAX = 10

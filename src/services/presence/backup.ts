@@ -1,7 +1,5 @@
 /** The rules for presence states in a backup. A backup holds no connections, so it can never prove that a client is online. */
 
-import type { BackupRecord, RetainedRecord } from '../../admin/backup/format/index.ts'
-import type { BackupStage, RestoreStep } from '../../admin/backup/stage.ts'
 import { civilNow, civilOfTimestamp } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
@@ -15,6 +13,8 @@ import {
   withCurrentTopic,
 } from '../../model/presence.ts'
 import { isPresenceClient } from '../../tenant/index.ts'
+import type { BackupRecord, RetainedRecord } from '../backup/format/index.ts'
+import type { BackupStage, RestoreStep } from '../backup/stage.ts'
 
 const EXPIRY_SECONDS_MAX = 0xffff_ffff
 

@@ -1,9 +1,9 @@
 import { Type } from '@sinclair/typebox'
 import { route } from '../../api/define-route.ts'
 import { choice, field, list, object, orNull, refine, TEXT } from '../../api/schema.ts'
-import { invalid, PAGE, pageOf } from '../../api/v1/sessions.ts'
 import { OFFLINE_REASONS } from '../../model/presence.ts'
 import { OFFLINE_ORDERS } from '../../presence/offline-window.ts'
+import { invalid, PAGE, pageOf } from '../clients/routes.ts'
 import type { PresenceAdmin } from './admin.ts'
 
 const STATE = object({

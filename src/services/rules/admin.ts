@@ -1,4 +1,3 @@
-import { NODES_MS_MAX } from '../../admin/rules-rpc.ts'
 import { BrokerError, invalidArgument } from '../../base/errors.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -17,6 +16,7 @@ import type { ListedRule, RuleCatalog, TenantRules } from './catalog.ts'
 import { CompileTime } from './compile-time.ts'
 import { checkQuotas, checkTogether, writeList } from './lists.ts'
 import { keyOf, listOf, RULES_SECTION, readableRules, type StoredRule } from './records.ts'
+import { NODES_MS_MAX } from './rpc-service.ts'
 import { type Counts, sumOf } from './statistics.ts'
 
 /** Maximum attempts of an edit that has no `version` and loses to concurrent edits. */

@@ -1,6 +1,6 @@
-import { sectionStage } from '../../admin/backup/stages/section.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { gatedIn, parseRules } from '../../rules/compile.ts'
+import { sectionStage } from '../backup/stages/section.ts'
 import { checkSize, clusterLimit } from './lists.ts'
 import { LIST_NAME, RULES_SECTION, readableRules } from './records.ts'
 

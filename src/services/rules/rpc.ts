@@ -1,9 +1,9 @@
-import { NODES_MS_MAX } from '../../admin/rules-rpc.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { checkTenant } from '../../mqtt/validation.ts'
 import type { RulesRpc } from '../../rpc/generated/rules.ts'
 import type { RuleCatalog } from './catalog.ts'
+import { NODES_MS_MAX } from './rpc-service.ts'
 import type { RuleStatistics } from './statistics.ts'
 
 /** Serves flockmq.node.v1.Rules. Every response covers only this process. */

@@ -1,5 +1,5 @@
-import type { TenantAccounts } from '../../admin/backup/restore/owners.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { TenantAccounts } from '../backup/restore/owners.ts'
 import { KEYS, scan, Transaction, type UsageTable } from './records.ts'
 
 /** Gives a restore access to the accounts. A reopened account is like a restored one: new usage goes to another. */

@@ -1,15 +1,15 @@
 /** A backup holds each account's daily totals, and no levels. Totals only grow, so a restore keeps the higher ones. */
 
-import { backupMessage, named, ownTenant, type RecordType, type Typed } from '../../admin/backup/format/index.ts'
-import { isTime } from '../../admin/backup/format/validation.ts'
-import type { Outcome } from '../../admin/backup/restore/report.ts'
-import { type BackupStage, ofType, positionAt, type RestoreStep } from '../../admin/backup/stage.ts'
-import { textOf } from '../../admin/backup/stages/section.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { USAGE_OPTIONS } from '../../config/schema-metrics.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type * as proto from '../../rpc/generated/backup.ts'
+import { backupMessage, named, ownTenant, type RecordType, type Typed } from '../backup/format/index.ts'
+import { isTime } from '../backup/format/validation.ts'
+import type { Outcome } from '../backup/restore/report.ts'
+import { type BackupStage, ofType, positionAt, type RestoreStep } from '../backup/stage.ts'
+import { textOf } from '../backup/stages/section.ts'
 import { formatDay, parseDay, SUMS, TOTALS, totalsOf } from './days.ts'
 import { Ledger } from './ledger.ts'
 import { UsageReader } from './reader.ts'
@@ -17,7 +17,7 @@ import { KEYS, Transaction, tenantAfter } from './records.ts'
 
 export type UsageRecord = Typed<'usage', proto.Usage>
 
-declare module '../../admin/backup/format/records.ts' {
+declare module '../backup/format/records.ts' {
   interface BackupRecords {
     usage: UsageRecord
   }

@@ -1,8 +1,8 @@
 /** Selects rows of usage, as pages or as CSV. */
 
-import { guardFormulas } from '../../admin/users/secrets-csv.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { formatUnixMs } from '../../base/time/clock.ts'
+import { guardFormulas } from '../users/secrets-csv.ts'
 import { type DaySpan, formatDay, parseDay } from './days.ts'
 import { positionOf, type UsageReader, type UsageRow } from './reader.ts'
 import { tenantAfter } from './records.ts'

@@ -1,10 +1,10 @@
-import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import { downloadRoute, route } from '../../api/define-route.ts'
 import type { Download } from '../../api/routes.ts'
 import { field, list, object, orNull, TEXT } from '../../api/schema.ts'
-import { PAGE } from '../../api/v1/user-schemas.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isTenantName } from '../../model/ids.ts'
+import { PAGE_DEFAULT } from '../users/paging.ts'
+import { PAGE } from '../users/schemas.ts'
 import type { UsageReader } from './reader.ts'
 import { UsageReport } from './report.ts'
 

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { BackupExport } from '../../../src/admin/backup/export.ts'
-import type { RestoreOptions } from '../../../src/admin/backup/restore/report.ts'
-import { restoreBatch } from '../../../src/admin/backup/restore/restore.ts'
-import { encodeProgress, QUEUED } from '../../../src/admin/tenants/deletion/progress.ts'
-import { decodeState, encodeState, STATE_SECTION } from '../../../src/admin/tenants/state-records.ts'
 import { DELETIONS_SECTION } from '../../../src/kv/meta/tenant-deletions.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
+import { BackupExport } from '../../../src/services/backup/export.ts'
+import type { RestoreOptions } from '../../../src/services/backup/restore/report.ts'
+import { restoreBatch } from '../../../src/services/backup/restore/restore.ts'
+import { encodeProgress, QUEUED } from '../../../src/services/tenants/deletion/progress.ts'
+import { decodeState, encodeState, STATE_SECTION } from '../../../src/services/tenants/state-records.ts'
 import { metadataCluster } from './metadata-cluster.ts'
 
 const ACME = 'acme' as TenantId

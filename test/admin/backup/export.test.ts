@@ -1,9 +1,9 @@
 /** Paging through settings and rows. The sessions and retained messages are covered by cluster.test.ts. */
 import { expect, test } from 'vitest'
-import { BackupExport } from '../../../src/admin/backup/export.ts'
-import { type BackupRecord, decodeRecords } from '../../../src/admin/backup/format/index.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
 import type { NodeId, TenantId } from '../../../src/model/ids.ts'
+import { BackupExport } from '../../../src/services/backup/export.ts'
+import { type BackupRecord, decodeRecords } from '../../../src/services/backup/format/index.ts'
 import { TestClock } from '../../inbox/harness.ts'
 import { MemoryRecords } from '../../support/memory-records.ts'
 import { DELAYED, FORMAT } from './sample.ts'

@@ -4,13 +4,15 @@ import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { expect, onTestFinished, test } from 'vitest'
+import type { TenantId } from '../../../src/model/ids.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
 import {
   BLOCK_BYTES_MAX,
   BLOCK_KINDS,
   BLOCK_RECORDS_MAX,
   encodeBlock,
   encodePreamble,
-} from '../../../src/admin/backup/format/blocks.ts'
+} from '../../../src/services/backup/format/blocks.ts'
 import {
   type BackupRecord,
   BackupWriter,
@@ -18,9 +20,7 @@ import {
   verifyBackup,
   writeBackup,
   writeBackupFile,
-} from '../../../src/admin/backup/format/index.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
+} from '../../../src/services/backup/format/index.ts'
 import { fuzz } from '../../fuzz/fuzz.ts'
 import { target } from '../../fuzz/targets/backup.ts'
 import { bytesOf, DELAYED, FIXTURE, FORMAT, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf, SESSION } from './sample.ts'

@@ -1,8 +1,8 @@
-import { type BackupCursor, decodeCursor, encodeCursor } from '../../../src/admin/backup/cursor.ts'
-import { encodeBlock, encodePreamble } from '../../../src/admin/backup/format/blocks.ts'
-import { type BackupRecord, decodeRecords, encodeRecords } from '../../../src/admin/backup/format/index.ts'
-import { type BackupPage, decodePage, encodePage } from '../../../src/admin/backup/pages.ts'
-import { decodeProgress, encodeProgress, type StreamProgress } from '../../../src/services/stream/backup-export.ts'
+import { type BackupCursor, decodeCursor, encodeCursor } from '../../../src/services/backup/cursor.ts'
+import { encodeBlock, encodePreamble } from '../../../src/services/backup/format/blocks.ts'
+import { type BackupRecord, decodeRecords, encodeRecords } from '../../../src/services/backup/format/index.ts'
+import { type BackupPage, decodePage, encodePage } from '../../../src/services/backup/pages.ts'
+import { decodeProgress, encodeProgress, type StreamProgress } from '../../../src/services/streams/backup-export.ts'
 import { frozen } from '../../formats.ts'
 import { DELAYED, FORMAT, STREAM, STREAM_MESSAGE, STREAM_SUBSCRIPTION } from './sample.ts'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { RecordSequence } from '../../../src/admin/backup/format/validation.ts'
+import { RecordSequence } from '../../../src/services/backup/format/validation.ts'
 import { FORMAT } from './sample.ts'
 
 test('each session of a backup may have 1,000,000 subscriptions', () => {

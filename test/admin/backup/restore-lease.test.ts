@@ -1,12 +1,12 @@
 /** The barrier of a restore is a lease until the restore has written, on a simulated clock. */
 import { expect, test } from 'vitest'
-import { RestoreControl } from '../../../src/admin/backup/restore/control.ts'
-import { followRestores, RESTORE_LEASE_MS } from '../../../src/admin/backup/restore/state.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { type MetaAccess, MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
 import { GATE_HOLD, type MetaChange, type SettingChange } from '../../../src/kv/meta/index.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
 import { Barriers } from '../../../src/mqtt/index.ts'
+import { RestoreControl } from '../../../src/services/backup/restore/control.ts'
+import { followRestores, RESTORE_LEASE_MS } from '../../../src/services/backup/restore/state.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 
 function cluster({ isHeld = false } = {}) {

@@ -1,9 +1,9 @@
 /** A backup from before `$delayed/` and `$stream/` had a meaning may use them as ordinary prefixes. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { type BackupRecord, encodeRecords } from '../../../src/admin/backup/format/index.ts'
-import type { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
-import type { SettingList } from '../../../src/admin/tenants/settings-admin.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
+import { type BackupRecord, encodeRecords } from '../../../src/services/backup/format/index.ts'
+import type { RestoreReport } from '../../../src/services/backup/restore/report.ts'
+import type { SettingList } from '../../../src/services/tenants/settings-admin.ts'
 import { repeatIfAllowed } from '../../support/repeat.ts'
 import { FORMAT, MESSAGE, RECORDS } from './sample.ts'
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { type RestoreOptions, RestoreReport } from '../../../src/admin/backup/restore/report.ts'
-import type { RestoreParts } from '../../../src/admin/backup/stage.ts'
-import { restoreSettings } from '../../../src/admin/backup/stages/metadata.ts'
 import type { MetaCommand, MetaQuery } from '../../../src/kv/meta/index.ts'
+import { type RestoreOptions, RestoreReport } from '../../../src/services/backup/restore/report.ts'
+import type { RestoreParts } from '../../../src/services/backup/stage.ts'
+import { restoreSettings } from '../../../src/services/backup/stages/metadata.ts'
 import { host, LocalMeta } from '../../kv/meta/harness.ts'
 import { FORMAT } from './sample.ts'
 

@@ -1,4 +1,7 @@
 import { join } from 'node:path'
+import type { TenantId } from '../../../src/model/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
+import { backupFormat } from '../../../src/services/backup/all-stages.ts'
 import {
   type BackupHeader,
   type BackupRecord,
@@ -8,12 +11,9 @@ import {
   type SessionRecord,
   type SubscriptionRecord,
   writeBackup,
-} from '../../../src/admin/backup/format/index.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
-import { backupFormat } from '../../../src/services/backup.ts'
+} from '../../../src/services/backup/format/index.ts'
 import type { DelayedRecord } from '../../../src/services/delayed/backup.ts'
-import type { StreamDefinitionRecord, StreamMessageRecord } from '../../../src/services/stream/backup-records.ts'
+import type { StreamDefinitionRecord, StreamMessageRecord } from '../../../src/services/streams/backup-records.ts'
 
 export const FORMAT = backupFormat()
 

@@ -1,20 +1,20 @@
 import { expect, test } from 'vitest'
-import { BackupExport } from '../../../src/admin/backup/export.ts'
+import { BrokerError } from '../../../src/base/errors.ts'
+import type { MetaCommand, MetaQuery } from '../../../src/kv/meta/index.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
+import { BackupExport } from '../../../src/services/backup/export.ts'
 import {
   type BackupRecord,
   decodeRecords,
   encodeRecords,
   verifyBackup,
   writeBackup,
-} from '../../../src/admin/backup/format/index.ts'
-import type { RestoreOptions } from '../../../src/admin/backup/restore/report.ts'
-import { restoreBatch } from '../../../src/admin/backup/restore/restore.ts'
-import type { RestoreParts } from '../../../src/admin/backup/stage.ts'
-import { formatWith } from '../../../src/admin/backup/stages/index.ts'
-import { type SectionBackup, sectionStage } from '../../../src/admin/backup/stages/section.ts'
-import { BrokerError } from '../../../src/base/errors.ts'
-import type { MetaCommand, MetaQuery } from '../../../src/kv/meta/index.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+} from '../../../src/services/backup/format/index.ts'
+import type { RestoreOptions } from '../../../src/services/backup/restore/report.ts'
+import { restoreBatch } from '../../../src/services/backup/restore/restore.ts'
+import type { RestoreParts } from '../../../src/services/backup/stage.ts'
+import { formatWith } from '../../../src/services/backup/stages/index.ts'
+import { type SectionBackup, sectionStage } from '../../../src/services/backup/stages/section.ts'
 import { RULES_BACKUP } from '../../../src/services/rules/backup.ts'
 import { encodeList, listOf } from '../../../src/services/rules/records.ts'
 import { frozen } from '../../formats.ts'

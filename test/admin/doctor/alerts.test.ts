@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { ALERT_METRICS, AlertCheck, noticesOf } from '../../../src/admin/doctor/alerts/check.ts'
-import type { Observation } from '../../../src/admin/doctor/alerts/conditions.ts'
-import { Reading } from '../../../src/admin/doctor/alerts/reading.ts'
-import { ALERT_RULES } from '../../../src/admin/doctor/alerts/rules.ts'
 import { Histogram, type MetricSink } from '../../../src/base/metrics.ts'
+import { ALERT_METRICS, AlertCheck, noticesOf } from '../../../src/services/doctor/alerts/check.ts'
+import type { Observation } from '../../../src/services/doctor/alerts/conditions.ts'
+import { Reading } from '../../../src/services/doctor/alerts/reading.ts'
+import { ALERT_RULES } from '../../../src/services/doctor/alerts/rules.ts'
 import { World } from '../../sim/world.ts'
 
 interface Alert {

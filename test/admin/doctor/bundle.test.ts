@@ -1,9 +1,9 @@
 import { stdSerializers } from 'pino'
 import { describe, expect, test } from 'vitest'
-import { bundleOf, encodePart } from '../../../src/admin/doctor/bundle.ts'
-import { finding } from '../../../src/admin/doctor/report.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { parseLog } from '../../../src/node/doctor/log-file.ts'
+import { bundleOf, encodePart } from '../../../src/services/doctor/bundle.ts'
+import { finding } from '../../../src/services/doctor/report.ts'
 import { formatPretty } from '../../../src/telemetry/logging.ts'
 import { RecentLog } from '../../../src/telemetry/recent-log.ts'
 

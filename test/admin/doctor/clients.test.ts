@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { clientNotices } from '../../../src/admin/doctor/clients.ts'
+import { clientNotices } from '../../../src/services/doctor/clients.ts'
 
 const NOW_MS = 1_800_000_000_000
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
-import { diagnose, healthNotices } from '../../../src/admin/doctor/diagnose.ts'
-import { type ExaminedNode, warning } from '../../../src/admin/doctor/report.ts'
-import { formatReport } from '../../../src/cli/doctor/format.ts'
 import type { CertificateFacts, PortCheck, Resources } from '../../../src/rpc/generated/doctor.ts'
+import { formatReport } from '../../../src/services/doctor/cli/format.ts'
+import { diagnose, healthNotices } from '../../../src/services/doctor/diagnose.ts'
+import { type ExaminedNode, warning } from '../../../src/services/doctor/report.ts'
 
 const GIB = 2 ** 30
 const DAY_MS = 86_400_000

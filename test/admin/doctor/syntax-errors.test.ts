@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { examineLocally } from '../../../src/cli/doctor/local.ts'
+import { examineLocally } from '../../../src/services/doctor/cli/local.ts'
 
 test.each([
   ...[

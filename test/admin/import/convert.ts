@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs'
 import { basename, dirname, resolve } from 'node:path'
-import { convertBifromq } from '../../../src/admin/import/bifromq.ts'
-import { Conversion, type NoteKind } from '../../../src/admin/import/conversion.ts'
-import { convertMosquitto } from '../../../src/admin/import/mosquitto/index.ts'
 import { inspectConfig } from '../../../src/config/index.ts'
+import { convertBifromq } from '../../../src/services/import/bifromq.ts'
+import { Conversion, type NoteKind } from '../../../src/services/import/conversion.ts'
+import { convertMosquitto } from '../../../src/services/import/mosquitto/index.ts'
 
 /** `passwd` and `dynamic-security.json` were written by mosquitto 2.0.11's tools. Each password is `NAME-pw`. */
 export const FIXTURES = 'test/admin/import/fixtures'

@@ -10,7 +10,7 @@ import {
   findBridgeSessions,
   type ImportedBridge,
   inPublishOrder,
-} from '../../../src/admin/import/mosquitto-db-bridges.ts'
+} from '../../../src/services/import/mosquitto-db-bridges.ts'
 import { ANY_PORTS, runCli } from '../../cli/run-cli.ts'
 import * as wire from '../../conformance/wire.ts'
 import { canRunMosquitto, startMosquitto } from '../../support/mosquitto.ts'

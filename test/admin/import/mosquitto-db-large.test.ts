@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
-import { MosquittoDb } from '../../../src/admin/import/mosquitto-db-file.ts'
-import { KeyTable, NONE } from '../../../src/admin/import/mosquitto-db-index.ts'
+import { MosquittoDb } from '../../../src/services/import/mosquitto-db-file.ts'
+import { KeyTable, NONE } from '../../../src/services/import/mosquitto-db-index.ts'
 import { runCli } from '../../cli/run-cli.ts'
 
 const HEADER = Buffer.from('\x00\xb5\x00mosquitto db\0\0\0\0\0\0\0\x06', 'latin1')

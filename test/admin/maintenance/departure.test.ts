@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Departure } from '../../../src/admin/maintenance/departure.ts'
+import { Departure } from '../../../src/services/maintenance/departure.ts'
 
 const ORDER = { perSecond: 50, to: [] }
 

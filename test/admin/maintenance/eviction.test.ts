@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import type { DepartureControl } from '../../../src/admin/maintenance/departure.ts'
-import { Drain, type DrainOptions } from '../../../src/admin/maintenance/drain.ts'
-import { Eviction } from '../../../src/admin/maintenance/eviction.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import type { DepartureControl } from '../../../src/services/maintenance/departure.ts'
+import { Drain, type DrainOptions } from '../../../src/services/maintenance/drain.ts'
+import { Eviction } from '../../../src/services/maintenance/eviction.ts'
 
 function setUp(connections: number, references: string[] = []) {
   const calls: unknown[] = []

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { reportNodeEvents } from '../../../src/admin/members/node-events.ts'
+import { reportNodeEvents } from '../../../src/services/cluster/node-events.ts'
 
 test('a node says once that it is cut off, and tells a restart from a reconnection', () => {
   const member = (id: string, parent?: string) => {

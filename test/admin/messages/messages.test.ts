@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest'
-import { ApiPublisher } from '../../../src/admin/messages/publisher.ts'
 import type { ApiRequest, ApiRoute, EventSink } from '../../../src/api/index.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { HybridClock } from '../../../src/base/time/hlc.ts'
@@ -13,10 +12,12 @@ import {
   MqttServiceServer,
   Router,
 } from '../../../src/mqtt/index.ts'
-import { messageRoutes } from '../../../src/node/wiring/messages.ts'
 import type { TenantSettings, ThrottlePlugin } from '../../../src/plugin/index.ts'
 import { holderOf } from '../../../src/rpc/access/fair-pool.ts'
 import type { LegacyControl } from '../../../src/rpc/legacy-control.ts'
+import { ApiPublisher } from '../../../src/services/messages/publisher.ts'
+import { wireMessages } from '../../../src/services/messages/wiring.ts'
+import { wireRetained } from '../../../src/services/retain/wiring.ts'
 import { openTestApi } from '../../api/helpers.ts'
 import { Harness } from '../../mqtt/connection/harness.ts'
 import { metricsOf } from '../../plugin/helpers.ts'
@@ -59,18 +60,17 @@ class TestNode {
       events,
       ...rows,
     } as never)
-    this.routes = messageRoutes({
-      services: { table, router: retaining, retain },
+    const node = {
+      config: { mqtt: { limits: { packetBytesMax: 1 << 20 } }, node: { roles: through === null ? ['mqtt'] : ['api'] } },
+      services: { parts: { table, router: retaining, retain } },
+      plugins: { settings: this.harness.settings, events: this.harness.bus },
+      cluster: { services: hub, members: () => MEMBERS },
+      ranges: { isEvicted: () => false },
       publisher,
       mqttClient: new MqttServiceClient(hub, {} as LegacyControl),
-      settings: this.harness.settings,
-      events: this.harness.bus,
       clock,
-      packetBytesMax: 1 << 20,
-      roles: through === null ? ['mqtt'] : ['api'],
-      cluster: { services: hub, members: () => MEMBERS },
-      isEvicted: () => false,
-    })
+    } as never
+    this.routes = [...wireMessages(node), ...wireRetained(node)]
   }
 
   async start(): Promise<this> {

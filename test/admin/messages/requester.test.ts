@@ -1,10 +1,10 @@
 /** The order, the limits and the timeouts of requests, in simulated time. */
 import { expect, test, vi } from 'vitest'
-import { RequestRouter } from '../../../src/admin/messages/request-router.ts'
-import { type CommandRequest, Requester, WAITING_MAX } from '../../../src/admin/messages/requester.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { tenantHolder } from '../../../src/rpc/access/fair-pool.ts'
+import { RequestRouter } from '../../../src/services/messages/request-router.ts'
+import { type CommandRequest, Requester, WAITING_MAX } from '../../../src/services/messages/requester.ts'
 import { World } from '../../sim/world.ts'
 
 const NEVER = new AbortController().signal

@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { NodeNames } from '../../../src/admin/node-names.ts'
-import { BalancerAdmin } from '../../../src/admin/ranges/balancer-admin.ts'
-import { formatBalancers, formatRules } from '../../../src/cli/commands/balancers.ts'
+import { NodeNames } from '../../../src/cluster/node-names.ts'
 import { BALANCERS, rulesFrom } from '../../../src/kv/balance/index.ts'
 import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
 import { BALANCER_SECTION, rulesOf } from '../../../src/kv/controller/rules.ts'
 import { type MetaCommand, MetaObserver, type MetaQuery, type MetaResponse } from '../../../src/kv/meta/index.ts'
+import { BalancerAdmin } from '../../../src/services/ranges/balancer-admin.ts'
+import { formatBalancers, formatRules } from '../../../src/services/ranges/cli/balancers.ts'
 
 const REPLICATION = { dist: 3, inbox: 5, retain: 3 }
 

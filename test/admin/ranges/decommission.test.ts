@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
-import { NodeNames } from '../../../src/admin/node-names.ts'
-import { Decommissioner } from '../../../src/admin/ranges/decommission.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
+import { NodeNames } from '../../../src/cluster/node-names.ts'
 import type { ClusterState } from '../../../src/kv/balance/index.ts'
 import type { MetaRanges } from '../../../src/kv/controller/bootstrap.ts'
 import { rulesFromTexts } from '../../../src/kv/controller/rules.ts'
 import { META_LIMITS, type MetaCommand, MetaObserver, type MetaResponse } from '../../../src/kv/meta/index.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
+import { Decommissioner } from '../../../src/services/ranges/decommission.ts'
 import { World } from '../../sim/world.ts'
 
 const HOSTS = ['A', 'B', 'C', 'D'] as NodeId[]

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { NodeNames } from '../../../src/admin/node-names.ts'
-import { RangeAdmin, type RangeOperation } from '../../../src/admin/ranges/range-admin.ts'
-import type { RangeCollector } from '../../../src/admin/ranges/range-collector.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
+import { NodeNames } from '../../../src/cluster/node-names.ts'
 import type { RangeStats } from '../../../src/kv/store/health/metrics.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
+import { RangeAdmin, type RangeOperation } from '../../../src/services/ranges/range-admin.ts'
+import type { RangeCollector } from '../../../src/services/ranges/range-collector.ts'
 import { legacyHandler } from '../node-service-rig.ts'
 
 const [A, B, C] = ['A', 'B', 'C'] as NodeId[] as [NodeId, NodeId, NodeId]

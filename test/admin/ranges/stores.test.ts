@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { storesOf } from '../../../src/admin/ranges/stores.ts'
-import { formatStores } from '../../../src/cli/commands/stores.ts'
 import type { ClusterState, RangeView, StoreView } from '../../../src/kv/balance/index.ts'
+import { formatStores } from '../../../src/services/ranges/cli/stores.ts'
+import { storesOf } from '../../../src/services/ranges/stores.ts'
 
 function store(id: string, given: Partial<StoreView> = {}): StoreView {
   return {

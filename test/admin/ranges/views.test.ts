@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { mergePages, pageOf, type QueriedNode, type RangeQuery, rangeOf } from '../../../src/admin/ranges/views.ts'
-import { formatExplained, formatRanges } from '../../../src/cli/commands/ranges.ts'
 import type { ReportedRange } from '../../../src/kv/controller/store-reports.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import type { RangeStats } from '../../../src/kv/store/health/metrics.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
+import { formatExplained, formatRanges } from '../../../src/services/ranges/cli/ranges.ts'
+import { mergePages, pageOf, type QueriedNode, type RangeQuery, rangeOf } from '../../../src/services/ranges/views.ts'
 
 const ALL: RangeQuery = { service: null, id: null, after: '', limit: 1_000 }
 

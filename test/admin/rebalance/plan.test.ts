@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
+import type { NodeId } from '../../../src/model/ids.ts'
 import {
   type NodeLoad,
   nextCheckMs,
   planDrainTargets,
   planMoves,
   REBALANCE_CHECK_MS,
-} from '../../../src/admin/rebalance/plan.ts'
-import type { NodeId } from '../../../src/model/ids.ts'
+} from '../../../src/services/maintenance/rebalance-plan.ts'
 
 const load = (id: string, connections: number, reference: string | null = null): NodeLoad => {
   return { id: id as NodeId, name: id, connections, reference }

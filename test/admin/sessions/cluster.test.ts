@@ -1,8 +1,8 @@
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { SessionEnd } from '../../../src/admin/sessions/sessions.ts'
-import type { SubscriptionList } from '../../../src/admin/sessions/subscriptions.ts'
-import type { SessionInfo, SessionList } from '../../../src/admin/sessions/views.ts'
+import type { SessionEnd } from '../../../src/services/clients/sessions.ts'
+import type { SubscriptionList } from '../../../src/services/clients/subscriptions.ts'
+import type { SessionInfo, SessionList } from '../../../src/services/clients/views.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { until } from '../../support/wait.ts'
 

@@ -1,8 +1,6 @@
 import { expect, test, vi } from 'vitest'
-import { Explain } from '../../../src/admin/sessions/explain.ts'
 import { ALL_PERMISSIONS } from '../../../src/auth/none.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
-import { formatExplanation } from '../../../src/cli/commands/explain.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import {
   createDistClient,
@@ -16,6 +14,8 @@ import type { GroupKey, InboxClient, InboxHead, InboxKey } from '../../../src/in
 import type { ReportedRange } from '../../../src/kv/controller/store-reports.ts'
 import { connectorInbox } from '../../../src/model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../../src/model/ids.ts'
+import { formatExplanation } from '../../../src/services/diagnostics/cli/explain.ts'
+import { Explain } from '../../../src/services/diagnostics/explain.ts'
 import { defaultSettings } from '../../../src/tenant/index.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
 import { localAdminCluster, serveMqtt } from './local-cluster.ts'

@@ -1,11 +1,11 @@
 /** The memory and work limits of recent events, drop counters and session searches. */
 import { describe, expect, test } from 'vitest'
-import { RecentEvents } from '../../../src/admin/sessions/recent-events.ts'
-import { type SearchQuery, SessionSearch, type SessionSearchOptions } from '../../../src/admin/sessions/search.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { EventBus } from '../../../src/events/event-bus.ts'
 import { QueueDrops } from '../../../src/events/queue-drops.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
+import { type SearchQuery, SessionSearch, type SessionSearchOptions } from '../../../src/services/clients/search.ts'
+import { RecentEvents } from '../../../src/services/events/recent-events.ts'
 import { World } from '../../sim/world.ts'
 
 const acme = 'acme' as TenantId

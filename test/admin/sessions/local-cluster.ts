@@ -1,7 +1,7 @@
-import { NodeNames } from '../../../src/admin/node-names.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { Clock } from '../../../src/base/time/clock.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
+import { NodeNames } from '../../../src/cluster/node-names.ts'
 import type { NodeId } from '../../../src/model/ids.ts'
 import { MQTT_SERVICE, MqttServiceClient, type MqttServiceParts, MqttServiceServer } from '../../../src/mqtt/index.ts'
 import type { CallContext, ServiceHost } from '../../../src/rpc/index.ts'

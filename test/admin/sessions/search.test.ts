@@ -1,7 +1,7 @@
 import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import type { HistoryPage } from '../../../src/admin/sessions/event-history.ts'
-import type { SearchResult } from '../../../src/admin/sessions/search.ts'
+import type { SearchResult } from '../../../src/services/clients/search.ts'
+import type { HistoryPage } from '../../../src/services/events/history.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { until } from '../../support/wait.ts'
 

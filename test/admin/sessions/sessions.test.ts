@@ -1,11 +1,11 @@
 import { describe, expect, test } from 'vitest'
-import { SessionAdmin } from '../../../src/admin/sessions/sessions.ts'
-import { SessionSubscriptions } from '../../../src/admin/sessions/subscriptions.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import type { InboxClient } from '../../../src/inbox/index.ts'
 import type { NodeId, TenantId } from '../../../src/model/ids.ts'
 import { MQTT_SERVICE } from '../../../src/mqtt/index.ts'
+import { SessionAdmin } from '../../../src/services/clients/sessions.ts'
+import { SessionSubscriptions } from '../../../src/services/clients/subscriptions.ts'
 import { World } from '../../sim/world.ts'
 import { type LocalAdminNode, localAdminCluster, serveMqtt } from './local-cluster.ts'
 

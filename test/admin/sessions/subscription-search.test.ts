@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { SubscriptionSearch } from '../../../src/admin/sessions/subscription-search.ts'
+import { SubscriptionSearch } from '../../../src/services/clients/subscription-search.ts'
 
 /** A search over offline sessions with the given numbers of subscriptions. `peak` is the most that were read together. */
 function searchOver(counts) {

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { TopClients } from '../../../src/admin/sessions/top.ts'
 import { Scheduler } from '../../../src/base/scheduling/scheduler.ts'
-import { formatTop } from '../../../src/cli/commands/top.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { type BusyQuery, findBusy, type SamplingServices } from '../../../src/mqtt/metrics/top-clients.ts'
 import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
+import { formatTop } from '../../../src/services/diagnostics/cli/top.ts'
+import { TopClients } from '../../../src/services/diagnostics/top.ts'
 import { World } from '../../sim/world.ts'
 import { localAdminCluster, serveMqtt } from './local-cluster.ts'
 

@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import { readTrace } from '../../../src/cli/commands/traces.ts'
+import { readTrace } from '../../../src/services/diagnostics/cli/traces.ts'
 
 test('an unresponsive node is reported once, separately from the events', async () => {
   const silent = [{ node: 'n2', error: 'it is dead' }]

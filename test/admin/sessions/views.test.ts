@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { mergeTenants, sessionOf } from '../../../src/admin/sessions/views.ts'
 import { compareUtf8, TopKStrings } from '../../../src/base/collections/top-k.ts'
 import { seededRandom } from '../../../src/base/time/clock.ts'
-import { formatSession } from '../../../src/cli/session-tables.ts'
 import type { InboxHead } from '../../../src/inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../../src/mqtt/index.ts'
 import { mergePages } from '../../../src/mqtt/merge-pages.ts'
+import { formatSession } from '../../../src/services/clients/cli/tables.ts'
+import { mergeTenants, sessionOf } from '../../../src/services/clients/views.ts'
 
 const open = (client: string, fields: Partial<OpenSession> = {}): OpenSession => ({
   client,

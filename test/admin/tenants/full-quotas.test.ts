@@ -1,7 +1,7 @@
 /** What an operator sees of a tenant whose storage quota is full, on a real broker. */
 import { connectAsync, type IClientOptions } from 'mqtt'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { listFullQuotas } from '../../../src/admin/tenants/full-quotas.ts'
+import { listFullQuotas } from '../../../src/services/tenants/full-quotas.ts'
 import { runCli } from '../../cli/run-cli.ts'
 import { startBroker, TEST_AUTH, type TestBroker } from '../../support/broker.ts'
 import { until } from '../../support/wait.ts'

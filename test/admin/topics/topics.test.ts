@@ -1,6 +1,6 @@
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { TopicLevels } from '../../../src/admin/topics/tree.ts'
+import type { TopicLevels } from '../../../src/services/topics/tree.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { until } from '../../support/wait.ts'
 

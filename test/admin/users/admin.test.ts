@@ -1,10 +1,10 @@
 import { inspect } from 'node:util'
 import { expect, test, vi } from 'vitest'
-import { Tokens } from '../../../src/admin/users/tokens.ts'
-import { UserAdmin } from '../../../src/admin/users/user-admin.ts'
 import { problemOfError } from '../../../src/api/problems.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { ANONYMOUS } from '../../../src/rpc/access/api-access.ts'
+import { Tokens } from '../../../src/services/users/tokens.ts'
+import { UserAdmin } from '../../../src/services/users/user-admin.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { MemoryRecords } from '../../support/memory-records.ts'
 

@@ -13,20 +13,16 @@ import { join } from 'node:path'
 import { parse } from 'csv-parse/sync'
 import { connectAsync } from 'mqtt'
 import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
-import {
-  type DeviceSecret,
-  formatSecrets,
-  SECRETS_HEADER,
-  unguardFormulas,
-} from '../../../src/admin/users/secrets-csv.ts'
-import { UserAdmin } from '../../../src/admin/users/user-admin.ts'
+import type { DeviceSecret } from '../../../src/auth/device-secrets.ts'
 import { generateSecret, isIntactSecret } from '../../../src/auth/generated-secret.ts'
 import { verifyPassword } from '../../../src/auth/password.ts'
 import { readPassword } from '../../../src/auth/postgres/user-row.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { createProgram } from '../../../src/cli/program.ts'
 import { describeFailure } from '../../../src/cli/report-error.ts'
-import { SecretsFile } from '../../../src/cli/users/secrets-file.ts'
+import { SecretsFile } from '../../../src/services/users/cli/secrets-file.ts'
+import { formatSecrets, SECRETS_HEADER, unguardFormulas } from '../../../src/services/users/secrets-csv.ts'
+import { UserAdmin } from '../../../src/services/users/user-admin.ts'
 import { runCli, spawnCli } from '../../cli/run-cli.ts'
 import { temporaryDirectory } from '../../mqtt/listener/harness.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { RangeList } from '../../../src/admin/ranges/views.ts'
 import type { Health } from '../../../src/cluster/health.ts'
+import type { RangeList } from '../../../src/services/ranges/views.ts'
 import { runCli } from '../../cli/run-cli.ts'
 import { using } from '../../support/fleet.ts'
 import type { NodeProcess } from '../../support/node-process.ts'

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
-import { BLOCK_HEAD_BYTES, encodeBlock, PREAMBLE_BYTES } from '../../../src/admin/backup/format/blocks.ts'
-import { verifyBackup } from '../../../src/admin/backup/format/index.ts'
+import { BLOCK_HEAD_BYTES, encodeBlock, PREAMBLE_BYTES } from '../../../src/services/backup/format/blocks.ts'
+import { verifyBackup } from '../../../src/services/backup/format/index.ts'
 import { FORMAT } from '../../admin/backup/sample.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 

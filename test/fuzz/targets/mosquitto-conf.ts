@@ -1,5 +1,5 @@
 import { decodeText } from '../../../src/base/io/text-file.ts'
-import { formatConfig } from '../../../src/cli/import/run.ts'
+import { formatConfig } from '../../../src/services/import/cli/run.ts'
 import { fixture, fromMosquitto } from '../../admin/import/convert.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs'
-import { verifyBackup, writeBackup } from '../../../src/admin/backup/format/index.ts'
-import { convertMosquittoDb } from '../../../src/admin/import/mosquitto-db.ts'
-import { MosquittoDb } from '../../../src/admin/import/mosquitto-db-file.ts'
 import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
+import { verifyBackup, writeBackup } from '../../../src/services/backup/format/index.ts'
+import { convertMosquittoDb } from '../../../src/services/import/mosquitto-db.ts'
+import { MosquittoDb } from '../../../src/services/import/mosquitto-db-file.ts'
 import { FORMAT } from '../../admin/backup/sample.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 

@@ -2,10 +2,10 @@
 import type { ApiRequest, ApiRoute } from '../../../src/api/routes.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { within } from '../../../src/base/time/clock.ts'
-import { createDeparture } from '../../../src/node/wiring/maintenance.ts'
 import { hasCurrentMetadata } from '../../../src/node/wiring/parts.ts'
-import { nodeRoutes } from '../../../src/node/wiring/routes.ts'
 import type { WorkerCommand } from '../../../src/node/workers/messages.ts'
+import { createDeparture } from '../../../src/services/maintenance/wiring.ts'
+import { wireRoutes } from '../../../src/services/operations.ts'
 import type { Machine, Node } from '../../world/node.ts'
 import type { BrokerWorld } from '../../world/world.ts'
 import type { ApiCall } from './operator.ts'
@@ -65,7 +65,8 @@ export class Api {
       start({
         ...endpoints,
         open: (admin) => {
-          this.#routes = [...nodeRoutes(broker, admin.rangeAdmin), ...admin.routes]
+          // The routes of the reloader, the monitor and the doctor are never called.
+          this.#routes = wireRoutes({ ...broker, ...admin } as never)
           return endpoints.open(admin)
         },
         close: async () => {

@@ -1,6 +1,4 @@
 import { expect, test } from 'vitest'
-import { entryOf } from '../../../src/admin/audit/entries.ts'
-import { Trace } from '../../../src/admin/sessions/trace.ts'
 import { generateSecret } from '../../../src/auth/generated-secret.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
@@ -8,6 +6,8 @@ import { EventBus } from '../../../src/events/index.ts'
 import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
 import { ANONYMOUS } from '../../../src/rpc/access/api-access.ts'
 import { hasToken, maskSecrets, maskTokens } from '../../../src/rpc/access/token-masking.ts'
+import { entryOf } from '../../../src/services/audit/entries.ts'
+import { Trace } from '../../../src/services/diagnostics/trace.ts'
 
 const STORED = `fmq_${'Ab-_'.repeat(13)}`
 const jwt = (header: string) => `${Buffer.from(header).toString('base64url')}.eyJzdWIiOiJ4In0.c2lnbmF0dXJl`

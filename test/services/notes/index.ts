@@ -1,9 +1,9 @@
 /** A small stored service, and the example for src/services/README.md. Nothing outside this folder knows it. */
 
-import { sectionStage } from '../../../src/admin/backup/stages/section.ts'
-import { sectionData } from '../../../src/admin/tenants/deletion/metadata.ts'
 import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
+import { sectionStage } from '../../../src/services/backup/stages/section.ts'
 import type { RunningService, ServiceDescriptor } from '../../../src/services/descriptor.ts'
+import { sectionData } from '../../../src/services/tenants/deletion/metadata.ts'
 import { decodeNote, NOTES_GATE, NOTES_SECTION } from './note.ts'
 import { noteRoutes } from './routes.ts'
 

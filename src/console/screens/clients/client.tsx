@@ -18,13 +18,13 @@ import {
   Text,
   Time,
 } from '../../ui/index.ts'
+import { Trace } from '../diagnostics/trace.tsx'
 import { eventColumns } from '../events/event-table.tsx'
+import { Elapsed, useLastSeen } from '../presence/index.tsx'
 import { ClientActions } from './actions.tsx'
-import { Elapsed, useLastSeen } from './presence.tsx'
 import { Queue } from './queue.tsx'
 import { type ClientKey, formatTraffic, type Rate, type Session, StateBadge, useRates } from './session.tsx'
 import { Subscriptions } from './subscriptions.tsx'
-import { Trace } from './trace.tsx'
 import { Will } from './will.tsx'
 
 const NEVER_EXPIRES = 0xffff_ffff

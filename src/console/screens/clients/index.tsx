@@ -1,9 +1,9 @@
 import type { VNode } from 'preact'
 import { href, useRoute } from '../../router.ts'
 import { Page, Tabs } from '../../ui/index.ts'
+import { PresenceList } from '../presence/index.tsx'
 import { ClientPage } from './client.tsx'
 import { SessionList } from './list.tsx'
-import { PresenceList } from './presence.tsx'
 
 export function ClientsScreen(): VNode {
   const { path, query } = useRoute()

@@ -3,8 +3,8 @@ import { type Resource, usePoll } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration, formatRate, UNKNOWN } from '../../format.ts'
 import { href } from '../../router.ts'
 import { Card, Details, Empty, Loaded, Meter, Notice, Page, Stat, Table, Text, Time } from '../../ui/index.ts'
+import { DecommissionProgress, DrainProgress, NodeActions } from '../maintenance/index.tsx'
 import { type ClusterNode, NodeState, type Overview } from './health.tsx'
-import { DecommissionProgress, DrainProgress, NodeActions } from './maintenance.tsx'
 
 /** Formats CPU usage as a percentage of one core, such as `35 %`. */
 export function formatCpu(cores: number | undefined): string {

@@ -17,7 +17,7 @@ import {
   Table,
   Tabs,
 } from '../../ui/index.ts'
-import { AuditLog } from './audit.tsx'
+import { AuditLog } from '../audit/index.tsx'
 import { eventColumns } from './event-table.tsx'
 import { NodeEvents } from './nodes.tsx'
 

@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import { call, type Result, useLoad } from '../../api/index.ts'
 import { Text } from '../../ui/index.ts'
-import { PresenceCounts, presenceSettingsOf, settingsHref } from '../clients/presence-counts.tsx'
+import { PresenceCounts, presenceSettingsOf, settingsHref } from '../presence/counts.tsx'
 
 /** Checking a tenant costs a request for its settings, and showing it costs a scan, so both numbers are limited. */
 const CHECKED_MAX = 8

@@ -21,7 +21,7 @@ import {
   Text,
   TextField,
 } from '../../ui/index.ts'
-import { DailyUsage } from './daily-usage.tsx'
+import { DailyUsage } from '../usage/index.tsx'
 import { fullestOf, labelOf, type Quota, QuotaShare, QuotaUsage } from './quotas.tsx'
 import { Settings } from './settings.tsx'
 import { StateBadge } from './state.tsx'

@@ -1,15 +1,5 @@
 /** Runs the driver and the acknowledgers of two processes on one copy of the metadata. */
 import { expect, onTestFinished, test } from 'vitest'
-import { NoticeAcknowledger } from '../../../../src/admin/tenants/deletion/acknowledger.ts'
-import { DELETIONS_MAX, DeletionDriver } from '../../../../src/admin/tenants/deletion/driver.ts'
-import {
-  awaitedMembers,
-  decodeProgress,
-  encodeProgress,
-  QUEUED,
-} from '../../../../src/admin/tenants/deletion/progress.ts'
-import { TenantWork } from '../../../../src/admin/tenants/deletion/tenant-work.ts'
-import { followStates } from '../../../../src/admin/tenants/state-records.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { systemClock } from '../../../../src/base/time/clock.ts'
 import { MetaSettings } from '../../../../src/kv/controller/meta-settings.ts'
@@ -19,6 +9,16 @@ import { MetaState } from '../../../../src/kv/meta/state.ts'
 import { DELETIONS_SECTION, NOTICES_SECTION } from '../../../../src/kv/meta/tenant-deletions.ts'
 import { TenantFences } from '../../../../src/kv/remote/tenant-fence.ts'
 import type { NodeId } from '../../../../src/model/ids.ts'
+import { NoticeAcknowledger } from '../../../../src/services/tenants/deletion/acknowledger.ts'
+import { DELETIONS_MAX, DeletionDriver } from '../../../../src/services/tenants/deletion/driver.ts'
+import {
+  awaitedMembers,
+  decodeProgress,
+  encodeProgress,
+  QUEUED,
+} from '../../../../src/services/tenants/deletion/progress.ts'
+import { TenantWork } from '../../../../src/services/tenants/deletion/tenant-work.ts'
+import { followStates } from '../../../../src/services/tenants/state-records.ts'
 import { until } from '../../../support/wait.ts'
 
 function rig(remove = async (_tenant: string) => true) {

@@ -1,0 +1,32 @@
+import type { Health } from '../../../cluster/health.ts'
+import type * as proto from '../../../rpc/generated/node.ts'
+import type { ClusterBalancing } from '../../overview/balancing.ts'
+import type { ClusterTolerance } from '../../overview/tolerance.ts'
+
+/** A node's status, as `GET /status` shows it. Nodes of older releases omit the optional fields. */
+export interface NodeStatus
+  extends Omit<
+    proto.NodeStatus,
+    'cluster' | 'health' | 'tolerance' | 'balancing' | 'damage' | 'backup' | 'encryption' | 'slowNodes' | 'settings'
+  > {
+  cluster: ClusterSummary
+
+  health: Omit<Health, 'degraded'> & { degraded?: boolean | undefined }
+  tolerance?: ClusterTolerance | undefined
+  balancing?: ClusterBalancing | undefined
+  damage?: DamageStatus | undefined
+  backup?: proto.BackupStatus | undefined
+  encryption?: proto.EncryptionStatus | undefined
+  settings?: proto.SettingsComparison | undefined
+  slowNodes?: proto.SlowNode[] | undefined
+}
+
+export type DamageStatus = proto.DamageStatus
+
+export interface ClusterSummary extends Omit<proto.ClusterSummary, 'stopped'> {
+  /**
+   * The number of cluster nodes that were shut down cleanly. Absent if the responding node runs an older release that
+   * does not report it.
+   */
+  stopped?: number | undefined
+}

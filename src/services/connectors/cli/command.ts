@@ -1,0 +1,189 @@
+import type { Command } from 'commander'
+import { apiRequest } from '../../../cli/api-client.ts'
+import { examples, type TenantFlags, tenantVerbsOf, WATCH, withTenant } from '../../../cli/common-options.ts'
+import { CHANGE_MS_MAX, listDefinitions } from '../../../cli/definitions.ts'
+import { CommandError, EXIT } from '../../../cli/exit.ts'
+import { show, type WatchFlags, watch } from '../../../cli/output.ts'
+import { confirmLoss } from '../../../cli/prompt.ts'
+import { formatLine } from '../../../cli/table.ts'
+import { KIND_LABELS } from '../../../connectors/kinds.ts'
+import { readDefinition } from './file.ts'
+import { type ConnectorDetail, type ConnectorList, formatConnector, formatConnectors } from './tables.ts'
+
+interface Flags extends TenantFlags, WatchFlags {
+  /**
+   * True if `--tenant` was given on the command line. If not, the tenant is taken from the `tenant` key in the
+   * connector's definition.
+   */
+  hasTenant: boolean
+  allTenants?: boolean
+  yes?: boolean
+}
+
+const TENANT_HELP = 'tenant of the connector'
+const ALL_TENANTS = ['--all-tenants', 'list the connectors of all tenants'] as const
+const FILE_HELP = 'definition in YAML or JSON, or - for standard input'
+
+/** Adds the commands that manage connectors. */
+export function addConnectors(program: Command, finish: (exitCode: number) => void): void {
+  const parent = withTenant(program.command('connectors'), TENANT_HELP)
+    .description(`List or manage connectors to external systems (${KIND_LABELS}).`)
+    .option(...ALL_TENANTS)
+    .option(...WATCH)
+    .addHelpText(
+      'after',
+      examples('flockmq connectors', 'flockmq connectors create hook hook.yml', 'flockmq connectors show hook'),
+    )
+    .action(async (flags) => finish(await list(flags)))
+  const flagsOf = (own: Command): Flags => ({
+    ...own.optsWithGlobals<Flags>(),
+    hasTenant: parent.getOptionValueSource('tenant') === 'cli',
+  })
+  const { add, addNamed } = tenantVerbsOf(parent, { tenant: TENANT_HELP, name: 'connector name' })
+
+  add('list', 'List connectors with their state, backlog and last error.', '--tenant acme', '--all-tenants --watch')
+    .option(...ALL_TENANTS)
+    .option(...WATCH)
+    .action(async (_flags, own) => finish(await list(flagsOf(own))))
+  addNamed(
+    'show',
+    'Show a connector: its partitions, last error and definition. Secrets are masked.',
+    'hook',
+    'hook --json',
+  )
+    .option(...WATCH)
+    .action(async (name, _flags, own) => finish(await showConnector(name, flagsOf(own))))
+  addNamed('create', 'Create a connector from a definition.', 'hook hook.yml', 'hook --tenant acme < hook.json')
+    .argument('[file]', FILE_HELP, '-')
+    .action(async (name, file, _flags, own) => finish(await create(name, file, flagsOf(own))))
+  addNamed('update', "Replace a connector's definition. The backlog and omitted secrets are kept.", 'hook hook.yml')
+    .argument('[file]', FILE_HELP, '-')
+    .action(async (name, file, _flags, own) => finish(await update(name, file, flagsOf(own))))
+  addNamed('pause', 'Disconnect a connector. Outbound messages are still queued.', 'hook').action(
+    async (name, _flags, own) => finish(await setPaused(name, 'pause', flagsOf(own))),
+  )
+  addNamed('resume', 'Resume a paused connector.', 'hook').action(async (name, _flags, own) =>
+    finish(await setPaused(name, 'resume', flagsOf(own))),
+  )
+  addNamed('delete', 'Delete a connector. Asks for confirmation if it has a backlog.', 'hook', 'hook --yes')
+    .option('--yes', 'discard the backlog without asking')
+    .action(async (name, _flags, own) => finish(await deleteConnector(name, flagsOf(own))))
+  addNamed('test', "Check that a connector's external system is reachable. Nothing is stored.", 'hook', 'hook hook.yml')
+    .argument('[file]', `${FILE_HELP} (default: the stored definition)`)
+    .action(async (name, file, _flags, own) => finish(await test(name, file, flagsOf(own))))
+}
+
+function list(flags: Flags): Promise<number> {
+  const query = (scope: string | null) => apiRequest(flags, 'GET /connectors', { to: 'list connectors', scope })
+  return listDefinitions(flags, query, (found: ConnectorList) => formatConnectors(found, Date.now()))
+}
+
+async function showConnector(name: string, flags: Flags): Promise<number> {
+  await watch(flags, {
+    query: () => fetchConnector(name, flags),
+    format: (found) => formatConnector(found, Date.now()),
+  })
+  return EXIT.ok
+}
+
+async function create(name: string, file: string, flags: Flags): Promise<number> {
+  const definition = await readDefinition(file, name)
+  const created = await apiRequest(flags, 'POST /tenants/{tenant}/connectors', {
+    to: 'create a connector',
+    params: { tenant: tenantOf(definition, flags) },
+    body: { name, definition },
+    msMax: CHANGE_MS_MAX,
+  })
+  printWarnings(created)
+  return showChange(flags, 'created', created)
+}
+
+async function update(name: string, file: string, flags: Flags): Promise<number> {
+  const definition = await readDefinition(file, name)
+  const updated = await apiRequest(flags, 'PUT /tenants/{tenant}/connectors/{name}', {
+    to: 'update a connector',
+    params: { tenant: tenantOf(definition, flags), name },
+    body: { definition },
+    msMax: CHANGE_MS_MAX,
+  })
+  printWarnings(updated)
+  return showChange(flags, 'updated', updated)
+}
+
+/** A node of an earlier release sends no warnings. */
+function printWarnings({ warnings = [] }: ConnectorDetail & { warnings?: readonly string[] }): void {
+  for (const warning of warnings) process.stderr.write(formatLine(`warning: ${warning}`))
+}
+
+async function setPaused(name: string, verb: 'pause' | 'resume', flags: Flags): Promise<number> {
+  const request = { to: `${verb} a connector`, params: { tenant: flags.tenant, name }, msMax: CHANGE_MS_MAX }
+  return showChange(
+    flags,
+    `${verb}d`,
+    await apiRequest(flags, `POST /tenants/{tenant}/connectors/{name}/${verb}`, request),
+  )
+}
+
+async function deleteConnector(name: string, flags: Flags): Promise<number> {
+  const force = flags.yes === true || (await confirmDiscard(await fetchConnector(name, flags)))
+  const deleted = await apiRequest(flags, 'DELETE /tenants/{tenant}/connectors/{name}', {
+    to: 'delete a connector',
+    params: { tenant: flags.tenant, name },
+    query: { force },
+    msMax: CHANGE_MS_MAX,
+  })
+  return show(flags, deleted, ({ tenant, discarded }) => {
+    const backlog = discarded === 0 ? '' : ` and discarded ${describeBacklog(discarded)}`
+    return formatLine(`deleted connector ${name} of tenant ${tenant}${backlog}`)
+  })
+}
+
+/**
+ * Asks the user to confirm that deleting a connector will discard its queued messages. Returns true if the user agrees,
+ * and false if there are no such messages. Throws if the user declines or cannot be asked.
+ */
+async function confirmDiscard({ name, backlog }: ConnectorDetail): Promise<boolean> {
+  if (backlog?.messages === 0) return false
+  await confirmLoss(`Deleting connector ${name} discards ${describeBacklog(backlog?.messages ?? null)}`)
+  return true
+}
+
+function describeBacklog(messages: number | null): string {
+  return messages === null
+    ? 'a backlog of unknown size'
+    : `${messages} undelivered ${messages === 1 ? 'message' : 'messages'}`
+}
+
+async function test(name: string, file: string | undefined, flags: Flags): Promise<number> {
+  const definition = file === undefined ? undefined : await readDefinition(file, name)
+  const result = await apiRequest(flags, 'POST /tenants/{tenant}/connectors/{name}/test', {
+    to: 'test a connector',
+    params: { tenant: tenantOf(definition ?? {}, flags), name },
+    body: { definition },
+    msMax: CHANGE_MS_MAX,
+  })
+  const { ok, node, error } = result
+  if (!ok && !flags.json) {
+    throw new CommandError(
+      EXIT.failed,
+      formatLine(`The test of connector ${name} failed on node ${node}: ${error}`).trimEnd(),
+    )
+  }
+  show(flags, result, () => formatLine(`connector ${name}: the external system is reachable from node ${node}`))
+  return ok ? EXIT.ok : EXIT.failed
+}
+
+function fetchConnector(name: string, flags: Flags): Promise<ConnectorDetail> {
+  return apiRequest(flags, 'GET /tenants/{tenant}/connectors/{name}', {
+    to: 'show a connector',
+    params: { tenant: flags.tenant, name },
+  })
+}
+
+function showChange(flags: Flags, done: string, connector: ConnectorDetail): number {
+  return show(flags, connector, ({ name, tenant }) => formatLine(`${done} connector ${name} of tenant ${tenant}`))
+}
+
+function tenantOf({ tenant }: Record<string, unknown>, flags: Flags): string {
+  return flags.hasTenant || tenant === undefined || tenant === null ? flags.tenant : String(tenant)
+}

@@ -1,0 +1,147 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { Logger } from '../../base/logging.ts'
+import { isMapping } from '../../base/options/mapping.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { NodeNames } from '../../cluster/node-names.ts'
+import type { ConnectorControl, ConnectorView } from '../../connectors/contract.ts'
+import { ruleFilterWarnings } from '../../connectors/filter-warnings.ts'
+import { kindOf } from '../../connectors/kinds.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { type Warned, withWarnings } from '../typing-warnings.ts'
+import { readBacklogs } from './backlogs.ts'
+import type { ConnectorsClient } from './service.ts'
+import { type ConnectorDetail, type ConnectorList, connectorInfo, totalBacklog } from './views.ts'
+
+export interface ConnectorAdminParts {
+  control: ConnectorControl
+  nodes: Pick<ConnectorsClient, 'all' | 'self'>
+  names: Pick<NodeNames, 'of'>
+  clock: Clock
+  log: Logger
+}
+
+/** An admin request about one connector. `by` names the caller's API token. */
+export interface ConnectorRequest {
+  tenant: TenantId
+  name: string
+  by: string
+}
+
+export interface ConnectorUpdated extends ConnectorDetail {
+  /** How the update affects queued messages, and filters that look mistyped. */
+  warnings: string[]
+}
+
+export interface ConnectorDeleted {
+  tenant: TenantId
+  name: string
+  /** The number of queued messages that were deleted with the connector, or null if the count could not be read. */
+  discarded: number | null
+}
+
+export interface ConnectorTest {
+  ok: boolean
+  /** The node that ran the connection test. */
+  node: string
+  error: string | null
+}
+
+/** The operator's view of the connectors: their definitions together with their live state on all nodes. */
+export class ConnectorAdmin {
+  readonly #parts: ConnectorAdminParts
+
+  constructor(parts: ConnectorAdminParts) {
+    this.#parts = parts
+  }
+
+  /** Lists the connectors of one tenant, or of all tenants if it is null. */
+  async list(tenant: TenantId | null): Promise<ConnectorList> {
+    const views = await this.#parts.control.list(tenant)
+    return views.length === 0 ? { connectors: [], silent: [] } : await this.#withStatus(views, { tenant, name: null })
+  }
+
+  async show({ tenant, name }: ConnectorRequest): Promise<ConnectorDetail & Warned> {
+    const detail = await this.#detail(await this.#parts.control.get(tenant, name))
+    return withWarnings(detail, ruleFilterWarnings(detail.definition))
+  }
+
+  async create(request: ConnectorRequest, definition: unknown): Promise<ConnectorDetail & Warned> {
+    const view = await this.#parts.control.create(request.tenant, request.name, definition)
+    this.#log(request, 'Connector created', { type: view.type })
+    return withWarnings(await this.#detail(view), warningsOf(definition, view))
+  }
+
+  async update(request: ConnectorRequest, definition: unknown): Promise<ConnectorUpdated> {
+    const view = await this.#parts.control.update(request.tenant, request.name, definition)
+    this.#log(request, 'Connector updated', { version: view.version })
+    return { ...(await this.#detail(view)), warnings: [...view.warnings, ...warningsOf(definition, view)] }
+  }
+
+  async setPaused(request: ConnectorRequest, paused: boolean): Promise<ConnectorDetail> {
+    const view = await this.#parts.control.setPaused(request.tenant, request.name, paused)
+    this.#log(request, paused ? 'Connector paused' : 'Connector resumed')
+    return await this.#detail(view)
+  }
+
+  /** Deletes a connector. Without `force`, it fails with CONFLICT unless the backlog is known to be empty. */
+  async delete(request: ConnectorRequest, force: boolean): Promise<ConnectorDeleted> {
+    const { control, clock } = this.#parts
+    const { tenant, name } = request
+    const [backlogs = null] = await readBacklogs(control, [await control.get(tenant, name)], clock)
+    const discarded = backlogs === null ? null : totalBacklog(backlogs).messages
+    if (discarded !== 0 && !force) {
+      const backlog = discarded === null ? 'cannot be read' : `is not empty (messages: ${discarded})`
+      const message = `The backlog of connector "${name}" ${backlog}: retry later, or discard it with force=true (--yes)`
+      throw new BrokerError('CONFLICT', message)
+    }
+    await control.delete(tenant, name)
+    this.#log(request, 'Connector deleted', { discarded })
+    return { tenant, name, discarded }
+  }
+
+  /**
+   * Tests a connector with `definition`, or with its stored definition if none is given. A failure of the remote system
+   * is reported in the result. Throws if the definition is invalid or the connector is unknown.
+   */
+  async test(request: ConnectorRequest, definition: unknown): Promise<ConnectorTest> {
+    const { control, nodes, names } = this.#parts
+    let error: string | null = null
+    try {
+      await control.test(request.tenant, request.name, definition)
+    } catch (failure) {
+      if (failure instanceof BrokerError && ['INVALID_ARGUMENT', 'NOT_FOUND'].includes(failure.code)) throw failure
+      error = (failure as Error).message
+    }
+    this.#log(request, 'Connector tested', { ok: error === null })
+    return { ok: error === null, node: names.of(nodes.self), error }
+  }
+
+  async #detail(view: ConnectorView): Promise<ConnectorDetail> {
+    const { connectors, silent } = await this.#withStatus([view], { tenant: view.tenant, name: view.name })
+    return { ...connectors[0]!, silent }
+  }
+
+  async #withStatus(
+    views: readonly ConnectorView[],
+    selection: { tenant: TenantId | null; name: string | null },
+  ): Promise<ConnectorList> {
+    const { control, nodes, names, clock } = this.#parts
+    const [{ answers, silent }, backlogs] = await Promise.all([
+      nodes.all((node) => node.listLocalPartitions(selection)),
+      readBacklogs(control, views, clock),
+    ])
+    const running = new Map(answers.map(({ node, answer }) => [node.id, answer.partitions]))
+    const reports = { running, nameOf: (node: string) => names.of(node) }
+    return { connectors: views.map((view, index) => connectorInfo(view, backlogs[index] ?? null, reports)), silent }
+  }
+
+  #log({ tenant, name, by }: ConnectorRequest, event: string, fields: object = {}): void {
+    this.#parts.log.info({ tenant, connector: name, by, ...fields }, event)
+  }
+}
+
+/** Returns the warnings about a definition that was just stored. The view has its defaults, but masks its URL. */
+function warningsOf(given: unknown, view: ConnectorView): string[] {
+  const ofUrl = (isMapping(given) && kindOf(view.type).urlWarnings?.(String(given.url), view.definition.tls)) || []
+  return [...ruleFilterWarnings(given), ...ofUrl.map((warning) => `url: ${warning}`)]
+}

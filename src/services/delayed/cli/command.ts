@@ -1,0 +1,132 @@
+import type { Command } from 'commander'
+import type { Result } from '../../../api-client/client.ts'
+import { apiRequest } from '../../../cli/api-client.ts'
+import { examples, integerFrom, type TenantFlags, withTenant } from '../../../cli/common-options.ts'
+import { CommandError, EXIT } from '../../../cli/exit.ts'
+import { show } from '../../../cli/output.ts'
+import { formatAge, formatBytes, formatPayload, formatTable } from '../../../cli/table.ts'
+import { payloadOf } from '../../retain/cli/retained.ts'
+
+type Page = Result<'GET /tenants/{tenant}/delayed'>
+type Pending = Page['messages'][number]
+type Usage = Result<'GET /tenants/{tenant}/delayed-usage'>
+
+const PAGE_MESSAGES = 500
+const CANCEL_MS_MAX = 60_000
+
+export function addDelayed(program: Command, finish: (exitCode: number) => void): void {
+  const command = program
+    .command('delayed')
+    .description('List, show or cancel pending delayed messages.')
+    .addHelpText('after', examples('flockmq delayed list', "flockmq pub -t '$delayed/60/lamps/1' -m off -q 1"))
+  const subcommand = (name: string, tenantHelp = 'tenant of the messages') =>
+    withTenant(command.command(name, { isDefault: name === 'list' }), tenantHelp)
+  subcommand('list')
+    .description("List pending delayed messages, and show the tenant's usage and limits.")
+    .argument('[filter]', 'topic filter, without the $delayed/SECONDS/ prefix', '#')
+    .option('--limit <n>', 'maximum number of messages', integerFrom(1), 1000)
+    .addHelpText('after', examples('flockmq delayed list', "flockmq delayed list 'lamps/#' --tenant acme --json"))
+    .action(async (filter, flags) => finish(await list(filter, flags)))
+  subcommand('show', 'tenant of the message')
+    .description('Show a pending delayed message with its payload.')
+    .argument('<id>', 'id of the message, from `flockmq delayed list`')
+    .addHelpText('after', examples('flockmq delayed show ID', 'flockmq delayed show ID --json'))
+    .action(async (id, flags) => finish(await showOne(id, flags)))
+  subcommand('cancel')
+    .description('Cancel pending delayed messages by id, topic or filter.')
+    .argument('[id]', 'id of the message, from `flockmq delayed list`')
+    .option('-t, --topic <filter>', "cancel all messages for this topic, or for a filter such as 'a/#'")
+    .addHelpText('after', examples('flockmq delayed cancel ID', "flockmq delayed cancel --topic 'lamps/#'"))
+    .action(async (id, flags) => finish(await cancel(id, flags)))
+}
+
+async function list(filter: string, flags: TenantFlags & { limit: number }): Promise<number> {
+  const request = { to: 'list delayed messages', params: { tenant: flags.tenant } }
+  const messages: Pending[] = []
+  let after: string | null = ''
+  while (after !== null && messages.length < flags.limit) {
+    const query = { filter, after, limit: Math.min(PAGE_MESSAGES, flags.limit - messages.length) }
+    const page: Page = await apiRequest(flags, 'GET /tenants/{tenant}/delayed', { ...request, query })
+    messages.push(...page.messages)
+    after = page.next
+  }
+  const more = after !== null
+  const usage = await apiRequest(flags, 'GET /tenants/{tenant}/delayed-usage', request)
+  return show(flags, { messages, more, usage }, () => `${formatList(messages, more)}${formatUsage(usage)}`)
+}
+
+async function showOne(id: string, flags: TenantFlags): Promise<number> {
+  const message = await apiRequest(flags, 'GET /tenants/{tenant}/delayed/{id}', {
+    to: 'show a delayed message',
+    params: { tenant: flags.tenant, id },
+  })
+  const { topic, dueAt, time, clientId = '-', qos, retain, bytes } = message
+  show(flags, message, () =>
+    formatTable([
+      ['id', id],
+      ['topic', topic],
+      ['due', `${dueAt} (${formatDue(message)})`],
+      ['accepted', time],
+      ['client', clientId],
+      ['delivery', `QoS ${qos}${retain ? ', retain' : ''}`],
+      ['size', formatBytes(bytes)],
+    ]),
+  )
+  const newline = Buffer.from('\n')
+  if (!flags.json) process.stdout.write(Buffer.concat([newline, formatPayload(payloadOf(message)), newline]))
+  return EXIT.ok
+}
+
+async function cancel(id: string | undefined, flags: TenantFlags & { topic?: string }): Promise<number> {
+  const { tenant, topic } = flags
+  if ((id === undefined) === (topic === undefined)) {
+    throw new CommandError(
+      EXIT.usage,
+      "Give either the id of a message, or --topic with a topic or a filter such as 'a/#'",
+    )
+  }
+  const request = { to: 'cancel delayed messages', msMax: CANCEL_MS_MAX }
+  let cancelled = 0
+  if (id !== undefined) {
+    const params = { tenant, id }
+    cancelled = (await apiRequest(flags, 'DELETE /tenants/{tenant}/delayed/{id}', { ...request, params })).cancelled
+  }
+  for (let after: string | null = ''; topic !== undefined && after !== null; ) {
+    const page: Result<'DELETE /tenants/{tenant}/delayed'> = await apiRequest(
+      flags,
+      'DELETE /tenants/{tenant}/delayed',
+      {
+        ...request,
+        params: { tenant },
+        query: { filter: topic, after, limit: PAGE_MESSAGES },
+      },
+    )
+    cancelled += page.cancelled
+    after = page.next
+  }
+  return show(
+    flags,
+    { cancelled },
+    () => `cancelled ${cancelled} delayed ${cancelled === 1 ? 'message' : 'messages'}\n`,
+  )
+}
+
+function formatList(messages: readonly Pending[], more: boolean): string {
+  if (messages.length === 0) return 'No delayed messages found.\n'
+  const rows = messages.map((message) => {
+    const { id, topic, bytes, qos, clientId = '-' } = message
+    return [id, formatDue(message), topic, formatBytes(bytes), String(qos), clientId]
+  })
+  const table = formatTable([['ID', 'DUE', 'TOPIC', 'SIZE', 'QOS', 'CLIENT'], ...rows], new Set(['SIZE', 'QOS']))
+  return more ? `${table}More messages may match: raise --limit or narrow the filter\n` : table
+}
+
+function formatUsage({ messages, messagesMax, bytes, bytesMax }: Usage): string {
+  const limit = (max: number | null, format: (max: number) => string) => (max === null ? '' : ` of ${format(max)}`)
+  return `Pending in this tenant: ${messages}${limit(messagesMax, String)} messages, ${formatBytes(bytes)}${limit(bytesMax, formatBytes)}\n`
+}
+
+function formatDue({ dueAt }: Pending): string {
+  const ms = Date.parse(dueAt) - Date.now()
+  return ms < 0 ? `${formatAge(-ms)} ago` : `in ${formatAge(ms)}`
+}

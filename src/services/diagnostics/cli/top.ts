@@ -1,0 +1,43 @@
+import type { Result } from '../../../api-client/client.ts'
+import { apiRequest } from '../../../cli/api-client.ts'
+import { EXIT } from '../../../cli/exit.ts'
+import { type WatchFlags, watch } from '../../../cli/output.ts'
+import { formatBytes, formatTable } from '../../../cli/table.ts'
+import { formatUnreachableNodes } from '../../clients/cli/tables.ts'
+
+type Top = Result<'GET /top'>
+
+/** Prints the busiest clients and tenants of the last second. */
+export async function top(flags: WatchFlags & { tenant?: string; limit: number }): Promise<number> {
+  const { tenant, limit } = flags
+  const query = () => apiRequest(flags, 'GET /top', { to: 'list the busiest clients', scope: tenant, query: { limit } })
+  // `flockmq top` needs no pause between screen updates, because each request already takes one second to sample the
+  // traffic.
+  await watch(flags, { query, format: formatTop, everyMs: 0 })
+  return EXIT.ok
+}
+
+export function formatTop({ clients, slow, tenants, silent }: Top): string {
+  const tables = [tableOfTenants(tenants), tableOfClients('BUSY CLIENT', clients), tableOfClients('SLOW CLIENT', slow)]
+  const shown = tables.filter(Boolean)
+  return `${shown.length === 0 ? 'No active clients.\n' : shown.join('\n')}${formatUnreachableNodes(silent)}`
+}
+
+function tableOfTenants(tenants: Top['tenants']): string {
+  if (tenants.length === 0) return ''
+  const header = ['TENANT', 'CONNECTIONS', 'IN/S', 'OUT/S']
+  const rows = tenants.map(({ tenant, connections, messagesIn, messagesOut }) => {
+    return [tenant, String(connections), String(Math.round(messagesIn)), String(Math.round(messagesOut))]
+  })
+  return formatTable([header, ...rows], new Set(header.slice(1)))
+}
+
+function tableOfClients(title: string, clients: Top['clients']): string {
+  if (clients.length === 0) return ''
+  const numericColumns = ['IN', 'OUT', 'WAITING', 'LOST/S']
+  const rate = (bytes: number) => `${formatBytes(Math.round(bytes))}/s`
+  const rows = clients.map(({ client, tenant, node, bytesIn, bytesOut, waitingBytes, lost }) => {
+    return [client, tenant, node, rate(bytesIn), rate(bytesOut), formatBytes(waitingBytes), String(Math.round(lost))]
+  })
+  return formatTable([[title, 'TENANT', 'NODE', ...numericColumns], ...rows], new Set(numericColumns))
+}

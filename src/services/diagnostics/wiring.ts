@@ -1,0 +1,62 @@
+import { civilClock } from '../../base/time/civil-time.ts'
+import { startDist } from '../../node/wiring/data-services.ts'
+import type { NodeParts, ServingParts } from '../../node/wiring/parts.ts'
+import { RecentEvents } from '../events/recent-events.ts'
+import { Explain } from './explain.ts'
+import { LocalTraces } from './local-traces.ts'
+import { diagnosticRoutes } from './routes.ts'
+import { DIAGNOSTICS_SERVICE, type DiagnosticsClient, diagnosticsClient } from './service/client.ts'
+import { serveLegacyDiagnostics } from './service/legacy.ts'
+import { DiagnosticsServer } from './service/server.ts'
+import { TopClients } from './top.ts'
+import { topicPath } from './topic-path.ts'
+import { Traces } from './traces.ts'
+
+export function wireDiagnostics(parts: ServingParts) {
+  const { cluster, mqttClient: mqtt, ranges, plugins, clock } = parts
+  const { router, forecast, inbox } = parts.services.parts
+  const explain = new Explain({
+    node: parts.config.node.name,
+    path: (tenant, topic) => topicPath({ topics: router.topics, forecast }, tenant, topic),
+    control: cluster.control,
+    mqtt,
+    names: cluster.names,
+    inbox: parts.inboxClient,
+    auth: plugins.auth,
+    settings: plugins.settings,
+    declared: inbox.declared,
+    dist: startDist(parts).any,
+    gossiped: () => ranges.storeReports.ranges().filter(({ descriptor }) => descriptor.service === 'inbox'),
+  })
+  const traces = new Traces({ nodes: parts.diagnostics, clock: civilClock(clock), random: parts.random })
+  return diagnosticRoutes({ explain, traces, top: new TopClients(mqtt), clock })
+}
+
+/** Serves the `Diagnostics` gRPC service, and returns its client. */
+export function startDiagnostics({ cluster, mqtt, services, plugins, clock }: NodeParts): DiagnosticsClient {
+  const { settings, events } = plugins
+  const self = cluster.underlay.self.id
+  const sessions = mqtt?.sessions ?? null
+  const traces = new LocalTraces({ sessions, events, clock: civilClock(clock) })
+  const recentEvents = new RecentEvents(events, clock)
+  services.parts.states.onDeleted((tenant) => {
+    recentEvents.forget(tenant)
+    for (const { id } of traces.list(tenant)) traces.end(tenant, id)
+  })
+  const storedByTenant = () => services.storedByTenant()
+  cluster.services.serve(
+    DIAGNOSTICS_SERVICE,
+    new DiagnosticsServer({
+      self,
+      traces,
+      recentEvents,
+      sessions,
+      queueDrops: events.queueDrops,
+      storedByTenant,
+      settings,
+    }),
+  )
+  const client = diagnosticsClient(cluster.services, cluster.control)
+  serveLegacyDiagnostics(cluster.control, client.on(self))
+  return client
+}

@@ -1,0 +1,49 @@
+import { Type } from '@sinclair/typebox'
+import { route, type Scope } from '../../api/define-route.ts'
+import { choice, field, list, object, orNull } from '../../api/schema.ts'
+import { PAGE, pageOf } from '../clients/routes.ts'
+import { EVENT_FIELDS, SILENT } from '../clients/schemas.ts'
+import type { EventHistory } from './history.ts'
+import { RECENT_EVENT_TYPES } from './recent-events.ts'
+
+const QUERY = {
+  ...PAGE,
+  client: field('string', 'Only events of exactly this client id.'),
+  type: choice(RECENT_EVENT_TYPES, { type: 'string' }),
+  search: Type.String({
+    maxLength: 256,
+    description: 'Only events whose client id or details contain this text, in any case.',
+  }),
+  problems: Type.Boolean({ default: false, description: 'Only events in which `problem` is true.' }),
+}
+
+const EVENTS = object({
+  events: list(
+    object({
+      id: field('string', 'Identifies the event in the cluster.'),
+      ...EVENT_FIELDS,
+      tenant: field('string', 'For a client that did not authenticate, the tenant that it claimed, or empty.'),
+      description: field('string', 'What the event type means.'),
+      problem: field('boolean', 'True for a failure, a refusal, or a disconnect that the client did not request.'),
+    }),
+  ),
+  next: orNull('string', 'Pass as `after` to get older events. null on the last page.'),
+  silent: SILENT,
+})
+
+/** Routes for the events that nodes keep in memory. */
+export function eventRoutes(history: EventHistory) {
+  const routeUnder = (prefix: Scope, subject: string) =>
+    route(`GET ${prefix}/events`, {
+      role: 'read',
+      tag: 'traces',
+      summary: `List the recent events of ${subject}, newest first.`,
+      query: QUERY,
+      result: EVENTS,
+      handle: ({ params: { tenant = null }, query }) => {
+        const { client: clientId = null, type = null, search: text = '', problems } = query
+        return history.list({ tenant, clientId, type, text, problemsOnly: problems === true, ...pageOf(query) })
+      },
+    })
+  return [routeUnder('', 'all tenants'), routeUnder('/tenants/{tenant}', 'one tenant')]
+}

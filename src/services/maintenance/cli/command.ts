@@ -1,0 +1,98 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { Argument, type Command } from 'commander'
+import type { Result } from '../../../api-client/client.ts'
+import { LOG_LEVELS, type LogLevel } from '../../../base/logging.ts'
+import { apiRequest } from '../../../cli/api-client.ts'
+import { examples, integerFrom, withNode } from '../../../cli/common-options.ts'
+import { EXIT } from '../../../cli/exit.ts'
+import { type ShowFlags, show } from '../../../cli/output.ts'
+import { formatTable } from '../../../cli/table.ts'
+
+type DrainInfo = Result<'GET /drain/{node}'>
+type LogLevelList = Result<'GET /log-level'>
+
+type DrainFlags = ShowFlags & { rate?: number; cancel?: boolean }
+type LevelFlags = ShowFlags & { node?: string }
+
+const POLL_MS = 1_000
+const AS_CONFIGURED = 'configured'
+
+/** Adds the maintenance commands `drain`, `safe-to-stop` and `log-level`. */
+export function addMaintenanceCommands(program: Command, finish: (exitCode: number) => void): void {
+  withNode(program.command('drain'))
+    .description('Move Raft leaderships and clients off a node before maintenance, and wait for completion.')
+    .argument('[node]', 'node name or id (default: the node that receives the request)')
+    .option('--rate <count>', 'clients moved per second (default: mqtt.rebalance.perSecond)', integerFrom(1))
+    .option('--cancel', 'end the drain and accept clients again; a restart does the same')
+    .option('--json', 'print the progress of the drain as one JSON line per second')
+    .addHelpText(
+      'after',
+      examples('flockmq drain && flockmq stop', 'flockmq drain n2 --rate 200', 'flockmq drain n2 --cancel'),
+    )
+    .action(async (node, flags) => finish(await drain(node, flags)))
+  withNode(program.command('safe-to-stop'))
+    .description('Check that no range with three or more voters loses its quorum if this node stops.')
+    .option('--wait', 'wait until the node can be stopped, and reserve that permission for two minutes')
+    .option('--while-resolves <name>', 'with --wait: stop waiting when this DNS name has had no address for 8 s')
+    .option('--json', 'print JSON')
+    .addHelpText('after', examples('flockmq safe-to-stop --wait && flockmq drain && flockmq stop'))
+    .action(async (flags) => finish(await (await import('./safe-to-stop.ts')).safeToStop(flags)))
+  withNode(program.command('log-level'))
+    .description('Show or change the log level of running nodes. A change lasts until the node restarts.')
+    .addArgument(new Argument('[level]', 'new log level').choices([...LOG_LEVELS, AS_CONFIGURED]))
+    .option('--node <node>', 'change the log level of only this node (name or id)')
+    .option('--json', 'print JSON')
+    .addHelpText(
+      'after',
+      examples('flockmq log-level', 'flockmq log-level debug --node n2', `flockmq log-level ${AS_CONFIGURED}`),
+    )
+    .action(async (level, flags) => finish(await logLevel(level, flags)))
+}
+
+async function drain(given: string | undefined, flags: DrainFlags): Promise<number> {
+  const node = given ?? (await apiRequest(flags, 'GET /status', { to: 'get the node id' })).hostId
+  const request = { to: 'drain a node', params: { node } }
+  const print = (info: DrainInfo) => process.stdout.write(`${flags.json ? JSON.stringify(info) : formatDrain(info)}\n`)
+  if (flags.cancel) {
+    print(await apiRequest(flags, 'DELETE /drain/{node}', request))
+    return EXIT.ok
+  }
+  let info = await apiRequest(flags, 'POST /drain/{node}', { ...request, body: { perSecond: flags.rate } })
+  print(info)
+  while (info.draining && (info.inNotice || info.connections + info.leaders > 0)) {
+    await delay(POLL_MS)
+    info = await apiRequest(flags, 'GET /drain/{node}', request)
+    print(info)
+  }
+  return info.draining ? EXIT.ok : EXIT.failed
+}
+
+function formatDrain({ node, draining, inNotice, connections, leaders, quorumAtRisk = [] }: DrainInfo): string {
+  if (!draining) return `${node} is not draining and accepts clients`
+  if (inNotice) return `${node} is draining: waiting for load balancers, with ${connections} clients`
+  if (connections + leaders === 0 && quorumAtRisk.length > 0) {
+    const cause = 'too few other voters are up, and neither drained nor about to stop'
+    return `${node} has no clients, but stopping it leaves ${quorumAtRisk.join(', ')} without a quorum: ${cause}`
+  }
+  if (connections + leaders === 0) return `${node} is drained and can be stopped`
+  return `${node} is draining: ${connections} clients and ${leaders} leaders remain`
+}
+
+async function logLevel(level: LogLevel | typeof AS_CONFIGURED | undefined, flags: LevelFlags): Promise<number> {
+  const to = 'show or change the log level'
+  const list =
+    level === undefined
+      ? await apiRequest(flags, 'GET /log-level', { to })
+      : await apiRequest(flags, 'PUT /log-level', {
+          to,
+          body: { level: level === AS_CONFIGURED ? null : level, node: flags.node },
+        })
+  show(flags, list, formatLevels)
+  return list.silent.length === 0 ? EXIT.ok : EXIT.failed
+}
+
+function formatLevels({ nodes, silent }: LogLevelList): string {
+  const rows = nodes.map(({ node, level, configured }) => [node, level, configured, ''])
+  const missing = silent.map(({ node, error }) => [node, '-', '-', error])
+  return formatTable([['NODE', 'LEVEL', 'CONFIGURED', 'NOTE'], ...rows, ...missing])
+}

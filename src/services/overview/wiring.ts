@@ -1,0 +1,58 @@
+import { cpuTimeMs } from '../../node/busy-time.ts'
+import type { NodeParts } from '../../node/wiring/parts.ts'
+import { settingsStatus } from '../../node/wiring/settings.ts'
+import { History } from '../../telemetry/history.ts'
+import type { RangeAdminServices } from '../ranges/routes.ts'
+import { clusterBalancing } from './balancing.ts'
+import { Monitor } from './monitor.ts'
+import { monitorRoutes } from './routes.ts'
+import { MONITOR_SERVICE, MonitorServer } from './service.ts'
+import { clusterTolerance } from './tolerance.ts'
+
+/**
+ * Starts recording the traffic history, and serves the `Monitor` gRPC service.
+ */
+export function startMonitor(
+  parts: NodeParts,
+  { stores }: RangeAdminServices,
+): { monitor: Monitor; usage: MonitorServer['usage'] } {
+  const { cluster, ranges, services, plugins, clock, stops } = parts
+  const { readiness, storeReports } = ranges
+  const history = new History({
+    traffic: services.parts.traffic,
+    drops: plugins.events.drops,
+    storedByTenant: services.storedByTenant,
+    cpuMs: cpuTimeMs,
+    clock,
+  })
+  history.start()
+  services.parts.states.onDeleted((tenant) => history.forget(tenant))
+  stops.push(async () => history.stop())
+  const server = new MonitorServer({
+    history,
+    members: cluster.members,
+    failedLinks: () => readiness.failedLinks(),
+    workers: () => parts.workers?.reports.map(({ usage }) => usage) ?? [],
+    clock,
+  })
+  cluster.services.serve(MONITOR_SERVICE, server)
+  const monitor = new Monitor({
+    monitors: cluster.services.client(MONITOR_SERVICE),
+    status: (node, deadlineMs) => cluster.nodes.status(node, { deadlineMs }),
+    members: () => cluster.memberList.list(),
+    names: cluster.names,
+    stores,
+    diskBytes: (node) => storeReports.store(node)?.diskBytes || null,
+    settings: () => settingsStatus(parts),
+    slowNodes: () => ranges.slowNodes.list(),
+    tolerance: (down) => clusterTolerance(ranges, cluster.names, down),
+    isCutOff: () => readiness.isCutOff(),
+    balancing: () => clusterBalancing(ranges, cluster.names, clock.now()),
+    clock,
+  })
+  return { monitor, usage: () => server.usage() }
+}
+
+export function wireOverview({ monitor }: { monitor: Monitor }) {
+  return monitorRoutes(monitor)
+}

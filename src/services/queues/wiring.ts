@@ -1,0 +1,9 @@
+import type { ServingParts } from '../../node/wiring/parts.ts'
+import { TOPICS_SERVICE } from '../topics/service.ts'
+import { QueueAdmin } from './queue-admin.ts'
+import { queueRoutes } from './routes.ts'
+
+export function wireQueues({ cluster, services, mqttClient: mqtt, clock }: ServingParts) {
+  const topics = cluster.services.client(TOPICS_SERVICE)
+  return queueRoutes(new QueueAdmin({ inbox: services.parts.inbox, mqtt, topics, names: cluster.names, clock }))
+}

@@ -1,0 +1,204 @@
+import { BrokerError } from '../../base/errors.ts'
+import { gateClosed } from '../../cluster/feature-gates.ts'
+import type { NodeNames } from '../../cluster/node-names.ts'
+import {
+  type Action,
+  BALANCERS,
+  type BalancerName,
+  balance,
+  besideOlderReleases,
+  type ClusterState,
+  canonicalRuleText,
+  isEnabled,
+  RULE_GATES,
+  type Rules,
+  type RuleText,
+  textsFrom,
+} from '../../kv/balance/index.ts'
+import { serviceRules } from '../../kv/balance/rules.ts'
+import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
+import { KEY_SPACES_SECTION } from '../../kv/controller/key-space-record.ts'
+import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
+import {
+  BALANCER_SECTION,
+  configuredTexts,
+  type Replication,
+  rulesFromTexts,
+  textsOf,
+} from '../../kv/controller/rules.ts'
+import { KEY_SPACE_NAMES, KEY_SPACES } from '../../kv/key-spaces.ts'
+import type { MetaResponse, MetaState } from '../../kv/meta/index.ts'
+
+export interface BalancerAdminOptions {
+  meta: MetaRanges
+  /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
+  state(): MetaState
+  replication(): Replication
+  /** Returns the effective balancer rules. */
+  rules(): Rules
+  /** Returns the state of all nodes and ranges, from which a dry run of the balancers computes its plan. */
+  clusterState(): ClusterState
+  names: NodeNames
+  /** Returns the wall-clock time in milliseconds. */
+  now(): number
+}
+
+export interface RuleInfo {
+  name: string
+  value: string
+  source: 'default' | 'configuration' | 'set'
+  /**
+   * The value that the balancer rule falls back to if no operator has set it through the API. It comes from the
+   * configuration, or else from the defaults.
+   */
+  otherwise: string
+}
+
+export interface BalancerInfo {
+  name: BalancerName
+  enabled: boolean
+  source: RuleInfo['source']
+}
+
+export interface PlanItem {
+  balancer: BalancerName
+  range: string
+  /** The node that executes the planned balancer action. */
+  node: string
+  id: string
+  action: Action['type']
+  reason: string
+}
+
+export interface BalancerList {
+  balancers: BalancerInfo[]
+  /** The actions that the range balancers would take now, from a dry run over the whole cluster. */
+  plan: PlanItem[]
+  rules: RuleInfo[]
+}
+
+/** The services that store their data in ranges. Balancer rules, such as the replica count, can be set for each. */
+const SERVICES = ['cluster', 'dist', 'inbox', 'retain'] as const
+const VALUE_CHARS_MAX = 16_384
+
+/** Shows the range balancers and their planned actions, and changes their rules. */
+export class BalancerAdmin {
+  readonly #options: BalancerAdminOptions
+
+  constructor(options: BalancerAdminOptions) {
+    this.#options = options
+  }
+
+  list(): BalancerList {
+    const { rules, clusterState, names, now } = this.#options
+    const effective = rules()
+    const infos = this.rules()
+    const plan = balance(clusterState(), now(), effective).map(
+      ({ balancer, range, store, action, reason }): PlanItem => {
+        return {
+          balancer,
+          range,
+          node: names.of(store),
+          id: store,
+          action: action.type,
+          reason: names.replaceIds(reason),
+        }
+      },
+    )
+    const balancers = BALANCERS.map((name): BalancerInfo => {
+      const source = infos.find((rule) => rule.name === `enabled.${name}`)!.source
+      return { name, enabled: isEnabled(effective, name), source }
+    })
+    return { balancers, plan, rules: infos }
+  }
+
+  /** Returns the rules of the range balancers with their values, except those of key spaces that are not in use. */
+  rules(): RuleInfo[] {
+    const state = this.#options.state()
+    const unused = KEY_SPACE_NAMES.filter((name) => state.setting(KEY_SPACES_SECTION, name) === null)
+    return this.#allRules().filter(
+      ({ name, source }) => source === 'set' || !unused.some((service) => name.startsWith(`services.${service}.`)),
+    )
+  }
+
+  /** Returns the rules that can be set. Those of a key space can be set once its feature gate is open. */
+  #allRules(): RuleInfo[] {
+    const { replication, state, rules } = this.#options
+    const keySpaces = KEY_SPACE_NAMES.filter((name) => state().isOpen(KEY_SPACES[name].gate))
+    const inherited = { ...rules(), services: { ...rules().services } }
+    for (const name of keySpaces) inherited.services[name] = {}
+    const defaults = besideOlderReleases(rulesFromTexts(null, []), state())
+    const built = new Map([...textsFrom(inherited, keySpaces), ...textsFrom(defaults, SERVICES)])
+    // A default voter count depends on the other rules in effect.
+    for (const service of SERVICES) {
+      const services = Object.assign({}, rules().services, { [service]: {} })
+      built.set(`services.${service}.voters`, String(serviceRules({ ...rules(), services }, service).voters))
+    }
+    const configured = new Map(configuredTexts(replication(), textsOf(state())))
+    const set = new Map(textsOf(state()))
+    const effective = textsFrom(rules(), [...SERVICES, ...keySpaces])
+    return effective.map(([name, value]): RuleInfo => {
+      const source = set.has(name) ? 'set' : configured.has(name) ? 'configuration' : 'default'
+      return { name, value, source, otherwise: configured.get(name) ?? built.get(name)! }
+    })
+  }
+
+  /**
+   * Sets a balancer rule. Throws CONFIG_INVALID for an invalid name or value, and CONFLICT after a concurrent change.
+   */
+  async set(name: string, text: string): Promise<RuleInfo> {
+    this.#checkName(name)
+    if (text.length > VALUE_CHARS_MAX) {
+      throw new BrokerError(
+        'CONFIG_INVALID',
+        `The value of balancer rule "${name}" is longer than ${VALUE_CHARS_MAX} characters`,
+      )
+    }
+    const value = canonicalRuleText(name, text)
+    const { replication, state } = this.#options
+    const gate = RULE_GATES.get(name)
+    if (gate !== undefined && !state().isOpen(gate)) throw gateClosed(gate, `Cannot set rule "${name}" yet`, 'CONFLICT')
+    const others = textsOf(state()).filter(([other]) => other !== name)
+    const texts: RuleText[] = [...others, [name, value]]
+    rulesFromTexts(replication(), texts)
+    await this.#write(name, new TextEncoder().encode(value), await this.#versionOf(name))
+    const shown = this.#allRules().find((rule) => rule.name === name)!
+    return { ...shown, value, source: 'set' }
+  }
+
+  /** Resets a balancer rule to its configured or default value. */
+  async unset(name: string): Promise<RuleInfo> {
+    this.#checkName(name)
+    const { replication, state } = this.#options
+    rulesFromTexts(
+      replication(),
+      textsOf(state()).filter(([other]) => other !== name),
+    )
+    const version = await this.#versionOf(name)
+    if (version !== 0) await this.#write(name, null, version)
+    const shown = this.#allRules().find((rule) => rule.name === name)!
+    const source = configuredTexts(replication(), textsOf(state())).some(([other]) => other === name)
+      ? 'configuration'
+      : 'default'
+    return { ...shown, value: shown.otherwise, source }
+  }
+
+  /** Returns 0 for a rule that is not set. It queries the leader, because this node's copy may lack a rule that was just set. */
+  async #versionOf(name: string): Promise<number> {
+    const response = await this.#options.meta.query(ANY_KEY, { type: 'setting', section: BALANCER_SECTION, name })
+    return (response.type === 'setting' ? response.setting?.version : undefined) ?? 0
+  }
+
+  async #write(name: string, value: Uint8Array | null, expected: number): Promise<void> {
+    const change = { section: BALANCER_SECTION, name, value, expected }
+    const response: MetaResponse = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
+    if (response.type === 'done') return
+    throw new BrokerError('CONFLICT', `Cannot change rule "${name}": ${response.detail}`)
+  }
+
+  #checkName(name: string): void {
+    if (this.#allRules().some((rule) => rule.name === name)) return
+    const known = this.rules().map((rule) => rule.name)
+    throw new BrokerError('CONFIG_INVALID', `Unknown balancer rule "${name}"; the rules are ${known.join(', ')}`)
+  }
+}

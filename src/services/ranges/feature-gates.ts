@@ -1,0 +1,71 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import type { NodeNames } from '../../cluster/node-names.ts'
+import { ANY_KEY, type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { GATE_HOLD } from '../../kv/meta/index.ts'
+import { isOpening } from '../tenants/prefix-gates.ts'
+
+export interface GateInfo {
+  feature: string
+  /** Whether the feature is enabled. Once it is, nodes whose version lacks it are rejected. */
+  open: boolean
+  /** True while the gate has opened, but the feature waits for the check of which tenants already use its topic prefix. */
+  opening: boolean
+  /** Names of the nodes whose version does not support the feature. */
+  lacking: string[]
+}
+
+export interface GateList {
+  /** If true, no new feature is enabled even when all nodes support it, so that an upgrade can be rolled back. */
+  held: boolean
+  gates: GateInfo[]
+}
+
+export interface FeatureGateAdminOptions extends MetaAccess {
+  clock: Clock
+  names: Pick<NodeNames, 'of'>
+}
+
+/** Maximum time in ms for which a release waits until the features have taken effect. */
+const OPENING_MS_MAX = 4_000
+
+/**
+ * Lists the feature gates, and can keep closed gates from opening. Once a gate opens, nodes cannot be rolled back to a
+ * version without its feature.
+ */
+export class FeatureGateAdmin {
+  readonly #options: FeatureGateAdminOptions
+
+  constructor(options: FeatureGateAdminOptions) {
+    this.#options = options
+  }
+
+  list(): GateList {
+    const { state } = this.#options.local
+    const members = [...state.members.values()]
+    const features = new Set([...state.gates, ...members.flatMap((member) => member.features)])
+    const gates = [...features].sort().map((feature): GateInfo => {
+      const without = members.filter((member) => !member.features.includes(feature))
+      const lacking = [...new Set(without.map(({ host }) => this.#options.names.of(host)))].sort()
+      const opening = isOpening(state, feature)
+      return { feature, open: state.gates.has(feature) && !opening, opening, lacking }
+    })
+    return { held: state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null, gates }
+  }
+
+  /**
+   * Pauses or resumes the automatic enabling of new features (feature gates). Unless paused, a feature is enabled
+   * permanently as soon as all nodes support it.
+   */
+  async hold(held: boolean): Promise<{ held: boolean }> {
+    const change = { ...GATE_HOLD, value: held ? new Uint8Array(0) : null, expected: null }
+    const response = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
+    if (response.type !== 'done') {
+      throw new BrokerError('CONFLICT', `Cannot ${held ? 'hold' : 'release'} the feature gates: ${response.detail}`)
+    }
+    const meta = new MetaSettings(this.#options, this.#options.clock)
+    await meta.until(() => meta.state.revision >= response.revision)
+    await meta.until(() => !this.list().gates.some(({ opening }) => opening), OPENING_MS_MAX)
+    return { held }
+  }
+}

@@ -1,0 +1,92 @@
+import type { Result } from '../../../api-client/client.ts'
+import type { TimeZone } from '../../../base/time/time-zone.ts'
+import { apiRequest } from '../../../cli/api-client.ts'
+import { CommandError } from '../../../cli/exit.ts'
+import { show } from '../../../cli/output.ts'
+import { confirmLoss } from '../../../cli/prompt.ts'
+import { printFailure } from '../../../cli/report-error.ts'
+import { formatLine } from '../../../cli/table.ts'
+import { needingRelease, type SelectionFlags, zoneOf } from './selection.ts'
+import { formatContents, formatCount } from './tables.ts'
+import { formatInBothZones, lacksZone, ZONE_OPTION_ADVICE, zoneAdvice } from './times.ts'
+
+interface PurgeFlags extends SelectionFlags {
+  yes?: boolean
+}
+
+const STEP_MS_MAX = 60_000
+/** Maximum requests to count the selected messages. Each works for 2 s. */
+const COUNT_STEPS_MAX = 5
+
+/** Deletes the selected messages. It first shows what they are, unless `--yes` is given and every time has a zone. */
+export async function purgeStream(name: string, flags: PurgeFlags): Promise<number> {
+  const zone = zoneOf(flags)
+  return needingRelease(zone === undefined ? null : '--time-zone', () => purge(name, flags, zone))
+}
+
+async function purge(name: string, flags: PurgeFlags, zone: TimeZone | undefined): Promise<number> {
+  const { tenant, filter = '#', from, to } = flags
+  const timeZone = zone?.name
+  if (!flags.yes) await confirmLoss(await describePurge(name, flags, zone))
+  else if (zone === undefined && (lacksZone(from) || lacksZone(to)))
+    printFailure(`warning: ${await describePurge(name, flags, zone)}`)
+  let purged = 0
+  for (let after: string | null = ''; after !== null; ) {
+    const step: Result<'DELETE /tenants/{tenant}/streams/{name}/messages'> = await apiRequest(
+      flags,
+      'DELETE /tenants/{tenant}/streams/{name}/messages',
+      {
+        to: 'purge a stream',
+        params: { tenant, name },
+        query: { filter, from, to, timeZone, after },
+        msMax: STEP_MS_MAX,
+      },
+    )
+    purged += step.purged
+    after = step.next
+  }
+  return show(flags, { purged }, () => formatLine(`purged ${formatCount(purged)} from stream ${name}`))
+}
+
+async function describePurge(name: string, flags: SelectionFlags, zone: TimeZone | undefined): Promise<string> {
+  const { tenant, filter = '#', from, to } = flags
+  const request = { to: 'show a stream', params: { tenant, name } }
+  const stream = await apiRequest(flags, 'GET /tenants/{tenant}/streams/{name}', request)
+  const conditions = [
+    filter === '#' ? '' : ` on ${filter}`,
+    from === undefined ? '' : ` from ${formatInBothZones(from, zone)}`,
+    to === undefined ? '' : ` before ${formatInBothZones(to, zone)}`,
+  ].join('')
+  const loss = conditions === '' ? 'all of them' : `${await countSelected(name, flags, zone?.name)}${conditions}`
+  const advice = zone === undefined ? (zoneAdvice(to) ?? zoneAdvice(from)) : null
+  return `${advice === null ? '' : `${advice}${ZONE_OPTION_ADVICE}. `}Stream ${name} has ${formatContents(stream)}. Purging deletes ${loss}`
+}
+
+async function countSelected(name: string, flags: SelectionFlags, timeZone: string | undefined): Promise<string> {
+  const { tenant, filter, from, to } = flags
+  let messages = 0
+  let after: string | null = ''
+  try {
+    for (let steps = 0; after !== null && steps < COUNT_STEPS_MAX; steps++) {
+      const step: Result<'GET /tenants/{tenant}/streams/{name}/count'> = await apiRequest(
+        flags,
+        'GET /tenants/{tenant}/streams/{name}/count',
+        {
+          to: 'count messages',
+          params: { tenant, name },
+          query: { filter, from, to, timeZone, after },
+          msMax: STEP_MS_MAX,
+        },
+      )
+      messages += step.messages
+      after = step.next
+    }
+  } catch (error) {
+    // A node of an earlier release cannot count.
+    const isUnknownRoute =
+      error instanceof CommandError && (error.cause as { status?: number } | undefined)?.status === 404
+    if (isUnknownRoute) return 'every message'
+    throw error
+  }
+  return `${after === null ? '' : 'at least '}${formatCount(messages)}`
+}

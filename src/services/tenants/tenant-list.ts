@@ -1,0 +1,39 @@
+import type { MqttServiceClient } from '../../mqtt/index.ts'
+import { mergeTenants, type TenantList } from '../clients/views.ts'
+import type { DiagnosticsClient } from '../diagnostics/service/client.ts'
+
+/** Lists the tenants that have a connected client, stored data or their own settings. */
+export class TenantLister {
+  readonly #mqtt: MqttServiceClient
+  readonly #diagnostics: DiagnosticsClient
+
+  constructor(mqtt: MqttServiceClient, diagnostics: DiagnosticsClient) {
+    this.#mqtt = mqtt
+    this.#diagnostics = diagnostics
+  }
+
+  /** @param marked further tenants to list, in order. If more than a page exist, it must have more than a page. */
+  async list(page: { after: string; limit: number }, marked: readonly string[] = []): Promise<TenantList> {
+    const [open, stored] = await Promise.all([
+      this.#mqtt.tenants(page),
+      this.#diagnostics.all((stub) => stub.listStoredTenants(page)),
+    ])
+    const pages = [...open.answers, ...stored.answers].map(({ answer }) => answer)
+    const own = marked.slice(0, page.limit)
+    const more = { tenants: own.map((tenant) => ({ tenant })), until: marked.length > own.length ? own.at(-1)! : null }
+    const silent = new Map([...open.silent, ...stored.silent].map((each) => [each.node, each]))
+    return { ...mergeTenants([...pages, more], page.limit), silent: [...silent.values()] }
+  }
+}
+
+/** Returns a cursor between `prefix` and all tenant names below it. `~` sorts after every character of a name. */
+export function cursorBefore(prefix: string): string {
+  return `${prefix.slice(0, -1)}${String.fromCharCode(prefix.charCodeAt(prefix.length - 1) - 1)}~`
+}
+
+/** Returns the number of a tenant's connections on the nodes that respond. */
+export async function countConnections(mqtt: MqttServiceClient, tenant: string): Promise<number> {
+  const { answers } = await mqtt.tenants({ after: cursorBefore(tenant), limit: 1 })
+  const own = answers.flatMap(({ answer }) => answer.tenants).filter((each) => each.tenant === tenant)
+  return own.reduce((sum, { connections }) => sum + connections, 0)
+}

@@ -1,0 +1,222 @@
+import { Type } from '@sinclair/typebox'
+import type { SinkOf } from '../../api/define-route.ts'
+import { route, streamRoute } from '../../api/define-route.ts'
+import { field, list, nullable, object, orNull, TEXT } from '../../api/schema.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { hasWildcard, isShared, isValidTopicFilter } from '../../model/topic.ts'
+import { PREVIEW_BYTES } from '../../mqtt/sampling/live-tree.ts'
+import { SAMPLE_MESSAGES_MAX, SAMPLE_PAYLOAD_BYTES } from '../../mqtt/sampling/reservoir.ts'
+import { invalid } from '../clients/routes.ts'
+import { NEXT, SILENT } from '../clients/schemas.ts'
+import { quote } from '../messages/dto.ts'
+import { MESSAGE_OUTPUT } from '../messages/schemas.ts'
+import { withPayload } from '../retain/routes.ts'
+import type { SharedGroups } from './groups.ts'
+import type { MessageSample, MessageSamples } from './samples.ts'
+import { GROUP_PAGE_MAX, LEVEL_PAGE_MAX, MEMBERS_LISTED_MAX } from './service.ts'
+import type { TopicTree } from './tree.ts'
+
+/** Interval at which the API sends a new sample of published messages on a streaming response. */
+const SAMPLE_MS = 500
+const LEVELS_DEFAULT = 100
+const GROUPS_DEFAULT = 50
+
+const LEVEL = object({
+  name: field('string', 'The last level of the topic. It may be empty.'),
+  topic: TEXT,
+  hasChildren: field('boolean', 'Whether there are topics below this one.'),
+  retained: field('boolean', 'Whether this topic has a retained message.'),
+  retainedCount: nullable(
+    object({
+      topics: field('integer'),
+      complete: field('boolean', 'False if the count stopped at its limit, so that there may be more.'),
+    }),
+    'The retained messages on this topic and below it. null without `counts`, or if there is none below it.',
+  ),
+  live: Type.Union(
+    [
+      object({
+        topics: field(
+          'integer',
+          'Topics with recent traffic. One that is published to on several nodes counts once for each.',
+        ),
+        messages: field('integer'),
+        messagesPerSecond: field('number'),
+      }),
+      Type.Null(),
+    ],
+    {
+      description: 'The traffic on this topic and below it since counting began, or null if there was none.',
+    },
+  ),
+  latest: Type.Union([MESSAGE_OUTPUT, Type.Null()], {
+    description: `The newest known message on this topic, with at most ${PREVIEW_BYTES} bytes of its payload. On a busy topic it may be a few seconds old.`,
+  }),
+})
+const LEVELS = object({
+  levels: list(LEVEL),
+  next: orNull('string', 'Pass as `from` to get the next page. null on the last page.'),
+  complete: field(
+    'boolean',
+    'False if some live topics are missing, because there are too many topics or their names are too long.',
+  ),
+  retainedError: orNull('string', 'Why the retained topics are missing, or null if they are included.'),
+  silent: SILENT,
+})
+const FOUND = object({
+  topics: list(Type.Pick(LEVEL, ['topic', 'retained', 'live', 'latest'])),
+  complete: field('boolean', 'False if more topics may match, because the result or the scan reached its limit.'),
+  retainedError: LEVELS.properties.retainedError,
+  silent: SILENT,
+})
+const LIMIT = Type.Integer({ minimum: 1, maximum: LEVEL_PAGE_MAX, default: LEVELS_DEFAULT })
+const PAYLOAD = Type.Boolean({ default: false, description: 'Include payloads. Requires the role `publish`.' })
+const SAMPLE = object({
+  messages: list(
+    MESSAGE_OUTPUT,
+    `All matching messages, or a random sample of about ${SAMPLE_MESSAGES_MAX}. Payloads end after ${SAMPLE_PAYLOAD_BYTES} bytes.`,
+  ),
+  matched: field('integer', 'Number of matching messages since the previous event, sampled or not.'),
+  seconds: field('number', 'Time since the previous event.'),
+  silent: SILENT,
+})
+const MEMBER = object({
+  client: TEXT,
+  persistent: field('boolean', 'Whether the member has a persistent session.'),
+  node: orNull('string', 'The node that the member is connected to, or null if it is offline.'),
+  inFlight: orNull('integer', 'Unacknowledged messages of a persistent member. null for a clean session.'),
+})
+const GROUP = object({
+  subscription: field('string', 'The topic filter with its $share/... or $oshare/... prefix.'),
+  group: TEXT,
+  filter: TEXT,
+  ordered: field('boolean'),
+  total: orNull('integer', 'Number of members, or null if currently unknown.'),
+  online: orNull('integer', 'Number of connected members, or null if currently unknown.'),
+  members: list(MEMBER, `At most ${MEMBERS_LISTED_MAX} of the members.`),
+  hasQueue: field('boolean', 'Whether messages are queued, which requires a member with a persistent session.'),
+  queuedMessages: orNull('integer', 'The backlog, or null if there is no queue or its size is currently unknown.'),
+  queuedBytes: orNull('integer', 'Bytes of the queued messages.'),
+})
+
+export interface TopicRouteParts {
+  tree: TopicTree
+  samples: MessageSamples
+  groups: SharedGroups
+  clock: Clock
+}
+
+/** Routes for browsing topics, sampling their messages and listing shared subscriptions. */
+export function topicRoutes({ tree, samples, groups, clock }: TopicRouteParts) {
+  return [
+    route('GET /tenants/{tenant}/topics', {
+      role: 'read',
+      tag: 'messages',
+      summary:
+        'List one level of the topic tree: topics with retained messages or live traffic. Traffic is counted from the first request to this route until a minute after the last.',
+      query: {
+        prefix: field(
+          'string',
+          '`a/b/` lists the level below a/b, and `a/b/c` its names that start with c. Default: the top level.',
+        ),
+        from: field('string', 'The first name to list, such as `next` of the previous page.'),
+        limit: LIMIT,
+        payload: PAYLOAD,
+        counts: Type.Boolean({
+          default: false,
+          description: 'Count the retained messages of each subtree, which scans them.',
+        }),
+      },
+      result: LEVELS,
+      handle: (request) => {
+        const { prefix = '', from = '', limit = LEVELS_DEFAULT, counts = false } = request.query
+        if (hasWildcard(prefix) || prefix.includes('\0')) throw invalid('prefix', 'free of wildcards and U+0000')
+        if (/[/\0]/.test(from)) throw invalid('from', 'the name of one topic level')
+        const query = { prefix, from, limit, counts, payloads: withPayload(request) }
+        return tree.level(request.params.tenant, query, request.checkpoint)
+      },
+    }),
+    route('GET /tenants/{tenant}/topics/search', {
+      role: 'read',
+      tag: 'messages',
+      summary: 'Find the topics with retained messages or live traffic whose name contains a text.',
+      query: {
+        text: Type.String({ minLength: 1, maxLength: 256, description: 'Any part of the topic, in any case.' }),
+        limit: LIMIT,
+        payload: PAYLOAD,
+      },
+      requiredQuery: ['text'],
+      result: FOUND,
+      handle: (request) => {
+        const { text, limit = LEVELS_DEFAULT } = request.query
+        if (text === undefined) throw invalid('text', 'given')
+        return tree.search(request.params.tenant, { text, limit, payloads: withPayload(request) }, request.checkpoint)
+      },
+    }),
+    streamRoute('GET /tenants/{tenant}/messages/sample', {
+      role: 'publish',
+      tag: 'messages',
+      summary:
+        'Stream a sample of the matching messages twice per second. Unlike a subscription, it is cheap at any message rate.',
+      query: { filter: field('string', 'Topic filter.') },
+      requiredQuery: ['filter'],
+      result: { sample: SAMPLE },
+      stream: (request, sink) =>
+        streamSamples(
+          samples.open(request.params.tenant, filterOf(request.query.filter), !request.holder.isOperator),
+          sink,
+          clock,
+        ),
+    }),
+    route('GET /tenants/{tenant}/groups', {
+      role: 'read',
+      tag: 'sessions',
+      summary: 'List the shared subscriptions with their members and backlogs.',
+      query: {
+        after: field('string', 'To get the next page, pass the `next` cursor from the previous page.'),
+        limit: Type.Integer({ minimum: 1, maximum: GROUP_PAGE_MAX, default: GROUPS_DEFAULT }),
+      },
+      result: object({
+        groups: list(GROUP),
+        next: NEXT,
+        silent: SILENT,
+      }),
+      handle: (request) => {
+        const { after = '', limit = GROUPS_DEFAULT } = request.query
+        return groups.list(request.params.tenant, { after, limit })
+      },
+    }),
+  ]
+}
+
+function filterOf(filter = ''): string {
+  if (isValidTopicFilter(filter) && !isShared(filter)) return filter
+  throw new BrokerError(
+    'INVALID_ARGUMENT',
+    `Cannot sample messages: ${quote(filter)} is not a valid, non-shared topic filter`,
+  )
+}
+
+/**
+ * Streams samples of published messages to an API client, as one `sample` event per interval. The first event is empty,
+ * and confirms that the nodes have started sampling.
+ */
+async function streamSamples(
+  read: () => Promise<MessageSample>,
+  sink: SinkOf<{ sample: typeof SAMPLE }>,
+  clock: Clock,
+): Promise<() => void> {
+  let stopped = false
+  let cancel = () => {}
+  const poll = async (): Promise<void> => {
+    sink.send('sample', await read())
+    await sink.waitForDrain()
+    if (!stopped) cancel = clock.after(SAMPLE_MS, () => void poll())
+  }
+  await poll()
+  return () => {
+    stopped = true
+    cancel()
+  }
+}

@@ -1,0 +1,132 @@
+import type { Command } from 'commander'
+import type { Result } from '../../../api-client/client.ts'
+import type { RoleRule } from '../../../auth/builtin/records.ts'
+import { isEmqxAcl } from '../../../auth/emqx-acl.ts'
+import { apiRequest } from '../../../cli/api-client.ts'
+import { examples, type TenantFlags, withTenant, withTenantTitle } from '../../../cli/common-options.ts'
+import { CommandError, EXIT } from '../../../cli/exit.ts'
+import { show } from '../../../cli/output.ts'
+import { formatTable } from '../../../cli/table.ts'
+import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../../../cli/typed-names.ts'
+import { findRefusedInPattern, markStray, quoteVisibly } from '../../../model/stray-characters.ts'
+import { formatLimitPairs } from '../../../tenant/user-limits.ts'
+import { roleWarnings } from '../../typing-warnings.ts'
+import { changedLimits, LIMIT, type LimitFlags } from './limits.ts'
+import { formatNext, type PageFlags, withPaging } from './pages.ts'
+
+type RoleList = Result<'GET /tenants/{tenant}/roles'>
+type RoleInfo = RoleList['roles'][number]
+
+/** Adds the `flockmq roles` commands, which manage the roles of the built-in auth plugin. */
+export function addRoles(program: Command, finish: (exitCode: number) => void): void {
+  const roles = withPaging(withTenant(program.command('roles'), 'tenant of the roles'))
+    .description('List or change the roles, which say what users may publish and subscribe to.')
+    .addHelpText('after', examples('flockmq roles', 'flockmq roles --tenant acme --json'))
+    .action(async (flags) => finish(await listRoles(flags)))
+  const add = (name: string) => withTenant(roles.command(name), 'tenant of the role').argument('<role>', 'role name')
+  add('show')
+    .description('Show a role.')
+    .addHelpText('after', examples('flockmq roles show default'))
+    .action(async (name, _flags, own: Command) => finish(await showRole(name, own.optsWithGlobals())))
+  add('set')
+    .description(
+      'Create a role, replace its rules or change its limits. The first matching rule wins, and the rest is denied.',
+    )
+    .argument('[rules...]', "each rule as 'allow|deny publish|subscribe|both FILTER'; %u is the user, %c the client id")
+    .option(...LIMIT)
+    .option(...EXACT)
+    .addHelpText(
+      'after',
+      examples(
+        "flockmq roles set sensor 'allow publish sensors/%u/#' 'allow subscribe commands/%c'",
+        "flockmq roles set default 'deny both secret/#' 'allow both #'",
+        'flockmq roles set backend --limits queueMessagesMax=1000000,queueBytesMax=1GiB',
+        'flockmq roles set backend --limits networks=10.0.0.0/8,fd00::/8',
+      ),
+    )
+    .action(async (name, rules, _flags, own: Command) => finish(await setRole(name, rules, own.optsWithGlobals())))
+  add('delete')
+    .description('Delete a role. Deleting the default role resets it to full access.')
+    .addHelpText('after', examples('flockmq roles delete sensor'))
+    .action(async (name, _flags, own: Command) => finish(await deleteRole(name, own.optsWithGlobals())))
+}
+
+async function listRoles(flags: TenantFlags & PageFlags): Promise<number> {
+  const { tenant, after, limit } = flags
+  const list = await apiRequest(flags, 'GET /tenants/{tenant}/roles', {
+    to: 'list roles',
+    params: { tenant },
+    query: { after, limit },
+  })
+  const format = withTenantTitle(flags, ({ roles, next }: RoleList) => formatRoles(roles) + formatNext(next))
+  return show(flags, list, format)
+}
+
+async function showRole(name: string, flags: TenantFlags): Promise<number> {
+  const role = await apiRequest(flags, 'GET /tenants/{tenant}/roles/{name}', {
+    to: 'show the role',
+    params: { tenant: flags.tenant, name },
+  })
+  return show(flags, role, () => formatRoles([role]))
+}
+
+async function setRole(name: string, texts: string[], flags: TenantFlags & ExactFlags & LimitFlags): Promise<number> {
+  if (texts.length === 0 && flags.limits === undefined) throw new CommandError(EXIT.usage, 'Give rules or --limits')
+  const rules = texts.map((rule) => parseRule(rule, flags))
+  refuseUnlessExact(flags, roleWarnings({ name, rules }, findRefusedInPattern))
+  const limits = await changedLimits(flags, async () => {
+    const { roles } = await apiRequest(flags, 'GET /tenants/{tenant}/roles', {
+      to: 'set the role',
+      params: { tenant: flags.tenant },
+      query: { prefix: name, limit: 1 },
+    })
+    return roles.find((each) => each.name === name)
+  })
+  const body = { ...(rules.length > 0 && { rules }), ...limits }
+  const role = await apiRequest(flags, 'PUT /tenants/{tenant}/roles/{name}', {
+    to: 'set the role',
+    params: { tenant: flags.tenant, name },
+    body,
+  })
+  return show(flags, role, () => formatRoles([role]))
+}
+
+async function deleteRole(name: string, flags: TenantFlags): Promise<number> {
+  const deleted = await apiRequest(flags, 'DELETE /tenants/{tenant}/roles/{name}', {
+    to: 'delete the role',
+    params: { tenant: flags.tenant, name },
+  })
+  return show(flags, deleted, () => `deleted ${name}\n`)
+}
+
+/** Parses a rule. With `--exact`, only one space precedes the filter, so that a filter can begin with white space. */
+function parseRule(text: string, { exact }: ExactFlags): RoleRule {
+  const match = new RegExp(
+    `^\\s*(allow|deny)\\s+(publish|subscribe|both)${exact ? ' (.+)' : '\\s+(\\S.*)'}$`,
+    's',
+  ).exec(text)
+  if (match !== null) return { effect: match[1], action: match[2], topics: [match[3]] } as RoleRule
+  const form = "write allow or deny, then publish, subscribe or both, then a topic filter, as in 'allow publish a/#'"
+  const cause = isEmqxAcl(text) ? "it is in the syntax of EMQX's acl.conf; " : ''
+  throw new CommandError(
+    EXIT.usage,
+    `Invalid rule ${quoteVisibly(text.slice(0, 200))}: ${cause}${form}, with the quotes`,
+  )
+}
+
+function formatRoles(roles: readonly RoleInfo[]): string {
+  const rows = roles.flatMap(({ name, rules }) => {
+    if (rules.length === 0) return [[markStray(name), '-', '-', '-']]
+    return rules.flatMap(({ effect, action, topics }) =>
+      topics.map((topic) => [markStray(name), effect, action, markStray(topic)]),
+    )
+  })
+  const limited = roles.flatMap(({ name, limits }) =>
+    limits ? [[markStray(name), formatLimitPairs(limits).join(' ')]] : [],
+  )
+  const limitsTable = limited.length === 0 ? '' : `\n${formatTable([['ROLE', 'LIMITS'], ...limited])}`
+  const warnings = roles.flatMap((role) =>
+    (role.warnings ?? roleWarnings(role)).map((warning) => `${markStray(role.name)}: ${warning}`),
+  )
+  return formatTable([['ROLE', 'EFFECT', 'ACTION', 'TOPIC'], ...rows]) + limitsTable + formatWarnings(warnings)
+}

@@ -1,0 +1,61 @@
+import { civilClock } from '../../base/time/civil-time.ts'
+import { usesAuth } from '../../config/auth-providers.ts'
+import type { TenantId } from '../../model/ids.ts'
+import { describeEffect } from '../../model/rule-effects.ts'
+import { HiddenAddresses } from '../../node/hidden-addresses.ts'
+import type { NodeParts, ServingParts } from '../../node/wiring/parts.ts'
+import { topicPath } from '../diagnostics/topic-path.ts'
+import { RoleAdmin } from './role-admin.ts'
+import { userRoutes } from './routes.ts'
+import { Tokens } from './tokens.ts'
+import { UserAdmin } from './user-admin.ts'
+import { gatesOfLimits, type LimitsGate } from './user-input.ts'
+
+/** Returns the routes for users, roles and tokens, and makes the gRPC services accept stored tokens. */
+export function wireUsers({ config, cluster, plugins, bans, ...parts }: ServingParts) {
+  const { records } = parts.ranges
+  const requireLimitsGate = limitsGateOf(parts)
+  const clock = civilClock(parts.clock)
+  const tokens = new Tokens(records, clock, plugins.settings)
+  cluster.rpc.useStoredTokens(tokens)
+  const hidden = new HiddenAddresses({ config, cluster, log: parts.log })
+  const listeners = hidden.listeners('builtin')
+  const networkWarnings = (networks: readonly string[]): string[] => hidden.warnings(networks, listeners)
+  const users = new UserAdmin({
+    records,
+    clock,
+    requireLimitsGate,
+    networkWarnings,
+    passwords: plugins.passwords,
+    active: usesAuth(config, 'builtin'),
+    tenantFromUser: config.plugins.tenantFromUser,
+    usersMax: config.api.usersPerTenantMax,
+    quotas: plugins.settings,
+  })
+  return userRoutes({
+    records,
+    users,
+    roles: new RoleAdmin(records, requireLimitsGate, networkWarnings, plugins.settings),
+    tokens,
+    settings: plugins.settings,
+    accessNotes({ tenant, name: user }, clientId, { action, topic }) {
+      const { router, forecast } = parts.services.parts
+      const { topics } = router
+      const ban = bans.match({ clientId, address: '', fingerprint: null, identity: { tenant, user } })
+      const inactive = topics.states.refusal(tenant)
+      if (inactive !== null) return [`${inactive.message}.`]
+      const banned = ban === null ? [] : [`The client cannot connect, because of a ${ban} ban.`]
+      if (action === 'subscribe') return banned
+      const { notes, effects } = topicPath({ topics, forecast }, tenant as TenantId, topic)
+      return [...banned, ...notes.map((note) => `${note}.`), ...effects.map(describeEffect)]
+    },
+    storesCappedLimits: () => parts.ranges.meta.state.isOpen('capped-limits'),
+  })
+}
+
+export function limitsGateOf({ ranges }: Pick<NodeParts, 'ranges'>): LimitsGate {
+  return async (inputs = []) => {
+    for (const gate of gatesOfLimits(inputs))
+      await ranges.metaSettings.requireGate(gate, 'Cannot set these limits of a user or role yet')
+  }
+}
