@@ -13,6 +13,7 @@ import {
 } from '../../auth/bans/records.ts'
 import { isRevocation } from '../../auth/bans/revocation-records.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite } from '../../kv/records/index.ts'
@@ -146,7 +147,8 @@ export class BanAdmin {
     } as const
     if (by === 'operator') return records.write([write, ...pruned], options)
     const failure = `Cannot ${write.value === null ? 'delete' : 'replace'} the ban`
-    for (let tries = 0; tries < TRIES_MAX; tries++) {
+    const contended = () => new BrokerError('CONFLICT', `${failure}: too many concurrent changes; try again`)
+    return compareAndSet(TRIES_MAX, contended, async () => {
       const record = records.get(write)
       const ban = record && decodeBan(record)
       if (ban?.setBy === 'operator' && !isExpired(ban, this.#clock.now()))
@@ -154,8 +156,8 @@ export class BanAdmin {
       const result = await records.write([{ ...write, expected: record?.version ?? 0 }, ...pruned], options)
       if (!result.conflicts.includes(0)) return result
       await records.sync()
-    }
-    throw new BrokerError('CONFLICT', `${failure}: too many concurrent changes; try again`)
+      return RETRY
+    })
   }
 
   #limitOf(tenant: string, by: BanSetter): number {

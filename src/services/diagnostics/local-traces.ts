@@ -1,3 +1,4 @@
+import { evictOldest } from '../../base/collections/bounded-map.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -100,7 +101,7 @@ export class LocalTraces {
   end(tenant: string, id: string): boolean {
     if (!this.#remove(tenant, id)) return false
     this.#deleted.add(id)
-    if (this.#deleted.size > DELETED_MAX) this.#deleted.delete(this.#deleted.values().next().value!)
+    evictOldest(this.#deleted, DELETED_MAX)
     return true
   }
 

@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -49,21 +50,21 @@ export class StopPermission {
     const { section, name } = STOP_RESERVATIONS
     // The local copy needs no quorum. If it is outdated, the write fails.
     let setting = settings.state.setting(section, name)
+    const contended = () => new BrokerError('CONFLICT', 'other nodes are requesting theirs')
     try {
-      for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      return await compareAndSet(ATTEMPTS_MAX, contended, async () => {
         const result = await this.#attempt(setting)
-        if (result !== null) return result
-        setting = await settings.read(section, name)
-      }
-      return this.#failure('other nodes are requesting theirs')
+        if (result === RETRY) setting = await settings.read(section, name)
+        return result
+      })
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
       return this.#failure(error.message)
     }
   }
 
-  /** Returns null if `setting` is outdated. */
-  async #attempt(setting: Setting | null): Promise<StopCheck | null> {
+  /** Returns `RETRY` if `setting` is outdated. */
+  async #attempt(setting: Setting | null): Promise<StopCheck | typeof RETRY> {
     const { self, incarnation, settings, clock, log } = this.#options
     // List the ranges after the reservations, so that a holder whose reservation has ended is seen as it is now.
     const others = activeReservations(setting, settings.state, clock.now()).filter(({ node }) => node !== self)
@@ -73,7 +74,7 @@ export class StopPermission {
 
     const value = encodeReservations([...others, { node: self, incarnation, expiresMs: clock.now() + RESERVATION_MS }])
     if (!(await settings.write('the list', [{ ...STOP_RESERVATIONS, value, expected: setting?.version ?? 0 }])))
-      return null
+      return RETRY
     // The balancers give a holder no new votes, but may have done so just before the write.
     const after = this.#check(await this.#listRanges(), others)
     if (after.safe)

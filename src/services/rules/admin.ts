@@ -1,4 +1,5 @@
 import { BrokerError, invalidArgument } from '../../base/errors.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -221,7 +222,9 @@ export class RuleAdmin {
   ): Promise<Saved> {
     const { meta, catalog, nodes } = this.#parts
     await meta.catchUp()
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const contended = () =>
+      new BrokerError('UNAVAILABLE', 'Cannot store the rules while other requests keep changing them: retry')
+    return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       const stored = await meta.read(RULES_SECTION, keyOf(tenant))
       const expected = stored?.version ?? 0
       if (version !== undefined && version !== expected) {
@@ -237,7 +240,7 @@ export class RuleAdmin {
       const list = rules.length === 0 ? null : listOf(rules)
       if (list !== null) checkQuotas(this.#parts.settings, tenant, stored?.value ?? null, list)
       const revision = await writeList(meta, { section: RULES_SECTION, tenant, expected }, list)
-      if (revision === null) continue
+      if (revision === null) return RETRY
       const { silent } = await nodes.all((stub) => stub.awaitRules({ revision }), { deadlineMs: NODES_MS_MAX })
       const names = [
         ...catalog.stored(tenant, 'file').map(({ rule }) => rule),
@@ -248,8 +251,7 @@ export class RuleAdmin {
         set.warnings[index]!.map((each) => describeWarning(name, each)),
       )
       return { version: list === null ? 0 : revision, names, warnings, unreachable: namesOf(silent) }
-    }
-    throw new BrokerError('UNAVAILABLE', 'Cannot store the rules while other requests keep changing them: retry')
+    })
   }
 }
 

@@ -1,3 +1,4 @@
+import { evictOldest } from '../../base/collections/bounded-map.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
@@ -88,7 +89,7 @@ export class RuleCatalog {
     const compiled = this.#compile(tenant)
     this.#compiled.set(tenant, { rules: compiled, settings })
     if (!this.#isStored(tenant)) this.#onlyBuiltIn.add(tenant)
-    if (this.#onlyBuiltIn.size > BUILT_IN_LISTS_MAX) this.#forgetOldestBuiltIn()
+    this.#limitBuiltIn()
     return compiled
   }
 
@@ -158,10 +159,9 @@ export class RuleCatalog {
     return listed.length === 0 ? null : { set, listed, failed, warned, version }
   }
 
-  #forgetOldestBuiltIn(): void {
-    const oldest = this.#onlyBuiltIn.values().next().value!
-    this.#onlyBuiltIn.delete(oldest)
-    if (this.#isStored(oldest)) return
+  #limitBuiltIn(): void {
+    const oldest = evictOldest(this.#onlyBuiltIn, BUILT_IN_LISTS_MAX)
+    if (oldest === undefined || this.#isStored(oldest)) return
     this.#compiled.delete(oldest)
     this.#parts.statistics.detach(oldest)
   }

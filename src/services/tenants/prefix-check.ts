@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { RetriedTasks, type WantedTask } from '../../base/scheduling/retried-tasks.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
@@ -145,13 +146,15 @@ export async function storeUnlessExplicit<Name extends keyof TenantSettings>(
   given: TenantSettings[Name],
 ): Promise<boolean> {
   const { section, name } = recordOf(tenant)
-  for (let tries = 0; tries < TRIES_MAX; tries++) {
+  const contended = () =>
+    new BrokerError('UNAVAILABLE', `Cannot set "${setting}" for tenant "${tenant}": too many concurrent changes`)
+  return compareAndSet(TRIES_MAX, contended, async () => {
     if (explicitValue(settings, tenant, setting) !== undefined) return false
     const record = meta.state.setting(section, name)
     const value = encodeSettings({ ...decodeSettings(record).settings, [setting]: given })
     if (await meta.write('the settings of tenant', [{ section, name, value, expected: record?.version ?? 0 }]))
       return true
     await meta.catchUp()
-  }
-  throw new BrokerError('UNAVAILABLE', `Cannot set "${setting}" for tenant "${tenant}": too many concurrent changes`)
+    return RETRY
+  })
 }

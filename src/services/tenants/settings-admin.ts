@@ -1,6 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { ambiguityOf } from '../../base/options/option-value.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { ANY_KEY, type CountLimit, type MetaSettings, setWithinLimits } from '../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
@@ -113,25 +114,24 @@ export class SettingsAdmin {
     // The change is conditional on a version of the settings, and this node's copy has a different one. That copy may
     // be stale, so read the settings from the leader of the metadata range before reporting a conflict.
     if (version !== null && version !== versionOf(record)) record = await this.#read(tenant)
-    for (let tries = 0; tries < TRIES_MAX; tries++) {
+    const contended = () =>
+      new BrokerError('CONFLICT', `Cannot change settings of ${called(tenant)}: too many concurrent changes; try again`)
+    return compareAndSet(TRIES_MAX, contended, async () => {
       if (version !== null && version !== versionOf(record)) throw versionConflict(tenant, version, versionOf(record))
       const after = { ...decodeSettings(record).settings, ...set }
       for (const name of unset) delete after[name]
       const written = await this.#write(tenant, record, encodeSettings(after))
-      if ('conflict' in written) record = written.conflict
-      else {
-        this.#options.log.info({ tenant, settings, by }, 'Changed tenant settings')
-        const own = tenant === null ? { 'set-for-all': after } : { set: after }
-        const layers = { ...this.#options.settings.layers(tenant), ...own }
-        const list = listOf(tenant, layers, written.version, this.#options)
-        for (const warning of list.warnings) this.#options.log.warn({ tenant }, `Tenant settings: ${warning}`)
-        return list
+      if ('conflict' in written) {
+        record = written.conflict
+        return RETRY
       }
-    }
-    throw new BrokerError(
-      'CONFLICT',
-      `Cannot change settings of ${called(tenant)}: too many concurrent changes; try again`,
-    )
+      this.#options.log.info({ tenant, settings, by }, 'Changed tenant settings')
+      const own = tenant === null ? { 'set-for-all': after } : { set: after }
+      const layers = { ...this.#options.settings.layers(tenant), ...own }
+      const list = listOf(tenant, layers, written.version, this.#options)
+      for (const warning of list.warnings) this.#options.log.warn({ tenant }, `Tenant settings: ${warning}`)
+      return list
+    })
   }
 
   async #write(

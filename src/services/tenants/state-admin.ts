@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { SettingChange } from '../../kv/meta/index.ts'
@@ -66,7 +67,9 @@ export class StateAdmin {
     alongside: readonly SettingChange[] = [],
   ): Promise<StateInfo> {
     const meta = this.#meta
-    for (let tries = 0; tries < TRIES_MAX; tries++) {
+    const contended = () =>
+      new BrokerError('CONFLICT', `Cannot ${verb} tenant "${tenant}": too many concurrent changes; try again`)
+    return compareAndSet(TRIES_MAX, contended, async () => {
       const stored = await meta.read(STATE_SECTION, tenant)
       const current = stored && decodeState(stored.value)
       const record = next(current)
@@ -74,11 +77,10 @@ export class StateAdmin {
       if (record === current) return info
       const value = record && encodeState(record)
       const change = { section: STATE_SECTION, name: tenant, value, expected: stored?.version ?? 0 }
-      if (!(await meta.write('the state of tenant', [change, ...alongside]))) continue
+      if (!(await meta.write('the state of tenant', [change, ...alongside]))) return RETRY
       this.#log.info({ tenant, state: info.state }, 'Changed tenant state')
       return info
-    }
-    throw new BrokerError('CONFLICT', `Cannot ${verb} tenant "${tenant}": too many concurrent changes; try again`)
+    })
   }
 }
 

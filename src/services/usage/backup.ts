@@ -1,6 +1,7 @@
 /** A backup holds each account's daily totals, and no levels. Totals only grow, so a restore keeps the higher ones. */
 
 import { BrokerError } from '../../base/errors.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { USAGE_OPTIONS } from '../../config/schema-metrics.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -79,17 +80,20 @@ export const USAGE_BACKUP: BackupStage<Service> = {
 async function restoreUsage({ records, options, report }: RestoreStep, { usage }: Service): Promise<void> {
   const given = ofType(records, 'usage')
   if (given.length > 0) await usage.records.sync()
-  for (let done = 0, conflicts = 0; done < given.length; ) {
-    const transaction = new Transaction(usage.records)
-    const outcomes: Outcome[] = []
-    while (done + outcomes.length < given.length && !transaction.isFull)
-      outcomes.push(restoreDay(transaction, given[done + outcomes.length]!, usage.kept.from))
-    if (options.dryRun || (await transaction.commit())) {
+  const contended = () =>
+    new BrokerError('UNAVAILABLE', 'Cannot restore usage while another request is changing it: retry')
+  let done = 0
+  await compareAndSet(CONFLICTS_MAX, contended, async () => {
+    while (done < given.length) {
+      const transaction = new Transaction(usage.records)
+      const outcomes: Outcome[] = []
+      while (done + outcomes.length < given.length && !transaction.isFull)
+        outcomes.push(restoreDay(transaction, given[done + outcomes.length]!, usage.kept.from))
+      if (!options.dryRun && !(await transaction.commit())) return RETRY
       for (const outcome of outcomes) report.add(given[done++]!, outcome)
-    } else if (++conflicts === CONFLICTS_MAX) {
-      throw new BrokerError('UNAVAILABLE', 'Cannot restore usage while another request is changing it: retry')
     }
-  }
+    return
+  })
 }
 
 function restoreDay(transaction: Transaction, record: UsageRecord, firstDay: number): Outcome {

@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { type Clock, type Random, within } from '../../base/time/clock.ts'
 import { nextMultiple } from '../../base/time/next-multiple.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
@@ -210,24 +211,30 @@ export class UsageWriter {
   }
 
   async #writeRounds(): Promise<void> {
+    if (this.#rounds.length > 0) await this.#parts.records.sync()
+    while (this.#rounds.length > 0 && !this.#isStopped) await this.#writeBatch()
+    if (this.#isStopped) throw new BrokerError('CANCELLED', 'The node has stopped')
+  }
+
+  /** Writes the next batch of the oldest round. */
+  #writeBatch(): Promise<void> {
     const { records, stored, isDeleting, pause, clock } = this.#parts
-    if (this.#rounds.length > 0) await records.sync()
-    for (let conflicts = 0; this.#rounds.length > 0 && !this.#isStopped; ) {
-      const round = this.#rounds[0]!
+    const contended = () => new BrokerError('UNAVAILABLE', 'Other processes keep changing the same usage records')
+    let beganMs = 0
+    return compareAndSet(CONFLICTS_MAX, contended, async (conflicts) => {
+      if (conflicts > IMMEDIATE_RETRIES) await this.#backOff(clock.monotonic() - beganMs)
+      const round = this.#rounds[0]
+      if (round === undefined || this.#isStopped) return
       const transaction = new Transaction(records)
       const written = planBatch(round, { transaction, measure: stored.measureIn(transaction), isDeleting })
-      const beganMs = clock.monotonic()
-      if (await transaction.commit()) {
-        conflicts = 0
-        this.#batches++
-        round.written = written
-        if (written === round.entries.length) this.#rounds.shift()
-        else await pause()
-      } else if (++conflicts === CONFLICTS_MAX) {
-        throw new BrokerError('UNAVAILABLE', 'Other processes keep changing the same usage records')
-      } else if (conflicts > IMMEDIATE_RETRIES) await this.#backOff(clock.monotonic() - beganMs)
-    }
-    if (this.#isStopped) throw new BrokerError('CANCELLED', 'The node has stopped')
+      beganMs = clock.monotonic()
+      if (!(await transaction.commit())) return RETRY
+      this.#batches++
+      round.written = written
+      if (written === round.entries.length) this.#rounds.shift()
+      else await pause()
+      return
+    })
   }
 
   /**

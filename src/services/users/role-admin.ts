@@ -8,6 +8,7 @@ import {
   validateName,
 } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import { parseUserLimits } from '../../tenant/user-limits.ts'
@@ -92,7 +93,8 @@ export class RoleAdmin {
     }
     encodeRole({ rules: [], ...change }) // Invalid input is reported even without a quorum.
     if (change.rules === undefined || hasLimits(change)) await this.#requireLimitsGate?.([change])
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const contended = () => new BrokerError('CONFLICT', `The role "${name}" is being changed by other requests: retry`)
+    return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       await this.#records.sync()
       const expected = this.#records.get({ table: 'roles', tenant, name })?.version ?? 0
       const before = this.find(tenant, name)
@@ -106,9 +108,8 @@ export class RoleAdmin {
       if (isOverLimit) {
         throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${tenant}" already has ${countMax} roles (rolesMax)`)
       }
-      if (conflicts.length === 0) return this.#infoOf(decodeRole(write))
-    }
-    throw new BrokerError('CONFLICT', `The role "${name}" is being changed by other requests: retry`)
+      return conflicts.length === 0 ? this.#infoOf(decodeRole(write)) : RETRY
+    })
   }
 
   /** Deletes a role, unless that would change the networks from which a user may connect. */

@@ -15,6 +15,7 @@ import { hashPassword } from '../../auth/password.ts'
 import type { PasswordChecker } from '../../auth/passwords/checker.ts'
 import { WorkPool } from '../../auth/work-pool.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite, recordBytes } from '../../kv/records/index.ts'
@@ -205,15 +206,15 @@ export class UserAdmin {
   async update(tenant: string, input: UserInput, { checkpoint, ceiling }: ChangeOptions = {}): Promise<UserInfo> {
     await this.#validate(tenant, [input], false, { ceiling })
     const hashed = await this.#hashed(tenant, input, checkpoint)
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const contended = () => beingChanged(input.name)
+    return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       const stored = this.#require(tenant, input.name)
       const user = this.#merge(tenant, hashed, stored.user, ceiling)
       const { conflicts } = await this.#records.write([{ ...encodeUser(user), expected: stored.version }])
-      if (conflicts.length > 0) continue
+      if (conflicts.length > 0) return RETRY
       this.#addVerifier(tenant, hashed)
       return this.#infoOf(user)
-    }
-    throw contended(input.name)
+    })
   }
 
   async delete(tenant: string, name: string): Promise<void> {
@@ -278,10 +279,11 @@ export class UserAdmin {
         else if (options.dryRun) counts[exists ? 'updated' : 'created']++
         else pending.push(await this.#hashed(tenant, input, checkpoint))
       }
-      for (let attempt = 0; pending.length > 0; attempt++) {
-        if (attempt === ATTEMPTS_MAX) throw contended(pending[0]!.name)
+      const contended = () => beingChanged(pending[0]!.name)
+      await compareAndSet(ATTEMPTS_MAX, contended, async () => {
         pending = await this.#writeSome(tenant, pending, options, progress)
-      }
+        return pending.length === 0 ? undefined : RETRY
+      })
     }
   }
 
@@ -460,6 +462,6 @@ function effectiveLimitsOf(limits: ClientLimits, settings: TenantSettings | unde
   return effective
 }
 
-function contended(name: string): BrokerError {
+function beingChanged(name: string): BrokerError {
   return new BrokerError('CONFLICT', `The user "${name}" is being changed by other requests: retry`)
 }

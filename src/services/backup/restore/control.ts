@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { BrokerError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/logging.ts'
+import { compareAndSet, RETRY } from '../../../base/scheduling/compare-and-set.ts'
 import { civilNow } from '../../../base/time/civil-time.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import type { CountLimit, MetaSettings } from '../../../kv/controller/meta-settings.ts'
@@ -171,14 +172,13 @@ export class RestoreControl {
   }
 
   /** Returns the new revision of the metadata, or null if there is nothing to change. */
-  async #commit(changesOf: () => Promise<SettingChange[]>): Promise<number | null> {
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+  #commit(changesOf: () => Promise<SettingChange[]>): Promise<number | null> {
+    const contended = () => new BrokerError('UNAVAILABLE', 'Another request is changing this restore: retry')
+    return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       const changes = await changesOf()
       if (changes.length === 0) return null
-      const revision = await this.#parts.meta.commit('restore', changes, LIMITS)
-      if (revision !== null) return revision
-    }
-    throw new BrokerError('UNAVAILABLE', 'Another request is changing this restore: retry')
+      return (await this.#parts.meta.commit('restore', changes, LIMITS)) ?? RETRY
+    })
   }
 }
 

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Command } from 'commander'
 import type { Input, Result } from '../../../api-client/client.ts'
+import { evictOldest } from '../../../base/collections/bounded-map.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
 import { examples, integerBetween, withNode } from '../../../cli/common-options.ts'
 import { EXIT } from '../../../cli/exit.ts'
@@ -94,9 +95,6 @@ async function follow(flags: EventFlags): Promise<never> {
     }
     if (after !== null) process.stderr.write('Events arrive too fast, so some are left out: narrow the selection\n')
     print(fresh)
-    for (const id of seen) {
-      if (seen.size <= SEEN_MAX) break
-      seen.delete(id)
-    }
+    while (seen.size > SEEN_MAX) evictOldest(seen, SEEN_MAX)
   }
 }
