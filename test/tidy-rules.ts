@@ -386,16 +386,16 @@ const SLEEPING_LOOPS = [
   // This waits for an installation, which can take longer than any test.
   'test/suite/await-tools.ts',
   // These generate load.
-  'test/chaos/probes.ts',
+  'test/faults/chaos/probes.ts',
   'test/deploy/rolling-restart.test.ts',
-  'test/durability/bad-disk.test.ts',
+  'test/faults/durability/bad-disk.test.ts',
   // These collect what arrives until it stops, and their callers report what is missing.
-  'test/admin/import/differential/observe.ts',
-  'test/chaos/connectors/workload.ts',
-  'test/chaos/rules/driver.ts',
-  'test/chaos/streams/driver.ts',
+  'test/modules/services/import/differential/observe.ts',
+  'test/faults/chaos/connectors/workload.ts',
+  'test/faults/chaos/rules/driver.ts',
+  'test/faults/chaos/streams/driver.ts',
   'test/compat/probe.ts',
-  'test/fuzz/targets/kafka-replies.ts',
+  'test/faults/fuzz/targets/kafka-replies.ts',
 ]
 
 /** Checks that a file under test/ waits in real time only with `until`, and retries no failed test. */

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { posix } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { TABLE } from './telemetry/table.ts'
+import { TABLE } from './modules/telemetry/table.ts'
 import {
   checkCycles,
   checkEnvironment,
@@ -111,7 +111,7 @@ describe('the source tree', () => {
     expect(named.filter((name) => !rows.includes(name))).toEqual([])
   })
 
-  test('every versioned format has a frozen-bytes test: see test/formats.ts', () => {
+  test('every versioned format has a frozen-bytes test: see test/support/formats.ts', () => {
     const versioned = sources.filter((path) =>
       /^(export )?const \w*(VERSION|FORMAT) = [1-9]/m.test(readFileSync(path, 'utf8')),
     )
@@ -119,6 +119,22 @@ describe('the source tree', () => {
     const tests = filesOf('test').map((path) => readFileSync(path, 'utf8'))
     const frozen = tests.flatMap((text) => (/\/formats\.ts'/.test(text) ? importsOf(text) : []))
     expect(versioned.filter((path) => !frozen.some((specifier) => specifier.endsWith(`../${path}`)))).toEqual([])
+  })
+
+  test('test/README.md maps every folder of test', () => {
+    const folders = readdirSync('test', { withFileTypes: true }).filter((entry) => entry.isDirectory())
+    const map = readFileSync('test/README.md', 'utf8').match(/(?<=^\| \[?`)[\w-]+(?=\/`)/gm)!
+    expect(folders.map(({ name }) => name).sort()).toEqual([...map, 'suite', 'support'].sort())
+  })
+
+  test('every folder of test/modules mirrors a folder of src', () => {
+    const foldersOf = (parent: string) =>
+      readdirSync(parent, { withFileTypes: true }).flatMap((entry) => (entry.isDirectory() ? entry.name : []))
+    const unmatched = (below: string) =>
+      foldersOf(`test/modules/${below}`).filter((name) => !foldersOf(`src/${below}`).includes(name))
+    expect(unmatched('')).toEqual(['bench'])
+    // `notes` is the example service of src/services/README.md.
+    expect(unmatched('services')).toEqual(['notes'])
   })
 
   test('the top level has only the allowed files and folders', () => {
@@ -325,10 +341,10 @@ describe('planted violations of purity are caught', () => {
 
 test.each([
   ['src/kv/x.ts', "new URL('../../test/bundle-worker.js', import.meta.url)", 1],
-  ['src/kv/x.ts', '// See test/kv.', 1],
+  ['src/kv/x.ts', '// See test/modules/kv.', 1],
   ['src/console/tsconfig.json', '"include": ["../../test"]', 1],
   ['src/kv/x.ts', "get('latest/a', '/rules/test/a')", 0],
-  ['src/kv/README.md', '`test/kv` checks this.', 0],
+  ['src/kv/README.md', '`test/modules/kv` checks this.', 0],
 ])('references to tests are caught: %s: %s', (path, text, count) => {
   expect(checkTestReferences(path, text)).toHaveLength(count)
 })

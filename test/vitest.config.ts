@@ -1,8 +1,8 @@
 import { relative, resolve } from 'node:path'
 import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
 import { BaseSequencer, parseCLI, type TestSpecification } from 'vitest/node'
-import { plainExports } from './plain-exports.ts'
 import { DURATIONS } from './suite/durations.ts'
+import { plainExports } from './suite/plain-exports.ts'
 import { isLong, STAGES, type Stage, stageOf, testFiles } from './suite/stages.ts'
 
 /** Starts the longest files first, so that no worker is idle at the end of a stage. */
@@ -68,7 +68,7 @@ export default defineConfig(({ mode }) => {
       maxWorkers,
       // Without this cache, each stage and each run would transform the broker's sources again.
       experimental: { fsModuleCache: true, fsModuleCachePath: 'build/dev/modules' },
-      globalSetup: ['test/suite/await-tools.ts', 'test/worker-sources.js'],
+      globalSetup: ['test/suite/await-tools.ts', 'test/support/worker-sources.js'],
       sequence: { sequencer: LongestFirst },
     },
   }

@@ -1,6 +1,6 @@
 /** The users, roles, tokens, bans and connector in the fixtures of the releases that store them. */
 
-import type { RunOptions } from '../cli/run-cli.ts'
+import type { RunOptions } from '../modules/cli/run-cli.ts'
 import type { NodeProcess } from '../support/node-process.ts'
 import { Client } from './client.ts'
 

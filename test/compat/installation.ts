@@ -1,7 +1,7 @@
 /** Runs a built FlockMQ the way a user does: through its command and its HTTP API. */
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { type Finished, type RunOptions, runCli } from '../cli/run-cli.ts'
+import { type Finished, type RunOptions, runCli } from '../modules/cli/run-cli.ts'
 import { NodeProcess } from '../support/node-process.ts'
 
 /** A directory with a `package.json` and a finished build. */

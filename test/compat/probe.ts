@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { ANY_PORTS, type RunOptions } from '../cli/run-cli.ts'
+import { ANY_PORTS, type RunOptions } from '../modules/cli/run-cli.ts'
 import type { NodeProcess } from '../support/node-process.ts'
 import { CONNECTOR, PASSWORD } from './administration.ts'
 import { Client } from './client.ts'

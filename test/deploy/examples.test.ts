@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { afterAll, afterEach, describe, expect, onTestFinished, test } from 'vitest'
 import { WORKERS_MAX } from '../../src/config/schema.ts'
-import { builtMain } from '../build.ts'
-import { ANY_PORTS, endAll, runCli, spawnCommand } from '../cli/run-cli.ts'
+import { ANY_PORTS, endAll, runCli, spawnCommand } from '../modules/cli/run-cli.ts'
+import { builtMain } from '../support/build.ts'
 import {
   configOf,
   type Document,

@@ -4,7 +4,7 @@ import { dirname } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { afterAll, describe, expect, test } from 'vitest'
 import { parseStreamDefinition } from '../../src/stream/definition.ts'
-import { runCli } from '../cli/run-cli.ts'
+import { runCli } from '../modules/cli/run-cli.ts'
 import {
   configOf,
   type Document,

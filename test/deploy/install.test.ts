@@ -3,9 +3,9 @@ import { spawn } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { freeBase } from '../cli/cluster-ports.ts'
-import { ANY_PORTS, CliProcess } from '../cli/run-cli.ts'
 import { brokenLinks } from '../docs/links.ts'
+import { freeBase } from '../modules/cli/cluster-ports.ts'
+import { ANY_PORTS, CliProcess } from '../modules/cli/run-cli.ts'
 import { INSTALL_MS_MAX, PackedRelease } from './packed-release.ts'
 
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'))

@@ -14,7 +14,7 @@ import { text } from 'node:stream/consumers'
 import { isDeepStrictEqual, parseEnv } from 'node:util'
 import { onTestFinished } from 'vitest'
 import { parse } from 'yaml'
-import { CliProcess } from '../cli/run-cli.ts'
+import { CliProcess } from '../modules/cli/run-cli.ts'
 import { Network } from '../support/network.ts'
 import {
   type Container,

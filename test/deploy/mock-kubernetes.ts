@@ -4,7 +4,7 @@ import type { ServerResponse } from 'node:http'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { onTestFinished } from 'vitest'
-import { Authority } from '../mqtt/listener/harness.ts'
+import { Authority } from '../modules/mqtt/listener/harness.ts'
 
 /** Starts an API server on 127.0.0.1 for the current test. `respond` serves the Kubernetes nodes to callers with the token. */
 export async function mockKubernetes(respond: (machine: string, response: ServerResponse) => void) {

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { afterAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
-import { TABLE } from '../telemetry/table.ts'
+import { TABLE } from '../modules/telemetry/table.ts'
 import { configOf, type Document, removeWritten, SECRETS, textOf, writtenAs, yamlOf } from './examples.ts'
 
 afterAll(removeWritten)

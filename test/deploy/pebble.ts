@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished } from 'vitest'
-import { type Finished, runCli, spawnCommand } from '../cli/run-cli.ts'
+import { type Finished, runCli, spawnCommand } from '../modules/cli/run-cli.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { fetchTrusting } from '../support/https.ts'
 import { diesWithParent } from '../support/node-process.ts'

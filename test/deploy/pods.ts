@@ -5,8 +5,8 @@
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import type { CliProcess } from '../cli/run-cli.ts'
-import { spawnShell } from '../cli/shell.ts'
+import type { CliProcess } from '../modules/cli/run-cli.ts'
+import { spawnShell } from '../modules/cli/shell.ts'
 import type { Document } from './examples.ts'
 
 /** What Kubernetes gives a pod, where a test needs more than a loopback address. */

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { type Finished, spawnCommand } from '../cli/run-cli.ts'
+import { type Finished, spawnCommand } from '../modules/cli/run-cli.ts'
 import { INSTALL_MS_MAX } from './packed-release.ts'
 import { skipsWithout } from './programs.ts'
 

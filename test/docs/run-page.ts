@@ -12,8 +12,8 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, 
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { expect, onTestFinished } from 'vitest'
-import { builtMain } from '../build.ts'
-import { CliProcess } from '../cli/run-cli.ts'
+import { CliProcess } from '../modules/cli/run-cli.ts'
+import { builtMain } from '../support/build.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { until } from '../support/wait.ts'
 

@@ -22,11 +22,11 @@ test('every listed file exists, and has one stage', () => {
 })
 
 test.each([
-  ['model/topic', 'quick'],
-  ['world/delivery', 'simulations'],
-  ['cluster/node/leases', 'processes'],
-  ['cluster/underlay/shell/forming', 'processes'],
-  ['embedded/broker', 'processes'],
+  ['modules/model/topic', 'quick'],
+  ['simulation/world/delivery', 'simulations'],
+  ['faults/cluster/leases', 'processes'],
+  ['modules/cluster/underlay/shell/forming', 'processes'],
+  ['modules/node/embedded/broker', 'processes'],
 ])('the imports of %s put it in the stage %s', (name, stage) => {
   expect(stageByImports(pathOf(name))).toBe(stage)
 })

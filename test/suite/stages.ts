@@ -14,7 +14,7 @@ export const LISTED: Record<Stage, readonly string[]> = { quick: QUICK, simulati
 /** The modules with which a test can start a process, or a cluster in real time. */
 const REAL =
   /^node:(child_process|cluster|dgram|http2?|https|net|tls)$|^src\/((node|cluster\/underlay)\/)?index\.ts$|^src\/(node\/embedded|cluster\/underlay\/shell)\//
-const WORLD = 'test/world/world.ts'
+const WORLD = 'test/simulation/world/world.ts'
 const IMPORT = /(?:^(?:import|export) (?!type )(?:[^'=(]* from )?|\bimport\()'([^']+)'/gm
 
 export const pathOf = (name: string): string => `test/${name}.test.ts`

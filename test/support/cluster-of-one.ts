@@ -1,6 +1,6 @@
 /**
  * A cluster whose only member is the node under test. RPC, leases, forwarding and the client registry are the real code,
- * in memory. Gossip and the metadata range are left out: `test/world` simulates those too.
+ * in memory. Gossip and the metadata range are left out: `test/simulation/world` simulates those too.
  */
 
 import { silentLogger as log } from '../../src/base/logging.ts'

@@ -9,7 +9,7 @@ const NODES = Number(process.env.TEST_NODES ?? 1)
  * The other nodes in the cluster of a broker under test. Clients must see the same behaviour when its ranges are led
  * elsewhere:
  *
- *     npm run build && TEST_NODES=3 npx vitest run --hookTimeout=120000 test/conformance test/clients
+ *     npm run build && TEST_NODES=3 npx vitest run --hookTimeout=120000 test/clients/conformance test/clients/libraries
  */
 export class CompanionNodes extends Fleet {
   /** Starts the other nodes. Returns null if tests run with a single broker. */

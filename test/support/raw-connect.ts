@@ -1,5 +1,5 @@
-import { RawClient } from '../conformance/client.ts'
-import * as wire from '../conformance/wire.ts'
+import { RawClient } from '../clients/conformance/client.ts'
+import * as wire from '../clients/conformance/wire.ts'
 
 /** Opens a raw client, by default with MQTT 5, and expects the broker to accept it. */
 export async function rawConnect(port: number, fields: Partial<wire.ConnectFields>): Promise<RawClient> {

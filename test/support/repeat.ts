@@ -1,6 +1,6 @@
 import { ERRORS, type ErrorCode } from '../../src/base/errors.ts'
 import { EXIT } from '../../src/cli/exit.ts'
-import type { Finished } from '../cli/run-cli.ts'
+import type { Finished } from '../modules/cli/run-cli.ts'
 import { until } from './wait.ts'
 
 /** The code of a refusal: one from the error table, an MQTT reason code, or a closed or refused connection. */

@@ -5,5 +5,5 @@ import { Worker } from 'node:worker_threads'
  * there, and a thread on Node.js 20 cannot load TypeScript. So the thread first bundles the worker's source.
  */
 export function startWorker(program: URL, name: string, workerData: object): Worker {
-  return new Worker(new URL('../bundle-worker.js', import.meta.url), { name, workerData, argv: [program.href] })
+  return new Worker(new URL('./bundle-worker.js', import.meta.url), { name, workerData, argv: [program.href] })
 }

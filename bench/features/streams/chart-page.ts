@@ -1,6 +1,6 @@
 /** Times the console's chart inside the page, until the first frame that shows all of a topic's messages. */
 import type { Browser, Page } from 'playwright-core'
-import { newTab } from '../../../test/console/browser.ts'
+import { newTab } from '../../../test/modules/console/browser.ts'
 
 export interface ChartView {
   /** `http://127.0.0.1:...` */

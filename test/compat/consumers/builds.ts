@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { basename, join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { build } from 'rolldown'
 import type { Outcome } from './losses.ts'
@@ -11,14 +11,16 @@ import type { Scenario } from './scenario.ts'
 /** It is inside the checkout, so that the bundles find its node_modules. */
 const CACHE = resolve('build/dev/compare-consumers')
 const ENTRY = 'test/compat/consumers/simulate.ts'
-const SIMULATOR_IMPORT = /^\.\.\/\.\.\/world\/(world|settled-cluster)\.ts$/
+const SIMULATOR_IMPORT = /^(\.\.\/)+simulation\/world\/(world|settled-cluster)\.ts$/
+/** The folder of the simulated cluster: in this checkout, and in commits up to release 0.7.0. */
+const WORLD_FOLDERS = ['test/simulation/world', 'test/world']
 
 /** The outcome is null if the build lacks a feature that the scenario needs. */
 export type Simulator = (scenario: Scenario) => Promise<Outcome | null>
 
 /** `source` is a commit, or the directory of a checkout. Outcomes are cached by the bundled code and the scenario. */
 export async function simulatorOf(source: string, { cache }: { cache: boolean }): Promise<Simulator> {
-  const code = await bundle(existsSync(join(source, 'test/world')) ? source : extract(source))
+  const code = await bundle(worldOf(source) ? source : extract(source))
   const folder = join(CACHE, hashOf(code))
   const module = join(folder, 'simulate.js')
   mkdirSync(folder, { recursive: true })
@@ -41,13 +43,17 @@ async function bundle(root: string): Promise<string> {
     plugins: [
       {
         name: 'simulator-of-build',
-        resolveId: { filter: { id: SIMULATOR_IMPORT }, handler: (id) => resolve(root, ENTRY, '..', id) },
+        resolveId: { filter: { id: SIMULATOR_IMPORT }, handler: (id) => resolve(worldOf(root)!, basename(id)) },
       },
     ],
     write: false,
     output: { codeSplitting: false, comments: false },
   })
   return output[0].code
+}
+
+function worldOf(root: string): string | undefined {
+  return WORLD_FOLDERS.map((folder) => join(root, folder)).find(existsSync)
 }
 
 /** Returns a directory with the sources of the commit. */

@@ -1,6 +1,6 @@
 /** The workloads on which builds are compared. They are plain data, so every build gets the same ones. */
 import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
-import type { WorkHabits } from '../../chaos/consumers/worker.ts'
+import type { WorkHabits } from '../../faults/chaos/consumers/worker.ts'
 
 export interface ConsumerPlan extends Pick<WorkHabits<number>, 'workMs' | 'parallel' | 'lateMs' | 'batch' | 'batchMs'> {
   version: 4 | 5

@@ -1,0 +1,10 @@
+import { decodeText } from '../../../../src/base/io/text-file.ts'
+import { formatConfig } from '../../../../src/services/import/cli/run.ts'
+import { fixture, fromBifromq } from '../../../modules/services/import/convert.ts'
+import type { FuzzTarget } from '../fuzz.ts'
+
+/** `flockmq import bifromq`. */
+export const target: FuzzTarget = {
+  samples: () => [Buffer.from(fixture('standalone.yml'))],
+  run: (input) => formatConfig('bifromq', fromBifromq(decodeText(input))),
+}

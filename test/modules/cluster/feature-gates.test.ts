@@ -1,0 +1,29 @@
+import { createHash } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { FEATURE_GATES, type GateRelease, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+
+// The digests are of the sorted names that each release's commit declares.
+test.each<[GateRelease, string, number, string]>([
+  ['0.1.0', 'a8d99db', 1, '422940d8a05f'],
+  ['0.2.0-early', '50485092', 8, 'd3f542e873ee'],
+  ['0.2.0-late', 'fa4c17ad', 16, 'f85962bfe9ee'],
+  ['0.3.0', '68417114', 30, 'be749b77cf38'],
+  ['0.4.0', 'd8d05977', 48, '6166d21574bb'],
+  ['0.5.0', 'ed383d02', 58, '1f339cdd1636'],
+  ['0.6.0', 'b25156fe', 62, 'e8f3d297f010'],
+  ['0.7.0', '6a84a155', 69, 'af7763535141'],
+])('the gates of %s are those of commit %s: a new gate belongs to the next release', (release, _, count, digest) => {
+  const gates = gatesOfRelease(release).sort()
+  expect(gates).toHaveLength(count)
+  expect(createHash('sha256').update(gates.join(' ')).digest('hex').slice(0, 12)).toBe(digest)
+})
+
+test('docs/feature-gates.md lists every gate under its release', () => {
+  const [, ...sections] = readFileSync('docs/feature-gates.md', 'utf8').split('\n## Since ')
+  const listed = sections.flatMap((section) => {
+    const release = section.slice(0, section.indexOf('\n')).replace(/^(early|late) (.*)/, '$2-$1')
+    return section.match(/(?<=^\| `)[^|]+(?=` \|)/gm)!.map((gate) => [gate, release])
+  })
+  expect(listed.sort()).toEqual(Object.entries(FEATURE_GATES).sort())
+})

@@ -1,0 +1,138 @@
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { THRESHOLD_DEFAULTS } from '../../../src/model/thresholds.ts'
+import { Receipts } from '../../../src/mqtt/forward/receipts.ts'
+import { CleanBroadcasts } from '../../../src/mqtt/routing/clean-broadcasts.ts'
+import { onCommand } from '../world/bugs.ts'
+import type { Feature } from './generate.ts'
+import { HARD_PROGRAMS } from './hard-programs.ts'
+import { parseCase } from './program.ts'
+import { judge, newReport, provoke, runSeed, using } from './search.ts'
+import { SIMULATED } from './targets/simulated.ts'
+
+/**
+ * Seeds, with the features that all their programs use. Together they must cross every threshold. If a change of timing
+ * makes them miss one, `npm run model -- --from N --seeds 1` shows whether another seed crosses it.
+ */
+const SEEDS: [seed: number, features: Feature[]][] = [
+  ...Array.from({ length: 14 }, (_, i): [number, Feature[]] => [i + 6, []]),
+  [33, []],
+  [29, ['retained', 'pipelining']],
+  [40, ['retained', 'pipelining']],
+  [41, ['retained', 'pipelining']],
+  [44, []],
+  [93, []],
+]
+const PROGRAMS = 20
+/** Each run of a program has another timing. */
+const TRIES = 10
+
+/** Random programs cross `groupQos0HoldMsMax` and `sessionLookupsMax` too rarely for these few seeds. */
+const RARE_PATHS = [
+  parseCase(`
+  cluster nodes=3 clientMs=0.3 sessionLookupsMax=1
+  a connect cleanStart at=1 wait=no
+  b connect cleanStart at=1 wait=no
+  c connect cleanStart at=1 wait=no
+  d connect cleanStart at=1 wait=no
+  e connect cleanStart at=1 wait=no
+  f connect cleanStart at=1`),
+  parseCase(`
+  cluster firstWindowLimit=4 groupQos0HoldMsMax=20
+  a connect session=600
+  a subscribe topic=$share/g/t/a qos=1
+  a stop-acks
+  b publish topic=t/a qos=1 count=10
+  b publish topic=t/a`),
+]
+
+test('random programs take every path, and do not differ from the model', async () => {
+  const report = newReport()
+  for (const [seed, features] of SEEDS) await runSeed({ ...SIMULATED, features }, seed, PROGRAMS, report)
+  for (const given of RARE_PATHS) {
+    const outcome = await using(SIMULATED, given.shape, 1, (target) => judge(SIMULATED, target, given, report))
+    expect(outcome.differences).toEqual([])
+  }
+  const unexpected = [...report.findings].flatMap(([kind, findings]) =>
+    findings.map(
+      ({ seed, index, difference }) =>
+        `${kind}: ${difference.client} ${difference.detail} (--from ${seed} --show ${index})`,
+    ),
+  )
+  expect(unexpected).toEqual([])
+  expect(Object.keys(THRESHOLD_DEFAULTS).filter((name) => !report.crossings[name])).toEqual([])
+})
+
+test.each(HARD_PROGRAMS.map(({ kind, cause, program }) => [kind, cause, program]))(
+  'no %s, as if %s',
+  async (_kind, _cause, program) => {
+    const given = parseCase(program)
+    const outcome = await using(SIMULATED, given.shape, 1, (target) =>
+      provoke(SIMULATED, target, given, () => true, TRIES),
+    )
+    expect(outcome?.differences).toBeUndefined()
+  },
+)
+
+test("a session's writes stay pipelined between its QoS 0 copies of another topic", async () => {
+  const given = parseCase(`
+    cluster nodes=3 diskMs=40
+    a connect session=600 receiveMaximum=1000
+    a subscribe topic=t/a qos=1
+    a subscribe topic=t/b
+    b publish topic=t/a,t/b qos=1 count=200`)
+  const { history, differences } = await using(SIMULATED, given.shape, 1, (target) => judge(SIMULATED, target, given))
+  const { requests } = history.connections.find(({ client }) => client === 'b')!
+  expect(differences).toEqual([])
+  // One commit for each pair would take more than 4 s of simulated time.
+  expect(requests.at(-1)!.respondedMs - requests[0]!.sentMs).toBeLessThan(1_000)
+})
+
+const restorer = (spy: { mockRestore(): void }) => () => spy.mockRestore()
+
+/** Each bug has the kind of difference that it causes, the first seed of its search, and the features that expose it best. */
+const BUGS: [name: string, kind: string, from: number, features: Feature[], plant: () => () => void][] = [
+  [
+    'every tenth insert into a queue is lost',
+    'missing message',
+    1,
+    ['crowd'],
+    () => {
+      let inserts = 0
+      return onCommand('insert', (command, done, send) =>
+        ++inserts % 10 > 0 ? send(command, done) : queueMicrotask(() => done(null, 'ok')),
+      )
+    },
+  ],
+  [
+    'a DISCONNECT does not discard the will',
+    'will that was withdrawn',
+    1,
+    ['wills'],
+    () => onCommand('detach', (command, done, send) => send({ ...command, discardWill: false }, done)),
+  ],
+  [
+    'a PUBACK does not wait for the nodes of clean subscribers',
+    'out of order on one topic',
+    18,
+    [],
+    () => restorer(vi.spyOn(Receipts.prototype, 'wait').mockImplementation((_, done) => done(null))),
+  ],
+  [
+    'a broadcast to clean sessions is dropped',
+    'missing message at QoS 0',
+    6,
+    [],
+    () =>
+      restorer(vi.spyOn(CleanBroadcasts.prototype, 'add').mockImplementation((...[, , , , finished]) => finished?.())),
+  ],
+]
+
+describe('random programs find a bug that is planted in the broker', () => {
+  test.each(BUGS)('%s: %s', async (_, kind, from, features, plant) => {
+    onTestFinished(plant())
+    const report = newReport()
+    for (let seed = from; seed < from + 100 && !report.findings.has(kind); seed++)
+      await runSeed({ ...SIMULATED, features }, seed, 10, report)
+    expect([...report.findings.keys()]).toContain(kind)
+  })
+})

@@ -1,0 +1,155 @@
+/** The publishes of a closed connection, while a rate keeps them waiting. */
+
+import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import type { TenantId } from '../../../src/model/ids.ts'
+import { ClientQueue } from '../../../src/mqtt/inbound/client-queue.ts'
+import type { TenantSettings } from '../../../src/plugin/index.ts'
+import { connected, numbers, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
+import { settle } from './settled-cluster.ts'
+import { BrokerWorld } from './world.ts'
+
+const MIB = 1024 * 1024
+let it: BrokerWorld
+let tenants = 0
+
+beforeAll(async () => {
+  it = await settle(new BrokerWorld({ seed: 1, nodes: 3 }))
+})
+
+async function tenantWith(extra: Partial<TenantSettings> = {}) {
+  const tenant = `t${tenants++}` as TenantId
+  const set = (settings: Partial<TenantSettings>) => {
+    for (const { node } of it.up) node!.settings.set(tenant, { publishesPerSecondMax: 20, ...settings })
+  }
+  set(extra)
+  const username = `${tenant}/u`
+  const client = (id: string, fields: Partial<Parameters<typeof connected>[2]> = {}, at = 0) =>
+    connected(it, it.machines[at]!, { id, username, ...fields })
+  const watcher = await client('watcher', { filters: ['#'] })
+  return { tenant, username, set, client, watcher }
+}
+
+function publishAll(client: ScriptedClient, payloads: readonly string[], topic = 'data', retain = false): void {
+  for (const payload of payloads) client.send({ cmd: 'publish', topic, payload, qos: 0, retain, dup: false })
+}
+
+const willOf = (payload: string) => ({ topic: 'state', payload: Buffer.from(payload), qos: 1, retain: true }) as const
+
+/** Sends a DISCONNECT that keeps the will, behind the client's publishes. */
+async function leaveWithWill(client: ScriptedClient): Promise<void> {
+  client.send({ cmd: 'disconnect', reasonCode: 4 })
+  await it.world.run(300)
+}
+
+describe.each([0, 1])('when the client returns on node %i', (at) => {
+  test('its retained will replaces what it had retained last', async () => {
+    const { client, watcher } = await tenantWith()
+    const first = await client('c', { will: willOf('offline') })
+    publishAll(first, numbers(120))
+    publishAll(first, ['online'], 'state', true)
+    await leaveWithWill(first)
+    await client('c', {}, at)
+    await it.world.run(8_000)
+    expect(watcher.got).toEqual([...numbers(120), 'online', 'offline'])
+    const late = await client('late', { filters: ['state'] })
+    await it.world.run(500)
+    expect(late.got).toEqual(['offline'])
+  })
+
+  test('each will follows the publishes of its own connection, without a further wait', async () => {
+    const { client, watcher } = await tenantWith()
+    const first = await client('c', { will: willOf('will 1') })
+    publishAll(first, numbers(60))
+    await leaveWithWill(first)
+    const second = await client('c', { will: willOf('will 2') }, at)
+    void second.publish('state', 'online 2', { retain: true })
+    await leaveWithWill(second)
+    const third = await client('c')
+    void third.publish('state', 'online 3', { retain: true })
+    await it.world.run(4_000)
+    expect(watcher.got).toEqual([...numbers(60), 'will 1', 'online 2', 'will 2', 'online 3'])
+  })
+
+  test('a lost connection leaves no backlog that its retransmissions would repeat', async () => {
+    const { client, watcher } = await tenantWith()
+    const first = await client('c', PERSISTENT_SESSION)
+    let acknowledged = 0
+    for (const payload of numbers(100))
+      void first.publish('data', payload).then(({ code }) => code === 0 && acknowledged++)
+    await it.world.run(500)
+    const second = await client('c', PERSISTENT_SESSION, at)
+    const rest = numbers(100).slice(acknowledged)
+    await it.world.resolve(Promise.all(rest.map((payload) => second.publish('data', payload, { dup: true }))))
+    await it.world.run(500)
+    expect(new Set(watcher.got)).toEqual(new Set(numbers(100)))
+    expect(watcher.got.length).toBeLessThanOrEqual(102)
+  })
+})
+
+test('a raised limit applies to the backlog', async () => {
+  const { client, watcher, set } = await tenantWith()
+  const first = await client('c')
+  publishAll(first, numbers(1_000))
+  first.leave('disconnect')
+  await it.world.run(300)
+  await client('c')
+  set({ publishesPerSecondMax: 0 })
+  await it.world.run(2_000)
+  expect(watcher.got).toEqual(numbers(1_000))
+})
+
+test("a client's presence does not wait for its backlog", async () => {
+  const { client } = await tenantWith({ presence: true })
+  const first = await client('c')
+  publishAll(first, numbers(200))
+  first.leave('disconnect')
+  await it.world.run(300)
+  const states = await client('states', { filters: ['$presence/c'] })
+  await it.world.run(500)
+  const before = states.got.length
+  await client('c')
+  await it.world.run(1_000)
+  expect(states.got.length).toBeGreaterThan(before)
+  expect(JSON.parse(states.got.at(-1)!).online).toBe(true)
+})
+
+test('reconnecting does not bypass the memory quota', async () => {
+  const { username } = await tenantWith({ publishesPerSecondMax: 1, sessionMemoryBytesMax: MIB })
+  const codes: number[] = []
+  while (codes.length < 100 && codes.at(-1) !== 0x97) {
+    const client = new ScriptedClient(it, it.machines[0]!)
+    codes.push((await it.world.resolve(client.connect('c', { username }))).code)
+    if (client.closed) continue
+    publishAll(client, numbers(200).fill('x'.repeat(1_000)))
+    client.leave('disconnect')
+    await it.world.run(300)
+  }
+  expect(codes.at(-1)).toBe(0x97)
+})
+
+test('throttled clients leave most of the memory quota to others', async () => {
+  const { client } = await tenantWith({ sessionMemoryBytesMax: 2 * MIB })
+  for (const id of numbers(8)) publishAll(await client(id), numbers(500).fill('x'.repeat(1_000)))
+  await it.world.run(3_000)
+  expect((await client('new')).closed).toBe(false)
+})
+
+test('PUBRELs behind a waiting publish count against the bound of the queue', async () => {
+  const { client } = await tenantWith()
+  const pushed = vi.spyOn(ClientQueue.prototype, 'pushRequest')
+  onTestFinished(() => pushed.mockRestore())
+  const first = await client('c')
+  publishAll(first, numbers(200))
+  first.leave('disconnect')
+  await it.world.run(300)
+  const second = await client('c')
+  let completed = 0
+  second.onPacket = ({ cmd }) => void (cmd === 'pubcomp' && completed++)
+  publishAll(second, ['last'])
+  for (let i = 0; i < 3_000; i++) second.send({ cmd: 'pubrel', messageId: 1 })
+  await it.world.run(900)
+  expect(pushed).toHaveBeenCalledTimes(999)
+  expect(completed).toBe(0)
+  await it.world.run(12_000)
+  expect(completed).toBe(3_000)
+})

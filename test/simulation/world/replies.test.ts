@@ -1,0 +1,163 @@
+/** A fleet replies to one command at the same time, and a back end that acknowledges promptly must get every reply. */
+import { expect, test } from 'vitest'
+import type { InboxId, TenantId } from '../../../src/model/ids.ts'
+import type { TenantSettings } from '../../../src/plugin/index.ts'
+import { fewerInCi } from '../../suite/long.ts'
+import { slowedBy } from './budget.ts'
+import type { Machine } from './node.ts'
+import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
+import { settle, votersFor } from './settled-cluster.ts'
+import { until } from './spread-cluster.ts'
+import { BrokerWorld } from './world.ts'
+
+interface Trial {
+  devices?: number
+  /** The replies of each device to one command. */
+  replies?: number
+  settings?: Partial<TenantSettings>
+  /** The back end's node, by its replica of the queue. */
+  at?: 'leader' | 'follower' | 'no replica'
+  version?: 4 | 5
+  receiveMaximum?: number
+  filter?: string
+  /** When the back end acknowledges a message that arrives now, in ms from now. Null means never. */
+  ackMs?: (nowMs: number) => number | null
+  /** Whether a PINGREQ accompanies the acknowledgements, which then wait for their turn behind the devices' replies. */
+  pings?: boolean
+}
+
+const LIMIT = 2_000
+const SLOWDOWN = 4
+/** The CPU time to parse and route one reply. A node's input then waits for seconds, as that of 12,000 real devices does. */
+const ROUTE_MS = 2
+
+/** Returns an `ackMs` for a back end that works on one message at a time. */
+function serial(jobMs: number): (nowMs: number) => number {
+  let freeAtMs = 0
+  return (nowMs) => {
+    freeAtMs = Math.max(freeAtMs, nowMs) + jobMs
+    return freeAtMs - nowMs
+  }
+}
+
+async function start(trial: Trial) {
+  const { devices = 900, replies = 6 } = trial
+  const { at = 'leader', version = 4, filter = 'reply/#', ackMs = () => 0, receiveMaximum } = trial
+  const it = await settle(new BrokerWorld({ seed: 1, nodes: at === 'no replica' ? 4 : 3, costs: slowedBy(0) }))
+  const { world } = it
+  Object.assign(world.network.options, { delayMsMin: 0.1, delayMsMax: 0.1 })
+  for (const { node } of it.up) node!.settings.set(TENANT as TenantId, { queueMessagesMax: LIMIT, ...trial.settings })
+  const voters = votersFor(it, 'inbox')
+  const roleOf = (machine: Machine) =>
+    voters.includes(machine) ? (machine.node!.ranges.led('inbox').length > 0 ? 'leader' : 'follower') : 'no replica'
+
+  const backEnd = new ScriptedClient(it, it.up.find((machine) => roleOf(machine) === at)!, version)
+  backEnd.acknowledges = false
+  backEnd.onPublish = ({ messageId }) => {
+    const ms = ackMs(world.elapsedMs)
+    if (ms === null) return
+    world.clock.after(ms, () => {
+      if (trial.pings && messageId! % 16 === 0) backEnd.send({ cmd: 'pingreq' })
+      backEnd.send({ cmd: 'puback', messageId: messageId! })
+    })
+  }
+  const properties = { ...PERSISTENT_SESSION.properties, ...(receiveMaximum && { receiveMaximum }) }
+  await world.resolve(backEnd.connect('back-end', { clean: false, keepalive: 0, ...(version === 5 && { properties }) }))
+  await world.resolve(backEnd.subscribe(filter))
+
+  const counts = { acknowledged: 0, refused: 0, dropped: 0 }
+  it.onEvent = (_, { type }) => void (type.endsWith('dropped') && counts.dropped++)
+  const arrive = async (i: number) => {
+    const device = new ScriptedClient(it, voters[i % 3]!)
+    const reply = async (payload: string) => {
+      const { code } = await device.publish(`reply/${i}`, payload.padEnd(50))
+      counts[code === 0 ? 'acknowledged' : 'refused']++
+    }
+    device.onPublish = ({ payload }) => {
+      for (let part = 0; part < replies; part++) void reply(`${payload}/${i}/${part}`)
+    }
+    await device.connect(`d${i}`, { keepalive: 0 })
+    await device.subscribe('command', 0)
+  }
+  for (let i = 0; i < devices; i += 500)
+    await world.resolve(Promise.all(Array.from({ length: Math.min(500, devices - i) }, (_, j) => arrive(i + j))))
+  const operator = await connected(it, voters[0]!, { id: 'operator', keepalive: 0 })
+  for (const { budget, node, process } of it.up) {
+    Object.assign(budget!.costs, slowedBy(SLOWDOWN))
+    const { inbox } = node!.services.parts
+    const insert = inbox.insert.bind(inbox)
+    inbox.insert = (...args) => {
+      process.loop!.spend(ROUTE_MS)
+      insert(...args)
+    }
+  }
+
+  let commands = 0
+  let hasHeld = false
+  const queued = async () => {
+    const key = { tenant: TENANT as TenantId, inbox: 'back-end' as InboxId }
+    return (await world.resolve(voters[0]!.node!.services.parts.inbox.head(key)))!.queuedMessages
+  }
+  /** Sends a command at QoS 0, and runs until every reply is acknowledged to its device. */
+  const command = async () => {
+    operator.send({ cmd: 'publish', topic: 'command', payload: String(++commands), qos: 0, retain: false, dup: false })
+    await until(it, () => {
+      hasHeld ||= it.up.some(({ node }) => node!.services.parts.inbox.fullQueues.watches(TENANT as TenantId))
+      return counts.acknowledged + counts.refused === commands * devices * replies
+    })
+    expect(counts.refused).toBe(0)
+  }
+  const expectAllReplies = async (others = 0) => {
+    await until(it, () => backEnd.got.length + counts.dropped >= commands * devices * replies + others)
+    expect([new Set(backEnd.got).size, counts.dropped]).toEqual([commands * devices * replies + others, 0])
+  }
+  return { it, command, queued, expectAllReplies, hasHeld: () => hasHeld }
+}
+
+const PROMPT: [string, Trial][] = [
+  ['has had no message yet, and pings', { pings: true }],
+  ['has had no message yet', {}],
+  ['is on a follower', { at: 'follower' }],
+  ['is on a node without a replica', { at: 'no replica' }],
+  ['speaks MQTT 5', { version: 5 }],
+  ['has a Receive Maximum of 20', { version: 5, receiveMaximum: 20 }],
+  ['is 20 ms away', { ackMs: () => 20 }],
+  ['takes 0.4 ms for a message, on an idle node', { at: 'no replica', ackMs: serial(0.4) }],
+  ['is a shared group', { filter: '$share/all/reply/#', settings: { groupQueueMessagesMax: 1_000_000 } }],
+  [
+    'gets more bytes than its queue holds',
+    { devices: 6_000, replies: 1, receiveMaximum: 2, version: 5, settings: { queueBytesMax: 200_000 } },
+  ],
+]
+
+test.each(fewerInCi(PROMPT))('a prompt back end that %s gets every reply', async (_name, trial) => {
+  const { command, expectAllReplies } = await start(trial)
+  await command()
+  await expectAllReplies()
+})
+
+test('so does one that was slow once, and has been idle since', { tags: 'long' }, async () => {
+  let ackMs = serial(5)
+  const { it, command, queued, expectAllReplies } = await start({ ackMs: (nowMs) => ackMs(nowMs) })
+  const publisher = await connected(it, it.up[0]!, { id: 'publisher', keepalive: 0 })
+  for (let i = 0; i < 1_000; i++) void publisher.publish('reply/early', String(i))
+  await it.world.run(120_000)
+  expect(await queued()).toBe(0)
+  ackMs = () => 0
+  await command()
+  await expectAllReplies(1_000)
+})
+
+const SLOW: [string, Trial, queuedMax: number][] = [
+  ['stuck', { ackMs: () => null }, LIMIT],
+  // A busy node needs about a second to see that a client never runs out of work.
+  ['slow', { ackMs: serial(20) }, LIMIT + 1_500],
+]
+
+test.each(SLOW)('a back end that is %s is limited, and holds no device', { tags: 'long' }, async (_, trial, max) => {
+  const { command, queued, hasHeld } = await start({ ...trial, settings: { queueBytesMax: 500_000 } })
+  await command()
+  await command()
+  expect(hasHeld()).toBe(false)
+  expect(await queued()).toBeLessThanOrEqual(max)
+})
