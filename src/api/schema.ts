@@ -61,3 +61,19 @@ export function optional<Fields extends TProperties>(fields: Fields) {
 }
 
 export const TEXT = field('string')
+
+export const COUNT = field('integer')
+export const FLAG = field('boolean')
+export const TEXTS = list(TEXT)
+
+export const SILENT = list(
+  object({ node: TEXT, error: TEXT }),
+  'Nodes that did not respond. Their data is missing from the result.',
+)
+
+/** An object with the given fields, and with `warnings` if it has any. */
+export function warned<Fields extends TProperties>(properties: Fields) {
+  const description =
+    'Probable mistakes, such as a trailing space. The text applies as it is. Absent if there are none.'
+  return object({ ...properties, warnings: Type.Optional(list(TEXT, description)) })
+}

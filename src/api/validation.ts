@@ -128,3 +128,7 @@ function explain(
       return `${place} ${message}`
   }
 }
+
+export function invalidParameter(name: string, wanted: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', `Invalid request: "${name}" must be ${wanted}`)
+}

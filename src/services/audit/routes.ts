@@ -1,7 +1,7 @@
 import { route, type Scope } from '../../api/define-route.ts'
+import { RECORD_PAGE } from '../../api/paging.ts'
 import { choice, field, list, object, orNull, record, TEXT } from '../../api/schema.ts'
-import { PAGE_DEFAULT } from '../users/paging.ts'
-import { PAGE } from '../users/schemas.ts'
+import { PAGE_DEFAULT } from '../../mqtt/paging.ts'
 import type { AuditPage, AuditQuery } from './reader.ts'
 
 const ENTRY = object({
@@ -31,7 +31,7 @@ export function auditRoutes(read: (query: AuditQuery) => Promise<AuditPage>) {
       role: 'admin',
       tag: 'audit',
       summary: `List the audit log of ${subject}, newest first.`,
-      query: PAGE,
+      query: RECORD_PAGE,
       result: ENTRIES,
       handle: ({ params: { tenant = null }, query: { after, limit = PAGE_DEFAULT } }) => read({ tenant, after, limit }),
     })

@@ -3,10 +3,10 @@ import type { ApiRequest } from '../../api/index.ts'
 import { choice, field, object, refine } from '../../api/schema.ts'
 import { civilNow, formatCivil } from '../../base/time/civil-time.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { BACKUP_STATUS } from '../cluster/schemas.ts'
 import { type BackupDownloadParts, downloadBackup } from './download.ts'
 import type { BackupFreshness } from './freshness.ts'
 import { encodePage, ORIGIN_HEADERS } from './pages.ts'
+import { BACKUP_STATUS } from './schemas.ts'
 import type { BackupScope } from './stage.ts'
 
 const after = field('string', 'The cursor from the previous page. Omit it for the first page.')

@@ -1,10 +1,9 @@
 import { route } from '../../api/define-route.ts'
-import { choice, field, list, object, optional, refine } from '../../api/schema.ts'
+import { NEXT, RECORD_PAGE } from '../../api/paging.ts'
+import { choice, field, list, object, optional, refine, warned } from '../../api/schema.ts'
+import { PAGE_DEFAULT } from '../../mqtt/paging.ts'
 import { type CertificateListener, compareTenant, TENANT_VERDICTS } from '../bans/certificate-tenant.ts'
 import { REASON } from '../bans/routes.ts'
-import { NEXT } from '../clients/schemas.ts'
-import { PAGE_DEFAULT } from '../users/paging.ts'
-import { PAGE, warned } from '../users/schemas.ts'
 import type { RevocationAdmin } from './revocation-admin.ts'
 
 const CERTIFICATE = refine(field('string', 'A certificate in PEM format. Of a chain, only the first one counts.'), {
@@ -35,7 +34,7 @@ export function revocationRoutes(admin: RevocationAdmin, listeners: readonly Cer
       role: 'read',
       tag: 'bans',
       summary: 'List the revoked keys of devices and CAs.',
-      query: PAGE,
+      query: RECORD_PAGE,
       result: object({ revocations: list(REVOCATION), next: NEXT }),
       handle: ({ query: { after, limit = PAGE_DEFAULT } }) => admin.list(after, limit),
     }),

@@ -1,6 +1,7 @@
 import { route, type Scope } from '../../api/define-route.ts'
+import { NEXT, RECORD_PAGE } from '../../api/paging.ts'
 import type { ApiCaller } from '../../api/routes.ts'
-import { choice, field, list, object, optional, orNull, refine } from '../../api/schema.ts'
+import { choice, field, list, object, optional, orNull, refine, warned } from '../../api/schema.ts'
 import {
   BAN_KINDS,
   BAN_LIMITS,
@@ -10,9 +11,7 @@ import {
   type BanTarget,
 } from '../../auth/bans/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
-import { NEXT } from '../clients/schemas.ts'
-import { PAGE_DEFAULT } from '../users/paging.ts'
-import { PAGE, warned } from '../users/schemas.ts'
+import { PAGE_DEFAULT } from '../../mqtt/paging.ts'
 import type { BanAdmin } from './admin.ts'
 
 const KIND = choice(BAN_KINDS, { type: 'string' })
@@ -59,7 +58,11 @@ export function banRoutes(admin: BanAdmin) {
         role: 'read',
         tag: 'bans',
         summary: `List the bans that apply ${scope}, by kind and value.`,
-        query: { kind: KIND, ...PAGE, after: refine(PAGE.after, { maxLength: RECORD_LIMITS.nameBytesMax }) },
+        query: {
+          kind: KIND,
+          ...RECORD_PAGE,
+          after: refine(RECORD_PAGE.after, { maxLength: RECORD_LIMITS.nameBytesMax }),
+        },
         result: BANS,
         handle: ({ params: { tenant = null }, query: { kind, after, limit = PAGE_DEFAULT } }) =>
           admin.list({ tenant, kind, after, limit }),

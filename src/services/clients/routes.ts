@@ -1,19 +1,14 @@
 import { Type } from '@sinclair/typebox'
 import { type QueryOf, route } from '../../api/define-route.ts'
+import { PAGE, pageOf } from '../../api/paging.ts'
 import { choice, field, object, refine } from '../../api/schema.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { invalidParameter } from '../../api/validation.ts'
 import { isValidTopicFilter } from '../../model/topic.ts'
 import type { RedirectTarget } from '../../mqtt/index.ts'
-import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
 import { ENDED, EXPIRED, SESSION, SESSIONS, SUBSCRIPTION, SUBSCRIPTIONS, UNSUBSCRIBED } from './schemas.ts'
 import type { SessionAdmin } from './sessions.ts'
 import type { SessionSubscriptions } from './subscriptions.ts'
 
-/** The query parameters for paging. */
-export const PAGE = {
-  after: field('string', 'To get the next page, pass the `next` cursor from the previous page.'),
-  limit: Type.Integer({ minimum: 1, maximum: PAGE_MAX, default: PAGE_DEFAULT }),
-}
 const LIST_QUERY = {
   ...PAGE,
   state: choice(['online', 'offline'], { type: 'string' }),
@@ -73,7 +68,7 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
         const { prefix = '', node = null } = query
         const state = query.state ?? null
         if (state === 'offline' && node !== null)
-          throw invalid('node', 'omitted with state=offline, because offline clients have no node')
+          throw invalidParameter('node', 'omitted with state=offline, because offline clients have no node')
         return sessions.list(params.tenant, { ...pageOf(query), state, prefix, node })
       },
     }),
@@ -140,21 +135,13 @@ export function clientRoutes(sessions: SessionAdmin, subscriptions: SessionSubsc
   ]
 }
 
-export function pageOf({ after = '', limit = PAGE_DEFAULT }: QueryOf<typeof PAGE>) {
-  return { after, limit }
-}
-
 function parseRedirect({ reference, permanent = false }: QueryOf<typeof END_QUERY>): RedirectTarget | null {
   if (reference !== undefined) return { reference, permanent }
-  if (permanent) throw invalid('permanent', 'given with "reference"')
+  if (permanent) throw invalidParameter('permanent', 'given with "reference"')
   return null
 }
 
 function filterOf(filter = ''): string {
   if (isValidTopicFilter(filter)) return filter
-  throw invalid('filter', 'a topic filter, such as "a/+/b" or "$share/group/a/#"')
-}
-
-export function invalid(name: string, wanted: string): BrokerError {
-  return new BrokerError('INVALID_ARGUMENT', `Invalid request: "${name}" must be ${wanted}`)
+  throw invalidParameter('filter', 'a topic filter, such as "a/+/b" or "$share/group/a/#"')
 }

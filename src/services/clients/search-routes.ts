@@ -1,10 +1,10 @@
 import { Type } from '@sinclair/typebox'
 import { type QueryOf, route } from '../../api/define-route.ts'
-import { choice, field, list, nullable, object, orNull, refine } from '../../api/schema.ts'
-import { MESSAGE_OUTPUT, PAYLOAD } from '../messages/schemas.ts'
-import { withPayload } from '../retain/routes.ts'
-import { invalid, PAGE, pageOf } from './routes.ts'
-import { NEXT, SESSION, SILENT, SUBSCRIPTION } from './schemas.ts'
+import { MESSAGE_OUTPUT, PAYLOAD, withPayload } from '../../api/message-schemas.ts'
+import { NEXT, PAGE, pageOf } from '../../api/paging.ts'
+import { choice, field, list, nullable, object, orNull, refine, SILENT } from '../../api/schema.ts'
+import { invalidParameter } from '../../api/validation.ts'
+import { SESSION, SUBSCRIPTION } from './schemas.ts'
 import { SEARCH_ORDERS, type SearchQuery, type SessionSearch } from './search.ts'
 import { keyOf, type SessionAdmin } from './sessions.ts'
 import type { SubscriptionSearch } from './subscription-search.ts'
@@ -123,7 +123,7 @@ export function clientSearchRoutes(
       handle: (request) => {
         const { params, query } = request
         const { after, limit } = pageOf(query)
-        if (!/^\d{0,15}$/.test(after)) throw invalid('after', 'the `next` cursor of the previous page')
+        if (!/^\d{0,15}$/.test(after)) throw invalidParameter('after', 'the `next` cursor of the previous page')
         return sessions.queued(params.tenant, params.client, { after: Number(after), limit }, withPayload(request))
       },
     }),
@@ -150,7 +150,7 @@ export function clientSearchRoutes(
       result: ALL_SUBSCRIPTIONS,
       handle: ({ params, query, checkpoint }) => {
         const page = pageOf(query)
-        if (!/^[\w-]*$/.test(page.after)) throw invalid('after', 'the `next` cursor of the previous page')
+        if (!/^[\w-]*$/.test(page.after)) throw invalidParameter('after', 'the `next` cursor of the previous page')
         return subscriptions.list(params.tenant, { text: query.search ?? '', ...page }, checkpoint)
       },
     }),
@@ -169,9 +169,9 @@ function parseSearch(query: QueryOf<typeof SEARCH_QUERY>): SearchQuery {
     state = null,
   } = query
   if (state === 'offline' && node !== null)
-    throw invalid('node', 'omitted with state=offline, because offline clients have no node')
+    throw invalidParameter('node', 'omitted with state=offline, because offline clients have no node')
   if (sort !== 'client' && query.after !== undefined)
-    throw invalid('after', `omitted with sort=${sort}, because a ranking has one page`)
+    throw invalidParameter('after', `omitted with sort=${sort}, because a ranking has one page`)
   const filter = {
     text: search,
     user,

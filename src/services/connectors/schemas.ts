@@ -2,11 +2,22 @@
 
 import { Type } from '@sinclair/typebox'
 import { optionSchema } from '../../api/option-schemas.ts'
-import { choice, field, list, nullable, object, optional, orNull, record, refine, TEXT } from '../../api/schema.ts'
+import {
+  choice,
+  field,
+  list,
+  nullable,
+  object,
+  optional,
+  orNull,
+  record,
+  refine,
+  SILENT,
+  TEXT,
+  warned,
+} from '../../api/schema.ts'
 import { CONNECTOR_TYPES } from '../../connectors/kinds.ts'
 import { COMMON_OPTIONS } from '../../connectors/options.ts'
-import { SILENT } from '../clients/schemas.ts'
-import { warned } from '../users/schemas.ts'
 import { CONNECTOR_STATES, STALLED_MS } from './views.ts'
 
 const TYPE = choice<string>(CONNECTOR_TYPES)

@@ -1,9 +1,9 @@
 import { Type } from '@sinclair/typebox'
 import { type QueryOf, route } from '../../api/define-route.ts'
+import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
 import { field, list, object, orNull } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { DelayedScan } from '../../delayed/index.ts'
-import { MESSAGE_OUTPUT } from '../messages/schemas.ts'
 import type { DelayedAdmin } from './admin.ts'
 
 const LIMIT_DEFAULT = 100

@@ -1,17 +1,17 @@
 import { type Static, Type } from '@sinclair/typebox'
 import type { SinkOf } from '../../api/define-route.ts'
 import { route, streamRoute } from '../../api/define-route.ts'
+import { PAGE, pageOf } from '../../api/paging.ts'
 import { field, object, optional } from '../../api/schema.ts'
+import { invalidParameter } from '../../api/validation.ts'
 import { BrokerError, isTemporary } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { isValidTopicFilter, isValidTopicName } from '../../model/topic.ts'
 import { PAGE_MAX } from '../../mqtt/paging.ts'
-import { invalid, PAGE, pageOf } from '../clients/routes.ts'
-import { EXPLANATION } from '../clients/schemas.ts'
 import type { Explain } from './explain.ts'
 import { TRACE_SECONDS_MAX } from './local-traces.ts'
-import { TOP_CLIENTS, TRACE_ENDED, TRACE_PAGE, TRACE_STARTED, TRACE_STREAM, TRACES } from './schemas.ts'
+import { EXPLANATION, TOP_CLIENTS, TRACE_ENDED, TRACE_PAGE, TRACE_STARTED, TRACE_STREAM, TRACES } from './schemas.ts'
 import type { TopClients } from './top.ts'
 import type { TraceFilter } from './trace.ts'
 import type { Traces } from './traces.ts'
@@ -48,7 +48,7 @@ export function diagnosticRoutes(parts: { explain: Explain; traces: Traces; top:
       requiredQuery: ['topic'],
       result: EXPLANATION,
       handle: ({ params, holder, query: { topic = '' } }) => {
-        if (!isValidTopicName(topic)) throw invalid('topic', 'a topic without wildcards')
+        if (!isValidTopicName(topic)) throw invalidParameter('topic', 'a topic without wildcards')
         return explain.topic(params.tenant, topic, holder.isOperator)
       },
     }),
@@ -156,7 +156,7 @@ async function streamTrace(
 function traceOf(body: Static<typeof TRACE>): [TraceFilter, number] {
   const { client = null, topic = null, address = null, seconds = TRACE_SECONDS } = body
   if (client === null && topic === null && address === null)
-    throw invalid('client', 'set, unless "topic" or "address" is')
-  if (topic !== null && !isValidTopicFilter(topic)) throw invalid('topic', 'a topic filter')
+    throw invalidParameter('client', 'set, unless "topic" or "address" is')
+  if (topic !== null && !isValidTopicFilter(topic)) throw invalidParameter('topic', 'a topic filter')
   return [{ client, topic, address }, seconds]
 }

@@ -1,10 +1,10 @@
 import { Type } from '@sinclair/typebox'
 import { route, type Scope } from '../../api/define-route.ts'
-import { choice, field, list, object, orNull } from '../../api/schema.ts'
-import { PAGE, pageOf } from '../clients/routes.ts'
-import { EVENT_FIELDS, SILENT } from '../clients/schemas.ts'
+import { PAGE, pageOf } from '../../api/paging.ts'
+import { choice, field, list, object, orNull, SILENT } from '../../api/schema.ts'
 import type { EventHistory } from './history.ts'
 import { RECENT_EVENT_TYPES } from './recent-events.ts'
+import { EVENT_FIELDS } from './schemas.ts'
 
 const QUERY = {
   ...PAGE,

@@ -1,11 +1,10 @@
 import { Type } from '@sinclair/typebox'
-import { choice, field, list, nullable, object, optional, TEXT } from '../../api/schema.ts'
+import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
+import { NEXT } from '../../api/paging.ts'
+import { choice, field, list, nullable, object, optional, TEXT, warned } from '../../api/schema.ts'
 import { GROUP_OPTIONS } from '../../groups/definition.ts'
 import { FAILURE_REASONS } from '../../inbox/index.ts'
-import { NEXT } from '../clients/schemas.ts'
-import { MESSAGE_OUTPUT } from '../messages/schemas.ts'
 import { QUEUE, QUEUE_DETAILS } from '../queues/routes.ts'
-import { warned } from '../users/schemas.ts'
 
 export const NAME = field('string', 'The NAME in `$share/NAME/FILTER`: up to 128 letters, digits and _ . : @ -')
 export const FILTER = field('string', GROUP_OPTIONS.filter.sentence)

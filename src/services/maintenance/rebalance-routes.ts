@@ -1,7 +1,7 @@
 import { type QueryOf, route } from '../../api/define-route.ts'
 import { field, object, optional } from '../../api/schema.ts'
-import { REBALANCE } from '../cluster/schemas.ts'
 import type { Rebalance, RebalanceParameters } from './rebalance.ts'
+import { REBALANCE } from './schemas.ts'
 
 const PARAMETERS = {
   spreadPercent: field(

@@ -1,11 +1,11 @@
 import { Type } from '@sinclair/typebox'
 import { route } from '../../api/define-route.ts'
+import { MESSAGE, MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
 import { HttpError } from '../../api/problems.ts'
 import { REQUEST_SECONDS } from '../../api/request-timeout.ts'
 import { object, optional, refine } from '../../api/schema.ts'
 import { quote } from './dto.ts'
 import type { RequestRouter } from './request-router.ts'
-import { MESSAGE, MESSAGE_OUTPUT } from './schemas.ts'
 
 const { retain: _retain, ...FIELDS } = MESSAGE.properties
 

@@ -1,10 +1,11 @@
 import { Type } from '@sinclair/typebox'
 import { route, streamRoute } from '../../api/define-route.ts'
+import { MESSAGE } from '../../api/message-schemas.ts'
 import { field, list, object, optional } from '../../api/schema.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
 import { BATCH_MAX } from '../../mqtt/service.ts'
-import { LIVE_EVENTS, MESSAGE } from './schemas.ts'
 import type { LiveMessages } from './subscribe-sse.ts'
+import { LIVE_EVENTS } from './subscribe-sse.ts'
 
 const PUBLISHED = {
   reasonCode: field('integer', 'The PUBACK reason code: 0, or 16 if no subscriber matched.'),

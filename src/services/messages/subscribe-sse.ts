@@ -1,5 +1,7 @@
 import type { SinkOf } from '../../api/define-route.ts'
+import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
 import { HttpError } from '../../api/problems.ts'
+import { field, object, optional, TEXT } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { RepeatFilter, SentStates } from '../../inbox/index.ts'
@@ -13,8 +15,16 @@ import { type Holder, tenantHolder } from '../../rpc/access/fair-pool.ts'
 import { STREAM_PREFIX } from '../../stream/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { quote, showMessage } from './dto.ts'
-import type { LIVE_EVENTS } from './schemas.ts'
 
+export const LIVE_EVENTS = {
+  message: MESSAGE_OUTPUT,
+  retained: MESSAGE_OUTPUT,
+  'retained-end': object({
+    count: field('integer', 'Number of retained messages sent.'),
+    ...optional({ error: field('string', 'Why the remaining ones could not be read.'), code: TEXT }),
+  }),
+  dropped: object({ count: field('integer', 'Number of messages dropped because the client read too slowly.') }),
+}
 type LiveSink = SinkOf<typeof LIVE_EVENTS>
 
 /** Maximum number of topic filters in one HTTP subscription. */

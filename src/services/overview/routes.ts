@@ -1,8 +1,8 @@
 import { Type } from '@sinclair/typebox'
 import { route } from '../../api/define-route.ts'
 import { SLOT_MS, SLOTS_KEPT } from '../../telemetry/history.ts'
-import { HISTORY, OVERVIEW } from '../cluster/schemas.ts'
 import type { Monitor } from './monitor.ts'
+import { HISTORY, OVERVIEW } from './schemas.ts'
 
 const SECONDS_MAX = (SLOTS_KEPT * SLOT_MS) / 1_000
 

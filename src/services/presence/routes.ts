@@ -1,9 +1,10 @@
 import { Type } from '@sinclair/typebox'
 import { route } from '../../api/define-route.ts'
+import { PAGE, pageOf } from '../../api/paging.ts'
 import { choice, field, list, object, orNull, refine, TEXT } from '../../api/schema.ts'
+import { invalidParameter } from '../../api/validation.ts'
 import { OFFLINE_REASONS } from '../../model/presence.ts'
 import { OFFLINE_ORDERS } from '../../presence/offline-window.ts'
-import { invalid, PAGE, pageOf } from '../clients/routes.ts'
 import type { PresenceAdmin } from './admin.ts'
 
 const STATE = object({
@@ -53,7 +54,8 @@ export function presenceRoutes(presence: PresenceAdmin) {
       }),
       handle: async ({ params: { tenant }, query, checkpoint }) => {
         const { state, sort, prefix = '', now = sort !== undefined } = query
-        if (sort !== undefined && state === 'online') throw invalid('state', '"offline" or absent if "sort" is given')
+        if (sort !== undefined && state === 'online')
+          throw invalidParameter('state', '"offline" or absent if "sort" is given')
         const online = state === undefined ? null : state === 'online'
         const page = await (sort === undefined
           ? presence.list(tenant, { online, prefix, ...pageOf(query) }, checkpoint)

@@ -1,12 +1,11 @@
 import { Type } from '@sinclair/typebox'
 import { type QueryOf, route } from '../../api/define-route.ts'
-import { choice, field, list, object, orNull } from '../../api/schema.ts'
+import { PAYLOAD, withPayload } from '../../api/message-schemas.ts'
+import { PAGE, pageOf } from '../../api/paging.ts'
+import { choice, field, list, object, orNull, SILENT } from '../../api/schema.ts'
+import { invalidParameter } from '../../api/validation.ts'
 import { PROBLEMS_MAX, QUEUE_KINDS, QUEUE_SORTS, STUCK_SECONDS } from '../../inbox/index.ts'
-import { invalid, PAGE, pageOf } from '../clients/routes.ts'
-import { SILENT } from '../clients/schemas.ts'
 import { QUEUED } from '../clients/search-routes.ts'
-import { PAYLOAD } from '../messages/schemas.ts'
-import { withPayload } from '../retain/routes.ts'
 import type { QueueAdmin } from './queue-admin.ts'
 
 const LIST_DEFAULT = 50
@@ -163,11 +162,11 @@ export function queueRoutes(queues: QueueAdmin) {
 
 export function sequencePageOf(query: QueryOf<typeof PAGE>): { after: number; limit: number } {
   const { after, limit } = pageOf(query)
-  if (!/^\d{0,15}$/.test(after)) throw invalid('after', 'the `next` cursor of the previous page')
+  if (!/^\d{0,15}$/.test(after)) throw invalidParameter('after', 'the `next` cursor of the previous page')
   return { after: Number(after), limit }
 }
 
 export function parseSequence(text: string): number {
-  if (!/^\d{1,15}$/.test(text)) throw invalid('sequence', 'the number of a queued message')
+  if (!/^\d{1,15}$/.test(text)) throw invalidParameter('sequence', 'the number of a queued message')
   return Number(text)
 }

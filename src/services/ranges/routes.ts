@@ -5,21 +5,13 @@ import { BrokerError } from '../../base/errors.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import { KEY_SPACE_NAMES } from '../../kv/key-spaces.ts'
-import {
-  BALANCER_RULE,
-  BALANCERS,
-  DECOMMISSION,
-  RANGE_CHANGE,
-  RANGE_EXPLANATION,
-  RANGES,
-  STORES,
-} from '../cluster/schemas.ts'
 import type { BalancerAdmin } from './balancer-admin.ts'
 import type { Decommissioner } from './decommission.ts'
 import type { FeatureGateAdmin } from './feature-gates.ts'
 import { gateRoutes } from './gate-routes.ts'
 import type { RangeAdmin, RangeOperation } from './range-admin.ts'
 import { PAGE_MAX, type RangeCollector } from './range-collector.ts'
+import { BALANCER_RULE, BALANCERS, DECOMMISSION, RANGE_CHANGE, RANGE_EXPLANATION, RANGES, STORES } from './schemas.ts'
 import type { StoreInfo } from './stores.ts'
 
 /** The admin services that the HTTP API's range routes call. */

@@ -1,11 +1,9 @@
 import { Type } from '@sinclair/typebox'
 import { type QueryOf, route } from '../../api/define-route.ts'
-import type { ApiRequest } from '../../api/index.ts'
+import { MESSAGE, MESSAGE_OUTPUT, PAYLOAD, withPayload } from '../../api/message-schemas.ts'
 import { choice, field, list, object, orNull } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { PAGE_MESSAGES_MAX } from '../../retain/index.ts'
-import { includesRole, PAYLOAD_ROLE } from '../../rpc/access/api-roles.ts'
-import { MESSAGE, MESSAGE_OUTPUT, PAYLOAD } from '../messages/schemas.ts'
 import type { RetainedAdmin, RetainedQuery } from './admin.ts'
 
 const LIMIT_DEFAULT = 100
@@ -101,13 +99,4 @@ function topicOf(query: QueryOf<typeof TOPIC>): string {
 
 function pageOf({ filter = '#', after = '', limit = LIMIT_DEFAULT }: QueryOf<typeof PAGE>): RetainedQuery {
   return { filter, after, limit }
-}
-
-export function withPayload({ query, caller }: ApiRequest<unknown, { payload?: boolean }>): boolean {
-  if (!query.payload) return false
-  if (includesRole(caller.role, PAYLOAD_ROLE)) return true
-  throw new BrokerError(
-    'NOT_AUTHORIZED',
-    `Cannot show payloads: this requires the role "${PAYLOAD_ROLE}", but the token has the role "${caller.role}"`,
-  )
 }

@@ -1,3 +1,4 @@
+import { type DefinitionPage, pageOfDefinitions } from '../../api/paging.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { formatEventTime } from '../../base/time/civil-time.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
@@ -11,7 +12,6 @@ import {
   type StreamDefinition,
   type StreamService,
 } from '../../stream/index.ts'
-import { type DefinitionPage, pageOfDefinitions } from '../definition-pages.ts'
 import { quote } from '../messages/dto.ts'
 import { filterWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 

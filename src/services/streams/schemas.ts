@@ -1,8 +1,7 @@
 import { Type } from '@sinclair/typebox'
-import { choice, field, list, object, optional, orNull, TEXT } from '../../api/schema.ts'
-import { NEXT as NEXT_PAGE, SILENT } from '../clients/schemas.ts'
-import { MESSAGE_OUTPUT } from '../messages/schemas.ts'
-import { warned } from '../users/schemas.ts'
+import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
+import { NEXT as NEXT_PAGE } from '../../api/paging.ts'
+import { choice, field, list, object, optional, orNull, SILENT, TEXT, warned } from '../../api/schema.ts'
 
 export const NAME = field('string', 'Up to 64 letters, digits and _ - .')
 

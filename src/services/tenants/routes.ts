@@ -2,17 +2,31 @@ import { type Static, Type } from '@sinclair/typebox'
 import { route } from '../../api/define-route.ts'
 import type { ApiRequest } from '../../api/index.ts'
 import { optionSchema } from '../../api/option-schemas.ts'
-import { choice, field, list, object, orNull, record, refine, TEXT } from '../../api/schema.ts'
+import { NEXT, PAGE, pageOf } from '../../api/paging.ts'
+import { COUNT, choice, field, list, object, orNull, record, refine, SILENT, TEXT } from '../../api/schema.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { COUNTED, type CountedName } from '../../tenant/count-quotas.ts'
 import type { TenantStates } from '../../tenant/index.ts'
-import { RESOURCES, type Resource, SETTING_GROUPS, SETTING_SOURCES } from '../../tenant/index.ts'
-import { PAGE, pageOf } from '../clients/routes.ts'
-import { SILENT, TENANTS } from '../clients/schemas.ts'
+import { RESOURCES, type Resource, SETTING_GROUPS, SETTING_SOURCES, TENANT_STATES } from '../../tenant/index.ts'
 import { type listFullQuotas, STORAGE_QUOTAS } from './full-quotas.ts'
 import type { QuotaAdmin, QuotaInfo } from './quota-admin.ts'
 import type { SettingsAdmin } from './settings-admin.ts'
 import { cursorBefore, type TenantLister } from './tenant-list.ts'
+
+const TENANTS = object({
+  tenants: list(
+    object({
+      tenant: TEXT,
+      state: choice(TENANT_STATES),
+      connections: COUNT,
+      sessions: field('integer', 'Number of persistent sessions, online or offline.'),
+      retained: field('integer', 'Number of retained messages.'),
+      configured: field('boolean', 'The tenant has its own settings, from a configuration file or the API.'),
+    }),
+  ),
+  next: NEXT,
+  silent: SILENT,
+})
 
 const SETTING = optionSchema({
   name: TEXT,

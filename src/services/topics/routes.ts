@@ -1,17 +1,16 @@
 import { Type } from '@sinclair/typebox'
 import type { SinkOf } from '../../api/define-route.ts'
 import { route, streamRoute } from '../../api/define-route.ts'
-import { field, list, nullable, object, orNull, TEXT } from '../../api/schema.ts'
+import { MESSAGE_OUTPUT, withPayload } from '../../api/message-schemas.ts'
+import { NEXT } from '../../api/paging.ts'
+import { field, list, nullable, object, orNull, SILENT, TEXT } from '../../api/schema.ts'
+import { invalidParameter } from '../../api/validation.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../../model/topic.ts'
 import { PREVIEW_BYTES } from '../../mqtt/sampling/live-tree.ts'
 import { SAMPLE_MESSAGES_MAX, SAMPLE_PAYLOAD_BYTES } from '../../mqtt/sampling/reservoir.ts'
-import { invalid } from '../clients/routes.ts'
-import { NEXT, SILENT } from '../clients/schemas.ts'
 import { quote } from '../messages/dto.ts'
-import { MESSAGE_OUTPUT } from '../messages/schemas.ts'
-import { withPayload } from '../retain/routes.ts'
 import type { SharedGroups } from './groups.ts'
 import type { MessageSample, MessageSamples } from './samples.ts'
 import { GROUP_PAGE_MAX, LEVEL_PAGE_MAX, MEMBERS_LISTED_MAX } from './service.ts'
@@ -131,8 +130,9 @@ export function topicRoutes({ tree, samples, groups, clock }: TopicRouteParts) {
       result: LEVELS,
       handle: (request) => {
         const { prefix = '', from = '', limit = LEVELS_DEFAULT, counts = false } = request.query
-        if (hasWildcard(prefix) || prefix.includes('\0')) throw invalid('prefix', 'free of wildcards and U+0000')
-        if (/[/\0]/.test(from)) throw invalid('from', 'the name of one topic level')
+        if (hasWildcard(prefix) || prefix.includes('\0'))
+          throw invalidParameter('prefix', 'free of wildcards and U+0000')
+        if (/[/\0]/.test(from)) throw invalidParameter('from', 'the name of one topic level')
         const query = { prefix, from, limit, counts, payloads: withPayload(request) }
         return tree.level(request.params.tenant, query, request.checkpoint)
       },
@@ -150,7 +150,7 @@ export function topicRoutes({ tree, samples, groups, clock }: TopicRouteParts) {
       result: FOUND,
       handle: (request) => {
         const { text, limit = LEVELS_DEFAULT } = request.query
-        if (text === undefined) throw invalid('text', 'given')
+        if (text === undefined) throw invalidParameter('text', 'given')
         return tree.search(request.params.tenant, { text, limit, payloads: withPayload(request) }, request.checkpoint)
       },
     }),

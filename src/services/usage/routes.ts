@@ -1,10 +1,10 @@
 import { downloadRoute, route } from '../../api/define-route.ts'
+import { RECORD_PAGE } from '../../api/paging.ts'
 import type { Download } from '../../api/routes.ts'
 import { field, list, object, orNull, TEXT } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isTenantName } from '../../model/ids.ts'
-import { PAGE_DEFAULT } from '../users/paging.ts'
-import { PAGE } from '../users/schemas.ts'
+import { PAGE_DEFAULT } from '../../mqtt/paging.ts'
 import type { UsageReader } from './reader.ts'
 import { UsageReport } from './report.ts'
 
@@ -63,7 +63,7 @@ export function usageRoutes(reader: UsageReader) {
     route('GET /usage', {
       ...COMMON,
       summary: 'List the usage of all tenants, including deleted ones, by tenant and day.',
-      query: { ...OF_ALL, ...PAGE },
+      query: { ...OF_ALL, ...RECORD_PAGE },
       result: ROWS,
       handle,
     }),
@@ -77,7 +77,7 @@ export function usageRoutes(reader: UsageReader) {
     route('GET /tenants/{tenant}/usage', {
       ...COMMON,
       summary: "List a tenant's usage by day.",
-      query: { ...SPAN, ...PAGE },
+      query: { ...SPAN, ...RECORD_PAGE },
       result: ROWS,
       handle,
     }),

@@ -1,7 +1,5 @@
 import type { RecordScan } from '../../kv/records/index.ts'
 
-export const PAGE_DEFAULT = 100
-
 /** Selects one page of a tenant's users or roles. */
 export interface NameQuery {
   prefix?: string | undefined

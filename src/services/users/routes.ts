@@ -1,10 +1,12 @@
 import { Type } from '@sinclair/typebox'
 import { downloadRoute, type QueryOf, route, type Scope } from '../../api/define-route.ts'
+import { RECORD_PAGE } from '../../api/paging.ts'
 import type { ApiCaller, ApiRequest } from '../../api/routes.ts'
 import { choice, field, list, object, optional, refine } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { RECORD_LIMITS, type RecordReader } from '../../kv/records/index.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { PAGE_DEFAULT } from '../../mqtt/paging.ts'
 import { FairPool } from '../../rpc/access/fair-pool.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { withWarnings } from '../typing-warnings.ts'
@@ -18,7 +20,7 @@ import {
   USER_FORMATS,
   type UserFormat,
 } from './files/formats.ts'
-import { type NameQuery, PAGE_DEFAULT } from './paging.ts'
+import type { NameQuery } from './paging.ts'
 import type { RoleAdmin } from './role-admin.ts'
 import * as schemas from './schemas.ts'
 import { SECRETS_MAX, withSecret } from './secrets.ts'
@@ -281,7 +283,7 @@ function tokenRoutes(tokens: Tokens) {
       role: 'admin',
       tag: 'tokens',
       summary: `List ${listed}, without their secrets.`,
-      query: schemas.PAGE,
+      query: RECORD_PAGE,
       result: schemas.TOKENS,
       handle: (request) => tokens.list(request.params.tenant ?? null, pageOf(request.query)),
     }),

@@ -1,13 +1,11 @@
 /** Schemas of the routes for users, roles and tokens. */
 
-import { type TProperties, Type } from '@sinclair/typebox'
+import { Type } from '@sinclair/typebox'
+import { NEXT, RECORD_PAGE } from '../../api/paging.ts'
 import { API_ROLES } from '../../api/routes.ts'
-import { choice, field, list, object, optional, orNull, refine, TEXT } from '../../api/schema.ts'
+import { choice, field, list, object, optional, orNull, refine, TEXT, warned } from '../../api/schema.ts'
 import { USER_LIMITS } from '../../auth/builtin/records.ts'
-import { RECORD_LIMITS } from '../../kv/records/index.ts'
 import { CAPPED_LIMITS, USER_LIMIT_OPTIONS, type UserLimits, type UserLimitsInput } from '../../tenant/user-limits.ts'
-import { NEXT } from '../clients/schemas.ts'
-import { PAGE_DEFAULT } from './paging.ts'
 import { PASSWORD_CHARS_MAX } from './user-input.ts'
 
 const CREATED = field('integer', 'Time of creation, in milliseconds since 1970.')
@@ -17,22 +15,11 @@ const EFFECT = choice(['allow', 'deny'], { type: 'string' })
 const API_ROLE = choice(API_ROLES, { type: 'string' })
 const TOKEN_TENANT = orNull('string', 'The tenant that the token is restricted to, or null for a cluster-wide token.')
 
-export const PAGE = {
-  after: Type.String({ maxLength: 512, description: 'The value of `next` from the previous page.' }),
-  limit: Type.Integer({ minimum: 1, maximum: RECORD_LIMITS.pageMax, default: PAGE_DEFAULT }),
-}
 export const NAME_PAGE = {
   prefix: Type.String({ maxLength: USER_LIMITS.nameBytesMax, description: 'List only names that begin with this.' }),
-  ...PAGE,
+  ...RECORD_PAGE,
 }
 export const DELETED = object({ deleted: field('string', 'The name of what was deleted.') })
-
-/** An object with the given fields, and with `warnings` if it has any. */
-export function warned<Fields extends TProperties>(properties: Fields) {
-  const description =
-    'Probable mistakes, such as a trailing space. The text applies as it is. Absent if there are none.'
-  return object({ ...properties, warnings: Type.Optional(list(TEXT, description)) })
-}
 
 function limitFields(typeOf: (isNumber: boolean) => string | string[]) {
   const entries = Object.entries(USER_LIMIT_OPTIONS).map(([name, { type, sentence }]) => {

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { integerBetween } from '../../../cli/common-options.ts'
 import { RECORD_LIMITS } from '../../../kv/records/limits.ts'
-import { PAGE_DEFAULT } from '../paging.ts'
+import { PAGE_DEFAULT } from '../../../mqtt/paging.ts'
 
 export interface PageFlags {
   prefix?: string

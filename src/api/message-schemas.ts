@@ -1,7 +1,10 @@
 /** Schemas of a message in its JSON form. */
 import { Type } from '@sinclair/typebox'
-import { choice, field, list, object, optional, record, refine, TEXT } from '../../api/schema.ts'
-import { FIELD_BYTES_MAX } from '../../mqtt/validation.ts'
+import { BrokerError } from '../base/errors.ts'
+import { FIELD_BYTES_MAX } from '../mqtt/validation.ts'
+import { includesRole, PAYLOAD_ROLE } from '../rpc/access/api-roles.ts'
+import type { ApiRequest } from './index.ts'
+import { choice, field, list, object, optional, record, refine } from './schema.ts'
 
 const text = (description: string) => Type.String({ maxLength: FIELD_BYTES_MAX, description })
 
@@ -57,12 +60,11 @@ export const MESSAGE_OUTPUT = object({
 
 export const PAYLOAD = Type.Boolean({ default: false, description: 'Include payloads and properties.' })
 
-export const LIVE_EVENTS = {
-  message: MESSAGE_OUTPUT,
-  retained: MESSAGE_OUTPUT,
-  'retained-end': object({
-    count: field('integer', 'Number of retained messages sent.'),
-    ...optional({ error: field('string', 'Why the remaining ones could not be read.'), code: TEXT }),
-  }),
-  dropped: object({ count: field('integer', 'Number of messages dropped because the client read too slowly.') }),
+export function withPayload({ query, caller }: ApiRequest<unknown, { payload?: boolean }>): boolean {
+  if (!query.payload) return false
+  if (includesRole(caller.role, PAYLOAD_ROLE)) return true
+  throw new BrokerError(
+    'NOT_AUTHORIZED',
+    `Cannot show payloads: this requires the role "${PAYLOAD_ROLE}", but the token has the role "${caller.role}"`,
+  )
 }
