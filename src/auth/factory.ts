@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
-import type { HttpEnvironment } from '../base/net/http-environment.ts'
+import type { HttpEnvironment } from '../base/net/http-client.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
 import { DEADLINE_MS, type GuardOptions } from '../plugin/guard.ts'

@@ -1,8 +1,8 @@
 import type { MapOption, OptionSpec, OptionTable, ScalarOption } from '../base/options/option.ts'
 import { describeAllowed, formatInteger } from '../base/options/option-value.ts'
-import { INPUT_ROOT } from './input-schema.ts'
 import { isScalar, join, type Path } from './keys.ts'
 import { scalar } from './print.ts'
+import { INPUT_ROOT } from './schema.ts'
 
 const COMMON = `# Numbers may carry units: 100k, 10M (powers of 1000), 64Ki, 10MiB (powers of 1024), 500ms, 1m30s, 2h.
 # Values may refer to the environment: \${NAME} or \${NAME:-default}. Write $\${ for a literal \${.

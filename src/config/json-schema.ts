@@ -7,7 +7,7 @@ import {
   type OptionTable,
   type OptionUnit,
 } from '../base/options/option.ts'
-import { INPUT_ROOT } from './input-schema.ts'
+import { INPUT_ROOT } from './schema.ts'
 
 /**
  * The JSON Schema for a configuration value that contains a `${...}` reference. Any such string is accepted, because

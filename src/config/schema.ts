@@ -13,10 +13,23 @@ import { LIMIT_OPTIONS } from './schema-limits.ts'
 import { LISTENER_OPTIONS } from './schema-listener.ts'
 import { METRICS_OPTIONS, SYS_OPTIONS, USAGE_OPTIONS } from './schema-metrics.ts'
 import { PLUGIN_OPTIONS } from './schema-plugins.ts'
-import { RANGE_OPTIONS } from './schema-ranges.ts'
 import { REBALANCE_OPTIONS } from './schema-rebalance.ts'
 import { RULES_OPTION } from './schema-rules.ts'
 import { STORE_OPTIONS } from './schema-store.ts'
+import { withSecretFiles } from './secrets.ts'
+
+/** Replication options of a stateful service. */
+const RANGE_OPTIONS = {
+  replicas: {
+    type: 'integer',
+    default: 3,
+    min: 1,
+    max: 9,
+    unit: 'count',
+    sentence:
+      'Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. The cluster stores one value, and lowers it only when all nodes agree.',
+  },
+} as const satisfies OptionTable
 
 /** Maximum worker processes of one node. Each worker counts towards the cluster's limit of 256 members. */
 export const WORKERS_MAX = 32
@@ -207,6 +220,11 @@ export const ROOT: GroupOption = { type: 'group', sentence: 'FlockMQ.', options:
 
 type Raw = OptionValues<typeof SCHEMA>
 type RawListener = Raw['mqtt']['listeners'][string]
+
+/**
+ * Every configuration key that a user may write: those of the schema, plus a key such as `tokenFile` for each secret.
+ */
+export const INPUT_ROOT: GroupOption = { ...ROOT, options: withSecretFiles(ROOT.options) }
 
 /**
  * The configuration of one listener, with `port` always set. An omitted port becomes the default for the listener's

@@ -9,7 +9,7 @@
 
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
-import type { HttpEnvironment } from '../base/net/http-environment.ts'
+import type { HttpEnvironment } from '../base/net/http-client.ts'
 import type { OptionTable, OptionValues } from '../base/options/option.ts'
 import type { CivilMs } from '../base/time/civil-time.ts'
 import type { Clock } from '../base/time/clock.ts'

@@ -1,5 +1,5 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { KeySpace } from '../kv/client/key-space.ts'
+import type { KeySpace } from '../kv/client/client.ts'
 import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
 import type { DelayedOutlet, DropReason } from './batch-publisher.ts'
 import { DelayedScheduler, type SchedulerParts } from './delayed-scheduler.ts'

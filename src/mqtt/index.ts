@@ -1,7 +1,7 @@
 export { type ClientResult, MqttServiceClient } from './client.ts'
 export { ClientRegistryDriver, type ClientRegistryDriverOptions } from './client-registry/index.ts'
 export type { MqttOptions, MqttParts } from './contract.ts'
-export { Forwarder, type ForwarderOptions } from './forward/index.ts'
+export { Forwarder, type ForwarderOptions } from './forward/forwarder.ts'
 export { MqttServer } from './front-end.ts'
 export { serveLegacyMqtt } from './legacy.ts'
 export { byScore, clientMatcher, type Ranked, Ranking } from './lifecycle/client-search.ts'

@@ -1,4 +1,4 @@
-import type { HttpEnvironment } from '../base/net/http-environment.ts'
+import type { HttpEnvironment } from '../base/net/http-client.ts'
 import { version } from './version.ts'
 
 /** Returns the User-Agent and the proxy variables for this node's outgoing HTTP requests. */

@@ -22,8 +22,8 @@ import type {
   ThrottlePlugin,
   UserPropertiesPlugin,
 } from '../plugin/contract.ts'
-import { noRedirect } from '../plugin/defaults.ts'
 import { type GuardOptions, PluginGuard } from '../plugin/guard.ts'
+import { noRedirect } from '../plugin/index.ts'
 import { adoptPlugin, loadPlugin, type PluginKind } from '../plugin/loader.ts'
 import { SubBrokerDispatcher } from '../plugin/sub-broker.ts'
 import { guardUserProperties } from '../plugin/user-properties.ts'

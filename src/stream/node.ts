@@ -1,5 +1,5 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { KeySpace } from '../kv/client/key-space.ts'
+import type { KeySpace } from '../kv/client/client.ts'
 import { TenantWalk } from '../kv/client/tenant-walk.ts'
 import type { StepResponse } from '../kv/range/tenant-removal.ts'
 import type { RangeBytes } from '../tenant/usage/range-bytes.ts'

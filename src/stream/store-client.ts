@@ -1,6 +1,5 @@
 import { BrokerError, invalidArgument } from '../base/errors.ts'
-import type { Done } from '../kv/client/client.ts'
-import type { KeySpace } from '../kv/client/key-space.ts'
+import type { Done, KeySpace } from '../kv/client/client.ts'
 import { isShared, isValidTopicFilter, isValidTopicName } from '../model/topic.ts'
 import type {
   PartitionPage,

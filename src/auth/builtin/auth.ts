@@ -2,7 +2,7 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { RecordReader } from '../../kv/records/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
-import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../../plugin/contract.ts'
+import type { AuthPlugin, AuthRequest, AuthResult, AwayClient, ClientCertificate } from '../../plugin/contract.ts'
 import type { LoginWait } from '../../plugin/login-wait.ts'
 import { FilePermissions, type FileSubject } from '../file-permissions.ts'
 import {
@@ -12,6 +12,7 @@ import {
   NO_CERTIFICATE_MAPPING,
   NO_PASSWORD,
   readClaim,
+  readField,
   refused,
 } from '../identity.ts'
 import type { UserDirectory } from '../offline-limits.ts'
@@ -19,8 +20,7 @@ import { DEFAULT_COST_MS, parseStoredPassword } from '../password.ts'
 import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from '../passwords/checker.ts'
 import { Accounts } from './accounts.ts'
 import { BoundClientIds, type ClientIdBindings } from './bound-client-ids.ts'
-import { admitByCertificate } from './certificate-login.ts'
-import type { User } from './records.ts'
+import { isRecordName, type User } from './records.ts'
 
 export interface BuiltinAuthOptions extends PasswordProviderOptions {
   /** Returns how a listener maps client certificates to tenants and users. */
@@ -160,5 +160,26 @@ function admit(accounts: Accounts, user: User, subject: FileSubject): AuthResult
   }
   const permissions = new FilePermissions(accounts.open(user.tenant, user.name), subject)
   const identity = { tenant: user.tenant as TenantId, user: user.name, attributes: NO_ATTRIBUTES, permissions }
+  return { result: 'accepted', identity }
+}
+
+/** Admits a client by its certificate alone, without a stored user. */
+function admitByCertificate(
+  accounts: Accounts,
+  subject: FileSubject,
+  certificate: ClientCertificate,
+  { roleFrom = 'none', role: fallback = null }: CertificateMapping,
+): AuthResult {
+  if (roleFrom === 'none' && fallback === null)
+    return refused(0x87, 'the user that the certificate names does not exist')
+  const { tenant, user } = subject
+  // An operator must be able to store a disabled user of this name.
+  if (!isRecordName(user)) return refused(0x87, 'the certificate does not hold a valid user name')
+  const role = (roleFrom === 'none' ? null : readField(certificate, roleFrom)) ?? fallback
+  if (role === null) return refused(0x87, `the certificate needs one field "${roleFrom}" that names a role`)
+  if (!isRecordName(role) || !accounts.hasRole(tenant, role))
+    return refused(0x87, `the certificate's role ${JSON.stringify(role.slice(0, 100))} does not exist`)
+  const permissions = new FilePermissions(accounts.open(tenant, user, role), subject)
+  const identity = { tenant: tenant as TenantId, user, attributes: { certificateRole: role }, permissions }
   return { result: 'accepted', identity }
 }

@@ -3,8 +3,7 @@ import { decodeJwt, decodeProtectedHeader, errors, type JWTHeaderParameters, typ
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { describeStatus, HttpClient } from '../../base/net/http-client.ts'
-import type { HttpEnvironment } from '../../base/net/http-environment.ts'
+import { describeStatus, HttpClient, type HttpEnvironment } from '../../base/net/http-client.ts'
 import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type {

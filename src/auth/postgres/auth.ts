@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import type { HttpEnvironment } from '../../base/net/http-environment.ts'
+import type { HttpEnvironment } from '../../base/net/http-client.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, Permissions } from '../../plugin/contract.ts'

@@ -2,7 +2,7 @@ import type { Client, QueryResult } from 'pg'
 import { BrokerError } from '../../base/errors.ts'
 import { pg } from '../../base/io/libraries.ts'
 import type { MetricSink } from '../../base/metrics.ts'
-import type { HttpEnvironment } from '../../base/net/http-environment.ts'
+import type { HttpEnvironment } from '../../base/net/http-client.ts'
 import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import {

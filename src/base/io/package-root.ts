@@ -9,3 +9,7 @@ export function packageRoot(): string {
     assert(dirname(directory) !== directory, "FlockMQ's package.json is missing: reinstall FlockMQ")
   }
 }
+
+export function protoDirectory(): string {
+  return join(packageRoot(), 'proto')
+}

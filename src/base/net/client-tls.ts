@@ -5,7 +5,7 @@ import { BrokerError, errorMessage } from '../errors.ts'
 import { PEM_BYTES_MAX, readRegularFile } from '../io/bounded-read.ts'
 import { explainedMessage } from '../io/permissions.ts'
 import type { OptionTable, OptionValues } from '../options/option.ts'
-import type { HttpEnvironment } from './http-environment.ts'
+import type { HttpEnvironment } from './http-client.ts'
 import { systemCas } from './system-cas.ts'
 
 /** The TLS options of an outgoing connection. The files must exist on every node that connects. */

@@ -10,9 +10,15 @@ import { unescape as percentDecode } from 'node:querystring'
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
 import { BrokerError } from '../errors.ts'
 import type { Clock } from '../time/clock.ts'
-import type { HttpEnvironment } from './http-environment.ts'
 import { createTunnelAgent, hostOf, portOf, proxyFor, serverNameOf } from './http-proxy.ts'
 import { InvalidPluginResponse } from './invalid-response.ts'
+
+/** The settings that all HTTP clients of a node share. */
+export interface HttpEnvironment {
+  userAgent: string
+  /** The environment variables that choose a proxy and the trusted CAs. */
+  variables: Readonly<Record<string, string | undefined>>
+}
 
 export interface HttpClientOptions {
   clock: Clock

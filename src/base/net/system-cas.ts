@@ -2,7 +2,7 @@ import { existsSync, statSync } from 'node:fs'
 import { rootCertificates } from 'node:tls'
 import { PEM_BYTES_MAX, withoutStalling } from '../io/bounded-read.ts'
 import { readTextFileSync } from '../io/text-file.ts'
-import type { HttpEnvironment } from './http-environment.ts'
+import type { HttpEnvironment } from './http-client.ts'
 
 /** The CA bundles of Debian and Alpine, Red Hat, SUSE, and macOS and the BSDs. */
 const BUNDLES = [

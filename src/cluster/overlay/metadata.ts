@@ -1,7 +1,7 @@
 import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../base/bytes/binary.ts'
 import type { Metadata } from '../underlay/index.ts'
-import { readText } from './core/bytes.ts'
 import { VALUE_BYTES_MAX } from './core/options.ts'
+import { readText } from './core/wire.ts'
 
 /** Encodes metadata as alternating length-prefixed keys and values. */
 export function encodeMetadata(metadata: Metadata): Uint8Array {

@@ -1,7 +1,7 @@
 import { BrokerError, type ErrorCode } from '../../base/errors.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
-import type { Metadata, UnderlayPort } from '../underlay/index.ts'
+import type { Metadata, UnderlayNotice, UnderlayPort } from '../underlay/index.ts'
 import { AgentGroup } from './agent-group.ts'
 import type { Agent, HintEvent, Hints, KeyEvent, Keys } from './contract.ts'
 import {
@@ -13,10 +13,8 @@ import {
   type Refusal,
   type Write,
 } from './core/index.ts'
-import { toMembershipInput } from './membership-events.ts'
 import { decodeMetadata } from './metadata.ts'
 import { collectOverlay } from './metrics.ts'
-import { PrefixWatchers } from './watchers.ts'
 
 export interface OverlaySetup {
   /**
@@ -35,6 +33,21 @@ const REFUSALS: Readonly<Record<Refusal, [ErrorCode, string]>> = {
   value: ['INVALID_ARGUMENT', 'gossiped values may be at most 16 KiB, and expiring values (hints) 1 KiB'],
   ttl: ['INVALID_ARGUMENT', 'the time to live of an expiring gossip entry must be from 1 ms to 1 h'],
   full: ['QUOTA_EXCEEDED', 'a node may publish at most 1 MiB and 8,192 keys; delete some'],
+}
+
+/** A set of watchers, each of which receives the events for keys with its prefix. */
+class PrefixWatchers<Event extends { key: string }> {
+  readonly #watchers = new Set<{ prefix: string; watcher: (event: Event) => void }>()
+
+  add(prefix: string, watcher: (event: Event) => void): () => void {
+    const entry = { prefix, watcher }
+    this.#watchers.add(entry)
+    return () => this.#watchers.delete(entry)
+  }
+
+  notify(event: Event): void {
+    for (const { prefix, watcher } of this.#watchers) if (event.key.startsWith(prefix)) watcher(event)
+  }
 }
 
 /**
@@ -184,5 +197,31 @@ export class Overlay implements MetricSource {
 
   #now(): { monotonicMs: number; wallMs: number } {
     return { monotonicMs: this.#clock.monotonic(), wallMs: this.#clock.now() }
+  }
+}
+
+type MembershipInput = Extract<Input, { type: 'host-up' | 'host-down' }>
+
+/**
+ * Translates a SWIM membership event into an input for the state machine that replicates gossiped state. Returns null
+ * if the event is irrelevant. Suspect members count as up.
+ */
+function toMembershipInput(notice: UnderlayNotice): MembershipInput | null {
+  switch (notice.type) {
+    case 'joined':
+    case 'alive':
+    case 'suspect':
+    case 'dead':
+    case 'left':
+    case 'restarted':
+    case 'changed':
+    case 'forgotten': {
+      const { id: host, generation, state } = notice.host
+      return state === 'alive' || state === 'suspect'
+        ? { type: 'host-up', host, generation }
+        : { type: 'host-down', host }
+    }
+    default:
+      return null
   }
 }

@@ -1,6 +1,6 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { HttpEnvironment } from '../../base/net/http-environment.ts'
+import type { HttpEnvironment } from '../../base/net/http-client.ts'
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import {

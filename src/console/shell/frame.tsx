@@ -3,11 +3,10 @@ import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import { reachable } from '../api/client.ts'
 import { can, useTenant } from '../api/index.ts'
 import type { Caller } from '../api/session.ts'
-import { href, useRoute } from '../router.ts'
+import { href, navigate, route, useRoute } from '../router.ts'
 import { useStore } from '../store.ts'
-import { Button, Confirmations, Empty, Icon, Notice, Page, Text, Toasts } from '../ui/index.ts'
+import { Button, Confirmations, Empty, Icon, Notice, Page, TenantPicker, Text, Toasts } from '../ui/index.ts'
 import { SCREENS, type Screen } from './screens.ts'
-import { TenantSelector } from './tenant-selector.tsx'
 import { theme, toggleTheme } from './theme.ts'
 
 interface FrameProps {
@@ -137,5 +136,19 @@ function Content({ screen }: { screen: Screen | undefined }): VNode {
         If the cluster was upgraded, reload the page. <Text value={String(error)} />
       </Notice>
     </Page>
+  )
+}
+
+/** Selects the tenant whose data the screen shows. */
+function TenantSelector(): VNode {
+  const tenant = useTenant()
+  // When switching tenants, keep only the first segment of the URL path, which selects the screen. The other segments
+  // refer to objects of the previous tenant.
+  const choose = (name: string) => navigate(route.value.path.slice(0, 1), { tenant: name })
+  return (
+    <div class="tenant-selector">
+      <span class="muted">Tenant</span>{' '}
+      {can('GET /tenants') ? <TenantPicker label="Tenant" value={tenant} onChange={choose} /> : <Text value={tenant} />}
+    </div>
   )
 }

@@ -1,5 +1,5 @@
 import type { Logger } from '../../base/logging.ts'
-import type { HttpEnvironment } from '../../base/net/http-environment.ts'
+import type { HttpEnvironment } from '../../base/net/http-client.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { LogSink } from './log.ts'
 import type { SinkOptions } from './options.ts'

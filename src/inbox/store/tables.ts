@@ -1,5 +1,6 @@
 /** Collects the subjects' commands and queries, and derives their types. Only a new subject changes this file. */
 
+import type { Message } from '../../model/message.ts'
 import { BACKLOG_COMMANDS } from '../backlog/store/commands.ts'
 import { BACKLOG_QUERIES } from '../backlog/store/queries.ts'
 import { BACKUP_COMMANDS, BACKUP_QUERIES } from '../backup/store/commands.ts'
@@ -67,4 +68,24 @@ const INSERT = COMMAND_TABLE.get('insert')!
 /** Hot path: an insert needs no lookup. */
 export function definitionOf({ type }: Command): CommandDefinition<Command, Response> {
   return type === 'insert' ? INSERT : COMMAND_TABLE.get(type)!
+}
+
+/** Estimated size in bytes of a command in the Raft log, without its key and message. */
+const OVERHEAD_BYTES = 64
+
+/**
+ * Returns a function that estimates a command's size in the Raft log, for queue and batch limits. If consecutive
+ * commands carry the same MQTT message, its bytes count only once. Otherwise one publish to ten thousand session queues
+ * could be rejected as too large.
+ */
+export function commandBytesOf(): (command: Command) => number {
+  let last: Message | null = null
+  return (command) => {
+    const { bytesOf, messageOf } = definitionOf(command)
+    const bytes = OVERHEAD_BYTES + command.key.length + bytesOf(command)
+    const message = messageOf(command)
+    if (message === null || message === last) return bytes
+    last = message
+    return bytes + message.payload.length + message.properties.length + message.topic.length
+  }
 }

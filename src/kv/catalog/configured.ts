@@ -3,14 +3,22 @@ import { errorMessage } from '../../base/errors.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { defined, type Field, type Fields } from '../files/decide.ts'
-import { FileFollower, type FollowerParts } from '../files/follower.ts'
+import { FileFollower, type FollowerParts, type Liveness } from '../files/follower.ts'
 import { heldRemovalText } from '../files/records.ts'
 import { isKeptClosed, type SettingChange } from '../meta/index.ts'
 import { isDeleting } from '../meta/tenant-deletions.ts'
 import type { CatalogChanges } from './changes.ts'
 import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, keyOf, type Named, titleOf } from './kind.ts'
-import type { Limit, PeerConfigurations } from './peer-configurations.ts'
+
+/** A maximum, or the policy that applies when it is reached. */
+export type Limit = number | string
+
+/** What the other nodes report about their configuration files. */
+export interface PeerConfigurations extends Liveness {
+  /** Whether a node is known to need no more than `limit` for a configuration key. One that is down is not. */
+  allows(node: NodeId, key: string, limit: Limit): boolean
+}
 
 /** How the definitions of a configuration file become records of their kind. */
 export interface FileRules<Entry, Definition> {

@@ -1,6 +1,5 @@
 import type { HealthReason } from '../../cluster/health.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
-import { hasMajority } from './quorum-check.ts'
 
 /** The health of one cluster node, as the local node sees it. */
 export interface NodeView {
@@ -380,4 +379,13 @@ function zonesToSpare(voters: readonly NodeView[], quorum: number): number {
 
 function quorumOf(voters: readonly string[]): number {
   return Math.floor(voters.length / 2) + 1
+}
+
+/**
+ * True if a majority of the range's voters is reachable.
+ * @param near the ids of the reachable nodes, including this one
+ */
+export function hasMajority({ replicas }: Pick<RangeDescriptor, 'replicas'>, near: ReadonlySet<string>): boolean {
+  const voters = replicas.filter(({ role }) => role === 'voter')
+  return voters.length === 0 || voters.filter(({ store }) => near.has(store)).length > voters.length / 2
 }

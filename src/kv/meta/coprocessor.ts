@@ -1,4 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import { rowsOf } from '../engine/scan.ts'
@@ -42,6 +43,7 @@ import {
   writeRecord,
 } from './schema.ts'
 import { countChange, exceededLimit, totalsOf } from './setting-limits.ts'
+import type { MetaState } from './state.ts'
 import { DELETIONS_SECTION } from './tenant-deletions.ts'
 
 export type MetaCoprocessor = Coprocessor<MetaCommand, MetaResponse, MetaQuery, MetaQueryResult, MetaChange>
@@ -447,4 +449,14 @@ function query(query: MetaQuery, reader: Reader): MetaQueryResult {
     changes.push(readRecord(key, value))
   }
   return { type: 'page', revision, changes, next: null }
+}
+
+/**
+ * True if the hold or an older node keeps a gate closed. In a new cluster neither does, so the gate is about to open.
+ * @param except a node whose features do not count
+ */
+export function isKeptClosed(state: MetaState, gate: Gate, except?: string): boolean {
+  if (state.isOpen(gate)) return false
+  if (state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null) return true
+  return [...state.members.values()].some(({ host, features }) => host !== except && !features.includes(gate))
 }

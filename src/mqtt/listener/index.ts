@@ -30,12 +30,11 @@ import type { ConnectionHandler, Listener, ListenerOptions } from './contract.ts
 import { type ListenerContext, OpenListener } from './listener.ts'
 
 export type { ServerHandle } from '../../base/io/node-internals/handles.ts'
-export { Admission } from './admission.ts'
 export type * from './contract.ts'
 export type { AcceptUpdate, CreditedAccept } from './credited-accept.ts'
 export type { AcceptedConnection, Handoff, SharedListener } from './handoff.ts'
 export { postponementMs } from './handshake.ts'
-export type { ListenerContext } from './listener.ts'
+export { Admission, type ListenerContext } from './listener.ts'
 export { ListenerMetrics } from './metrics.ts'
 export { ListenerPorts } from './ports.ts'
 export { type ListenerType, servesHttp } from './types.ts'

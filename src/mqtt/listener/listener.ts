@@ -22,7 +22,6 @@ import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import type { EventBus, EventDetail } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { AdmissionControl, Ticket } from '../admission/index.ts'
-import type { Admission } from './admission.ts'
 import { type CertificateClaims, claimsOf } from './certificate-claims.ts'
 import { CertificateReloader, type CertificatesInUse } from './certificate-reloader.ts'
 import { type Credentials, readCaIds } from './certificates.ts'
@@ -64,6 +63,19 @@ const FAILURES: Record<HandshakeFailure, [text: string, reason: EventDetail<'han
   httpRefused: ['WebSocket handshake failed', 'http'],
   handshakeTimeouts: ['Handshake timed out', 'timeout'],
   handshakeAborted: ['Handshake aborted', 'aborted'],
+}
+
+/** Counts the open connections of the process, across all listeners. */
+export class Admission {
+  open = 0
+  /** The connections that workers may still accept on their credit. They count towards the limit. */
+  reserved = 0
+  /** Maximum open connections of the process. It may be changed at run time; lowering it closes no connection. */
+  connectionsMax: number
+
+  constructor(connectionsMax: number) {
+    this.connectionsMax = connectionsMax
+  }
 }
 
 export interface ListenerContext extends StageContext {

@@ -1,4 +1,6 @@
 import type { Socket } from 'node:net'
+import { wrapCloseSteps } from '../../base/io/node-internals/sockets.ts'
+import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import { CLOSED_DURING_TLS } from '../../rpc/tls/tls-failure.ts'
 import type { Credentials } from './certificates.ts'
 import type { ListenerOptions, StageContext, Transport } from './contract.ts'
@@ -11,7 +13,6 @@ import {
   recordFailure,
   TLS_MS_MAX,
 } from './handshake.ts'
-import { paceClose } from './paced-close.ts'
 import { proxyStage } from './proxy-stage.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { TlsStage } from './tls-stage.ts'
@@ -148,4 +149,22 @@ export class Stages {
 function describeClose({ socket, secureSocket, proxyBytes, stage }: Handshake): string | null {
   if (socket.bytesRead <= proxyBytes || secureSocket?.bytesRead === 0) return null
   return stage === 'TLS' ? CLOSED_DURING_TLS : `the client closed the connection during the ${stage} handshake`
+}
+
+/**
+ * Makes the closing of a TLS or WebSocket connection a departure of the scheduler if its peer has left. libuv reports up
+ * to 49,000 sockets in one turn, and Node would close them all in that turn, in which the process renews no lease.
+ */
+export function paceClose(socket: Socket, scheduler: Scheduler): void {
+  wrapCloseSteps(socket, ({ shutDown, destroy }) => ({
+    shutDown: (done) => {
+      if (!socket.readableEnded) return shutDown.call(socket, done)
+      scheduler.depart(() => (socket.destroyed ? done() : shutDown.call(socket, done)))
+    },
+    destroy: (error: NodeJS.ErrnoException | null, done) => {
+      // A socket that is still being read must be closed immediately, because Node cannot handle its input any more.
+      if (!socket.readableEnded && error?.syscall !== 'read') return destroy.call(socket, error, done)
+      scheduler.depart(() => destroy.call(socket, error, done))
+    },
+  }))
 }

@@ -1,9 +1,11 @@
+import type { ClientAuth } from '../../auth/index.ts'
 import type { Dedup, WhenFull } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
-import type { TenantSettings } from '../../plugin/index.ts'
+import type { Identity, TenantSettings } from '../../plugin/index.ts'
 import type { RetainReservation } from '../../retain/index.ts'
 import type { BackpressureReason } from '../connection/backpressure.ts'
+import type { ConnectionInfo } from '../listener/index.ts'
 import type { Broadcast } from './broadcast.ts'
 import type { ReadResult, StoredSizes } from './retain-admission.ts'
 import type { Ruling } from './ruling.ts'
@@ -48,6 +50,17 @@ export interface Sender {
   listener: string
   address: string
   fingerprint: string
+}
+
+/** Describes a connected publisher, so that its stored message can be authorized again later. */
+export function senderOf(auth: Pick<ClientAuth, 'storedListener'>, identity: Identity, socket: ConnectionInfo): Sender {
+  const { listener, remoteAddress: address, certificate } = socket
+  return {
+    user: identity.user,
+    listener: auth.storedListener?.(listener, identity) ?? '',
+    address,
+    fingerprint: certificate?.fingerprint ?? '',
+  }
 }
 
 /** What an origin knows about a message, besides its content. */

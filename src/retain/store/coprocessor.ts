@@ -27,7 +27,7 @@ import {
 import { type ExportQuery, type ExportResult, exportPage, exportScan } from './export.ts'
 import { stepLastValue } from './last-value.ts'
 import { LevelMatcher } from './levels.ts'
-import { TopicMatcher } from './matcher.ts'
+import { TextMatcher, TopicMatcher } from './matcher.ts'
 import {
   afterSubtree,
   afterUsageIndex,
@@ -47,7 +47,6 @@ import {
   usageIndexStart,
 } from './schema.ts'
 import { RETAIN_REMOVER } from './tenant-removal.ts'
-import { TextMatcher } from './text-matcher.ts'
 import { needsRebuild, readUsage, type Usage, UsageIndex, type UsageUpdate } from './usage-index.ts'
 
 export type RetainQuery =

@@ -1,6 +1,6 @@
 import type { TenantId } from '../../model/ids.ts'
 import { hasWildcard } from '../../model/topic.ts'
-import { afterSubtree, levelBytes, tenantStart, topicKey } from './schema.ts'
+import { afterSubtree, levelBytes, tenantStart, topicKey, topicOf } from './schema.ts'
 
 /**
  * The result of testing a key against a filter. `match`: the key matches. `next`: try the following key. `seek`: skip
@@ -110,4 +110,23 @@ function compareLevel(key: Uint8Array, at: number, level: Buffer): number {
     if (difference !== 0) return difference
   }
   return 0
+}
+
+/** Guides a scan of all of a tenant's retained messages for the topics that contain a text, in any case. */
+export class TextMatcher {
+  readonly start: Buffer
+  readonly end: Buffer
+  readonly target: Buffer
+  readonly #text: string
+
+  /** @param text in lower case */
+  constructor(tenant: TenantId, text: string) {
+    this.start = this.target = tenantStart(tenant)
+    this.end = afterSubtree(this.start)
+    this.#text = text
+  }
+
+  visit(key: Uint8Array): Verdict {
+    return topicOf(key).toLowerCase().includes(this.#text) ? 'match' : 'next'
+  }
 }

@@ -1,7 +1,7 @@
 import { relative, sep } from 'node:path'
 import protobuf from 'protobufjs'
 import descriptor from 'protobufjs/ext/descriptor/index.js'
-import { protoDirectory } from '../proto-directory.ts'
+import { protoDirectory } from '../../base/io/package-root.ts'
 import { definitionsOf, parseProto } from '../services/schema.ts'
 
 /** A file of proto/, in the form that gRPC reflection needs. */

@@ -7,9 +7,9 @@ import { Buffer } from 'node:buffer'
 import { join } from 'node:path'
 import type { Field, Long, Reader, Root, Type } from 'protobufjs'
 import { protobuf } from '../../base/io/libraries.ts'
+import { protoDirectory } from '../../base/io/package-root.ts'
 import type { ClockSample } from '../../cluster/time/cluster-clock.ts'
 import type { LinkKind } from '../contract.ts'
-import { protoDirectory } from '../proto-directory.ts'
 import {
   frameOf,
   type HelloPacket,

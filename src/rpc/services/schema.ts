@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import type { Field, IParseOptions, NamespaceBase, ReflectionObject, Root, Type } from 'protobufjs'
 import { BrokerError } from '../../base/errors.ts'
 import { protobuf } from '../../base/io/libraries.ts'
-import { protoDirectory } from '../proto-directory.ts'
+import { protoDirectory } from '../../base/io/package-root.ts'
 import type { Method } from './method.ts'
 
 const roots = new Map<string, Root>()

@@ -9,9 +9,9 @@ import {
   type ScalarOption,
 } from '../../../src/base/options/option.ts'
 import { formatInteger } from '../../../src/base/options/option-value.ts'
-import { INPUT_ROOT } from '../../../src/config/input-schema.ts'
 import { isScalar } from '../../../src/config/keys.ts'
 import { scalar } from '../../../src/config/print.ts'
+import { INPUT_ROOT } from '../../../src/config/schema.ts'
 import { SETTINGS } from '../../../src/tenant/index.ts'
 import { markdownNames, markdownTable, markdownText, markdownValues } from './markdown.ts'
 

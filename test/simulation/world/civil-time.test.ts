@@ -5,7 +5,7 @@ import { civilNow, civilOfTimestamp, toCivil } from '../../../src/base/time/civi
 import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
 import { messageEnvelope } from '../../../src/connectors/envelope.ts'
 import { outboundMapping } from '../../../src/connectors/kafka/mapping.ts'
-import { InboxConnectorQueues } from '../../../src/connectors/queue/index.ts'
+import { InboxConnectorQueues } from '../../../src/connectors/queue/queues.ts'
 import { civilDueTime } from '../../../src/delayed/index.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { REASON } from '../../../src/mqtt/codec/index.ts'

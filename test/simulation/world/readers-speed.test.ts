@@ -2,7 +2,7 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Connector, ConnectorDriver, OutboundMessage } from '../../../src/connectors/contract.ts'
-import { InboxConnectorQueues } from '../../../src/connectors/queue/index.ts'
+import { InboxConnectorQueues } from '../../../src/connectors/queue/queues.ts'
 import { startRunner } from '../../../src/connectors/runner/index.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { ApiPublisher } from '../../../src/services/messages/publisher.ts'

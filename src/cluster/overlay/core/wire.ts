@@ -24,9 +24,9 @@
  * never throws, and its memory use is proportional to the size of the input.
  */
 
+import { isUtf8 } from 'node:buffer'
 import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/bytes/binary.ts'
 import type { NodeId } from '../../../model/ids.ts'
-import { readBlob, readText } from './bytes.ts'
 import { BUCKETS, type Hint } from './lww-map.ts'
 import type { Delta, Digest, HintPush, HintSums, Message, Position } from './message.ts'
 import { HINT_TTL_MS_MAX, HINT_VALUE_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, VERSION_MAX } from './options.ts'
@@ -221,4 +221,16 @@ function readHints(body: BinaryReader): HintPush {
     if (!body.bad) hints.push({ key, value, timestamp, by, ttlMs: Math.floor(ttl / 2) })
   }
   return { type: 'hints', isGossip: (flags & 1) !== 0, more: (flags & 2) !== 0, buckets, hints }
+}
+
+/** Reads a string of `min` to `max` bytes of valid UTF-8, with a varint length. Any other string sets `reader.bad`. */
+export function readText(reader: BinaryReader, min: number, max: number): string {
+  const bytes = reader.raw(reader.varintUpTo(max))
+  if (bytes.length < min || !isUtf8(bytes)) reader.bad = true
+  return asBuffer(bytes).toString('utf8')
+}
+
+/** Reads a byte string of at most `max` bytes, with a varint length, and returns a copy of it. */
+function readBlob(reader: BinaryReader, max: number): Uint8Array {
+  return new Uint8Array(reader.raw(reader.varintUpTo(max)))
 }

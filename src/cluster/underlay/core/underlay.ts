@@ -23,8 +23,7 @@ import { type Member, viewOf } from './member-table.ts'
 import { type Message, type Packet, PROBE_SENDER } from './message.ts'
 import { checkSwimOptions, type SwimOptions } from './options.ts'
 import { contactsOf, type StorageNode } from './storage-watch.ts'
-import { Swim } from './swim.ts'
-import type { SwimInput } from './swim-input.ts'
+import { Swim, type SwimInput } from './swim.ts'
 import { decodePacket, encodeHeader, encodeMessage, FRAME_BYTES_MAX, joinPacket } from './wire.ts'
 
 export interface UnderlayOptions extends Omit<BootstrapOptions, 'self' | 'generation'> {

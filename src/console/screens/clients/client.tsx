@@ -21,8 +21,8 @@ import {
 import { Trace } from '../diagnostics/trace.tsx'
 import { eventColumns } from '../events/event-table.tsx'
 import { Elapsed, useLastSeen } from '../presence/index.tsx'
+import { QueuedMessages } from '../queues/messages.tsx'
 import { ClientActions } from './actions.tsx'
-import { Queue } from './queue.tsx'
 import { type ClientKey, formatTraffic, type Rate, type Session, StateBadge, useRates } from './session.tsx'
 import { Subscriptions } from './subscriptions.tsx'
 import { Will } from './will.tsx'
@@ -260,4 +260,19 @@ function ClientEvents({ of: { tenant, client } }: { of: ClientKey }): VNode {
       </Loaded>
     </Card>
   )
+}
+
+function Queue({ of, session }: { of: ClientKey; session: Session }): VNode {
+  if (!session.persistent) {
+    return (
+      <Card flush>
+        <Empty icon="backup" title="A clean session has no stored queue">
+          {formatCount(session.queuedMessages)} messages wait in its node’s memory. Start a trace to see what it
+          receives.
+        </Empty>
+      </Card>
+    )
+  }
+  const params = { tenant: of.tenant, queue: of.client }
+  return <QueuedMessages of={{ params, query: { kind: 'session' } }} total={session.queuedMessages} />
 }

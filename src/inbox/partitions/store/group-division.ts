@@ -5,6 +5,8 @@
  * 2. `cut`: the partition rejects inserts that name its old depth, so their nodes send them again by the new one.
  * 3. Release: members are notified to read the child, once the entries from before the cut cannot be overtaken.
  */
+
+import type { Reader } from '../../../kv/range/coprocessor.ts'
 import { BY_PUBLISHER, type OrderBy } from '../../../model/group-order.ts'
 import type { InboxLimits } from '../../contract.ts'
 import {
@@ -20,6 +22,7 @@ import { waitingFor } from '../../groups/store/group-ordered.ts'
 import {
   type Division,
   NO_MEMBER,
+  readGroup,
   type SharedGroupRecord,
   UNCHANGED,
   WHOLE_SHARE,
@@ -27,10 +30,10 @@ import {
 import type { DeclareCommand, JoinCommand } from '../../groups/store/types.ts'
 import type { QueueState } from '../../queue/store/queue-record.ts'
 import { applyLimits } from '../../queue/store/refusal.ts'
-import type { Status } from '../../store/command.ts'
-import { isTransientMember, sequenceOf } from '../../store/schema.ts'
+import type { HasChildren, Status } from '../../store/command.ts'
+import { isTransientMember, nameOf, sequenceOf } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
-import { childrenOf, firstDepth } from './partitions.ts'
+import { childrenOf, firstDepth, partitionIn } from './partitions.ts'
 
 /** One step of dividing the partition of a group's queue that has this depth (feature gate `group-partitions`). */
 export interface DivideCommand {
@@ -62,6 +65,11 @@ export function newDivision(
 /** Returns the field with which a response names a partition's children. It is absent in an undivided group. */
 export function childrenField(partition: number, division: Division | undefined): { children?: number[] } {
   return division === undefined ? {} : { children: childrenOf(partition, division.plannedDepth) }
+}
+
+/** Reads the children of a divided queue's partition, for the result of a query. */
+export function readChildren(key: Uint8Array, reader: Reader): HasChildren {
+  return childrenField(partitionIn(nameOf(key)), readGroup(reader, key)?.division)
 }
 
 /** Replaces a group's limits. A partition applies its share of them. */

@@ -4,7 +4,9 @@ import { getMany } from '../../../kv/range/boundary.ts'
 import type { QueryContext, Reader } from '../../../kv/range/coprocessor.ts'
 import type { InboxId } from '../../../model/ids.ts'
 import type { InboxHead, InboxSubscription } from '../../contract.ts'
-import { decodeQueueState, QUEUE_RECORD, type QueueState } from '../../queue/store/queue-record.ts'
+import { decodeQueueState, isFeedRevoked, QUEUE_RECORD, type QueueState } from '../../queue/store/queue-record.ts'
+import type { FeedStart } from '../../queue/store/types.ts'
+import type { Fenced } from '../../store/command.ts'
 import { readRecord } from '../../store/records.ts'
 import { scanInboxes } from '../../store/scan.ts'
 import {
@@ -20,7 +22,6 @@ import {
   textOf,
   withKind,
 } from '../../store/schema.ts'
-import { readFeedStart } from './feed-start.ts'
 import { decodeNumbers } from './numbers-record.ts'
 import { decodeSession, SESSION_RECORD, type Session, sessionEndMs } from './session-record.ts'
 import { decodeSubscription } from './subscription-record.ts'
@@ -159,4 +160,16 @@ function headOf(start: Uint8Array, session: Session, queueState: QueueState): In
     queuedBytes: queueState.bytes,
     droppedMessages: queueState.dropped,
   }
+}
+
+/** Reads the positions at which a session's feed starts, unless the connection no longer owns the session. */
+function readFeedStart(request: Fenced, reader: Reader): FeedStart | 'conflict' {
+  const session = readRecord(reader, request.key, SESSION_RECORD)
+  const owned =
+    session?.attached && session.connection === request.connection && session.incarnation === request.incarnation
+  const queue = owned ? readRecord(reader, request.key, QUEUE_RECORD) : null
+  if (queue === null || isFeedRevoked(queue)) return 'conflict'
+  const { head, tail, window, sentUpTo, limits } = queue
+  const { messagesMax, queueQos0 } = limits
+  return { type: 'feed', head, tail, window, sentUpTo, messagesMax, queueQos0 }
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { hasMajority } from '../../../../src/kv/controller/quorum-check.ts'
+import { hasMajority } from '../../../../src/kv/controller/availability.ts'
 
 const voter = (store: string) => ({ store, replica: 1, role: 'voter' }) as const
 const rangeOn = (...stores: string[]) => ({

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Scheduler } from '../../../../src/base/scheduling/scheduler.ts'
-import { paceClose } from '../../../../src/mqtt/listener/paced-close.ts'
+import { paceClose } from '../../../../src/mqtt/listener/stages.ts'
 import { until } from '../../../support/wait.ts'
 
 async function pair() {

@@ -1,6 +1,6 @@
 import protobuf from 'protobufjs'
 import { expect, test } from 'vitest'
-import { protoDirectory } from '../../../../src/rpc/proto-directory.ts'
+import { protoDirectory } from '../../../../src/base/io/package-root.ts'
 import { brokenDeclarations, declarationsIn, declarationsOf, readBaseline } from './baseline.ts'
 
 test('the .proto files keep every declaration of the baseline', () => {

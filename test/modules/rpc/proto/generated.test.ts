@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { protoDirectory } from '../../../../src/rpc/proto-directory.ts'
+import { protoDirectory } from '../../../../src/base/io/package-root.ts'
 import { BASELINE, declarationsIn, readBaseline } from './baseline.ts'
 import { generateTypes, moduleOf, protoFiles } from './typescript.ts'
 

@@ -1,2 +1,0 @@
-export type { QueueParts } from './parts.ts'
-export { InboxConnectorQueues } from './queues.ts'

@@ -1,1 +1,0 @@
-export { Forwarder, type ForwarderOptions } from './forwarder.ts'
