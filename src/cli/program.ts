@@ -36,7 +36,7 @@ import { addBench } from './bench/command.ts'
 import { check } from './commands/check.ts'
 import { start } from './commands/start.ts'
 import { status, stop } from './commands/stop-status.ts'
-import { collect, examples, integerFrom, WATCH, withConfig, withNode } from './common-options.ts'
+import { collect, examples, integerBetween, integerFrom, WATCH, withConfig, withNode } from './common-options.ts'
 import { completionScript, SHELLS } from './completion.ts'
 import { startDaemon } from './daemon.ts'
 import { normalizeFlagValues } from './flag-values.ts'
@@ -44,6 +44,7 @@ import { addInit } from './init/command.ts'
 import { addInvite } from './invite/command.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
+import { instanceSettings, NODES_MAX } from './local-cluster/plan.ts'
 import type { ShowFlags } from './output.ts'
 import { checkTypedNames, EXACT } from './typed-names.ts'
 
@@ -172,6 +173,14 @@ function addStart(program: Command, finish: (exitCode: number) => void): void {
         'address of a cluster node to join; may be repeated; overrides cluster.seeds',
       ).argParser(collect),
     )
+    .addOption(
+      new Option(
+        '--instance <number>',
+        `run as node N (1 to ${NODES_MAX}) of this machine: name nN, data directory ./nN, MQTT port 1882+N, and other ports of its own`,
+      )
+        .argParser(integerBetween(1, NODES_MAX))
+        .conflicts('join'),
+    )
     .option(
       '--join <file>',
       'start from a file of `flockmq invite`, unpacked once into flockmq-HOST beside it, or to -c',
@@ -185,11 +194,14 @@ function addStart(program: Command, finish: (exitCode: number) => void): void {
         'flockmq start -c /etc/flockmq.yml --data /var/lib/flockmq',
         'flockmq start --set mqtt.listeners.tcp.port=1884 --set log.level=debug',
         'FLOCKMQ_API_PORT=9000 flockmq start --daemon',
+        'flockmq start --instance 2 --seed 127.0.0.1:7946 --daemon',
         'flockmq start --join beta.invite --daemon',
         'flockmq start -c conf/cluster.yml --seed 10.0.0.1:7946 --seed 10.0.0.2:7946',
       ),
     )
-    .action(async (flags: ConfigFlags & { daemon?: boolean; join?: string }) => {
+    .action(async (flags: ConfigFlags & { daemon?: boolean; instance?: number; join?: string }) => {
+      // The last setting of a key wins, so --set and --data override those of the instance.
+      if (flags.instance !== undefined) flags.set = [...instanceSettings(flags.instance), ...(flags.set ?? [])]
       if (flags.join !== undefined)
         flags.config = await (await import('./invite/join.ts')).acceptInvitation(flags.join, flags)
       if (flags.daemon) finish(await startDaemon(flags))

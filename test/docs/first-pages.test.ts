@@ -1,8 +1,10 @@
 /** Runs the worked examples of the README, and of the pages on installation, concepts, clustering, deployment and load testing. */
-import { readFileSync } from 'node:fs'
+import { copyFileSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { ANY_PORTS } from '../modules/cli/run-cli.ts'
 import { Network } from '../support/network.ts'
-import { blocksOf, runPage, Terminal } from './run-page.ts'
+import { runPage, Terminal } from './run-page.ts'
 
 const LONG = { tags: ['long'], timeout: 600_000 }
 const TLS_PORT = { FLOCKMQ_MQTT_LISTENERS_TLS_PORT: 8883 }
@@ -15,17 +17,47 @@ function sectionsOf(page: string, ...headings: string[]): string {
   return found.join('')
 }
 
-test('the README starts nodes from one seed, adds one, load-tests them, and survives a silent node', LONG, async () => {
-  const terminal = await Terminal.open({ shell: 'bash' })
-  onTestFinished(async () => {
-    await terminal.run('for node in n?; do kill -9 $(head -n 1 $node/flockmq.pid) || true; done')
-  })
-  // The first block installs the command. The others run in one shell, because they share a function.
-  const [, ...blocks] = blocksOf(terminal.withPorts(readFileSync('README.md', 'utf8')))
-  const { stdout } = await terminal.run(blocks.map(({ content }) => content).join(''))
-  expect(stdout).toMatch(/^n4 .* alive /m)
-  expect(stdout).toMatch(/^back end +[1-9][\d,]* received, 0 lost/m)
-  expect(stdout).toMatch(/^n3 .* dead [\s\S]*^good morning$/m)
+test(
+  'the README sends a message, grows a cluster from one seed, load-tests it, and survives a silent node',
+  LONG,
+  async () => {
+    const terminal = await Terminal.open()
+    onTestFinished(async () => {
+      await terminal.run('for node in n?; do kill -9 $(head -n 1 $node/flockmq.pid) || true; done')
+    })
+    // The home directory stands in for a checkout in which `npm ci` has run.
+    copyFileSync('package.json', join(terminal.home, 'package.json'))
+    await terminal.run('mkdir build; ln -s "$(command -v flockmq)" build/flockmq')
+    const page = readFileSync('README.md', 'utf8')
+      .replace(
+        /^npm ci && (npm start)$/m,
+        '$1 > start.log 2>&1 &\nuntil grep -q ^ready start.log; do kill -0 $!; sleep 1; done',
+      )
+      // Other tests may be using the fixed ports of an instance.
+      .replaceAll(/--instance \d(?= --seed)/g, `$& ${ANY_PORTS.join(' ')}`)
+      // The reader waits or repeats a command at these three places.
+      .replace(/^build\/flockmq status$/m, "until $& | grep 'tolerates  1 node failure'; do sleep 1; done")
+      .replace(/(?<=--retain\n)build\/flockmq members$/m, "until $& | grep 'n3.*dead'; do sleep 1; done")
+      .replace(/^build\/flockmq sub --data n3 .*/m, 'until $&; do sleep 1; done')
+    const output = await terminal.runPage(page)
+    expect(output).toMatch(/^ +tolerates {2}1 node failure[\s\S]*^n4 .* alive /m)
+    expect(output).toMatch(/^back end +[1-9][\d,]* received, 0 lost/m)
+    expect(output).toMatch(/^n3 .* dead [\s\S]*^sent while n3 was cut off$/m)
+    expect(output.match(/^stopped \d+$/gm)).toHaveLength(3)
+  },
+)
+
+test('the clustering page starts and stops an instance', LONG, async () => {
+  const terminal = await Terminal.open()
+  onTestFinished(async () => void (await terminal.run('flockmq stop --data n2 || true')))
+  await terminal.run('flockmq start --daemon')
+  const section = sectionsOf('clustering', 'Start single nodes without a configuration')
+  const output = await terminal.runPage(
+    section
+      .replace(/--instance \d(?= --seed)/, `$& ${ANY_PORTS.join(' ')}`)
+      .replace(/^flockmq status .*/m, 'until $&; do sleep 1; done'),
+  )
+  expect(output).toContain('2 members')
 })
 
 test('the check of an installation passes', LONG, () => runPage(sectionsOf('installation', 'Check that it works')))

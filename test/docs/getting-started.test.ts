@@ -3,12 +3,14 @@ import { expect, test } from 'vitest'
 import { blocksOf, runPage } from './run-page.ts'
 
 const read = (path: string): string => readFileSync(path, 'utf8')
+const firstBlockOf = (path: string): string => blocksOf(read(path))[0]!.content
 
-test('the README and the tutorial install the command as the installation page does', () => {
-  const [install, ...others] = ['docs/installation.md', 'README.md', 'docs/tutorial.md'].map(
-    (path) => blocksOf(read(path))[0]!.content,
-  )
-  for (const other of others) expect(`${other}flockmq --version\n`).toBe(install)
+test('the tutorial installs the command as the installation page does', () => {
+  expect(`${firstBlockOf('docs/tutorial.md')}flockmq --version\n`).toBe(firstBlockOf('docs/installation.md'))
+})
+
+test('the README starts a broker without installing the command', () => {
+  expect(firstBlockOf('README.md')).toBe('npm ci && npm start\n')
 })
 
 // An interactive zsh passes a comment to the command as arguments.

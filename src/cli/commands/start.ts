@@ -54,7 +54,8 @@ export async function start(flags: ConfigFlags): Promise<number> {
 async function runningNodeError(error: unknown, { api }: Config): Promise<CommandError | null> {
   const url = isAddressInUse(error) ? await nodeListeningAt(api) : null
   if (url === null) return null
-  const advice = 'Use that node, stop it with `flockmq stop`, or start several nodes with `flockmq cluster`'
+  const advice =
+    'Use that node, stop it with `flockmq stop`, or give this one other ports with --instance and an unused number'
   return new CommandError(EXIT.failed, `A FlockMQ node is already running at ${url}. ${advice}`)
 }
 

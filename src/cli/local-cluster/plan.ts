@@ -12,11 +12,14 @@ export interface ClusterOptions {
   settings: readonly string[]
 }
 
-export interface NodePlan {
-  name: string
+interface ClientPorts {
   mqtt: number
   ws: number
   api: number
+}
+
+export interface NodePlan extends ClientPorts {
+  name: string
   data: string
   /** The node's configuration, as `key=value` pairs. */
   settings: readonly string[]
@@ -40,21 +43,33 @@ export function planNodes({ nodes, basePort, data, settings }: ClusterOptions): 
   const offset = basePort - MQTT_PORT
   const seed = ['--seed', `127.0.0.1:${FIRST.gossip + offset}`]
   return Array.from({ length: nodes }, (_, i) => {
-    const name = `n${i + 1}`
-    const ports = { mqtt: basePort + i, ws: FIRST.ws + offset + i, api: FIRST.api + offset + i }
-    const own = [
-      `node.name=${name}`,
-      `mqtt.listeners.tcp.port=${ports.mqtt}`,
-      `mqtt.listeners.ws.port=${ports.ws}`,
-      `api.port=${ports.api}`,
-      `cluster.port=${FIRST.gossip + offset + 2 * i}`,
-      `rpc.port=${FIRST.rpc + offset + 2 * i}`,
-    ]
+    const { name, ports, own } = identityOf(i, offset)
     const folder = join(data, name)
     const all = [...own, ...settings]
     const args = ['start', '--data', folder, ...(i === 0 ? [] : seed), ...all.flatMap((setting) => ['--set', setting])]
     return { name, ...ports, data: folder, settings: all, args }
   })
+}
+
+/** Returns the settings of `start --instance`: those of the node with that number in `flockmq cluster --data .`. */
+export function instanceSettings(instance: number): string[] {
+  const { name, own } = identityOf(instance - 1, 0)
+  return [...own, `node.data=${name}`]
+}
+
+/** Returns the name and ports of node `i`, counted from 0, and the settings that give them to it. */
+function identityOf(i: number, offset: number): { name: string; ports: ClientPorts; own: string[] } {
+  const name = `n${i + 1}`
+  const ports = { mqtt: MQTT_PORT + offset + i, ws: FIRST.ws + offset + i, api: FIRST.api + offset + i }
+  const own = [
+    `node.name=${name}`,
+    `mqtt.listeners.tcp.port=${ports.mqtt}`,
+    `mqtt.listeners.ws.port=${ports.ws}`,
+    `api.port=${ports.api}`,
+    `cluster.port=${FIRST.gossip + offset + 2 * i}`,
+    `rpc.port=${FIRST.rpc + offset + 2 * i}`,
+  ]
+  return { name, ports, own }
 }
 
 /** The addresses and example commands that are printed when the cluster is ready. */
