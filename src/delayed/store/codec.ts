@@ -1,10 +1,10 @@
-import { unreachable } from '../../base/assert.ts'
 import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
+import { COPIED_BYTES, checked, type Field, listOf, struct, VARINT, variants } from '../../base/bytes/fields.ts'
 import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { CancelOutcome, DelayedRestoreOutcome } from '../contract.ts'
-import { decodeRecord, ID_BYTES } from './schema.ts'
+import { decodeRecord, ID, ID_BYTES } from './schema.ts'
 
 /** Stores a message. It is due `delayMs` after the time of the log entry, and not before `notBeforeMs`. */
 export interface AddCommand {
@@ -58,6 +58,20 @@ export type DelayedResponse =
 const VERSION = 1
 const OPS = ['add', 'restore', 'cancel', 'claim', 'finish', 'civil-claim', 'remove-tenant'] as const
 
+const COPIED_ID: Field<Uint8Array> = { write: ID.write, read: (reader) => new Uint8Array(ID.read(reader)) }
+const RECORD = checked(COPIED_BYTES, decodeRecord)
+/** Follows the fields of a claim whose op is `civil-claim`. */
+const NOW = struct({ clusterMs: VARINT, civilMs: VARINT })
+
+/** The fields of all commands except `add`, which is hot and encoded by hand. */
+const COMMANDS = variants<Exclude<DelayedCommand, AddCommand>, 'tenant' | 'now'>({
+  restore: { id: COPIED_ID, record: RECORD },
+  cancel: { ids: listOf(COPIED_ID) },
+  claim: { messagesMax: VARINT, bytesMax: VARINT },
+  finish: { firstNumber: VARINT },
+  'remove-tenant': {},
+})
+
 export function encodeCommands(commands: readonly DelayedCommand[]): Uint8Array {
   const writer = createEntryWriter()
   writer.u8(VERSION)
@@ -69,38 +83,22 @@ export function encodeCommands(commands: readonly DelayedCommand[]): Uint8Array 
 function writeCommand(writer: BinaryWriter, command: DelayedCommand): void {
   writer.u8(OPS.indexOf(command.type === 'claim' && command.now ? 'civil-claim' : command.type))
   writer.text(command.tenant)
-  switch (command.type) {
-    case 'add':
-      writer.bytes(command.record)
-      writer.varint(command.delayMs)
-      writer.varint(command.notBeforeMs)
-      writer.varint(command.messagesMax)
-      writer.varint(command.bytesMax)
-      writer.u8(command.dedup === null ? 0 : 1)
-      if (command.dedup === null) return
-      writer.text(command.dedup.publisher)
-      writer.varint(command.dedup.number)
-      return writer.varint(command.dedup.floor)
-    case 'restore':
-      writer.raw(command.id)
-      return writer.bytes(command.record)
-    case 'cancel':
-      writer.varint(command.ids.length)
-      for (const id of command.ids) writer.raw(id)
-      return
-    case 'claim':
-      writer.varint(command.messagesMax)
-      writer.varint(command.bytesMax)
-      if (!command.now) return
-      writer.varint(command.now.clusterMs)
-      return writer.varint(command.now.civilMs)
-    case 'remove-tenant':
-      return
-    case 'finish':
-      return writer.varint(command.firstNumber)
-    default:
-      return unreachable(command)
-  }
+  if (command.type === 'add') return writeAdd(writer, command)
+  COMMANDS.write(writer, command)
+  if (command.type === 'claim' && command.now) NOW.write(writer, command.now)
+}
+
+function writeAdd(writer: BinaryWriter, command: AddCommand): void {
+  writer.bytes(command.record)
+  writer.varint(command.delayMs)
+  writer.varint(command.notBeforeMs)
+  writer.varint(command.messagesMax)
+  writer.varint(command.bytesMax)
+  writer.u8(command.dedup === null ? 0 : 1)
+  if (command.dedup === null) return
+  writer.text(command.dedup.publisher)
+  writer.varint(command.dedup.number)
+  writer.varint(command.dedup.floor)
 }
 
 /** Throws STORAGE_FAILED if the bytes are not a valid batch of commands. */
@@ -121,42 +119,20 @@ function readCommand(reader: BinaryReader): DelayedCommand {
       return {
         type,
         tenant,
-        record: readRecord(reader),
+        record: RECORD.read(reader),
         delayMs: reader.varint(),
         notBeforeMs: reader.varint(),
         messagesMax: reader.varint(),
         bytesMax: reader.varint(),
         dedup: reader.flag() ? { publisher: reader.text(), number: reader.varint(), floor: reader.varint() } : null,
       }
-    case 'restore':
-      return { type, tenant, id: readId(reader), record: readRecord(reader) }
-    case 'cancel':
-      return { type, tenant, ids: reader.list(readId) }
-    case 'claim':
-      return { type, tenant, messagesMax: reader.varint(), bytesMax: reader.varint() }
-    case 'civil-claim': {
-      const limits = { messagesMax: reader.varint(), bytesMax: reader.varint() }
-      return { type: 'claim', tenant, ...limits, now: { clusterMs: reader.varint(), civilMs: reader.varint() } }
-    }
-    case 'finish':
-      return { type, tenant, firstNumber: reader.varint() }
-    case 'remove-tenant':
-      return { type, tenant }
+    case 'civil-claim':
+      return Object.assign(COMMANDS.read(reader, { type: 'claim', tenant }), { now: NOW.read(reader) })
     case undefined:
       throw reader.malformed(`unknown operation code ${op}`)
     default:
-      return unreachable(type)
+      return COMMANDS.read(reader, { type, tenant })
   }
-}
-
-function readId(reader: BinaryReader): Uint8Array {
-  return new Uint8Array(reader.raw(ID_BYTES))
-}
-
-function readRecord(reader: BinaryReader): Uint8Array {
-  const record = new Uint8Array(reader.bytes())
-  decodeRecord(record)
-  return record
 }
 
 /** Estimates a command's size, by which batches and queues of commands are limited. */

@@ -19,6 +19,7 @@
  */
 
 import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
+import { type Field, listOf, struct, VARINT, type ValueOf } from '../../base/bytes/fields.ts'
 import { hashBytes, hashText, murmurFinish } from '../../base/bytes/hash.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { STORED_MESSAGE } from '../../model/message.ts'
@@ -33,6 +34,9 @@ const VERSION = 1
 const CIVIL_HEAD_VERSION = 2
 const FORMAT = binaryFormat('a record of the delayed message store', 'STORAGE_FAILED')
 
+/** A message's id. It is read as a view of the input. */
+export const ID: Field<Uint8Array> = { write: (writer, id) => writer.raw(id), read: (reader) => reader.raw(ID_BYTES) }
+
 /** A tenant's counters. The record is kept when the tenant has no messages, so that no number is used twice. */
 export interface Head extends DelayedUsage {
   /** The highest number given to a stored or claimed message. Numbers are hybrid logical timestamps. */
@@ -44,10 +48,8 @@ export interface Head extends DelayedUsage {
 }
 
 /** The messages that the leader is publishing. They have consecutive publish numbers, and cannot be cancelled. */
-export interface Batch {
-  firstNumber: number
-  ids: Uint8Array[]
-}
+export type Batch = ValueOf<typeof BATCH>
+const BATCH = struct({ firstNumber: VARINT, ids: listOf(ID) })
 
 /** The numbers of one persistent session's QoS 2 publishes that were stored and may still be retransmitted. */
 export interface Marks {
@@ -158,17 +160,14 @@ export function decodeHead(stored: Uint8Array | undefined): Head {
   return decode(stored, read, version)
 }
 
-export function encodeBatch({ firstNumber, ids }: Batch): Uint8Array {
-  const writer = createWriter(16 + ids.length * ID_BYTES)
-  writer.varint(firstNumber)
-  writer.varint(ids.length)
-  for (const id of ids) writer.raw(id)
+export function encodeBatch(batch: Batch): Uint8Array {
+  const writer = createWriter(16 + batch.ids.length * ID_BYTES)
+  BATCH.write(writer, batch)
   return writer.view()
 }
 
 export function decodeBatch(stored: Uint8Array | undefined): Batch | null {
-  if (stored === undefined) return null
-  return decode(stored, (reader) => ({ firstNumber: reader.varint(), ids: reader.list(() => reader.raw(ID_BYTES)) }))
+  return stored === undefined ? null : decode(stored, BATCH.read)
 }
 
 export function encodeMarks({ floor, lastMs, seen }: Marks): Uint8Array {

@@ -1,7 +1,7 @@
 /** What the commands of all subjects share. */
 
+import { TEXT, VARINT } from '../../base/bytes/fields.ts'
 import type { CommandExtension } from './extensions.ts'
-import { TEXT, VARINT } from './fields.ts'
 
 export interface Keyed {
   /** The key prefix of a session or queue (see `schema.ts`). It decides which range runs the command. */

@@ -1,11 +1,11 @@
 /** What a subject provides for each of its commands and queries. `tables.ts` collects the definitions. */
 
 import type { BinaryWriter } from '../../base/bytes/binary.ts'
+import { type Fields, struct } from '../../base/bytes/fields.ts'
 import type { Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { Message } from '../../model/message.ts'
 import type { Keyed } from './command.ts'
-import { type Fields, struct } from './fields.ts'
 import type { InboxTxn } from './transaction.ts'
 import { damaged, type RecordReader } from './wire.ts'
 

@@ -28,6 +28,7 @@
  */
 
 import type { BinaryWriter } from '../../base/bytes/binary.ts'
+import { struct, TEXT, VARINT } from '../../base/bytes/fields.ts'
 import type { InboxId } from '../../model/ids.ts'
 import type { Message, QoS } from '../../model/message.ts'
 import type { Dedup, InsertCopy } from '../contract.ts'
@@ -45,7 +46,6 @@ import { LIMITS } from '../queue/store/queue-record.ts'
 import type { InsertCommand, TrimCommand } from '../queue/store/types.ts'
 import { decodeSubscription, encodeSubscription } from '../sessions/store/subscription-record.ts'
 import { type Layout, readMessageAt } from './definition.ts'
-import { struct, TEXT, VARINT } from './fields.ts'
 import type { RecordReader } from './wire.ts'
 
 const COUNTING_INSERT = 128

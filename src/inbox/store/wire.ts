@@ -1,4 +1,5 @@
 import { asBuffer, BinaryReader, binaryFormat } from '../../base/bytes/binary.ts'
+import { type Field, oneOf } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
 
 /**
@@ -19,4 +20,9 @@ export function createRecordReader(bytes: Uint8Array, at = 0): RecordReader {
 
 export function damaged(reason: string): BrokerError {
   return new BrokerError('STORAGE_FAILED', `Cannot read a stored record of a persistent session: ${reason}`)
+}
+
+/** One byte: the value's index in `values`. `what` names the value in the error for an unknown code. */
+export function storedOneOf<const Value>(what: string, values: readonly Value[]): Field<Value> {
+  return oneOf(values, () => damaged(`${what} has an unknown code`))
 }

@@ -1,8 +1,9 @@
+import { BOOLEAN, COPIED_BYTES, restOf, struct } from '../../base/bytes/fields.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import type { SuppliedSplits } from '../balance/index.ts'
 import { compareBytes } from '../engine/bytes.ts'
 import { SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
-import { createEntryReader, createEntryWriter } from '../range/wire.ts'
+import { entryCodec } from '../range/wire.ts'
 
 /** Limits on one node's split keys for one service. They keep the list below the 16 KiB maximum of a gossiped value. */
 export const SPLIT_KEYS_MAX = 256
@@ -62,22 +63,14 @@ function sortedSet(keys: readonly Uint8Array[]): Uint8Array[] {
   return keys.toSorted(compareBytes).filter((key, at, all) => at === 0 || compareBytes(key, all[at - 1]!) !== 0)
 }
 
-/** Layout: pending u8 | for each key: length varint | key. */
-export function encodeSplits({ keys, pending }: SuppliedSplits): Uint8Array {
-  const writer = createEntryWriter(256)
-  writer.u8(pending ? 1 : 0)
-  for (const key of keys) writer.bytes(key)
-  return writer.view()
-}
+const SPLITS = entryCodec(struct<SuppliedSplits>({ pending: BOOLEAN, keys: restOf(COPIED_BYTES) }))
+
+export const encodeSplits = SPLITS.encode
 
 /** A malformed value counts as pending, because it may have named any boundary. */
 export function decodeSplits(bytes: Uint8Array): SuppliedSplits {
   try {
-    const reader = createEntryReader(bytes)
-    const pending = reader.u8() === 1
-    const keys: Uint8Array[] = []
-    while (!reader.done) keys.push(new Uint8Array(reader.bytes()))
-    return { keys, pending }
+    return SPLITS.decode(bytes)
   } catch {
     return { keys: [], pending: true }
   }

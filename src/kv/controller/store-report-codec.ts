@@ -1,7 +1,15 @@
 import type { BinaryReader } from '../../base/bytes/binary.ts'
-import { BrokerError } from '../../base/errors.ts'
+import {
+  BOOLEAN,
+  boundedListOf,
+  COPIED_BYTES,
+  converted,
+  STRICT_TEXT,
+  struct,
+  VARINT,
+} from '../../base/bytes/fields.ts'
 import type { RangeView } from '../balance/index.ts'
-import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
+import { COPIED_DESCRIPTOR } from '../range/schema.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import type { Pressure } from './pressure-meter.ts'
 
@@ -34,35 +42,47 @@ const VERSION = 1
  */
 const ITEMS_MAX = 256
 
+const ROUNDED = converted(
+  VARINT,
+  (value: number) => Math.max(0, Math.round(value)),
+  (stored) => stored,
+)
+const KEY_OR_NULL = converted(
+  COPIED_BYTES,
+  (key: Uint8Array | null) => key ?? new Uint8Array(0),
+  (key) => (key.length === 0 ? null : key),
+)
+const LAG = converted(
+  boundedListOf(struct({ store: STRICT_TEXT, entries: VARINT }), ITEMS_MAX, (count) => `it lists ${count} replicas`),
+  (lag: RangeView['lag']) => Object.entries(lag).map(([store, entries]) => ({ store, entries })),
+  (replicas) => {
+    const lag: Record<string, number> = {}
+    for (const { store, entries } of replicas) lag[store] = entries
+    return lag
+  },
+)
+const RANGE_REPORT = struct<RangeLeaderReport>({
+  descriptor: COPIED_DESCRIPTOR,
+  term: ROUNDED,
+  sizeBytes: ROUNDED,
+  writeLoad: ROUNDED,
+  queryLoad: ROUNDED,
+  splitHint: KEY_OR_NULL,
+  middleKey: KEY_OR_NULL,
+  busy: BOOLEAN,
+  lag: LAG,
+})
+
 export function encodeRangeReport(report: RangeLeaderReport): Uint8Array {
   const writer = createEntryWriter(256)
   writer.u8(VERSION)
-  writer.bytes(encodeDescriptor(report.descriptor))
-  const { term, sizeBytes, writeLoad, queryLoad } = report
-  for (const value of [term, sizeBytes, writeLoad, queryLoad]) writer.varint(Math.max(0, Math.round(value)))
-  writer.bytes(report.splitHint ?? new Uint8Array(0))
-  writer.bytes(report.middleKey ?? new Uint8Array(0))
-  writer.u8(report.busy ? 1 : 0)
-  const lag = Object.entries(report.lag)
-  writer.varint(lag.length)
-  for (const [store, entries] of lag) {
-    writer.text(store)
-    writer.varint(entries)
-  }
+  RANGE_REPORT.write(writer, report)
   return writer.view()
 }
 
 /** Decodes a leader's gossiped report on its range. Returns null if it is malformed or has another format version. */
 export function decodeRangeReport(bytes: Uint8Array): RangeLeaderReport | null {
-  return attempt(bytes, (reader) => {
-    const descriptor = decodeDescriptor(new Uint8Array(reader.bytes()))
-    const [term, sizeBytes, writeLoad, queryLoad] = [reader.varint(), reader.varint(), reader.varint(), reader.varint()]
-    const [splitHint, middleKey] = [keyOf(reader.bytes()), keyOf(reader.bytes())]
-    const busy = reader.u8() === 1
-    const lag: Record<string, number> = {}
-    for (let left = count(reader); left > 0; left--) lag[reader.strictText()] = reader.varint()
-    return { descriptor, term, sizeBytes, writeLoad, queryLoad, splitHint, middleKey, busy, lag }
-  })
+  return attempt(bytes, RANGE_REPORT.read)
 }
 
 export function encodeStoreReport({ freeBytes, diskBytes, full, draining, pressure }: StoreStateReport): Uint8Array {
@@ -101,18 +121,4 @@ function attempt<Report>(bytes: Uint8Array, read: (reader: BinaryReader) => Repo
   } catch {
     return null
   }
-}
-
-function count(reader: BinaryReader): number {
-  const items = reader.varint()
-  if (items > ITEMS_MAX)
-    throw new BrokerError(
-      'INVALID_ARGUMENT',
-      `Cannot decode the replica status report of a node: a list has ${items} items, but the limit is ${ITEMS_MAX}`,
-    )
-  return items
-}
-
-function keyOf(bytes: Uint8Array): Uint8Array | null {
-  return bytes.length === 0 ? null : new Uint8Array(bytes)
 }

@@ -1,7 +1,8 @@
 import { asBuffer, type BinaryReader, type BinaryWriter } from '../../base/bytes/binary.ts'
+import { BOOLEAN, type Field, SLICED_BYTES, STRICT_TEXT, struct, U8, VARINT } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../model/ids.ts'
-import { createEntryReader, createEntryWriter } from '../range/wire.ts'
+import { arrayOf, createEntryReader, createEntryWriter } from '../range/wire.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 
 /**
@@ -77,27 +78,22 @@ function named(kind: number, name: string): Uint8Array {
   return key
 }
 
-export function clusterValue({ id, name, founder, foundedMs }: ClusterRecord): Uint8Array {
-  const writer = begin()
-  writer.text(id)
-  writer.text(name)
-  writer.text(founder)
-  writer.varint(foundedMs)
-  return writer.view()
+const HOST = STRICT_TEXT as Field<NodeId>
+const CLUSTER_FIELDS = struct<ClusterRecord>({ id: STRICT_TEXT, name: STRICT_TEXT, founder: HOST, foundedMs: VARINT })
+const ORIGIN_FIELDS = struct({ store: HOST, created: BOOLEAN })
+const SETTING_FIELDS = struct({ version: VARINT, value: SLICED_BYTES })
+const MEMBER_FIELDS = struct({ incarnation: VARINT, flags: U8, features: arrayOf(STRICT_TEXT) })
+
+export function clusterValue(cluster: ClusterRecord): Uint8Array {
+  return write(CLUSTER_FIELDS, cluster)
 }
 
-export function originValue({ store, created }: Origin): Uint8Array {
-  const writer = begin()
-  writer.text(store)
-  writer.u8(created ? 1 : 0)
-  return writer.view()
+export function originValue(origin: Origin): Uint8Array {
+  return write(ORIGIN_FIELDS, origin)
 }
 
-export function settingValue({ version, value }: Setting): Uint8Array {
-  const writer = begin()
-  writer.varint(version)
-  writer.bytes(value)
-  return writer.view()
+export function settingValue(setting: Setting): Uint8Array {
+  return write(SETTING_FIELDS, setting)
 }
 
 export function gateValue(): Uint8Array {
@@ -105,17 +101,11 @@ export function gateValue(): Uint8Array {
 }
 
 export function memberValue({ incarnation, fenced, leaving, features }: MetaMember): Uint8Array {
-  const writer = begin()
-  writer.varint(incarnation)
-  writer.u8((fenced ? FENCED : 0) | (leaving ? LEAVING : 0))
-  writer.texts(features)
-  return writer.view()
+  return write(MEMBER_FIELDS, { incarnation, flags: (fenced ? FENCED : 0) | (leaving ? LEAVING : 0), features })
 }
 
 export function goneValue({ goneMs }: RemovedNode): Uint8Array {
-  const writer = begin()
-  writer.varint(goneMs)
-  return writer.view()
+  return write(VARINT, goneMs)
 }
 
 /** The number of some settings, and the size of their values. */
@@ -188,9 +178,9 @@ export function readRecord(key: Uint8Array, value: Uint8Array): MetaChange {
   const name = asBuffer(key).toString('utf8', 1)
   switch (key[0]) {
     case CLUSTER:
-      return { type: 'cluster', cluster: read(value, readCluster) }
+      return { type: 'cluster', cluster: read(value, CLUSTER_FIELDS.read) }
     case ORIGIN:
-      return { type: 'origin', origin: read(value, (reader) => readOrigin(name, reader)) }
+      return { type: 'origin', origin: { service: name, ...read(value, ORIGIN_FIELDS.read) } }
     case SETTING:
       return { type: 'setting', setting: read(value, (reader) => readSetting(name, reader)) }
     case GATE:
@@ -198,32 +188,21 @@ export function readRecord(key: Uint8Array, value: Uint8Array): MetaChange {
     case MEMBER:
       return { type: 'member', member: read(value, (reader) => readMember(name as NodeId, reader)) }
     case GONE:
-      return { type: 'gone', gone: read(value, (reader) => ({ host: name as NodeId, goneMs: reader.varint() })) }
+      return { type: 'gone', gone: { host: name as NodeId, goneMs: read(value, VARINT.read) } }
     default:
       throw damaged(`a record has the unknown kind ${key[0]}`)
   }
 }
 
-function readCluster(reader: BinaryReader): ClusterRecord {
-  const [id, name, founder] = [reader.strictText(), reader.strictText(), reader.strictText() as NodeId]
-  return { id, name, founder, foundedMs: reader.varint() }
-}
-
-function readOrigin(service: string, reader: BinaryReader): Origin {
-  return { service, store: reader.strictText() as NodeId, created: reader.u8() === 1 }
-}
-
 function readSetting(path: string, reader: BinaryReader): Setting {
   const cut = path.indexOf('\0')
   if (cut < 0) throw damaged('the key of a stored setting has no section name')
-  const version = reader.varint()
-  return { section: path.slice(0, cut), name: path.slice(cut + 1), value: reader.bytes().slice(), version }
+  const { version, value } = SETTING_FIELDS.read(reader)
+  return { section: path.slice(0, cut), name: path.slice(cut + 1), value, version }
 }
 
 function readMember(host: NodeId, reader: BinaryReader): MetaMember {
-  const incarnation = reader.varint()
-  const flags = reader.u8()
-  const features = Array.from({ length: reader.varint() }, () => reader.strictText())
+  const { incarnation, flags, features } = MEMBER_FIELDS.read(reader)
   return { host, incarnation, fenced: (flags & FENCED) !== 0, leaving: (flags & LEAVING) !== 0, features }
 }
 
@@ -231,6 +210,12 @@ function begin(): BinaryWriter {
   const writer = createEntryWriter(32)
   writer.u8(RECORD_VERSION)
   return writer
+}
+
+function write<Value>(layout: Field<Value>, value: Value): Uint8Array {
+  const writer = begin()
+  layout.write(writer, value)
+  return writer.view()
 }
 
 function read<T>(value: Uint8Array, body: (reader: BinaryReader) => T): T {

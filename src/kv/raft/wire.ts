@@ -186,11 +186,6 @@ export function writeChange(bytes: BinaryWriter, { members, leave }: ConfigChang
 export function writeSnapshot(bytes: BinaryWriter, { index, term, config }: SnapshotMeta): void {
   bytes.varint(index)
   bytes.varint(term)
-  writeConfig(bytes, config)
-}
-
-/** Encodes a Raft group's voters and learners. Raft messages and stored records share this encoding. */
-export function writeConfig(bytes: BinaryWriter, config: ConfState): void {
   for (const ids of [config.voters, config.outgoing, config.learners, config.learnersNext]) bytes.varints(ids)
   bytes.u8(config.autoLeave ? 1 : 0)
 }

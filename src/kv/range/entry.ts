@@ -1,20 +1,22 @@
-import { unreachable } from '../../base/assert.ts'
 import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
+import { BYTES, STRICT_TEXT, type UnionOf, VARINT, variants } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { RangeDescriptor } from './coprocessor.ts'
 import type { Interval, Intervals } from './intervals.ts'
-import { decodeDescriptor, encodeDescriptor } from './schema.ts'
-import { createEntryReader, createEntryWriter } from './wire.ts'
+import { COPIED_DESCRIPTOR } from './schema.ts'
+import { arrayOf, createEntryReader, createEntryWriter } from './wire.ts'
 
 /** An entry in a range's log. It contains every input that affects the result, so all replicas reach the same state. */
-export type Entry<Command> = CommandsEntry<Command> | SplitEntry | MergeEntry
+export type Entry<Command> = CommandsEntry<Command> | AdminEntry
+
+export type SplitEntry = Extract<AdminEntry, { type: 'split' }>
+export type MergeCommitEntry = Extract<AdminEntry, { type: 'merge-commit' }>
 
 /**
  * The Raft log entries for the steps of merging two adjacent ranges: see {@link MergeState}. `freeze` and `thaw` go
  * into the log of the range with the higher keys, which is absorbed. The others go into the log of the range that
  * absorbs it.
  */
-export type MergeEntry = MergeBeginEntry | MergeCommitEntry | MergeDecisionEntry | FreezeEntry | ThawEntry
+export type MergeEntry = Exclude<AdminEntry, SplitEntry>
 
 interface EntryHead {
   /** The version of the service's state machine logic (its coprocessor) with which this log entry must be applied. */
@@ -35,61 +37,43 @@ export interface CommandsEntry<Command> extends EntryHead {
   commands: readonly Command[]
 }
 
-/** Splits the range at `key`. `child` is the id of the new range, which starts at that key. */
-export interface SplitEntry extends EntryHead {
-  type: 'split'
-  key: Uint8Array
-  child: string
+/** The fields that follow the head of an entry without commands. */
+const ADMIN_FIELDS = {
+  /** Splits the range at `key`. `child` is the id of the new range, which starts at that key. */
+  split: { key: BYTES, child: STRICT_TEXT },
+  /** Starts merging the adjacent range with the next higher keys into this range. */
+  'merge-begin': {
+    right: STRICT_TEXT,
+    /** The version of the key boundaries of the right-hand range that is to be merged. */
+    version: VARINT,
+    /** The version of this range's replica set at the time the merge was proposed. */
+    confVersion: VARINT,
+    /** The stores that hold the replicas of the right-hand range that is to be merged. */
+    stores: arrayOf(STRICT_TEXT),
+  },
+  /**
+   * Completes a range merge. It is proposed only once every replica of the right-hand range has persisted its log up to
+   * `index`, the entry that froze that range.
+   */
+  'merge-commit': {
+    /** The descriptor of the right-hand range at the time it was frozen for the merge. */
+    right: COPIED_DESCRIPTOR,
+    index: VARINT,
+    term: VARINT,
+  },
+  'merge-cancel': { right: STRICT_TEXT, version: VARINT },
+  'merge-end': { right: STRICT_TEXT, version: VARINT },
+  /**
+   * When two adjacent ranges merge, this entry freezes the one with the higher keys. That range applies no further
+   * commands, so that its neighbour `left` can absorb it.
+   */
+  freeze: { left: STRICT_TEXT, confVersion: VARINT },
+  /** Unfreezes the right-hand range after a cancelled merge, and increments the version of its key boundaries. */
+  thaw: {},
 }
 
-/** The log entry that starts merging the adjacent range with the next higher keys into this range. */
-export interface MergeBeginEntry extends EntryHead {
-  type: 'merge-begin'
-  right: string
-  /** The version of the key boundaries of the right-hand range that is to be merged. */
-  version: number
-  /** The version of this range's replica set at the time the merge was proposed. */
-  confVersion: number
-  /** The stores that hold the replicas of the right-hand range that is to be merged. */
-  stores: readonly string[]
-}
-
-/**
- * The log entry that completes a range merge. It is proposed only once every replica of the right-hand range has
- * persisted its log up to `index`, the entry that froze that range.
- */
-export interface MergeCommitEntry extends EntryHead {
-  type: 'merge-commit'
-  /** The descriptor of the right-hand range at the time it was frozen for the merge. */
-  right: RangeDescriptor
-  /** The log index at which the right-hand range was frozen for the merge. */
-  index: number
-  term: number
-}
-
-export interface MergeDecisionEntry extends EntryHead {
-  type: 'merge-cancel' | 'merge-end'
-  right: string
-  version: number
-}
-
-/**
- * When two adjacent ranges merge, this log entry freezes the one with the higher keys. That range applies no further
- * commands, so that its neighbour `left` can absorb it.
- */
-export interface FreezeEntry extends EntryHead {
-  type: 'freeze'
-  left: string
-  confVersion: number
-}
-
-/**
- * The log entry that unfreezes the right-hand range after a cancelled merge, and increments the version of its key
- * boundaries.
- */
-export interface ThawEntry extends EntryHead {
-  type: 'thaw'
-}
+type AdminEntry = EntryHead & UnionOf<typeof ADMIN_FIELDS>
+const ADMIN_ENTRIES = variants<AdminEntry, keyof EntryHead>(ADMIN_FIELDS)
 
 /**
  * A batch of consecutively numbered commands from one sender, starting at `first`.
@@ -147,7 +131,7 @@ export function encodeEntry<Command>(
   writer.varint(entry.nowMs)
   writer.varint(entry.epochVersion)
   if (entry.type !== 'commands') {
-    encodeAdminEntry(writer, entry)
+    ADMIN_ENTRIES.write(writer, entry)
     return writer.view()
   }
   writer.varint(entry.runs.length)
@@ -184,7 +168,7 @@ export function decodeEntry<Command>(
   }
   const head = { logic: reader.varint(), nowMs: reader.varint(), epochVersion: reader.varint() }
   if (type !== 'commands') {
-    const entry = decodeAdminEntry(reader, type, head)
+    const entry = ADMIN_ENTRIES.read(reader, { type, ...head })
     reader.end()
     return entry
   }
@@ -203,66 +187,6 @@ export function decodeEntry<Command>(
   if (!reader.done) decodeApart(reader, runs)
   reader.end()
   return { type, ...head, runs, commands }
-}
-
-function encodeAdminEntry(writer: BinaryWriter, entry: SplitEntry | MergeEntry): void {
-  switch (entry.type) {
-    case 'split':
-      writer.bytes(entry.key)
-      return writer.text(entry.child)
-    case 'merge-begin':
-      writer.text(entry.right)
-      writer.varint(entry.version)
-      writer.varint(entry.confVersion)
-      return writer.texts(entry.stores)
-    case 'merge-commit':
-      writer.bytes(encodeDescriptor(entry.right))
-      writer.varint(entry.index)
-      return writer.varint(entry.term)
-    case 'merge-cancel':
-    case 'merge-end':
-      writer.text(entry.right)
-      return writer.varint(entry.version)
-    case 'freeze':
-      writer.text(entry.left)
-      return writer.varint(entry.confVersion)
-    case 'thaw':
-      return
-    default:
-      return unreachable(entry)
-  }
-}
-
-function decodeAdminEntry(
-  reader: BinaryReader,
-  type: (SplitEntry | MergeEntry)['type'],
-  head: EntryHead,
-): SplitEntry | MergeEntry {
-  switch (type) {
-    case 'split':
-      return { type, ...head, key: reader.bytes(), child: reader.strictText() }
-    case 'merge-begin': {
-      const attempt = { right: reader.strictText(), version: reader.varint(), confVersion: reader.varint() }
-      return { type, ...head, ...attempt, stores: Array.from({ length: reader.varint() }, () => reader.strictText()) }
-    }
-    case 'merge-commit':
-      return {
-        type,
-        ...head,
-        right: decodeDescriptor(new Uint8Array(reader.bytes())),
-        index: reader.varint(),
-        term: reader.varint(),
-      }
-    case 'merge-cancel':
-    case 'merge-end':
-      return { type, ...head, right: reader.strictText(), version: reader.varint() }
-    case 'freeze':
-      return { type, ...head, left: reader.strictText(), confVersion: reader.varint() }
-    case 'thaw':
-      return { type, ...head }
-    default:
-      return unreachable(type)
-  }
 }
 
 /**

@@ -1,8 +1,9 @@
+import { STRICT_TEXT, struct, VARINT, type ValueOf } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { compareBytes } from '../engine/bytes.ts'
 import type { RangeDescriptor } from './coprocessor.ts'
 import type { MergeEntry } from './entry.ts'
-import { createEntryReader, createEntryWriter } from './wire.ts'
+import { arrayOf, createEntryReader, createEntryWriter } from './wire.ts'
 
 /**
  * A range's replicated state in a merge, in which a range (left) absorbs its right-hand neighbour (right). Log entries,
@@ -26,26 +27,24 @@ export interface MergeState {
 }
 
 /** A range's record of its attempt to merge with its right-hand neighbour by absorbing that range's keys. */
-export interface MergeAttempt {
-  right: string
+export type MergeAttempt = ValueOf<typeof ATTEMPT> & { cancelled: boolean }
+const ATTEMPT = struct({
+  right: STRICT_TEXT,
   /**
    * The version that the right-hand range's key boundaries have in this merge attempt. Two attempts to merge the same
    * pair of ranges are distinguished by this number.
    */
-  version: number
+  version: VARINT,
   /** The stores that hold the replicas of the two ranges being merged. */
-  stores: readonly string[]
-  cancelled: boolean
-}
+  stores: arrayOf(STRICT_TEXT),
+})
 
 /**
  * The state of a range that has stopped serving (is frozen) so that it can be merged. `index` is the log entry that
  * froze it. Later entries have no effect, except a `thaw` entry, which undoes the freeze.
  */
-export interface Frozen {
-  left: string
-  index: number
-}
+export type Frozen = ValueOf<typeof FROZEN>
+const FROZEN = struct({ left: STRICT_TEXT, index: VARINT })
 
 export const isMerging = ({ taking, frozen }: MergeState): boolean => taking !== null || frozen !== null
 
@@ -57,15 +56,8 @@ export function encodeMergeState({ taking, frozen }: MergeState): Uint8Array {
   const writer = createEntryWriter()
   writer.u8(FORMAT)
   writer.u8((taking === null ? 0 : 1) | (frozen === null ? 0 : 2) | (taking?.cancelled ? 4 : 0))
-  if (taking !== null) {
-    writer.text(taking.right)
-    writer.varint(taking.version)
-    writer.texts(taking.stores)
-  }
-  if (frozen !== null) {
-    writer.text(frozen.left)
-    writer.varint(frozen.index)
-  }
+  if (taking !== null) ATTEMPT.write(writer, taking)
+  if (frozen !== null) FROZEN.write(writer, frozen)
   return writer.view()
 }
 
@@ -79,14 +71,8 @@ export function decodeMergeState(bytes: Uint8Array): MergeState {
     )
   }
   const bits = reader.u8()
-  const cancelled = (bits & 4) !== 0
-  let taking: MergeAttempt | null = null
-  let frozen: Frozen | null = null
-  if ((bits & 1) !== 0) {
-    const head = { right: reader.strictText(), version: reader.varint() }
-    taking = { ...head, stores: Array.from({ length: reader.varint() }, () => reader.strictText()), cancelled }
-  }
-  if ((bits & 2) !== 0) frozen = { left: reader.strictText(), index: reader.varint() }
+  const taking = (bits & 1) === 0 ? null : Object.assign(ATTEMPT.read(reader), { cancelled: (bits & 4) !== 0 })
+  const frozen = (bits & 2) === 0 ? null : FROZEN.read(reader)
   reader.end()
   return { taking, frozen }
 }

@@ -1,6 +1,19 @@
+import {
+  BOOLEAN,
+  BYTES,
+  COPIED_BYTES,
+  converted,
+  type Field,
+  listOf,
+  optional,
+  STRICT_TEXT,
+  struct,
+  U8,
+  VARINT,
+} from '../../base/bytes/fields.ts'
 import type { RangeDescriptor, ReplicaDescriptor, ServiceName } from './coprocessor.ts'
 import type { Interval, Intervals } from './intervals.ts'
-import { createEntryReader, createEntryWriter, numberedKey } from './wire.ts'
+import { createEntryReader, createEntryWriter, entryCodec, numberedKey } from './wire.ts'
 
 /**
  * Key layout of a range's metadata, in the column family `meta`. A stream is the sequence of numbered commands from one
@@ -141,39 +154,29 @@ export function decodeMark(bytes: Uint8Array): Mark {
   return { number: mark.number, nowMs: mark.nowMs, open }
 }
 
-export function encodeDescriptor(descriptor: RangeDescriptor): Uint8Array {
-  const writer = createEntryWriter()
-  writer.text(descriptor.id)
-  writer.text(descriptor.service)
-  writer.varint(descriptor.epoch.version)
-  writer.varint(descriptor.epoch.confVersion)
-  for (const bound of [descriptor.start, descriptor.end]) {
-    writer.u8(bound === undefined ? 0 : 1)
-    if (bound !== undefined) writer.bytes(bound)
-  }
-  writer.varint(descriptor.replicas.length)
-  for (const { store, replica, role } of descriptor.replicas) {
-    writer.text(store)
-    writer.varint(replica)
-    writer.u8(role === 'voter' ? 1 : 2)
-  }
-  return writer.view()
-}
+const BOUND = optional(BOOLEAN, BYTES, undefined)
+const REPLICA = struct<ReplicaDescriptor>({
+  store: STRICT_TEXT,
+  replica: VARINT,
+  role: converted(
+    U8,
+    (role) => (role === 'voter' ? 1 : 2),
+    (code) => (code === 1 ? 'voter' : 'learner'),
+  ),
+})
 
-export function decodeDescriptor(bytes: Uint8Array): RangeDescriptor {
-  const reader = createEntryReader(bytes)
-  const id = reader.strictText()
-  const service = reader.strictText() as ServiceName
-  const epoch = { version: reader.varint(), confVersion: reader.varint() }
-  const start = reader.u8() === 1 ? reader.bytes() : undefined
-  const end = reader.u8() === 1 ? reader.bytes() : undefined
-  const replicas: ReplicaDescriptor[] = []
-  for (let left = reader.varint(); left > 0; left--) {
-    replicas.push({
-      store: reader.strictText(),
-      replica: reader.varint(),
-      role: reader.u8() === 1 ? 'voter' : 'learner',
-    })
-  }
-  return { id, service, epoch, start, end, replicas }
-}
+export const { encode: encodeDescriptor, decode: decodeDescriptor } = entryCodec(
+  struct<RangeDescriptor>({
+    id: STRICT_TEXT,
+    service: STRICT_TEXT as Field<ServiceName>,
+    epoch: struct({ version: VARINT, confVersion: VARINT }),
+    start: BOUND,
+    end: BOUND,
+    replicas: listOf(REPLICA),
+  }),
+)
+
+/** A descriptor within another record, with its length. Its keys are views of the input. */
+export const DESCRIPTOR = converted(BYTES, encodeDescriptor, decodeDescriptor)
+/** A {@link DESCRIPTOR} that outlives the input. */
+export const COPIED_DESCRIPTOR = converted(COPIED_BYTES, encodeDescriptor, decodeDescriptor)

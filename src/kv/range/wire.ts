@@ -1,4 +1,5 @@
 import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
+import { type Field, listOf } from '../../base/bytes/fields.ts'
 import { shortLived } from '../../base/bytes/slab.ts'
 
 const WRITER_OPTIONS = { slab: shortLived }
@@ -15,6 +16,26 @@ export function createEntryWriter(capacity = 128): BinaryWriter {
 /** Creates a reader for a Raft log entry or a range's stored record. Corrupt input throws STORAGE_FAILED. */
 export function createEntryReader(bytes: Uint8Array): BinaryReader {
   return new BinaryReader(bytes, FORMAT)
+}
+
+/** Returns the encoder and the decoder for a record with this layout. They use the writer and the reader above. */
+export function entryCodec<Value>(layout: Field<Value>) {
+  return {
+    encode(value: Value): Uint8Array {
+      const writer = createEntryWriter()
+      layout.write(writer, value)
+      return writer.view()
+    },
+    decode: (bytes: Uint8Array): Value => layout.read(createEntryReader(bytes)),
+  }
+}
+
+/** A {@link listOf} that allocates its array first, so a corrupt count of 2^32 or more throws a RangeError. */
+export function arrayOf<Item>(item: Field<Item>): Field<readonly Item[]> {
+  return {
+    write: listOf(item).write,
+    read: (reader) => Array.from({ length: reader.varint() }, () => item.read(reader)),
+  }
 }
 
 /**

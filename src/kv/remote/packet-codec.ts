@@ -1,32 +1,33 @@
 import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
+import {
+  boundedListOf,
+  type Field,
+  FLAG,
+  NULLABLE,
+  nameUpTo,
+  oneOf,
+  optional,
+  POSITIVE,
+  struct,
+  typeWithCode,
+  VARINT,
+  variants,
+} from '../../base/bytes/fields.ts'
 import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import { FrameWriter, readFrame } from '../raft/index.ts'
 import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
-import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
+import { COPIED_DESCRIPTOR } from '../range/schema.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../snapshot/index.ts'
 import type { ScrubPacket } from '../store/scrub/contract.ts'
 import type { FollowedRange, Packet } from '../store/transport/packet.ts'
-import { decodeMergeRequest, decodeMergeResponse, encodeMergeRequest, encodeMergeResponse } from './merge-codec.ts'
 import { decodeScrub, encodeScrub } from './scrub-codec.ts'
 
 /**
  * The format version of the frame in which one store sends packets to another, once per loop iteration. A frame is the
  * version byte, the length-prefixed Raft messages, and then all other packets. Each of those is a byte for its kind,
- * followed by its fields (`store/transport/packet.ts` explains them):
- *
- *      1 descriptor-request  range id, replica id
- *      2 descriptor          range descriptor
- *      3 gone                range id, id of the removed replica
- *      4 snapshot            one byte for the service and the direction, snapshot transfer message
- *      5 merged              range id, id of the range that absorbed it, that range's boundary version
- *      6 merge-ask           range id, request fields
- *      7 merge-answer        range id, response fields
- *      8 checksum            range id, log index, checksum of the writes up to that index
- *      9 damaged             range id, id of the damaged replica
- *     10 replicated-index    range id, log index that all replicas have
- *     11 store-heartbeat     round, revision (feature-gated, like 12; see `store/store-heartbeats.ts`)
- *     12 its answer          round, revision, 0 or 1 + the number of ranges, and each one's id, replica id and term
- *     20 the scrub's packets range id, and the fields in `scrub-codec.ts` (feature-gated)
+ * followed by its fields in {@link PACKETS}, which `store/transport/packet.ts` explains. The scrub's packets share one
+ * kind, which is followed by the range id and the fields in `scrub-codec.ts`. They and the store heartbeats are
+ * feature-gated.
  */
 const VERSION = 1
 const KINDS = {
@@ -44,7 +45,88 @@ const KINDS = {
   'store-heartbeat-answer': 12,
   scrub: 20,
 } as const
-const NAME_BYTES_MAX = 255
+const REASON_BYTES_MAX = 4_096
+/** Maximum number of store ids that a merge request may list. A request with more is malformed. */
+const STORES_MAX = 256
+
+const NAME = nameUpTo(255)
+
+const DESCRIPTOR: Field<RangeDescriptor> = {
+  write: COPIED_DESCRIPTOR.write,
+  read(reader) {
+    try {
+      return COPIED_DESCRIPTOR.read(reader)
+    } catch (cause) {
+      throw reader.malformed('a range descriptor cannot be decoded', cause)
+    }
+  },
+}
+
+const MERGE_OUTCOME = struct({
+  range: NAME,
+  right: NAME,
+  version: VARINT,
+  state: oneOf(['frozen', 'thawed', 'refused'], (_, reader) => reader.malformed('unknown merge state')),
+  descriptor: optional(FLAG, DESCRIPTOR, null),
+  index: VARINT,
+  term: VARINT,
+})
+
+const FOLLOWED_RANGE = struct<FollowedRange>({ range: NAME, replica: POSITIVE, term: VARINT })
+const FOLLOWED_RANGES: Field<readonly FollowedRange[] | null> = {
+  write(writer, ranges) {
+    NULLABLE.write(writer, ranges?.length ?? null)
+    for (const range of ranges ?? []) FOLLOWED_RANGE.write(writer, range)
+  },
+  read(reader) {
+    const count = NULLABLE.read(reader)
+    if (count === null) return null
+    const ranges: FollowedRange[] = []
+    while (ranges.length < count) ranges.push(FOLLOWED_RANGE.read(reader))
+    return ranges
+  },
+}
+
+const PACKETS = variants<Exclude<Packet, ScrubPacket | { type: 'raft' }>>({
+  'descriptor-request': { range: NAME, replica: POSITIVE },
+  descriptor: { descriptor: DESCRIPTOR },
+  gone: { range: NAME, replica: POSITIVE },
+  snapshot: {
+    write(writer, { service, toSender, message }) {
+      writer.u8((SERVICE_NAMES.indexOf(service) << 1) | (toSender ? 1 : 0))
+      writer.bytes(encodeSnapshotMessage(message, snapshot))
+    },
+    read(reader) {
+      const bits = reader.u8()
+      const service = SERVICE_NAMES[bits >> 1]
+      if (service === undefined) throw reader.malformed(`unknown service ${bits >> 1}`)
+      return { service, toSender: (bits & 1) === 1, message: decodeSnapshotMessage(reader.bytes()) }
+    },
+  },
+  merged: { range: NAME, into: NAME, version: POSITIVE },
+  'merge-ask': {
+    range: NAME,
+    left: NAME,
+    version: VARINT,
+    thaw: FLAG,
+    stores: boundedListOf(NAME, STORES_MAX, (count) => `it lists ${count} stores, but the limit is ${STORES_MAX}`),
+  },
+  'merge-answer': {
+    write(writer, response) {
+      MERGE_OUTCOME.write(writer, response)
+      if (response.state === 'refused') writer.text(response.reason)
+    },
+    read(reader) {
+      const outcome = MERGE_OUTCOME.read(reader)
+      return Object.assign(outcome, { reason: outcome.state === 'refused' ? reader.name(REASON_BYTES_MAX) : '' })
+    },
+  },
+  checksum: { range: NAME, index: POSITIVE, hash: VARINT },
+  damaged: { range: NAME, replica: POSITIVE },
+  'replicated-index': { range: NAME, index: POSITIVE },
+  'store-heartbeat': { round: POSITIVE, revision: VARINT },
+  'store-heartbeat-answer': { round: POSITIVE, revision: POSITIVE, ranges: FOLLOWED_RANGES },
+})
 
 /**
  * The encoding buffers are reused. With large Raft entries, allocating new ones would trigger a garbage collection
@@ -90,98 +172,16 @@ function encodeOther(bytes: BinaryWriter, packet: Exclude<Packet, { type: 'raft'
     return encodeScrub(bytes, packet)
   }
   bytes.u8(KINDS[packet.type])
-  if (packet.type === 'descriptor') bytes.bytes(encodeDescriptor(packet.descriptor))
-  else if (packet.type === 'snapshot') {
-    bytes.u8((SERVICE_NAMES.indexOf(packet.service) << 1) | (packet.toSender ? 1 : 0))
-    bytes.bytes(encodeSnapshotMessage(packet.message, snapshot))
-  } else if (packet.type === 'store-heartbeat' || packet.type === 'store-heartbeat-answer') {
-    bytes.varint(packet.round)
-    bytes.varint(packet.revision)
-    if (packet.type === 'store-heartbeat-answer') encodeFollowed(bytes, packet.ranges)
-  } else {
-    bytes.text(packet.range)
-    if (packet.type === 'merge-ask') encodeMergeRequest(bytes, packet)
-    else if (packet.type === 'merge-answer') encodeMergeResponse(bytes, packet)
-    else if (packet.type === 'merged') {
-      bytes.text(packet.into)
-      bytes.varint(packet.version)
-    } else if (packet.type === 'checksum') {
-      bytes.varint(packet.index)
-      bytes.varint(packet.hash)
-    } else bytes.varint(packet.type === 'replicated-index' ? packet.index : packet.replica)
-  }
+  PACKETS.write(bytes, packet)
 }
 
 function isScrub(packet: Packet): packet is ScrubPacket {
   return packet.type.startsWith('scrub-')
 }
 
-function encodeFollowed(bytes: BinaryWriter, ranges: readonly FollowedRange[] | null): void {
-  bytes.varint(ranges === null ? 0 : 1 + ranges.length)
-  for (const { range, replica, term } of ranges ?? []) {
-    bytes.text(range)
-    bytes.varint(replica)
-    bytes.varint(term)
-  }
-}
-
-function decodeFollowed(cursor: BinaryReader): FollowedRange[] | null {
-  const count = cursor.varint() - 1
-  if (count < 0) return null
-  const ranges: FollowedRange[] = []
-  while (ranges.length < count) {
-    ranges.push({ range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive(), term: cursor.varint() })
-  }
-  return ranges
-}
-
 function decodeOther(cursor: BinaryReader): Packet {
   const kind = cursor.u8()
-  switch (kind) {
-    case KINDS['descriptor-request']:
-      return { type: 'descriptor-request', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
-    case KINDS.gone:
-      return { type: 'gone', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
-    case KINDS.merged: {
-      const [range, into] = [cursor.name(NAME_BYTES_MAX), cursor.name(NAME_BYTES_MAX)]
-      return { type: 'merged', range, into, version: cursor.positive() }
-    }
-    case KINDS['merge-ask']:
-      return decodeMergeRequest(cursor, cursor.name(NAME_BYTES_MAX))
-    case KINDS['merge-answer']:
-      return decodeMergeResponse(cursor, cursor.name(NAME_BYTES_MAX), readDescriptor)
-    case KINDS.damaged:
-      return { type: 'damaged', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
-    case KINDS['replicated-index']:
-      return { type: 'replicated-index', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive() }
-    case KINDS.scrub:
-      return decodeScrub(cursor, cursor.name(NAME_BYTES_MAX))
-    case KINDS.checksum:
-      return { type: 'checksum', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive(), hash: cursor.varint() }
-    case KINDS['store-heartbeat']:
-      return { type: 'store-heartbeat', round: cursor.positive(), revision: cursor.varint() }
-    case KINDS['store-heartbeat-answer']: {
-      const [round, revision] = [cursor.positive(), cursor.positive()]
-      return { type: 'store-heartbeat-answer', round, revision, ranges: decodeFollowed(cursor) }
-    }
-    case KINDS.descriptor:
-      return { type: 'descriptor', descriptor: readDescriptor(cursor) }
-    case KINDS.snapshot: {
-      const bits = cursor.u8()
-      const service = SERVICE_NAMES[bits >> 1]
-      if (service === undefined) throw cursor.malformed(`unknown service ${bits >> 1}`)
-      return { type: 'snapshot', service, toSender: (bits & 1) === 1, message: decodeSnapshotMessage(cursor.bytes()) }
-    }
-    default:
-      throw cursor.malformed(`unknown packet kind ${kind}`)
-  }
-}
-
-/** Decodes a range descriptor from a copy of its bytes, because the descriptor outlives the network frame's buffer. */
-function readDescriptor(cursor: BinaryReader): RangeDescriptor {
-  try {
-    return decodeDescriptor(new Uint8Array(cursor.bytes()))
-  } catch (cause) {
-    throw cursor.malformed('a range descriptor cannot be decoded', cause)
-  }
+  const type = typeWithCode(KINDS, kind)
+  if (type === undefined) throw cursor.malformed(`unknown packet kind ${kind}`)
+  return type === 'scrub' ? decodeScrub(cursor, NAME.read(cursor)) : PACKETS.read(cursor, { type })
 }

@@ -1,91 +1,78 @@
 import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
+import {
+  COPIED_BYTES,
+  checked,
+  type Field,
+  FLAG,
+  listOf,
+  oneOf,
+  optional,
+  POSITIVE,
+  struct,
+  U32,
+  VARINT,
+  variants,
+} from '../../base/bytes/fields.ts'
 import type { KeySpan, ScrubPacket, Segment, Verdict, Vote } from '../store/scrub/contract.ts'
 
-const TYPES = ['scrub-request', 'scrub-vote', 'scrub-verdict', 'scrub-wanted'] as const
-const VOTES = ['digest', 'missed', 'none'] as const
-const VERDICTS = ['passed', 'outvoted', 'disputed', 'settled'] as const
 /** Limits on a requested segment, which blocks the event loop while it is hashed. */
 const RECORDS_MAX = 65_536
 const BYTES_MAX = 64 * 1024 * 1024
 
-/** Writes a byte for the packet's type, and then its fields in the order of their declaration, without the range. */
-export function encodeScrub(bytes: BinaryWriter, packet: ScrubPacket): void {
-  bytes.u8(TYPES.indexOf(packet.type))
-  if (packet.type === 'scrub-wanted') return bytes.u8(Number(packet.urgent))
-  if (packet.type === 'scrub-verdict') {
-    bytes.varint(packet.replica)
-    return encodeVerdict(bytes, packet.verdict)
-  }
-  bytes.varint(packet.term)
-  bytes.varint(packet.round)
-  if (packet.type === 'scrub-vote') {
-    encodeVote(bytes, packet.vote)
-    return bytes.varint(packet.restMs)
-  }
-  bytes.varint(packet.index)
-  bytes.u8(Number(packet.urgent))
-  encodeSegment(bytes, packet.segment)
+const unknown = (code: number, reader: BinaryReader) => reader.malformed(`unknown code ${code} in a scrub packet`)
+const upTo = (max: number): Field<number> => ({ write: VARINT.write, read: (reader) => reader.varintUpTo(max) })
+
+const SPAN = struct<KeySpan>({ start: COPIED_BYTES, end: optional(FLAG, COPIED_BYTES, undefined) })
+const SEGMENT = struct<Segment>({
+  spans: checked(listOf(SPAN), (spans, reader) => {
+    if (spans.length === 0) throw reader.malformed('a scrub request has no key span')
+  }),
+  recordsMax: upTo(RECORDS_MAX),
+  bytesMax: upTo(BYTES_MAX),
+})
+
+const VOTE_KIND = oneOf(['digest', 'missed', 'none'], unknown)
+const DIGEST = struct({ records: VARINT, hash: U32 })
+const VOTE: Field<Vote> = {
+  write(writer, vote) {
+    VOTE_KIND.write(writer, typeof vote === 'string' ? vote : 'digest')
+    if (typeof vote !== 'string') DIGEST.write(writer, vote)
+  },
+  read(reader) {
+    const kind = VOTE_KIND.read(reader)
+    return kind === 'digest' ? DIGEST.read(reader) : kind
+  },
 }
 
-export function decodeScrub(cursor: BinaryReader, range: string): ScrubPacket {
-  const type = oneOf(cursor, TYPES)
-  if (type === 'scrub-wanted') return { type, range, urgent: cursor.flag() }
-  if (type === 'scrub-verdict') return { type, range, replica: cursor.positive(), verdict: decodeVerdict(cursor) }
-  const [term, round] = [cursor.varint(), cursor.positive()]
-  if (type === 'scrub-vote') return { type, range, term, round, vote: decodeVote(cursor), restMs: cursor.varint() }
-  return { type, range, term, round, index: cursor.positive(), urgent: cursor.flag(), segment: decodeSegment(cursor) }
+const VERDICT_TYPE = oneOf(['passed', 'outvoted', 'disputed', 'settled'], unknown)
+const VERDICTS = variants<Verdict>({
+  passed: { tookMs: VARINT },
+  outvoted: { index: VARINT },
+  disputed: { key: COPIED_BYTES },
+  settled: {},
+})
+const VERDICT: Field<Verdict> = {
+  write(writer, verdict) {
+    VERDICT_TYPE.write(writer, verdict.type)
+    VERDICTS.write(writer, verdict)
+  },
+  read: (reader) => VERDICTS.read(reader, { type: VERDICT_TYPE.read(reader) }),
 }
 
-function encodeSegment(bytes: BinaryWriter, { spans, recordsMax, bytesMax }: Segment): void {
-  bytes.varint(spans.length)
-  for (const { start, end } of spans) {
-    bytes.bytes(start)
-    bytes.u8(Number(end !== undefined))
-    if (end !== undefined) bytes.bytes(end)
-  }
-  bytes.varint(recordsMax)
-  bytes.varint(bytesMax)
+const PACKET_TYPE = oneOf(['scrub-request', 'scrub-vote', 'scrub-verdict', 'scrub-wanted'], unknown)
+const PACKETS = variants<ScrubPacket, 'range'>({
+  'scrub-request': { term: VARINT, round: POSITIVE, index: POSITIVE, urgent: FLAG, segment: SEGMENT },
+  'scrub-vote': { term: VARINT, round: POSITIVE, vote: VOTE, restMs: VARINT },
+  'scrub-verdict': { replica: POSITIVE, verdict: VERDICT },
+  'scrub-wanted': { urgent: FLAG },
+})
+
+/** Writes a byte for the packet's type, and then its fields without the range. */
+export function encodeScrub(writer: BinaryWriter, packet: ScrubPacket): void {
+  PACKET_TYPE.write(writer, packet.type)
+  PACKETS.write(writer, packet)
 }
 
-function decodeSegment(cursor: BinaryReader): Segment {
-  const spans = cursor.list((): KeySpan => ({ start: keyOf(cursor), end: cursor.flag() ? keyOf(cursor) : undefined }))
-  if (spans.length === 0) throw cursor.malformed('a scrub request has no key span')
-  return { spans, recordsMax: cursor.varintUpTo(RECORDS_MAX), bytesMax: cursor.varintUpTo(BYTES_MAX) }
-}
-
-function encodeVote(bytes: BinaryWriter, vote: Vote): void {
-  bytes.u8(VOTES.indexOf(typeof vote === 'string' ? vote : 'digest'))
-  if (typeof vote === 'string') return
-  bytes.varint(vote.records)
-  bytes.u32(vote.hash)
-}
-
-function decodeVote(cursor: BinaryReader): Vote {
-  const kind = oneOf(cursor, VOTES)
-  return kind === 'digest' ? { records: cursor.varint(), hash: cursor.u32() } : kind
-}
-
-function encodeVerdict(bytes: BinaryWriter, verdict: Verdict): void {
-  bytes.u8(VERDICTS.indexOf(verdict.type))
-  if (verdict.type === 'passed') bytes.varint(verdict.tookMs)
-  else if (verdict.type === 'outvoted') bytes.varint(verdict.index)
-  else if (verdict.type === 'disputed') bytes.bytes(verdict.key)
-}
-
-function decodeVerdict(cursor: BinaryReader): Verdict {
-  const type = oneOf(cursor, VERDICTS)
-  if (type === 'passed') return { type, tookMs: cursor.varint() }
-  if (type === 'outvoted') return { type, index: cursor.varint() }
-  return type === 'disputed' ? { type, key: keyOf(cursor) } : { type }
-}
-
-function oneOf<Name>(cursor: BinaryReader, names: readonly Name[]): Name {
-  const code = cursor.u8()
-  if (code >= names.length) throw cursor.malformed(`unknown code ${code} in a scrub packet`)
-  return names[code]!
-}
-
-/** Returns a copy, because the key outlives the network frame's buffer. */
-function keyOf(cursor: BinaryReader): Uint8Array {
-  return new Uint8Array(cursor.bytes())
+export function decodeScrub(reader: BinaryReader, range: string): ScrubPacket {
+  return PACKETS.read(reader, { type: PACKET_TYPE.read(reader), range })
 }

@@ -1,7 +1,18 @@
+import {
+  BYTES,
+  boundedListOf,
+  FLAG,
+  optional,
+  POSITIVE,
+  struct,
+  VARINT,
+  type ValueOf,
+  versioned,
+  whole,
+} from '../../base/bytes/fields.ts'
 import { FIRST_KEY } from '../engine/bytes.ts'
 import type { Bounds, Engine } from '../engine/engine.ts'
 import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
-import type { ReplicaId } from '../raft/index.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { afterPrefix, recordOf } from '../range/schema.ts'
 import type { FamilyWrite } from './contract.ts'
@@ -27,15 +38,24 @@ const BOUNDARIES_MAX = 4
 export const LATE_KEY = new Uint8Array(1024).fill(0xff)
 const encoder = new TextEncoder()
 
-export interface Marker {
-  replica: ReplicaId
-  snapshot: { index: number; term: number }
+const BOUND = optional(FLAG, BYTES, undefined)
+const SPAN = struct<Bounds>({ start: BOUND, end: BOUND })
+
+export type Marker = ValueOf<typeof MARKER>
+const MARKER = struct({
+  replica: POSITIVE,
+  snapshot: struct({ index: POSITIVE, term: VARINT }),
   /**
    * The key spans to delete before the snapshot is installed. They cover the replica's old key range and the snapshot's
    * key range.
    */
-  boundaries: readonly Bounds[]
-}
+  boundaries: boundedListOf(
+    SPAN,
+    BOUNDARIES_MAX,
+    (count) => `it lists ${count} key spans, more than the maximum of ${BOUNDARIES_MAX}`,
+  ),
+})
+const RECORD = whole(versioned(FORMAT, (format, reader) => reader.malformed(`unsupported format ${format}`), MARKER))
 
 export function recordsPrefix(service: string, range: string): Uint8Array {
   return encoder.encode(`${service}\0${range}\0`)
@@ -57,35 +77,14 @@ export function isMarker(key: Uint8Array, service: string): boolean {
   return recordOf(key, service).kind === MARKER_KIND
 }
 
-export function encodeMarker({ replica, snapshot, boundaries }: Marker): Uint8Array {
-  const bytes = createFrameWriter()
-  bytes.u8(FORMAT)
-  bytes.varint(replica)
-  bytes.varint(snapshot.index)
-  bytes.varint(snapshot.term)
-  bytes.varint(boundaries.length)
-  for (const { start, end } of boundaries) {
-    for (const bound of [start, end]) {
-      bytes.u8(bound === undefined ? 0 : 1)
-      if (bound !== undefined) bytes.bytes(bound)
-    }
-  }
-  return bytes.view()
+export function encodeMarker(marker: Marker): Uint8Array {
+  const writer = createFrameWriter()
+  RECORD.write(writer, marker)
+  return writer.view()
 }
 
 export function decodeMarker(value: Uint8Array): Marker {
-  const cursor = createFrameReader(value, 'the record of an unfinished snapshot install')
-  const format = cursor.u8()
-  if (format !== FORMAT) throw cursor.malformed(`unsupported format ${format}`)
-  const replica = cursor.positive()
-  const snapshot = { index: cursor.positive(), term: cursor.varint() }
-  const count = cursor.varint()
-  if (count > BOUNDARIES_MAX)
-    throw cursor.malformed(`it lists ${count} key spans, more than the maximum of ${BOUNDARIES_MAX}`)
-  const bound = () => (cursor.flag() ? cursor.bytes() : undefined)
-  const boundaries = Array.from({ length: count }, (): Bounds => ({ start: bound(), end: bound() }))
-  cursor.end()
-  return { replica, snapshot, boundaries }
+  return RECORD.read(createFrameReader(value, 'the record of an unfinished snapshot install'))
 }
 
 /** Returns the stored record that marks a snapshot install as unfinished, or null if there is none. */

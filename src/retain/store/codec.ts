@@ -1,5 +1,5 @@
-import { unreachable } from '../../base/assert.ts'
 import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
+import { BOOLEAN, checked, SLICED_BYTES, type UnionOf, VARINT, variants } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
@@ -8,21 +8,33 @@ import { type LastValueResult, type LastValueStep, readStep, writeStep } from '.
 import { damaged, readSlot } from './schema.ts'
 import type { Usage } from './usage-index.ts'
 
-export type RetainCommand =
-  | SetCommand
-  | ClearCommand
-  | PurgeCommand
-  | ExpireCommand
-  | RestoreCommand
-  | LastValueCommand
-  | RemoveTenantCommand
-  | { type: 'rebuild' }
+export type RetainCommand = SetCommand | ClearCommand | LastValueCommand | AdminCommand
 
-/** Deletes some of a tenant's slots, from the key `from` on (feature gate `tenant-lifecycle`). */
-export interface RemoveTenantCommand {
-  type: 'remove-tenant'
-  from: Uint8Array
+/** The fields of the commands that no publish causes. The other commands are hot, and are encoded by hand. */
+const ADMIN_FIELDS = {
+  /** Deletes one batch of a tenant's retained messages, starting at the key `from`. */
+  purge: { from: SLICED_BYTES, olderThanSeconds: VARINT },
+  /** Deletes one expired retained message or tombstone, identified by its entry in the expiry index. */
+  expire: { deadlineMs: VARINT, key: SLICED_BYTES },
+  rebuild: {},
+  /** Restores one retained message from a backup (feature gate `backup`). */
+  restore: {
+    key: SLICED_BYTES,
+    slot: checked(SLICED_BYTES, readSlot),
+    /** If true, the message overwrites a different retained message on the same topic, even if that one is newer. */
+    replace: BOOLEAN,
+  },
+  /** Deletes some of a tenant's slots, from the key `from` on (feature gate `tenant-lifecycle`). */
+  'remove-tenant': { from: SLICED_BYTES },
 }
+
+type AdminCommand = UnionOf<typeof ADMIN_FIELDS>
+const ADMIN_COMMANDS = variants<AdminCommand>(ADMIN_FIELDS)
+
+export type PurgeCommand = Extract<AdminCommand, { type: 'purge' }>
+export type ExpireCommand = Extract<AdminCommand, { type: 'expire' }>
+export type RestoreCommand = Extract<AdminCommand, { type: 'restore' }>
+export type RemoveTenantCommand = Extract<AdminCommand, { type: 'remove-tenant' }>
 
 /** A command on a rule's last value. It may be used only once the feature gate `changed-memory` is open. */
 export interface LastValueCommand {
@@ -39,21 +51,6 @@ export interface SetCommand extends RetainLimits {
 }
 
 /**
- * A command that restores one retained message from a backup. It may be used only once the feature gate `backup` is
- * enabled.
- */
-export interface RestoreCommand {
-  type: 'restore'
-  key: Uint8Array
-  slot: Uint8Array
-  /**
-   * If true, the message from the backup overwrites a different retained message on the same topic, even if that one is
-   * newer.
-   */
-  replace: boolean
-}
-
-/**
  * The result of restoring a retained message from a backup. `present` means that the topic already has this message.
  * `skipped` means that the topic has a different message, which was kept.
  */
@@ -63,20 +60,6 @@ export interface ClearCommand {
   type: 'clear'
   key: Uint8Array
   timestamp: number
-}
-
-/** A command that deletes one batch of a tenant's retained messages, starting at the key `from`. */
-export interface PurgeCommand {
-  type: 'purge'
-  from: Uint8Array
-  olderThanSeconds: number
-}
-
-/** A command that deletes one expired retained message or tombstone, identified by its entry in the expiry index. */
-export interface ExpireCommand {
-  type: 'expire'
-  deadlineMs: number
-  key: Uint8Array
 }
 
 /**
@@ -120,31 +103,17 @@ function writeCommand(writer: BinaryWriter, command: RetainCommand): void {
       writer.bytes(command.slot)
       writeLimit(writer, command.topicsMax)
       return writeLimit(writer, command.bytesMax)
-    case 'restore':
-      writer.bytes(command.key)
-      writer.bytes(command.slot)
-      return writer.u8(command.replace ? 1 : 0)
     case 'clear':
       writer.bytes(command.key)
       // Write the command's timestamp as a length-prefixed float64, which represents any clock value exactly.
       writer.varint(8)
       return writer.f64(command.timestamp)
-    case 'purge':
-      writer.bytes(command.from)
-      return writer.varint(command.olderThanSeconds)
-    case 'expire':
-      writer.varint(command.deadlineMs)
-      return writer.bytes(command.key)
     case 'last-value':
       writer.bytes(command.key)
       writeStep(writer, command.step)
       return writeLimit(writer, command.topicsMax)
-    case 'remove-tenant':
-      return writer.bytes(command.from)
-    case 'rebuild':
-      return
     default:
-      return unreachable(command)
+      return ADMIN_COMMANDS.write(writer, command)
   }
 }
 
@@ -175,12 +144,6 @@ function readCommand(reader: BinaryReader): RetainCommand {
   const op = reader.u8()
   const type = OPS[op]
   switch (type) {
-    case 'restore': {
-      const key = reader.bytes().slice()
-      const slot = reader.bytes().slice()
-      readSlot(slot)
-      return { type, key, slot, replace: reader.u8() === 1 }
-    }
     case 'set': {
       const key = reader.bytes().slice()
       const slot = reader.bytes().slice()
@@ -189,20 +152,12 @@ function readCommand(reader: BinaryReader): RetainCommand {
     }
     case 'clear':
       return { type, key: reader.bytes().slice(), timestamp: readFloat(reader.bytes()) }
-    case 'purge':
-      return { type, from: reader.bytes().slice(), olderThanSeconds: reader.varint() }
-    case 'expire':
-      return { type, deadlineMs: reader.varint(), key: reader.bytes().slice() }
     case 'last-value':
       return { type, key: reader.bytes().slice(), step: readStep(reader), topicsMax: readLimit(reader) }
-    case 'remove-tenant':
-      return { type, from: reader.bytes().slice() }
-    case 'rebuild':
-      return { type }
     case undefined:
       throw damaged(`a command has the unknown operation code ${op}`)
     default:
-      return unreachable(type)
+      return ADMIN_COMMANDS.read(reader, { type })
   }
 }
 

@@ -18,8 +18,21 @@
 
 import { assert } from '../../../base/assert.ts'
 import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/bytes/binary.ts'
+import {
+  checked,
+  converted,
+  type Field,
+  struct,
+  typeWithCode,
+  U8,
+  U16,
+  U32,
+  U48,
+  U64,
+  variants,
+} from '../../../base/bytes/fields.ts'
 import type { NodeId } from '../../../model/ids.ts'
-import { readAddress, readMetadata, readName, writeMetadata, writeName } from './bytes.ts'
+import { ADDRESS, METADATA, NAME, NAME_OR_EMPTY } from './bytes.ts'
 import { type Address, type ClusterId, INCARNATION_MAX, type MemberRecord, type MemberState } from './member.ts'
 import { type Header, type Hello, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } from './message.ts'
 
@@ -61,16 +74,76 @@ const PRINTABLE_NAME = /^\P{C}{1,128}$/u
 
 const STATES: readonly MemberState[] = ['alive', 'suspect', 'dead', 'left']
 
+const NODE_ID = NAME as Field<NodeId>
+const NODE_ID_OR_EMPTY = NAME_OR_EMPTY as Field<NodeId | ''>
+const INCARNATION = checked(U48, (incarnation, reader) => {
+  if (incarnation > INCARNATION_MAX) reader.bad = true
+})
+const STATE = converted(
+  U8,
+  (state: MemberState) => STATES.indexOf(state),
+  (code, reader) => {
+    if (code >= STATES.length) reader.bad = true
+    return STATES[code] ?? 'alive'
+  },
+)
+
+const HEADER = struct<Header>({
+  clusterName: NAME,
+  clusterId: NAME_OR_EMPTY as Field<ClusterId | ''>,
+  sender: NODE_ID,
+  generation: U64,
+})
+const RECORD = struct<MemberRecord>({
+  id: NODE_ID,
+  incarnation: INCARNATION,
+  generation: U64,
+  address: ADDRESS,
+  metadata: METADATA,
+})
+/** The fields of a hello that precede its flags. */
+const HELLO_HEAD = struct({
+  address: ADDRESS,
+  seq: U32,
+  echo: U32,
+  supports: NODE_ID_OR_EMPTY,
+  expect: U16,
+  sees: U16,
+  digest: U32,
+  formedAtMs: U48,
+})
+
+const BODIES = variants<Message>({
+  ping: { seq: U32, target: NODE_ID_OR_EMPTY },
+  'ping-req': { seq: U32, target: NODE_ID, address: ADDRESS },
+  ack: { seq: U32, id: NODE_ID },
+  nack: { seq: U32 },
+  alive: { record: RECORD },
+  suspect: { id: NODE_ID, incarnation: INCARNATION, by: NODE_ID },
+  dead: { id: NODE_ID, incarnation: INCARNATION, by: NODE_ID },
+  left: { id: NODE_ID, incarnation: INCARNATION },
+  'push-pull': {},
+  // The message has two SWIM incarnation numbers for the member: one for its state (such as suspect) and one for its
+  // record (address and metadata). The state can never be older than the record, so such a message is malformed.
+  state: checked(
+    struct({ state: STATE, incarnation: INCARNATION, ageSeconds: U32, record: RECORD }),
+    ({ incarnation, record }, reader) => {
+      if (incarnation < record.incarnation) reader.bad = true
+    },
+  ),
+  hello: { write: writeHello, read: readHello },
+  payload: {
+    bytes: { write: (writer, bytes) => writer.raw(bytes), read: (reader) => new Uint8Array(reader.raw(reader.left)) },
+  },
+})
+
 /** Why a packet could not be decoded. */
 export type WireFault = 'oversized' | 'version' | 'malformed'
 
 export function encodeHeader(header: Header): Uint8Array {
   const writer = new BinaryWriter()
   writer.u8(WIRE_VERSION)
-  writeName(writer, header.clusterName)
-  writeName(writer, header.clusterId)
-  writeName(writer, header.sender)
-  writer.u64(header.generation)
+  HEADER.write(writer, header)
   return writer.copy()
 }
 
@@ -79,7 +152,7 @@ export function encodeMessage(message: Message): Uint8Array {
   const writer = new BinaryWriter(message.type === 'payload' ? message.bytes.length + MESSAGE_OVERHEAD_BYTES : 128)
   writer.u8(TYPE[message.type])
   writer.u16(0)
-  writeBody(writer, message)
+  BODIES.write(writer, message)
   const length = writer.length - MESSAGE_OVERHEAD_BYTES
   assert(length <= MESSAGE_BYTES_MAX, 'A message must fit into 65,535 bytes')
   writer.patchLength(1, 2)
@@ -96,156 +169,38 @@ export function decodePacket(bytes: Uint8Array, bytesMax: number): Packet | Wire
   if (bytes.length > 0 && bytes[0] !== WIRE_VERSION) return 'version'
   const reader = new BinaryReader(asBuffer(bytes), NON_THROWING)
   reader.u8()
-  const packet: Packet = {
-    clusterName: readName(reader, 1),
-    clusterId: readName(reader, 0) as ClusterId | '',
-    sender: readName(reader, 1) as NodeId,
-    generation: reader.u64(),
-    messages: [],
-    unknown: 0,
-  }
+  const packet: Packet = Object.assign(HEADER.read(reader), { messages: [], unknown: 0 })
   while (!reader.bad && reader.left > 0) {
-    const type = reader.u8()
+    const type = typeWithCode(TYPE, reader.u8())
     const length = reader.u16()
     if (reader.bad || length > reader.left) return 'malformed'
     const body = reader.part(length)
-    const message = readBody(type, body)
+    if (type === undefined) packet.unknown++
+    else packet.messages.push(BODIES.read(body, { type }))
     if (body.bad) return 'malformed'
-    if (message === null) packet.unknown++
-    else packet.messages.push(message)
   }
   return reader.bad ? 'malformed' : packet
 }
 
-function writeBody(writer: BinaryWriter, message: Message): void {
-  switch (message.type) {
-    case 'ping':
-      writer.u32(message.seq)
-      return writeName(writer, message.target)
-    case 'ping-req':
-      writer.u32(message.seq)
-      writeName(writer, message.target)
-      return writeName(writer, message.address)
-    case 'ack':
-      writer.u32(message.seq)
-      return writeName(writer, message.id)
-    case 'nack':
-      return writer.u32(message.seq)
-    case 'alive':
-      return writeRecord(writer, message.record)
-    case 'suspect':
-    case 'dead':
-      writeName(writer, message.id)
-      writer.u48(message.incarnation)
-      return writeName(writer, message.by)
-    case 'left':
-      writeName(writer, message.id)
-      return writer.u48(message.incarnation)
-    case 'push-pull':
-      return
-    case 'state':
-      writer.u8(STATES.indexOf(message.state))
-      writer.u48(message.incarnation)
-      writer.u32(message.ageSeconds)
-      return writeRecord(writer, message.record)
-    case 'hello':
-      writeName(writer, message.address)
-      writer.u32(message.seq)
-      writer.u32(message.echo)
-      writeName(writer, message.supports)
-      writer.u16(message.expect)
-      writer.u16(message.sees)
-      writer.u32(message.digest)
-      writer.u48(message.formedAtMs)
-      writer.u8(helloFlags(message))
-      writer.u8(message.known.length)
-      for (const address of message.known) writeName(writer, address)
-      if (message.nameHash !== undefined) writer.u32(message.nameHash)
-      if (message.name !== undefined) writer.text16(message.name)
-      return
-    case 'payload':
-      return writer.raw(message.bytes)
-  }
+function writeHello(writer: BinaryWriter, hello: Omit<Hello, 'type'>): void {
+  HELLO_HEAD.write(writer, hello)
+  writer.u8(helloFlags(hello))
+  writer.u8(hello.known.length)
+  for (const address of hello.known) ADDRESS.write(writer, address)
+  if (hello.nameHash !== undefined) writer.u32(hello.nameHash)
+  if (hello.name !== undefined) writer.text16(hello.name)
 }
 
-/** Decodes a message body. Returns null for a message type that this release does not know. */
-function readBody(type: number, body: BinaryReader): Message | null {
-  switch (type) {
-    case TYPE.ping:
-      return { type: 'ping', seq: body.u32(), target: readName(body, 0) as NodeId | '' }
-    case TYPE['ping-req']: {
-      const seq = body.u32()
-      return { type: 'ping-req', seq, target: readName(body, 1) as NodeId, address: readAddress(body) as Address }
-    }
-    case TYPE.ack:
-      return { type: 'ack', seq: body.u32(), id: readName(body, 1) as NodeId }
-    case TYPE.nack:
-      return { type: 'nack', seq: body.u32() }
-    case TYPE.alive:
-      return { type: 'alive', record: readRecord(body) }
-    case TYPE.suspect:
-    case TYPE.dead: {
-      const id = readName(body, 1) as NodeId
-      const incarnation = readIncarnation(body)
-      return { type: type === TYPE.dead ? 'dead' : 'suspect', id, incarnation, by: readName(body, 1) as NodeId }
-    }
-    case TYPE.left:
-      return { type: 'left', id: readName(body, 1) as NodeId, incarnation: readIncarnation(body) }
-    case TYPE['push-pull']:
-      return { type: 'push-pull' }
-    case TYPE.state:
-      return readState(body)
-    case TYPE.hello:
-      return readHello(body)
-    case TYPE.payload:
-      return { type: 'payload', bytes: new Uint8Array(body.raw(body.left)) }
-    default:
-      return null
-  }
-}
-
-function readState(body: BinaryReader): Message {
-  const state = STATES[body.u8()]
-  if (state === undefined) body.bad = true
-  const incarnation = readIncarnation(body)
-  const ageSeconds = body.u32()
-  const record = readRecord(body)
-  // The message has two SWIM incarnation numbers for the member: one for its state (such as suspect) and one for its
-  // record (address and metadata). The state can never be older than the record, so such a message is malformed.
-  if (incarnation < record.incarnation) body.bad = true
-  return { type: 'state', state: state ?? 'alive', incarnation, ageSeconds, record }
-}
-
-function readHello(body: BinaryReader): Message {
-  const address = readAddress(body) as Address
-  const seq = body.u32()
-  const echo = body.u32()
-  const supports = readName(body, 0) as NodeId | ''
-  const expect = body.u16()
-  const sees = body.u16()
-  const digest = body.u32()
-  const formedAtMs = body.u48()
+function readHello(body: BinaryReader): Omit<Hello, 'type'> {
+  const head = HELLO_HEAD.read(body)
   const flags = body.u8()
   const count = body.u8()
   if (count > KNOWN_MAX) body.bad = true
   const known: Address[] = []
-  for (let i = 0; i < count && !body.bad; i++) known.push(readAddress(body) as Address)
+  for (let i = 0; i < count && !body.bad; i++) known.push(ADDRESS.read(body))
   const has = (flag: number) => (flags & flag) !== 0
   const [fresh, wantsReply] = [has(HELLO.fresh), has(HELLO.wantsReply)]
-  const hello: Hello = {
-    type: 'hello',
-    address,
-    seq,
-    echo,
-    supports,
-    expect,
-    sees,
-    digest,
-    formedAtMs,
-    fresh,
-    wantsReply,
-    known,
-  }
+  const hello: Omit<Hello, 'type'> = Object.assign(head, { fresh, wantsReply, known })
   if (has(HELLO.onlyIfSeed)) hello.onlyIfSeed = true
   if (has(HELLO.claims)) hello.claimsRecipient = true
   if (has(HELLO.referral)) hello.referral = has(HELLO.storageLost) ? 'storage-lost' : 'storage'
@@ -255,7 +210,8 @@ function readHello(body: BinaryReader): Message {
   return hello
 }
 
-function helloFlags({ fresh, wantsReply, onlyIfSeed, referral, claimsRecipient, nameHash, name }: Hello): number {
+function helloFlags(hello: Omit<Hello, 'type'>): number {
+  const { fresh, wantsReply, onlyIfSeed, referral, claimsRecipient, nameHash, name } = hello
   return (
     (fresh ? HELLO.fresh : 0) |
     (wantsReply ? HELLO.wantsReply : 0) |
@@ -266,25 +222,4 @@ function helloFlags({ fresh, wantsReply, onlyIfSeed, referral, claimsRecipient, 
     (nameHash === undefined ? 0 : HELLO.nameHash) |
     (name === undefined ? 0 : HELLO.name)
   )
-}
-
-function writeRecord(writer: BinaryWriter, record: MemberRecord): void {
-  writeName(writer, record.id)
-  writer.u48(record.incarnation)
-  writer.u64(record.generation)
-  writeName(writer, record.address)
-  writeMetadata(writer, record.metadata)
-}
-
-function readRecord(body: BinaryReader): MemberRecord {
-  const id = readName(body, 1) as NodeId
-  const incarnation = readIncarnation(body)
-  const generation = body.u64()
-  return { id, incarnation, generation, address: readAddress(body) as Address, metadata: readMetadata(body) }
-}
-
-function readIncarnation(body: BinaryReader): number {
-  const incarnation = body.u48()
-  if (incarnation > INCARNATION_MAX) body.bad = true
-  return incarnation
 }

@@ -1,5 +1,5 @@
+import { NULLABLE, VARINT } from '../../../base/bytes/fields.ts'
 import { defineCommand } from '../../store/definition.ts'
-import { NULLABLE, VARINT } from '../../store/fields.ts'
 import { discard } from './discard.ts'
 
 export const BACKLOG_COMMANDS = {

@@ -1,4 +1,5 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
+import { BOOLEAN, struct, TEXT, trailing, VARINT } from '../../../base/bytes/fields.ts'
 import { open, RECORD_VERSION, recordKind } from '../../store/records.ts'
 import { KIND_RESTORE } from '../../store/schema.ts'
 
@@ -15,29 +16,26 @@ export interface RestoreMark {
   heldUntilMs: number
   isComplete: boolean
   /** The sequence number, in a group's queue, of the last restored job. See `restore-place.ts`. */
-  placedTo?: number
+  placedTo?: number | undefined
 }
+
+const MARK = struct<RestoreMark>({
+  backup: TEXT,
+  sequence: VARINT,
+  heldUntilMs: VARINT,
+  isComplete: BOOLEAN,
+  placedTo: trailing(VARINT, undefined),
+})
 
 export function encodeRestoreMark(mark: RestoreMark): Buffer {
   const writer = new BinaryWriter()
   writer.u8(RECORD_VERSION)
-  writer.text(mark.backup)
-  writer.varint(mark.sequence)
-  writer.varint(mark.heldUntilMs)
-  writer.u8(mark.isComplete ? 1 : 0)
-  if (mark.placedTo !== undefined) writer.varint(mark.placedTo)
+  MARK.write(writer, mark)
   return writer.finish()
 }
 
 export function decodeRestoreMark(bytes: Uint8Array): RestoreMark {
-  const reader = open(bytes)
-  return {
-    backup: reader.text(),
-    sequence: reader.varint(),
-    heldUntilMs: reader.varint(),
-    isComplete: reader.u8() === 1,
-    ...(reader.left > 0 && { placedTo: reader.varint() }),
-  }
+  return MARK.read(open(bytes))
 }
 
 export const RESTORE_RECORD = recordKind(KIND_RESTORE, encodeRestoreMark, decodeRestoreMark)

@@ -1,4 +1,4 @@
-import { BOOLEAN, struct, VARINT } from '../../store/fields.ts'
+import { BOOLEAN, struct, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'
 import { plainRecord } from '../../store/records.ts'
 import { KIND_CONNECTOR } from '../../store/schema.ts'
 
@@ -6,22 +6,21 @@ import { KIND_CONNECTOR } from '../../store/schema.ts'
  * A connector's queue is stored like a persistent session. This record holds the extra fields that only connectors
  * need.
  */
-export interface ConnectorRecord {
+export type ConnectorRecord = ValueOf<typeof FIELDS>
+const FIELDS = struct({
+  /**
+   * True if the connector was deleted. Its queued messages are then removed, and this record remains as a tombstone.
+   */
+  retired: BOOLEAN,
   /** The version of the connector's definition that the queue was last configured with. */
-  version: number
+  version: VARINT,
   /** Number of messages that the queue has dropped because it was full. */
-  dropped: number
+  dropped: VARINT,
   /**
    * After a connector's queue has refused a message, it refuses all messages until this time. That keeps a publisher's
    * later messages from overtaking the refused one.
    */
-  refusingUntilMs: number
-  /**
-   * True if the connector was deleted. Its queued messages are then removed, and this record remains as a tombstone.
-   */
-  retired: boolean
-}
-
-const FIELDS = struct<ConnectorRecord>({ retired: BOOLEAN, version: VARINT, dropped: VARINT, refusingUntilMs: VARINT })
+  refusingUntilMs: VARINT,
+})
 
 export const CONNECTOR_RECORD = plainRecord(KIND_CONNECTOR, FIELDS)

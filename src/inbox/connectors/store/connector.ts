@@ -6,6 +6,7 @@
  * These commands are sent only once all nodes support the feature gate `connectors`.
  */
 
+import { BOOLEAN, VARINT } from '../../../base/bytes/fields.ts'
 import type { ConnectorInboxSetup, ConnectorInboxState } from '../../contract.ts'
 import { LIMITS, toQueueLimits } from '../../queue/store/queue-record.ts'
 import { create, endSession, subscriptionsOf } from '../../sessions/store/session.ts'
@@ -13,7 +14,6 @@ import { NEVER_SECONDS } from '../../sessions/store/session-record.ts'
 import { encodeSubscription, SUBSCRIPTIONS } from '../../sessions/store/subscription-record.ts'
 import type { Keyed } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'
-import { BOOLEAN, VARINT } from '../../store/fields.ts'
 import { PART_FILTER, partStart, textKey } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 

@@ -1,3 +1,4 @@
+import { BOOLEAN, listOf, struct, VARINT } from '../../../base/bytes/fields.ts'
 import { findMember, openGroup } from '../../groups/store/group.ts'
 import { assignAll } from '../../groups/store/group-assign.ts'
 import { onlineMembers } from '../../groups/store/group-entries.ts'
@@ -5,8 +6,8 @@ import { MEMBER } from '../../groups/store/types.ts'
 import { FAILURE_REASON } from '../../queue/store/failure-record.ts'
 import type { Status } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'
-import { BOOLEAN, listOf, oneOf, struct, VARINT } from '../../store/fields.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
+import { storedOneOf } from '../../store/wire.ts'
 import { awaitsSuccess, releaseAfterSuccess } from './aside-jobs.ts'
 import { changePause } from './dead-letter-pause.ts'
 import { editDeadLetters } from './dead-letters.ts'
@@ -20,7 +21,7 @@ import type {
   MemberFailCommand,
 } from './types.ts'
 
-const ACTION = oneOf('an action on dead letters', ['delete', 'return', 'append'])
+const ACTION = storedOneOf('an action on dead letters', ['delete', 'return', 'append'])
 const DELIVERY = struct<FailedDelivery>({
   sequence: VARINT,
   earlier: VARINT,

@@ -1,17 +1,16 @@
-import { listOf, struct, TEXT, VARINT } from '../../store/fields.ts'
+import { listOf, struct, TEXT, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'
 
 /** Reserves a suspect for one member: see `suspect-pins.ts`. */
-export interface Pin {
-  sequence: number
-  keyHash: number
+export type Pin = ValueOf<typeof PIN>
+const PIN = struct({
+  sequence: VARINT,
+  keyHash: VARINT,
   /** The member must have connected at this time or later. */
-  openedFromMs: number
+  openedFromMs: VARINT,
   /** Until when the suspect waits for such a member, or 0. */
-  dueMs: number
+  dueMs: VARINT,
   /** Empty while it waits. */
-  connection: string
-}
+  connection: TEXT,
+})
 
-export const PINS = listOf(
-  struct<Pin>({ sequence: VARINT, keyHash: VARINT, openedFromMs: VARINT, dueMs: VARINT, connection: TEXT }),
-)
+export const PINS = listOf(PIN)

@@ -1,5 +1,5 @@
+import { TEXT, VARINT } from '../../../base/bytes/fields.ts'
 import { defineCommand } from '../../store/definition.ts'
-import { TEXT, VARINT } from '../../store/fields.ts'
 import { sweep, sweepInbox, swept } from './fence-cleanup.ts'
 import { enter, exit, fence, routed } from './fencing.ts'
 

@@ -1,6 +1,6 @@
+import { BOOLEAN, NULLABLE, TEXT, VARINT } from '../../../base/bytes/fields.ts'
 import { LIMITS, REVOKED } from '../../queue/store/queue-record.ts'
 import { defineCommand } from '../../store/definition.ts'
-import { BOOLEAN, NULLABLE, TEXT, VARINT } from '../../store/fields.ts'
 import {
   JOIN_LAYOUT,
   MEMBER_DECLINE_LAYOUT,

@@ -1,4 +1,5 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
+import { struct, U8, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'
 import type { SubscriptionOptions } from '../../../dist/index.ts'
 import type { Reader } from '../../../kv/range/coprocessor.ts'
 import type { OrderBy } from '../../../model/group-order.ts'
@@ -6,13 +7,13 @@ import type { GroupSettings } from '../../../model/group-settings.ts'
 import { PINS, type Pin } from '../../dead-letters/store/pin-record.ts'
 import { decodeSubscription, encodeSubscription } from '../../sessions/store/subscription-record.ts'
 import { type AsideJob, type GroupExtension, readExtension, writeExtension } from '../../store/extensions.ts'
-import { oneOf, struct, U8, VARINT } from '../../store/fields.ts'
 import { open, plainRecord, RECORD_VERSION, readRecord, recordKind } from '../../store/records.ts'
 import { GROUP_MARK, isGroupStart, KIND_GROUP, KIND_UNDECLARED } from '../../store/schema.ts'
 import type { RecordReader } from '../../store/wire.ts'
+import { storedOneOf } from '../../store/wire.ts'
 import { type Handover, readHandover, writeHandover } from './handover-record.ts'
 
-export const PROGRESS = oneOf("a group member's progress", ['steady', 'batching', 'stalled', 'joining'])
+export const PROGRESS = storedOneOf("a group member's progress", ['steady', 'batching', 'stalled', 'joining'])
 
 /**
  * - `steady`: the member acknowledges as it receives.
@@ -20,7 +21,7 @@ export const PROGRESS = oneOf("a group member's progress", ['steady', 'batching'
  * - `stalled`: it is silent. It may hang, or wait for its first batch.
  * - `joining`: it is new in an ordered group, and waits for the others. Only `group-legacy-order.ts` sets it.
  */
-export type MemberProgress = ReturnType<typeof PROGRESS.read>
+export type MemberProgress = ValueOf<typeof PROGRESS>
 
 /** The stored membership of a shared group. */
 export interface SharedGroupRecord {
@@ -63,13 +64,14 @@ export interface Declaration extends Pick<GroupSettings, 'window' | 'ackTimeoutS
 }
 
 /** What remains of a partition of a declared group that was deleted. */
-export interface GroupTombstone {
+export type GroupTombstone = ValueOf<typeof TOMBSTONE>
+const TOMBSTONE = struct({
   /** A definition must have a higher version. */
-  version: number
+  version: VARINT,
   /** The incarnation of the deleted queue, and the depth that names its children. */
-  incarnation: number
-  depth: number
-}
+  incarnation: VARINT,
+  depth: U8,
+})
 
 export const DECLARATION = struct<Declaration>({
   version: VARINT,
@@ -89,31 +91,21 @@ export const NO_MEMBER = ''
 export const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
 /** The state of one partition. `group-division.ts` describes the steps that raise its three depths. */
-export interface Division {
+export type Division = ValueOf<typeof DIVISION>
+const DIVISION = struct({
   /** The depth by which members join and leave children. */
-  plannedDepth: number
-  /** The depth that an insert must name. */
-  depth: number
-  /** The depth by which members read children. */
-  readableDepth: number
-  /** The sequence number of the last entry before the latest division. */
-  cut: number
-  /** Since when all entries up to `cut` have been assigned, and none was acknowledged. Otherwise 0. */
-  assignedAtMs: number
-  /** The part of the group's limits that this partition may use, of {@link WHOLE_SHARE}. */
-  share: number
-  /** The limits of the whole group. */
-  messagesMax: number
-  bytesMax: number
-}
-
-const DIVISION = struct<Division>({
   plannedDepth: VARINT,
+  /** The depth that an insert must name. */
   depth: VARINT,
+  /** The depth by which members read children. */
   readableDepth: VARINT,
+  /** The sequence number of the last entry before the latest division. */
   cut: VARINT,
+  /** Since when all entries up to `cut` have been assigned, and none was acknowledged. Otherwise 0. */
   assignedAtMs: VARINT,
+  /** The part of the group's limits that this partition may use, of {@link WHOLE_SHARE}. */
   share: VARINT,
+  /** The limits of the whole group. */
   messagesMax: VARINT,
   bytesMax: VARINT,
 })
@@ -335,10 +327,7 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
 
 export const GROUP_RECORD = recordKind(KIND_GROUP, encodeGroup, decodeGroup)
 
-export const TOMBSTONE_RECORD = plainRecord(
-  KIND_UNDECLARED,
-  struct<GroupTombstone>({ version: VARINT, incarnation: VARINT, depth: U8 }),
-)
+export const TOMBSTONE_RECORD = plainRecord(KIND_UNDECLARED, TOMBSTONE)
 
 export function readGroup(reader: Reader, key: Uint8Array): SharedGroupRecord | null {
   return isGroupStart(key) ? readRecord(reader, key, GROUP_RECORD) : null

@@ -1,6 +1,7 @@
 /** The part of an ordered group's record that tracks its moving keys (feature gate `key-handover`). */
+
 import type { BinaryWriter } from '../../../base/bytes/binary.ts'
-import { listOf, struct, VARINT } from '../../store/fields.ts'
+import { listOf, struct, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'
 import type { RecordReader } from '../../store/wire.ts'
 
 export interface Handover {
@@ -14,7 +15,7 @@ export interface Handover {
   needsPlacement: boolean
   /** Empty while membership is stable. Replace the array after any change, because its keys are cached. */
   holds: readonly Hold[]
-  largeEntries: LargeEntry[]
+  largeEntries: ValueOf<typeof LARGE_ENTRY>[]
 }
 
 /** Unacknowledged entries of one member whose keys now have other owners. The member's credit bounds their number. */
@@ -27,14 +28,8 @@ export interface Hold {
 }
 
 /** An entry that was too large for its key's owner. For a while, only members that accept its size own its bucket of keys. */
-interface LargeEntry {
-  bucket: number
-  bytes: number
-  sequence: number
-  atMs: number
-}
-
-const LARGE_ENTRIES = listOf(struct<LargeEntry>({ bucket: VARINT, bytes: VARINT, sequence: VARINT, atMs: VARINT }))
+const LARGE_ENTRY = struct({ bucket: VARINT, bytes: VARINT, sequence: VARINT, atMs: VARINT })
+const LARGE_ENTRIES = listOf(LARGE_ENTRY)
 const NEEDS_REVIEW = 1
 const NEEDS_PLACEMENT = 2
 

@@ -1,7 +1,7 @@
+import { VARINT } from '../../../base/bytes/fields.ts'
 import { LIMITS } from '../../queue/store/queue-record.ts'
 import { FENCED } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'
-import { VARINT } from '../../store/fields.ts'
 import { INSERT_LAYOUT } from '../../store/released-encodings.ts'
 import { expireEntries } from './expiry-pass.ts'
 import { insert } from './insert.ts'

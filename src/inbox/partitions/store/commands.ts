@@ -1,13 +1,14 @@
+import { U8, VARINT } from '../../../base/bytes/fields.ts'
 import { openGroup } from '../../groups/store/group.ts'
 import { assignAll } from '../../groups/store/group-assign.ts'
 import type { Keyed, Status } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'
-import { oneOf, U8, VARINT } from '../../store/fields.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
+import { storedOneOf } from '../../store/wire.ts'
 import { applyShare, type DivideCommand, divide, type PlannedResponse } from './group-division.ts'
 
 export const PARTITION_COMMANDS = {
-  divide: defineCommand(40, divideGroup, { step: oneOf('the step of a division', ['plan', 'cut']), depth: U8 }),
+  divide: defineCommand(40, divideGroup, { step: storedOneOf('the step of a division', ['plan', 'cut']), depth: U8 }),
   /** Sets the part of a group's limits that one partition may use (feature gate `group-partitions`). */
   'set-share': defineCommand(41, setShare, { share: VARINT }),
 }

@@ -1,10 +1,10 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { OFFLINE_REASONS, type OfflineReason } from '../../../model/presence.ts'
-import { oneOf } from '../../store/fields.ts'
 import { open, RECORD_VERSION, recordKind } from '../../store/records.ts'
 import { KIND_PRESENCE } from '../../store/schema.ts'
+import { storedOneOf } from '../../store/wire.ts'
 
-export const OFFLINE_REASON = oneOf('the reason of a presence state', OFFLINE_REASONS)
+export const OFFLINE_REASON = storedOneOf('the reason of a presence state', OFFLINE_REASONS)
 
 /** A client's latest presence state. It outlives the session, until the state is published (feature gate `presence`). */
 export interface PresenceRecord {

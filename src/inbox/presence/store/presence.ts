@@ -5,11 +5,12 @@
  * A version is at least the time of its log entry in 1/1024 ms. That time never goes back, also across splits and
  * merges, so versions keep rising after the record has been deleted.
  */
+
+import { VARINT } from '../../../base/bytes/fields.ts'
 import type { OfflineReason } from '../../../model/presence.ts'
 import type { Session } from '../../sessions/store/session-record.ts'
 import type { Keyed, Status } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'
-import { VARINT } from '../../store/fields.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { arm, type DueCommand, disarm } from '../../timers/store/timers.ts'
 import type { PresenceRecord } from './presence-record.ts'

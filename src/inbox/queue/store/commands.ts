@@ -1,6 +1,6 @@
+import { VARINT } from '../../../base/bytes/fields.ts'
 import { FENCED } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'
-import { VARINT } from '../../store/fields.ts'
 import { TRIM_LAYOUT } from '../../store/released-encodings.ts'
 import { received, trim } from './queue.ts'
 import { confirmRefusal } from './refusal.ts'

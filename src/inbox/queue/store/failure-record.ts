@@ -1,5 +1,6 @@
 /** The history of a declared group's message that a member has failed to process (feature gate `declared-groups`). */
-import { BOOLEAN, oneOf, struct, TEXT, VARINT } from '../../store/fields.ts'
+import { BOOLEAN, struct, TEXT, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'
+import { storedOneOf } from '../../store/wire.ts'
 
 /** An index in this list is the stored code. `rejected` is a PUBACK with an error code. */
 export const FAILURE_REASONS = ['connection-lost', 'ack-timeout', 'rejected', 'too-large', 'not-authorized'] as const
@@ -11,31 +12,21 @@ export const FAILURE_CLIENT_LENGTH_MAX = 256
 /** A good message can fail this many deliveries by chance, as when a deployment kills its workers. */
 export const CHANCE_FAILURES_MAX = 3
 
-export interface Failure {
-  /** The deliveries that have failed, whatever the cause. */
-  deliveries: number
-  /** Those of them that count against the group's `attemptsMax`. */
-  attempts: number
-  /** Those of them in which the client had reached the message, and left it unacknowledged for too long. */
-  stalls: number
-  /** Only nodes of release 0.5.0 set and read this. */
-  isSingledOut: boolean
-  /** True once only a new connection can show whether the message is bad: see `suspect-pins.ts`. */
-  needsNewConnection: boolean
-  /** This field and the following ones describe the latest failure. */
-  reason: FailureReason
-  client: string
-  sentAtMs: number
-  failedAtMs: number
-}
+export const FAILURE_REASON = storedOneOf('the reason of a failed delivery', FAILURE_REASONS)
 
-export const FAILURE_REASON = oneOf('the reason of a failed delivery', FAILURE_REASONS)
-export const FAILURE = struct<Failure>({
+export type Failure = ValueOf<typeof FAILURE>
+export const FAILURE = struct({
+  /** The deliveries that have failed, whatever the cause. */
   deliveries: VARINT,
+  /** Those of them that count against the group's `attemptsMax`. */
   attempts: VARINT,
+  /** Those of them in which the client had reached the message, and left it unacknowledged for too long. */
   stalls: VARINT,
+  /** Only nodes of release 0.5.0 set and read this. */
   isSingledOut: BOOLEAN,
+  /** True once only a new connection can show whether the message is bad: see `suspect-pins.ts`. */
   needsNewConnection: BOOLEAN,
+  /** This field and the following ones describe the latest failure. */
   reason: FAILURE_REASON,
   client: TEXT,
   sentAtMs: VARINT,

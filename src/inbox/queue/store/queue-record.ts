@@ -1,7 +1,7 @@
 import type { BinaryWriter } from '../../../base/bytes/binary.ts'
+import type { Field } from '../../../base/bytes/fields.ts'
 import { shortLived } from '../../../base/bytes/slab.ts'
 import type { InboxLimits } from '../../contract.ts'
-import type { Field } from '../../store/fields.ts'
 import { RECORD_VERSION, recordKind } from '../../store/records.ts'
 import { KIND_QUEUE_STATE } from '../../store/schema.ts'
 import { damaged, type RecordReader } from '../../store/wire.ts'

@@ -1,5 +1,5 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
-import { BOOLEAN, NULLABLE } from '../../store/fields.ts'
+import { BOOLEAN, NULLABLE } from '../../../base/bytes/fields.ts'
 import { open, RECORD_VERSION, recordKind } from '../../store/records.ts'
 import { KIND_NUMBERS } from '../../store/schema.ts'
 import { createRecordReader } from '../../store/wire.ts'

@@ -1,16 +1,17 @@
+import { VARINT } from '../../../base/bytes/fields.ts'
 import { handoverDue } from '../../groups/store/group.ts'
 import { presenceDue } from '../../presence/store/presence.ts'
 import { expiryDue } from '../../sessions/store/session.ts'
 import type { Status } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'
-import { oneOf, VARINT } from '../../store/fields.ts'
 import { TIMERS } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
+import { storedOneOf } from '../../store/wire.ts'
 import { fireAgain, willDue } from '../../wills/store/will.ts'
 import { type DueCommand, disarm, indexSlice, isHere, pruneTimers } from './timers.ts'
 
 export const TIMER_COMMANDS = {
-  due: defineCommand(18, due, { kind: oneOf('the kind of a timer', TIMERS), dueMs: VARINT, number: VARINT }),
+  due: defineCommand(18, due, { kind: storedOneOf('the kind of a timer', TIMERS), dueMs: VARINT, number: VARINT }),
   index: defineCommand(19, indexSlice, {}),
   /** Deletes some stale timers of the range that contains `key` (feature gate `tenant-lifecycle`). */
   'prune-timers': defineCommand(52, pruneTimers, {}),

@@ -1,10 +1,21 @@
 import type { BinaryReader } from '../../../base/bytes/binary.ts'
+import {
+  BOOLEAN,
+  converted,
+  listOf,
+  STRICT_TEXT,
+  struct,
+  trailing,
+  VARINT,
+  type ValueOf,
+  versioned,
+  whole,
+} from '../../../base/bytes/fields.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { ConfigChange, ConfState, Entry, HardState, MemberChange } from '../../raft/index.ts'
-import { MEMBERS, writeChange, writeConfig } from '../../raft/wire.ts'
-import type { RangeDescriptor } from '../../range/coprocessor.ts'
-import { decodeDescriptor, encodeDescriptor } from '../../range/schema.ts'
-import { createEntryReader, createEntryWriter, numberedKey } from '../../range/wire.ts'
+import { MEMBERS, writeChange } from '../../raft/wire.ts'
+import { DESCRIPTOR } from '../../range/schema.ts'
+import { createEntryReader, createEntryWriter, entryCodec, numberedKey } from '../../range/wire.ts'
 
 /**
  * Key layout of the Raft logs, in the column family `raft`:
@@ -110,37 +121,36 @@ function decodeChange(reader: BinaryReader): ConfigChange {
 }
 
 function expectFormat(format: number): void {
-  if (format === FORMAT) return
-  throw new BrokerError('STORAGE_FAILED', `Cannot read the Raft log: unsupported format ${format}`)
+  if (format !== FORMAT) throw unsupported(format)
+}
+
+function unsupported(format: number): BrokerError {
+  return new BrokerError('STORAGE_FAILED', `Cannot read the Raft log: unsupported format ${format}`)
 }
 
 /** Maps the id of each replica of a range to the id of the store that holds it. */
-export interface Place {
-  replica: number
-  store: string
-}
+export type Place = ValueOf<typeof PLACE>
+const PLACE = struct({ replica: VARINT, store: STRICT_TEXT })
+
+const IDS = listOf(VARINT)
+const CONF_STATE = struct<ConfState>({
+  voters: IDS,
+  outgoing: IDS,
+  learners: IDS,
+  learnersNext: IDS,
+  autoLeave: BOOLEAN,
+})
+const CONFIG = entryCodec(whole(versioned(FORMAT, unsupported, struct({ config: CONF_STATE, next: VARINT }))))
 
 /**
  * Encodes a Raft group's membership, for storing with the range's other metadata in the column family `meta`.
  * @param next the id that the next replica added to the group will get
  */
 export function encodeConfig(config: ConfState, next: number): Uint8Array {
-  const writer = createEntryWriter(64)
-  writer.u8(FORMAT)
-  writeConfig(writer, config)
-  writer.varint(next)
-  return writer.view()
+  return CONFIG.encode({ config, next })
 }
 
-export function decodeConfig(bytes: Uint8Array): { config: ConfState; next: number } {
-  const reader = createEntryReader(bytes)
-  expectFormat(reader.u8())
-  const ids = () => reader.varints()
-  const config = { voters: ids(), outgoing: ids(), learners: ids(), learnersNext: ids(), autoLeave: reader.u8() === 1 }
-  const next = reader.varint()
-  reader.end()
-  return { config, next }
-}
+export const decodeConfig = CONFIG.decode
 
 export function tombstoneKey(range: string): Uint8Array {
   return encoder.encode(`${range}\0g`)
@@ -152,88 +162,54 @@ export const LOSS_KEY = tombstoneKey('')
  * Records that a range was merged into the range `into`, so that no replica of it is ever created again. `version` is
  * the version of the key boundaries at the merge.
  */
-export interface Absorption {
-  into: string
-  version: number
-}
+export type Absorption = ValueOf<typeof ABSORPTION>
+const ABSORPTION = struct({ into: STRICT_TEXT, version: VARINT })
 
-export interface ReplicaTombstone {
-  replica: number
-  absorption: Absorption | null
-}
+export type ReplicaTombstone = ReturnType<typeof decodeTombstone>
+const TOMBSTONE = entryCodec(whole(struct({ replica: VARINT, absorption: trailing(ABSORPTION, null) })))
 
 export function encodeTombstone(replica: number, absorption: Absorption | null = null): Uint8Array {
-  const writer = createEntryWriter(64)
-  writer.varint(replica)
-  if (absorption === null) return writer.view()
-  writer.text(absorption.into)
-  writer.varint(absorption.version)
-  return writer.view()
+  return TOMBSTONE.encode({ replica, absorption })
 }
 
-export function decodeTombstone(bytes: Uint8Array): ReplicaTombstone {
-  const reader = createEntryReader(bytes)
-  const replica = reader.varint()
-  if (reader.done) return { replica, absorption: null }
-  const absorption = { into: reader.strictText(), version: reader.varint() }
-  reader.end()
-  return { replica, absorption }
-}
+export const decodeTombstone = TOMBSTONE.decode
+
+const POSITION = struct({ index: VARINT, term: VARINT })
+const POSITION_OR_NULL = converted(
+  POSITION,
+  (position: ValueOf<typeof POSITION> | null) => position ?? { index: 0, term: 0 },
+  (position) => (position.index === 0 ? null : position),
+)
 
 /** The metadata record of an uninitialized range replica, which is waiting for its first snapshot. */
-export interface UninitializedRecord {
-  replica: number
+export type UninitializedRecord = ValueOf<typeof UNINITIALIZED>
+const UNINITIALIZED = struct({
+  replica: VARINT,
   /**
    * The Raft index and term of the snapshot for whose installation this replica deleted its data. If the installation
    * never finishes, the replica votes in elections as if its log ended there. See {@link RaftOptions.emptiedFor}.
    */
-  emptiedFor: { index: number; term: number } | null
+  emptiedFor: POSITION_OR_NULL,
   /**
    * What this empty replica last knew of its range: the key boundaries and the list of replicas. It either learned this
    * from another node, or kept it when it deleted its data to install a snapshot.
    */
-  descriptor: RangeDescriptor
-}
+  descriptor: DESCRIPTOR,
+})
 
-export function encodeUninitialized({ replica, emptiedFor, descriptor }: UninitializedRecord): Uint8Array {
-  const writer = createEntryWriter(128)
-  writer.u8(FORMAT)
-  writer.varint(replica)
-  writer.varint(emptiedFor?.index ?? 0)
-  writer.varint(emptiedFor?.term ?? 0)
-  writer.bytes(encodeDescriptor(descriptor))
-  return writer.view()
-}
+export const { encode: encodeUninitialized, decode: decodeUninitialized } = entryCodec(
+  whole(versioned(FORMAT, unsupported, UNINITIALIZED)),
+)
 
-export function decodeUninitialized(bytes: Uint8Array): UninitializedRecord {
-  const reader = createEntryReader(bytes)
-  expectFormat(reader.u8())
-  const replica = reader.varint()
-  const emptiedFor = { index: reader.varint(), term: reader.varint() }
-  const descriptor = decodeDescriptor(reader.bytes())
-  reader.end()
-  return { replica, emptiedFor: emptiedFor.index === 0 ? null : emptiedFor, descriptor }
-}
+const PLACES = entryCodec<readonly Place[]>(whole(listOf(PLACE)))
 
 /** Encodes the payload of a Raft configuration entry, which lists the stores of the replicas that the entry adds. */
-export function encodePlaces(places: readonly Place[]): Uint8Array {
-  const writer = createEntryWriter(64)
-  writer.varint(places.length)
-  for (const { replica, store } of places) {
-    writer.varint(replica)
-    writer.text(store)
-  }
-  return writer.view()
-}
+export const encodePlaces = PLACES.encode
 
 /**
  * Decodes the payload of a Raft log entry that changes the membership. It lists each added replica together with the
  * store that holds it. The payload is empty for the entry that ends joint consensus.
  */
-export function decodePlaces(bytes: Uint8Array): Place[] {
-  if (bytes.length === 0) return []
-  const reader = createEntryReader(bytes)
-  const places = reader.list(() => ({ replica: reader.varint(), store: reader.strictText() }))
-  reader.end()
-  return places
+export function decodePlaces(bytes: Uint8Array): readonly Place[] {
+  return bytes.length === 0 ? [] : PLACES.decode(bytes)
 }
