@@ -1,5 +1,7 @@
 /** The position of a backup in progress. It names only keys, so any node of the cluster can continue from it. */
+
 import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
+import { struct, TEXT, trailing, VARINT } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { ExportPosition } from '../../inbox/index.ts'
 import type { BackupFormat } from './stage.ts'
@@ -21,17 +23,21 @@ const VERSION = 1
 const CONTINUES_GROUP = 2
 export const CURSOR_FORMAT = binaryFormat('the backup cursor', 'INVALID_ARGUMENT')
 
+const INSIDE = struct({
+  incarnation: VARINT,
+  tail: VARINT,
+  sentUpTo: VARINT,
+  sequence: VARINT,
+  filter: trailing(TEXT, null),
+})
+
 export function encodeCursor({ stages }: BackupFormat, { cluster, stage, position }: BackupCursor): string {
   const writer = new BinaryWriter()
   writer.u8(position?.continuesGroup ? CONTINUES_GROUP : VERSION)
   writer.text(cluster)
   writer.u8(stages.find(({ name }) => name === stage)!.export!.code)
   if (position !== null) writer.bytes(position.from)
-  if (position?.inside) {
-    const { incarnation, tail, sentUpTo, sequence, filter } = position.inside
-    for (const number of [incarnation, tail, sentUpTo, sequence]) writer.varint(number)
-    if (filter !== null) writer.text(filter)
-  }
+  if (position?.inside) INSIDE.write(writer, position.inside)
   return writer.finish().toString('base64url')
 }
 
@@ -46,14 +52,7 @@ export function decodeCursor({ stages }: BackupFormat, text: string): BackupCurs
   if (stage === undefined) throw invalid()
   if (reader.done) return { cluster, stage, position: null }
   const start = { from: reader.bytes(), ...(version === CONTINUES_GROUP && { continuesGroup: true as const }) }
-  if (reader.done) return { cluster, stage, position: { ...start, inside: null } }
-  const inside = {
-    incarnation: reader.varint(),
-    tail: reader.varint(),
-    sentUpTo: reader.varint(),
-    sequence: reader.varint(),
-    filter: reader.done ? null : reader.text(),
-  }
+  const inside = reader.done ? null : INSIDE.read(reader)
   reader.end()
   return { cluster, stage, position: { ...start, inside } }
 }

@@ -1,6 +1,7 @@
 /** Exports streams to a backup: each definition, followed by its messages partition by partition. */
 
 import { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
+import { restOf, struct, TEXT, VARINT, type ValueOf } from '../../base/bytes/fields.ts'
 import { nullIfNotFound } from '../../base/errors.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Stream, StreamCatalog, StreamStore } from '../../stream/index.ts'
@@ -14,15 +15,16 @@ export interface StreamExportParts {
 }
 
 /** How far a backup has read the streams. */
-export interface StreamProgress {
+export type StreamProgress = ValueOf<typeof PROGRESS>
+const PROGRESS = struct({
   /** `TENANT/NAME` of the last stream whose definition is in the backup. */
-  key: string
-  id: string
+  key: TEXT,
+  id: TEXT,
   /** The next offset to read in the first unfinished partition. */
-  offset: number
+  offset: VARINT,
   /** The end offsets of the unfinished partitions, which are the stream's last ones. Empty if the stream is finished. */
-  ends: readonly number[]
-}
+  ends: restOf(VARINT),
+})
 
 const READ_MESSAGES_MAX = 4_096
 
@@ -80,17 +82,12 @@ function keyOf({ tenant, name }: Stream): string {
   return `${tenant}/${name}`
 }
 
-export function encodeProgress({ key, id, offset, ends }: StreamProgress): Uint8Array {
+export function encodeProgress(progress: StreamProgress): Uint8Array {
   const writer = new BinaryWriter()
-  writer.text(key)
-  writer.text(id)
-  for (const number of [offset, ...ends]) writer.varint(number)
+  PROGRESS.write(writer, progress)
   return writer.finish()
 }
 
 export function decodeProgress(bytes: Uint8Array): StreamProgress {
-  const reader = new BinaryReader(bytes, CURSOR_FORMAT)
-  const progress = { key: reader.text(), id: reader.text(), offset: reader.varint(), ends: [] as number[] }
-  while (!reader.done) progress.ends.push(reader.varint())
-  return progress
+  return PROGRESS.read(new BinaryReader(bytes, CURSOR_FORMAT))
 }

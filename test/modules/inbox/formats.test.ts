@@ -481,7 +481,13 @@ test("the name of a connector's inbox and the partition of a topic are unchanged
 frozen<RestoreMark>(
   'a restore mark on disk',
   { encode: encodeRestoreMark, decode: decodeRestoreMark },
-  { mark: [{ backup: 'b1', sequence: 300, heldUntilMs: MS, isComplete: true }, '01026231ac0280d095ffbc3101'] },
+  {
+    mark: [{ backup: 'b1', sequence: 300, heldUntilMs: MS, isComplete: true }, '01026231ac0280d095ffbc3101'],
+    'of a group': [
+      { backup: 'b1', sequence: 300, heldUntilMs: 0, isComplete: false, placedTo: 7 },
+      '01026231ac02000007',
+    ],
+  },
 )
 frozen<StoredWill>(
   'a will on disk',

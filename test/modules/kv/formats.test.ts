@@ -142,7 +142,55 @@ const packets: EachType<Packet> = {
 frozen<Packet>(
   'store packets',
   { encode: (packet) => encodePackets([packet]), decode: (frame) => decodePackets(frame)[0] },
-  packets,
+  {
+    ...packets,
+    'frozen for a merge': [
+      {
+        type: 'merge-answer',
+        range: 'r1',
+        right: 'r2',
+        version: 5,
+        state: 'frozen',
+        descriptor: null,
+        index: 300,
+        term: 7,
+        reason: '',
+      },
+      '010007027231027232050000ac0207',
+    ],
+    thawed: [
+      {
+        type: 'merge-answer',
+        range: 'r1',
+        right: 'r2',
+        version: 5,
+        state: 'thawed',
+        descriptor: null,
+        index: 300,
+        term: 7,
+        reason: '',
+      },
+      '010007027231027232050100ac0207',
+    ],
+    'vote missed': [
+      { type: 'scrub-vote', range: 'r1', term: 3, round: 4, vote: 'missed', restMs: 6 },
+      '0100140272310103040106',
+    ],
+    'no vote': [
+      { type: 'scrub-vote', range: 'r1', term: 3, round: 4, vote: 'none', restMs: 6 },
+      '0100140272310103040206',
+    ],
+    passed: [
+      { type: 'scrub-verdict', range: 'r1', replica: 2, verdict: { type: 'passed', tookMs: 300 } },
+      '010014027231020200ac02',
+    ],
+    disputed: [
+      { type: 'scrub-verdict', range: 'r1', replica: 2, verdict: { type: 'disputed', key: bytes('k') } },
+      '010014027231020202016b',
+    ],
+    settled: [{ type: 'scrub-verdict', range: 'r1', replica: 2, verdict: { type: 'settled' } }, '010014027231020203'],
+    'unchanged ranges': [{ type: 'store-heartbeat-answer', round: 300, revision: 7, ranges: null }, '01000cac020700'],
+  },
 )
 
 const META = { encode: encodeCommands, decode: decodeCommands, values: RESPONSE_CODEC }
@@ -501,7 +549,24 @@ const commands: EachType<MetaCommand> = {
 frozen<MetaCommand>(
   'a meta command',
   { encode: (command) => encodeCommands([command]), decode: (entry) => decodeCommands(entry)[0] },
-  commands,
+  {
+    ...commands,
+    'set with limits': [
+      {
+        type: 'set',
+        limits: [
+          { section: 's', prefix: 'p', countMax: 300 },
+          { section: 's', prefix: '', countMax: 1, bytesMax: 9 },
+        ],
+        changes: [{ section: 's', name: 'n', value: null, expected: null }],
+      },
+      '0101830201730170ac02000173000109010173016e0000',
+    ],
+    'write-records with a limit': [
+      { type: 'write-records', countMax: 300, skipConflicts: false, writes: [] },
+      '010188ac020000',
+    ],
+  },
 )
 
 /** Encodes the record that a change writes, preceded by its length-prefixed key. */
