@@ -6,18 +6,13 @@ import { DamageError } from '../kv/engine/damage.ts'
 import type { Bounds, Engine, Family } from '../kv/engine/engine.ts'
 import { readRecord, settingBounds } from '../kv/meta/schema.ts'
 import { engineReader } from '../kv/range/boundary.ts'
+import { ACCESS_TABLES } from '../kv/records/index.ts'
 import { readNumber, recordBounds, recordKey } from '../kv/records/schema.ts'
 import type { StoredKeySpace, StoredSection } from '../services/descriptor.ts'
 import { SERVICES } from '../services/index.ts'
 import { COMMON_SECTION, TENANT_SECTION } from '../services/tenants/records.ts'
 import { STATE_SECTION } from '../services/tenants/state-records.ts'
 import { TRAFFIC_SECTION } from '../services/traffic/records.ts'
-
-/**
- * The tables whose records count as user data, because an operator created them. Audit entries, verifiers and internal
- * markers do not count.
- */
-const TABLES = ['users', 'roles', 'tokens', 'bans'] as const
 
 /** The sections with user data that belong to no registered service. */
 const SECTIONS: readonly StoredSection[] = [
@@ -62,7 +57,7 @@ function hasRecords(engine: Engine): boolean {
   const meta = engineReader(engine, 'cluster')
   // The first user and its role have the version of the marker until they are changed.
   const configured = readNumber(meta, recordKey(FIRST_USER_MARKER))
-  return TABLES.some((table) =>
+  return ACCESS_TABLES.some(([table]) =>
     hasAny(engine, 'cluster', recordBounds(table), (key) => readNumber(meta, key) !== configured),
   )
 }

@@ -45,7 +45,7 @@ export interface ServiceDescriptor {
   /** The catalog of its definitions. When a tenant is deleted, these go before any service's `tenantData`. */
   catalog?: CatalogKind<CatalogEntry>
   /** How the service's data is backed up and restored. For one of its `sections`, use `sectionStage`. */
-  backup?: BackupStage
+  backup?: BackupStage | readonly BackupStage[]
   /** For a service without a key space: stores lost records again, before and after a mend reconciles the key spaces. */
   mend?: { before(mend: Mend): void; after(mend: Mend): void }
   /** Opens the service in one process of a node, which may be a worker. The router does not exist yet. */

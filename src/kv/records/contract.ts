@@ -5,6 +5,17 @@
 export const RECORD_TABLES = ['users', 'roles', 'tokens', 'bans', 'audit', 'markers', 'verifiers', 'usage'] as const
 export type RecordTable = (typeof RECORD_TABLES)[number]
 
+/**
+ * The tables whose records operators create, each with the noun for one record. They decide who has access, and count as
+ * user data.
+ */
+export const ACCESS_TABLES = [
+  ['users', 'user'],
+  ['roles', 'role'],
+  ['tokens', 'API token'],
+  ['bans', 'ban'],
+] as const satisfies readonly (readonly [RecordTable, string])[]
+
 /** The position of a record in its table. Records are ordered by tenant, then by name, both as UTF-8 bytes. */
 export interface RecordPosition {
   /** The tenant that owns the record, or '' for a cluster-wide record. It must not contain U+0000. */

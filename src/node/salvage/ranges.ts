@@ -7,6 +7,7 @@ import { engineReader } from '../../kv/range/boundary.ts'
 import type { ServiceName } from '../../kv/range/coprocessor.ts'
 import { Pass, type PassReport, under } from '../../kv/range/reconcile.ts'
 import { servicePrefix } from '../../kv/range/schema.ts'
+import { ACCESS_TABLES } from '../../kv/records/index.ts'
 import { countKey, decodeRecordKey, recordBounds } from '../../kv/records/schema.ts'
 import { applyLogs, storedRanges, unappliedSpan, type VerifiedRange } from '../../kv/store/offline/replay.ts'
 import { named } from '../../services/backup/format/index.ts'
@@ -91,13 +92,6 @@ export async function reconcileCopy(
 export function lastWriteMs(ranges: readonly VerifiedRange[]): number {
   return ranges.reduce((latest, { applied }) => Math.max(latest, applied.nowMs), 0)
 }
-
-const ACCESS_TABLES = [
-  ['users', 'user'],
-  ['roles', 'role'],
-  ['tokens', 'API token'],
-  ['bans', 'ban'],
-] as const
 
 /** Reconciles and reads the cluster metadata. It names each user, role, token and ban that may be outdated. */
 export async function readMetadata(copy: Copy): Promise<MetaState> {

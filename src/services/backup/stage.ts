@@ -2,6 +2,7 @@
 
 import type { FirstUserKey, FirstUserOptions } from '../../auth/builtin/first-user.ts'
 import { assert } from '../../base/assert.ts'
+import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
@@ -22,7 +23,7 @@ import type { RestoreOptions, RestoreReport } from './restore/report.ts'
  */
 export interface BackupStage<Service = unknown> {
   name: string
-  /** Stages are exported and restored in ascending order. `stages/index.ts` lists the values of the core stages. */
+  /** Stages are exported and restored in ascending order. README.md lists the values in use. */
   order: number
   types?: readonly RecordType[]
   export?: {
@@ -136,6 +137,11 @@ export interface RestoreStep {
 
 export function metaSettingsOf({ metaRanges, meta, clock }: ExportParts): MetaSettings {
   return new MetaSettings({ meta: metaRanges, local: meta }, clock)
+}
+
+/** Returns the error for a record that the cluster must not store. The reason must not quote its content. */
+export function invalidRecord({ parts }: RestoreStep, record: BackupRecord, reason: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', `Cannot restore ${parts.format.describe(record)}: ${reason}`)
 }
 
 export function ofType<Name extends BackupRecord['type']>(records: readonly BackupRecord[], name: Name) {

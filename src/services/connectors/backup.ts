@@ -44,7 +44,7 @@ const CONNECTOR: RecordType<ConnectorRecord> = {
   option: 'redirectBacklog',
 }
 
-export const CONNECTOR_STAGE: BackupStage = {
+const CONNECTOR_STAGE: BackupStage = {
   name: 'connectors',
   order: 40,
   types: [CONNECTOR],
@@ -59,6 +59,8 @@ export const CONNECTOR_STAGE: BackupStage = {
     for (const record of ofType(step.records, 'connector')) await restoreConnector(step, record)
   },
 }
+
+export const CONNECTORS_BACKUP = { stages: [CONNECTOR_STAGE] }
 
 function describe({ name, tenant }: ConnectorRecord): string {
   return named('connector', name, tenant)

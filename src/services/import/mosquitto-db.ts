@@ -7,10 +7,14 @@ import type { TenantId } from '../../model/ids.ts'
 import { type Message, NO_EXPIRY } from '../../model/message.ts'
 import { topicMatches } from '../../model/topic.ts'
 import type { BackupRecord, QueuedRecord, SessionRecord } from '../backup/format/index.ts'
-import { CORE_FORMAT } from '../backup/stages/index.ts'
-import { SESSION_PACKET_IDS } from '../inbox/backup.ts'
+import { formatWith } from '../backup/stages/index.ts'
+import { INBOX_BACKUP, SESSION_PACKET_IDS } from '../inbox/backup/index.ts'
+import { RETAIN_BACKUP } from '../retain/backup.ts'
 import { findBridgeSessions, forwards, type ImportedBridge, inPublishOrder } from './mosquitto-db-bridges.ts'
 import { type ByteSource, type DbClient, type DbEntry, MosquittoDb, unreadable } from './mosquitto-db-file.ts'
+
+/** The backup format with the record types that an import writes. It loads no descriptors. */
+export const IMPORT_FORMAT = formatWith([...INBOX_BACKUP, RETAIN_BACKUP])
 
 export interface MosquittoDbOptions {
   /** The tenant into which all sessions and messages are imported. */
@@ -282,7 +286,7 @@ class Converter {
   }
 
   #isValid(record: BackupRecord): boolean {
-    const problem = CORE_FORMAT.problemOf(record)
+    const problem = IMPORT_FORMAT.problemOf(record)
     if (problem !== null) this.#warn(`Records of type "${record.type}" with ${problem} were skipped`)
     return problem === null
   }

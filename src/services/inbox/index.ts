@@ -6,6 +6,7 @@ import { restoreInboxes, withoutAcknowledgements } from '../../inbox/reconcile/r
 import { inboxCoprocessor } from '../../inbox/store/coprocessor.ts'
 import { isSessionOrMessageKey } from '../../inbox/store/schema.ts'
 import type { ServiceDescriptor } from '../descriptor.ts'
+import { INBOX_BACKUP } from './backup/index.ts'
 import { INBOX_SALVAGE } from './salvage.ts'
 
 export const inboxService = {
@@ -19,6 +20,7 @@ export const inboxService = {
     isUserData: isSessionOrMessageKey,
     deferring: inboxCoprocessor,
   },
+  backup: INBOX_BACKUP,
   open: ({ inbox, ledIds }) => ({
     tenantData: inbox.tenantInboxes,
     collect: (sink) => collect(sink, inbox.stats(ledIds('inbox'))),

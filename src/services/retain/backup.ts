@@ -29,7 +29,7 @@ const RETAINED: RecordType<RetainedRecord> = {
   tenantOf: ownTenant,
 }
 
-export const RETAINED_STAGE: BackupStage = {
+export const RETAIN_BACKUP: BackupStage = {
   name: 'retained',
   order: 80,
   types: [RETAINED],

@@ -1,5 +1,6 @@
 import { nameRetained, reconcileRetained } from '../../retain/store/reconcile.ts'
 import type { ServiceDescriptor } from '../descriptor.ts'
+import { RETAIN_BACKUP } from './backup.ts'
 import { RETAIN_SALVAGE } from './salvage.ts'
 
 export const retainService = {
@@ -9,6 +10,7 @@ export const retainService = {
     salvage: RETAIN_SALVAGE,
     reconcile: reconcileRetained,
   },
+  backup: RETAIN_BACKUP,
   open: ({ retain, ledIds }) => ({
     tenantData: {
       count: async (tenant) => ({ retainedMessages: (await retain.usage(tenant)).topics }),

@@ -19,7 +19,7 @@ import { StoredTenantIndex } from '../../../src/node/settings/stored-index.ts'
 import { PresenceRepair } from '../../../src/presence/repair.ts'
 import { topicKey } from '../../../src/retain/index.ts'
 import { positionAt } from '../../../src/services/backup/stage.ts'
-import { SETTINGS_STAGE } from '../../../src/services/backup/stages/metadata.ts'
+import { formatWith } from '../../../src/services/backup/stages/index.ts'
 import { DiagnosticsServer } from '../../../src/services/diagnostics/service/server.ts'
 import { TENANTS_KIND } from '../../../src/services/tenants/file-fields.ts'
 import { History } from '../../../src/telemetry/history.ts'
@@ -210,10 +210,11 @@ test('a page of a backup', () =>
     store(meta, 'tenants', tenants, Buffer.from('{}'))
     const names: string[] = []
     const page = { add: ({ name }: { name: string }) => names.push(name), isFull: () => names.length === 2 }
+    const stage = formatWith([]).stages.find(({ name }) => name === 'settings')!
     const position = positionAt('tenants\0t0100')
     const step = { ...page, parts: { meta: meta.observer }, scope: { tenant: null }, position }
     return countVisits(async () => {
-      expect(await SETTINGS_STAGE.export!.read(step as never, null!)).toEqual(positionAt('tenants\0t0102'))
+      expect(await stage.export!.read(step as never, null!)).toEqual(positionAt('tenants\0t0102'))
       expect(names).toEqual(['t0100', 't0101'])
     })
   }))

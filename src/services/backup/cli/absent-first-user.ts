@@ -5,7 +5,7 @@
 
 import { apiRequestTo } from '../../../cli/api-client.ts'
 import type { Target } from '../../../cli/target.ts'
-import { toStoredRow } from '../../users/backup-networks.ts'
+import { toStoredRow } from '../../users/backup/networks.ts'
 import { type BackupHeader, type BackupRecord, named } from '../format/index.ts'
 import type { ConfiguredRow, RestoreReport } from '../restore/report.ts'
 

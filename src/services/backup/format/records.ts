@@ -18,17 +18,16 @@ export type Typed<Name extends string, Fields, Narrowed = { tenant: TenantId }> 
   Omit<Fields, keyof Narrowed>
 
 /** The groups of cluster-wide settings that a backup may contain. Each is a section of the cluster metadata. */
-export const SETTING_SECTIONS = [
-  'tenants-common',
-  'tenants',
-  'tenants-in-force',
-  'tenant-states',
-  'traffic',
-  'balancer',
-  'limits',
-] as const
+type SettingSection =
+  | 'tenants-common'
+  | 'tenants'
+  | 'tenants-in-force'
+  | 'tenant-states'
+  | 'traffic'
+  | 'balancer'
+  | 'limits'
 
-export type SettingRecord = Typed<'setting', proto.Setting, { section: (typeof SETTING_SECTIONS)[number] }>
+export type SettingRecord = Typed<'setting', proto.Setting, { section: SettingSection }>
 export type RowRecord = Typed<'row', proto.Row, { tenant: string; hasPasswordOfFile?: boolean }>
 export type ConnectorRecord = Typed<'connector', proto.Connector>
 export type SessionRecord = Typed<'session', proto.Session, { tenant: TenantId; protocol: 3 | 4 | 5 }>

@@ -7,8 +7,8 @@ import type { Gate } from '../../../cluster/feature-gates.ts'
 import type { InboxKey, RestorePart } from '../../../inbox/index.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { isKeptClosed } from '../../../kv/meta/index.ts'
-import type { BackupRecord, RowRecord } from '../format/index.ts'
-import type { RestoreParts, RestoreStep } from '../stage.ts'
+import type { BackupRecord } from '../format/index.ts'
+import type { RestoreParts } from '../stage.ts'
 import type { Outcome } from './report.ts'
 
 /** The fields that a record loses while their gate is closed. A dead letter thus becomes an ordinary message. */
@@ -27,22 +27,6 @@ export async function mayUse(meta: MetaSettings, gate: 'restore-barrier' | 'rest
   if (isKeptClosed(meta.state, gate)) return false
   await meta.requireGate(gate, 'Cannot restore yet')
   return true
-}
-
-/** Returns a row's validated value, without those limits of a user or role that this cluster cannot store. */
-export function storableRow({ parts, report }: RestoreStep, row: RowRecord, value: Uint8Array): Uint8Array {
-  const closed = (['queue-limits', 'send-window'] as const).find((gate) => !parts.meta.state.isOpen(gate))
-  if (closed === undefined || (row.table !== 'users' && row.table !== 'roles')) return value
-  const { limits, initial, ...rest } = JSON.parse(Buffer.from(value).toString())
-  if (limits === undefined) return value
-  const without = (skipped: string, kept: object): Uint8Array => {
-    report.warn(`Skipped the ${skipped} of ${parts.format.describe(row)}: the feature gate "${closed}" is closed`)
-    return Buffer.from(JSON.stringify(kept))
-  }
-  if (closed === 'queue-limits') return without('limits', rest)
-  const { sendWindow, ...others } = limits
-  if (sendWindow === undefined) return value
-  return without('sendWindow', { ...rest, limits: Object.keys(others).length > 0 ? others : undefined, initial })
 }
 
 export interface SharedOutcome {

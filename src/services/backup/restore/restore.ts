@@ -1,12 +1,10 @@
 import { BrokerError } from '../../../base/errors.ts'
-import { civilNow } from '../../../base/time/civil-time.ts'
 import { type Gate, gateClosed } from '../../../cluster/feature-gates.ts'
 import { DELETIONS_SECTION } from '../../../kv/meta/tenant-deletions.ts'
 import { decodeRecords } from '../format/index.ts'
 import { RecordSequence } from '../format/validation.ts'
 import { checkScope } from '../scope.ts'
 import type { RestoreParts, RestoreStep } from '../stage.ts'
-import { reportFirstUser } from '../stages/metadata.ts'
 import { removeGatedFields } from './older-releases.ts'
 import { type RestoreOptions, RestoreReport } from './report.ts'
 import { inClusterTime } from './times.ts'
@@ -41,7 +39,6 @@ export async function restoreBatch(
   const report = new RestoreReport(format)
   const step: RestoreStep = { parts, records, isCivil: parts.meta.state.isOpen('civil-time'), options, report }
   if (step.isCivil) step.records = await inClusterTime(step)
-  if (records.length === 0) await reportFirstUser(step, civilNow(parts.clock))
   for (const stage of format.stages) {
     await stage.restore?.(step, parts.services)
     if (stage.passOn) step.records = await stage.passOn(step, parts.services)

@@ -1,29 +1,35 @@
-import { CONNECTOR_STAGE } from '../../connectors/backup.ts'
-import { SESSION_STAGE, SHARED_STAGE } from '../../inbox/backup.ts'
-import { SESSION_OWNERS_STAGE } from '../../inbox/backup-owners.ts'
-import { RETAINED_STAGE } from '../../retain/backup.ts'
-import { PREFIX_STAGE } from '../../tenants/backup-prefixes.ts'
+import { BANS_BACKUP } from '../../bans/backup.ts'
+import { CONNECTORS_BACKUP } from '../../connectors/backup.ts'
+import { RANGES_BACKUP } from '../../ranges/backup.ts'
+import { TENANTS_BACKUP } from '../../tenants/backup/index.ts'
+import { TRAFFIC_BACKUP } from '../../traffic/backup.ts'
+import { USERS_BACKUP } from '../../users/backup/index.ts'
 import { BackupFormat, type BackupStage } from '../stage.ts'
-import { ROW_STAGES, SETTINGS_STAGE } from './metadata.ts'
+import { type SettingBackup, settingsStage } from './settings.ts'
+import { type TableBackup, tableStages } from './tables.ts'
 
-/**
- * Returns the format that has the core stages and the given ones. The core stages have the cursor codes 0 to 8, the field
- * numbers 1 to 9, and this order: settings 10, rows 20, prefixes 30, session owners 31, connectors 40,
- * sessions 70, shared 71, retained 80.
- */
-export function formatWith(stages: readonly BackupStage[]): BackupFormat {
-  const core = [
-    SETTINGS_STAGE,
-    ...ROW_STAGES,
-    PREFIX_STAGE,
-    SESSION_OWNERS_STAGE,
-    CONNECTOR_STAGE,
-    SESSION_STAGE,
-    SHARED_STAGE,
-    RETAINED_STAGE,
-  ]
-  return new BackupFormat([...core, ...stages])
+interface FeatureBackup {
+  settings?: readonly SettingBackup[]
+  tables?: readonly TableBackup[]
+  stages?: readonly BackupStage[]
 }
 
-/** The format for code that writes only the core records. */
-export const CORE_FORMAT = formatWith([])
+/** To back up a feature that has no descriptor, add its declaration here. */
+const FEATURES: readonly FeatureBackup[] = [
+  TENANTS_BACKUP,
+  TRAFFIC_BACKUP,
+  RANGES_BACKUP,
+  USERS_BACKUP,
+  BANS_BACKUP,
+  CONNECTORS_BACKUP,
+]
+
+/** Returns the format that has the stages of these features, and the given stages of services. */
+export function formatWith(ofServices: readonly BackupStage[]): BackupFormat {
+  return new BackupFormat([
+    settingsStage(FEATURES.flatMap(({ settings = [] }) => settings)),
+    ...tableStages(FEATURES.flatMap(({ tables = [] }) => tables)),
+    ...FEATURES.flatMap(({ stages = [] }) => stages),
+    ...ofServices,
+  ])
+}

@@ -15,11 +15,10 @@ import { DEFAULT_TENANT } from '../../../model/ids.ts'
 import { checkFiles } from '../../../node/check-files.ts'
 import { version } from '../../../node/version.ts'
 import { type BackupRecord, writeBackup, writeBackupFile } from '../../backup/format/index.ts'
-import { CORE_FORMAT } from '../../backup/stages/index.ts'
 import { convertBifromq } from '../bifromq.ts'
 import { Conversion, type SourceFiles } from '../conversion.ts'
 import { convertMosquitto } from '../mosquitto/index.ts'
-import { mosquittoDbRecords } from '../mosquitto-db.ts'
+import { IMPORT_FORMAT, mosquittoDbRecords } from '../mosquitto-db.ts'
 import { formatNotes, formatReport, type ImportReport } from './report.ts'
 import { sourceFiles } from './source-files.ts'
 
@@ -158,7 +157,7 @@ async function writeData(conversion: Conversion, path: string): Promise<ImportRe
     return null
   }
   const nowMs = Date.now()
-  const counts = CORE_FORMAT.noRecords()
+  const counts = IMPORT_FORMAT.noRecords()
   async function* records(): AsyncIterable<BackupRecord> {
     for (const role of roles) yield { type: 'row', ...encodeRole(role) }
     for (const user of users) yield { type: 'row', ...encodeUser(user) }
@@ -174,7 +173,7 @@ async function writeData(conversion: Conversion, path: string): Promise<ImportRe
   const source = `flockmq ${version()} import mosquitto`
   await writeBackupFile(
     path,
-    writeBackup(CORE_FORMAT, { id: randomUUID(), createdAtMs: nowMs, source, tenant: DEFAULT_TENANT }, records()),
+    writeBackup(IMPORT_FORMAT, { id: randomUUID(), createdAtMs: nowMs, source, tenant: DEFAULT_TENANT }, records()),
   )
   const { session, subscription, queued, retained } = counts
   return { user: users.length, role: roles.length, session, subscription, queued, retained }

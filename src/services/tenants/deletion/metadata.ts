@@ -5,24 +5,15 @@ import type { RecordStore } from '../../../kv/client/record-store.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { fileRecord } from '../../../kv/files/records.ts'
 import { META_LIMITS, type Setting, type SettingChange } from '../../../kv/meta/index.ts'
-import { RECORD_LIMITS, type RecordTable } from '../../../kv/records/index.ts'
+import { ACCESS_TABLES, RECORD_LIMITS, RECORD_TABLES } from '../../../kv/records/index.ts'
 import type { TenantId } from '../../../model/ids.ts'
 import { DONE_SECTION, TENANT_DONE } from '../../backup/restore/state.ts'
 import { TENANTS_KIND } from '../file-fields.ts'
 import { decodeSettings, TENANT_SECTION } from '../records.ts'
 import type { TenantData } from './tenant-data.ts'
 
-/** For each table, the kind under which its records are counted, or null if the operator loses nothing with them. Usage stays. */
-const TABLE_KINDS = {
-  users: 'users',
-  roles: 'roles',
-  tokens: 'tokens',
-  bans: 'bans',
-  audit: null,
-  markers: null,
-  verifiers: null,
-} satisfies Record<Exclude<RecordTable, 'usage'>, string | null>
-const TABLES = Object.entries(TABLE_KINDS) as [RecordTable, string | null][]
+/** A tenant's usage outlives it. */
+const TABLES = RECORD_TABLES.filter((table) => table !== 'usage')
 /** This many keys of the greatest length fit in one batch. */
 const RECORDS_PER_STEP = Math.floor(
   RECORD_LIMITS.batchBytesMax / (RECORD_LIMITS.tenantBytesMax + RECORD_LIMITS.nameBytesMax),
@@ -39,12 +30,9 @@ function removalOf({ section, name, version }: Setting): SettingChange {
 /** The tenant's records. Its audit entries are copies of those in the operator's log, which stay. */
 export function recordData(records: RecordStore): TenantData {
   return {
-    count: async (tenant) =>
-      Object.fromEntries(
-        TABLES.flatMap(([table, kind]) => (kind === null ? [] : [[kind, records.count(table, tenant)]])),
-      ),
+    count: async (tenant) => Object.fromEntries(ACCESS_TABLES.map(([table]) => [table, records.count(table, tenant)])),
     async remove(tenant) {
-      const found = TABLES.flatMap(([table]) => records.scan({ table, tenant, limit: RECORDS_PER_STEP }).records)
+      const found = TABLES.flatMap((table) => records.scan({ table, tenant, limit: RECORDS_PER_STEP }).records)
       if (found.length === 0) return true
       const writes = found
         .slice(0, RECORDS_PER_STEP)

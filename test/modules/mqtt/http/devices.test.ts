@@ -13,10 +13,9 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import { saltedDigestHash } from '../../../../src/auth/password-formats.ts'
 import { type Broker, type BrokerEvent, startBroker } from '../../../../src/index.ts'
 import { restore } from '../../../../src/services/backup/cli/restore.ts'
-import { ROW_STAGES } from '../../../../src/services/backup/stages/metadata.ts'
 import { repeatIfAllowed } from '../../../support/repeat.ts'
 import { until } from '../../../support/wait.ts'
-import { bytesOf, recordsOf } from '../../services/backup/sample.ts'
+import { bytesOf, FORMAT, recordsOf } from '../../services/backup/sample.ts'
 import { Authority } from '../listener/harness.ts'
 
 const JWT_SECRET = 'a secret of at least thirty-two bytes'
@@ -476,8 +475,9 @@ describe('networks', () => {
       'network-limited-users',
       'users',
     ])
-    expect(ROW_STAGES[0]!.requiredGates!(named('alice'))).toEqual([])
-    expect(ROW_STAGES[0]!.requiredGates!(named('site'))).toContain('user-networks')
+    const gatesOf = (name: string) => FORMAT.stages.flatMap((stage) => stage.requiredGates?.(named(name)) ?? [])
+    expect(gatesOf('alice')).toEqual([])
+    expect(gatesOf('site')).toContain('user-networks')
 
     await api('DELETE', '/tenants/backed/users/saved')
     const file = join(authority.directory, 'backup')

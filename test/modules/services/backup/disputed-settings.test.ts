@@ -5,10 +5,9 @@ import { BackupExport } from '../../../../src/services/backup/export.ts'
 import { RestoreBatcher } from '../../../../src/services/backup/restore/batches.ts'
 import type { RestoreOptions } from '../../../../src/services/backup/restore/report.ts'
 import { restoreBatch } from '../../../../src/services/backup/restore/restore.ts'
-import { CORE_FORMAT } from '../../../../src/services/backup/stages/index.ts'
 import { TENANTS_KIND, toFields } from '../../../../src/services/tenants/file-fields.ts'
 import { encodeSettings, recordOf } from '../../../../src/services/tenants/records.ts'
-import { metadataCluster } from './metadata-cluster.ts'
+import { CORE_FORMAT, metadataCluster } from './metadata-cluster.ts'
 
 const ACME = 'acme' as TenantId
 const RAISED = { queueMessagesMax: 20_000, sessionExpirySecondsMax: 9_000_000, presenceRetentionSeconds: 9_000_000 }

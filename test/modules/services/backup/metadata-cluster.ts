@@ -2,12 +2,16 @@ import { silentLogger } from '../../../../src/base/logging.ts'
 import { ALL_GATES } from '../../../../src/cluster/feature-gates.ts'
 import type { MetaCommand, MetaQuery } from '../../../../src/kv/meta/index.ts'
 import type { RestoreParts } from '../../../../src/services/backup/stage.ts'
-import { CORE_FORMAT } from '../../../../src/services/backup/stages/index.ts'
+import { formatWith } from '../../../../src/services/backup/stages/index.ts'
+import { INBOX_BACKUP } from '../../../../src/services/inbox/backup/index.ts'
+import { RETAIN_BACKUP } from '../../../../src/services/retain/backup.ts'
 import { followRecords } from '../../../../src/services/tenants/records.ts'
 import { SettingsSource } from '../../../../src/tenant/index.ts'
 import { MemoryRecords } from '../../../support/memory-records.ts'
 import { TestClock } from '../../inbox/harness.ts'
 import { host, LocalMeta } from '../../kv/meta/harness.ts'
+
+export const CORE_FORMAT = formatWith([...INBOX_BACKUP, RETAIN_BACKUP])
 
 /** Returns what a backup and a restore need of a cluster that has only metadata. */
 export function metadataCluster() {

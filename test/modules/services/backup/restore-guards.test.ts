@@ -20,7 +20,7 @@ import { type BackupRecord, encodeRecords } from '../../../../src/services/backu
 import { RestoreReport } from '../../../../src/services/backup/restore/report.ts'
 import { ContentsCollector } from '../../../../src/services/backup/scope.ts'
 import type { RestoreStep } from '../../../../src/services/backup/stage.ts'
-import { reportFirstUser } from '../../../../src/services/backup/stages/metadata.ts'
+import { reportFirstUser } from '../../../../src/services/users/backup/first-user.ts'
 import { MemoryRecords } from '../../../support/memory-records.ts'
 import { until } from '../../../support/wait.ts'
 import { bytesOf, FORMAT, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf } from './sample.ts'

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { groupInbox, type InboxKey, type RestorePart } from '../../../../src/inbox/index.ts'
 import { RestoreReport } from '../../../../src/services/backup/restore/report.ts'
 import type { RestoreParts } from '../../../../src/services/backup/stage.ts'
-import { restoreQueues } from '../../../../src/services/inbox/backup-restore.ts'
+import { restoreQueues } from '../../../../src/services/inbox/backup/restore.ts'
 import { FORMAT, SESSION } from './sample.ts'
 
 test('a member that connected after an interrupted restore still admits the backlog of its group', async () => {

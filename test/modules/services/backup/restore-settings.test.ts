@@ -2,9 +2,10 @@ import { expect, test } from 'vitest'
 import type { MetaCommand, MetaQuery } from '../../../../src/kv/meta/index.ts'
 import { type RestoreOptions, RestoreReport } from '../../../../src/services/backup/restore/report.ts'
 import type { RestoreParts } from '../../../../src/services/backup/stage.ts'
-import { restoreSettings } from '../../../../src/services/backup/stages/metadata.ts'
 import { host, LocalMeta } from '../../kv/meta/harness.ts'
 import { FORMAT } from './sample.ts'
+
+const STAGE = FORMAT.stages.find(({ name }) => name === 'settings')!
 
 function cluster(...features: string[]) {
   const meta = new LocalMeta().found('n1')
@@ -13,11 +14,11 @@ function cluster(...features: string[]) {
     mutate: async (_key: Uint8Array, command: MetaCommand) => meta.one(command),
     query: async (_key: Uint8Array, query: MetaQuery) => meta.query(query),
   }
-  const parts = { meta: meta.observer, metaRanges } as unknown as RestoreParts
+  const parts = { format: FORMAT, meta: meta.observer, metaRanges } as unknown as RestoreParts
   return async (json: string) => {
     const report = new RestoreReport(FORMAT)
     const record = { type: 'setting', section: 'tenants', name: 'acme', value: Buffer.from(json) } as const
-    await restoreSettings({ parts, records: [record], isCivil: false, options: {} as RestoreOptions, report })
+    await STAGE.restore!({ parts, records: [record], isCivil: false, options: {} as RestoreOptions, report }, {})
     const stored = meta.observer.state.setting('tenants', 'acme')
     return { stored: stored && Buffer.from(stored.value).toString(), report }
   }

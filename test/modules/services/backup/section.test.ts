@@ -15,6 +15,8 @@ import { restoreBatch } from '../../../../src/services/backup/restore/restore.ts
 import type { RestoreParts } from '../../../../src/services/backup/stage.ts'
 import { formatWith } from '../../../../src/services/backup/stages/index.ts'
 import { type SectionBackup, sectionStage } from '../../../../src/services/backup/stages/section.ts'
+import { INBOX_BACKUP } from '../../../../src/services/inbox/backup/index.ts'
+import { RETAIN_BACKUP } from '../../../../src/services/retain/backup.ts'
 import { RULES_BACKUP } from '../../../../src/services/rules/backup.ts'
 import { encodeList, listOf } from '../../../../src/services/rules/records.ts'
 import { frozen } from '../../../support/formats.ts'
@@ -37,7 +39,7 @@ const MEMOS: SectionBackup = {
   toBackup: (value) => value.subarray(1),
   toStored: ({ value }, replaced) => Buffer.of((replaced?.[0] ?? 0) + 1, ...value),
 }
-const format = formatWith([sectionStage(MEMOS), RULES_BACKUP])
+const format = formatWith([...INBOX_BACKUP, RETAIN_BACKUP, sectionStage(MEMOS), RULES_BACKUP])
 const memo = (tenant: string, name: string, text: string) =>
   ({ type: 'memo', tenant, name, value: Buffer.from(text) }) as unknown as BackupRecord
 
@@ -120,7 +122,9 @@ test('only a reader that has the stage accepts its records', async () => {
 test.each([{ field: 9 }, { code: 8 }, { code: 256 }, { type: 'row' }, { section: 'users' }])(
   'a stage cannot be declared with %o',
   (change) => {
-    expect(() => formatWith([sectionStage({ ...MEMOS, ...change })])).toThrow(/the same|its own/)
+    expect(() => formatWith([...INBOX_BACKUP, RETAIN_BACKUP, sectionStage({ ...MEMOS, ...change })])).toThrow(
+      /the same|its own/,
+    )
   },
 )
 

@@ -1,13 +1,23 @@
-import { validateTenant } from '../../auth/identity.ts'
-import { BrokerError } from '../../base/errors.ts'
-import type { SettingRecord } from '../backup/format/index.ts'
-import { metaSettingsOf, type RestoreStep } from '../backup/stage.ts'
-import { decodeState, encodeState, REASON_CHARS_MAX, STATE_SECTION } from './state-records.ts'
+import { validateTenant } from '../../../auth/identity.ts'
+import { BrokerError } from '../../../base/errors.ts'
+import { named, type SettingRecord } from '../../backup/format/index.ts'
+import { metaSettingsOf, type RestoreStep } from '../../backup/stage.ts'
+import type { SettingBackup } from '../../backup/stages/settings.ts'
+import { decodeState, encodeState, REASON_CHARS_MAX, STATE_SECTION } from '../state-records.ts'
 
 const WAS_DELETING = 'It was being deleted when the backup was made'
 
+export const STATES: SettingBackup = {
+  section: STATE_SECTION,
+  describe: (name) => named('the suspension of tenant', name),
+  tenantOf: (name) => name,
+  // Skipping a suspension would grant access.
+  gate: 'tenant-lifecycle',
+  restore: restoreState,
+}
+
 /** Suspends a tenant, unless it already has a state. A restore never starts a deletion. */
-export async function restoreState({ parts, options, report }: RestoreStep, record: SettingRecord): Promise<void> {
+async function restoreState({ parts, options, report }: RestoreStep, record: SettingRecord): Promise<void> {
   const { name } = record
   validateTenant(name)
   const meta = metaSettingsOf(parts)

@@ -1,9 +1,9 @@
 /** The stages and record types of sessions, and of the queues of shared groups and connectors. */
 
-import { FAILURE_REASONS } from '../../inbox/index.ts'
-import type { QoS } from '../../model/message.ts'
-import { isShared, isValidTopicFilter } from '../../model/topic.ts'
-import type * as proto from '../../rpc/generated/backup.ts'
+import { FAILURE_REASONS } from '../../../inbox/index.ts'
+import type { QoS } from '../../../model/message.ts'
+import { isShared, isValidTopicFilter } from '../../../model/topic.ts'
+import type * as proto from '../../../rpc/generated/backup.ts'
 import {
   type BackupLimits,
   backupMessage,
@@ -17,11 +17,12 @@ import {
   type RecordType,
   type SessionRecord,
   type SubscriptionRecord,
-} from '../backup/format/index.ts'
-import { isName, isShort, isTime, isWhole, messageProblem } from '../backup/format/validation.ts'
-import type { BackupStage } from '../backup/stage.ts'
-import { exportQueues, hasQueues } from './backup-export.ts'
-import { restoreQueues } from './backup-restore.ts'
+} from '../../backup/format/index.ts'
+import { isName, isShort, isTime, isWhole, messageProblem } from '../../backup/format/validation.ts'
+import type { BackupStage } from '../../backup/stage.ts'
+import { exportQueues, hasQueues } from './export.ts'
+import { SESSION_OWNERS_STAGE } from './owners.ts'
+import { restoreQueues } from './restore.ts'
 
 const SUBSCRIPTION_IDS_MAX = 2 ** 20
 /** The highest value of the tenant setting `filtersPerSessionMax`. A node reads a session's subscriptions all at once. */
@@ -123,7 +124,7 @@ const QUEUED: RecordType<QueuedRecord> = {
 }
 
 /** This stage also restores the records of {@link SHARED_STAGE}, because all queues have the same child records. */
-export const SESSION_STAGE: BackupStage = {
+const SESSION_STAGE: BackupStage = {
   name: 'sessions',
   order: 70,
   types: [SESSION, SUBSCRIPTION, QUEUED],
@@ -133,13 +134,15 @@ export const SESSION_STAGE: BackupStage = {
 }
 
 /** This stage follows the sessions, because restoring a group requires the sessions of its members. */
-export const SHARED_STAGE: BackupStage = {
+const SHARED_STAGE: BackupStage = {
   name: 'shared',
   order: 71,
   types: [GROUP, CONNECTOR_QUEUE],
   export: { code: 7, read: (step) => exportQueues(step, 'shared') },
   hasTimedData: (parts) => hasQueues(parts, 'shared'),
 }
+
+export const INBOX_BACKUP = [SESSION_OWNERS_STAGE, SESSION_STAGE, SHARED_STAGE]
 
 function queuedOf(fields: proto.Queued): QueuedRecord {
   const { sequence, message, qos, retain, standing, subscriptionIds, packetId, member } = fields

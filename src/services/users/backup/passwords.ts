@@ -2,12 +2,12 @@
  * Carries through a backup whether a user's password came from `firstUser`, which decides whether an edit of that block
  * may replace it. A password from a backup that does not say is assumed to be the file's if the one that it replaces was.
  */
-import { firstUserKeys, isUnchangedFirstUser } from '../../auth/builtin/first-user.ts'
-import { isMarked, markedUsers, markOfPassword, markWrite } from '../../auth/builtin/first-user-marks.ts'
-import { jsonFields } from '../../base/text/json.ts'
-import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
-import type { RowRecord } from '../backup/format/index.ts'
-import type { ExportParts } from '../backup/stage.ts'
+import { firstUserKeys, isUnchangedFirstUser } from '../../../auth/builtin/first-user.ts'
+import { isMarked, markedUsers, markOfPassword, markWrite } from '../../../auth/builtin/first-user-marks.ts'
+import { jsonFields } from '../../../base/text/json.ts'
+import type { RecordKey, RecordWrite, StoredRecord } from '../../../kv/records/index.ts'
+import type { RowRecord } from '../../backup/format/index.ts'
+import type { ExportParts } from '../../backup/stage.ts'
 
 type Origin = 'file' | 'assumed' | 'command'
 

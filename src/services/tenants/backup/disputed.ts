@@ -2,34 +2,52 @@
  * Backs up the tenant settings on which the nodes' files differ. The operator restores with one of those files, and its
  * value might delete what the value in force has kept. A restore then sets the value in force, as a command would.
  */
-import { BrokerError } from '../../base/errors.ts'
-import type { Fields } from '../../kv/files/decide.ts'
-import { fileRecord, sectionOf } from '../../kv/files/records.ts'
-import type { MetaState, Setting } from '../../kv/meta/index.ts'
-import { DEFAULT_TENANT, type TenantId } from '../../model/ids.ts'
-import type { TenantSettings } from '../../plugin/index.ts'
-import { defaultSettings, deletesData, STORED_NAMES } from '../../tenant/index.ts'
-import { metaSettingsOf, type RestoreStep } from '../backup/stage.ts'
-import { filesOf, settingOf, TENANTS_KIND, toFields, valueIn } from './file-fields.ts'
-import { COMMON_SECTION, decodeSettings, encodeSettings, type RecordName, recordOf, TENANT_SECTION } from './records.ts'
+import { BrokerError } from '../../../base/errors.ts'
+import type { Fields } from '../../../kv/files/decide.ts'
+import { fileRecord, sectionOf } from '../../../kv/files/records.ts'
+import type { MetaState, Setting } from '../../../kv/meta/index.ts'
+import { DEFAULT_TENANT, type TenantId } from '../../../model/ids.ts'
+import type { TenantSettings } from '../../../plugin/index.ts'
+import { defaultSettings, deletesData, STORED_NAMES } from '../../../tenant/index.ts'
+import { named } from '../../backup/format/index.ts'
+import { type ExportStep, metaSettingsOf, type RestoreStep } from '../../backup/stage.ts'
+import type { SettingBackup } from '../../backup/stages/settings.ts'
+import { filesOf, settingOf, TENANTS_KIND, toFields, valueIn } from '../file-fields.ts'
+import {
+  COMMON_SECTION,
+  decodeSettings,
+  encodeSettings,
+  type RecordName,
+  recordOf,
+  TENANT_SECTION,
+} from '../records.ts'
 
 /** The section of these records in a backup. Their names are tenants, or {@link ALL_TENANTS}. */
-export const DISPUTED_SECTION = 'tenants-in-force'
-export const ALL_TENANTS = '*'
+const DISPUTED_SECTION = 'tenants-in-force'
+const ALL_TENANTS = '*'
 
-/**
- * Returns the disputed settings that belong to a record of settings set by commands.
- * @param only the backup's tenant, or null for a full backup
- */
-export function disputedBeside(state: MetaState, only: TenantId | null, record: RecordName): Setting[] {
+/** A tenant's two records stay together, because a restore needs both to recognize its own earlier result. */
+export const DISPUTED: SettingBackup = {
+  section: DISPUTED_SECTION,
+  describe: (name) => named('the settings in force for tenant', name),
+  tenantOf: (name) => (name === ALL_TENANTS ? null : name),
+  staysWith: (name, previous) => previous.type === 'setting' && disputedNameOf(previous) === name,
+  select: ({ parts, scope }) => unpairedDisputed(parts.meta.state, scope.tenant),
+}
+
+/** Returns the disputed settings that belong to a record of settings set by commands. */
+export function disputedBeside({ parts, scope }: ExportStep, record: RecordName): Setting[] {
   const name = disputedNameOf(record)
   if (name === null) return []
   const entry = name === ALL_TENANTS ? DEFAULT_TENANT : name
-  return disputedSettings(state, only, [entry]).filter((each) => each.name === name)
+  return disputedSettings(parts.meta.state, scope.tenant, [entry]).filter((each) => each.name === name)
 }
 
-/** Returns the remaining disputed settings, sorted by name. */
-export function unpairedDisputed(state: MetaState, only: TenantId | null): Setting[] {
+/**
+ * Returns the remaining disputed settings, sorted by name.
+ * @param only the backup's tenant, or null for a full backup
+ */
+function unpairedDisputed(state: MetaState, only: TenantId | null): Setting[] {
   const entries = only === null ? [...(state.settings.get(sectionOf(TENANTS_KIND))?.keys() ?? [])] : [only]
   const unpaired = disputedSettings(state, only, entries).filter((each) => {
     const { section, name } = recordOf(each.name === ALL_TENANTS ? null : (each.name as TenantId))

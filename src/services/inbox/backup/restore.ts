@@ -14,16 +14,16 @@ import {
   type RestoredSession,
   type RestorePart,
   storableLimits,
-} from '../../inbox/index.ts'
-import { connectorInbox } from '../../model/connector-inbox.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
-import { parseSharedFilter } from '../../model/topic.ts'
-import { queueLimitsOf } from '../../mqtt/subscriptions/session-routes.ts'
-import type { BackupRecord, QueuedRecord, QueueOwner, SessionRecord } from '../backup/format/index.ts'
-import { mergeIntoQueue, type SharedOutcome } from '../backup/restore/older-releases.ts'
-import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from '../backup/restore/report.ts'
-import type { RestoreParts, RestoreStep } from '../backup/stage.ts'
-import { admission, findConnector } from '../connectors/backup.ts'
+} from '../../../inbox/index.ts'
+import { connectorInbox } from '../../../model/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../../model/ids.ts'
+import { parseSharedFilter } from '../../../model/topic.ts'
+import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
+import type { BackupRecord, QueuedRecord, QueueOwner, SessionRecord } from '../../backup/format/index.ts'
+import { mergeIntoQueue, type SharedOutcome } from '../../backup/restore/older-releases.ts'
+import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from '../../backup/restore/report.ts'
+import type { RestoreParts, RestoreStep } from '../../backup/stage.ts'
+import { admission, findConnector } from '../../connectors/backup.ts'
 
 /** A session's routes are all added with its last part, so the size of a batch does not limit their number. */
 const ROUTES_IN_FLIGHT_MAX = 2_000

@@ -3,14 +3,14 @@
  * off for their tenant, so that those topics keep working.
  */
 
-import { isMapping } from '../../base/options/mapping.ts'
-import { jsonFields } from '../../base/text/json.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { parseSharedFilter } from '../../model/topic.ts'
-import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS } from '../../tenant/index.ts'
-import type { BackupRecord } from '../backup/format/index.ts'
-import { type BackupStage, metaSettingsOf, type RestoreStep } from '../backup/stage.ts'
-import { explicitValue, storeUnlessExplicit } from './prefix-check.ts'
+import { isMapping } from '../../../base/options/mapping.ts'
+import { jsonFields } from '../../../base/text/json.ts'
+import type { TenantId } from '../../../model/ids.ts'
+import { parseSharedFilter } from '../../../model/topic.ts'
+import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS } from '../../../tenant/index.ts'
+import type { BackupRecord } from '../../backup/format/index.ts'
+import { type BackupStage, metaSettingsOf, type RestoreStep } from '../../backup/stage.ts'
+import { explicitValue, storeUnlessExplicit } from '../prefix-check.ts'
 
 /** This stage runs after the tenants' settings, and before all records that have topics. */
 export const PREFIX_STAGE: BackupStage = { name: 'prefixes', order: 30, restore: keepPrefixesOrdinary }

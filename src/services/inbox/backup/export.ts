@@ -1,14 +1,14 @@
 /** Exports sessions, and the queues of shared groups and connectors. */
 
-import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../connectors/manager/records.ts'
-import { type ExportedInbox, type ExportPosition, ownerNameOf } from '../../inbox/index.ts'
-import type { MetaState } from '../../kv/meta/index.ts'
-import { connectorInboxPrefix, parseConnectorInbox } from '../../model/connector-inbox.ts'
-import type { TenantId } from '../../model/ids.ts'
-import type { BackupRecord, QueuedRecord, QueueOwner } from '../backup/format/index.ts'
-import { hasAny } from '../backup/restore/times.ts'
-import type { ExportParts, ExportStep } from '../backup/stage.ts'
-import { predatesSessionOwners } from '../tenants/prefix-gates.ts'
+import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../../connectors/manager/records.ts'
+import { type ExportedInbox, type ExportPosition, ownerNameOf } from '../../../inbox/index.ts'
+import type { MetaState } from '../../../kv/meta/index.ts'
+import { connectorInboxPrefix, parseConnectorInbox } from '../../../model/connector-inbox.ts'
+import type { TenantId } from '../../../model/ids.ts'
+import type { BackupRecord, QueuedRecord, QueueOwner } from '../../backup/format/index.ts'
+import { hasAny } from '../../backup/restore/times.ts'
+import type { ExportParts, ExportStep } from '../../backup/stage.ts'
+import { predatesSessionOwners } from '../../tenants/prefix-gates.ts'
 
 type InboxKind = 'sessions' | 'shared'
 

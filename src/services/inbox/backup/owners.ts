@@ -1,9 +1,9 @@
 /** A session from before release 0.4.0 belongs to its client id. This stage keeps that for its tenant in another cluster. */
-import type { TenantId } from '../../model/ids.ts'
-import type { BackupHeader, BackupRecord } from '../backup/format/index.ts'
-import { type BackupStage, metaSettingsOf, ofType, type RestoreStep } from '../backup/stage.ts'
-import { explicitValue, storeUnlessExplicit } from '../tenants/prefix-check.ts'
-import { hasQueues } from './backup-export.ts'
+import type { TenantId } from '../../../model/ids.ts'
+import type { BackupHeader, BackupRecord } from '../../backup/format/index.ts'
+import { type BackupStage, metaSettingsOf, ofType, type RestoreStep } from '../../backup/stage.ts'
+import { explicitValue, storeUnlessExplicit } from '../../tenants/prefix-check.ts'
+import { hasQueues } from './export.ts'
 
 /** This stage runs after the tenants' settings, and before their sessions. */
 export const SESSION_OWNERS_STAGE: BackupStage = { name: 'session-owners', order: 31, restore: keepClientIdOwnership }

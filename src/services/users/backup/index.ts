@@ -1,0 +1,62 @@
+/** Backs up and restores users, roles and API tokens. */
+
+import {
+  decodeRole,
+  decodeToken,
+  decodeUser,
+  encodeRole,
+  encodeToken,
+  encodeUser,
+} from '../../../auth/builtin/records.ts'
+import type { RowRecord } from '../../backup/format/index.ts'
+import { ofType, type RestoreStep } from '../../backup/stage.ts'
+import { rowOf, type TableBackup } from '../../backup/stages/tables.ts'
+import { FIRST_USER_STAGE, supersedesFirstUser } from './first-user.ts'
+import { isNetworkLimited, limitedTable, toBackupRow } from './networks.ts'
+import { passwordFields, restoredMark } from './passwords.ts'
+
+const ROLES: TableBackup = {
+  table: 'roles',
+  code: 1,
+  alias: limitedTable('roles'),
+  check: (row) => encodeRole(decodeRole(row)),
+  toBackup: (roles) => roles.map((role) => toBackupRow(rowOf(role))),
+  toStored: withStorableLimits,
+  supersedes: supersedesFirstUser,
+}
+
+const USERS: TableBackup = {
+  table: 'users',
+  code: 2,
+  alias: limitedTable('users'),
+  check: (row) => encodeUser(decodeUser(row)),
+  async toBackup(users, parts) {
+    const fields = await passwordFields(parts, users)
+    return users.map((user) => toBackupRow(Object.assign(rowOf(user), fields.get(user))))
+  },
+  // Skipping the `networks` of a user or role would grant access. Other limits are skipped while their gate is closed.
+  requiredGates: (records) => (ofType(records, 'row').some(isNetworkLimited) ? ['queue-limits', 'user-networks'] : []),
+  toStored: withStorableLimits,
+  supersedes: supersedesFirstUser,
+  writeWith: restoredMark,
+}
+
+const TOKENS: TableBackup = { table: 'tokens', code: 3, check: (row) => encodeToken(decodeToken(row)) }
+
+export const USERS_BACKUP = { tables: [ROLES, USERS, TOKENS], stages: [FIRST_USER_STAGE] }
+
+/** Returns the value of a user or role without those limits that this cluster cannot store. */
+function withStorableLimits({ parts, report }: RestoreStep, row: RowRecord, value: Uint8Array): Uint8Array {
+  const closed = (['queue-limits', 'send-window'] as const).find((gate) => !parts.meta.state.isOpen(gate))
+  if (closed === undefined) return value
+  const { limits, initial, ...rest } = JSON.parse(Buffer.from(value).toString())
+  if (limits === undefined) return value
+  const without = (skipped: string, kept: object): Uint8Array => {
+    report.warn(`Skipped the ${skipped} of ${parts.format.describe(row)}: the feature gate "${closed}" is closed`)
+    return Buffer.from(JSON.stringify(kept))
+  }
+  if (closed === 'queue-limits') return without('limits', rest)
+  const { sendWindow, ...others } = limits
+  if (sendWindow === undefined) return value
+  return without('sendWindow', { ...rest, limits: Object.keys(others).length > 0 ? others : undefined, initial })
+}
