@@ -38,9 +38,9 @@ test('code outside the folder of a kind neither branches on the kind nor imports
   })
   // Only bridges have a session at the remote broker, and resend retained messages.
   expect(found.sort()).toEqual([
-    'admin/backup/stages/connectors.ts: mqtt/client-id.ts',
     'connectors/manager/records.ts: mqtt/definition.ts',
     'connectors/queue/queues.ts: mqtt/resend-retained.ts',
+    'services/connectors/backup.ts: mqtt/client-id.ts',
   ])
 })
 
