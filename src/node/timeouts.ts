@@ -46,7 +46,7 @@ import { BROADCAST_MS_MAX, ROUND_MS_MAX } from '../rpc/peers/batch-pacer.ts'
 import { RESTORE_LEASE_MS } from '../services/backup/restore/state.ts'
 import { LATE_MS } from './wills.ts'
 
-/** docs/guarantees.md: within this time, writes resume after a node's failure, and a node that is cut off refuses them. */
+/** docs/exceptions.md: within this time, writes resume after a node's failure, and a node that is cut off refuses them. */
 const FAILOVER_MS = 5_000
 /** The usual time for which an MQTT client waits for its CONNACK. */
 const CLIENT_TIMEOUT_MS = 30_000

@@ -128,6 +128,6 @@ function report({ sessions, devices, nodes, clean }: Options, rows: readonly Row
     SCOPE,
     table(head, cells),
     ...notes,
-    `The longest pause for garbage collection was ${pauseMs} ms. A match lease lasts 1,500 ms, and a node lease 2,400 ms.`,
+    `The longest pause for garbage collection was ${pauseMs} ms. A match lease lasts 1,500 ms, and a node suspends connections after 2,400 ms without renewing its node lease.`,
   ].join('\n')
 }
