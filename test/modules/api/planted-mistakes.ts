@@ -8,16 +8,16 @@ import { apiRequest } from '../../../src/cli/api-client.ts'
 import { call, usePoll } from '../../../src/console/api/index.ts'
 
 const RULE = object({ tag: TEXT, nodes: list(object({ node: TEXT })) })
-const base = { tag: '', summary: '', query: { limit: field('integer') }, body: object({ tag: TEXT }), result: RULE }
+const open = { tag: '', summary: '', query: { limit: field('integer') }, body: object({ tag: TEXT }), result: RULE }
+const base = { ...open, role: 'admin' } as const
 const PUT = 'PUT /traffic/{prefix}'
 
 export function handlers(): void {
   route(PUT, { ...base, handle: ({ params, body }) => ({ tag: body.tag, nodes: [{ node: params.prefix }] }) })
-  // @ts-expect-error The operation is not in the role table, and declares no role.
-  route('PUT /trafic', { ...base, handle: () => ({ tag: '', nodes: [] }) })
-  route('PUT /trafic', { ...base, role: 'admin', handle: () => ({ tag: '', nodes: [] }) })
-  // @ts-expect-error The role table already has the role of this operation.
-  route(PUT, { ...base, role: 'read', handle: () => ({ tag: '', nodes: [] }) })
+  // @ts-expect-error The operation declares no role.
+  route(PUT, { ...open, handle: () => ({ tag: '', nodes: [] }) })
+  // @ts-expect-error The role is misspelt.
+  route(PUT, { ...base, role: 'raed', handle: () => ({ tag: '', nodes: [] }) })
   // @ts-expect-error The result lacks a field.
   route(PUT, { ...base, handle: () => ({ tag: '' }) })
   // @ts-expect-error The result has a field that its schema lacks.
@@ -29,6 +29,7 @@ export function handlers(): void {
   // @ts-expect-error The query parameter is a number.
   route(PUT, { ...base, handle: ({ query }) => ({ tag: query.limit ?? '', nodes: [] }) })
   streamRoute('GET /events', {
+    role: 'read',
     tag: '',
     summary: '',
     result: { rule: RULE },
