@@ -94,5 +94,5 @@ test('the error and route tables of the manual are current', async () => {
     ...document.tags.flatMap(({ name }) => routeSection(name, routes)),
   ]
   expect(routes.filter(({ name }) => !blocks.some((block) => block.includes(`\`${name}\``)))).toEqual([])
-  await expect(`${blocks.join('\n\n')}\n`).toMatchFileSnapshot(`../../${PAGE}`)
+  await expect(`${blocks.join('\n\n')}\n`).toMatchFileSnapshot(`../../../${PAGE}`)
 })

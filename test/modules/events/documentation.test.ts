@@ -64,7 +64,7 @@ test('the tables of the event reference are current', async () => {
     'connection-reasons': connectionReasonTable(),
     'drop-reasons': dropReasonTable(),
   }
-  await expect(withGeneratedBlocks(PAGE, blocks)).toMatchFileSnapshot(`../../${PAGE}`)
+  await expect(withGeneratedBlocks(PAGE, blocks)).toMatchFileSnapshot(`../../../${PAGE}`)
 })
 
 function codeList(words: readonly string[]): string {

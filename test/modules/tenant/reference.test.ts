@@ -47,7 +47,7 @@ test('the reference lists every setting with its default, range and description'
   expect(Object.values(TABLES).flatMap(Object.keys)).toEqual(Object.keys(SETTINGS))
   const blocks = Object.fromEntries(Object.entries(TABLES).map(([name, table]) => [name, settingsTable(table)]))
   const stored = `${STORED_NAMES.map((name) => `\`${name}\``).join(', ')}.`
-  await expect(withGeneratedBlocks(PAGE, { stored, ...blocks })).toMatchFileSnapshot(`../../${PAGE}`)
+  await expect(withGeneratedBlocks(PAGE, { stored, ...blocks })).toMatchFileSnapshot(`../../../${PAGE}`)
 })
 
 test('no setting needs a restart, as the reference says', () => {
