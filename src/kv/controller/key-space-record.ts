@@ -1,5 +1,5 @@
-import { STRICT_TEXT, struct, VARINT, type ValueOf } from '../../base/bytes/fields.ts'
-import { arrayOf, entryCodec } from '../range/wire.ts'
+import { listOf, STRICT_TEXT, struct, VARINT, type ValueOf } from '../../base/bytes/fields.ts'
+import { entryCodec } from '../range/wire.ts'
 
 /** The section of the cluster settings that has one record for each key space in use, under the key space's name. */
 export const KEY_SPACES_SECTION = 'key-spaces'
@@ -12,4 +12,4 @@ const FIRST_VOTER = struct({
   incarnation: VARINT,
 })
 
-export const { encode: encodeFirstVoters, decode: decodeFirstVoters } = entryCodec(arrayOf(FIRST_VOTER))
+export const { encode: encodeFirstVoters, decode: decodeFirstVoters } = entryCodec(listOf(FIRST_VOTER))

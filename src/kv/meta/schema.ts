@@ -1,8 +1,8 @@
 import { asBuffer, type BinaryReader, type BinaryWriter } from '../../base/bytes/binary.ts'
-import { BOOLEAN, type Field, SLICED_BYTES, STRICT_TEXT, struct, U8, VARINT } from '../../base/bytes/fields.ts'
+import { BOOLEAN, type Field, listOf, SLICED_BYTES, STRICT_TEXT, struct, U8, VARINT } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../model/ids.ts'
-import { arrayOf, createEntryReader, createEntryWriter } from '../range/wire.ts'
+import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 
 /**
@@ -82,7 +82,7 @@ const HOST = STRICT_TEXT as Field<NodeId>
 const CLUSTER_FIELDS = struct<ClusterRecord>({ id: STRICT_TEXT, name: STRICT_TEXT, founder: HOST, foundedMs: VARINT })
 const ORIGIN_FIELDS = struct({ store: HOST, created: BOOLEAN })
 const SETTING_FIELDS = struct({ version: VARINT, value: SLICED_BYTES })
-const MEMBER_FIELDS = struct({ incarnation: VARINT, flags: U8, features: arrayOf(STRICT_TEXT) })
+const MEMBER_FIELDS = struct({ incarnation: VARINT, flags: U8, features: listOf(STRICT_TEXT) })
 
 export function clusterValue(cluster: ClusterRecord): Uint8Array {
   return write(CLUSTER_FIELDS, cluster)

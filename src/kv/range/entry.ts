@@ -1,9 +1,9 @@
 import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
-import { BYTES, STRICT_TEXT, type UnionOf, VARINT, variants } from '../../base/bytes/fields.ts'
+import { BYTES, listOf, STRICT_TEXT, type UnionOf, VARINT, variants } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Interval, Intervals } from './intervals.ts'
 import { COPIED_DESCRIPTOR } from './schema.ts'
-import { arrayOf, createEntryReader, createEntryWriter } from './wire.ts'
+import { createEntryReader, createEntryWriter } from './wire.ts'
 
 /** An entry in a range's log. It contains every input that affects the result, so all replicas reach the same state. */
 export type Entry<Command> = CommandsEntry<Command> | AdminEntry
@@ -49,7 +49,7 @@ const ADMIN_FIELDS = {
     /** The version of this range's replica set at the time the merge was proposed. */
     confVersion: VARINT,
     /** The stores that hold the replicas of the right-hand range that is to be merged. */
-    stores: arrayOf(STRICT_TEXT),
+    stores: listOf(STRICT_TEXT),
   },
   /**
    * Completes a range merge. It is proposed only once every replica of the right-hand range has persisted its log up to

@@ -1,9 +1,9 @@
-import { STRICT_TEXT, struct, VARINT, type ValueOf } from '../../base/bytes/fields.ts'
+import { listOf, STRICT_TEXT, struct, VARINT, type ValueOf } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { compareBytes } from '../engine/bytes.ts'
 import type { RangeDescriptor } from './coprocessor.ts'
 import type { MergeEntry } from './entry.ts'
-import { arrayOf, createEntryReader, createEntryWriter } from './wire.ts'
+import { createEntryReader, createEntryWriter } from './wire.ts'
 
 /**
  * A range's replicated state in a merge, in which a range (left) absorbs its right-hand neighbour (right). Log entries,
@@ -36,7 +36,7 @@ const ATTEMPT = struct({
    */
   version: VARINT,
   /** The stores that hold the replicas of the two ranges being merged. */
-  stores: arrayOf(STRICT_TEXT),
+  stores: listOf(STRICT_TEXT),
 })
 
 /**

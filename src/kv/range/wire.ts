@@ -1,5 +1,5 @@
 import { BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
-import { type Field, listOf } from '../../base/bytes/fields.ts'
+import type { Field } from '../../base/bytes/fields.ts'
 import { shortLived } from '../../base/bytes/slab.ts'
 
 const WRITER_OPTIONS = { slab: shortLived }
@@ -27,14 +27,6 @@ export function entryCodec<Value>(layout: Field<Value>) {
       return writer.view()
     },
     decode: (bytes: Uint8Array): Value => layout.read(createEntryReader(bytes)),
-  }
-}
-
-/** A {@link listOf} that allocates its array first, so a corrupt count of 2^32 or more throws a RangeError. */
-export function arrayOf<Item>(item: Field<Item>): Field<readonly Item[]> {
-  return {
-    write: listOf(item).write,
-    read: (reader) => Array.from({ length: reader.varint() }, () => item.read(reader)),
   }
 }
 

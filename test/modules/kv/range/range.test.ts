@@ -1,5 +1,6 @@
 import { deserialize, serialize } from 'node:v8'
 import { describe, expect, test } from 'vitest'
+import { decodeFirstVoters } from '../../../../src/kv/controller/key-space-record.ts'
 import { MemoryEngine } from '../../../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../../../src/kv/range/boundary.ts'
 import { hashWrites } from '../../../../src/kv/range/checksum.ts'
@@ -322,6 +323,11 @@ describe('bytes', () => {
     expect(round(entry)).toEqual(entry)
     const split: Entry<ToyCommand> = { type: 'split', ...head, key: bytes('km'), child: 'inbox-2' }
     expect(round(split)).toEqual(split)
+  })
+
+  test('a corrupt count of 2^35 causes a BrokerError', () => {
+    const count = Uint8Array.of(0x80, 0x80, 0x80, 0x80, 0x80, 1)
+    expect(() => decodeFirstVoters(count)).toThrow(expect.objectContaining({ code: 'STORAGE_FAILED' }))
   })
 
   test('corrupt entries cause a BrokerError', () => {
