@@ -139,6 +139,7 @@ export function checkSource(path: string, text: string): string[] {
     ...checkPurity(path, text),
     ...checkEnvironment(path, text),
     ...checkGateReads(path, text),
+    ...checkOwnTimers(path, text),
     ...checkWholeReads(path, text),
     ...checkInternals(path, text),
     ...checkText(path, text),
@@ -354,6 +355,26 @@ export function checkPurity(path: string, text: string): string[] {
 export function checkEnvironment(path: string, text: string): string[] {
   if (/^src\/(main\.ts|node\/|cli\/)/.test(placeOf(path))) return []
   return /\bprocess\s*\.\s*env\b/.test(stripComments(text, true)) ? [`${path}: reads process.env`] : []
+}
+
+/** The runner itself, and the code whose timers are the deadlines of one request, connection or subscription. */
+const OWN_TIMERS = [
+  'src/base/scheduling/background-task.ts',
+  'src/cluster/underlay/shell/probe.ts',
+  'src/connectors/runner/sender.ts',
+  'src/kv/store/scrub/replica-scrub.ts',
+  'src/mqtt/outbound/windowed-deliveries.ts',
+  'src/mqtt/subscriptions/queue-membership.ts',
+  'src/stream/read/tail.ts',
+]
+
+/** A file that keeps both a timer and a stop flag has written a background task by hand. */
+function checkOwnTimers(path: string, text: string): string[] {
+  if (OWN_TIMERS.includes(path)) return []
+  const code = stripComments(text, true)
+  const hasTimer = /(this\.#\w+|^ +\w+|\) \w+) (\?\?)?= .*\b(after|atMonotonic|new DeadlineTimer)\(/m.test(code)
+  const hasFlag = /(#|\blet )(is)?(stopped|closed) = false/i.test(code)
+  return hasTimer && hasFlag ? [`${path}: has its own timer and stop flag; use base/scheduling/background-task.ts`] : []
 }
 
 /** A file reads a feature gate in one place, unless it is a subject's `older-releases.ts`. */

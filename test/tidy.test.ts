@@ -392,3 +392,10 @@ test('imports of every form are found', () => {
   expect(importsOf(text)).toEqual(['./a.ts', './b.ts', './c.ts', './d.ts'])
   expect(stripComments('a // b', true)).toBe('a  ')
 })
+
+test.each([
+  'class A {\n  #isStopped = false\n  start() {\n    this.#cancel ??= clock.after(MS, () => this.start())\n  }\n}',
+  'let stopped = false\nconst poll = () => {\n  if (!stopped) cancel = clock.after(MS, poll)\n}',
+])('a background task that is written by hand is caught: %j', (text) => {
+  expect(checkSource('src/node/x.ts', text)).toEqual([expect.stringContaining('has its own timer and stop flag')])
+})

@@ -1,5 +1,6 @@
 import type { ServerResponse } from 'node:http'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
 import { FairPool, type Holder } from '../rpc/access/fair-pool.ts'
 
@@ -48,7 +49,6 @@ const HEAD = {
  * Source: HTML Living Standard, 9.2 Server-sent events.
  */
 export class Streams implements MetricSource {
-  readonly #clock: Clock
   readonly #open = new Set<Stream>()
   readonly #pool = new FairPool({
     capacity: STREAMS_MAX,
@@ -56,11 +56,14 @@ export class Streams implements MetricSource {
     preemptible: true,
     refusal: `Cannot open an event stream: this node already has ${STREAMS_MAX} open or reserved; close one or use another node`,
   })
-  #stopTimer: () => void = () => {}
+  readonly #heartbeats: BackgroundTask
   #dropped = 0
 
   constructor(clock: Clock) {
-    this.#clock = clock
+    this.#heartbeats = new BackgroundTask(clock, () => {
+      for (const stream of this.#open) stream.beat()
+      return this.#open.size > 0 ? HEARTBEAT_MS : null
+    })
   }
 
   /**
@@ -71,11 +74,11 @@ export class Streams implements MetricSource {
     if (response.closed) return
     const stream = new Stream(response, () => this.#dropped++)
     const share = this.#pool.take(holder, 1, () => stream.cut())
-    if (this.#open.size === 0) this.#scheduleHeartbeat()
+    this.#heartbeats.wake(HEARTBEAT_MS)
     this.#open.add(stream)
     const remove = () => {
       share.release()
-      if (this.#open.delete(stream) && this.#open.size === 0) this.#stopTimer()
+      if (this.#open.delete(stream) && this.#open.size === 0) this.#heartbeats.cancel()
     }
     response.once('close', remove)
     try {
@@ -87,7 +90,7 @@ export class Streams implements MetricSource {
   }
 
   stop(): void {
-    this.#stopTimer()
+    this.#heartbeats.cancel()
     this.endAll()
   }
 
@@ -100,13 +103,6 @@ export class Streams implements MetricSource {
     sink.gauge('flockmq_api_streams', 'Open server-sent event streams.', this.#open.size)
     const help = 'Server-sent events dropped because the HTTP client read too slowly.'
     sink.counter('flockmq_api_stream_events_dropped_total', help, this.#dropped)
-  }
-
-  #scheduleHeartbeat(): void {
-    this.#stopTimer = this.#clock.after(HEARTBEAT_MS, () => {
-      for (const stream of this.#open) stream.beat()
-      this.#scheduleHeartbeat()
-    })
   }
 }
 

@@ -1,6 +1,7 @@
 import { type FSWatcher, watch } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
 
 /**
@@ -18,17 +19,14 @@ const SETTLE_MS = 50
  */
 export class FileWatch {
   readonly #watchers: FSWatcher[] = []
-  readonly #clock: Clock
-  readonly #onPossibleChange: () => void
-  #cancelPoll: () => void = () => {}
-  #cancelDebounce: (() => void) | null = null
+  readonly #polls: BackgroundTask
+  readonly #reports: BackgroundTask
 
   constructor(files: readonly string[], clock: Clock, pollMs: number, onPossibleChange: () => void) {
-    this.#clock = clock
-    this.#onPossibleChange = onPossibleChange
+    this.#reports = new BackgroundTask(clock, () => void onPossibleChange())
     for (const directory of new Set(files.map((file) => dirname(file)))) {
       try {
-        const watcher = watch(directory, { persistent: false }, () => this.#hint())
+        const watcher = watch(directory, { persistent: false }, () => this.#reports.wake(SETTLE_MS))
         watcher.on('error', () => watcher.close())
         this.#watchers.push(watcher)
       } catch {
@@ -36,26 +34,17 @@ export class FileWatch {
         // is sufficient.
       }
     }
-    const poll = (): void => {
-      this.#cancelPoll = clock.after(pollMs, () => {
-        this.#hint()
-        poll()
-      })
-    }
-    poll()
+    this.#polls = new BackgroundTask(clock, () => {
+      this.#reports.wake(SETTLE_MS)
+      return pollMs
+    })
+    this.#polls.wake(pollMs)
   }
 
   close(): void {
-    this.#cancelPoll()
-    this.#cancelDebounce?.()
+    this.#polls.stop()
+    this.#reports.stop()
     for (const watcher of this.#watchers) watcher.close()
-  }
-
-  #hint(): void {
-    this.#cancelDebounce ??= this.#clock.after(SETTLE_MS, () => {
-      this.#cancelDebounce = null
-      this.#onPossibleChange()
-    })
   }
 }
 

@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Member } from './member-list.ts'
 import { isStateful } from './roles.ts'
@@ -27,12 +28,11 @@ export class StorageNodes {
   readonly #options: StorageNodesOptions
   #members: readonly KnownMember[] = []
   readonly #resolved = new Map<string, readonly Address[]>()
-  /** Not null while a round of lookups is scheduled or running. */
-  #cancel: (() => void) | null = null
-  #isStopped = false
+  readonly #lookups: BackgroundTask
 
   constructor(options: StorageNodesOptions) {
     this.#options = options
+    this.#lookups = new BackgroundTask(options.clock, () => this.#resolve())
   }
 
   /** @param members all nodes, including those that are known only from the data directory */
@@ -41,28 +41,22 @@ export class StorageNodes {
     const missing = new Set<string>(this.#missing().map(({ id }) => id))
     for (const id of this.#resolved.keys()) if (!missing.has(id)) this.#resolved.delete(id)
     this.#publish()
-    if (this.#cancel === null) this.#schedule(0)
+    if (missing.size > 0) this.#lookups.wake(0)
   }
 
   stop(): void {
-    this.#isStopped = true
-    this.#cancel?.()
-  }
-
-  #schedule(afterMs: number): void {
-    const isNeeded = !this.#isStopped && this.#missing().length > 0
-    this.#cancel = isNeeded ? this.#options.clock.after(afterMs, () => void this.#resolve()) : null
+    this.#lookups.stop()
   }
 
   /** Resolves one name at a time, so that a slow DNS server blocks only one thread of the pool. */
-  async #resolve(): Promise<void> {
+  async #resolve(): Promise<number | null> {
     for (const { id, name, address } of this.#missing()) {
       const found = await this.#options.resolve({ host: name, port: endpointOf(address as Address).port })
-      if (this.#isStopped) return
+      if (this.#lookups.isStopped) return null
       this.#resolved.set(id, found.filter(isRoutable).slice(0, ADDRESSES_MAX))
       this.#publish()
     }
-    this.#schedule(RESOLVE_MS)
+    return this.#missing().length > 0 ? RESOLVE_MS : null
   }
 
   #missing(): KnownMember[] {

@@ -1,5 +1,6 @@
 import { errorMessage } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { QueueingDelay } from '../base/scheduling/queueing-delay.ts'
 import { TaskTracker } from '../base/scheduling/task-tracker.ts'
 import type { Clock } from '../base/time/clock.ts'
@@ -70,11 +71,14 @@ export class DelayedScheduler {
   #pausedUntilMs = 0
   /** How late the last timer fired, which is the delay of the event loop. */
   #lateMs = 0
-  #timer: { atMs: number; cancel(): void } | null = null
-  #isStopped = false
+  readonly #polls: BackgroundTask
 
   constructor(parts: SchedulerParts) {
     this.#parts = parts
+    this.#polls = new BackgroundTask(parts.clock, (dueMs) => {
+      this.#lateMs = parts.clock.monotonic() - dueMs
+      this.#startTurns()
+    })
     parts.observer.onDue = (update) => this.#wakeIn(nextDueMs(update, claimTime(parts.clock)) - parts.clock.now())
     parts.watchHeld?.((tenant) => {
       for (const tenants of parts.observer.ranges.values()) {
@@ -86,23 +90,12 @@ export class DelayedScheduler {
 
   /** Starts no further turn, and waits up to `msMax` for those in progress. */
   stop(msMax: number): Promise<void> {
-    this.#isStopped = true
-    this.#timer?.cancel()
+    this.#polls.stop()
     return this.#tasks.settled(this.#parts.clock, msMax)
   }
 
   #wakeIn(delayMs: number): void {
-    const { clock } = this.#parts
-    const waitMs = Math.min(Math.max(0, delayMs), POLL_MS)
-    const atMs = clock.monotonic() + waitMs
-    if (this.#isStopped || (this.#timer !== null && this.#timer.atMs <= atMs)) return
-    this.#timer?.cancel()
-    const cancel = clock.after(waitMs, () => {
-      this.#timer = null
-      this.#lateMs = clock.monotonic() - atMs
-      this.#startTurns()
-    })
-    this.#timer = { atMs, cancel }
+    this.#polls.hurry(Math.min(Math.max(0, delayMs), POLL_MS))
   }
 
   #startTurns(): void {
@@ -155,7 +148,7 @@ export class DelayedScheduler {
     } catch (error) {
       this.retries++
       lane.notBeforeMs = clock.monotonic() + RETRY_MS
-      if (!this.#isStopped)
+      if (!this.#polls.isStopped)
         log.warn({ tenant, error: errorMessage(error) }, 'Cannot publish delayed messages: retrying')
     }
     this.#turns.delete(tenant)

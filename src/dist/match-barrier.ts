@@ -1,4 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { coalesce } from '../base/scheduling/coalesce.ts'
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import type { Clock } from '../base/time/clock.ts'
@@ -90,12 +91,13 @@ export class MatchBarrier {
    */
   #starting = true
   readonly #schedule: () => void
-  #stopPoll: (() => void) | null = null
+  readonly #poll: BackgroundTask
 
   constructor(options: MatchBarrierOptions) {
     this.#options = options
     const addStep = (resume: () => void): void => options.scheduler.add('live', { tenant: '\0match leases', resume })
     this.#schedule = coalesce(addStep, () => this.#releaseWaiting())
+    this.#poll = new BackgroundTask(options.clock, () => void this.#schedule())
     options.leases.onChange(() => {
       this.#starting &&= untilOf(this.#held(options.leases.now()), FIRST_KEY, LAST_KEY) === null
       this.#clearCachedExpiry()
@@ -157,7 +159,7 @@ export class MatchBarrier {
     this.#waitingOf.set(tenant, (this.#waitingOf.get(tenant) ?? 0) + 1)
     this.#clearCachedExpiry()
     // Later publishes are covered by the poll and by lease changes, and each check visits all that wait.
-    if (this.#stopPoll === null) this.#schedule()
+    if (this.#poll.state !== 'scheduled') this.#schedule()
   }
 
   #holds(tenant: TenantId, nowMs: number): boolean {
@@ -226,11 +228,7 @@ export class MatchBarrier {
     // The callbacks may have appended publishes, which stay behind the older ones.
     this.#waiting = kept.concat(all.slice(at))
     if (at < all.length) return this.#schedule()
-    if (this.#waiting.length === 0) return
-    this.#stopPoll ??= this.#options.clock.after(POLL_MS, () => {
-      this.#stopPoll = null
-      this.#schedule()
-    })
+    if (this.#waiting.length > 0) this.#poll.wake(POLL_MS)
   }
 
   #end({ tenant, bytes, done }: Waiting, error: Error | null): void {

@@ -1,4 +1,5 @@
 import type { Logger } from '../base/logging.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
 import { EVENTS, type EventLevel, type EventType } from './catalogue.ts'
 import type { BrokerEvent, EventPlugin } from './contract.ts'
@@ -68,13 +69,17 @@ export class EventLog implements EventPlugin {
   readonly #causes = new Map<string, Cause>()
   #level: EventLevel
   readonly #dropsWritten = new Map<string, number>()
-  #cancel: (() => void) | null = null
+  readonly #periods: BackgroundTask
   /** The number of all dropped messages at the end of the last period. */
   #droppedBefore = 0
 
   constructor(options: EventLogOptions, drops: DropCounters) {
     this.#options = options
     this.#drops = drops
+    this.#periods = new BackgroundTask(options.clock, () => {
+      this.#endPeriod()
+      return options.periodMs
+    })
     this.#level = options.level
     this.types = typesFrom(options.level)
   }
@@ -89,15 +94,11 @@ export class EventLog implements EventPlugin {
   }
 
   start(): void {
-    this.#cancel = this.#options.clock.after(this.#options.periodMs, () => {
-      this.#endPeriod()
-      this.start()
-    })
+    this.#periods.wake(this.#options.periodMs)
   }
 
   stop(): Promise<void> {
-    this.#cancel?.()
-    this.#cancel = null
+    this.#periods.cancel()
     this.#endPeriod()
     return Promise.resolve()
   }

@@ -1,7 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
 import { quoted } from '../base/options/option-mapping.ts'
-import { DeadlineTimer } from '../base/time/deadline-timer.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { ConfiguredDefinitions, type PeerConfigurations } from '../kv/catalog/configured.ts'
 import { CatalogCopy } from '../kv/catalog/copy.ts'
 import { ChangeFinisher } from '../kv/catalog/finisher.ts'
@@ -40,7 +40,7 @@ export class GroupCatalog implements GroupAdmin {
   readonly #copy: CatalogCopy<GroupRecord>
   readonly #changes: GroupChanges
   readonly #finisher: ChangeFinisher<GroupRecord>
-  readonly #timer: DeadlineTimer
+  readonly #redeclaring: BackgroundTask
   /** The key of the last group that was declared again. */
   #redeclaredKey = ''
 
@@ -58,7 +58,7 @@ export class GroupCatalog implements GroupAdmin {
     this.#copy = copy
     this.#changes = changes
     this.#finisher = new ChangeFinisher({ copy, changes, isResponsible: () => this.#leadsMetadata, clock, log })
-    this.#timer = new DeadlineTimer(clock, () => void this.#redeclare())
+    this.#redeclaring = new BackgroundTask(clock, () => void this.#redeclare())
     inbox.declared.onUnclaimed = async ({ tenant, group: name }) => {
       const record = copy.records.get(keyOf({ tenant, name }))
       if (record !== undefined) await this.#declareAgain(record)
@@ -67,7 +67,7 @@ export class GroupCatalog implements GroupAdmin {
       if (before !== null && before.filter !== record?.filter) inbox.declared.set(groupKeyOf(before), null)
       if (record === null) return
       inbox.declared.set(groupKeyOf(record), record)
-      this.#timer.at(clock.monotonic() + REDECLARE_MS)
+      this.#redeclaring.hurry(REDECLARE_MS)
     })
   }
 
@@ -80,7 +80,7 @@ export class GroupCatalog implements GroupAdmin {
     this.#finisher.stop()
     this.configured.follower.stop()
     this.#copy.stop()
-    this.#timer.cancel()
+    this.#redeclaring.stop()
   }
 
   /** Sets the groups of this node's configuration. They are stored in the background. */
@@ -169,7 +169,7 @@ export class GroupCatalog implements GroupAdmin {
   async #redeclare(): Promise<void> {
     const { clock } = this.#parts
     const untilMs = clock.monotonic() + REDECLARE_MS
-    if (this.#copy.records.size > 0) this.#timer.at(untilMs)
+    if (this.#copy.records.size > 0) this.#redeclaring.hurry(REDECLARE_MS)
     for (let count = 0; count < REDECLARED_MAX; count += REDECLARE_BATCH) {
       if (!this.#leadsMetadata || clock.monotonic() >= untilMs) return
       const records = this.#copy.list(null, REDECLARE_BATCH + 1, this.#redeclaredKey)

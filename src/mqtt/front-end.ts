@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { FlapGuard } from '../auth/index.ts'
 import { SlotList } from '../base/collections/slot-list.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { atMonotonic } from '../base/time/aligned-timer.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { wallClock } from '../base/time/clock.ts'
 import { nextMultiple } from '../base/time/next-multiple.ts'
 import type { HealthReason } from '../cluster/health.ts'
@@ -80,9 +80,8 @@ export class MqttServer implements MetricSource {
   #listeners: Listener[] = []
   #ports: ListenerPorts | null = null
   #listenerMetrics: ListenerMetrics | null = null
-  #endTicks: () => void = () => {}
+  readonly #ticks: BackgroundTask
   #stopping = false
-  #stopped = false
   #leavesWills = false
   /** Bytes buffered for all clients, as measured at the server's last timer tick. */
   #heldBytes = 0
@@ -105,6 +104,7 @@ export class MqttServer implements MetricSource {
   constructor(parts: MqttParts, options: MqttOptions) {
     this.#parts = parts
     this.#options = options
+    this.#ticks = new BackgroundTask(parts.clock, (dueMs) => void this.#tick(dueMs))
     this.#admission = new Admission(options.connectionsMax)
     this.#memory = new MemoryGuard(options.heapBytesMax ?? Number.POSITIVE_INFINITY, parts.clock)
     this.redirector = new Redirector(this.#connections, parts, (tenant) => parts.balancer.places?.(tenant) === true)
@@ -157,7 +157,7 @@ export class MqttServer implements MetricSource {
       unwatchSettings()
       unwatchStates?.()
     }
-    this.#tick()
+    this.#ticks.run()
     return this.#listeners
   }
 
@@ -186,8 +186,7 @@ export class MqttServer implements MetricSource {
     await answered
     for (const cancel of timers) cancel()
     admission.stop()
-    this.#stopped = true
-    this.#endTicks()
+    this.#ticks.stop()
     this.#endWatch()
   }
 
@@ -276,20 +275,20 @@ export class MqttServer implements MetricSource {
     this.#admission.connectionsMax = Math.min(this.#options.connectionsMax, fitting)
   }
 
-  #tick(dueMs?: number): void {
+  #tick(dueMs: number): void {
     const { clock } = this.#parts
     this.#limitConnections()
     const nowMs = clock.monotonic()
     const nextMs = nextMultiple(nowMs, TICK_MS)
     // After a stall, timers run before the sockets are read. The packets that arrived meanwhile count for keep-alive.
-    const readUntilMs = dueMs !== undefined && nowMs - dueMs > TICK_MS ? dueMs : nowMs
+    const readUntilMs = nowMs - dueMs > TICK_MS ? dueMs : nowMs
     this.#renewSettings()
     this.#aclRevocation.check()
     if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.retryDeferred()
     new ConnectionSweep(this.#connections, this.#services, this.#sessionMemory, readUntilMs).run((heldBytes) => {
-      if (this.#stopped) return
+      if (this.#ticks.isStopped) return
       this.#onSweepDone(heldBytes)
-      this.#endTicks = atMonotonic(clock, nextMs, () => this.#tick(nextMs))
+      this.#ticks.wake({ atMs: nextMs })
     })
   }
 

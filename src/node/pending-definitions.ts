@@ -1,5 +1,5 @@
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { type Clock, within } from '../base/time/clock.ts'
-import { DeadlineTimer } from '../base/time/deadline-timer.ts'
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
 import { isKeptClosed } from '../kv/meta/index.ts'
 import type { Barrier, Barriers } from '../mqtt/index.ts'
@@ -36,7 +36,7 @@ interface Parts {
  */
 export class PendingDefinitions {
   readonly #parts: Parts
-  readonly #timer: DeadlineTimer
+  readonly #checks: BackgroundTask
   readonly #unwatch: () => void
   readonly #waiting: (() => void)[] = []
   /** When each filter of a pending definition gets its barrier, in monotonic ms. */
@@ -45,8 +45,8 @@ export class PendingDefinitions {
 
   constructor(parts: Parts) {
     this.#parts = parts
-    this.#timer = new DeadlineTimer(parts.clock, () => this.#check(CONFIGURED_MS_MAX))
-    this.#unwatch = parts.local.watch(() => this.#timer.at(parts.clock.monotonic() + CHECK_MS))
+    this.#checks = new BackgroundTask(parts.clock, () => void this.#check(CONFIGURED_MS_MAX))
+    this.#unwatch = parts.local.watch(() => this.#checks.hurry(CHECK_MS))
   }
 
   /** What is not in effect, and why. */
@@ -70,7 +70,7 @@ export class PendingDefinitions {
 
   stop(): void {
     this.#unwatch()
-    this.#timer.cancel()
+    this.#checks.stop()
   }
 
   #check(graceMs: number): void {
@@ -99,7 +99,7 @@ export class PendingDefinitions {
     }
     const isSettled = [...dueMs.values()].every((ms) => ms <= nowMs)
     if (isSettled) for (const resolve of this.#waiting.splice(0)) resolve()
-    if (dueMs.size + due.length > 0) this.#timer.at(nowMs + (isSettled ? RECHECK_MS : CHECK_MS))
+    if (dueMs.size + due.length > 0) this.#checks.hurry(isSettled ? RECHECK_MS : CHECK_MS)
   }
 }
 

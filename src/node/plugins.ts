@@ -1,5 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { type Clock, systemClock } from '../base/time/clock.ts'
 import { authProviders } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
@@ -299,18 +300,15 @@ async function loadSubBrokers(
  * that even 100,000 tenants do not block the event loop.
  */
 function refreshSteadily(settings: SettingsSource, quotas: Quotas, clock: Clock): () => void {
-  let cancel = () => {}
   let count = 0
-  const step = (): void => {
-    cancel = clock.after(SETTINGS_STEP_MS, () => {
-      // A pass must not slow down as idle tenants drop out of it.
-      count = Math.max(count, Math.ceil((settings.polled * SETTINGS_STEP_MS) / SETTINGS_REFRESH_MS))
-      if (settings.refreshNext(count, (tenant) => quotas.isInUse(tenant))) count = 0
-      step()
-    })
-  }
-  step()
-  return () => cancel()
+  const steps = new BackgroundTask(clock, () => {
+    // A pass must not slow down as idle tenants drop out of it.
+    count = Math.max(count, Math.ceil((settings.polled * SETTINGS_STEP_MS) / SETTINGS_REFRESH_MS))
+    if (settings.refreshNext(count, (tenant) => quotas.isInUse(tenant))) count = 0
+    return SETTINGS_STEP_MS
+  })
+  steps.wake(SETTINGS_STEP_MS)
+  return () => steps.stop()
 }
 
 /**

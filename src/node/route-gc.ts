@@ -1,7 +1,9 @@
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
+import { retry } from '../base/scheduling/backoff.ts'
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
-import { type Clock, sleep } from '../base/time/clock.ts'
+import type { Clock } from '../base/time/clock.ts'
 import type { DistService } from '../dist/index.ts'
 import { firstRouteOf, type LocalTable } from '../mqtt/index.ts'
 
@@ -22,8 +24,7 @@ const SWEEP_MS = 20_000
  */
 export class NodeRouteGc {
   readonly #parts: RouteGcParts
-
-  #stopTimer: () => void = () => {}
+  #sweeps: BackgroundTask | null = null
 
   constructor(parts: RouteGcParts) {
     this.#parts = parts
@@ -35,9 +36,8 @@ export class NodeRouteGc {
    */
   sweep(node: string): void {
     const { dist, table, clock, log } = this.#parts
-    this.#stopTimer = clock.after(SWEEP_MS, () => {
-      this.sweep(node)
-      if (!dist.ready()) return
+    this.#sweeps = new BackgroundTask(clock, () => {
+      if (!dist.ready()) return SWEEP_MS
       dist.fence(node, table.oldestRoute).then(
         (routes) => {
           if (routes > 0)
@@ -46,11 +46,13 @@ export class NodeRouteGc {
         (error: unknown) =>
           log.debug({ err: error }, 'Cannot remove stale subscriptions from the routing table: will retry'),
       )
+      return SWEEP_MS
     })
+    this.#sweeps.wake(SWEEP_MS)
   }
 
   stop(): void {
-    this.#stopTimer()
+    this.#sweeps?.stop()
   }
 
   /** Removes from the routing table the subscriptions that a node added in `incarnation` or an earlier one. */
@@ -78,17 +80,17 @@ export class NodeRouteGc {
     const { dist, table, scheduler, clock, log } = this.#parts
     const resume = dist.suspend()
     await table.routesLost(scheduler)
-    for (;;) {
-      try {
-        await table.renew(firstRouteOf(incarnation))
-        return resume()
-      } catch (error) {
+    await retry(
+      clock,
+      () => table.renew(firstRouteOf(incarnation)),
+      (error) => {
         log.warn(
           { err: error },
           "Cannot restore this node's subscriptions in the routing table after its lease expired: retrying",
         )
-      }
-      await sleep(clock, RETRY_MS)
-    }
+        return RETRY_MS
+      },
+    )
+    resume()
   }
 }

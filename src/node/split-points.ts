@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
 import { STATEFUL_ROLES } from '../cluster/roles.ts'
 import { filterStart } from '../dist/index.ts'
@@ -48,8 +49,6 @@ export function followSplitPoints(
   ranges: Pick<RangeNode, 'splitPoints' | 'splitKeyNear'>,
   clock: Clock,
 ): () => void {
-  let stopped = false
-  let cancel = () => {}
   const refresh = async (service: SplitService): Promise<void> => {
     const invoke = () => {
       const points = plugin.splitPoints(service)
@@ -63,20 +62,17 @@ export function followSplitPoints(
       () => true,
       () => null,
     )
-    if (keys === null || stopped) return
+    if (keys === null || polls.isStopped) return
     const aligned = keys.flatMap((key) => ranges.splitKeyNear(service, key) ?? [])
     ranges.splitPoints.publish(service, { keys: aligned, pending: false })
   }
-  const poll = async (): Promise<void> => {
+  const polls = new BackgroundTask(clock, async () => {
     await Promise.all(SERVICES.map(refresh))
-    if (!stopped) cancel = clock.after(REFRESH_MS, poll)
-  }
+    return REFRESH_MS
+  })
   for (const service of SERVICES) ranges.splitPoints.publish(service, { keys: [], pending: true })
-  void poll()
-  return () => {
-    stopped = true
-    cancel()
-  }
+  polls.run()
+  return () => polls.stop()
 }
 
 /** Converts a plugin's result to storage keys. Throws a TypeError that names the first invalid point. */

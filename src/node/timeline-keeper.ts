@@ -8,7 +8,7 @@
 
 import { asBuffer } from '../base/bytes/binary.ts'
 import type { Logger } from '../base/logging.ts'
-import { atNextPeriod } from '../base/time/aligned-timer.ts'
+import { BackgroundTask, type When } from '../base/scheduling/background-task.ts'
 import { civilNow } from '../base/time/civil-time.ts'
 import { constantTimeline, offsetOf, type Timeline, timelineFromJson, timelineToJson } from '../base/time/timeline.ts'
 import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
@@ -74,29 +74,28 @@ export class TimelineKeeper {
   #hasWarned = false
   #isWriting = false
   #settle: () => void = () => {}
-  #cancelTimer: () => void = () => {}
-  #isStopped = false
+  readonly #checks: BackgroundTask
 
   constructor(parts: TimelineKeeperParts) {
     const { clock, local } = parts
     this.#parts = parts
+    this.#checks = new BackgroundTask(clock, () => this.#check())
     this.#unwatch = [
-      clock.watch(() => this.#check()),
+      clock.watch(() => this.#checks.run()),
       local.follow((change) => {
         if (
           change.type === 'gate' ||
           (change.type === 'setting' && change.setting.section === TIMELINE_SETTING.section)
         ) {
-          this.#check()
+          this.#checks.run()
         }
       }),
     ]
-    this.#check()
+    this.#checks.run()
   }
 
   stop(): void {
-    this.#isStopped = true
-    this.#cancelTimer()
+    this.#checks.stop()
     for (const unwatch of this.#unwatch) unwatch()
     this.#setSettled(true)
   }
@@ -121,8 +120,7 @@ export class TimelineKeeper {
     return local.state.members.size === 1 && local.state.members.has(self)
   }
 
-  #check(): void {
-    if (this.#isStopped) return
+  #check(): When {
     const { clock, local } = this.#parts
     const { civil } = clock
     const isOpen = local.state.isOpen('civil-time')
@@ -150,10 +148,7 @@ export class TimelineKeeper {
     // A node that decides for itself waits only for the other wall clocks. It must not wait for an established rank,
     // which a meta leader of a release without cluster time never provides.
     this.#setSettled(isLocal ? !isEstablished || civil.outageMs === 0 : isCurrent)
-    this.#cancelTimer()
-    this.#cancelTimer = atNextPeriod(clock, civil.settling === null ? CHECK_MS : UNSETTLED_CHECK_MS, () =>
-      this.#check(),
-    )
+    return { periodMs: civil.settling === null ? CHECK_MS : UNSETTLED_CHECK_MS }
   }
 
   #readRecord(): TimelineRecord | null {

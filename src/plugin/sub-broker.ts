@@ -1,5 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { backoffMs } from '../base/scheduling/backoff.ts'
 import { eventFailureReason } from '../events/catalogue.ts'
 import type { TenantId } from '../model/ids.ts'
@@ -54,8 +55,7 @@ export class SubBrokerDispatcher implements MetricSource {
   #waiting: Waiting[] = []
   #waitingBytes = 0
   #working: Promise<void> | null = null
-  #stopping = false
-  #cancelStart = () => {}
+  readonly #starting: BackgroundTask
   #accepted = 0
   #lost = 0
 
@@ -64,6 +64,14 @@ export class SubBrokerDispatcher implements MetricSource {
     this.#plugin = plugin
     this.#options = options
     this.#guard = new PluginGuard(plugin.name, options)
+    this.#starting = new BackgroundTask(
+      options.clock,
+      () => this.#start(this.#broker!),
+      (error, failures) => {
+        options.logger.warn({ plugin: this.name, err: error }, 'Plugin in plugins.subBrokers failed to start: retrying')
+        return backoffMs(failures, START_PAUSE_MS, START_PAUSE_MS_MAX)
+      },
+    )
   }
 
   /**
@@ -72,21 +80,14 @@ export class SubBrokerDispatcher implements MetricSource {
    */
   serve(broker: BrokerAccess): void {
     this.#broker = broker
-    void this.#start(broker, 1)
+    this.#starting.run()
   }
 
-  async #start(broker: BrokerAccess, attempt: number): Promise<void> {
+  async #start(broker: BrokerAccess): Promise<null> {
     const change = (op: 'add' | 'remove') => (tenant: string, filter: string, receiver: string) =>
       broker.route({ op, tenant: tenant as TenantId, filter, broker: this.name, receiver })
-    const { clock, logger } = this.#options
-    try {
-      await this.#plugin.start({ add: change('add'), remove: change('remove') })
-    } catch (error) {
-      if (this.#stopping) return
-      logger.warn({ plugin: this.name, err: error }, 'Plugin in plugins.subBrokers failed to start: retrying')
-      const pauseMs = backoffMs(attempt, START_PAUSE_MS, START_PAUSE_MS_MAX)
-      this.#cancelStart = clock.after(pauseMs, () => void this.#start(broker, attempt + 1))
-    }
+    await this.#plugin.start({ add: change('add'), remove: change('remove') })
+    return null
   }
 
   /**
@@ -108,8 +109,7 @@ export class SubBrokerDispatcher implements MetricSource {
 
   /** Delivers the queued messages, then stops the plugin. */
   async stop(): Promise<void> {
-    this.#stopping = true
-    this.#cancelStart()
+    this.#starting.stop()
     await this.#working
     await this.#plugin.stop?.()
   }

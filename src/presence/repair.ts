@@ -7,6 +7,8 @@
  */
 
 import type { Logger } from '../base/logging.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
+import { backoffMs } from '../base/scheduling/backoff.ts'
 import { type Pace, restMs } from '../base/scheduling/rest.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
@@ -79,13 +81,15 @@ export class PresenceRepair {
   /** The conditions of the previous check. */
   #checked = { ranges: new Set<string>(), isUpgraded: false }
   readonly #unsubscribe: (() => void)[]
-  #cancel: () => void
-  #checkMs = CHECK_MS_MIN
-  #isStopped = false
+  readonly #checks: BackgroundTask
+  #checkCount = 0
+  /** Abandons a scan that is resting. */
+  #cancelRest = () => {}
 
   constructor(parts: PresenceRepairParts) {
     this.#parts = parts
-    this.#cancel = this.#checkLater()
+    this.#checks = new BackgroundTask(parts.clock, () => this.#check())
+    this.#checks.wake(CHECK_MS_MIN)
     this.#unsubscribe = [
       parts.settings.onChange((tenant, settings) => this.#settingsChanged(tenant, settings)),
       parts.retain.watchTenants((tenant) => this.#pending.add(tenant)),
@@ -93,10 +97,10 @@ export class PresenceRepair {
   }
 
   stop(): void {
-    this.#isStopped = true
+    this.#checks.stop()
     this.#schedules.clear()
     for (const unsubscribe of this.#unsubscribe) unsubscribe()
-    this.#cancel()
+    this.#cancelRest()
   }
 
   #settingsChanged(tenant: TenantId, { presence, presenceClientIds }: TenantSettings): void {
@@ -105,13 +109,8 @@ export class PresenceRepair {
     if (presence) this.#pending.add(tenant)
   }
 
-  #checkLater(): () => void {
-    return this.#parts.clock.after(this.#checkMs, () => void this.#check())
-  }
-
-  async #check(): Promise<void> {
+  async #check(): Promise<number> {
     const { retain, led, log } = this.#parts
-    this.#checkMs = Math.min(2 * this.#checkMs, CHECK_MS_MAX)
     const ranges = retain.view().count(null, 'topics') === 0 ? [] : led()
     const views = ranges.map((range) => ({ range, stored: retain.view(new Set([range.id])) }))
     this.#findPending(ranges)
@@ -128,7 +127,7 @@ export class PresenceRepair {
         break
       }
     }
-    if (!this.#isStopped) this.#cancel = this.#checkLater()
+    return backoffMs(++this.#checkCount + 1, CHECK_MS_MIN, CHECK_MS_MAX)
   }
 
   /** Adds the tenants of newly led ranges, and those whose deferred scan is due. */
@@ -179,7 +178,7 @@ export class PresenceRepair {
   /** Returns null if the tenant needs no scan. */
   #scheduleOf(tenant: TenantId): Schedule | null {
     const { presence, presenceClientIds: patterns } = this.#parts.settings.of(tenant)
-    if (!presence || this.#isStopped) return null
+    if (!presence || this.#checks.isStopped) return null
     const isUpgraded = this.#parts.isUpgraded()
     let schedule = this.#schedules.get(tenant)
     if (schedule?.isUpgraded !== isUpgraded || !sameSetting(schedule.patterns, patterns)) {
@@ -211,7 +210,8 @@ export class PresenceRepair {
         const batch = isCurrent() ? excluded.splice(0, DELETES_MAX) : []
         await Promise.all(batch.map((message) => this.#delete(tenant, message)))
         count += batch.length
-        if (!this.#isStopped) await new Promise<void>((resolve) => (this.#cancel = clock.after(pauseMs, resolve)))
+        if (!this.#checks.isStopped)
+          await new Promise<void>((resolve) => (this.#cancelRest = clock.after(pauseMs, resolve)))
       } while (excluded.length > 0 && isCurrent())
       after = page.next
     }

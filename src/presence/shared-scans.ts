@@ -3,6 +3,7 @@
  * background, so a request waits only briefly. It then gets the previous result, if there is one, and the progress.
  */
 
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { AWAITED, extendRest } from '../base/scheduling/rest.ts'
 import { type Clock, sleep, within } from '../base/time/clock.ts'
 import type { TenantId } from '../model/ids.ts'
@@ -73,11 +74,12 @@ export class SharedScans {
   })
   /** No scan takes its next step before this time. All scans share one pace. */
   #reservedUntilMs = 0
-  #cancelSweep: (() => void) | null = null
+  readonly #sweeps: BackgroundTask
 
   constructor(retain: Pick<Retain, 'match' | 'usage'>, clock: Clock) {
     this.#retain = retain
     this.#clock = clock
+    this.#sweeps = new BackgroundTask(clock, () => this.#sweep())
   }
 
   /** Returns the numbers of online and offline clients, which are null until the first scan is complete. */
@@ -105,7 +107,7 @@ export class SharedScans {
 
   stop(): void {
     for (const entry of this.#entries.values()) this.#drop(entry)
-    this.#cancelSweep?.()
+    this.#sweeps.stop()
   }
 
   /** Returns the entry with the newest result that holds the whole page, or else the entry that begins at the page. */
@@ -201,7 +203,7 @@ export class SharedScans {
     const bytes = [...scan.windows.values()].reduce((sum, window) => sum + window.bytes, RESULT_BYTES)
     entry.result = { scan, startedMs, staleMs, bytes }
     this.#end(entry)
-    this.#sweep()
+    this.#sweeps.run()
   }
 
   /** Ends an entry's scan. An entry without a result is removed. */
@@ -217,7 +219,7 @@ export class SharedScans {
   }
 
   /** Drops the results that are unused or do not fit. The tenant that holds the most loses its oldest first. */
-  #sweep(): void {
+  #sweep(): number | null {
     const nowMs = this.#clock.monotonic()
     const held = new Map<TenantId, { bytes: number; entries: Entry[] }>()
     let bytes = 0
@@ -238,8 +240,7 @@ export class SharedScans {
       bytes -= entry.result!.bytes
       this.#drop(entry)
     }
-    this.#cancelSweep?.()
-    this.#cancelSweep = bytes === 0 ? null : this.#clock.after(SWEEP_MS, () => this.#sweep())
+    return bytes === 0 ? null : SWEEP_MS
   }
 
   #statusOf({ result, run }: Entry): ScanStatus {

@@ -41,7 +41,7 @@ export interface RetainOptions {
     observer: RangeObserver<UsageUpdate>,
     options: { commandBytes: (command: RetainCommand) => number },
   ) => RetainRanges
-  clock: Pick<Clock, 'after'>
+  clock: Pick<Clock, 'after' | 'monotonic'>
   others: OtherNodes
 }
 

@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { Peers, RequestChannel } from '../rpc/index.ts'
@@ -28,7 +29,6 @@ export interface RemoteWork {
 
 /** Lets a new subscription wait for work that is in flight on the other nodes, and responds to their requests. */
 export class RemoteBarrier {
-  readonly #clock: Pick<Clock, 'after'>
   readonly #peers: Peers
   readonly #work: RemoteWork
   readonly #isSkipped: (node: string) => boolean
@@ -37,14 +37,14 @@ export class RemoteBarrier {
   readonly #requests = new Map<string, Promise<unknown>>()
   /** The requests in flight, each as the function that ends its wait. */
   readonly #waits = new Map<() => void, NodeId>()
-  #cancelCheck: (() => void) | null = null
+  readonly #checks: BackgroundTask
 
   constructor(
-    clock: Pick<Clock, 'after'>,
+    clock: Pick<Clock, 'after' | 'monotonic'>,
     { peers, watchAlive, isSkipped = () => false }: OtherNodes,
     work: RemoteWork,
   ) {
-    this.#clock = clock
+    this.#checks = new BackgroundTask(clock, () => void this.#check())
     this.#peers = peers
     this.#work = work
     this.#isSkipped = isSkipped
@@ -97,15 +97,11 @@ export class RemoteBarrier {
 
   /** Keeps one timer running while requests are in flight. */
   #scheduleCheck(): void {
-    if (this.#waits.size > 0) this.#cancelCheck ??= this.#clock.after(CHECK_MS, () => this.#check())
-    else {
-      this.#cancelCheck?.()
-      this.#cancelCheck = null
-    }
+    if (this.#waits.size > 0) this.#checks.wake(CHECK_MS)
+    else this.#checks.cancel()
   }
 
   #check(): void {
-    this.#cancelCheck = null
     const unreachable = new Set(this.#waits.values())
     for (const node of unreachable) if (!this.#isUnreachable(node)) unreachable.delete(node)
     for (const [end, node] of this.#waits) if (unreachable.has(node)) end()

@@ -62,7 +62,12 @@ export class RetainStoreClient implements Retain {
   readonly #remoteWrites: RemoteBarrier
   readonly #clocks: PeerClocks
 
-  constructor(ranges: RetainRanges, observer: RetainObserver, clock: Pick<Clock, 'after'>, others: OtherNodes) {
+  constructor(
+    ranges: RetainRanges,
+    observer: RetainObserver,
+    clock: Pick<Clock, 'after' | 'monotonic'>,
+    others: OtherNodes,
+  ) {
     this.#pendingWrites = new PendingWrites(clock, WRITES_MS_MAX)
     const ended = (tenant: string) => this.#pendingWrites.ended(tenant as TenantId)
     this.#remoteWrites = new RemoteBarrier(clock, others, { channel: STORED, waitMsMax: WRITES_MS_MAX, ended })

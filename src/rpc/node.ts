@@ -1,5 +1,6 @@
 import { performance } from 'node:perf_hooks'
 import type { Logger } from '../base/logging.ts'
+import { sleep } from '../base/time/clock.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { ApiToken, StoredTokens, TenantCheck } from './access/api-access.ts'
 import type { AuditSink } from './access/audit.ts'
@@ -176,7 +177,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
       gateway.stop()
       const endMs = clock.monotonic() + msMax
       while (!(peers.drain() && gateway.isIdle) && clock.monotonic() < endMs) {
-        await new Promise<void>((resolve) => void clock.after(DRAIN_STEP_MS, resolve))
+        await sleep(clock, DRAIN_STEP_MS)
       }
     },
     close() {

@@ -1,6 +1,6 @@
 import type { Logger } from '../base/logging.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
-import { DeadlineTimer } from '../base/time/deadline-timer.ts'
 import type { StreamRepairer } from './catalog/repairer.ts'
 import type { StreamRef } from './contract.ts'
 import type { StreamObserver } from './observer.ts'
@@ -35,17 +35,16 @@ export interface RetentionParts {
  */
 export class RetentionDriver {
   readonly #parts: RetentionParts
-  readonly #timer: DeadlineTimer
+  readonly #polls: BackgroundTask
   /** The partitions with work to do, in order of arrival. */
   readonly #waiting = new Set<PartitionName>()
   readonly #running = new Set<PartitionName>()
-  #stopped = false
 
   constructor(parts: RetentionParts) {
     this.#parts = parts
-    this.#timer = new DeadlineTimer(parts.clock, () => this.#poll())
+    this.#polls = new BackgroundTask(parts.clock, () => this.#poll())
     parts.observer.onHead = (head, leader) => {
-      this.#pollIn(leader && head.dropFrom < head.dropTo ? SOON_MS : POLL_MS)
+      this.#polls.hurry(leader && head.dropFrom < head.dropTo ? SOON_MS : POLL_MS)
     }
     this.catalogChanged([])
   }
@@ -57,19 +56,14 @@ export class RetentionDriver {
       Array.from({ length: stream.partitions }, (_, at) => partitionName(stream, at)),
     )
     for (const name of names) if (heads.has(name)) unchecked.add(name)
-    if (unchecked.size > 0) this.#pollIn(POLL_MS)
+    if (unchecked.size > 0) this.#polls.hurry(POLL_MS)
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#timer.cancel()
+    this.#polls.stop()
   }
 
-  #pollIn(delayMs: number): void {
-    if (!this.#stopped) this.#timer.at(this.#parts.clock.monotonic() + delayMs)
-  }
-
-  #poll(): void {
+  #poll(): number | null {
     const { observer, clock } = this.#parts
     const led = this.#parts.led()
     const nowMs = clock.now()
@@ -82,7 +76,7 @@ export class RetentionDriver {
       if ((hasWork || hasMarkWork) && !this.#running.has(name)) this.#waiting.add(name)
     }
     this.#startWaiting()
-    if (observer.expiring.size > 0 || observer.unchecked.size > 0) this.#pollIn(POLL_MS)
+    return observer.expiring.size > 0 || observer.unchecked.size > 0 ? POLL_MS : null
   }
 
   /** An outdated head stays unchecked. That includes those of followers, because this node may lead them later. */
@@ -99,7 +93,7 @@ export class RetentionDriver {
 
   #startWaiting(): void {
     for (const name of this.#waiting) {
-      if (this.#stopped || this.#running.size >= RUNNING_MAX) return
+      if (this.#polls.isStopped || this.#running.size >= RUNNING_MAX) return
       this.#waiting.delete(name)
       const head = this.#parts.observer.heads.get(name)?.head
       if (head === undefined) continue
@@ -127,7 +121,7 @@ export class RetentionDriver {
     const end = head.removedMs > 0 ? OFFSET_MAX : dropTo
     let segment = dropFrom
     // Reporting to the head also applies its retention.
-    for (let count = 0; count < DROPS_MAX && segment < dropTo && !this.#stopped; count++) {
+    for (let count = 0; count < DROPS_MAX && segment < dropTo && !this.#polls.isStopped; count++) {
       segment = await mutate(ranges, { type: 'drop', name, segment, end })
     }
     await mutate(ranges, { type: 'dropped', name, segment })

@@ -4,6 +4,7 @@
  */
 
 import { setBounded } from '../base/collections/bounded-map.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { DropCounters } from '../events/drop-counters.ts'
 import { DROP_REASONS, OTHER_TENANTS } from '../events/index.ts'
@@ -64,20 +65,24 @@ export class History {
   readonly #tenants = new Map<string, Series>()
   #sampledMs = 0
   #cpuMs = 0
-  #cancel = () => {}
+  readonly #sampling: BackgroundTask
 
   constructor(sources: HistorySources) {
     this.#sources = sources
+    this.#sampling = new BackgroundTask(sources.clock, () => {
+      this.#sample()
+      return this.#untilNextSlotMs()
+    })
   }
 
   start(): void {
     this.#sampledMs = this.#sources.clock.monotonic()
     this.#cpuMs = this.#sources.cpuMs()
-    this.#schedule()
+    this.#sampling.wake(this.#untilNextSlotMs())
   }
 
   stop(): void {
-    this.#cancel()
+    this.#sampling.stop()
   }
 
   /**
@@ -116,15 +121,12 @@ export class History {
     return new Series(this.#rowOf(tenant, stored))
   }
 
-  #schedule(): void {
+  #untilNextSlotMs(): number {
     const { clock } = this.#sources
     const leftMs = SLOT_MS - (clock.now() % SLOT_MS)
     // If the next sampling time is only a moment away, the timer fired slightly early and that sample has just been
     // taken. Then wait one more interval, so that it is not taken twice.
-    this.#cancel = clock.after(leftMs < SLOT_MS / 10 ? leftMs + SLOT_MS : leftMs, () => {
-      this.#sample()
-      this.#schedule()
-    })
+    return leftMs < SLOT_MS / 10 ? leftMs + SLOT_MS : leftMs
   }
 
   #sample(): void {

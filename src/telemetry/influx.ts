@@ -4,10 +4,11 @@ import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { describeStatus, HttpClient, type HttpEnvironment, isRedirect } from '../base/net/http-client.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { backoffMs } from '../base/scheduling/backoff.ts'
 import { MASK } from '../base/text/redaction.ts'
 import { civilNow } from '../base/time/civil-time.ts'
-import { type Clock, within } from '../base/time/clock.ts'
+import type { Clock } from '../base/time/clock.ts'
 import { LineWriter } from './line-protocol.ts'
 import type { MetricReader } from './metric-reader.ts'
 
@@ -51,14 +52,15 @@ export class InfluxPush implements MetricSource {
   readonly #client: HttpClient
   readonly #waiting = new Fifo<Batch>()
   #waitingBytes = 0
-  #sending = false
+  /** The batch that is being sent or waits for a retry, and the number of its failed attempts. */
+  #batch: Batch | null = null
+  #attempts = 0
   #sent = 0
   #lost = 0
   /** The number of consecutive failed pushes to InfluxDB. Only the first failure and the recovery are logged. */
   #failures = 0
-  #stopped = false
-  #stopPeriod: () => void = () => {}
-  #stopPause: () => void = () => {}
+  readonly #collecting: BackgroundTask
+  readonly #sending: BackgroundTask
   /** The retry delay that the last InfluxDB response requested with `Retry-After`. */
   #retryAfterMs = 0
 
@@ -78,22 +80,24 @@ export class InfluxPush implements MetricSource {
       responseBytesMax: RESPONSE_BYTES_MAX,
       truncatesResponses: true,
     })
+    this.#collecting = new BackgroundTask(
+      parts.clock,
+      () => this.#collectAndSend(),
+      (error) => {
+        parts.log.error({ err: error }, 'Failed to collect metrics for InfluxDB')
+        return this.#periodMs
+      },
+    )
+    this.#sending = new BackgroundTask(parts.clock, () => this.#send())
   }
 
   start(): void {
-    const { clock, options, log } = this.#parts
-    if (this.#stopped) return
-    this.#stopPeriod = clock.after(options.periodSeconds * 1_000, () => {
-      this.#collectAndSend()
-        .catch((error: unknown) => log.error({ err: error }, 'Failed to collect metrics for InfluxDB'))
-        .finally(() => this.start())
-    })
+    this.#collecting.wake(this.#periodMs)
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#stopPeriod()
-    this.#stopPause()
+    this.#collecting.stop()
+    this.#sending.stop()
     this.#client.close()
   }
 
@@ -103,7 +107,11 @@ export class InfluxPush implements MetricSource {
     sink.counter('flockmq_influx_lines_total', help, this.#lost, { outcome: 'lost' })
   }
 
-  async #collectAndSend(): Promise<void> {
+  get #periodMs(): number {
+    return this.#parts.options.periodSeconds * 1_000
+  }
+
+  async #collectAndSend(): Promise<number> {
     const { node, reader, clock } = this.#parts
     const writer = new LineWriter({ node }, civilNow(clock))
     await reader.read(writer)
@@ -112,7 +120,8 @@ export class InfluxPush implements MetricSource {
       this.#waitingBytes += batch.body.length
     }
     while (this.#waitingBytes > WAITING_BYTES_MAX) this.#lost += this.#take().lines
-    if (!this.#sending) void this.#send()
+    if (this.#sending.state !== 'scheduled') this.#sending.run()
+    return this.#periodMs
   }
 
   #take(): Batch {
@@ -121,17 +130,15 @@ export class InfluxPush implements MetricSource {
     return batch
   }
 
-  async #send(): Promise<void> {
-    this.#sending = true
-    while (this.#waiting.length > 0 && !this.#stopped) {
-      const batch = this.#take()
-      for (let failures = 1; !(await this.#post(batch)); failures++) {
-        if (this.#stopped) return
-        const pauseMs = Math.max(backoffMs(failures, RETRY_MS, RETRY_MS_MAX), this.#retryAfterMs)
-        await within(this.#parts.clock, pauseMs, new Promise<void>((resolve) => (this.#stopPause = resolve)))
-      }
+  async #send(): Promise<number | null> {
+    while ((this.#batch !== null || this.#waiting.length > 0) && !this.#sending.isStopped) {
+      this.#batch ??= this.#take()
+      if (!(await this.#post(this.#batch)))
+        return Math.max(backoffMs(++this.#attempts, RETRY_MS, RETRY_MS_MAX), this.#retryAfterMs)
+      this.#batch = null
+      this.#attempts = 0
     }
-    this.#sending = false
+    return null
   }
 
   /** Sends one batch of metric lines to InfluxDB. Returns false if it should be retried. */
@@ -161,7 +168,7 @@ export class InfluxPush implements MetricSource {
   }
 
   #failed(problem: string): void {
-    if (this.#failures++ > 0 || this.#stopped) return
+    if (this.#failures++ > 0 || this.#sending.isStopped) return
     this.#parts.log.warn({ sink: 'influx', problem }, 'InfluxDB write failed: check metrics.influx')
   }
 }

@@ -1,4 +1,5 @@
 import type { Logger } from '../base/logging.ts'
+import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { HybridClock } from '../base/time/hlc.ts'
 import type { Member } from '../cluster/member-list.ts'
@@ -35,34 +36,29 @@ const PERIODS_KEPT = 3
 export class SysPublisher {
   readonly #parts: SysParts
   #topics = new SysTopics()
-  #stopTimer: () => void = () => {}
-  #stopped = false
+  readonly #publishing: BackgroundTask
 
   constructor(parts: SysParts) {
     this.#parts = parts
+    this.#publishing = new BackgroundTask(parts.clock, async () => {
+      await this.#publishAll()
+      return parts.options.periodSeconds * 1_000
+    })
   }
 
   start(): void {
-    if (this.#parts.options.enabled) this.#schedule()
+    const { enabled, periodSeconds } = this.#parts.options
+    if (enabled) this.#publishing.wake(periodSeconds * 1_000)
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#stopTimer()
-  }
-
-  #schedule(): void {
-    if (this.#stopped) return
-    const { clock, options } = this.#parts
-    this.#stopTimer = clock.after(options.periodSeconds * 1_000, () => {
-      void this.#publishAll().finally(() => this.#schedule())
-    })
+    this.#publishing.stop()
   }
 
   async #publishAll(): Promise<void> {
     const { version, clock, log } = this.#parts
     const stats = await this.#collect()
-    if (this.#stopped) return
+    if (this.#publishing.isStopped) return
     if (stats === null) {
       this.#topics = new SysTopics()
       return
@@ -76,7 +72,8 @@ export class SysPublisher {
     const publishes = Object.entries(values).map(([topic, value]) => this.#publish(topic, value))
     const published = await Promise.allSettled(publishes)
     const failed = published.find((result) => result.status === 'rejected')
-    if (failed !== undefined && !this.#stopped) log.warn({ err: failed.reason }, 'Could not publish $SYS topics')
+    if (failed !== undefined && !this.#publishing.isStopped)
+      log.warn({ err: failed.reason }, 'Could not publish $SYS topics')
   }
 
   /**

@@ -1,4 +1,5 @@
 import { hashText } from '../../base/bytes/hash.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { RecordKey, RecordPosition, RecordReader, StoredRecord } from '../../kv/records/index.ts'
 import { userKey } from '../users-file.ts'
@@ -27,17 +28,17 @@ export interface ClientIdBindings {
 export class BoundClientIds implements ClientIdBindings {
   isComplete = false
   readonly #records: RecordReader
-  readonly #clock: Pick<Clock, 'after'>
   readonly #unwatch: () => void
   #index = new NameIndex()
   /** The index that a running scan fills. */
   #next: NameIndex | null = null
   #entriesMax = 0
-  #cancelScan = () => {}
+  #position: RecordPosition | null = null
+  readonly #scans: BackgroundTask
 
-  constructor(records: RecordReader, clock: Pick<Clock, 'after'>) {
+  constructor(records: RecordReader, clock: Pick<Clock, 'after' | 'monotonic'>) {
     this.#records = records
-    this.#clock = clock
+    this.#scans = new BackgroundTask(clock, () => void this.#scan(this.#next!, this.#position))
     this.#unwatch = records.watch((changed) => this.#changed(changed))
     this.#rebuild()
   }
@@ -54,7 +55,7 @@ export class BoundClientIds implements ClientIdBindings {
 
   close(): void {
     this.#unwatch()
-    this.#cancelScan()
+    this.#scans.stop()
   }
 
   #changed(changed: readonly RecordKey[] | null): void {
@@ -73,7 +74,7 @@ export class BoundClientIds implements ClientIdBindings {
   }
 
   #rebuild(): void {
-    this.#cancelScan()
+    this.#scans.cancel()
     this.#next = this.#records.loaded ? new NameIndex() : null
     if (this.#next !== null) this.#scan(this.#next, null)
   }
@@ -83,8 +84,8 @@ export class BoundClientIds implements ClientIdBindings {
     if (index !== this.#next) return // The read met damage, which began another rebuild.
     for (const record of records) addUser(index, record)
     if (next !== null) {
-      this.#cancelScan = this.#clock.after(1, () => this.#scan(index, next))
-      return
+      this.#position = next
+      return this.#scans.wake(1)
     }
     this.#index = index
     this.#next = null

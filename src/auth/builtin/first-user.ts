@@ -6,6 +6,7 @@
 
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
@@ -99,9 +100,7 @@ export class FirstUser {
   readonly #clock: Clock
   readonly #log: Logger
   #warnMs: number
-  #isBusy = false
-  #stopped = false
-  #cancelRetry = () => {}
+  readonly #attempts: BackgroundTask
   #unwatch = () => {}
   #onSettled = () => {}
 
@@ -111,6 +110,11 @@ export class FirstUser {
     this.#clock = clock
     this.#log = log
     this.#warnMs = clock.monotonic() + WARN_MS
+    this.#attempts = new BackgroundTask(
+      clock,
+      () => this.#attempt(options.name!),
+      (error) => this.#failed(error),
+    )
   }
 
   /**
@@ -118,43 +122,39 @@ export class FirstUser {
    * its creation, or after `waitMsMax`. Attempts continue in the background until {@link stop}.
    */
   async start(waitMsMax: number): Promise<void> {
-    const { name } = this.#options
-    if (name === null) return
+    if (this.#options.name === null) return
     // A node may abandon a cluster that it founded, in order to join an older one. That replaces all stored users, so
     // try again to create the initial user that the configuration names.
     this.#unwatch = this.#records.watch((changed) => {
-      if (changed === null) this.#retry(name)
+      if (changed !== null) return
+      this.#attempts.cancel()
+      this.#attempts.wake(RETRY_MS)
     })
     const settled = new Promise<void>((resolve) => (this.#onSettled = resolve))
-    void this.#attempt(name)
+    this.#attempts.run()
     await within(this.#clock, waitMsMax, settled)
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#attempts.stop()
     this.#unwatch()
-    this.#cancelRetry()
   }
 
-  #retry(name: string): void {
-    this.#cancelRetry()
-    if (!this.#stopped) this.#cancelRetry = this.#clock.after(RETRY_MS, () => void this.#attempt(name))
+  async #attempt(name: string): Promise<null> {
+    if (this.#records.get(FIRST_USER_MARKER) === null) await this.#create(name)
+    this.#onSettled()
+    return null
   }
 
-  async #attempt(name: string): Promise<void> {
-    if (this.#isBusy) return this.#retry(name)
-    this.#isBusy = true
-    try {
-      if (this.#records.get(FIRST_USER_MARKER) === null) await this.#create(name)
-      this.#onSettled()
-    } catch (error) {
-      if (this.#clock.monotonic() >= this.#warnMs) {
-        this.#warnMs = this.#clock.monotonic() + WARN_MS
-        this.#log.warn({ user: name, reason: errorMessage(error) }, 'Cannot create the first user yet: retrying')
-      }
-      this.#retry(name)
+  #failed(error: unknown): number {
+    if (this.#clock.monotonic() >= this.#warnMs) {
+      this.#warnMs = this.#clock.monotonic() + WARN_MS
+      this.#log.warn(
+        { user: this.#options.name, reason: errorMessage(error) },
+        'Cannot create the first user yet: retrying',
+      )
     }
-    this.#isBusy = false
+    return RETRY_MS
   }
 
   async #create(name: string): Promise<void> {

@@ -3,6 +3,7 @@ import { createHmac, randomBytes } from 'node:crypto'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { HttpClient, type HttpClientResponse, type HttpEnvironment, isRedirect } from '../../base/net/http-client.ts'
 import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { QoS } from '../../model/message.ts'
@@ -67,7 +68,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
    */
   readonly #postponed: ExpiringMap<number>
   readonly #key = randomBytes(32)
-  #cancel: () => void = () => {}
+  readonly #expiry: BackgroundTask
 
   /** @param guard the options of the circuit breaker, and the timeout for a webhook call */
   constructor(options: AuthHttpOptions, guard: GuardOptions & { deadlineMs: number }, environment?: HttpEnvironment) {
@@ -93,14 +94,18 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     this.#logins = new RememberedLogins(options, clock)
     this.#postponed = new ExpiringMap(rememberedMax)
     this.#checked = new ExpiringMap(rememberedMax)
+    this.#expiry = new BackgroundTask(clock, () => {
+      this.generation++
+      return options.allowedSeconds * 500
+    })
   }
 
   async start(): Promise<void> {
-    if (this.#checks !== null) this.#scheduleExpiry()
+    if (this.#checks !== null) this.#expiry.wake(this.#options.allowedSeconds * 500)
   }
 
   async stop(): Promise<void> {
-    this.#cancel()
+    this.#expiry.cancel()
     this.#connects.client.close()
     this.#checks?.client.close()
   }
@@ -219,13 +224,6 @@ export class HttpAuth implements AuthPlugin, MetricSource {
         return remembers ? (known?.allowed ?? null) : null
       },
     )
-  }
-
-  #scheduleExpiry(): void {
-    this.#cancel = this.#clock.after(this.#options.allowedSeconds * 500, () => {
-      this.generation++
-      this.#scheduleExpiry()
-    })
   }
 }
 

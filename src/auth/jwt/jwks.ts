@@ -2,6 +2,7 @@ import type { JSONWebKeySet, JWTHeaderParameters } from 'jose'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { KEY_REVOCATION_MS, type SigningKeys } from './key-revocation.ts'
 import { type Key, KeySet, type KeySource } from './keys.ts'
@@ -41,11 +42,11 @@ export class RemoteKeys implements KeySource {
   #notBeforeMs = Number.NEGATIVE_INFINITY
   #fetching: Promise<void> | null = null
   failuresTotal = 0
-  #stopped = false
-  #cancel: () => void = () => {}
+  readonly #refreshes: BackgroundTask
 
   constructor(options: RemoteKeysOptions) {
     this.#options = options
+    this.#refreshes = new BackgroundTask(options.clock, () => this.#refresh())
   }
 
   /**
@@ -53,13 +54,12 @@ export class RemoteKeys implements KeySource {
    * start after the broker.
    */
   async start(): Promise<void> {
-    await this.#fetch()
-    this.#fetchLater()
+    this.#refreshes.run()
+    await this.#refreshes.running
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#cancel()
+    this.#refreshes.stop()
   }
 
   /** Delays the next fetch of the JWT key set, as requested by the endpoint's `Retry-After` header. */
@@ -88,14 +88,13 @@ export class RemoteKeys implements KeySource {
   }
 
   /**
-   * Schedules the next refresh of the key set. It runs even without logins, to detect that the signing key of a
+   * Refreshes the key set periodically. It runs even without logins, to detect that the signing key of a
    * connected client was removed.
    */
-  #fetchLater(): void {
-    if (this.#stopped) return
-    const { clock, refreshMs, signers } = this.#options
-    const delayMs = signers.areMissing ? Math.min(refreshMs, KEY_REVOCATION_MS) : refreshMs
-    this.#cancel = clock.after(delayMs, () => void this.#fetch().then(() => this.#fetchLater()))
+  async #refresh(): Promise<number> {
+    const { refreshMs, signers } = this.#options
+    await this.#fetch()
+    return signers.areMissing ? Math.min(refreshMs, KEY_REVOCATION_MS) : refreshMs
   }
 
   /** Fetches the key set, unless the last attempt was too recent. Never rejects. */

@@ -1,6 +1,7 @@
 import { type KeyObject, timingSafeEqual } from 'node:crypto'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import {
@@ -70,20 +71,20 @@ export class StoredVerifiers {
   readonly #unstored = new Set<string>()
   /** The sweep in progress, which finds the outdated records that no change has announced. */
   #sweep: { after: RecordPosition | null } | null = null
-  #stepping: Promise<boolean> | null = null
-  #cancelStep: (() => void) | null = null
-  #cancelSweep = (): void => {}
+  readonly #steps: BackgroundTask
+  readonly #sweeps: BackgroundTask
   readonly #unwatch: () => void
   #storedTotal = 0
-  #isStopped = false
 
   private constructor(options: StoredVerifiersOptions, key: VerifierKey | null) {
     this.#options = options
     this.#records = options.records
     this.#key = key
+    this.#steps = new BackgroundTask(options.clock, () => this.#round())
+    this.#sweeps = new BackgroundTask(options.clock, () => this.#beginSweep())
     this.#unwatch = options.records.watch((changed) => this.#onChange(changed))
-    if (options.deletes) this.#sweepAfter(options.isEnabled ? FIRST_SWEEP_MS : 0)
-    if (key !== null) this.#schedule(0)
+    if (options.deletes) this.#sweeps.wake(options.isEnabled ? FIRST_SWEEP_MS : 0)
+    if (key !== null) this.#steps.wake(0)
   }
 
   static async start(options: StoredVerifiersOptions): Promise<StoredVerifiers> {
@@ -110,15 +111,14 @@ export class StoredVerifiers {
     if (this.#key === null) return this.#reportUnstored(credential)
     if (this.#pending.size >= PENDING_MAX || !fitsRecord(credential)) return
     this.#pending.set(`${credential.tenant}\0${recordKeyOf(credential).name}`, credential)
-    this.#schedule(STEP_MS)
+    this.#steps.wake(STEP_MS)
   }
 
   /** Tries for at most `msMax` to write one last batch. */
   async stop(msMax: number): Promise<void> {
-    this.#isStopped = true
-    this.#cancelStep?.()
-    this.#cancelSweep()
-    const last = Promise.resolve(this.#stepping).then(() => this.#step())
+    this.#steps.stop()
+    this.#sweeps.stop()
+    const last = Promise.resolve(this.#steps.running).then(() => this.#step())
     await within(this.#options.clock, msMax, last)
     this.#unwatch()
   }
@@ -155,32 +155,25 @@ export class StoredVerifiers {
       changed.some(({ table, tenant }) => table === 'verifiers' && tenant === KEY_RECORD.tenant)
     ) {
       this.#key.invalidate()
-      this.#schedule(0)
+      this.#steps.wake(0)
     }
     for (const { table, tenant, name } of changed ?? []) {
       if (table !== 'users' || !this.#options.deletes || this.#changed.length >= PENDING_MAX) continue
       this.#changed.push(recordKeyOf({ provider: 'builtin', tenant, user: name }))
-      this.#schedule(STEP_MS)
+      this.#steps.wake(STEP_MS)
     }
   }
 
   /** A node erases only once, so that it does not keep undoing the writes of nodes with the other setting. */
-  #sweepAfter(delayMs: number): void {
-    this.#cancelSweep = this.#options.clock.after(delayMs, () => {
-      this.#sweep ??= { after: null }
-      this.#schedule(0)
-      if (this.#options.isEnabled) this.#sweepAfter(DAY_MS)
-    })
+  #beginSweep(): number | null {
+    this.#sweep ??= { after: null }
+    this.#steps.wake(0)
+    return this.#options.isEnabled ? DAY_MS : null
   }
 
-  #schedule(delayMs: number): void {
-    if (this.#cancelStep !== null || this.#isStopped) return
-    this.#cancelStep = this.#options.clock.after(delayMs, async () => {
-      const hasSucceeded = await (this.#stepping = this.#step())
-      this.#cancelStep = null
-      if (!hasSucceeded) this.#schedule(RETRY_MS)
-      else if (this.#pending.size + this.#changed.length > 0 || this.#sweep !== null) this.#schedule(STEP_MS)
-    })
+  async #round(): Promise<number | null> {
+    if (!(await this.#step())) return RETRY_MS
+    return this.#pending.size + this.#changed.length > 0 || this.#sweep !== null ? STEP_MS : null
   }
 
   /** Resolves with false if the step must be repeated later. Never rejects. */
@@ -225,7 +218,7 @@ export class StoredVerifiers {
 
   /** The key sorts first, so erasing makes all verifiers useless with its first page. */
   async #sweepPage(): Promise<void> {
-    if (this.#sweep === null || this.#isStopped) return
+    if (this.#sweep === null || this.#steps.isStopped) return
     const { after } = this.#sweep
     if (after === null && !this.#options.isEnabled) await this.#records.sync()
     const { records, next } = this.#records.scan({ table: 'verifiers', after, limit: BATCH_MAX })

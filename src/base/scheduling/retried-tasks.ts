@@ -1,5 +1,6 @@
 import { errorMessage } from '../errors.ts'
 import type { Clock } from '../time/clock.ts'
+import type { BackgroundTask } from './background-task.ts'
 
 export interface WantedTask {
   /** The time in ms before the first attempt. */
@@ -11,10 +12,10 @@ export interface RetriedTasksOptions {
   clock: Clock
   /** Returns why no task can run yet, or null. */
   blocked(): string | null
-  /** Reports a task that keeps failing. */
+  /** Reports a task that keeps failing, unless the owner has stopped. */
   warn(task: string, reason: string): void
-  /** Called after each attempt. */
-  attempted(): void
+  /** The background task whose rounds call `reconcile`. It is hurried after each attempt. */
+  owner: BackgroundTask
 }
 
 interface Task {
@@ -70,12 +71,12 @@ export class RetriedTasks {
     }
     task.isRunning = false
     task.dueMs = this.#options.clock.monotonic() + RETRY_MS
-    this.#options.attempted()
+    this.#options.owner.hurry()
   }
 
   #warn(name: string, task: Task, reason: string): void {
     const nowMs = this.#options.clock.monotonic()
-    if (nowMs < task.warnMs) return
+    if (nowMs < task.warnMs || this.#options.owner.isStopped) return
     task.warnMs = nowMs + WARN_MS
     this.#options.warn(name, reason)
   }

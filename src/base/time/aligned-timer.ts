@@ -6,7 +6,8 @@
  * The timers of different nodes coincide too, as far as their wall clocks agree (see `systemClock`). Nothing depends on it.
  */
 import type { Clock } from './clock.ts'
-import { nextMultiple } from './next-multiple.ts'
+
+type TimerClock = Pick<Clock, 'after' | 'monotonic'>
 
 interface SharedTimer {
   readonly waiters: Set<{ callback: () => void }>
@@ -14,18 +15,13 @@ interface SharedTimer {
 }
 
 /** The pending timers of each clock, by their monotonic deadline. */
-const timersByClock = new WeakMap<Clock, Map<number, SharedTimer>>()
-
-/** Calls `callback` once, at the next multiple of `periodMs`. Returns a function that cancels the call. */
-export function atNextPeriod(clock: Clock, periodMs: number, callback: () => void): () => void {
-  return atMonotonic(clock, nextMultiple(clock.monotonic(), periodMs), callback)
-}
+const timersByClock = new WeakMap<TimerClock, Map<number, SharedTimer>>()
 
 /**
  * Calls `callback` once, when the monotonic clock has reached `atMs`. Calls for the same time share one timer, and run
  * in the order in which they were requested. Returns a function that cancels the call.
  */
-export function atMonotonic(clock: Clock, atMs: number, callback: () => void): () => void {
+export function atMonotonic(clock: TimerClock, atMs: number, callback: () => void): () => void {
   const timers = timersByClock.get(clock) ?? new Map<number, SharedTimer>()
   timersByClock.set(clock, timers)
   const timer = timers.get(atMs) ?? startTimer(clock, timers, atMs)
@@ -38,7 +34,7 @@ export function atMonotonic(clock: Clock, atMs: number, callback: () => void): (
   }
 }
 
-function startTimer(clock: Clock, timers: Map<number, SharedTimer>, atMs: number): SharedTimer {
+function startTimer(clock: TimerClock, timers: Map<number, SharedTimer>, atMs: number): SharedTimer {
   const wait = () => clock.after(Math.max(0, Math.ceil(atMs - clock.monotonic())), fire)
   const fire = (): void => {
     // Node.js rounds its own clock down to whole milliseconds, so a timer can fire slightly early.

@@ -1,5 +1,6 @@
 import { BrokerError, type ErrorCode } from '../../base/errors.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import type { Metadata, UnderlayNotice, UnderlayPort } from '../underlay/index.ts'
 import { AgentGroup } from './agent-group.ts'
@@ -72,13 +73,16 @@ export class Overlay implements MetricSource {
   #dispatching = false
   #metadataMalformed = 0
   #wakeAtMs = Number.POSITIVE_INFINITY
-  #cancelWake: () => void = () => {}
-  #stopped = false
+  readonly #ticks: BackgroundTask
 
   constructor(setup: OverlaySetup) {
     const { underlay, clock, random } = setup
     this.#underlay = underlay
     this.#clock = clock
+    this.#ticks = new BackgroundTask(clock, () => {
+      this.#wakeAtMs = Number.POSITIVE_INFINITY
+      this.#step({ type: 'tick' })
+    })
     const { id: host, generation } = underlay.self
     this.#core = new OverlayCore({ options: { ...LAN, ...setup.options }, random, host, generation }, this.#now())
     this.keys = {
@@ -122,8 +126,7 @@ export class Overlay implements MetricSource {
 
   /** Stops gossiping state. Other nodes keep this node's gossiped entries until SWIM reports it as dead or left. */
   stop(): void {
-    this.#stopped = true
-    this.#cancelWake()
+    this.#ticks.stop()
     this.#unwatch()
   }
 
@@ -132,7 +135,7 @@ export class Overlay implements MetricSource {
   }
 
   #write(write: Write): void {
-    if (this.#stopped) return
+    if (this.#ticks.isStopped) return
     const refusal = this.#core.refuses(write)
     if (refusal === null) return this.#step(write)
     const [code, rule] = REFUSALS[refusal]
@@ -148,7 +151,7 @@ export class Overlay implements MetricSource {
   }
 
   #step(input: Input): void {
-    if (this.#stopped) return
+    if (this.#ticks.isStopped) return
     this.#core.step(input, this.#now())
     const { payloads, events } = this.#core.ready()
     for (const { to, bytes } of payloads) this.#underlay.sendPayload(to, bytes)
@@ -160,12 +163,9 @@ export class Overlay implements MetricSource {
   #scheduleTick(): void {
     const deadlineMs = this.#core.deadlineMs()
     if (deadlineMs === this.#wakeAtMs) return
-    this.#cancelWake()
     this.#wakeAtMs = deadlineMs
-    this.#cancelWake = this.#clock.after(Math.max(0, Math.ceil(deadlineMs - this.#clock.monotonic())), () => {
-      this.#wakeAtMs = Number.POSITIVE_INFINITY
-      this.#step({ type: 'tick' })
-    })
+    this.#ticks.cancel()
+    this.#ticks.wake(Math.max(0, Math.ceil(deadlineMs - this.#clock.monotonic())))
   }
 
   #dispatchEvents(): void {

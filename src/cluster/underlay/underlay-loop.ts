@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { UnderlayDriverOptions, UnderlayNotice, UnderlayPort } from './contract.ts'
 import {
@@ -98,12 +99,16 @@ export class UnderlayLoop implements UnderlayPort {
   #dispatching = false
   #lookingUp = false
   #wakeAtMs = Number.POSITIVE_INFINITY
-  #cancelWake: () => void = () => {}
+  readonly #ticks: BackgroundTask
   #refusalsSeen = { foreignName: 0, otherVersion: 0 }
   #departed: () => void = () => {}
 
   constructor(options: UnderlayLoopOptions, state: StateStore) {
     this.#options = options
+    this.#ticks = new BackgroundTask(options.clock, () => {
+      this.#wakeAtMs = Number.POSITIVE_INFINITY
+      this.step({ type: 'tick' })
+    })
     // Encryption adds bytes to each gossip packet, so limit packets to less than the maximum datagram size.
     this.#swim = { ...LAN, ...options.swim, packetBytesMax: DATAGRAM_BYTES_MAX - SEAL_BYTES }
     this.#membershipLog = new MembershipLog(options.log, options.clock, options.clusterName, options.seeds)
@@ -311,7 +316,7 @@ export class UnderlayLoop implements UnderlayPort {
     if (running === null) return
     this.#lastSelf = running.core.self
     this.#running = null
-    this.#cancelWake()
+    this.#ticks.cancel()
     running.lag.stop()
     this.closing()
     await running.transport.close()
@@ -377,15 +382,10 @@ export class UnderlayLoop implements UnderlayPort {
   #scheduleTick(running: Running): void {
     const deadlineMs = running.core.deadlineMs()
     if (deadlineMs === this.#wakeAtMs) return
-    this.#cancelWake()
+    this.#ticks.cancel()
     this.#wakeAtMs = deadlineMs
-    this.#cancelWake = () => {}
     if (deadlineMs === Number.POSITIVE_INFINITY) return
-    const { clock } = this.#options
-    this.#cancelWake = clock.after(Math.max(0, Math.ceil(deadlineMs - clock.monotonic())), () => {
-      this.#wakeAtMs = Number.POSITIVE_INFINITY
-      this.step({ type: 'tick' })
-    })
+    this.#ticks.wake(Math.max(0, Math.ceil(deadlineMs - this.#options.clock.monotonic())))
   }
 
   /** Saves the membership state to disk. If that fails, stops the membership protocol and returns false. */

@@ -1,6 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
-import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
 import { ConfiguredDefinitions, type PeerConfigurations } from '../../kv/catalog/configured.ts'
 import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
@@ -65,7 +65,7 @@ interface Running {
  */
 export class ConnectorManager {
   readonly #options: ManagerOptions
-  readonly #timer: DeadlineTimer
+  readonly #checks: BackgroundTask
   /**
    * A connector's work is divided into numbered partitions. These are the ones running on this node, keyed by
    * `<connector id>/<partition>`.
@@ -79,11 +79,11 @@ export class ConnectorManager {
   readonly #configured: ConfiguredConnectors
   readonly #finisher: ChangeFinisher<ConnectorRecord>
   readonly #assignments = new WeakMap<ConnectorRecord, { nodes: string; owners: (NodeId | null)[] }>()
-  #state: 'new' | 'running' | 'stopped' = 'new'
+  #isStarted = false
 
   constructor(options: ManagerOptions) {
     this.#options = options
-    this.#timer = new DeadlineTimer(options.clock, () => this.#reconcile())
+    this.#checks = new BackgroundTask(options.clock, () => this.#reconcile())
     const { catalog, local, self, peers, clock, log } = options
     const parts = { copy: catalog.copy, changes: catalog, meta: catalog.meta, local, self, peers, clock, log }
     this.#configured = new ConfiguredDefinitions(parts, connectorFileRules(catalog))
@@ -100,10 +100,10 @@ export class ConnectorManager {
     const { catalog, queues } = this.#options
     catalog.copy.watch(() => {
       queues.setConnectors([...catalog.copy.records.values()].map((record) => catalog.connectorOf(record)))
-      this.#schedule(0)
+      this.#checkSoon()
     })
     catalog.copy.follow(() => {})
-    this.#options.states?.watch(() => this.#schedule(0))
+    this.#options.states?.watch(() => this.#checkSoon())
   }
 
   /**
@@ -111,7 +111,7 @@ export class ConnectorManager {
    * definitions.
    */
   start(): void {
-    this.#state = 'running'
+    this.#isStarted = true
     // A connector's work is divided into partitions, each run by one node. While this node was down, other nodes ran
     // its partitions. So delay starting them here, to give those nodes time to stop.
     for (const { id, definition } of this.#options.catalog.copy.records.values()) {
@@ -121,7 +121,7 @@ export class ConnectorManager {
     }
     this.#configured.follower.start()
     this.#finisher.start()
-    this.#reconcile()
+    this.#checks.run()
   }
 
   /**
@@ -154,9 +154,8 @@ export class ConnectorManager {
   }
 
   async stop(): Promise<void> {
-    if (this.#state === 'stopped') return
-    this.#state = 'stopped'
-    this.#timer.cancel()
+    if (this.#checks.isStopped) return
+    this.#checks.stop()
     this.#configured.follower.stop()
     this.#finisher.stop()
     await within(
@@ -187,16 +186,16 @@ export class ConnectorManager {
     return [...this.#running.values()].filter(({ stopped }) => stopped === null).map(({ runner }) => runner.status())
   }
 
-  #schedule(delayMs: number): void {
-    if (this.#state === 'running') this.#timer.at(this.#options.clock.monotonic() + delayMs)
+  #checkSoon(): void {
+    if (this.#isStarted) this.#checks.hurry()
   }
 
-  #reconcile(): void {
+  #reconcile(): number | null {
     const isIdle = this.#options.catalog.copy.records.size === 0
     // A tenant may have been suspended while this node was down.
-    if (!isIdle && this.#running.size === 0 && this.#options.states?.catchUp()) return this.#schedule(CHECK_MS)
+    if (!isIdle && this.#running.size === 0 && this.#options.states?.catchUp()) return CHECK_MS
     this.#reconcileRunners(isIdle ? [] : this.#options.nodes())
-    if (!isIdle) this.#schedule(CHECK_MS)
+    return isIdle ? null : CHECK_MS
   }
 
   #reconcileRunners(nodes: readonly NodeId[]): void {
@@ -234,7 +233,7 @@ export class ConnectorManager {
     const running = this.#running.get(key)!
     running.stopped ??= running.runner.stop().then(() => {
       this.#running.delete(key)
-      this.#schedule(0)
+      this.#checkSoon()
     })
     return running.stopped
   }

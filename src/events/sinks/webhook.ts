@@ -3,6 +3,7 @@ import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { describeStatus, HttpClient, type HttpEnvironment } from '../../base/net/http-client.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { BrokerEvent, EventPlugin } from '../contract.ts'
@@ -25,7 +26,6 @@ export class WebhookSink implements EventPlugin, MetricSource {
   readonly name: string
   readonly types: EventPlugin['types']
   readonly #options: SinkOptions
-  readonly #clock: Clock
   readonly #logger: Logger
   readonly #filter: EventFilter
   readonly #client: HttpClient
@@ -36,17 +36,15 @@ export class WebhookSink implements EventPlugin, MetricSource {
   /** The batch of events that is being posted to the webhook or waiting for a retry. */
   #batch: readonly BrokerEvent[] | null = null
   #batches = 0
-  #sending: Promise<void> | null = null
-  #cancel: (() => void) | null = null
+  readonly #sending: BackgroundTask
   #failures = 0
   /** The retry delay that the webhook's last response requested with `Retry-After`. */
   #retryAfterMs = 0
-  #stopping = false
 
   constructor(name: string, options: SinkOptions, clock: Clock, logger: Logger, environment?: HttpEnvironment) {
     this.name = name
     this.#options = options
-    this.#clock = clock
+    this.#sending = new BackgroundTask(clock, () => this.#send())
     this.#logger = logger
     this.#filter = new EventFilter(options)
     this.types = this.#filter.types
@@ -64,21 +62,20 @@ export class WebhookSink implements EventPlugin, MetricSource {
 
   report(event: BrokerEvent): void {
     if (!this.#filter.accepts(event)) return
-    if (this.#stopping || this.#waiting.length >= this.#options.waitingMax) {
+    if (this.#sending.isStopped || this.#waiting.length >= this.#options.waitingMax) {
       this.#counts.lost++
       return
     }
     this.#waiting.push(event)
-    if (this.#sending !== null || this.#failures > 0) return
-    if (this.#waiting.length >= this.#options.batchMax) this.#send()
-    else this.#cancel ??= this.#clock.after(this.#options.delayMs, () => this.#send())
+    if (this.#failures > 0) return
+    if (this.#waiting.length >= this.#options.batchMax && this.#sending.state !== 'running') this.#sending.run()
+    else this.#sending.wake(this.#options.delayMs)
   }
 
   /** Stops the webhook sink, after one last attempt to post the events that are still queued. */
   async stop(): Promise<void> {
-    this.#stopping = true
-    await this.#sending
-    this.#cancel?.()
+    this.#sending.stop()
+    await this.#sending.running
     if (this.#left > 0) await this.#drain()
     this.#counts.lost += this.#left
     this.#batch = null
@@ -95,14 +92,9 @@ export class WebhookSink implements EventPlugin, MetricSource {
     return this.#waiting.length + (this.#batch?.length ?? 0)
   }
 
-  #send(): void {
-    this.#cancel?.()
-    this.#cancel = null
-    this.#sending ??= this.#drain().then((taken) => {
-      this.#sending = null
-      if (this.#stopping || this.#left === 0) return
-      this.#cancel = this.#clock.after(taken ? this.#options.delayMs : this.#pauseMs(), () => this.#send())
-    })
+  async #send(): Promise<number | null> {
+    if (this.#left > 0 && !(await this.#drain())) return this.#pauseMs()
+    return this.#left > 0 ? this.#options.delayMs : null
   }
 
   /**
@@ -114,7 +106,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
       this.#batch ??= this.#waiting.splice(0, this.#options.batchMax)
       if (!(await this.#call(this.#batch))) return false
       this.#batch = null
-    } while (this.#waiting.length >= (this.#stopping ? 1 : this.#options.batchMax))
+    } while (this.#waiting.length >= (this.#sending.isStopped ? 1 : this.#options.batchMax))
     return true
   }
 

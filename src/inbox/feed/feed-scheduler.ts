@@ -1,6 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { coalesce } from '../../base/scheduling/coalesce.ts'
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { ReadBudget } from '../../kv/flow/read-budget.ts'
@@ -67,7 +67,7 @@ export class FeedScheduler {
   #woken = new Set<RunningFeed>()
   #ticking = new Set<DelayedWriter>()
   readonly #runSoon: () => void
-  #stopTick: (() => void) | null = null
+  readonly #ticks: BackgroundTask
 
   constructor(options: FeedSchedulerOptions) {
     const { node, nodeIncarnation, isOpen, isMember } = options
@@ -75,6 +75,10 @@ export class FeedScheduler {
     this.options = options
     this.#runSoon = coalesce(options.defer, () => this.runWoken())
     this.ranges = options.ranges
+    this.#ticks = new BackgroundTask(options.clock, () => {
+      crossed('trimMs')
+      this.tickAll()
+    })
   }
 
   /**
@@ -134,11 +138,7 @@ export class FeedScheduler {
 
   tickLater(lazy: DelayedWriter): void {
     this.#ticking.add(lazy)
-    this.#stopTick ??= atNextPeriod(this.options.clock, thresholds.trimMs, () => {
-      this.#stopTick = null
-      crossed('trimMs')
-      this.tickAll()
-    })
+    if (this.#ticks.state !== 'scheduled') this.#ticks.wake({ periodMs: thresholds.trimMs })
   }
 
   tickAll(): void {
@@ -184,7 +184,6 @@ export class FeedScheduler {
   stop(): void {
     this.tickAll()
     this.options.watches.stop()
-    this.#stopTick?.()
-    this.#stopTick = null
+    this.#ticks.cancel()
   }
 }

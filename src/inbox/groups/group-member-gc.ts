@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { within } from '../../kv/engine/bytes.ts'
@@ -52,25 +53,24 @@ export interface GroupMemberGcOptions {
  */
 export class GroupMemberGc {
   readonly #options: GroupMemberGcOptions
-  #stop = () => {}
-  #stopped = false
+  readonly #scans: BackgroundTask
 
   constructor(options: GroupMemberGcOptions) {
     this.#options = options
+    // Ignore errors: a range may close during the scan.
+    this.#scans = new BackgroundTask(
+      options.clock,
+      () => this.#check().then(() => CHECK_MS),
+      () => CHECK_MS,
+    )
   }
 
   start(): void {
-    this.#stop = this.#options.clock.after(CHECK_MS, () => {
-      // Ignore errors: a range may close during the scan.
-      void this.#check()
-        .catch(() => {})
-        .finally(() => this.#stopped || this.start())
-    })
+    this.#scans.wake(CHECK_MS)
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#stop()
+    this.#scans.stop()
   }
 
   async #check(): Promise<void> {
@@ -78,7 +78,7 @@ export class GroupMemberGc {
     const offered = new Set<string>()
     for (const name of [...names]) {
       await scheduler.turn('background', '')
-      if (this.#stopped) return
+      if (this.#scans.isStopped) return
       const start = keyOf(name)
       const group = parseGroupInbox(parseStart(start))
       const record = this.#read(start)

@@ -1,5 +1,4 @@
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { InboxRanges } from '../ranges.ts'
 import { InboxLeaseGrantor, type InboxLeaseGrantorOptions } from './lease-grantor.ts'
 import { InboxLeaseHolder, type InboxLeaseHolderOptions } from './lease-holder.ts'
@@ -16,12 +15,15 @@ const TICK_MS = 250
 export class NodeLeases {
   readonly leaders: InboxLeaseGrantor
   readonly holder: InboxLeaseHolder
-  readonly #clock: Clock
-  #stopTick: () => void = () => {}
+  readonly #ticks: BackgroundTask
 
   constructor(options: NodeLeasesOptions) {
     const { node, incarnations, clock, log, ports, scheduler } = options
-    this.#clock = clock
+    this.#ticks = new BackgroundTask(clock, () => {
+      this.holder.tick()
+      this.leaders.poll()
+      return { periodMs: TICK_MS }
+    })
     this.leaders = new InboxLeaseGrantor({ ...options, fastTakeover: () => ports.fastTakeover() })
     this.holder = new InboxLeaseHolder({
       node,
@@ -40,20 +42,12 @@ export class NodeLeases {
   start(ranges: InboxRanges): void {
     this.leaders.start(ranges)
     this.holder.start(ranges)
-    this.#tick()
+    this.#ticks.wake({ periodMs: TICK_MS })
   }
 
   async leave(): Promise<void> {
     await this.holder.leave()
-    this.#stopTick()
+    this.#ticks.stop()
     this.leaders.stop()
-  }
-
-  #tick(): void {
-    this.#stopTick = atNextPeriod(this.#clock, TICK_MS, () => {
-      this.holder.tick()
-      this.leaders.poll()
-      this.#tick()
-    })
   }
 }

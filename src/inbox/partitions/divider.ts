@@ -4,6 +4,7 @@
  */
 
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
@@ -65,18 +66,18 @@ interface Watched {
 export class GroupDivider {
   readonly #options: GroupDividerOptions
   readonly #watched = new Map<string, Watched>()
-  #cancelCheck: (() => void) | null = null
-  #isStopped = false
+  readonly #checks: BackgroundTask
 
   constructor(options: GroupDividerOptions) {
     this.#options = options
+    this.#checks = new BackgroundTask(options.clock, () => this.#checkAll())
   }
 
   /** Watches a partition until it is idle. The root of a divided group stays watched. */
   watch(name: string): void {
-    if (this.#watched.has(name) || this.#isStopped) return
+    if (this.#watched.has(name) || this.#checks.isStopped) return
     this.#watched.set(name, { period: null, checks: 0, busyPeriods: 0, isActing: false, others: null })
-    this.#checkLater()
+    this.#checks.wake(CHECK_MS)
   }
 
   /** Returns recent reports of the partitions below a root, or null if they have not been read yet. */
@@ -86,23 +87,19 @@ export class GroupDivider {
   }
 
   stop(): void {
-    this.#isStopped = true
-    this.#cancelCheck?.()
+    this.#checks.stop()
   }
 
-  #checkLater(): void {
-    this.#cancelCheck ??= this.#options.clock.after(CHECK_MS, () => {
-      const led = this.#options.led()
-      for (const [name, watched] of this.#watched) {
-        if (watched.isActing) continue
-        const key = keyOf(name)
-        const reader = led.find(({ bounds }) => within(key, bounds))?.reader
-        if (reader === undefined) this.#watched.delete(name)
-        else void this.#act(name, watched, reader)
-      }
-      this.#cancelCheck = null
-      if (this.#watched.size > 0) this.#checkLater()
-    })
+  #checkAll(): number | null {
+    const led = this.#options.led()
+    for (const [name, watched] of this.#watched) {
+      if (watched.isActing) continue
+      const key = keyOf(name)
+      const reader = led.find(({ bounds }) => within(key, bounds))?.reader
+      if (reader === undefined) this.#watched.delete(name)
+      else void this.#act(name, watched, reader)
+    }
+    return this.#watched.size > 0 ? CHECK_MS : null
   }
 
   async #act(name: string, watched: Watched, reader: Reader): Promise<void> {

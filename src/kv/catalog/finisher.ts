@@ -1,7 +1,7 @@
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { RetriedTasks, type WantedTask } from '../../base/scheduling/retried-tasks.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
 import type { CatalogChanges } from './changes.ts'
 import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, keyOf } from './kind.ts'
@@ -22,40 +22,35 @@ const GRACE_MS = 2_000
 /** Finishes the changes that other nodes left incomplete. No timer runs while nothing is incomplete. */
 export class ChangeFinisher<Entry extends CatalogEntry> {
   readonly #parts: FinisherParts<Entry>
-  readonly #timer: DeadlineTimer
+  readonly #checks: BackgroundTask
   readonly #tasks: RetriedTasks
-  #isRunning = false
+  #isStarted = false
 
   constructor(parts: FinisherParts<Entry>) {
     const { copy, clock, log } = parts
     this.#parts = parts
-    this.#timer = new DeadlineTimer(clock, () => this.#reconcile())
+    this.#checks = new BackgroundTask(clock, () => this.#reconcile())
     this.#tasks = new RetriedTasks({
       clock,
       blocked: () => copy.blocked,
-      warn: (task, reason) => {
-        if (this.#isRunning) log.warn({ task, reason }, `Cannot apply a change to a ${copy.kind.noun} yet: retrying`)
-      },
-      attempted: () => this.#schedule(),
+      warn: (task, reason) => log.warn({ task, reason }, `Cannot apply a change to a ${copy.kind.noun} yet: retrying`),
+      owner: this.#checks,
     })
-    copy.watch(() => this.#schedule())
+    copy.watch(() => {
+      if (this.#isStarted) this.#checks.hurry()
+    })
   }
 
   start(): void {
-    this.#isRunning = true
-    this.#reconcile()
+    this.#isStarted = true
+    this.#checks.run()
   }
 
   stop(): void {
-    this.#isRunning = false
-    this.#timer.cancel()
+    this.#checks.stop()
   }
 
-  #schedule(delayMs = 0): void {
-    if (this.#isRunning) this.#timer.at(this.#parts.clock.monotonic() + delayMs)
-  }
-
-  #reconcile(): void {
+  #reconcile(): number | null {
     const { copy, changes, isResponsible } = this.#parts
     const starting = [...copy.starting]
     const wanted = new Map<string, WantedTask>()
@@ -64,6 +59,6 @@ export class ChangeFinisher<Entry extends CatalogEntry> {
     for (const record of [...copy.tombstones.values()].filter(isResponsible))
       wanted.set(`delete ${keyOf(record)} (${record.id})`, { delayMs: GRACE_MS, run: () => changes.purge(record) })
     this.#tasks.reconcile(wanted)
-    if (starting.length + copy.tombstones.size > 0) this.#schedule(CHECK_MS)
+    return starting.length + copy.tombstones.size > 0 ? CHECK_MS : null
   }
 }

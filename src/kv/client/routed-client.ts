@@ -1,8 +1,8 @@
 import { BrokerError, ERRORS, type ErrorCode } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask, type When } from '../../base/scheduling/background-task.ts'
 import { coalesce } from '../../base/scheduling/coalesce.ts'
 import type { QueueingDelay } from '../../base/scheduling/queueing-delay.ts'
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
@@ -82,6 +82,8 @@ export const CLIENT_LIMITS: ClientLimits = {
 
 /** Interval in ms at which pending calls to ranges are checked for expired deadlines and overdue responses. */
 const TICK_MS = 100
+/** The ticks are aligned with Raft's, so that they need no wake-up of their own. */
+const NEXT_TICK = { periodMs: TICK_MS }
 const REFRESH_INTERVAL_MS = 100
 /** A tenant may use a full queue's reserve until it holds this fraction of the queue's limits. */
 const RESERVE_SHARE = 1 / 16
@@ -111,8 +113,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     (flush) => this.#options.transport.schedule(flush),
     () => this.#flush(),
   )
-  #closed = false
-  #stopTick: (() => void) | null = null
+  readonly #ticks: BackgroundTask
   /** Monotonic time, cached for the current loop iteration; 0 if not read yet. */
   #nowMs = 0
   /**
@@ -123,6 +124,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   constructor(options: RoutedClientOptions<Command, Response, Query, QueryResult>) {
     this.#options = options
+    this.#ticks = new BackgroundTask(options.clock, () => this.#tick())
     this.#limits = { ...CLIENT_LIMITS, ...options.limits }
     this.#order = new ProposalOrder(options.incarnation)
     this.#rangeCache.update(options.transport.knownRanges())
@@ -168,7 +170,9 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     }
     const stream = this.#unrouted.length > 0 ? null : this.#streamOf(key)
     if (
-      stream === null ? this.#closed || this.#unrouted.length >= this.#limits.commandsMax : this.#isFull(stream, call)
+      stream === null
+        ? this.#ticks.isStopped || this.#unrouted.length >= this.#limits.commandsMax
+        : this.#isFull(stream, call)
     ) {
       const error = this.#refusal(stream)
       const tenant = tenantOfKey(key)
@@ -183,13 +187,13 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     }
     if (stream === null) this.#unrouted.push(call)
     else this.#push(stream, call, options?.mayLinger)
-    this.#startTick()
+    this.#ticks.wake(NEXT_TICK)
   }
 
   query(key: Uint8Array, query: Query, options?: QueryOptions): Promise<QueryResult> {
-    if (this.#closed) return Promise.reject(this.#closedError())
+    if (this.#ticks.isStopped) return Promise.reject(this.#closedError())
     const answer = this.#queries.submit(key, query, options)
-    this.#startTick()
+    this.#ticks.wake(NEXT_TICK)
     return answer
   }
 
@@ -228,10 +232,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   async close(): Promise<void> {
-    if (this.#closed) return
-    this.#closed = true
-    this.#stopTick?.()
-    this.#stopTick = null
+    if (this.#ticks.isStopped) return
+    this.#ticks.stop()
     const error = this.#closedError()
     this.#queries.close(error)
     for (const call of this.#unrouted.splice(0)) this.#finish(call, error, null)
@@ -298,7 +300,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   #streamOf(key: Uint8Array): ProposalStream<Command, Response> | null {
-    const descriptor = this.#closed ? undefined : (this.#rangeCache.locate(key) ?? this.#refreshed(key))
+    const descriptor = this.#ticks.isStopped ? undefined : (this.#rangeCache.locate(key) ?? this.#refreshed(key))
     return descriptor === undefined ? null : this.#order.open(descriptor)
   }
 
@@ -309,7 +311,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
 
   #refusal(stream: ProposalStream<Command, Response> | null): BrokerError {
     const { service } = this.#options
-    if (this.#closed) return this.#closedError()
+    if (this.#ticks.isStopped) return this.#closedError()
     if (stream === null)
       return new BrokerError(
         'RANGE_NOT_FOUND',
@@ -362,7 +364,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       if (stream.sent === run.count) stream.target = target
       stream.sentMs = sentMs
       transport.propose(target, batch, (error, responses) => {
-        if (this.#closed) return
+        if (this.#ticks.isStopped) return
         const nowMs = clock.monotonic()
         if (error === null && responses !== null) delay?.record(id, nowMs - sentMs, nowMs)
         if (error === null) this.#answered(stream, run, responses)
@@ -503,13 +505,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     for (const stream of this.#order.all()) this.#markDirty(stream)
   }
 
-  /** The timer is aligned with Raft's tick, so that it needs no wake-up of its own. */
-  #startTick(): void {
-    this.#stopTick ??= atNextPeriod(this.#options.clock, TICK_MS, () => this.#tick())
-  }
-
-  #tick(): void {
-    this.#stopTick = null
+  #tick(): When | null {
     const nowMs = this.#options.clock.monotonic()
     this.#routeUnrouted(nowMs)
     let busy = this.#queries.tick(nowMs) || this.#unrouted.length > 0
@@ -521,7 +517,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     // Keep the timeout timer running while any range has pending commands. This is checked in a separate, final loop
     // because the code above may have moved commands between ranges.
     for (const stream of this.#order.all()) if (stream.length > 0) busy = true
-    if (busy && !this.#closed) this.#startTick()
+    return busy ? NEXT_TICK : null
   }
 
   #checkDeadlines(stream: ProposalStream<Command, Response>, nowMs: number): void {

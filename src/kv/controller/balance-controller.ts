@@ -1,9 +1,8 @@
 import { unreachable } from '../../base/assert.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import { BackgroundTask, type When } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { nextMultiple } from '../../base/time/next-multiple.ts'
 import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { NodeId } from '../../model/ids.ts'
 import {
@@ -92,24 +91,22 @@ export class BalanceController {
   readonly #planning = new QuietSchedule(PLAN_MS_MAX)
   readonly #unknownStores = new UnknownStores()
   #draining = false
-  #stopTimer: (() => void) | null = null
-  #nextMs = 0
+  readonly #rounds: BackgroundTask
   readonly #unwatch: () => void
-  #stopped = false
 
   constructor(options: BalanceControllerOptions) {
     this.#options = options
+    this.#rounds = new BackgroundTask(options.clock, () => this.#round())
     this.#unwatch = options.storeReports.watch(() => this.#scheduleEarlyRound())
   }
 
   start(): void {
-    this.#round()
+    this.#rounds.run()
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#rounds.stop()
     this.#unwatch()
-    this.#stopTimer?.()
   }
 
   /** True while this store transfers its Raft leaderships to other stores and accepts no new ones. */
@@ -291,8 +288,7 @@ export class BalanceController {
     }
   }
 
-  #round(): void {
-    if (this.#stopped) return
+  #round(): When {
     const { clock, store, storeReports, batches, rules, suppliedSplits } = this.#options
     const nowMs = clock.monotonic()
     for (const [range, sinceMs] of this.#acting) if (nowMs - sinceMs > ACTION_MS_MAX) this.#acting.delete(range)
@@ -302,9 +298,7 @@ export class BalanceController {
     const led = SERVICE_NAMES.reduce((sum, service) => sum + store.led(service).length, 0)
     if (this.#reporting.isDue([...common, batches(), led], nowMs)) this.#publishRanges()
     if (this.#planning.isDue([...common, storeReports.version, rules(), suppliedSplits()], nowMs)) this.#act()
-    this.#stopTimer?.()
-    this.#nextMs = nextMultiple(clock.monotonic(), ROUND_MS)
-    this.#stopTimer = atNextPeriod(clock, ROUND_MS, () => this.#round())
+    return { periodMs: ROUND_MS }
   }
 
   /** Returns a text that changes when a member's state, its process or the link to it changes. */
@@ -316,12 +310,9 @@ export class BalanceController {
       .join()
   }
 
+  /** A change that a round reports itself needs no further round. */
   #scheduleEarlyRound(): void {
-    const { clock } = this.#options
-    if (this.#stopped || clock.monotonic() + EARLY_ROUND_MS >= this.#nextMs) return
-    this.#stopTimer?.()
-    this.#nextMs = clock.monotonic() + EARLY_ROUND_MS
-    this.#stopTimer = clock.after(EARLY_ROUND_MS, () => this.#round())
+    if (this.#rounds.state === 'scheduled') this.#rounds.hurry(EARLY_ROUND_MS)
   }
 
   #publishStore(): void {

@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { NodeId } from '../../model/ids.ts'
@@ -52,9 +53,7 @@ export class MetaBootstrap {
   readonly #options: MetaBootstrapOptions
   readonly #founds: () => boolean
   #done = false
-  #running = false
-  #stopped = false
-  #stopTimer: (() => void) | null = null
+  readonly #attempts: BackgroundTask
 
   /**
    * @param founds a callback that returns true if this node is the one that founded the cluster and created its first
@@ -63,6 +62,10 @@ export class MetaBootstrap {
   constructor(options: MetaBootstrapOptions, founds: () => boolean) {
     this.#options = options
     this.#founds = founds
+    this.#attempts = new BackgroundTask(options.clock, () => {
+      const { cluster } = options.underlay
+      return cluster === null ? RETRY_MS : this.#attempt(cluster.id)
+    })
   }
 
   get done(): boolean {
@@ -72,26 +75,20 @@ export class MetaBootstrap {
   /** Starts registering this node in the cluster metadata. Call it again after joining a different cluster. */
   start(): void {
     this.#done = false
-    if (!this.#running) void this.#run()
+    if (this.#attempts.state === 'idle') this.#attempts.run()
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#stopTimer?.()
+    this.#attempts.stop()
   }
 
-  async #run(): Promise<void> {
-    const { underlay } = this.#options
-    this.#running = true
+  async #attempt(clusterId: string): Promise<number | null> {
     try {
-      while (!this.#done && !this.#stopped) {
-        if (underlay.cluster !== null) this.#done = await this.#write(underlay.cluster.id)
-        if (!this.#done) await this.#pause()
-      }
+      this.#done = await this.#write(clusterId)
+      return this.#done ? null : RETRY_MS
     } catch (error) {
       this.#options.banned(error as Error)
-    } finally {
-      this.#running = false
+      return null
     }
   }
 
@@ -129,11 +126,5 @@ export class MetaBootstrap {
 
   #mutate(command: MetaCommand): Promise<MetaResponse> {
     return this.#options.meta.mutate(ANY_KEY, command)
-  }
-
-  #pause(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#stopTimer = this.#options.clock.after(RETRY_MS, resolve)
-    })
   }
 }

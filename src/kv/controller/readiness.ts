@@ -1,6 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import { BackgroundTask, type When } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { type Health, type HealthReason, healthFrom } from '../../cluster/health.ts'
 import { identityOf, liveMembers, parentOf, rpcAddressOf } from '../../cluster/member-metadata.ts'
@@ -74,10 +74,11 @@ export class Readiness implements MetricSource {
   #cached: { inputs: string; availability: Availability } | null = null
   #loggedState = 'ready'
   #loggedLinkFault = ''
-  #stopTimer = () => {}
+  readonly #ticks: BackgroundTask
 
   constructor(options: ReadinessOptions) {
     this.#options = options
+    this.#ticks = new BackgroundTask(options.clock, () => this.#tick())
   }
 
   /** Adds a readiness check. The node is not ready while `check` returns a reason. */
@@ -94,15 +95,19 @@ export class Readiness implements MetricSource {
   }
 
   start(): void {
+    this.#ticks.run()
+  }
+
+  stop(): void {
+    this.#ticks.stop()
+  }
+
+  #tick(): When {
     this.#options.catalog.tick()
     this.#checkLinks()
     this.#publish()
     this.#logChange(this.health())
-    this.#stopTimer = atNextPeriod(this.#options.clock, TICK_MS, () => this.start())
-  }
-
-  stop(): void {
-    this.#stopTimer()
+    return { periodMs: TICK_MS }
   }
 
   health(): Health {

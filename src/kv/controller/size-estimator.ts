@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { AWAITED, type Pace, restMs, SCAN_STEP_MS, STEADY } from '../../base/scheduling/rest.ts'
 import { type Clock, sleep } from '../../base/time/clock.ts'
 import { compareBytes, compareStarts, keyAfter } from '../engine/bytes.ts'
@@ -77,8 +78,7 @@ export class SizeEstimator {
   #scan: Scan | null = null
   /** The oversized scans that are running or ended less than `KEEP_MS` ago. They run beside `#scan`, one at a time. */
   #oversized: Scan[] = []
-  #stopTimer: (() => void) | null = null
-  #stopped = false
+  readonly #slices: BackgroundTask
 
   /**
    * @param alignSplitKey returns a nearby key at which the service allows a range split, or null if it has none
@@ -90,6 +90,7 @@ export class SizeEstimator {
   ) {
     this.#engine = engine
     this.#clock = clock
+    this.#slices = new BackgroundTask(clock, () => this.#slice())
     this.#alignSplitKey = alignSplitKey
   }
 
@@ -148,7 +149,7 @@ export class SizeEstimator {
   async measure(descriptor: RangeDescriptor): Promise<RangeSize> {
     const clock = this.#clock
     const scan = createScan(descriptor, 1, Number.POSITIVE_INFINITY)
-    while (!this.#stopped) {
+    while (!this.#slices.isStopped) {
       const beganMs = clock.monotonic()
       if (this.#step(scan)) return this.#partOf(scan, descriptor)
       await sleep(clock, restMs(AWAITED, clock.monotonic() - beganMs))
@@ -157,8 +158,7 @@ export class SizeEstimator {
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#stopTimer?.()
+    this.#slices.stop()
     this.#waiting.length = 0
     this.#scan = null
     this.#oversized = []
@@ -170,17 +170,16 @@ export class SizeEstimator {
     if (!this.#baselines.has(descriptor.id)) this.#baselines.set(descriptor.id, this.#bytesOf(descriptor.service))
     this.#indexes.set(descriptor.id, index)
     this.#waiting.push(createScan(descriptor, 2 ** 20, splitBytes))
-    this.#stopTimer ??= this.#clock.after(SLOW.msMin, () => this.#slice())
+    this.#slices.wake(SLOW.msMin)
   }
 
-  #slice(): void {
+  #slice(): number | null {
     const beganMs = this.#clock.monotonic()
-    this.#stopTimer = null
     this.#oversized = this.#oversized.filter((each) => !this.#isExpired(each))
     const oversized = this.#oversized.find(({ endedMs }) => endedMs === null)
     if (oversized !== undefined && this.#periodicStep(oversized)) this.#end(oversized)
     const scan = (this.#scan ??= this.#waiting.shift() ?? null)
-    if (scan === null && oversized === undefined) return
+    if (scan === null && oversized === undefined) return null
     // The ranges that wait for this scan count too.
     const isGrowing = scan !== null && [scan, ...this.#waiting].some(({ descriptor }) => this.#hasGrown(descriptor))
     if (scan !== null) {
@@ -189,7 +188,7 @@ export class SizeEstimator {
       if (scan.bytes > scan.splitBytes || scan.endedMs !== null) this.#scan = null
     }
     const pace = isGrowing || oversized !== undefined ? STEADY : SLOW
-    this.#stopTimer = this.#clock.after(restMs(pace, this.#clock.monotonic() - beganMs), () => this.#slice())
+    return restMs(pace, this.#clock.monotonic() - beganMs)
   }
 
   #hasGrown({ id, service }: RangeDescriptor, bytes = GROWTH_BYTES): boolean {

@@ -1,8 +1,7 @@
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { atMonotonic } from '../../base/time/aligned-timer.ts'
+import { BackgroundTask, type When } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { nextMultiple } from '../../base/time/next-multiple.ts'
 import type { HealthReason } from '../../cluster/health.ts'
 import { identityOf, liveMembers, parentOf } from '../../cluster/member-metadata.ts'
 import type { KeyEvent, Keys } from '../../cluster/overlay/index.ts'
@@ -111,10 +110,11 @@ export class SlowNodes implements MetricSource {
   #isWithdrawn = false
   #demotions = 0
   #steppedMs = Number.NEGATIVE_INFINITY
-  #stopTimer: () => void = () => {}
+  readonly #ticks: BackgroundTask
 
   constructor(options: SlowNodesOptions) {
     this.#options = options
+    this.#ticks = new BackgroundTask(options.clock, (dueMs) => this.#tick(dueMs))
     this.#startedMs = options.clock.monotonic()
     this.#unwatchers = [options.keys.watch(REPORT, (event) => this.#onReport(event))]
   }
@@ -126,11 +126,11 @@ export class SlowNodes implements MetricSource {
       if (this.#nodeOf(peer) === peer) this.#meter.addRoundTrip(peer, ms, idleMs, clock.monotonic())
     })
     this.#unwatchers.push(unwatch)
-    this.#tick(clock.monotonic())
+    this.#ticks.run()
   }
 
   stop(): void {
-    this.#stopTimer()
+    this.#ticks.stop()
     for (const unwatch of this.#unwatchers) unwatch()
   }
 
@@ -210,15 +210,13 @@ export class SlowNodes implements MetricSource {
     if (isWithdrawn !== this.#isWithdrawn) this.#options.withdrawalChanged((this.#isWithdrawn = isWithdrawn))
   }
 
-  #tick(dueMs: number): void {
+  #tick(dueMs: number): When {
     const { clock, clocks } = this.#options
     const nowMs = clock.monotonic()
     this.#meter.addPause(nowMs - dueMs, nowMs)
     if (Math.floor(nowMs / STEP_MS) > Math.floor(this.#steppedMs / STEP_MS)) this.#step(nowMs)
     else if (needsProbes([...this.#reports.values()])) void clocks.propagate()
-    const periodMs = [...this.#reports.values()].some(({ symptom }) => symptom !== null) ? PROBE_MS : STEP_MS
-    const nextMs = nextMultiple(clock.monotonic(), periodMs)
-    this.#stopTimer = atMonotonic(clock, nextMs, () => this.#tick(nextMs))
+    return { periodMs: [...this.#reports.values()].some(({ symptom }) => symptom !== null) ? PROBE_MS : STEP_MS }
   }
 
   #step(nowMs: number): void {

@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import { BrokerError, errorMessage, isTemporary } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { RetriedTasks, type WantedTask } from '../../base/scheduling/retried-tasks.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
-import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
 import type { MetaAccess, MetaSettings } from '../controller/meta-settings.ts'
 import type { SettingChange } from '../meta/index.ts'
 import { META_LIMITS } from '../meta/limits.ts'
@@ -85,7 +85,7 @@ const ATTEMPTS_MAX = 16
 export class FileFollower {
   readonly #parts: FollowerParts
   readonly #kind: FileKind
-  readonly #timer: DeadlineTimer
+  readonly #checks: BackgroundTask
   readonly #tasks: RetriedTasks
   readonly #onSettled: (() => void)[] = []
   /** Null until the configuration is known, and always in a worker process. */
@@ -108,15 +108,15 @@ export class FileFollower {
     const warning = `Cannot apply a change to a ${kind.target?.noun ?? 'setting'} yet: retrying`
     this.#parts = parts
     this.#kind = kind
-    this.#timer = new DeadlineTimer(clock, () => this.#reconcile())
+    this.#checks = new BackgroundTask(clock, () => void this.#reconcile())
     this.#tasks = new RetriedTasks({
       clock,
       blocked: () => kind.target?.blocked() ?? null,
       warn: (task, reason) => {
         this.#failure = reason
-        if (this.#unwatch) log.warn({ task, reason }, warning)
+        log.warn({ task, reason }, warning)
       },
-      attempted: () => this.#schedule(0),
+      owner: this.#checks,
     })
     parts.peers?.watch(() => this.#followLiveness())
   }
@@ -152,8 +152,8 @@ export class FileFollower {
         this.#dueKeys.markAll(this.#keys())
       const endsDeletion =
         change.type === 'setting-removed' && (section === DELETIONS_SECTION || section === NOTICES_SECTION)
-      if (endsDeletion && target?.isDeleting && this.#hasDefinitions) this.#schedule(0)
-      if (section === null || sections.includes(section)) this.#schedule(0)
+      if (endsDeletion && target?.isDeleting && this.#hasDefinitions) this.#schedule()
+      if (section === null || sections.includes(section)) this.#schedule()
     })
     this.#reconcile()
   }
@@ -161,18 +161,18 @@ export class FileFollower {
   stop(): void {
     this.#unwatch?.()
     this.#unwatch = null
-    this.#timer.cancel()
+    this.#checks.stop()
     for (const resolve of this.#onSettled.splice(0)) resolve()
   }
 
   /** Call it when the kind's `nodes` or `deletes` may give other results. */
   recheck(): void {
     this.#dueKeys.markAll(this.#keys())
-    this.#schedule(0)
+    this.#schedule()
   }
 
-  #schedule(delayMs: number): void {
-    if (this.#unwatch !== null && this.#file !== null) this.#timer.at(this.#parts.clock.monotonic() + delayMs)
+  #schedule(delayMs?: number): void {
+    if (this.#unwatch !== null && this.#file !== null) this.#checks.hurry(delayMs)
   }
 
   /** Whether all of the file that can be stored is known to be stored. */
@@ -298,7 +298,7 @@ export class FileFollower {
     const { meta, self } = this.#parts
     const { name, target } = this.#kind
     const due = this.#due()
-    if (this.#isChecking) return this.#schedule(1)
+    if (this.#isChecking) return this.#schedule()
     if (due.length === 0) this.#failure = null
     const wanted = new Map<string, WantedTask>()
     const want = (task: string, keys: string[], store: () => Promise<void>): void => {

@@ -1,6 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
 import { Histogram, type MetricSink, type MetricSource } from '../../base/metrics.ts'
-import { atMonotonic } from '../../base/time/aligned-timer.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import { type LeaseOptions, MATCH_LEASE, type MatchMessage } from '../lease/index.ts'
 import type { WatchReplicas } from '../store/replica-observer.ts'
@@ -70,17 +70,16 @@ export class MatchLeases implements MetricSource {
   /** The total time in ms that the machine had spent suspended, as of the last clock reading. */
   #suspendedMs: number
   #incarnation: number
-  #nextMs = Number.POSITIVE_INFINITY
-  #stopTimer: (() => void) | null = null
+  readonly #ticks: BackgroundTask
   #wantedMs = Number.NEGATIVE_INFINITY
   #warnedMs = Number.NEGATIVE_INFINITY
   #sleeps = 0
   #renews = true
-  #stopped = false
 
   constructor(options: MatchLeasesOptions) {
     const { clock, random, name, lease = MATCH_LEASE, send } = options
     this.#options = options
+    this.#ticks = new BackgroundTask(clock, () => void this.#tick())
     this.#suspendedMs = clock.suspendedMs?.() ?? 0
     // A lease is granted to one particular replica, which is identified by an incarnation number from this counter.
     // Start the counter at a random value, so that a lease granted before a restart, or to an earlier replica, is never
@@ -157,7 +156,7 @@ export class MatchLeases implements MetricSource {
    */
   want(): void {
     const nowMs = this.now()
-    if (nowMs - this.#wantedMs < WANT_MS || this.#stopped) return
+    if (nowMs - this.#wantedMs < WANT_MS || this.#ticks.isStopped) return
     this.#wantedMs = nowMs
     for (const replica of this.#replicas.values()) if (replica.untilMs <= nowMs) replica.want(nowMs)
   }
@@ -171,8 +170,7 @@ export class MatchLeases implements MetricSource {
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#stopTimer?.()
+    this.#ticks.stop()
   }
 
   collect(sink: MetricSink): void {
@@ -236,15 +234,10 @@ export class MatchLeases implements MetricSource {
   }
 
   #schedule(atMs: number, nowMs: number): void {
-    const dueMs = Math.max(atMs, nowMs + TICK_MS_MIN)
-    if (dueMs >= this.#nextMs || this.#stopped) return
-    this.#stopTimer?.()
-    this.#nextMs = dueMs
-    this.#stopTimer = atMonotonic(this.#options.clock, dueMs, () => this.#tick())
+    if (atMs < Number.POSITIVE_INFINITY) this.#ticks.hurry({ atMs: Math.max(atMs, nowMs + TICK_MS_MIN) })
   }
 
   #tick(): void {
-    this.#nextMs = Number.POSITIVE_INFINITY
     const nowMs = this.now()
     let nextMs = Number.POSITIVE_INFINITY
     for (const replica of this.#replicas.values()) {

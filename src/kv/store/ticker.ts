@@ -1,4 +1,4 @@
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { ConsistencyCheck } from './health/consistency-check.ts'
 import { StaleReplicaCheck } from './health/stale-replica-check.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
@@ -7,6 +7,7 @@ import type { StoreContext } from './store-context.ts'
 
 /** The duration of a Raft tick, in ms. */
 export const TICK_MS = 100
+const NEXT_TICK = { periodMs: TICK_MS }
 /** A replica that knows no leader asks for a heartbeat every this many ticks. */
 const FIND_LEADER_TICKS = 3
 /** Interval of the consistency and stale replica checks, in ms. */
@@ -21,16 +22,18 @@ export class RaftTicker {
   /** The replicas that were not quiesced when the store loop last advanced them. A tick visits no others. */
   readonly #awake = new Set<ReplicaHandle>()
   #ticks = 0
-  #stopTicks: (() => void) | null = null
+  readonly #ticking: BackgroundTask
   readonly #staleCheck: StaleReplicaCheck
   readonly #consistencyCheck: ConsistencyCheck
-  #stopRound: (() => void) | null = null
+  readonly #checks: BackgroundTask
 
   constructor(context: StoreContext, registry: ReplicaRegistry) {
     this.#context = context
     this.#registry = registry
     this.#staleCheck = new StaleReplicaCheck(context.storeId, registry, context.outbox)
     this.#consistencyCheck = new ConsistencyCheck(context, registry)
+    this.#ticking = new BackgroundTask(context.clock, () => void this.#tick())
+    this.#checks = new BackgroundTask(context.clock, () => this.#check())
   }
 
   /**
@@ -39,19 +42,18 @@ export class RaftTicker {
    */
   start(replica: ReplicaHandle): void {
     if (replica.group.singleReplica) return
-    this.#round()
+    this.#checks.wake(ROUND_MS)
     if (replica.group.quiescent) return
     this.#awake.add(replica)
-    this.#stopTicks ??= atNextPeriod(this.#context.clock, TICK_MS, () => this.#tick())
+    this.#ticking.wake(NEXT_TICK)
   }
 
   stop(): void {
-    this.#stopTicks?.()
-    this.#stopRound?.()
+    this.#ticking.stop()
+    this.#checks.stop()
   }
 
   #tick(): void {
-    this.#stopTicks = null
     this.#ticks++
     for (const replica of this.#awake) {
       const { id, group } = replica
@@ -102,13 +104,10 @@ export class RaftTicker {
     this.#context.outbox.flush()
   }
 
-  #round(): void {
-    this.#stopRound ??= this.#context.clock.after(ROUND_MS, () => {
-      this.#stopRound = null
-      this.#consistencyCheck.round()
-      const hasPeers = this.#staleCheck.round()
-      this.#context.outbox.flush()
-      if (hasPeers) this.#round()
-    })
+  #check(): number | null {
+    this.#consistencyCheck.round()
+    const hasPeers = this.#staleCheck.round()
+    this.#context.outbox.flush()
+    return hasPeers ? ROUND_MS : null
   }
 }

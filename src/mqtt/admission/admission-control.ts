@@ -12,6 +12,7 @@
 import type { Slot } from '../../base/collections/slot-list.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { QueueingDelay } from '../../base/scheduling/queueing-delay.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { HealthReason } from '../../cluster/health.ts'
@@ -76,17 +77,16 @@ export class AdmissionControl implements MetricSource {
   readonly #arrivals = new Set<Ticket>()
   #finished = 0
   #isSaturated = false
-  #tickDueMs = 0
-  #cancelTick: (() => void) | null = null
+  readonly #ticks: BackgroundTask
   #onDeparturesStarted = () => {}
   #isClosed = false
-  #isStopped = false
 
   constructor(options: AdmissionOptions) {
     this.#options = options
     this.lanes = new Lanes(options.clock)
     this.#preferred = new PreferredClients(options.fillingConsumers ?? (async () => []), options.clock)
     this.#report = new OverloadReport(options.log)
+    this.#ticks = new BackgroundTask(options.clock, (dueMs) => this.#tick(dueMs))
   }
 
   get hasWaiting(): boolean {
@@ -121,7 +121,7 @@ export class AdmissionControl implements MetricSource {
       // The applicant does not have its ticket yet, so it cannot be refused before this call returns.
       if (this.#isFull()) this.#options.schedule(() => this.#evict())
     }
-    this.#keepTicking()
+    this.#ticks.wake(TICK_MS)
     return ticket
   }
 
@@ -130,7 +130,7 @@ export class AdmissionControl implements MetricSource {
     if (ticket.lane !== null) this.#queue.uncount(ticket)
     ticket.sinceMs = this.#options.clock.monotonic()
     this.#begin(ticket)
-    this.#keepTicking()
+    this.#ticks.wake(TICK_MS)
   }
 
   /** Reports that the client has its CONNACK. The arrival continues while the client's first requests are pending. */
@@ -139,7 +139,7 @@ export class AdmissionControl implements MetricSource {
     if (ticket.lane === null) this.#queue.count(ticket)
     ticket.open(client, this.#options.clock.monotonic())
     this.#arrivals.add(ticket)
-    this.#keepTicking()
+    this.#ticks.wake(TICK_MS)
   }
 
   /** Ends an arrival or a wait, because the connection has closed or needs no admission any more. */
@@ -163,7 +163,7 @@ export class AdmissionControl implements MetricSource {
     departures.push(slot)
     if (departures.waiting === 1) departures.start(this.#departuresMax(), (run) => run())
     if (departures.waiting > 0) this.#isSaturated = true
-    this.#keepTicking()
+    this.#ticks.wake(TICK_MS)
   }
 
   /** Reports how long a login took that was not answered immediately, for example because it needed a hash. */
@@ -210,8 +210,7 @@ export class AdmissionControl implements MetricSource {
   }
 
   stop(): void {
-    this.#isStopped = true
-    this.#cancelTick?.()
+    this.#ticks.stop()
   }
 
   /** A queue on this node may not grow with the cluster, so this cancels the stretch by which `#tick` divides. */
@@ -281,21 +280,13 @@ export class AdmissionControl implements MetricSource {
     return Math.ceil(this.#limit.value * (this.#queue.waiting > 0 ? DEPARTURE_SHARE : 1))
   }
 
-  #keepTicking(): void {
-    if (this.#cancelTick !== null || this.#isStopped) return
-    const { clock } = this.#options
-    this.#tickDueMs = clock.monotonic() + TICK_MS
-    this.#cancelTick = clock.after(TICK_MS, () => this.#tick())
-  }
-
-  #tick(): void {
+  #tick(dueMs: number): number | null {
     const { clock, delay, schedule } = this.#options
     const queue = this.#queue
     const departures = this.#departures
     const nowMs = clock.monotonic()
-    this.#cancelTick = null
     // The lateness of this timer is the delay of the event loop.
-    const lateMs = Math.max(0, nowMs - this.#tickDueMs)
+    const lateMs = Math.max(0, nowMs - dueMs)
     const stalled = this.#pollArrivals(nowMs)
     const finished = this.#finished + departures.collect()
     const { stretch } = delay
@@ -317,9 +308,10 @@ export class AdmissionControl implements MetricSource {
     if (departures.waiting === 0) this.#onDeparturesStarted()
     if (!this.#isClosed) this.#report.update(this.#state(), nowMs)
     if (this.#isSaturated || this.#arrivals.size + departures.inProgress > 0 || this.#report.isOverloaded) {
-      return this.#keepTicking()
+      return TICK_MS
     }
     this.#limit.reset()
+    return null
   }
 
   /** Updates which arrivals count against the limit. Returns the number of those that have stalled. */

@@ -1,6 +1,6 @@
 import { asBuffer } from '../../base/bytes/binary.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { NodeId, TenantId } from '../../model/ids.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
@@ -116,14 +116,16 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
    * to other nodes.
    */
   readonly #leaving = new Map<string, Token>()
-  #timer: { periodMs: number; cancel: () => void } | null = null
+  /** The period of the scheduled tick. */
+  #periodMs = Number.POSITIVE_INFINITY
   #members: readonly string[] = []
   #owners: readonly string[] = []
   #flushScheduled = false
-  #stopped = false
+  readonly #ticks: BackgroundTask
 
   constructor(options: ClientRegistryDriverOptions) {
     this.#options = options
+    this.#ticks = new BackgroundTask(options.clock, () => void this.#tick())
     const { peers, incarnation } = options
     this.#machine = new ClientRegistry(peers.node, incarnation, { ...REGISTRY, ...options.options })
     peers.handleMessages(CLIENTS, { received: (from, bytes) => this.#received(from, bytes) })
@@ -133,7 +135,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
       else if (state === 'waiting' || state === 'refused') this.#reachable.broke(node, this.#nowMs())
       this.#scheduleTick()
     })
-    this.#tick()
+    this.#ticks.run()
   }
 
   setMembers(members: readonly string[]): void {
@@ -177,8 +179,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#timer?.cancel()
+    this.#ticks.stop()
     this.#unwatch()
   }
 
@@ -227,8 +228,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
   }
 
   #tick(): void {
-    if (this.#stopped) return
-    this.#timer = null
+    this.#periodMs = Number.POSITIVE_INFINITY
     this.#updateMembers()
     this.#machine.tick(this.#nowMs())
     this.#perform()
@@ -237,9 +237,10 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
   /** Schedules the next tick, unless one is due soon enough. An idle registry does not wake the process for nothing. */
   #scheduleTick(): void {
     const periodMs = this.#machine.isIdle && this.#reachable.isSteady ? IDLE_TICK_MS : TICK_MS
-    if (this.#timer !== null && this.#timer.periodMs <= periodMs) return
-    this.#timer?.cancel()
-    this.#timer = { periodMs, cancel: atNextPeriod(this.#options.clock, periodMs, () => this.#tick()) }
+    if (this.#periodMs <= periodMs) return
+    this.#periodMs = periodMs
+    this.#ticks.cancel()
+    this.#ticks.wake({ periodMs })
   }
 
   #updateMembers(): void {

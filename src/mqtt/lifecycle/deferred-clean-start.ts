@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Inbox, InboxHead, InboxKey } from '../../inbox/index.ts'
 
@@ -26,17 +27,18 @@ export class DeferredCleanStarts {
   readonly #inbox: Inbox
   readonly #clock: Clock
   readonly #pending = new Map<string, PendingDeletion>()
-  #retryScheduled = false
+  readonly #retries: BackgroundTask
 
   constructor(inbox: Inbox, clock: Clock) {
     this.#inbox = inbox
     this.#clock = clock
+    this.#retries = new BackgroundTask(clock, () => this.#retry())
   }
 
   add(key: InboxKey, isProtected: PendingDeletion['isProtected']): void {
     if (this.#pending.size < PENDING_MAX)
       this.#pending.set(nameOf(key), { key, sinceMs: this.#clock.now(), isProtected })
-    this.#scheduleRetry()
+    this.#retries.wake(RETRY_MS)
   }
 
   /**
@@ -57,19 +59,9 @@ export class DeferredCleanStarts {
     return this.#pending.size > 0 && this.#pending.has(nameOf(key))
   }
 
-  #scheduleRetry(): void {
-    if (this.#retryScheduled || this.#pending.size === 0) return
-    this.#retryScheduled = true
-    this.#clock.after(RETRY_MS, () => {
-      void this.#retry().finally(() => {
-        this.#retryScheduled = false
-        this.#scheduleRetry()
-      })
-    })
-  }
-
-  async #retry(): Promise<void> {
+  async #retry(): Promise<number | null> {
     await Promise.allSettled([...this.#pending.values()].slice(0, SLICE).map(({ key }) => this.complete(key)))
+    return this.#pending.size > 0 ? RETRY_MS : null
   }
 }
 

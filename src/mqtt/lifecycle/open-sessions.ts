@@ -1,6 +1,7 @@
 import { withholdingRule } from '../../auth/index.ts'
 import { sortsAfter, TopKStrings } from '../../base/collections/top-k.ts'
 import { toCivil } from '../../base/time/civil-time.ts'
+import { sleep } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { ClientCertificate } from '../../plugin/contract.ts'
 import type {
@@ -173,7 +174,7 @@ export class OpenSessions {
       const samples: { client: string; driver: SessionDriver; bytes: number }[] = []
       const beganMs = clock.monotonic()
       await scan((client, driver) => samples.push({ client, driver, bytes: driver.readBytes + driver.writtenBytes }))
-      await new Promise<void>((resolve) => clock.after(SAMPLE_MS, resolve))
+      await sleep(clock, SAMPLE_MS)
       const seconds = (clock.monotonic() - beganMs) / 1_000
       await this.#services.scheduler.forEach(tenant, samples, ({ client, driver, bytes }) => {
         ranking.add({ client, score: (driver.readBytes + driver.writtenBytes - bytes) / seconds })

@@ -1,4 +1,5 @@
 import { isTemporary } from '../../base/errors.ts'
+import { sleep } from '../../base/time/clock.ts'
 import type { InboxLimits } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
@@ -54,7 +55,7 @@ export class QueueLimitUpdates {
         await inbox.setLimits(client.owner!, sessionLimitsOf(this.#services, client, 0))
       } catch (error) {
         if (!isTemporary(error) || client.session.state !== 'open') continue
-        await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve))
+        await sleep(clock, RETRY_MS)
         this.#waiting.add(client)
       }
     }

@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -50,7 +51,7 @@ export class Redirector {
   #tokens = 0
   /** The redirected clients whose sessions are being closed, each with the time of its redirect, oldest first. */
   readonly #closing = new Map<Redirectable, number>()
-  #stopTimer: () => void = () => {}
+  readonly #ticks: BackgroundTask
   #moved = 0
   /** The redirect rate and target servers while the node is draining, and null otherwise. */
   #draining: DrainOrder | null = null
@@ -70,6 +71,11 @@ export class Redirector {
     this.#connections = connections
     this.#clock = clock
     this.#scheduler = scheduler
+    // Between the passes of a drain there is no request.
+    this.#ticks = new BackgroundTask(
+      clock,
+      () => void (this.#request === null ? this.drain(this.#draining!) : this.#tick()),
+    )
     this.#isPlacedByPlugin = isPlacedByPlugin
   }
 
@@ -129,13 +135,12 @@ export class Redirector {
 
   #end(): void {
     this.#request = null
-    this.#stopTimer()
+    this.#ticks.cancel()
   }
 
   #endPass(): void {
     this.#end()
-    const drain = this.#draining
-    if (drain !== null) this.#stopTimer = this.#clock.after(PASS_MS, () => this.drain(drain))
+    if (this.#draining !== null) this.#ticks.wake(PASS_MS)
   }
 
   #tick(): void {
@@ -155,7 +160,7 @@ export class Redirector {
     }
     // Tokens that could not be used are not saved up.
     this.#tokens = Math.min(this.#tokens, 1) + (request.perSecond * TICK_MS) / 1_000
-    this.#stopTimer = this.#clock.after(TICK_MS, () => this.#tick())
+    this.#ticks.wake(TICK_MS)
   }
 
   #move(connection: Redirectable, request: RedirectRequest): void {

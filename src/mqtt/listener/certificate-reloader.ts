@@ -3,6 +3,7 @@ import { warnAboutFileMounts } from '../../auth/file-mount.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { type CheckContext, type Fault, findFault, findRefusal } from './certificate-check.ts'
 import { type Credentials, loadCredentials, type PemContents, type PemFiles, stampOf } from './certificates.ts'
@@ -59,8 +60,7 @@ export class CertificateReloader implements MetricSource {
    */
   #stamp: string
   #use: (credentials: Credentials) => void = () => {}
-  #cancelCheck = () => {}
-  #stopped = false
+  readonly #polls: BackgroundTask
   /**
    * The TLS credentials for which this object last warned about an outdated certificate revocation list. They are
    * remembered so that the warning is logged only once.
@@ -82,6 +82,10 @@ export class CertificateReloader implements MetricSource {
       certificateReloads: 0,
       certificateReloadsFailed: 0,
     }
+    this.#polls = new BackgroundTask(options.clock, async () => {
+      await this.#check()
+      return options.everyMs ?? CHECK_MS
+    })
     this.#current = credentials
     this.#contents = contents
     this.#stamp = credentials.stamp
@@ -132,13 +136,12 @@ export class CertificateReloader implements MetricSource {
   watch(use: (credentials: Credentials) => void): void {
     this.#use = use
     this.#options.inUse?.reloaders?.set(this.#options.endpoint, this)
-    this.#scheduleCheck()
+    this.#polls.wake(this.#options.everyMs ?? CHECK_MS)
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#polls.stop()
     this.#options.inUse?.reloaders?.delete(this.#options.endpoint)
-    this.#cancelCheck()
   }
 
   /**
@@ -200,12 +203,6 @@ export class CertificateReloader implements MetricSource {
     logger.warn(fields, 'A CRL is past its next update: it stays in use, but may lack recent revocations')
   }
 
-  #scheduleCheck(): void {
-    if (this.#stopped) return
-    const { clock, everyMs = CHECK_MS } = this.#options
-    this.#cancelCheck = clock.after(everyMs, () => void this.#check().finally(() => this.#scheduleCheck()))
-  }
-
   async #check(): Promise<boolean> {
     const { endpoint, clock, logger, isMutual = false } = this.#options
     this.#warnOfOutdatedCrl()
@@ -215,7 +212,7 @@ export class CertificateReloader implements MetricSource {
     const isChanged = stamp !== this.#stamp
     // RPC also retries files that did not load, because they keep the node degraded.
     const isRetry = this.#refused !== null || (isMutual && this.#refusal !== null)
-    if (!(isChanged || isRetry) || this.#stopped) return false
+    if (!(isChanged || isRetry) || this.#polls.isStopped) return false
     this.#stamp = stamp
     try {
       await this.#enqueueReload(isChanged)

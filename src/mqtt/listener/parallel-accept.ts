@@ -15,6 +15,7 @@ import { spawn } from 'node:child_process'
 import type { ServerHandle } from '../../base/io/node-internals/handles.ts'
 import { sendListening } from '../../base/io/node-internals/ipc.ts'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 
 /** Each duplicate costs one system call in every turn with a new connection, so they are kept only while needed. */
@@ -52,14 +53,18 @@ export class ParallelAccept {
   #streak = 0
   #streakSinceMs = 0
   #hadBurst = false
-  #isClosed = false
-  #cancelTimer = () => {}
+  readonly #expiry: BackgroundTask
   /** Ends the child process, and resolves when neither it nor its channel holds the socket any more. */
   #endChild: () => Promise<void> = async () => {}
   readonly #onTurn = this.#endTurn.bind(this)
 
   constructor(options: ParallelAcceptOptions) {
     this.#options = options
+    this.#expiry = new BackgroundTask(options.clock, () => {
+      if (this.#hadBurst) return void this.#keep()
+      this.#closeDuplicates()
+      options.handle.listen?.(options.backlog)
+    })
   }
 
   /** Called for each accepted connection. */
@@ -72,8 +77,7 @@ export class ParallelAccept {
 
   /** Resolves when all duplicates are closed, including those that the child process has not sent yet. */
   close(): Promise<void> {
-    this.#isClosed = true
-    this.#cancelTimer()
+    this.#expiry.stop()
     this.#closeDuplicates()
     return this.#endChild()
   }
@@ -87,7 +91,7 @@ export class ParallelAccept {
     setImmediate(this.#onTurn)
     // One long turn is a pause of the process, not a queue.
     const isBehind = this.#streak > BURST_MIN && this.#options.clock.monotonic() - this.#streakSinceMs >= BEHIND_MS
-    if (isBehind && this.#duplicates === null && !this.#isClosed) this.#duplicate()
+    if (isBehind && this.#duplicates === null && !this.#expiry.isStopped) this.#duplicate()
   }
 
   #duplicate(): void {
@@ -106,7 +110,7 @@ export class ParallelAccept {
         child.kill('SIGKILL')
         return ended
       }
-      child.on('error', (error) => this.#isClosed || failed(error))
+      child.on('error', (error) => this.#expiry.isStopped || failed(error))
       child.on('message', (_count, duplicate) => this.#listen(duplicate as unknown as ServerHandle, duplicates))
       if (sendListening(child, DUPLICATES, handle)) return
       void this.#endChild()
@@ -125,11 +129,7 @@ export class ParallelAccept {
 
   #keep(): void {
     this.#hadBurst = false
-    this.#cancelTimer = this.#options.clock.after(KEEP_MS, () => {
-      if (this.#hadBurst) return this.#keep()
-      this.#closeDuplicates()
-      this.#options.handle.listen?.(this.#options.backlog)
-    })
+    this.#expiry.wake(KEEP_MS)
   }
 
   #closeDuplicates(): void {

@@ -57,7 +57,7 @@ export class LiveBarrier {
 
   /** @param cluster absent if there are no other nodes */
   constructor(
-    clock: Pick<Clock, 'after' | 'now'>,
+    clock: Pick<Clock, 'after' | 'monotonic' | 'now'>,
     cluster?: LiveBarrierCluster,
     isBroadcast: (tenant: TenantId, topic: string) => boolean = () => false,
   ) {

@@ -3,6 +3,7 @@
  * does, then finds the route and needs no Raft entry. The routes that expire together share the entries of their removal.
  */
 
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { crossed, exceeds, thresholds } from '../../model/thresholds.ts'
@@ -11,7 +12,7 @@ import { crossed, exceeds, thresholds } from '../../model/thresholds.ts'
 const ROUTE_BYTES = 200
 
 export interface KeptRouteParts {
-  clock: Pick<Clock, 'after'>
+  clock: Pick<Clock, 'after' | 'monotonic'>
   /** Whether the route table has this process's route. Others can remove it, for example with its tenant. */
   exists(tenant: TenantId, filter: string): boolean
 }
@@ -23,13 +24,18 @@ export class KeptRoutes {
   #young = new Set<string>()
   #old = new Set<string>()
   #bytes = 0
-  #cancelSweep: (() => void) | null = null
+  readonly #sweeps: BackgroundTask
   #isSuspended = false
 
   /** @param remove removes a route from the cluster's routing table */
   constructor(parts: KeptRouteParts, remove: (tenant: TenantId, filter: string) => void) {
     this.#parts = parts
     this.#remove = remove
+    this.#sweeps = new BackgroundTask(parts.clock, () => {
+      if (this.#old.size > 0) crossed('keptRouteMs')
+      this.#sweep()
+      return this.#old.size > 0 ? thresholds.keptRouteMs : null
+    })
   }
 
   /** Keeps a route that all nodes have. Returns false if the caller must remove it instead. */
@@ -38,7 +44,7 @@ export class KeptRoutes {
     if (this.#isSuspended || exceeds('keptRouteBytesMax', this.#bytes + bytesOf(key))) return false
     this.#young.add(key)
     this.#bytes += bytesOf(key)
-    this.#scheduleSweep()
+    this.#sweeps.wake(thresholds.keptRouteMs)
     return true
   }
 
@@ -53,23 +59,13 @@ export class KeptRoutes {
   /** Removes all kept routes, and keeps none until {@link resume}. */
   suspend(): void {
     this.#isSuspended = true
-    this.#cancelSweep?.()
-    this.#cancelSweep = null
+    this.#sweeps.cancel()
     this.#sweep()
     this.#sweep()
   }
 
   resume(): void {
     this.#isSuspended = false
-  }
-
-  #scheduleSweep(): void {
-    this.#cancelSweep ??= this.#parts.clock.after(thresholds.keptRouteMs, () => {
-      this.#cancelSweep = null
-      if (this.#old.size > 0) crossed('keptRouteMs')
-      this.#sweep()
-      if (this.#old.size > 0) this.#scheduleSweep()
-    })
   }
 
   #sweep(): void {

@@ -1,5 +1,6 @@
 import { BrokerError, isTemporary } from '../../base/errors.ts'
-import { type Clock, sleep } from '../../base/time/clock.ts'
+import { retry } from '../../base/scheduling/backoff.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Message, messageBytes } from '../../model/message.ts'
@@ -146,16 +147,15 @@ export class Retainer {
   }
 
   /** Like {@link set}, but retries temporary failures. A late attempt cannot replace a newer message. */
-  async setReliably(tenant: TenantId, message: Message): Promise<RetainResult> {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return await this.set(tenant, message)
-      } catch (error) {
+  setReliably(tenant: TenantId, message: Message): Promise<RetainResult> {
+    return retry(
+      this.#parts.clock,
+      () => this.set(tenant, message),
+      (error, failures) => {
         const isClosed = error instanceof BrokerError && error.code === 'CLOSED'
-        if (attempt === ATTEMPTS_MAX || isClosed || !isTemporary(error)) throw error
-      }
-      await sleep(this.#parts.clock, RETRY_MS)
-    }
+        return failures < ATTEMPTS_MAX && !isClosed && isTemporary(error) ? RETRY_MS : null
+      },
+    )
   }
 
   /** Reports that a message could not be retained. */

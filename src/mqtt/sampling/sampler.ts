@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { FairPool, remoteHolder, type Share } from '../../rpc/access/fair-pool.ts'
@@ -42,6 +43,7 @@ export class MessageSampler implements MessageTap {
   readonly #router: { tap: MessageTap | null }
   readonly #clock: Clock
   readonly #random: Random
+  readonly #ticks: BackgroundTask
   #trees: Lease<LiveTree>[] = []
   #samples: Lease<Reservoir>[] = []
   readonly #pool = new FairPool({
@@ -55,6 +57,7 @@ export class MessageSampler implements MessageTap {
     this.#router = router
     this.#clock = clock
     this.#random = random
+    this.#ticks = new BackgroundTask(clock, () => this.#tick())
   }
 
   observe(tenant: TenantId, topic: string, source: PublicationSource): void {
@@ -113,20 +116,19 @@ export class MessageSampler implements MessageTap {
     lease.untilMs = this.#clock.monotonic() + leaseMs
     if (this.#router.tap === null) {
       this.#router.tap = this
-      this.#scheduleTick()
+      this.#ticks.wake(TICK_MS)
     }
     return lease.value
   }
 
-  #scheduleTick(): void {
-    this.#clock.after(TICK_MS, () => {
-      const nowMs = this.#clock.monotonic()
-      this.#trees = this.#trees.filter(({ untilMs }) => untilMs > nowMs)
-      for (const { untilMs, share } of this.#samples) if (untilMs <= nowMs) share?.release()
-      this.#samples = this.#samples.filter(({ untilMs }) => untilMs > nowMs)
-      for (const { value } of this.#trees) value.tick(nowMs)
-      if (this.#trees.length + this.#samples.length > 0) this.#scheduleTick()
-      else this.#router.tap = null
-    })
+  #tick(): number | null {
+    const nowMs = this.#clock.monotonic()
+    this.#trees = this.#trees.filter(({ untilMs }) => untilMs > nowMs)
+    for (const { untilMs, share } of this.#samples) if (untilMs <= nowMs) share?.release()
+    this.#samples = this.#samples.filter(({ untilMs }) => untilMs > nowMs)
+    for (const { value } of this.#trees) value.tick(nowMs)
+    if (this.#trees.length + this.#samples.length > 0) return TICK_MS
+    this.#router.tap = null
+    return null
   }
 }

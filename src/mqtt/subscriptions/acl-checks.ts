@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { Feed, FeedEntry, InboxSubscription } from '../../inbox/index.ts'
 import { isShared } from '../../model/topic.ts'
@@ -78,7 +78,7 @@ export async function deniedUnsubscribes(
     const batch = filters.slice(start, start + size)
     const decisions = await Promise.all(batch.map((filter) => permissions.unsubscribe!(filter)))
     if (decisions.includes(null)) {
-      await new Promise<void>((resolve) => clock.after(RETRY_DELAY_MS, resolve))
+      await sleep(clock, RETRY_DELAY_MS)
       return null
     }
     for (const [index, filter] of batch.entries()) if (!decisions[index]) denied.add(filter)

@@ -1,6 +1,6 @@
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
 import type { Dist, GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
 import {
   type GroupKey,
@@ -106,7 +106,7 @@ export class SessionRoutes {
       left = left.filter((_, i) => again[i])
       if (left.length === 0 || this.#retriesPending + left.length > RETRIES_PENDING_MAX) return
       this.#retriesPending += left.length
-      await new Promise<void>((resolve) => void this.#clock.after(RETRY_MS, resolve))
+      await sleep(this.#clock, RETRY_MS)
       this.#retriesPending -= left.length
     }
   }

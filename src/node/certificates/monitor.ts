@@ -1,5 +1,6 @@
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { type Clock, formatUnixMs, within } from '../../base/time/clock.ts'
 import { CERTIFICATE_PART, type HealthReason } from '../../cluster/health.ts'
 import { describeEnd, type Expiry, noticeMsOf } from '../../mqtt/listener/certificate-expiry.ts'
@@ -40,24 +41,17 @@ export class CertificateMonitor {
   #failures = new Map<string, string>()
   /** When each current problem was last logged. */
   #loggedMs = new Map<string, number>()
-  #checking: Promise<void> | null = null
-  #cancel = () => {}
-  #isStopped = false
+  readonly #checks: BackgroundTask
 
   constructor(parts: MonitorParts) {
     this.#parts = parts
+    this.#checks = new BackgroundTask(parts.wall, () => this.#round())
   }
 
   /** Checks the certificates now, and then periodically until {@link stop}. */
   check(): Promise<void> {
-    this.#cancel()
-    this.#checking ??= this.#checkAll().finally(() => {
-      this.#checking = null
-      if (this.#isStopped) return
-      this.#logDaily()
-      this.#cancel = this.#parts.wall.after(CHECK_MS, () => void this.check())
-    })
-    return this.#checking
+    if (this.#checks.state !== 'running') this.#checks.run()
+    return this.#checks.running ?? Promise.resolve()
   }
 
   /** Waits a limited time for the renewals that are due, so that a start or a report does not find them pending. */
@@ -66,8 +60,7 @@ export class CertificateMonitor {
   }
 
   stop(): void {
-    this.#isStopped = true
-    this.#cancel()
+    this.#checks.stop()
   }
 
   health(): HealthReason[] {
@@ -103,9 +96,19 @@ export class CertificateMonitor {
     return (await Promise.all(notices)).flat()
   }
 
+  /** A failure reaches the caller of {@link check}, and does not end the checks. */
+  async #round(): Promise<null> {
+    try {
+      await this.#checkAll()
+      return null
+    } finally {
+      if (!this.#checks.isStopped) this.#logDaily()
+      this.#checks.wake(CHECK_MS)
+    }
+  }
+
   async #checkAll(): Promise<void> {
     const { reloaders, holders, witnesses, outgoing } = this.#parts
-    if (this.#isStopped) return
     witnesses.publish()
     await this.#serveChosen()
     holders.publish([...reloaders.values()].flatMap((each) => this.#ownOf(each) ?? []))

@@ -4,6 +4,7 @@ import { uptime } from 'node:os'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { timelineFromJson, timelineToJson } from '../../base/time/timeline.ts'
 import {
@@ -26,7 +27,7 @@ export class ClockFile {
   readonly #log: Logger
   readonly #bootId = readBootId()
   readonly #unwatch: (() => void)[]
-  #cancelTimer: () => void = () => {}
+  readonly #checkpoints: BackgroundTask
   #written: Promise<void> = Promise.resolve()
   #isQueued = false
   #isFailing = false
@@ -37,20 +38,19 @@ export class ClockFile {
     const saved = this.#read(damaged)
     this.clock = new ClusterClock(system, saved === null ? null : resumeClock(saved, this.#machineTime(system)))
     this.#unwatch = [this.clock.watch(() => this.#save()), this.clock.watchTimeline(() => this.#save())]
-    this.#tick()
+    this.#checkpoints = new BackgroundTask(this.clock, () => {
+      if (this.clock.rank > 0) this.#save()
+      return CHECKPOINT_MS
+    })
+    this.#checkpoints.run()
   }
 
   /** Writes a final checkpoint of the cluster-wide clock at shutdown. */
   async close(): Promise<void> {
     for (const unwatch of this.#unwatch) unwatch()
-    this.#cancelTimer()
+    this.#checkpoints.stop()
     this.#save()
     await this.#written
-  }
-
-  #tick(): void {
-    if (this.clock.rank > 0) this.#save()
-    this.#cancelTimer = this.clock.after(CHECKPOINT_MS, () => this.#tick())
   }
 
   /**

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import { systemClock } from '../../base/time/clock.ts'
+import { sleep, systemClock } from '../../base/time/clock.ts'
 import type { Config } from '../../config/index.ts'
 import { createLogger } from '../../telemetry/logging.ts'
 import type { ListenerInfo, RunningNode } from '../contract.ts'
@@ -108,7 +108,7 @@ async function waitUntilReady(node: RunningNode, failure: () => Error | null): P
       const reasons = node.health().reasons.map(({ message }) => message)
       throw new BrokerError('TIMEOUT', `The broker is not ready after ${READY_MS_MAX / 1000} s: ${reasons.join('; ')}`)
     }
-    await new Promise<void>((resolve) => systemClock.after(READY_POLL_MS, resolve))
+    await sleep(systemClock, READY_POLL_MS)
   }
   if (failure() === null) await node.admitted()
   if (failure() !== null) throw failure()

@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { overlaps } from '../../kv/engine/bytes.ts'
@@ -66,32 +67,33 @@ export class RepairDriver {
   #resumableTicks = 0
   #published = ''
   #isBusy = false
-  #isStopped = false
-  #cancelTimer: (() => void) | null = null
+  readonly #ticks: BackgroundTask
 
   constructor(parts: RepairParts) {
     this.#parts = parts
     this.rollbackVote = new RollbackVote(parts)
+    this.#ticks = new BackgroundTask(parts.clock, () => void this.#tick())
   }
 
   /** Starts the ticks if there is anything to repair. */
   wake(): void {
-    const { repair, clock } = this.#parts
-    if (this.#isStopped || !(repair.isStandby || ['damaged', 'rebuilding'].includes(repair.record.phase))) return
+    const { repair } = this.#parts
+    if (this.#ticks.isStopped || !(repair.isStandby || ['damaged', 'rebuilding'].includes(repair.record.phase))) return
     // The other nodes count this one towards their quorums until they have the report.
     if (repair.isStandby) this.#publish()
-    this.#cancelTimer ??= clock.after(TICK_MS, () => {
-      this.#cancelTimer = null
-      if (repair.isStandby) this.#awaitPeers(this.#view())
-      else if (repair.record.phase === 'damaged') this.#retire(this.#view())
-      else if (repair.record.phase === 'rebuilding' && !this.#isBusy) void this.#checkRebuilt(this.#view())
-      this.wake()
-    })
+    this.#ticks.wake(TICK_MS)
   }
 
   stop(): void {
-    this.#isStopped = true
-    this.#cancelTimer?.()
+    this.#ticks.stop()
+  }
+
+  #tick(): void {
+    const { repair } = this.#parts
+    if (repair.isStandby) this.#awaitPeers(this.#view())
+    else if (repair.record.phase === 'damaged') this.#retire(this.#view())
+    else if (repair.record.phase === 'rebuilding' && !this.#isBusy) void this.#checkRebuilt(this.#view())
+    this.wake()
   }
 
   /** A node without a store has no voters to remove, and needs no turn. */
@@ -199,7 +201,7 @@ export class RepairDriver {
 
   async #finish(): Promise<void> {
     const { repair, ranges, context } = this.#parts
-    const isCurrent = () => !this.#isStopped && repair.record.phase === 'rebuilding'
+    const isCurrent = () => !this.#ticks.isStopped && repair.record.phase === 'rebuilding'
     for (const { descriptor, replica } of ranges.store.ranges()) {
       const name = `${descriptor.id}/${replica}`
       if (this.#verified.has(name)) continue

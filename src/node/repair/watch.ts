@@ -1,4 +1,4 @@
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import { BackgroundTask, type When } from '../../base/scheduling/background-task.ts'
 import { identityOf } from '../../cluster/member-metadata.ts'
 import { isStateful } from '../../cluster/roles.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
@@ -27,8 +27,8 @@ export class DamageWatch {
   readonly #store: StoreFiles
   #recorded = ''
   #checkpointMs: number
-  #cancelCheck = () => {}
-  #cancelUpdate: (() => void) | null = null
+  readonly #checks: BackgroundTask
+  readonly #updates: BackgroundTask
 
   constructor(parts: RepairParts, store: StoreFiles) {
     const { repair, cluster, engine, clock } = parts
@@ -36,12 +36,9 @@ export class DamageWatch {
     this.#store = store
     this.#driver = new RepairDriver(parts)
     this.#startedMs = this.#checkpointMs = clock.monotonic()
-    const changed = () => {
-      this.#cancelUpdate ??= clock.after(0, () => {
-        this.#cancelUpdate = null
-        this.#update()
-      })
-    }
+    this.#checks = new BackgroundTask(clock, () => this.#check())
+    this.#updates = new BackgroundTask(clock, () => void this.#update())
+    const changed = () => this.#updates.wake(0)
     repair.record.generations[0] = cluster.underlay.self.generation
     repair.onChange = changed
     this.#unwatch.push(cluster.underlay.on(changed))
@@ -52,14 +49,14 @@ export class DamageWatch {
     })
     if (unsubscribe !== undefined) this.#unwatch.push(unsubscribe)
     this.#update()
-    this.#check()
+    this.#checks.run()
   }
 
   stop(): void {
     this.#parts.repair.onChange = () => {}
     for (const unwatch of this.#unwatch) unwatch()
-    this.#cancelCheck()
-    this.#cancelUpdate?.()
+    this.#checks.stop()
+    this.#updates.stop()
     this.#driver.stop()
     this.#recordReplicas()
     this.#recordMembership()
@@ -145,10 +142,13 @@ export class DamageWatch {
   }
 
   /** An engine does not notice that its directory is gone or exchanged, because it keeps its files open. */
-  #check(): void {
+  #check(): When | null {
     const { repair, restarts, engine, clock } = this.#parts
     const change = this.#store.change()
-    if (change?.type === 'exchanged') return restarts.exchanged(change.path)
+    if (change?.type === 'exchanged') {
+      restarts.exchanged(change.path)
+      return null
+    }
     if (change?.type === 'deleted') {
       repair.report({ kind: 'store', detail: 'Files of the store were deleted while the node was running' })
     }
@@ -161,7 +161,7 @@ export class DamageWatch {
     this.#recordMembership()
     this.#checkPredecessor()
     this.#driver.rollbackVote.publish()
-    this.#cancelCheck = atNextPeriod(clock, CHECK_MS, () => this.#check())
+    return { periodMs: CHECK_MS }
   }
 }
 

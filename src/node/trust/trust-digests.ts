@@ -10,6 +10,7 @@ import { promisify } from 'node:util'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { isMapping } from '../../base/options/mapping.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { identityOf, parentOf } from '../../cluster/member-metadata.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
@@ -47,28 +48,30 @@ export class TrustDigests {
   readonly #published = new Map<string, { source: unknown; clusterId: string }>()
   /** The number of consecutive checks in which each key has differed. */
   #differing = new Map<string, number>()
-  #cancel = () => {}
-  #isStopped = false
+  readonly #checks: BackgroundTask
+  #items: () => Iterable<TrustItem> = () => []
 
   constructor(options: TrustDigestsOptions) {
     this.#options = options
+    this.#checks = new BackgroundTask(
+      options.clock,
+      () => this.#check(),
+      (error) => {
+        options.log.warn({ error: errorMessage(error) }, 'Cannot compare trust with the other nodes')
+        return CHECK_MS
+      },
+    )
   }
 
   /** Follows the loaded trust until {@link stop}. A check computes nothing unless a file was reloaded. */
   async follow(items: () => Iterable<TrustItem>): Promise<void> {
-    const { clock, log } = this.#options
-    try {
-      await this.#publish(items())
-      this.#warn()
-    } catch (error) {
-      if (!this.#isStopped) log.warn({ error: errorMessage(error) }, 'Cannot compare trust with the other nodes')
-    }
-    if (!this.#isStopped) this.#cancel = clock.after(CHECK_MS, () => void this.follow(items))
+    this.#items = items
+    this.#checks.run()
+    await this.#checks.running
   }
 
   stop(): void {
-    this.#isStopped = true
-    this.#cancel()
+    this.#checks.stop()
   }
 
   /** Puts the differences in trust before those in settings. */
@@ -78,6 +81,12 @@ export class TrustDigests {
     const own = this.#differences()
     const differences = [...own, ...settings.differences]
     return { ...status, settings: { ...settings, differing: own.length + settings.differing, differences } }
+  }
+
+  async #check(): Promise<number> {
+    await this.#publish(this.#items())
+    this.#warn()
+    return CHECK_MS
   }
 
   async #publish(items: Iterable<TrustItem>): Promise<void> {
@@ -91,7 +100,7 @@ export class TrustDigests {
       if (last?.clusterId === clusterId && last.source === source) continue
       this.#published.set(key, { source, clusterId })
       const digest = await digestOf(item, clusterId)
-      if (this.#isStopped) return
+      if (this.#checks.isStopped) return
       keys.set(PREFIX + key, digest)
     }
   }

@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { describeClaim } from '../../cluster/underlay/shell/event-log.ts'
 import type { Barrier } from '../../mqtt/index.ts'
 import { hasCurrentMetadata, type NodeParts } from './parts.ts'
@@ -11,9 +12,7 @@ const REJOINING = 'Refusing clients until this node has the metadata of the clus
  * until it has the metadata of the other.
  */
 export function followClaim({ cluster, ranges, services, workers, clock, stops }: NodeParts): void {
-  let cancel = () => {}
-  const check = () => {
-    cancel()
+  const checks = new BackgroundTask(clock, () => {
     const { claimedBy } = cluster
     const notice =
       claimedBy !== null ? describeClaim(claimedBy) : hasCurrentMetadata({ cluster, ranges }) ? null : REJOINING
@@ -21,13 +20,13 @@ export function followClaim({ cluster, ranges, services, workers, clock, stops }
     services.parts.barriers.set('cluster', barriers)
     workers?.setNodeBarriers(barriers)
     if (claimedBy !== null) cluster.updateUserData()
-    if (notice !== null) cancel = clock.after(CHECK_MS, check)
-  }
-  if (cluster.claimedBy !== null) check()
-  const unwatch = cluster.underlay.on(({ type }) => {
-    if (type === 'claimed' || (type === 'adopted' && ranges.hasAbandonedMetadata)) check()
+    return notice === null ? null : CHECK_MS
   })
-  stops.push(() => cancel(), unwatch)
+  if (cluster.claimedBy !== null) checks.run()
+  const unwatch = cluster.underlay.on(({ type }) => {
+    if (type === 'claimed' || (type === 'adopted' && ranges.hasAbandonedMetadata)) checks.run()
+  })
+  stops.push(() => checks.stop(), unwatch)
 }
 
 function barrierOf(notice: string): Barrier {

@@ -1,5 +1,6 @@
 import { unreclaimableBytes } from '../../base/io/process-memory.ts'
 import type { LogLevel } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { HealthReason } from '../../cluster/health.ts'
@@ -102,12 +103,12 @@ export class WorkerPool {
   })
   #polls = 0
   #next = 0
-  #stopped = false
-  #stopTimer = () => {}
+  readonly #polling: BackgroundTask
 
   constructor(options: WorkerPoolOptions) {
     this.#options = options
     this.#config = options.config
+    this.#polling = new BackgroundTask(options.clock, () => void this.#poll())
     const idle = { process: null, restarts: 0, startPoll: 0, recentExits: 0, failedStarts: 0 }
     this.workers = Array.from({ length: options.config.node.workers }, (_, i) => ({ index: i + 1, ...idle }))
   }
@@ -130,7 +131,7 @@ export class WorkerPool {
 
   /** Starts the workers as soon as the node is in a cluster. */
   start(): void {
-    this.#poll()
+    this.#polling.run()
   }
 
   /** Whether the main process holds as many of the node's `open` connections as its open file limit allows. */
@@ -155,7 +156,7 @@ export class WorkerPool {
   /** The main process serves a connection itself if no worker can take it. */
   dispatch(connection: AcceptedConnection): void {
     if (this.#waiting !== null && this.#waiting.length < WAITING_MAX) return void this.#waiting.push(connection)
-    const chosen = this.draining || this.#stopped ? null : this.#choose()
+    const chosen = this.draining || this.#polling.isStopped ? null : this.#choose()
     if (chosen === null) connection.serve()
     else chosen.take(connection)
     this.#credits.get(connection.listener)?.dispatched()
@@ -221,8 +222,7 @@ export class WorkerPool {
 
   /** Stops the workers gracefully, and kills those that are still running after `msMax`. */
   async stop(msMax: number): Promise<void> {
-    this.#stopped = true
-    this.#stopTimer()
+    this.#polling.stop()
     this.#endWait()
     const { processes } = this
     for (const process of processes) process.send({ type: 'stop' })
@@ -248,15 +248,15 @@ export class WorkerPool {
 
   /** Returns the started workers with the best rank, or none if the main process must handle new connections. */
   #eligible(): WorkerProcess[] {
-    if (this.starting || this.draining || this.#stopped) return []
+    if (this.starting || this.draining || this.#polling.isStopped) return []
     const started = this.processes.filter(({ report }) => report?.started)
     const best = Math.min(...started.map(penaltyOf))
     return started.filter((process) => penaltyOf(process) === best)
   }
 
   #poll(): void {
-    const { clock, log } = this.#options
-    this.#stopTimer = clock.after(POLL_MS, () => this.#poll())
+    const { log } = this.#options
+    this.#polling.hurry(POLL_MS)
     this.#polls++
     const allBytes = this.reports.reduce((sum, { usage }) => sum + usage.memoryBytes, unreclaimableBytes())
     for (const worker of this.workers) {
@@ -325,7 +325,7 @@ export class WorkerPool {
     const { index, process } = worker
     worker.process = null
     for (const connection of unsent) this.dispatch(connection)
-    if (this.#stopped) return
+    if (this.#polling.isStopped) return
     for (const credit of this.#credits.values()) credit.review()
     // SIGBUS means that a mapped file was cut, or cannot be read.
     const damage = process?.damage ?? (cause === 'SIGBUS' ? 'it crashed with SIGBUS' : null)

@@ -1,4 +1,4 @@
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import { BackgroundTask, type When } from '../../base/scheduling/background-task.ts'
 import { type ClockSample, type ClusterClock, TOLERANCE_MS, WALL_MS_MAX } from '../../cluster/time/cluster-clock.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { CHANNEL } from '../channels.ts'
@@ -91,7 +91,7 @@ export class ClockSync {
   readonly #clock: ClusterClock
   readonly #wallCompared: (host: NodeId, aheadMs: number) => void
   readonly #unwatch: () => void
-  #cancelTimer: () => void = () => {}
+  readonly #ticks: BackgroundTask
   #isRunning = false
   #measuredMs = Number.NEGATIVE_INFINITY
   /**
@@ -109,7 +109,8 @@ export class ClockSync {
       call.answer(this.#report())
     })
     this.#unwatch = clock.watch(() => void this.propagate())
-    this.#tick()
+    this.#ticks = new BackgroundTask(clock, () => this.#tick())
+    this.#ticks.run()
   }
 
   /**
@@ -148,13 +149,13 @@ export class ClockSync {
 
   stop(): void {
     this.#unwatch()
-    this.#cancelTimer()
+    this.#ticks.stop()
   }
 
-  #tick(): void {
+  #tick(): When {
     this.#clock.countSuspend()
     void this.propagate()
-    this.#cancelTimer = atNextPeriod(this.#clock, SYNC_MS, () => this.#tick())
+    return { periodMs: SYNC_MS }
   }
 
   #runRound(): void {

@@ -1,6 +1,7 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type {
   CallOptions,
@@ -67,13 +68,17 @@ export class LinkedPeers implements Peers {
   #flushPlanned = false
   #draining = false
   #closed = false
-  #ticking = false
+  readonly #ticks: BackgroundTask
 
   constructor(options: PeersOptions) {
     this.busyMs = options.busyMs
     this.node = options.node
     this.pacer = new BatchPacer(options)
     const deadlines = new Deadlines(options.clock.monotonic())
+    this.#ticks = new BackgroundTask(options.clock, () => {
+      deadlines.advance(options.clock.monotonic())
+      return deadlines.size > 0 ? DEADLINE_STEP_MS : null
+    })
     const handlers = new Handlers()
     const counts = this.#counts
     this.clocks = new ClockSkewMonitor(options.log)
@@ -171,7 +176,7 @@ export class LinkedPeers implements Peers {
       this.#context.defer(() => callback(error, null))
       return NO_CALL
     }
-    this.#startTicking()
+    this.#ticks.wake(DEADLINE_STEP_MS)
     if (link === null) return this.#local.request(channel, request, deadlineMs, callback)
     return link.caller.request(channel, request, deadlineMs, callback)
   }
@@ -189,7 +194,7 @@ export class LinkedPeers implements Peers {
       this.#context.defer(() => receiver.ended(error))
       return NO_CALL
     }
-    this.#startTicking()
+    this.#ticks.wake(DEADLINE_STEP_MS)
     if (link === null) return this.#local.open(channel, request, options, receiver)
     return link.caller.open(channel, request, options, receiver)
   }
@@ -309,20 +314,5 @@ export class LinkedPeers implements Peers {
     const senders = this.#flushing
     this.#flushing = []
     for (const sender of senders) sender.flush()
-  }
-
-  #startTicking(): void {
-    if (this.#ticking) return
-    this.#ticking = true
-    this.#tick()
-  }
-
-  #tick(): void {
-    const { clock, deadlines } = this.#context
-    clock.after(DEADLINE_STEP_MS, () => {
-      deadlines.advance(clock.monotonic())
-      if (deadlines.size > 0) this.#tick()
-      else this.#ticking = false
-    })
   }
 }

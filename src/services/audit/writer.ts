@@ -1,4 +1,5 @@
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
@@ -77,12 +78,18 @@ export class AuditWriter {
   readonly #downloads = new Map<string, number>()
   /** The pending entries of tenants that have been deleted since. */
   readonly #withdrawn = new WeakSet<RecordAppend>()
-  #flushing: Promise<void> | null = null
-  #cancelRetry = () => {}
-  #stopped = false
+  readonly #flushes: BackgroundTask
 
   constructor(options: AuditWriterOptions) {
     this.#options = options
+    this.#flushes = new BackgroundTask(
+      options.clock,
+      () => this.#appendAll().then(() => (this.#hasPending ? RETRY_MS : null)),
+      (error) => {
+        options.log.warn({ error: (error as Error).message }, 'Cannot store audit entries: retrying')
+        return RETRY_MS
+      },
+    )
     this.#unauthenticated = new TokenBucket(AUDIT_LIMITS.unauthenticatedPerSecond, options.clock.monotonic())
   }
 
@@ -96,7 +103,7 @@ export class AuditWriter {
     for (const tenant of logsOf(call)) {
       if (this.#options.isDeleting?.(tenant)) continue
       const queue = tenant === OPERATORS_LOG ? this.#operators : tenant === OTHERS_LOG ? this.#others : this.#tenants
-      const share = this.#stopped ? null : queue.pool.tryTake(holder)
+      const share = this.#flushes.isStopped ? null : queue.pool.tryTake(holder)
       if (share === null) log.warn({ entry }, QUEUE_FULL)
       else {
         queue.shares.push(share)
@@ -112,7 +119,7 @@ export class AuditWriter {
    */
   async flushed(msMax: number): Promise<void> {
     this.#flush()
-    if (this.#flushing !== null) await within(this.#options.clock, msMax, this.#flushing)
+    if (this.#flushes.running !== null) await within(this.#options.clock, msMax, this.#flushes.running)
   }
 
   /** Withdraws the pending entries of a deleted tenant's own log. */
@@ -122,8 +129,7 @@ export class AuditWriter {
 
   async stop(msMax: number): Promise<void> {
     await this.flushed(msMax)
-    this.#stopped = true
-    this.#cancelRetry()
+    this.#flushes.stop()
     const entries = this.#operators.entries.length + this.#others.entries.length
     if (entries > 0) this.#options.log.warn({ entries }, 'Stopping with audit entries that could not be stored')
   }
@@ -139,21 +145,11 @@ export class AuditWriter {
   }
 
   get #hasPending(): boolean {
-    return !this.#stopped && this.#queues.some(({ entries }) => entries.length > 0)
+    return !this.#flushes.isStopped && this.#queues.some(({ entries }) => entries.length > 0)
   }
 
   #flush(): void {
-    if (this.#flushing !== null || !this.#hasPending) return
-    this.#cancelRetry()
-    const { clock, log } = this.#options
-    this.#flushing = this.#appendAll()
-      .catch((error: unknown) => {
-        if (!this.#stopped) log.warn({ error: (error as Error).message }, 'Cannot store audit entries: retrying')
-      })
-      .then(() => {
-        this.#flushing = null
-        if (this.#hasPending) this.#cancelRetry = clock.after(RETRY_MS, () => this.#flush())
-      })
+    if (this.#hasPending) this.#flushes.run()
   }
 
   async #appendAll(): Promise<void> {

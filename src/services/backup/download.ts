@@ -1,7 +1,8 @@
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { retry } from '../../base/scheduling/backoff.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
-import { type Clock, sleep } from '../../base/time/clock.ts'
+import type { Clock } from '../../base/time/clock.ts'
 import type { BackupExport } from './export.ts'
 import { assembleBackup, type BackupPage } from './pages.ts'
 import type { BackupFormat, BackupScope } from './stage.ts'
@@ -29,15 +30,13 @@ const RETRY_DELAY_MS = 500
 export function downloadBackup(parts: BackupDownloadParts, scope: BackupScope, by: string): AsyncGenerator<Buffer> {
   const { format, pages, source, clock, log } = parts
   const { tenant } = scope
-  const readPage = async (cursor: string | null): Promise<BackupPage> => {
-    for (const untilMs = clock.monotonic() + RETRY_MS_MAX; ; ) {
-      try {
-        return await pages.page(scope, cursor)
-      } catch (error) {
-        if (cursor === null || !isRetryable(error) || clock.monotonic() >= untilMs) throw error
-      }
-      await sleep(clock, RETRY_DELAY_MS)
-    }
+  const readPage = (cursor: string | null): Promise<BackupPage> => {
+    const untilMs = clock.monotonic() + RETRY_MS_MAX
+    return retry(
+      clock,
+      () => pages.page(scope, cursor),
+      (error) => (cursor !== null && isRetryable(error) && clock.monotonic() < untilMs ? RETRY_DELAY_MS : null),
+    )
   }
   return assembleBackup({
     format,

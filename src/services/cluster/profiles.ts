@@ -1,4 +1,5 @@
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { MemberProfile } from '../../cluster/member-list.ts'
 import { ANY_KEY, type MetaAccess } from '../../kv/controller/meta-settings.ts'
@@ -46,28 +47,18 @@ export interface ProfileWriterOptions {
 export class ProfileWriter {
   readonly #options: ProfileWriterOptions
   readonly #unfollow: () => void
-  #cancel: (() => void) | null = null
-  #isStopped = false
+  readonly #updates: BackgroundTask
 
   constructor(options: ProfileWriterOptions) {
     this.#options = options
-    this.#unfollow = options.local.follow(() => this.#schedule(0))
-    this.#schedule(0)
+    this.#updates = new BackgroundTask(options.clock, async () => ((await this.#update()) ? RETRY_MS : null))
+    this.#unfollow = options.local.follow(() => this.#updates.wake(0))
+    this.#updates.wake(0)
   }
 
   stop(): void {
-    this.#isStopped = true
+    this.#updates.stop()
     this.#unfollow()
-    this.#cancel?.()
-  }
-
-  #schedule(delayMs: number): void {
-    if (this.#isStopped || this.#cancel !== null) return
-    this.#cancel = this.#options.clock.after(delayMs, async () => {
-      const wasOutdated = await this.#update()
-      this.#cancel = null
-      if (wasOutdated) this.#schedule(RETRY_MS)
-    })
   }
 
   async #update(): Promise<boolean> {

@@ -1,5 +1,6 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { HealthReason } from '../../cluster/health.ts'
 import type { Member } from '../../cluster/member-list.ts'
@@ -56,31 +57,28 @@ export class Replacement {
   #published: NodeId | null = null
   /** Why the decommission was last refused. */
   #obstacle: string | null = null
-  #cancel = () => {}
-  #isChecking = false
-  #isStopped = false
+  readonly #checks: BackgroundTask
 
   constructor(options: ReplacementOptions) {
     this.#options = options
+    const { store, clock, log } = options
+    this.#checks = new BackgroundTask(
+      clock,
+      () => store.current && this.#check(store.current).then(() => CHECK_MS),
+      (error) => {
+        log.debug({ err: error }, 'Cannot check for a namesake to replace: will retry')
+        return CHECK_MS
+      },
+    )
   }
 
   /** Does nothing unless the store has a succession. Call it again when the node joins a cluster. */
   start(): void {
-    const { store, clock, log } = this.#options
-    if (this.#isStopped || this.#isChecking || store.current === null) return
-    this.#isChecking = true
-    this.#cancel()
-    void this.#check(store.current)
-      .catch((error: unknown) => log.debug({ err: error }, 'Cannot check for a namesake to replace: will retry'))
-      .then(() => {
-        this.#isChecking = false
-        if (!this.#isStopped) this.#cancel = clock.after(CHECK_MS, () => this.start())
-      })
+    this.#checks.run()
   }
 
   stop(): void {
-    this.#isStopped = true
-    this.#cancel()
+    this.#checks.stop()
   }
 
   /** Reports every unfinished replacement of a storage node in the cluster. */
@@ -107,7 +105,7 @@ export class Replacement {
       ({ id, state }) => state !== 'dead' && !before.twins.includes(id),
     )
     const responses = await Promise.all(unproven.map(({ id }) => responds(id)))
-    if (this.#isStopped) return
+    if (this.#checks.isStopped) return
     const twins = [...before.twins, ...unproven.filter((_, at) => responses[at]).map(({ id }) => id)]
     const succession = { twins, requested: before.requested }
     if (twins.length > before.twins.length) store.save(succession)
@@ -175,7 +173,7 @@ export class Replacement {
   #publish(old: Member | null): void {
     // A member whose roles are unknown may have votes.
     const id = old !== null && (old.roles.length === 0 || isStateful(old.roles)) ? old.id : null
-    if (id === this.#published || this.#isStopped) return
+    if (id === this.#published || this.#checks.isStopped) return
     this.#published = id
     if (id === null) this.#options.keys.delete(KEY)
     else this.#options.keys.set(KEY, Buffer.from(id))

@@ -1,5 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Backlog, ConnectorControl, ConnectorView, PartitionStatus } from '../../connectors/contract.ts'
 import { readBacklogs } from './backlogs.ts'
@@ -23,23 +24,26 @@ export class ConnectorMetrics implements MetricSource {
   readonly #parts: ConnectorMetricsParts
   /** The most recently polled backlog of each connector, by connector id. Null if it could not be read. */
   #backlogs = new Map<string, Backlog[] | null>()
-  #cancelPoll: () => void = () => {}
-  #stopped = false
+  readonly #polls: BackgroundTask
 
   constructor(parts: ConnectorMetricsParts) {
     this.#parts = parts
+    this.#polls = new BackgroundTask(
+      parts.clock,
+      () => this.#poll().then(() => POLL_MS),
+      (error) => {
+        parts.log.error({ err: error }, 'Cannot read connector backlogs')
+        return POLL_MS
+      },
+    )
   }
 
   start(): void {
-    this.#cancelPoll = this.#parts.clock.after(POLL_MS, async () => {
-      await this.#poll().catch((error) => this.#parts.log.error({ err: error }, 'Cannot read connector backlogs'))
-      if (!this.#stopped) this.start()
-    })
+    this.#polls.wake(POLL_MS)
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#cancelPoll()
+    this.#polls.stop()
   }
 
   collect(sink: MetricSink): void {

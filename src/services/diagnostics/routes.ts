@@ -5,6 +5,7 @@ import { PAGE, pageOf } from '../../api/paging.ts'
 import { field, object, optional } from '../../api/schema.ts'
 import { invalidParameter } from '../../api/validation.ts'
 import { BrokerError, isTemporary } from '../../base/errors.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { isValidTopicFilter, isValidTopicName } from '../../model/topic.ts'
@@ -123,10 +124,9 @@ async function streamTrace(
   sink: SinkOf<typeof TRACE_STREAM>,
   clock: Clock,
 ): Promise<() => void> {
-  let stopped = false
-  let cancel = () => {}
+  let after = ''
   let missing = ''
-  const poll = async (after: string): Promise<void> => {
+  const poll = async (): Promise<number | null> => {
     try {
       const { events, lost, next, silent } = await traces.read(tenant, id, { after, limit: PAGE_MAX })
       const names = silent.map(({ node }) => node).sort()
@@ -135,22 +135,23 @@ async function streamTrace(
       if (lost > 0) sink.send('lost', { count: lost })
       for (const event of events) sink.send('event', event)
       await sink.waitForDrain()
-      if (next === null) sink.end()
-      else if (!stopped) cancel = clock.after(events.length === PAGE_MAX ? 0 : POLL_MS, () => void poll(next))
+      if (next !== null) {
+        after = next
+        return events.length === PAGE_MAX ? 0 : POLL_MS
+      }
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
       // The end of the stream means that the trace is over, which a temporary error does not show.
-      if (!isTemporary(error)) sink.end()
-      else if (!stopped) cancel = clock.after(POLL_MS, () => void poll(after))
+      if (isTemporary(error)) return POLL_MS
     }
+    sink.end()
+    return null
   }
   // Read the trace once before streaming, so that an unknown trace gets a 404 instead of an empty stream.
   await traces.read(tenant, id, { after: '', limit: 1 })
-  void poll('')
-  return () => {
-    stopped = true
-    cancel()
-  }
+  const polls = new BackgroundTask(clock, poll)
+  polls.run()
+  return () => polls.stop()
 }
 
 function traceOf(body: Static<typeof TRACE>): [TraceFilter, number] {

@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Health } from '../../cluster/health.ts'
 import type { Member } from '../../cluster/member-list.ts'
@@ -64,23 +65,29 @@ const NOTHING_MOVES = { left: 0, moved: 0 }
 /** Evens out client connections between nodes, on request or automatically. Any node can coordinate a rebalance. */
 export class Rebalance {
   readonly #options: RebalanceOptions
-  #stopTimer: () => void = () => {}
-  #stopped = false
+  readonly #checks: BackgroundTask
   #excess = 0
   #waitMs = REBALANCE_CHECK_MS
 
   constructor(options: RebalanceOptions) {
     this.#options = options
+    this.#checks = new BackgroundTask(
+      options.clock,
+      () => this.#autoRebalance(),
+      (error) => {
+        options.log.warn({ err: error }, 'Automatic rebalancing of client connections failed: will retry')
+        return this.#waitMs
+      },
+    )
   }
 
   /** Starts the periodic check if automatic rebalancing is enabled. */
   start(): void {
-    if (this.#options.settings.automatic && this.#options.redirector !== null) this.#scheduleCheck()
+    if (this.#options.settings.automatic && this.#options.redirector !== null) this.#checks.wake(this.#waitMs)
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#stopTimer()
+    this.#checks.stop()
   }
 
   /**
@@ -228,28 +235,19 @@ export class Rebalance {
     return redirector.progress
   }
 
-  #scheduleCheck(): void {
-    this.#stopTimer = this.#options.clock.after(this.#waitMs, () => void this.#autoRebalance())
-  }
-
   /**
    * Runs one automatic rebalance check. If this node has too many connections, it moves its own excess to other nodes.
    */
-  async #autoRebalance(): Promise<void> {
-    const { redirector, log, settings } = this.#options
-    try {
-      if (redirector!.progress.left > 0) return
-      const { moves } = await this.#plan({ spreadPercent: null, perSecond: null })
-      const self = this.#options.members().find(({ self }) => self)!.id
-      const own = moves.find(({ from }) => from === self)
-      this.#waitMs = nextCheckMs(this.#excess, own?.count ?? 0, this.#waitMs)
-      this.#excess = own?.count ?? 0
-      if (own !== undefined) await this.#order(own, settings.perSecond)
-    } catch (error) {
-      log.warn({ err: error }, 'Automatic rebalancing of client connections failed: will retry')
-    } finally {
-      if (!this.#stopped) this.#scheduleCheck()
-    }
+  async #autoRebalance(): Promise<number> {
+    const { redirector, settings } = this.#options
+    if (redirector!.progress.left > 0) return this.#waitMs
+    const { moves } = await this.#plan({ spreadPercent: null, perSecond: null })
+    const self = this.#options.members().find(({ self }) => self)!.id
+    const own = moves.find(({ from }) => from === self)
+    this.#waitMs = nextCheckMs(this.#excess, own?.count ?? 0, this.#waitMs)
+    this.#excess = own?.count ?? 0
+    if (own !== undefined) await this.#order(own, settings.perSecond)
+    return this.#waitMs
   }
 }
 

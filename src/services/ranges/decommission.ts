@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import { atNextPeriod } from '../../base/time/aligned-timer.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { type Clock, sleep, within } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
 import {
@@ -116,26 +116,25 @@ export class Decommissioner {
   readonly #awaitingRemoval = new Set<() => void>()
   #polling = false
   #hasDeparted = false
-  #stopTimer: (() => void) | null = null
-  #stopped = false
+  readonly #checks: BackgroundTask
 
   constructor(options: DecommissionerOptions) {
     this.#options = options
-  }
-
-  start(): void {
-    this.#stopTimer = atNextPeriod(this.#options.clock, CHECK_MS, () => {
+    this.#checks = new BackgroundTask(options.clock, () => {
       void this.#pollMetadata()
       this.#checkLeavingNodes()
       this.#pruneDeadMember()
       this.#removeRetiredWorkers()
-      if (!this.#stopped) this.start()
+      return { periodMs: CHECK_MS }
     })
   }
 
+  start(): void {
+    this.#checks.wake({ periodMs: CHECK_MS })
+  }
+
   stop(): void {
-    this.#stopped = true
-    this.#stopTimer?.()
+    this.#checks.stop()
   }
 
   /** Returns the progress of a node's decommission, or the plan for one that has not started. */
@@ -239,7 +238,7 @@ export class Decommissioner {
     this.#polling = true
     try {
       do watch.handleResponse(await meta.query(ANY_KEY, watch.next()))
-      while (watch.busy && !this.#stopped)
+      while (watch.busy && !this.#checks.isStopped)
     } catch (error) {
       log.debug({ err: error }, 'Cannot read the cluster metadata from another node: will retry')
     } finally {

@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { type Clock, type Random, randomName } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type LastValueResult, type LastValueStep, NO_VALUE } from '../../retain/index.ts'
@@ -31,11 +32,11 @@ export class ChangeMemory {
   readonly #parts: MemoryParts
   /** The records that may have an outdated value, each with the step that erases it. */
   readonly #stale = new Map<string, { tenant: TenantId; step: Settlement }>()
-  #cancelRetry: (() => void) | null = null
-  #isStopped = false
+  readonly #retries: BackgroundTask
 
   constructor(parts: MemoryParts) {
     this.#parts = parts
+    this.#retries = new BackgroundTask(parts.clock, () => this.#retry())
   }
 
   /** A part of every value, so that no value matches one of another epoch. */
@@ -69,7 +70,7 @@ export class ChangeMemory {
       // Only the first failure can have a claim to end, because a stale record is not claimed.
       const id = this.#stale.get(key)?.step.id ?? (step.isPending ? '' : step.id)
       if (this.#stale.size < STALE_MAX) this.#stale.set(key, { tenant, step: erasure(NO_VALUE, id) })
-      this.#retryLater()
+      this.#retries.wake(RETRY_MS)
       return error as Error
     }
   }
@@ -80,22 +81,15 @@ export class ChangeMemory {
   }
 
   stop(): void {
-    this.#isStopped = true
-    this.#cancelRetry?.()
+    this.#retries.stop()
   }
 
-  #retryLater(): void {
-    if (this.#isStopped || this.#stale.size === 0) return
-    this.#cancelRetry ??= this.#parts.clock.after(RETRY_MS, () => void this.#retry())
-  }
-
-  async #retry(): Promise<void> {
+  async #retry(): Promise<number | null> {
     const erasures = [...this.#stale].slice(0, RETRIES_PER_STEP).map(async ([key, stale]) => {
       const error = await this.settle(stale.tenant, key, stale.step)
       if (error === null && this.#stale.get(key) === stale) this.#stale.delete(key)
     })
     await Promise.all(erasures)
-    this.#cancelRetry = null
-    this.#retryLater()
+    return this.#stale.size > 0 ? RETRY_MS : null
   }
 }

@@ -1,9 +1,9 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { RetriedTasks, type WantedTask } from '../../base/scheduling/retried-tasks.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
 import type { DistService } from '../../dist/index.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { isKeptClosed } from '../../kv/meta/index.ts'
@@ -40,7 +40,7 @@ const TRIES_MAX = 5
 export class PrefixCheck {
   readonly #parts: PrefixCheckParts
   readonly #meta: MetaSettings
-  readonly #timer: DeadlineTimer
+  readonly #checks: BackgroundTask
   readonly #tasks: RetriedTasks
   #unwatch: (() => void) | null = null
 
@@ -48,25 +48,24 @@ export class PrefixCheck {
     const { clock, log } = parts
     this.#parts = parts
     this.#meta = new MetaSettings(parts, clock)
-    this.#timer = new DeadlineTimer(clock, () => this.#reconcile())
+    this.#checks = new BackgroundTask(clock, () => this.#reconcile())
     this.#tasks = new RetriedTasks({
       clock,
       blocked: () => null,
       warn: (task, reason) => log.warn({ task, reason }, 'Cannot check which tenants use a topic prefix yet: retrying'),
-      attempted: () => this.#schedule(0),
+      owner: this.#checks,
     })
   }
 
   start(): void {
     this.#unwatch = this.#parts.local.watch(() => {
-      if (this.#wanted().size > 0) this.#timer.at(this.#parts.clock.monotonic())
+      if (this.#wanted().size > 0) this.#checks.hurry()
     })
   }
 
   stop(): void {
     this.#unwatch?.()
-    this.#unwatch = null
-    this.#timer.cancel()
+    this.#checks.stop()
   }
 
   /** If the start of node `self` opens a gate, waits until the feature has taken effect, for at most `msMax`. */
@@ -76,10 +75,6 @@ export class PrefixCheck {
       return ordinaryPrefixes(state).every((name) => isKeptClosed(state, gateOfSetting(name)!, self))
     }
     return this.#meta.until(isSettled, msMax)
-  }
-
-  #schedule(delayMs: number): void {
-    if (this.#unwatch !== null) this.#timer.at(this.#parts.clock.monotonic() + delayMs)
   }
 
   #wanted(): Map<string, WantedTask> {
@@ -92,10 +87,10 @@ export class PrefixCheck {
     return wanted
   }
 
-  #reconcile(): void {
+  #reconcile(): number | null {
     const wanted = this.#wanted()
     this.#tasks.reconcile(wanted)
-    if (wanted.size > 0) this.#schedule(RECONCILE_MS)
+    return wanted.size > 0 ? RECONCILE_MS : null
   }
 
   async #check(setting: DefaultPrefix): Promise<void> {

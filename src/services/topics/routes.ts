@@ -6,6 +6,7 @@ import { NEXT } from '../../api/paging.ts'
 import { field, list, nullable, object, orNull, SILENT, TEXT } from '../../api/schema.ts'
 import { invalidParameter } from '../../api/validation.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../../model/topic.ts'
 import { PREVIEW_BYTES } from '../../mqtt/sampling/live-tree.ts'
@@ -207,16 +208,12 @@ async function streamSamples(
   sink: SinkOf<{ sample: typeof SAMPLE }>,
   clock: Clock,
 ): Promise<() => void> {
-  let stopped = false
-  let cancel = () => {}
-  const poll = async (): Promise<void> => {
+  const polls = new BackgroundTask(clock, async () => {
     sink.send('sample', await read())
     await sink.waitForDrain()
-    if (!stopped) cancel = clock.after(SAMPLE_MS, () => void poll())
-  }
-  await poll()
-  return () => {
-    stopped = true
-    cancel()
-  }
+    return SAMPLE_MS
+  })
+  polls.run()
+  await polls.running
+  return () => polls.stop()
 }

@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { type Clock, type Random, within } from '../../base/time/clock.ts'
 import { nextMultiple } from '../../base/time/next-multiple.ts'
@@ -58,12 +59,14 @@ export class UsageWriter {
   #hasSpool = false
   #isDropping = false
   #isDraining = false
-  #isStopped = false
-  #cancel: () => void = () => {}
+  /** The cluster time at which the current interval ends. */
+  #dueMs = 0
+  readonly #ticks: BackgroundTask
   #endBackoff: () => void = () => {}
 
   constructor(parts: WriterParts) {
     this.#parts = parts
+    this.#ticks = new BackgroundTask(parts.clock, () => void this.#tick())
     this.#id = `${parts.node}/${Math.round(parts.clock.now()).toString(36)}`
   }
 
@@ -88,7 +91,7 @@ export class UsageWriter {
   }
 
   async drain(msMax: number): Promise<void> {
-    this.#cancel()
+    this.#ticks.cancel()
     this.#isDraining = true
     this.#endBackoff()
     this.#endInterval()
@@ -101,8 +104,7 @@ export class UsageWriter {
   }
 
   stop(): void {
-    this.#cancel()
-    this.#isStopped = true
+    this.#ticks.stop()
     this.#endInterval()
     while (this.#intervals.length > 0) this.#collectStep()
     if (!this.#hasCounts() || !this.#parts.isOpen()) return
@@ -120,20 +122,22 @@ export class UsageWriter {
   }
 
   /** All processes write at the same moments, so that the meta range can quiesce in between. */
-  #schedule(afterMs = 0): void {
+  #schedule(): void {
     const { clock, flushSeconds } = this.#parts
     const nowMs = clock.now()
     const periodMs = flushSeconds * 1_000
     // A timer can fire slightly early.
-    const fromMs = afterMs > nowMs && afterMs - nowMs < periodMs ? afterMs : nowMs
-    const dueMs = Math.min(nextMultiple(fromMs, periodMs), nextMultiple(fromMs, DAY_MS))
-    this.#cancel = clock.after(Math.ceil(dueMs - nowMs), () => {
-      this.#schedule(dueMs)
-      this.#endInterval()
-      // A flush may be waiting for a quorum, and only the pending counts have a limit.
-      void this.#collectAll()
-      this.#flushing ??= this.#flush().finally(() => (this.#flushing = null))
-    })
+    const fromMs = this.#dueMs > nowMs && this.#dueMs - nowMs < periodMs ? this.#dueMs : nowMs
+    this.#dueMs = Math.min(nextMultiple(fromMs, periodMs), nextMultiple(fromMs, DAY_MS))
+    this.#ticks.hurry(Math.ceil(this.#dueMs - nowMs))
+  }
+
+  #tick(): void {
+    this.#schedule()
+    this.#endInterval()
+    // A flush may be waiting for a quorum, and only the pending counts have a limit.
+    void this.#collectAll()
+    this.#flushing ??= this.#flush().finally(() => (this.#flushing = null))
   }
 
   #endInterval(): void {
@@ -186,7 +190,7 @@ export class UsageWriter {
   async #flush(): Promise<void> {
     const { records, stored, pause, spool, isOpen, expire, log } = this.#parts
     try {
-      if (this.#isStopped || !records.loaded || !isOpen()) return
+      if (this.#ticks.isStopped || !records.loaded || !isOpen()) return
       await this.#writeRounds()
       if (this.#hasSpool) spool?.remove()
       this.#hasSpool = false
@@ -197,7 +201,7 @@ export class UsageWriter {
       this.#isDropping = false
       await expire()
     } catch (error) {
-      const isExpected = this.#isStopped || (error instanceof BrokerError && error.code !== 'INVALID_ARGUMENT')
+      const isExpected = this.#ticks.isStopped || (error instanceof BrokerError && error.code !== 'INVALID_ARGUMENT')
       log[isExpected ? 'debug' : 'warn']({ err: error }, 'Cannot store usage: retrying after the next interval')
     }
   }
@@ -212,8 +216,8 @@ export class UsageWriter {
 
   async #writeRounds(): Promise<void> {
     if (this.#rounds.length > 0) await this.#parts.records.sync()
-    while (this.#rounds.length > 0 && !this.#isStopped) await this.#writeBatch()
-    if (this.#isStopped) throw new BrokerError('CANCELLED', 'The node has stopped')
+    while (this.#rounds.length > 0 && !this.#ticks.isStopped) await this.#writeBatch()
+    if (this.#ticks.isStopped) throw new BrokerError('CANCELLED', 'The node has stopped')
   }
 
   /** Writes the next batch of the oldest round. */
@@ -224,7 +228,7 @@ export class UsageWriter {
     return compareAndSet(CONFLICTS_MAX, contended, async (conflicts) => {
       if (conflicts > IMMEDIATE_RETRIES) await this.#backOff(clock.monotonic() - beganMs)
       const round = this.#rounds[0]
-      if (round === undefined || this.#isStopped) return
+      if (round === undefined || this.#ticks.isStopped) return
       const transaction = new Transaction(records)
       const written = planBatch(round, { transaction, measure: stored.measureIn(transaction), isDeleting })
       beganMs = clock.monotonic()

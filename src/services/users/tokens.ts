@@ -1,6 +1,7 @@
 import { randomBytes, timingSafeEqual } from 'node:crypto'
 import { decodeToken, encodeToken, type Token, validateName } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordPosition } from '../../kv/records/index.ts'
@@ -72,12 +73,13 @@ export class Tokens implements StoredTokens {
   }
 
   watch(secret: string, onRevoked: () => void): () => void {
-    const check = () => {
-      if (this.#records.loaded && this.find(secret) === null) onRevoked()
-      else cancel = this.#clock.after(RECHECK_MS, check)
-    }
-    let cancel = this.#clock.after(RECHECK_MS, check)
-    return () => cancel()
+    const checks = new BackgroundTask(this.#clock, () => {
+      if (!this.#records.loaded || this.find(secret) !== null) return RECHECK_MS
+      onRevoked()
+      return null
+    })
+    checks.wake(RECHECK_MS)
+    return () => checks.stop()
   }
 
   /**

@@ -1,5 +1,5 @@
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { atMonotonic } from '../../base/time/aligned-timer.ts'
+import { BackgroundTask, type When } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { nextMultiple } from '../../base/time/next-multiple.ts'
 import { OTHER_TENANTS } from '../../events/drop-counters.ts'
@@ -60,18 +60,22 @@ export class Quotas implements QuotaIndex, MetricSource {
   #queries: UsageQueries | null = null
   #userOf: UserOfClient = () => null
   #isStarted = false
-  #isRecountScheduled = false
-  #isReportScheduled = false
+  readonly #recounts: BackgroundTask
+  readonly #reports: BackgroundTask
   /** The nodes that have joined, and of which no report has been requested yet. */
   #joined: readonly string[] = []
   /** Whether the pending tick was scheduled at the longer interval, because all tenants were idle. */
   #isIdle = false
-  #endTicks: () => void = () => {}
+  #tickAtMs = 0
+  readonly #ticks: BackgroundTask
 
   constructor(options: QuotasOptions) {
     this.#options = options
     this.#labelsMax = options.labelsMax ?? DEFAULT_LABELS_MAX
-    const { settings, throttle = unlimited } = options
+    const { settings, clock, throttle = unlimited } = options
+    this.#ticks = new BackgroundTask(clock, () => this.#tick())
+    this.#recounts = new BackgroundTask(clock, () => void this.#recountStored())
+    this.#reports = new BackgroundTask(clock, () => void this.#sendReport(clock.monotonic()))
     this.#allocator = new QuotaAllocator({
       limitsOf: (tenant) => settings.of(tenant),
       allows: throttle === unlimited ? null : (tenant, resource) => throttle.hasResource(tenant, resource),
@@ -87,13 +91,13 @@ export class Quotas implements QuotaIndex, MetricSource {
 
   start(): void {
     this.#isStarted = true
-    this.#scheduleTick()
+    this.#ticks.wake(this.#planTick())
   }
 
   stop(): void {
     this.#isStarted = false
     this.#isIdle = false
-    this.#endTicks()
+    this.#ticks.cancel()
   }
 
   of(tenant: TenantId): TenantQuotaUsage {
@@ -114,8 +118,8 @@ export class Quotas implements QuotaIndex, MetricSource {
   /** Shortens the wait for the next tick, which is long while all tenants are idle. */
   tickSoon(): void {
     if (!this.#isIdle) return
-    this.#endTicks()
-    this.#scheduleTick(TICK_MS)
+    this.#ticks.cancel()
+    this.#ticks.wake(this.#planTick(TICK_MS))
   }
 
   /**
@@ -151,12 +155,7 @@ export class Quotas implements QuotaIndex, MetricSource {
 
   /** Recounts all changed stored data after this event loop iteration, instead of at the next tick. */
   recountSoon(): void {
-    if (this.#isRecountScheduled || !this.#isStarted) return
-    this.#isRecountScheduled = true
-    this.#options.clock.after(0, () => {
-      this.#isRecountScheduled = false
-      this.#recountStored()
-    })
+    if (this.#isStarted) this.#recounts.wake(0)
   }
 
   useClients(userOf: UserOfClient): void {
@@ -218,30 +217,29 @@ export class Quotas implements QuotaIndex, MetricSource {
     }
   }
 
-  #scheduleTick(tickMs: number = this.#allocator.tickMs): void {
-    const { clock } = this.#options
+  /** Sets the time of the next tick, and returns when the task must run next. */
+  #planTick(tickMs: number = this.#allocator.tickMs): When {
     this.#isIdle = tickMs > TICK_MS
-    this.#tickAt(nextMultiple(clock.monotonic(), tickMs))
+    this.#tickAtMs = nextMultiple(this.#options.clock.monotonic(), tickMs)
+    return this.#nextRound()
   }
 
-  #tickAt(tickAtMs: number): void {
-    const { clock } = this.#options
-    const run = (): void => {
-      const nowMs = clock.monotonic()
-      if (nowMs < tickAtMs) {
-        this.#allocator.refillWaiting(nowMs)
-        return this.#tickAt(tickAtMs)
-      }
-      this.#isIdle = false
-      this.#recountStored()
-      if (this.#allocator.tick(nowMs)) this.#sendReport(nowMs)
-      this.#scheduleTick()
-    }
+  #nextRound(): When {
     // A refill resumes waiting clients. On an aligned timer, their work would run back to back with the node's periodic
     // work, and delay other tenants for longer (benchmark: `isolation tls-storm`).
-    this.#endTicks = this.#allocator.hasWaiters
-      ? clock.after(WAITING_REFILL_MS, run)
-      : atMonotonic(clock, tickAtMs, run)
+    return this.#allocator.hasWaiters ? WAITING_REFILL_MS : { atMs: this.#tickAtMs }
+  }
+
+  #tick(): When {
+    const nowMs = this.#options.clock.monotonic()
+    if (nowMs < this.#tickAtMs) {
+      this.#allocator.refillWaiting(nowMs)
+      return this.#nextRound()
+    }
+    this.#isIdle = false
+    this.#recountStored()
+    if (this.#allocator.tick(nowMs)) this.#sendReport(nowMs)
+    return this.#planTick()
   }
 
   #recountStored(): void {
@@ -259,13 +257,7 @@ export class Quotas implements QuotaIndex, MetricSource {
 
   /** Sends the changed usage ahead of the periodic report. Calls in one event loop iteration share a message. */
   #reportNow(): void {
-    if (this.#sender === null || this.#isReportScheduled) return
-    this.#isReportScheduled = true
-    const { clock } = this.#options
-    clock.after(0, () => {
-      this.#isReportScheduled = false
-      this.#sendReport(clock.monotonic())
-    })
+    if (this.#sender !== null) this.#reports.wake(0)
   }
 
   #noteExceeded(tenant: TenantId, resource: Resource, limit: number): void {

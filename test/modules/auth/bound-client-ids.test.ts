@@ -16,7 +16,7 @@ async function scene(users: number) {
     turns.push(run)
     return () => turns.splice(0)
   }
-  return { records, turns, ids: new BoundClientIds(records, { after }) }
+  return { records, turns, ids: new BoundClientIds(records, { after, monotonic: () => 0 }) }
 }
 
 test('an id is reserved in its tenant while any user is bound to it', async () => {

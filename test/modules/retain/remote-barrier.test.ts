@@ -26,7 +26,11 @@ test.each(['link', 'skipped', 'dead'])('a wait ends when its node becomes unreac
     return () => {}
   }
   const work = { channel: { kind: 'deliveries' }, waitMsMax: 5_000, ended: () => null } as unknown as RemoteWork
-  const barrier = new RemoteBarrier({ after }, { peers, watchAlive, isSkipped: () => fault === 'skipped' }, work)
+  const barrier = new RemoteBarrier(
+    { after, monotonic: () => 0 },
+    { peers, watchAlive, isSkipped: () => fault === 'skipped' },
+    work,
+  )
   let isEnded = false
   void barrier.ended('tenant')!.then(() => {
     isEnded = true

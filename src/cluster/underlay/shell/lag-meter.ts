@@ -1,6 +1,5 @@
-import { atMonotonic } from '../../../base/time/aligned-timer.ts'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import type { Clock } from '../../../base/time/clock.ts'
-import { nextMultiple } from '../../../base/time/next-multiple.ts'
 
 /** The period of the node's other frequent timers, so that the meter causes no wake-up of its own. */
 const PERIOD_MS = 250
@@ -12,28 +11,21 @@ const LAG_MIN_MS = 100
  * one of its own deadlines.
  */
 export class LagMeter {
-  readonly #clock: Clock
-  readonly #late: (lagMs: number) => void
-  #dueMs = 0
-  #cancel: () => void = () => {}
+  readonly #ticks: BackgroundTask
 
   constructor(clock: Clock, late: (lagMs: number) => void) {
-    this.#clock = clock
-    this.#late = late
+    this.#ticks = new BackgroundTask(clock, (dueMs) => {
+      const lagMs = clock.monotonic() - dueMs
+      if (lagMs >= LAG_MIN_MS) late(lagMs)
+      return { periodMs: PERIOD_MS }
+    })
   }
 
   start(): void {
-    this.#dueMs = nextMultiple(this.#clock.monotonic(), PERIOD_MS)
-    this.#cancel = atMonotonic(this.#clock, this.#dueMs, () => this.#fire())
+    this.#ticks.wake({ periodMs: PERIOD_MS })
   }
 
   stop(): void {
-    this.#cancel()
-  }
-
-  #fire(): void {
-    const lagMs = this.#clock.monotonic() - this.#dueMs
-    if (lagMs >= LAG_MIN_MS) this.#late(lagMs)
-    this.start()
+    this.#ticks.stop()
   }
 }

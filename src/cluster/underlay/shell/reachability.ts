@@ -1,4 +1,5 @@
 import type { Logger } from '../../../base/logging.ts'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import type { NodeId } from '../../../model/ids.ts'
 import type { Address, MemberRecord, Underlay, UnderlayMember } from '../core/index.ts'
@@ -58,20 +59,19 @@ export class Reachability {
   /** The members on other hosts that have reached this node, each with the address that it reached. */
   readonly #reachedBy = new Map<NodeId, Address>()
   #lastSeedFaults: readonly string[] = []
-  #cancel: () => void
-  #stopped = false
+  readonly #rounds: BackgroundTask
 
   constructor(options: ReachabilityOptions) {
     this.#options = options
-    this.#cancel = options.clock.after(ROUND_MS, () => void this.#round())
+    this.#rounds = new BackgroundTask(options.clock, () => this.#round())
+    this.#rounds.wake(ROUND_MS)
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#cancel()
+    this.#rounds.stop()
   }
 
-  async #round(): Promise<void> {
+  async #round(): Promise<number | null> {
     const { core, resolver, clock, log } = this.#options
     const members = core.members().filter(({ state }) => state !== 'left')
     const ids = new Set(members.map(({ id }) => id))
@@ -84,12 +84,12 @@ export class Reachability {
     const checked = due.slice(0, CHECKS_MAX)
     const [seedFaults] = await Promise.all([this.#checkSeeds(running), ...checked.map((it) => this.#checkMember(it))])
     await this.#correctAddress(checked, members)
-    if (this.#stopped) return
+    if (this.#rounds.isStopped) return null
     const faults = [...seedFaults, ...[...this.#paths.values()].flatMap((path) => path.faults)].slice(0, FAULTS_MAX)
     for (const fault of faults) if (!this.faults.includes(fault)) log.warn({}, fault)
     if (faults.length === 0 && this.faults.length > 0) log.info({}, 'The reported network faults have ended')
     this.faults = faults
-    this.#cancel = clock.after(ROUND_MS, () => void this.#round())
+    return ROUND_MS
   }
 
   #isRunning({ id, state, stopped }: UnderlayMember): boolean {
@@ -156,7 +156,7 @@ export class Reachability {
       this.#options.probe(member.address),
       this.#options.isReachedBy(this.#sourceOf(member), own),
     ])
-    if (isReached === true && !this.#stopped && own === core.self.address) {
+    if (isReached === true && !this.#rounds.isStopped && own === core.self.address) {
       this.#reachedBy.set(member.id, own)
       this.#options.keep(own)
     }
@@ -186,7 +186,7 @@ export class Reachability {
       tried.add(address)
       const witnesses = [member, ...members.filter(mayDepend)]
       const replies = await Promise.all(witnesses.map((it) => this.#options.isReachedBy(this.#sourceOf(it), address)))
-      if (this.#stopped || !replies.every((isReached) => isReached === true)) continue
+      if (this.#rounds.isStopped || !replies.every((isReached) => isReached === true)) continue
       for (const { id } of witnesses) this.#reachedBy.set(id, address)
       log.info({ address, previous }, `Advertising ${address}: node ${nameOf(member)} does not reach ${previous}`)
       this.#paths.clear()

@@ -1,4 +1,5 @@
 import { unpooled } from '../../../base/bytes/unpooled.ts'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import { coalesce } from '../../../base/scheduling/coalesce.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import { within } from '../../../kv/engine/bytes.ts'
@@ -84,11 +85,12 @@ export class FeedWatchServer {
   /** Ids of the ranges that store a session queue that another node watches. */
   readonly #ranges = new Set<string>()
   #count = 0
-  #stopHeartbeat: (() => void) | null = null
+  readonly #heartbeats: BackgroundTask
 
   constructor(options: FeedWatchServerOptions) {
     this.#options = options
-    const { peers } = options
+    const { peers, clock } = options
+    this.#heartbeats = new BackgroundTask(clock, () => this.#heartbeat())
     peers.handleStreams(FEED, (request, sink) => this.#opened(request, sink))
     peers.handleMessages(WATCH, { received: (from, bytes) => this.#received(from, bytes) })
   }
@@ -127,7 +129,7 @@ export class FeedWatchServer {
   }
 
   stop(): void {
-    this.#stopHeartbeat?.()
+    this.#heartbeats.stop()
     for (const stream of [...this.#streams.values()]) this.#end(stream)
   }
 
@@ -138,7 +140,7 @@ export class FeedWatchServer {
     this.#streams.set(sink.from, stream)
     sink.onCancel = () => this.#end(stream)
     sink.onReady = () => stream.ready()
-    this.#stopHeartbeat ??= this.#options.clock.after(HEARTBEAT_MS, () => this.#heartbeat())
+    this.#heartbeats.wake(HEARTBEAT_MS)
   }
 
   #received(from: NodeId, bytes: Uint8Array): void {
@@ -228,8 +230,7 @@ export class FeedWatchServer {
     stream.end()
   }
 
-  #heartbeat(): void {
-    this.#stopHeartbeat = null
+  #heartbeat(): number | null {
     if (this.#count > 0) {
       const led = this.#options.led()
       const ids = new Set(led.map(({ id }) => id))
@@ -239,7 +240,7 @@ export class FeedWatchServer {
       }
     }
     for (const stream of this.#streams.values()) stream.heartbeat()
-    if (this.#streams.size > 0) this.#stopHeartbeat = this.#options.clock.after(HEARTBEAT_MS, () => this.#heartbeat())
+    return this.#streams.size > 0 ? HEARTBEAT_MS : null
   }
 }
 

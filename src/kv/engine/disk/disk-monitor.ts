@@ -1,5 +1,6 @@
 import { statfs } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import { diskSpace } from './disk-space.ts'
 
@@ -18,10 +19,8 @@ const IDLE_POLLS = 5
 /** Once per second, reads the disk's free space and, unless the engine is idle, the storage engine's statistics. */
 export class DiskMonitor<Stats> {
   readonly #path: string
-  readonly #clock: Clock
   readonly #readStats: () => Promise<Stats> | Stats
-  #stopTimer: (() => void) | null = null
-  #stopped = false
+  readonly #polls: BackgroundTask
   #writtenBytes = 0
   /** The number of coming polls that skip the engine's statistics. */
   #skips = 0
@@ -33,33 +32,30 @@ export class DiskMonitor<Stats> {
   /** @param first the storage engine statistics to report until the first poll has completed */
   constructor(path: string, clock: Clock, readStats: () => Promise<Stats> | Stats, first: Stats) {
     this.#path = path
-    this.#clock = clock
+    this.#polls = new BackgroundTask(clock, async () => {
+      this.#writtenBytes = 0
+      await this.#poll()
+      return POLL_MS
+    })
     this.#readStats = readStats
     this.engineStats = first
   }
 
   /** Polls the disk's free space now, and then periodically until {@link stop} is called. */
   async start(): Promise<void> {
-    this.#stopTimer = null
-    this.#writtenBytes = 0
-    await this.#poll()
-    if (this.#stopped) return
-    this.#stopTimer = this.#clock.after(POLL_MS, () => void this.start())
+    this.#polls.run()
+    await this.#polls.running
   }
 
   onWritten(bytes: number): void {
     this.#writtenBytes += bytes
     this.#skips = 0
-    // There is no timer while a poll is running.
     const dueBytes = Math.min(this.freeBytes * WRITTEN_SHARE, WRITTEN_BYTES_MAX)
-    if (this.#writtenBytes < dueBytes || this.#stopTimer === null || this.#stopped) return
-    this.#stopTimer()
-    void this.start()
+    if (this.#writtenBytes >= dueBytes && this.#polls.state === 'scheduled') this.#polls.run()
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#stopTimer?.()
+    this.#polls.stop()
   }
 
   /** Reads the free disk space. If that fails, the previous values are kept, because the database may still work. */
@@ -68,7 +64,7 @@ export class DiskMonitor<Stats> {
       const { freeBytes, totalBytes } = diskSpace(this.#path, await statfs(this.#path))
       this.freeBytes = freeBytes
       this.diskBytes = totalBytes
-      if (this.#stopped || this.#skips-- > 0) return
+      if (this.#polls.isStopped || this.#skips-- > 0) return
       const before = this.engineStats
       this.engineStats = await this.#readStats()
       this.#skips = this.#writtenBytes === 0 && isDeepStrictEqual(before, this.engineStats) ? IDLE_POLLS - 1 : 0

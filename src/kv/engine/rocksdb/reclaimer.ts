@@ -1,4 +1,5 @@
 import { startWorker } from '../../../base/io/start-worker.ts'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import { restMs, STEADY } from '../../../base/scheduling/rest.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import { isBulk } from '../../key-spaces.ts'
@@ -101,44 +102,38 @@ export class Reclaimer {
   #logDueMs = Number.NEGATIVE_INFINITY
   #eraseDueMs = Number.NEGATIVE_INFINITY
   #pass: Promise<void> | null = null
-  #stopTimer: (() => void) | null = null
-  #stopped = false
+  readonly #ticks: BackgroundTask
 
   constructor(options: ReclaimerOptions) {
     this.#options = options
+    this.#ticks = new BackgroundTask(options.clock, () => void this.#tick())
   }
 
   onWritten(family: ColumnName): void {
     this.#families.get(family)!.dirty = true
     if (family !== INTERNAL_FAMILY) this.#shared.dirty = true
-    this.#schedule()
+    this.#ticks.wake(TICK_MS)
   }
 
   onSlowScan(family: ColumnName, scan: SlowScan): void {
     this.#families.get(family)!.slowScan = scan
-    this.#schedule()
+    this.#ticks.wake(TICK_MS)
   }
 
   /** Reports that the disk is nearly full. */
   hurry(): void {
     this.#urgentUntilMs = this.#options.clock.monotonic() + URGENT_MS
-    this.#schedule()
+    this.#ticks.wake(TICK_MS)
   }
 
   /** Starts no further pass, and resolves when the current one has ended. */
   async stop(): Promise<void> {
-    this.#stopped = true
-    this.#stopTimer?.()
+    this.#ticks.stop()
     await this.#pass
   }
 
-  #schedule(): void {
-    if (!this.#stopped) this.#stopTimer ??= this.#options.clock.after(TICK_MS, () => this.#tick())
-  }
-
   #tick(): void {
-    this.#stopTimer = null
-    this.#schedule()
+    this.#ticks.hurry(TICK_MS)
     const nowMs = this.#options.clock.monotonic()
     const urgent = nowMs < this.#urgentUntilMs
     const { families, logBytes } = this.#options.files()

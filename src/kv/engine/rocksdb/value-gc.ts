@@ -1,5 +1,6 @@
 import type Binding from 'rocksdb/binding.js'
 import type { Column, Database } from 'rocksdb/binding.js'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import { restMs, SCAN_STEP_MS, STEADY } from '../../../base/scheduling/rest.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import { keyAfter } from '../bytes.ts'
@@ -76,14 +77,14 @@ export class ValueGc {
   #left: number[] = []
   #marks = new Map<number, Uint8Array>()
   #cursorsClosed: () => boolean = () => true
-  #stopTimer: (() => void) | null = null
-  #stopped = false
+  readonly #slices: BackgroundTask
   /** Callbacks for the end of the running count or collection. */
   readonly #onEnd: ((isComplete: boolean) => void)[] = []
 
   constructor(source: ValueGcSource, slackBytes = SLACK_BYTES) {
     this.#source = source
     this.#slackBytes = slackBytes
+    this.#slices = new BackgroundTask(source.clock, () => void this.#slice())
     // No id exceeds RocksDB's sequence number. The last stored id would be reused if damage had destroyed its value.
     this.#lastId = source.binding.db_get_latest_sequence(source.database)
     this.#writtenId = this.#lastId
@@ -131,19 +132,18 @@ export class ValueGc {
   async collectAll(): Promise<boolean> {
     // A running collection may have marked a value that has lost its references since.
     if (this.running) await this.#ended()
-    if (this.#bytes === 0 && !this.#stopped) return true
+    if (this.#bytes === 0 && !this.#slices.isStopped) return true
     this.collect()
     return this.#ended()
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#stopTimer?.()
+    this.#slices.stop()
     for (const done of this.#onEnd.splice(0)) done(false)
   }
 
   async #ended(): Promise<boolean> {
-    return !this.#stopped && new Promise<boolean>((resolve) => this.#onEnd.push(resolve))
+    return !this.#slices.isStopped && new Promise<boolean>((resolve) => this.#onEnd.push(resolve))
   }
 
   #end(isComplete: boolean): void {
@@ -161,12 +161,10 @@ export class ValueGc {
   }
 
   #scheduleSlice(stepMs = 0): void {
-    if (!this.#stopped) this.#stopTimer ??= this.#source.clock.after(restMs(STEADY, stepMs), () => this.#slice())
+    this.#slices.wake(restMs(STEADY, stepMs))
   }
 
   #slice(): void {
-    this.#stopTimer = null
-    if (this.#stopped) return
     const { clock } = this.#source
     const beganMs = clock.monotonic()
     try {

@@ -1,5 +1,6 @@
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 
 /** A handle for syncing an SST file to disk while RocksDB is still writing it. */
@@ -60,13 +61,11 @@ export class Writeback {
   /** The number after that of the newest file found. */
   #nextNumber = 0
   #bytes = 0
-  #stopTimer: (() => void) | null = null
-  #round: Promise<void> = Promise.resolve()
-  #running = false
-  #stopped = false
+  readonly #syncs: BackgroundTask
 
   constructor(options: WritebackOptions) {
     this.#options = { openFile: (path) => open(path, 'r'), ...options }
+    this.#syncs = new BackgroundTask(options.clock, async () => ((await this.#syncGrowing()) ? ROUND_MS : null))
   }
 
   /**
@@ -75,26 +74,15 @@ export class Writeback {
    */
   wrote(bytes: number): void {
     this.#bytes += bytes
-    if (this.#bytes < BEGIN_BYTES || this.#running || this.#stopped) return
+    if (this.#bytes < BEGIN_BYTES || this.#syncs.state !== 'idle') return
     this.#bytes = 0
-    this.#running = true
-    this.#next()
+    this.#syncs.wake(ROUND_MS)
   }
 
   async stop(): Promise<void> {
-    this.#stopped = true
-    this.#stopTimer?.()
-    await this.#round
+    this.#syncs.stop()
+    await this.#syncs.running
     for (const growing of this.#files) await growing.file.close().catch(ignore)
-  }
-
-  #next(): void {
-    this.#stopTimer = this.#options.clock.after(ROUND_MS, () => {
-      this.#round = this.#syncGrowing().then((grows) => {
-        this.#running = grows && !this.#stopped
-        if (this.#running) this.#next()
-      })
-    })
   }
 
   /** Syncs the SST files that have grown. Returns false if RocksDB is no longer writing any. */
@@ -106,7 +94,7 @@ export class Writeback {
     if (isWriting) await this.#findNew(oldest)
     // Files are synced one at a time, to leave libuv's threads free for other I/O.
     for (const growing of this.#files) {
-      if (this.#stopped) break
+      if (this.#syncs.isStopped) break
       if (await sync(growing).catch(() => false)) continue
       this.#files.delete(growing)
       await growing.file.close().catch(ignore)

@@ -1,5 +1,6 @@
 import { BrokerError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/logging.ts'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import { GROWTH_REFUSED, refusesGrowth } from '../../client/transport.ts'
 import type { Engine, EngineStats } from '../../engine/engine.ts'
@@ -75,21 +76,22 @@ export class FreeSpaceMonitor {
   /** Set while a write is stalled. Nothing is rejected for that: other replicas may commit, or else clients wait. */
   stall: Error | null = null
   readonly #options: FreeSpaceMonitorOptions
-  #stopTimer: (() => void) | null = null
+  readonly #polls: BackgroundTask
   #stalledUntilMs = Number.NEGATIVE_INFINITY
   #warnedSlowMs = Number.NEGATIVE_INFINITY
 
   constructor(options: FreeSpaceMonitorOptions) {
     this.#options = options
-    if (options.engine.stats().pressure !== undefined) this.#poll()
+    this.#polls = new BackgroundTask(options.clock, () => this.#poll())
+    if (options.engine.stats().pressure !== undefined) this.#polls.run()
   }
 
   stop(): void {
-    this.#stopTimer?.()
+    this.#polls.stop()
   }
 
-  #poll(): void {
-    const { engine, pressureLimits, log, clock } = this.#options
+  #poll(): number {
+    const { engine, pressureLimits, log } = this.#options
     const before = this.lastingRefusal
     const stats = engine.stats()
     this.#checkLatency(stats.pressure?.oldestWriteMs ?? 0)
@@ -104,9 +106,7 @@ export class FreeSpaceMonitor {
     const isClose =
       stats.freeBytes < requiredBytes(stats, limits, CLOSE_RESERVES) ||
       spareFiles < Math.min(limits.filesMax() / 2, CLOSE_FILES)
-    this.#stopTimer = clock.after(isClose || this.refusal !== this.lastingRefusal ? FAST_POLL_MS : POLL_MS, () =>
-      this.#poll(),
-    )
+    return isClose || this.refusal !== this.lastingRefusal ? FAST_POLL_MS : POLL_MS
   }
 
   #checkLatency(waitMs: number): void {

@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import type { ReplicaTombstone } from '../replica/raft-schema.ts'
 import type { RunQueue } from '../run-queue.ts'
@@ -36,18 +37,19 @@ const BROADCAST_MS = 1_000
 export class MergeLoop {
   readonly #options: MergeLoopOptions
   readonly #replicas = new Set<MergingReplica>()
-  #stop: (() => void) | null = null
+  readonly #ticks: BackgroundTask
   #broadcastMs = Number.NEGATIVE_INFINITY
 
   constructor(options: MergeLoopOptions) {
     this.#options = options
+    this.#ticks = new BackgroundTask(options.clock, () => this.#tick())
   }
 
   /** Starts coordinating a merge of two adjacent ranges, if this replica leads the left-hand one. */
   watch(replica: MergingReplica): void {
     if (!replica.merger.busy) return
     this.#replicas.add(replica)
-    this.#stop ??= this.#options.clock.after(0, () => this.#tick())
+    this.#ticks.wake(0)
   }
 
   receive(from: string, packet: MergeRequest | MergeResponse): void {
@@ -66,12 +68,11 @@ export class MergeLoop {
   }
 
   stop(): void {
-    this.#stop?.()
+    this.#ticks.stop()
     this.#replicas.clear()
   }
 
-  #tick(): void {
-    this.#stop = null
+  #tick(): number | null {
     const { clock, registry, stores, runQueue } = this.#options
     const nowMs = clock.monotonic()
     const broadcast = nowMs - this.#broadcastMs >= BROADCAST_MS
@@ -89,7 +90,7 @@ export class MergeLoop {
       }
     }
     runQueue.schedule()
-    if (this.#replicas.size > 0) this.#stop ??= clock.after(RETRY_MS, () => this.#tick())
+    return this.#replicas.size > 0 ? RETRY_MS : null
   }
 
   #send(store: string, packet: MergeRequest | MergeResponse): void {

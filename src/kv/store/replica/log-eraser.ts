@@ -1,3 +1,4 @@
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import type { Write } from '../../engine/engine.ts'
 import { decodeEntry, type Entry } from '../../range/entry.ts'
 import type { ErasedCoprocessor } from '../erased-types.ts'
@@ -15,18 +16,23 @@ const READ_BYTES = 1024 * 1024
 export class LogEraser {
   readonly #group: RaftGroup
   readonly #coprocessor: ErasedCoprocessor
-  readonly #clock: StoreContext['clock']
-  readonly #wake: () => void
   /** The log must be compacted up to this index. Up to `#overdueIndex`, it no longer waits for other replicas. */
   #index = 0
   #overdueIndex = 0
-  #cancelTimer: (() => void) | null = null
+  /** The value of `#index` when the current grace period began. */
+  #awaitedIndex = 0
+  readonly #grace: BackgroundTask
 
   constructor(group: RaftGroup, coprocessor: ErasedCoprocessor, clock: StoreContext['clock'], wake: () => void) {
     this.#group = group
     this.#coprocessor = coprocessor
-    this.#clock = clock
-    this.#wake = wake
+    this.#grace = new BackgroundTask(clock, () => {
+      this.#overdueIndex = this.#awaitedIndex
+      // The other half of a split may have erased data meanwhile.
+      group.log.erasing = true
+      this.#wait()
+      wake()
+    })
   }
 
   /** Finds the erasing entries that were applied before a restart. */
@@ -71,19 +77,11 @@ export class LogEraser {
   }
 
   close(): void {
-    this.#cancelTimer?.()
-    this.#cancelTimer = null
+    this.#grace.cancel()
   }
 
   #wait(): void {
-    const index = this.#index
-    this.#cancelTimer ??= this.#clock.after(GRACE_MS, () => {
-      this.#cancelTimer = null
-      this.#overdueIndex = index
-      // The other half of a split may have erased data meanwhile.
-      this.#group.log.erasing = true
-      this.#wait()
-      this.#wake()
-    })
+    if (this.#grace.state !== 'scheduled') this.#awaitedIndex = this.#index
+    this.#grace.wake(GRACE_MS)
   }
 }

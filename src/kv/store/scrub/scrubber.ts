@@ -1,5 +1,5 @@
 import type { MetricSink } from '../../../base/metrics.ts'
-import { atNextPeriod } from '../../../base/time/aligned-timer.ts'
+import { BackgroundTask, type When } from '../../../base/scheduling/background-task.ts'
 import type { ReplicaRegistry } from '../replica-registry.ts'
 import { SCRUB_BYTES_PER_SECOND } from './budget.ts'
 import type { ReplicaScrub } from './replica-scrub.ts'
@@ -17,7 +17,7 @@ export class Scrubber {
   readonly #registry: ReplicaRegistry
   readonly #intervalMs: number
   readonly #startedMs: number
-  #cancelTimer: () => void
+  readonly #ticks: BackgroundTask
   #turns = 0
   #passes = 0
   /** When the last pass over the whole store ended. */
@@ -33,11 +33,12 @@ export class Scrubber {
     this.#intervalMs = intervalMs
     this.#startedMs = context.clock.monotonic()
     this.#countedMs = this.#startedMs
-    this.#cancelTimer = atNextPeriod(context.clock, IDLE_TICK_MS, () => this.#tick())
+    this.#ticks = new BackgroundTask(context.clock, () => this.#tick())
+    this.#ticks.wake({ periodMs: IDLE_TICK_MS })
   }
 
   stop(): void {
-    this.#cancelTimer()
+    this.#ticks.stop()
   }
 
   collect(sink: MetricSink): void {
@@ -57,7 +58,7 @@ export class Scrubber {
     )
   }
 
-  #tick(): void {
+  #tick(): When {
     const { clock, outbox, scrubBudget } = this.#context
     const nowMs = clock.monotonic()
     // All ranges are due at the same time, so that an idle store wakes its peers once in an interval.
@@ -83,7 +84,7 @@ export class Scrubber {
     outbox.flush()
     if (this.#filesPassedMs < periodMs && nowMs >= this.#filesDueMs) this.#verifyFiles(nowMs)
     const isBusy = work.length > 0 || scrubs.some(({ pass }) => pass !== null)
-    this.#cancelTimer = atNextPeriod(clock, isBusy ? BUSY_TICK_MS : IDLE_TICK_MS, () => this.#tick())
+    return { periodMs: isBusy ? BUSY_TICK_MS : IDLE_TICK_MS }
   }
 
   /**

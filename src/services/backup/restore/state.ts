@@ -8,9 +8,10 @@
  * Until the restore writes its first batch, its record is a lease with the field `untilMs`, which each request renews.
  * Afterwards it never expires, because admitting devices to half restored data loses messages without anyone noticing.
  */
+
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import { jsonFields } from '../../../base/text/json.ts'
 import type { Clock } from '../../../base/time/clock.ts'
-import { DeadlineTimer } from '../../../base/time/deadline-timer.ts'
 import type { MetaAccess } from '../../../kv/controller/meta-settings.ts'
 import { GATE_HOLD, isKeptClosed, type MetaState } from '../../../kv/meta/index.ts'
 import type { Barrier, Barriers } from '../../../mqtt/index.ts'
@@ -85,9 +86,9 @@ export function followRestores(
     const active = activeRestores(local.state, clock.now())
     const ofRestores = active.map(([backup, record]) => barrierOf(backup, record))
     barriers.set('restores', [...ofRestores, ...waitBarriers(local.state, awaitsRestore)])
-    if (active.some(([, { untilMs }]) => untilMs !== undefined)) timer.at(clock.monotonic() + LEASE_CHECK_MS)
+    if (active.some(([, { untilMs }]) => untilMs !== undefined)) checks.hurry(LEASE_CHECK_MS)
   }
-  const timer = new DeadlineTimer(clock, update)
+  const checks = new BackgroundTask(clock, () => void update())
   update()
   local.watch((change) => {
     const section = change.type === 'setting' ? change.setting.section : 'section' in change ? change.section : null

@@ -1,4 +1,5 @@
 import type { MetricSink } from '../../../base/metrics.ts'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import { type Clock, sleep } from '../../../base/time/clock.ts'
 import type { Notice } from '../../../rpc/generated/doctor.ts'
 import type { Match, Observation } from './conditions.ts'
@@ -32,16 +33,20 @@ export class AlertCheck {
   /** Becomes the baseline once it is old enough. */
   #nextBaseline: Reading | null = null
   readonly #disk: { atMs: number; freeBytes: number }[] = []
-  #cancelTimer = () => {}
+  readonly #diskSampling: BackgroundTask
 
   constructor(sources: AlertSources) {
     this.#sources = sources
     this.#baseline = new Reading([], sources.clock.monotonic())
-    void this.#sampleDisk()
+    this.#diskSampling = new BackgroundTask(sources.clock, () => {
+      void this.#sampleDisk()
+      return DISK_SAMPLE_MS
+    })
+    this.#diskSampling.run()
   }
 
   stop(): void {
-    this.#cancelTimer()
+    this.#diskSampling.stop()
   }
 
   async notices(): Promise<Notice[]> {
@@ -64,7 +69,6 @@ export class AlertCheck {
 
   async #sampleDisk(): Promise<void> {
     const { clock, diskFreeBytes } = this.#sources
-    this.#cancelTimer = clock.after(DISK_SAMPLE_MS, () => void this.#sampleDisk())
     const sample = { atMs: clock.monotonic(), freeBytes: await diskFreeBytes() }
     if (this.#disk.push(sample) > DISK_SAMPLES_MAX) this.#disk.shift()
   }

@@ -1,6 +1,7 @@
 import { errorMessage } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/logging.ts'
-import { type Clock, sleep } from '../../../base/time/clock.ts'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
+import type { Clock } from '../../../base/time/clock.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { META_LIMITS, type MetaObserver, type Setting } from '../../../kv/meta/index.ts'
 import { decodeNotice, hasNotices, noticesTo, parseNoticeName } from '../../../kv/meta/tenant-deletions.ts'
@@ -24,17 +25,25 @@ const RETRY_MS = 1_000
 export class NoticeAcknowledger {
   readonly #parts: AcknowledgerParts
   readonly #unfollow: () => void
-  #isRunning = false
-  #isStopped = false
+  readonly #polls: BackgroundTask
 
   constructor(parts: AcknowledgerParts, local: Pick<MetaObserver, 'follow'>) {
     this.#parts = parts
+    this.#polls = new BackgroundTask(
+      parts.clock,
+      () => this.#poll(),
+      (error, failures) => {
+        if (failures === 1)
+          parts.log.warn({ reason: errorMessage(error) }, "Cannot acknowledge a tenant's deletion yet: retrying")
+        return this.#hasNotices ? RETRY_MS : null
+      },
+    )
     this.#unfollow = local.follow(() => this.#start())
     this.#start()
   }
 
   stop(): void {
-    this.#isStopped = true
+    this.#polls.stop()
     this.#unfollow()
   }
 
@@ -43,29 +52,10 @@ export class NoticeAcknowledger {
   }
 
   #start(): void {
-    if (!this.#isRunning && this.#hasNotices) void this.#run()
+    if (this.#hasNotices) this.#polls.wake(0)
   }
 
-  async #run(): Promise<void> {
-    const { clock, log } = this.#parts
-    this.#isRunning = true
-    for (let pauseMs = 0; this.#hasNotices; ) {
-      await sleep(clock, pauseMs)
-      if (this.#isStopped) return
-      try {
-        await this.#acknowledgeIdle()
-        pauseMs = POLL_MS
-      } catch (error) {
-        if (this.#isStopped) return
-        if (pauseMs !== RETRY_MS)
-          log.warn({ reason: errorMessage(error) }, "Cannot acknowledge a tenant's deletion yet: retrying")
-        pauseMs = RETRY_MS
-      }
-    }
-    this.#isRunning = false
-  }
-
-  async #acknowledgeIdle(): Promise<void> {
+  async #poll(): Promise<number | null> {
     const { self, meta, busyTenants, forget } = this.#parts
     const isBusy = busyTenants()
     const idle: Setting[] = []
@@ -74,6 +64,7 @@ export class NoticeAcknowledger {
     }
     for (const notice of idle) if (decodeNotice(notice).isFinal) forget(tenantOf(notice))
     await removeSettings(meta, idle)
+    return this.#hasNotices ? POLL_MS : null
   }
 }
 

@@ -1,5 +1,5 @@
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import { RetriedTasks, type WantedTask } from '../../../base/scheduling/retried-tasks.ts'
-import { DeadlineTimer } from '../../../base/time/deadline-timer.ts'
 import type { MetaObserver, Setting } from '../../../kv/meta/index.ts'
 import { DELETIONS_SECTION, hasNotices, noticesTo } from '../../../kv/meta/tenant-deletions.ts'
 import { Deletion, type DeletionParts } from './deletion.ts'
@@ -12,41 +12,35 @@ const CHECK_MS = 500
 /** Runs the stored deletions while this process leads the meta range. No timer runs while there are none. */
 export class DeletionDriver {
   readonly #parts: DeletionParts
-  readonly #timer: DeadlineTimer
+  readonly #checks: BackgroundTask
   readonly #tasks: RetriedTasks
   readonly #unfollow: () => void
-  #isStopped = false
 
   constructor(parts: DeletionParts, local: Pick<MetaObserver, 'follow'>) {
     const { clock, log } = parts
-    this.#parts = { ...parts, isLeader: () => !this.#isStopped && parts.isLeader() }
-    this.#timer = new DeadlineTimer(clock, () => this.#reconcile())
+    this.#parts = { ...parts, isLeader: () => !this.#checks.isStopped && parts.isLeader() }
+    this.#checks = new BackgroundTask(clock, () => this.#reconcile())
     this.#tasks = new RetriedTasks({
       clock,
       blocked: () => null,
       warn: (task, reason) => {
         if (this.#parts.isLeader()) log.warn({ task, reason }, 'Cannot delete a tenant yet: retrying')
       },
-      attempted: () => this.#schedule(0),
+      owner: this.#checks,
     })
     this.#unfollow = local.follow((change) => {
       if (change.type === 'gone' || (change.type === 'setting' && change.setting.section === DELETIONS_SECTION))
-        this.#schedule(0)
+        this.#checks.hurry()
     })
-    this.#reconcile()
+    this.#checks.run()
   }
 
   stop(): void {
-    this.#isStopped = true
+    this.#checks.stop()
     this.#unfollow()
-    this.#timer.cancel()
   }
 
-  #schedule(delayMs: number): void {
-    if (!this.#isStopped) this.#timer.at(this.#parts.clock.monotonic() + delayMs)
-  }
-
-  #reconcile(): void {
+  #reconcile(): number | null {
     const { meta, isLeader } = this.#parts
     const wanted = new Map<string, WantedTask>()
     for (const setting of meta.state.settings.get(DELETIONS_SECTION)?.values() ?? []) {
@@ -58,7 +52,7 @@ export class DeletionDriver {
       if (hasNotices(meta.state, member)) wanted.set(`drop the notices of removed node ${member}`, { delayMs: 0, run })
     }
     this.#tasks.reconcile(isLeader() ? wanted : new Map())
-    if (wanted.size > 0) this.#schedule(CHECK_MS)
+    return wanted.size > 0 ? CHECK_MS : null
   }
 
   async #delete(setting: Setting): Promise<void> {

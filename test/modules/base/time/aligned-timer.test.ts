@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { atMonotonic, atNextPeriod } from '../../../../src/base/time/aligned-timer.ts'
+import { atMonotonic } from '../../../../src/base/time/aligned-timer.ts'
 import type { Clock } from '../../../../src/base/time/clock.ts'
 
 /** Creates a clock whose timers the test fires by hand, at any time. */
@@ -24,17 +24,17 @@ function manualClock(startMs: number) {
   return { clock, fireAt, delays: () => [...timers].map(({ delayMs }) => delayMs) }
 }
 
-test('periods that end together share one timer, which waits again if it fires early', () => {
+test('calls for the same time share one timer, which waits again if it fires early', () => {
   const { clock, fireAt, delays } = manualClock(430.5)
   const calls: string[] = []
-  atNextPeriod(clock, 100, () => calls.push('100'))
-  atNextPeriod(clock, 250, () => calls.push('250'))
+  atMonotonic(clock, 500, () => calls.push('first'))
+  atMonotonic(clock, 500, () => calls.push('second'))
   expect(delays()).toEqual([70])
   fireAt(499.7)
   expect([calls, delays()]).toEqual([[], [1]])
   fireAt(500)
-  expect([calls, delays()]).toEqual([['100', '250'], []])
-  atNextPeriod(clock, 100, () => {})
+  expect([calls, delays()]).toEqual([['first', 'second'], []])
+  atMonotonic(clock, 600, () => {})
   expect(delays()).toEqual([100])
 })
 

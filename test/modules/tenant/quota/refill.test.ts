@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { atNextPeriod } from '../../../../src/base/time/aligned-timer.ts'
+import { atMonotonic } from '../../../../src/base/time/aligned-timer.ts'
+import { nextMultiple } from '../../../../src/base/time/next-multiple.ts'
 import type { EventBus } from '../../../../src/events/event-bus.ts'
 import { TICK_MS } from '../../../../src/tenant/quota/allocator.ts'
 import { Quotas } from '../../../../src/tenant/quota/quotas.ts'
@@ -27,7 +28,7 @@ test("waiting clients resume one at a time, and not on the timer of the node's p
   const periodic = new Set<number>()
   const work = () => {
     periodic.add(clock.fired)
-    atNextPeriod(clock, TICK_MS, work)
+    atMonotonic(clock, nextMultiple(clock.monotonic(), TICK_MS), work)
   }
   work()
   quotas.start()
