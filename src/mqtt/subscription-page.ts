@@ -3,17 +3,11 @@
  * client id followed by U+0000 and a filter, or by U+0001 for the end of that client's subscriptions.
  */
 import { compareUtf8 } from '../base/collections/top-k.ts'
-import type { ClientSubscription } from '../rpc/generated/diagnostics.ts'
+import type { ClientSubscription, SearchSubscriptionsRequest } from '../rpc/generated/diagnostics.ts'
 import { firstPage } from './paging.ts'
 import type { Subscribed } from './subscriptions/subscriptions.ts'
 
-export interface SubscriptionQuery {
-  /** Selects the subscriptions whose client id or filter contains this text, in any case. */
-  text: string
-  /** The position after which the page starts. Empty for the first page. */
-  after: string
-  limit: number
-}
+export type SubscriptionQuery = Omit<SearchSubscriptionsRequest, 'tenant'>
 
 /** The fields that order a row. */
 interface Positioned {

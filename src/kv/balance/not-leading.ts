@@ -2,6 +2,7 @@
 
 import { counted, listed } from '../../base/text/phrases.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
+import type { NotLeading } from '../../rpc/generated/node.ts'
 import { ClusterView } from './cluster-view.ts'
 import type { ClusterState, Proposal, RangeView } from './contract.ts'
 import { SHORT_PERCENT } from './load-balancer.ts'
@@ -12,14 +13,6 @@ import { spreadBytes } from './spread-causes.ts'
 
 type Cause = 'planned' | 'unfit' | 'follower' | 'learner' | 'spare'
 type NameOf = (store: string) => string
-
-/** The nodes that lead no range for the same reason. */
-export interface NotLeading {
-  /** The names of up to 10 of them. */
-  nodes: readonly string[]
-  cause: string
-  message: string
-}
 
 const LISTED_MAX = 10
 

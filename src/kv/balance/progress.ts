@@ -1,20 +1,12 @@
+import type * as proto from '../../rpc/generated/node.ts'
 import { balance } from './balance.ts'
 import { ClusterView } from './cluster-view.ts'
 import type { ClusterState, Proposal } from './contract.ts'
 import { responsibleBalancer } from './replica-balancer.ts'
 import type { Rules } from './rules.ts'
 
-export interface BalancingProgress {
-  /**
-   * True if balancing is complete: no range is being changed or needs a change. Ranges that will only become eligible
-   * for a merge later do not count.
-   */
-  finished: boolean
-  /** How many ranges are being changed or wait for a change. */
-  pendingRanges: number
-  /** The ids of up to 10 ranges that are being changed or wait for a change. */
-  pending: string[]
-}
+/** Ranges that will only become eligible for a merge later do not count as pending. */
+export type BalancingProgress = Omit<proto.BalancingProgress, 'notLeading'>
 
 const LISTED_MAX = 10
 

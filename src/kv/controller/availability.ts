@@ -1,4 +1,5 @@
 import type { HealthReason } from '../../cluster/health.ts'
+import type { ZoneTolerance } from '../../rpc/generated/node.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 
 /** The health of one cluster node, as the local node sees it. */
@@ -61,17 +62,6 @@ export interface FailureTolerance {
   rangesWithoutQuorum: number
   /** Absent if no node has a zone. */
   zones?: ZoneTolerance | undefined
-}
-
-export interface ZoneTolerance {
-  /** The number of zones that have a node, whether it is up or down. */
-  count: number
-  /** How many whole zones may fail, whichever they are, before a range loses its quorum. */
-  failures: number
-  /** The ranges that tolerate the fewest zone failures, at most 10. */
-  limitedBy: readonly string[]
-  /** The names of up to 10 voters that have no zone. They could be in any zone, so they count as failing with each. */
-  nodesWithoutZone: readonly string[]
 }
 
 /** Maximum ranges or nodes that one report lists by name. */

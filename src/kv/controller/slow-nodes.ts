@@ -7,6 +7,7 @@ import { identityOf, liveMembers, parentOf } from '../../cluster/member-metadata
 import type { KeyEvent, Keys } from '../../cluster/overlay/index.ts'
 import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { NodeId } from '../../model/ids.ts'
+import type * as proto from '../../rpc/generated/node.ts'
 import type { PeerClocks } from '../../rpc/index.ts'
 import {
   BUSY_MIN,
@@ -27,13 +28,9 @@ import {
 import type { NodeUsage } from './pressure-meter.ts'
 
 /** A node that is demoted, or that leads no ranges because of a failed link. */
-export interface SlowNode {
-  id: string
-  name: string
+export interface SlowNode extends proto.SlowNode {
   cause: Cause | 'link'
   stage: Exclude<Stage, 'healthy'>
-  /** The measurements and their consequence, as a sentence for an operator. */
-  message: string
 }
 
 /** Moves this node's clients to other nodes. */

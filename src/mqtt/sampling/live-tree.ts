@@ -6,6 +6,7 @@
  * benchmark `console` measures it.
  */
 import { compareUtf8, TopKStrings } from '../../base/collections/top-k.ts'
+import type { LiveTopic } from '../../rpc/generated/topics.ts'
 import type { PublicationSource } from '../routing/publication.ts'
 import { type Excerpt, excerptOf } from './excerpt.ts'
 
@@ -38,16 +39,8 @@ const IDLE_WHEN_FULL_MS = 30_000
 /** The time constant of the moving average of message rates. */
 const RATE_MS = 10_000
 
-export interface LiveLevel {
-  name: string
-  hasChildren: boolean
-  /**
-   * `topics`, `messages` and `messagesPerSecond` are totals over this topic level and all levels below it. They are
-   * updated about once per second.
-   */
-  topics: number
-  messages: number
-  messagesPerSecond: number
+/** A level of the topic tree. Its counts are updated about once per second. */
+export interface LiveLevel extends Omit<LiveTopic, 'latest'> {
   latest: Excerpt | null
 }
 

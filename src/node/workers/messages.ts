@@ -7,6 +7,7 @@ import type { Config } from '../../config/index.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { AcceptUpdate, DrainOrder, RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type { CertificatesInUse } from '../../mqtt/listener/certificate-reloader.ts'
+import type { Vitals } from '../../rpc/generated/monitor.ts'
 import type { NodeStats } from '../../telemetry/node-stats.ts'
 import type { LogEntry } from '../../telemetry/recent-log.ts'
 import type { DefinitionBarriers } from '../pending-definitions.ts'
@@ -77,15 +78,7 @@ export interface WorkerReport {
   residentBytes: number
 }
 
-export interface ProcessUsage {
-  /** CPU time per elapsed time. 1 is one core. */
-  cpu: number
-  /** The memory that the kernel cannot reclaim. */
-  memoryBytes: number
-  /** Messages per second. */
-  received: number
-  sent: number
-}
+export type ProcessUsage = Pick<Vitals, 'cpu' | 'memoryBytes' | 'received' | 'sent'>
 
 export interface MetricSample {
   type: 'counter' | 'gauge' | 'histogram'

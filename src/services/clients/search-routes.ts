@@ -1,10 +1,10 @@
 import { Type } from '@sinclair/typebox'
 import { type QueryOf, route } from '../../api/define-route.ts'
-import { MESSAGE_OUTPUT, PAYLOAD, withPayload } from '../../api/message-schemas.ts'
-import { NEXT, PAGE, pageOf } from '../../api/paging.ts'
-import { choice, field, list, nullable, object, orNull, refine, SILENT } from '../../api/schema.ts'
+import { PAYLOAD, withPayload } from '../../api/message-schemas.ts'
+import { PAGE, pageOf } from '../../api/paging.ts'
+import { choice, field, refine } from '../../api/schema.ts'
 import { invalidParameter } from '../../api/validation.ts'
-import { SESSION, SUBSCRIPTION } from './schemas.ts'
+import { ALL_SUBSCRIPTIONS, FOUND, QUEUED_MESSAGES, WILL } from './schemas.ts'
 import { SEARCH_ORDERS, type SearchQuery, type SessionSearch } from './search.ts'
 import { keyOf, type SessionAdmin } from './sessions.ts'
 import type { SubscriptionSearch } from './subscription-search.ts'
@@ -35,69 +35,6 @@ const SEARCH_QUERY = {
   }),
 }
 
-const FOUND = object({
-  sessions: list(
-    object({
-      ...SESSION.properties,
-      dropped: field(
-        'integer',
-        'The count in `lost`, plus the messages dropped because the stored queue was full. That second count resets when a node restarts.',
-      ),
-      bytesPerSecond: orNull('number', 'Bytes received and sent. null unless `sort=rate`.'),
-    }),
-  ),
-  next: orNull('string', 'Pass as `after` to continue. A page may be short or empty and still have a next one.'),
-  complete: field(
-    'boolean',
-    'If false, the ranking covers only the stored sessions that were scanned within the limits.',
-  ),
-  time: field('string', 'When the search began, in ISO 8601. The result of a long scan is reused for a while.'),
-  silent: SILENT,
-})
-
-export const QUEUED = object({
-  messages: list(
-    object({
-      sequence: field('integer', 'The position in the queue.'),
-      message: nullable(
-        MESSAGE_OUTPUT,
-        'null if the client has received this QoS 2 message and only PUBREL and PUBCOMP remain.',
-      ),
-    }),
-  ),
-  next: NEXT,
-})
-
-const ALL_SUBSCRIPTIONS = object({
-  subscriptions: list(
-    object({
-      client: field('string'),
-      node: orNull('string', 'The node that the client is connected to, or null if it is offline.'),
-      ...SUBSCRIPTION.properties,
-    }),
-  ),
-  next: FOUND.properties.next,
-  silent: SILENT,
-})
-
-const WILL = object({
-  known: field(
-    'boolean',
-    'False if the node that stores the session runs an earlier release, which cannot report a will.',
-  ),
-  will: nullable(
-    object({
-      message: MESSAGE_OUTPUT,
-      delaySeconds: field('integer', 'Will Delay Interval.'),
-      dueAt: orNull(
-        'string',
-        'When the will of an offline client is published, in ISO 8601. null while it is connected.',
-      ),
-    }),
-    'null if the client has no will, or it has been published or discarded.',
-  ),
-})
-
 /** Routes that search the sessions and subscriptions of a tenant, and show a session's queue and will. */
 export function clientSearchRoutes(
   search: SessionSearch,
@@ -119,7 +56,7 @@ export function clientSearchRoutes(
       tag: 'sessions',
       summary: 'List the messages queued for a persistent session, oldest first. Payloads require the role `publish`.',
       query: { ...PAGE, payload: PAYLOAD },
-      result: QUEUED,
+      result: QUEUED_MESSAGES,
       handle: (request) => {
         const { params, query } = request
         const { after, limit } = pageOf(query)

@@ -1,3 +1,5 @@
+import type { Static } from '@sinclair/typebox'
+import type { Output } from '../../api/schema.ts'
 import { formatEventTime } from '../../base/time/civil-time.ts'
 import { type Clock, sleep } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
@@ -10,8 +12,8 @@ import { firstPage, PAGE_MAX } from '../../mqtt/paging.ts'
 import { FairPool, tenantHolder } from '../../rpc/access/fair-pool.ts'
 import type { ClientFilter, ClientOrder } from '../../rpc/generated/diagnostics.ts'
 import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
-import { chooseOwnerToEvict } from '../diagnostics/fair-eviction.ts'
 import type { DiagnosticsClient } from '../diagnostics/service/client.ts'
+import type { FOUND } from './schemas.ts'
 import { keyOf, type SessionAdmin } from './sessions.ts'
 import { type SessionInfo, sessionOf } from './views.ts'
 
@@ -36,27 +38,12 @@ export interface SearchQuery {
   limit: number
 }
 
-interface FoundSession extends SessionInfo {
-  /**
-   * The number of messages dropped for this client: those dropped on its current connection, plus those that did not
-   * fit into its stored queue.
-   */
-  dropped: number
-  /** The client's traffic rate. Measured only when the results are sorted by `rate`. */
-  bytesPerSecond: number | null
-}
+type FoundSession = SessionInfo & Pick<Static<typeof FOUND>['sessions'][number], 'dropped' | 'bytesPerSecond'>
 
-interface Found {
+type Found = Omit<SearchResult, 'time' | 'silent'>
+
+export interface SearchResult extends Output<typeof FOUND> {
   sessions: FoundSession[]
-  next: string | null
-  /** False if the scan reached its limit, so that the results were chosen from only some of the sessions. */
-  complete: boolean
-}
-
-export interface SearchResult extends Found {
-  /** When the search began, in ISO 8601. */
-  time: string
-  silent: UnreachableNode[]
 }
 
 /** A scan of the stored sessions stops after this many sessions or this many ms, whichever comes first. */
@@ -364,4 +351,23 @@ function sumByClient(drops: readonly { clientId: string; count: number }[]): Map
 function withDrops(session: SessionInfo, queueDrops: ReadonlyMap<string, number>): FoundSession {
   const overflow = session.persistent ? (queueDrops.get(session.client) ?? 0) : 0
   return { ...session, dropped: Math.max(session.lost ?? 0, overflow), bytesPerSecond: null }
+}
+
+/**
+ * Keeps a shared pool fair: when it is full and `requester` wants to add an item, the owner with the most items must
+ * give one up. Returns that owner. Returns null if no owner has at least two more items than `requester`, because an
+ * eviction would then not make the pool fairer.
+ * @param owners the owner of each item in the pool
+ */
+function chooseOwnerToEvict<Owner>(owners: Iterable<Owner>, requester: Owner): Owner | null {
+  const counts = new Map<Owner, number>()
+  for (const owner of owners) counts.set(owner, (counts.get(owner) ?? 0) + 1)
+  let largest: Owner | null = null
+  let count = (counts.get(requester) ?? 0) + 1
+  for (const [owner, ownerCount] of counts) {
+    if (ownerCount <= count) continue
+    largest = owner
+    count = ownerCount
+  }
+  return largest
 }

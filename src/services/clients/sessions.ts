@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
@@ -9,6 +10,7 @@ import type { UnreachableNode } from '../../rpc/index.ts'
 import { NoResponse, untilKnown } from '../../rpc/no-response.ts'
 import type { MessageOutput } from '../messages/dto.ts'
 import { showStoredMessage } from '../messages/proto.ts'
+import type { ENDED, EXPIRED } from './schemas.ts'
 import { type SessionInfo, type SessionList, sessionOf } from './views.ts'
 
 export interface SessionAdminOptions {
@@ -28,22 +30,9 @@ export interface SessionQuery {
   node: string | null
 }
 
-export interface SessionEnd {
-  client: string
-  /** Whether the request to end the session closed a client connection. */
-  disconnected: boolean
-  /** Whether a persistent session was deleted, with its queue and subscriptions. */
-  removed: boolean
-}
+export type SessionEnd = Static<typeof ENDED>
 
-export interface Expired {
-  /** The number of sessions deleted. */
-  expired: number
-  /**
-   * The pagination cursor: pass it as `after` to continue expiring sessions. Null once all sessions have been checked.
-   */
-  next: string | null
-}
+export type Expired = Static<typeof EXPIRED>
 
 const HEAD_MS = 1_000
 

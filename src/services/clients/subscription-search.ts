@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { compareUtf8 } from '../../base/collections/top-k.ts'
 import { type Inbox, type InboxHead, type InboxSubscription, isSessionName } from '../../inbox/index.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
@@ -9,9 +10,8 @@ import {
   subscriptionMatcher,
   toClientSubscription,
 } from '../../mqtt/subscription-page.ts'
-import type { Subscription } from '../../rpc/generated/mqtt.ts'
-import type { UnreachableNode } from '../../rpc/index.ts'
 import type { DiagnosticsClient } from '../diagnostics/service/client.ts'
+import type { ALL_SUBSCRIPTIONS } from './schemas.ts'
 import { keyOf } from './sessions.ts'
 
 /** Offline sessions whose subscriptions are read concurrently, and the maximum number of such batches for one page. */
@@ -23,12 +23,7 @@ export const NODE_DEADLINE_MS = 5_000
 
 export type StoredSessions = Pick<Inbox, 'head' | 'list' | 'subscriptions'>
 
-export interface FoundSubscriptions {
-  /** `node` is null for an offline session. */
-  subscriptions: (Subscription & { client: string; node: string | null })[]
-  next: string | null
-  silent: UnreachableNode[]
-}
+export type FoundSubscriptions = Static<typeof ALL_SUBSCRIPTIONS>
 
 function firstBatch(heads: readonly InboxHead[]): InboxHead[] {
   const batch: InboxHead[] = []

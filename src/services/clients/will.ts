@@ -1,15 +1,12 @@
+import type { Output } from '../../api/schema.ts'
 import { formatEventTime } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { type Inbox, type InboxKey, isSessionName } from '../../inbox/index.ts'
 import { NO_EXPIRY } from '../../model/message.ts'
-import type { MessageOutput } from '../messages/dto.ts'
 import { showStoredMessage, toStoredMessage } from '../messages/proto.ts'
+import type { WILL } from './schemas.ts'
 
-export interface WillView {
-  /** False if the node that stores the session runs an earlier release, which cannot report a will. */
-  known: boolean
-  will: { message: MessageOutput; delaySeconds: number; dueAt: string | null } | null
-}
+export type WillView = Output<typeof WILL>
 
 /** Reads the wills of clients, which the session store keeps for clean sessions too. */
 export class SessionWills {

@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { withholdingRule } from '../../auth/index.ts'
 import type { ListenerAuth } from '../../auth/listener-auth.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
@@ -14,6 +15,7 @@ import type { Stub, UnreachableNode } from '../../rpc/index.ts'
 import type { LegacyControl } from '../../rpc/legacy-control.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { findNearMisses, type NearMisses } from './near-misses.ts'
+import type { EXPLANATION } from './schemas.ts'
 import type { TopicPath } from './topic-path.ts'
 
 export interface ExplainOptions {
@@ -45,79 +47,16 @@ interface Context {
   unchecked: number
 }
 
-/** A client whose subscription matches, but whose permissions deny the topic. `node` is null if it is offline. */
-interface Withheld extends Pick<Reached, 'topic'> {
-  client: string
-  node: string | null
-  rule: string
-}
-
-/** How a message reaches a receiver. */
-interface Reached {
-  /** Set if the message arrives on another topic than the one that it was published to. */
-  topic?: string
-  /** Set if only some messages arrive, because a rule reads more than the topic. */
-  conditional?: boolean
-}
-
-/** The size and location of the message queue of a persistent session or shared subscription. */
-interface Queue {
-  queuedMessages: number | null
-  queuedBytes: number | null
-  /**
-   * The id of the range that stores this message queue, and the range's leader. Each is null if this node does not know
-   * it.
-   */
-  range: string | null
-  leader: string | null
-}
-
-export type Receiver =
-  /** Clients with clean sessions on one node: their total number, and the first few client ids. */
-  | { kind: 'clients'; filter: string; node: string; total: number | null; clients: string[] }
-  /** A persistent session that subscribes to the topic. `node` is the node that its client is connected to. */
-  | ({ kind: 'session'; filter: string; qos: number; client: string; node: string | null } & Queue)
-  /**
-   * A shared subscription, in which one member gets each message. The members that have persistent sessions share one
-   * stored queue, which `queue` describes.
-   */
-  | ({ kind: 'group'; filter: string; group: string; ordered: boolean; members: GroupPart[] } & Queue)
-  | { kind: 'plugin'; filter: string; broker: string; receiver: string }
-  /**
-   * A connector that forwards the topic to a remote system. `partition` says which of its queues stores the messages.
-   */
-  | { kind: 'connector'; filter: string; qos: number; connector: string; partition: number }
-  /** A stream that records the topic, in `partition`. */
-  | { kind: 'stream'; filter: string; stream: string; partition: number }
-
-/**
- * The number of a shared subscription's members that are connected to `node`. If `node` is null, it counts the members
- * with persistent sessions instead, which share one queue.
- */
-interface GroupPart {
-  node: string | null
-  members: number | null
-}
-
-export interface Explanation extends NearMisses {
-  topic: string
-  /** The node that produced this explanation, by matching the topic against its own copy of the subscriptions. */
-  node: string
-  /**
-   * False if the node cannot confirm that its copy of the subscriptions is current. The list of subscribers may then be
-   * incomplete, and QoS 1 and 2 publishes wait.
-   */
-  complete: boolean
-  notes: string[]
+export interface Explanation extends Static<typeof EXPLANATION> {
   rules: RuleEffect[]
-  receivers: (Receiver & Reached)[]
-  /** The number of matching subscribers that were left out because the list reached its limit. */
-  more: number
-  withheld: Withheld[]
-  /** The number of clients in `receivers` whose permissions are not known, or were not checked because of a limit. */
-  unchecked: number
-  silent: UnreachableNode[]
 }
+
+export type Receiver = Explanation['receivers'][number]
+type Reached = Pick<Receiver, 'topic' | 'conditional'>
+type Group = Extract<Receiver, { kind: 'group' }>
+type GroupPart = Group['members'][number]
+type Queue = Pick<Group, 'queuedMessages' | 'queuedBytes' | 'range' | 'leader'>
+type Withheld = Explanation['withheld'][number]
 
 type Matched = Omit<Explanation, 'topic' | 'notes' | 'rules' | keyof NearMisses>
 

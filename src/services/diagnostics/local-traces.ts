@@ -5,7 +5,7 @@ import type { TenantId } from '../../model/ids.ts'
 import type { OpenSessions } from '../../mqtt/index.ts'
 import type { BrokerEvent } from '../../plugin/index.ts'
 import { FairPool, remoteHolder } from '../../rpc/access/fair-pool.ts'
-import type { TraceDefinition } from '../../rpc/generated/diagnostics.ts'
+import type { ReadTraceResponse, TraceDefinition } from '../../rpc/generated/diagnostics.ts'
 import { CLIENTS_MAX, Trace, type TracedEvent } from './trace.ts'
 
 export interface LocalTracesOptions {
@@ -15,22 +15,17 @@ export interface LocalTracesOptions {
   clock: Clock
 }
 
-export type TraceInfo = TraceDefinition
-
 interface Running {
   tenant: TenantId
-  info: TraceInfo
+  info: TraceDefinition
   trace: Trace
   /** Stops recording and cancels the trace's timers. */
   stop(): void
 }
 
 /** One node's response to a request for the events that it has recorded for a trace. */
-interface NodeEvents {
-  /** The trace's definition, or null if the node does not know the trace. */
-  info: TraceInfo | null
+interface NodeEvents extends Omit<ReadTraceResponse, 'events'> {
   events: TracedEvent[]
-  lost: number
 }
 
 /**
@@ -68,7 +63,7 @@ export class LocalTraces {
    * Starts a trace, which records the events of selected clients for debugging. Returns false if this node already has
    * a trace with that id, or has deleted it.
    */
-  begin(owner: TenantId, info: TraceInfo, byTenantToken = false): boolean {
+  begin(owner: TenantId, info: TraceDefinition, byTenantToken = false): boolean {
     const { sessions, events, clock } = this.#options
     const { id, client, topic, address, until } = info
     if (this.#running.has(id) || this.#deleted.has(id)) return false
@@ -105,7 +100,7 @@ export class LocalTraces {
     return true
   }
 
-  list(tenant: string): TraceInfo[] {
+  list(tenant: string): TraceDefinition[] {
     return [...this.#running.values()].filter((running) => running.tenant === tenant).map(({ info }) => info)
   }
 

@@ -1,27 +1,16 @@
 /** Names the subscribers whose filters almost match a topic, for `flockmq explain`. */
+
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId, TenantId } from '../../model/ids.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
 import type { DistRpc, FindNearMissesRequest, Route } from '../../rpc/generated/dist.ts'
 import type { Stub } from '../../rpc/index.ts'
+import { DIFFERENCES, type EXPLANATION } from './schemas.ts'
 
-export const DIFFERENCES = ['tenant', 'leading-slash', 'letter-case'] as const
-export const NEAR_MISS_KINDS = ['client', 'group', 'connector', 'stream', 'plugin'] as const
+type NearMiss = NearMisses['nearMisses'][number]
 
-interface NearMiss {
-  tenant: string
-  filter: string
-  differences: (typeof DIFFERENCES)[number][]
-  kind: (typeof NEAR_MISS_KINDS)[number]
-  /** Empty for an HTTP subscriber. */
-  name: string
-}
-
-export interface NearMisses {
-  nearMisses: NearMiss[]
-  /** False if there may be more: the search reached a limit, or a node did not take part. */
-  nearMissesComplete: boolean
-}
+export type NearMisses = Pick<Static<typeof EXPLANATION>, 'nearMisses' | 'nearMissesComplete'>
 
 interface Services {
   dist: Pick<Stub<DistRpc>, 'findNearMisses'>

@@ -5,7 +5,6 @@ import { COUNT, choice, field, list, object, orNull, SILENT, TEXT } from '../../
 import { RULE_ACTIONS } from '../../model/rule-effects.ts'
 import { QUEUE_SIZE } from '../clients/schemas.ts'
 import { EVENT_FIELDS } from '../events/schemas.ts'
-import { DIFFERENCES, NEAR_MISS_KINDS } from './near-misses.ts'
 
 const DEFINITION = {
   id: TEXT,
@@ -57,6 +56,9 @@ export const TOP_CLIENTS = object({
   silent: SILENT,
 })
 
+export const DIFFERENCES = ['tenant', 'leading-slash', 'letter-case'] as const
+const NEAR_MISS_KINDS = ['client', 'group', 'connector', 'stream', 'plugin'] as const
+
 const QUEUE = {
   ...QUEUE_SIZE,
   range: orNull('string', 'The id of the range (storage shard) that holds the message queue.'),
@@ -87,6 +89,7 @@ const MEMBERS = object({
 })
 
 const RECEIVERS = [
+  // The clients with clean sessions on one node.
   receiver('clients', {
     node: TEXT,
     total: orNull('integer', 'Number of matching clients. `clients` lists only the first few.'),
@@ -98,8 +101,10 @@ const RECEIVERS = [
     node: orNull('string', 'The node that the client is connected to.'),
     ...QUEUE,
   }),
+  // A shared subscription. Its members with persistent sessions share one stored queue.
   receiver('group', { group: TEXT, ordered: field('boolean'), members: list(MEMBERS), ...QUEUE }),
   receiver('plugin', { broker: TEXT, receiver: TEXT }),
+  // `partition` is the queue of the connector, or the log of the stream, that stores the messages.
   receiver('connector', { qos: COUNT, connector: TEXT, partition: COUNT }),
   receiver('stream', { stream: TEXT, partition: COUNT }),
 ]

@@ -1,7 +1,7 @@
 import type { TenantId } from '../../model/ids.ts'
 import { topicMatches } from '../../model/topic.ts'
 import type { BrokerEvent, EventPlugin } from '../../plugin/index.ts'
-import type { TraceDefinition } from '../../rpc/generated/diagnostics.ts'
+import type { TraceDefinition, TraceEvent } from '../../rpc/generated/diagnostics.ts'
 
 /** Selects the events to trace. An event must match every field that is not null. */
 export type TraceFilter = Omit<TraceDefinition, 'id' | 'until'>
@@ -88,4 +88,26 @@ export function bytesOf({ clientId, detail }: Pick<BrokerEvent, 'clientId' | 'de
   let bytes = EVENT_BYTES + clientId.length
   for (const value of Object.values(detail)) bytes += typeof value === 'string' ? value.length : 8
   return bytes
+}
+
+export function toTraceEvent({ detail, ...event }: TracedEvent): TraceEvent {
+  const fields = Object.entries(detail).map(([name, value]) => ({
+    name,
+    text: typeof value === 'string' ? value : null,
+    number: typeof value === 'number' ? value : null,
+    flag: typeof value === 'boolean' ? value : null,
+  }))
+  return { ...event, detail: fields }
+}
+
+/**
+ * Converts a trace event from protobuf. A detail field without a value is skipped: it comes from a newer release, and
+ * has a value type that this release does not know.
+ */
+export function fromTraceEvent({ type, detail, ...event }: TraceEvent): TracedEvent {
+  const fields = detail.flatMap(({ name, text, number, flag }) => {
+    const value = text ?? number ?? flag
+    return value === null ? [] : [[name, value] as const]
+  })
+  return { type: type as TracedEvent['type'], ...event, detail: Object.fromEntries(fields) }
 }

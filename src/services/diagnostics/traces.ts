@@ -1,13 +1,16 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import { type Clock, type Random, randomName } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Grant } from '../../rpc/access/api-access.ts'
+import type { TraceDefinition } from '../../rpc/generated/diagnostics.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 import { NoResponse, untilKnown } from '../../rpc/no-response.ts'
-import { TRACES_MAX, type TraceInfo } from './local-traces.ts'
+import { TRACES_MAX } from './local-traces.ts'
+import type { TRACE_ENDED, TRACE_PAGE, TRACES } from './schemas.ts'
 import type { DiagnosticsClient } from './service/client.ts'
-import { fromTraceEvent } from './service/trace-events.ts'
 import type { TracedEvent, TraceFilter } from './trace.ts'
+import { fromTraceEvent } from './trace.ts'
 
 export interface TracesOptions {
   nodes: DiagnosticsClient
@@ -16,11 +19,7 @@ export interface TracesOptions {
   random: Random
 }
 
-export interface TraceList {
-  /** The tenant's traces, sorted by end time. */
-  traces: TraceInfo[]
-  silent: UnreachableNode[]
-}
+export type TraceList = Static<typeof TRACES>
 
 export interface TraceEventOutput extends Omit<TracedEvent, 'timeMs' | 'sequence'> {
   /** When the event occurred, in ISO 8601. */
@@ -28,24 +27,11 @@ export interface TraceEventOutput extends Omit<TracedEvent, 'timeMs' | 'sequence
   node: string
 }
 
-export interface TracePage extends TraceInfo {
+export interface TracePage extends TraceDefinition, Static<typeof TRACE_PAGE> {
   events: TraceEventOutput[]
-  /** The number of events that were evicted from the trace buffer before they were read. */
-  lost: number
-  /**
-   * The cursor to pass as `after` to read the trace's next page. Null once the trace has ended and the responding nodes
-   * have no more events.
-   */
-  next: string | null
-  /** The nodes that did not respond, so their trace events are missing from this page. */
-  silent: UnreachableNode[]
 }
 
-export interface TraceEnd {
-  id: string
-  /** Nodes that did not respond. The trace may keep running there until it expires. */
-  silent: UnreachableNode[]
-}
+export type TraceEnd = Static<typeof TRACE_ENDED>
 
 const ID_LENGTH = 12
 
@@ -68,10 +54,10 @@ export class Traces {
     filter: TraceFilter,
     seconds: number,
     byTenantToken = false,
-  ): Promise<TraceInfo & { silent: UnreachableNode[] }> {
+  ): Promise<TraceDefinition & { silent: UnreachableNode[] }> {
     const { clock, random, nodes } = this.#options
     const until = new Date(clock.now() + seconds * 1_000).toISOString()
-    const info: TraceInfo = { id: randomName(random, ID_LENGTH), until, ...filter }
+    const info: TraceDefinition = { id: randomName(random, ID_LENGTH), until, ...filter }
     return await untilKnown(clock, 'start a trace', async (deadlineMs) => {
       let refusal: BrokerError | undefined
       const noteRefusal = (error: unknown): never => {
@@ -105,6 +91,7 @@ export class Traces {
     for (const [other, forgetOther] of earlier) if (!traces.some((trace) => trace.id === other)) forgetOther()
   }
 
+  /** Returns the tenant's traces, sorted by end time. */
   async list(tenant: TenantId): Promise<TraceList> {
     const { answers, silent } = await this.#options.nodes.all((stub) => stub.listTraces({ tenant }))
     const traces = new Map(answers.flatMap(({ answer }) => answer.traces.map((info) => [info.id, info])))

@@ -1,6 +1,9 @@
 /** Assembles the support bundle, and bounds its size. */
+
+import type { Static } from '@sinclair/typebox'
 import { reduceUrls } from '../../base/text/redaction.ts'
 import type { DoctorReport } from './report.ts'
+import type { BUNDLE } from './schemas.ts'
 
 const MIB = 1024 * 1024
 const PART_BYTES_MAX = 2 * MIB
@@ -17,13 +20,7 @@ const SENTENCES = ['message', 'msg', 'error', 'reason']
 /** Sections such as `status` and `metrics`. */
 export type BundlePart = Record<string, unknown>
 
-export interface Bundle {
-  contents: string
-  createdAt: string
-  report: DoctorReport
-  cluster: BundlePart
-  nodes: BundlePart[]
-}
+export type Bundle = Static<typeof BUNDLE>
 
 export function bundleOf(report: DoctorReport, cluster: BundlePart, nodes: BundlePart[], nowMs: number): Bundle {
   const createdAt = new Date(nowMs).toISOString()

@@ -1,39 +1,16 @@
+import type { Static } from '@sinclair/typebox'
 import type { NodeFacts, Notice, PortCheck } from '../../rpc/generated/doctor.ts'
+import type { REPORT } from './schemas.ts'
 
-export const NODE_STATES = ['checked', 'stopped', 'unreachable', 'older-release'] as const
 export const SEVERITIES = ['error', 'warning'] as const
 /** Maximum names or addresses that a message lists. */
 const LISTED_MAX = 6
 
-export interface ExaminedNode {
-  id: string
-  name: string
-  /** The advertised gossip address. */
-  address: string
-  version: string
-  state: (typeof NODE_STATES)[number]
-  /** Why the node is not checked, or null if it is. */
-  error: string | null
-  /** How far its wall clock is at least ahead of the reporting node's, in ms. Negative if it is behind. */
-  clockAheadMs: number
-  facts: NodeFacts | null
-}
+export type ExaminedNode = DoctorReport['nodes'][number] & { facts: NodeFacts | null }
 
-export interface Finding {
-  severity: (typeof SEVERITIES)[number]
-  /** The subject, such as `network`, or the part of a health reason. */
-  check: string
-  /** The names of the affected nodes. */
-  nodes: string[]
-  /** What is wrong, and what to do. */
-  message: string
-  /** What the affected nodes report themselves, probably for the same cause. */
-  related: string[]
-}
+export type Finding = DoctorReport['findings'][number]
 
-export interface DoctorReport {
-  findings: Finding[]
-  nodes: Omit<ExaminedNode, 'facts'>[]
+export interface DoctorReport extends Static<typeof REPORT> {
   ports: (Omit<PortCheck, 'id' | 'seedName'> & { from: string })[]
 }
 

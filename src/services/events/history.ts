@@ -1,22 +1,16 @@
+import type { Static } from '@sinclair/typebox'
 import { EVENTS } from '../../events/index.ts'
 import type { ListRecentEventsRequest } from '../../rpc/generated/diagnostics.ts'
-import type { UnreachableNode } from '../../rpc/index.ts'
 import type { DiagnosticsClient } from '../diagnostics/service/client.ts'
-import { fromTraceEvent } from '../diagnostics/service/trace-events.ts'
+import { fromTraceEvent } from '../diagnostics/trace.ts'
 import { readCursor, type TraceEventOutput, writeCursor } from '../diagnostics/traces.ts'
 import { isProblem, tenantOfEvent } from './recent-events.ts'
+import type { RECENT_EVENTS } from './schemas.ts'
 
-interface HistoryEvent extends TraceEventOutput {
-  id: string
-  tenant: string
-  description: string
-  problem: boolean
-}
+type HistoryEvent = Static<typeof RECENT_EVENTS>['events'][number] & TraceEventOutput
 
-export interface HistoryPage {
+export interface HistoryPage extends Static<typeof RECENT_EVENTS> {
   events: HistoryEvent[]
-  next: string | null
-  silent: UnreachableNode[]
 }
 
 /** Merges the recent events of all nodes. */

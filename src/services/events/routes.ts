@@ -1,10 +1,10 @@
 import { Type } from '@sinclair/typebox'
 import { route, type Scope } from '../../api/define-route.ts'
 import { PAGE, pageOf } from '../../api/paging.ts'
-import { choice, field, list, object, orNull, SILENT } from '../../api/schema.ts'
+import { choice, field } from '../../api/schema.ts'
 import type { EventHistory } from './history.ts'
 import { RECENT_EVENT_TYPES } from './recent-events.ts'
-import { EVENT_FIELDS } from './schemas.ts'
+import { RECENT_EVENTS } from './schemas.ts'
 
 const QUERY = {
   ...PAGE,
@@ -17,20 +17,6 @@ const QUERY = {
   problems: Type.Boolean({ default: false, description: 'Only events in which `problem` is true.' }),
 }
 
-const EVENTS = object({
-  events: list(
-    object({
-      id: field('string', 'Identifies the event in the cluster.'),
-      ...EVENT_FIELDS,
-      tenant: field('string', 'For a client that did not authenticate, the tenant that it claimed, or empty.'),
-      description: field('string', 'What the event type means.'),
-      problem: field('boolean', 'True for a failure, a refusal, or a disconnect that the client did not request.'),
-    }),
-  ),
-  next: orNull('string', 'Pass as `after` to get older events. null on the last page.'),
-  silent: SILENT,
-})
-
 /** Routes for the events that nodes keep in memory. */
 export function eventRoutes(history: EventHistory) {
   const routeUnder = (prefix: Scope, subject: string) =>
@@ -39,7 +25,7 @@ export function eventRoutes(history: EventHistory) {
       tag: 'traces',
       summary: `List the recent events of ${subject}, newest first.`,
       query: QUERY,
-      result: EVENTS,
+      result: RECENT_EVENTS,
       handle: ({ params: { tenant = null }, query }) => {
         const { client: clientId = null, type = null, search: text = '', problems } = query
         return history.list({ tenant, clientId, type, text, problemsOnly: problems === true, ...pageOf(query) })

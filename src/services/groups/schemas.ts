@@ -4,7 +4,7 @@ import { NEXT } from '../../api/paging.ts'
 import { choice, field, list, nullable, object, optional, TEXT, warned } from '../../api/schema.ts'
 import { GROUP_OPTIONS } from '../../groups/definition.ts'
 import { FAILURE_REASONS } from '../../inbox/index.ts'
-import { QUEUE, QUEUE_DETAILS } from '../queues/routes.ts'
+import { QUEUE, QUEUE_DETAILS } from '../queues/schemas.ts'
 
 export const NAME = field('string', 'The NAME in `$share/NAME/FILTER`: up to 128 letters, digits and _ . : @ -')
 export const FILTER = field('string', GROUP_OPTIONS.filter.sentence)

@@ -1,3 +1,4 @@
+import type { Output } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
@@ -5,23 +6,9 @@ import type { BalanceController } from '../../kv/controller/balance-controller.t
 import type { NodeId } from '../../model/ids.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'
 import type { DepartureControl } from './departure.ts'
+import type { DRAIN } from './schemas.ts'
 
-export interface DrainInfo {
-  node: string
-  id: NodeId
-  draining: boolean
-  /** True while the node still accepts clients, so that load balancers can notice. Nodes of older releases omit this field. */
-  inNotice?: boolean | undefined
-  /** Clients still connected to the node. */
-  connections: number
-  /** The number of ranges whose Raft leadership the draining node has yet to transfer. */
-  leaders: number
-  /**
-   * The ids of up to 10 ranges that would lose their quorum if this node stopped, with all nodes that are drained or
-   * have reserved a stop. Nodes of older releases omit this field.
-   */
-  quorumAtRisk?: readonly string[] | undefined
-}
+export type DrainInfo = Output<typeof DRAIN> & { id: NodeId }
 
 export type DrainStatus = Omit<DrainInfo, 'node' | 'id'>
 

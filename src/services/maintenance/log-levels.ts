@@ -1,18 +1,14 @@
+import type { Static } from '@sinclair/typebox'
 import type { LogLevel } from '../../base/logging.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
 import type { NodeId } from '../../model/ids.ts'
-import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
+import type { BroadcastResult } from '../../rpc/index.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
+import type { LEVELS } from './schemas.ts'
 
-export interface NodeLogLevel {
-  level: LogLevel
-  configured: LogLevel
-}
+export type NodeLogLevel = Omit<LogLevelList['nodes'][number], 'node'>
 
-export interface LogLevelList {
-  nodes: ({ node: string } & NodeLogLevel)[]
-  silent: UnreachableNode[]
-}
+export type LogLevelList = Static<typeof LEVELS>
 
 /** A log level change. A null `level` restores the configured level. */
 export interface LogLevelChange {

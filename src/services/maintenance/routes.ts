@@ -1,36 +1,11 @@
 import { Type } from '@sinclair/typebox'
 import { route } from '../../api/define-route.ts'
-import { choice, field, list, object, SILENT, TEXT } from '../../api/schema.ts'
+import { choice, field, object } from '../../api/schema.ts'
 import { LOG_LEVELS } from '../../base/logging.ts'
 import type { Drain } from './drain.ts'
 import type { LogLevels } from './log-levels.ts'
+import { DRAIN, LEVELS, STOP_CHECK } from './schemas.ts'
 import type { StopPermission } from './stop-permission.ts'
-
-const LEVEL = choice(LOG_LEVELS, { type: 'string' })
-const LEVELS = object({ nodes: list(object({ node: TEXT, level: LEVEL, configured: LEVEL })), silent: SILENT })
-const DRAIN = object({
-  node: field('string'),
-  id: field('string'),
-  draining: field('boolean'),
-  inNotice: Type.Optional(
-    field('boolean', 'Whether the node still accepts clients, so that load balancers can notice that it is not ready.'),
-  ),
-  connections: field('integer', 'Clients still connected to the node.'),
-  leaders: field('integer', 'Number of ranges whose Raft leadership the node has yet to transfer.'),
-  quorumAtRisk: Type.Optional(
-    list(
-      field('string'),
-      'Ranges (at most 10 are listed) that would lose their quorum if this node stopped, with all nodes that are drained or have reserved a stop.',
-    ),
-  ),
-})
-const STOP_CHECK = object({
-  node: field('string'),
-  safe: field('boolean', 'Whether the node may stop.'),
-  ranges: list(TEXT, 'The ranges that need the node for their quorum, at most 10.'),
-  reserved: field('boolean', 'Whether the cluster has recorded the permission. That needs its gate, and a quorum.'),
-  error: Type.Optional(field('string', 'Why the permission could not be recorded. Repeat the request.')),
-})
 
 /** Routes for node maintenance: log levels, draining and the permission to stop. */
 export function maintenanceRoutes(levels: LogLevels, drain: Drain, stopPermission: StopPermission) {

@@ -1,15 +1,8 @@
+import type { Static } from '@sinclair/typebox'
 import type { QueriedNode, RangeInfo, ReplicaInfo } from '../ranges/views.ts'
+import type { STOP_CHECK } from './schemas.ts'
 
-export interface StopCheck {
-  node: string
-  safe: boolean
-  /** The ranges that need this node for their quorum, at most 10. */
-  ranges: string[]
-  /** True if the cluster has recorded the permission, so that it counts when other nodes request theirs. */
-  reserved: boolean
-  /** Why the permission could not be recorded, if that is the only obstacle. */
-  error?: string
-}
+export type StopCheck = Static<typeof STOP_CHECK>
 
 export interface StopCandidate {
   id: string

@@ -1,30 +1,16 @@
+import type { Static } from '@sinclair/typebox'
+import type { Output } from '../../api/schema.ts'
 import { listed } from '../../base/text/phrases.ts'
 import type { FailureTolerance } from '../../kv/controller/availability.ts'
+import type { OVERVIEW } from './schemas.ts'
 
-export const HEALTH_LEVELS = ['healthy', 'degraded', 'unavailable'] as const
+export type ClusterHealth = Pick<Static<typeof OVERVIEW>, 'level' | 'sentence' | 'partitioned'>
 
-/** The health of the whole cluster. */
-export interface ClusterHealth {
-  level: (typeof HEALTH_LEVELS)[number]
-  /** The most serious finding, in one sentence. */
-  sentence: string
-  /**
-   * True if the network appears to be partitioned: some running nodes cannot reach each other, or the node that reports
-   * this is cut off from the quorums that clients need.
-   */
-  partitioned: boolean
-}
-
-export interface NodeCondition {
-  id: string
-  name: string
-  stopped: boolean
-  draining: boolean
-  decommissioning: boolean
-  /** The health that the node reports about itself, or null if it did not respond. */
-  health: { ready: boolean; reasons: readonly { part: string; message: string }[] } | null
-  /** The ids of the nodes that this node cannot reach, or null if that is unknown. */
-  unreachable: readonly string[] | null
+export interface NodeCondition
+  extends Pick<
+    Output<typeof OVERVIEW>['nodes'][number],
+    'id' | 'name' | 'stopped' | 'draining' | 'decommissioning' | 'health' | 'unreachable'
+  > {
   /** Why the node is demoted, if it is. */
   slow?: { cause: string; message: string } | null
 }

@@ -7,15 +7,14 @@ import { shownState } from '../../cluster/underlay/index.ts'
 import type { SlowNode } from '../../kv/controller/slow-nodes.ts'
 import type { NodeId, TenantId } from '../../model/ids.ts'
 import type { MonitorRpc, Vitals } from '../../rpc/generated/monitor.ts'
-import type { SettingsComparison, SilentNode } from '../../rpc/generated/node.ts'
+import type { BalancingProgress, SettingsComparison, SilentNode } from '../../rpc/generated/node.ts'
 import type { ServiceClient } from '../../rpc/index.ts'
 import { SLOT_MS } from '../../telemetry/history.ts'
 import type { DamageStatus, NodeStatus } from '../cluster/node-service/status.ts'
 import type { StoreInfo } from '../ranges/stores.ts'
-import type { ClusterBalancing } from './balancing.ts'
 import { type ClusterHealth, clusterHealth, isUp, type NodeCondition } from './cluster-health.ts'
 import { type MergedHistory, mergeHistories } from './history.ts'
-import type { ClusterTolerance } from './tolerance.ts'
+import type { ClusterTolerance } from './placement.ts'
 
 export interface MonitorOptions {
   monitors: ServiceClient<MonitorRpc>
@@ -30,7 +29,7 @@ export interface MonitorOptions {
   /** Returns the failures that the cluster tolerates in addition to those of the nodes in `down`. */
   tolerance(down: readonly string[]): ClusterTolerance
   isCutOff(): boolean
-  balancing(): ClusterBalancing
+  balancing(): BalancingProgress
   clock: Clock
 }
 
@@ -57,7 +56,7 @@ interface DiskSize {
 export interface ClusterOverview extends ClusterHealth {
   name: string
   tolerance: ClusterTolerance
-  balancing: ClusterBalancing
+  balancing: BalancingProgress
   settings: SettingsComparison
   nodes: NodeOverview[]
 }

@@ -3,7 +3,8 @@ import { Type } from '@sinclair/typebox'
 import { COUNT, choice, FLAG, field, list, nullable, object, orNull, SILENT, TEXT, TEXTS } from '../../api/schema.ts'
 import { BALANCING, DAMAGE, NODE, REASONS, SETTINGS_COMPARISON, SLOW_NODE, TOLERANCE } from '../cluster/schemas.ts'
 import { STORE } from '../ranges/schemas.ts'
-import { HEALTH_LEVELS } from './cluster-health.ts'
+
+const HEALTH_LEVELS = ['healthy', 'degraded', 'unavailable'] as const
 
 export const OVERVIEW = object({
   name: field('string', "The cluster's name."),

@@ -3,11 +3,10 @@ import type { NodeParts } from '../../node/wiring/parts.ts'
 import { settingsStatus } from '../../node/wiring/settings.ts'
 import { History } from '../../telemetry/history.ts'
 import type { RangeAdminServices } from '../ranges/routes.ts'
-import { clusterBalancing } from './balancing.ts'
 import { Monitor } from './monitor.ts'
+import { clusterBalancing, clusterTolerance } from './placement.ts'
 import { monitorRoutes } from './routes.ts'
 import { MONITOR_SERVICE, MonitorServer } from './service.ts'
-import { clusterTolerance } from './tolerance.ts'
 
 /**
  * Starts recording the traffic history, and serves the `Monitor` gRPC service.

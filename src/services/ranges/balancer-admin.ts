@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import { gateClosed } from '../../cluster/feature-gates.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
@@ -28,6 +29,7 @@ import {
 } from '../../kv/controller/rules.ts'
 import { KEY_SPACE_NAMES, KEY_SPACES } from '../../kv/key-spaces.ts'
 import type { MetaResponse, MetaState } from '../../kv/meta/index.ts'
+import type { BALANCER_LIST, BALANCER_RULE } from './schemas.ts'
 
 export interface BalancerAdminOptions {
   meta: MetaRanges
@@ -43,38 +45,15 @@ export interface BalancerAdminOptions {
   now(): number
 }
 
-export interface RuleInfo {
-  name: string
-  value: string
-  source: 'default' | 'configuration' | 'set'
-  /**
-   * The value that the balancer rule falls back to if no operator has set it through the API. It comes from the
-   * configuration, or else from the defaults.
-   */
-  otherwise: string
-}
+export type RuleInfo = Static<typeof BALANCER_RULE>
 
-export interface BalancerInfo {
-  name: BalancerName
-  enabled: boolean
-  source: RuleInfo['source']
-}
+export type BalancerInfo = Static<typeof BALANCER_LIST>['balancers'][number] & { name: BalancerName }
 
-export interface PlanItem {
-  balancer: BalancerName
-  range: string
-  /** The node that executes the planned balancer action. */
-  node: string
-  id: string
-  action: Action['type']
-  reason: string
-}
+export type PlanItem = Static<typeof BALANCER_LIST>['plan'][number] & { balancer: BalancerName; action: Action['type'] }
 
-export interface BalancerList {
+export interface BalancerList extends Static<typeof BALANCER_LIST> {
   balancers: BalancerInfo[]
-  /** The actions that the range balancers would take now, from a dry run over the whole cluster. */
   plan: PlanItem[]
-  rules: RuleInfo[]
 }
 
 /** The services that store their data in ranges. Balancer rules, such as the replica count, can be set for each. */

@@ -1,25 +1,13 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
 import { ANY_KEY, type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { GATE_HOLD } from '../../kv/meta/index.ts'
 import { isOpening } from '../tenants/prefix-gates.ts'
+import type { GATES } from './schemas.ts'
 
-export interface GateInfo {
-  feature: string
-  /** Whether the feature is enabled. Once it is, nodes whose version lacks it are rejected. */
-  open: boolean
-  /** True while the gate has opened, but the feature waits for the check of which tenants already use its topic prefix. */
-  opening: boolean
-  /** Names of the nodes whose version does not support the feature. */
-  lacking: string[]
-}
-
-export interface GateList {
-  /** If true, no new feature is enabled even when all nodes support it, so that an upgrade can be rolled back. */
-  held: boolean
-  gates: GateInfo[]
-}
+export type GateList = Static<typeof GATES>
 
 export interface FeatureGateAdminOptions extends MetaAccess {
   clock: Clock
@@ -44,7 +32,7 @@ export class FeatureGateAdmin {
     const { state } = this.#options.local
     const members = [...state.members.values()]
     const features = new Set([...state.gates, ...members.flatMap((member) => member.features)])
-    const gates = [...features].sort().map((feature): GateInfo => {
+    const gates = [...features].sort().map((feature): GateList['gates'][number] => {
       const without = members.filter((member) => !member.features.includes(feature))
       const lacking = [...new Set(without.map(({ host }) => this.#options.names.of(host)))].sort()
       const opening = isOpening(state, feature)

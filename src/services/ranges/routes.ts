@@ -11,7 +11,15 @@ import type { FeatureGateAdmin } from './feature-gates.ts'
 import { gateRoutes } from './gate-routes.ts'
 import type { RangeAdmin, RangeOperation } from './range-admin.ts'
 import { PAGE_MAX, type RangeCollector } from './range-collector.ts'
-import { BALANCER_RULE, BALANCERS, DECOMMISSION, RANGE_CHANGE, RANGE_EXPLANATION, RANGES, STORES } from './schemas.ts'
+import {
+  BALANCER_LIST,
+  BALANCER_RULE,
+  DECOMMISSION,
+  RANGE_CHANGE,
+  RANGE_EXPLANATION,
+  RANGES,
+  STORES,
+} from './schemas.ts'
 import type { StoreInfo } from './stores.ts'
 
 /** The admin services that the HTTP API's range routes call. */
@@ -107,7 +115,7 @@ export function rangeRoutes({
       role: 'read',
       tag: 'balancers',
       summary: 'List the balancers that place ranges on nodes, with their planned actions and the rules in effect.',
-      result: BALANCERS,
+      result: BALANCER_LIST,
       handle: () => balancerAdmin.list(),
     }),
     route('PUT /balancers/rules/{name}', {

@@ -1,4 +1,4 @@
-/** Response schemas of the routes for stores, ranges and balancers. */
+/** Response schemas of the routes for stores, ranges, balancers and feature gates. */
 import { Type } from '@sinclair/typebox'
 import { NEXT } from '../../api/paging.ts'
 import { COUNT, choice, FLAG, field, list, nullable, object, optional, orNull, TEXT } from '../../api/schema.ts'
@@ -7,6 +7,7 @@ import { NODE, STATE } from '../cluster/schemas.ts'
 export const STORE = {
   full: field('boolean', 'True if the node rejects writes because its disk is almost full.'),
   freeBytes: orNull('integer', "Free space on the node's disk in bytes, or null if not reported."),
+  // Each range counts with the size that its Raft leader reports.
   sizeBytes: field('integer', 'Approximate size in bytes of all range replicas on the node.'),
   replicas: field('integer', 'Number of range replicas on the node.'),
   leaders: field('integer', 'Number of ranges whose Raft leader is on the node.'),
@@ -113,8 +114,27 @@ export const BALANCER_RULE = object({
   otherwise: field('string', 'The value that applies when the rule is not set through the API.'),
 })
 
-export const BALANCERS = object({
+export const BALANCER_LIST = object({
   balancers: list(object({ name: TEXT, enabled: FLAG, source: SOURCE })),
+  // A dry run over the whole cluster. `node` is the node that would execute the action.
   plan: list(object({ balancer: TEXT, range: TEXT, node: TEXT, id: TEXT, action: TEXT, reason: TEXT })),
   rules: list(BALANCER_RULE),
 })
+
+const HELD = field(
+  'boolean',
+  'If true, no new feature is enabled even when all nodes support it, so that an upgrade can be rolled back.',
+)
+
+const GATE = object({
+  feature: field('string'),
+  open: field('boolean', 'The feature is enabled, and nodes whose version lacks it are rejected.'),
+  opening: field(
+    'boolean',
+    'The gate has opened, but the feature waits for the check of which tenants already use its topic prefix.',
+  ),
+  lacking: list(field('string'), 'Nodes whose version does not support the feature.'),
+})
+
+export const GATES = object({ held: HELD, gates: list(GATE) })
+export const HOLD = object({ held: HELD })

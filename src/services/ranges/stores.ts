@@ -1,28 +1,12 @@
+import type { Static } from '@sinclair/typebox'
 import { compareUtf16 } from '../../base/collections/top-k.ts'
-import type { ClusterState, StoreView } from '../../kv/balance/index.ts'
+import type { ClusterState } from '../../kv/balance/index.ts'
+import type { STORES } from './schemas.ts'
 
 /** A summary of one node's store, built from gossiped reports. */
-export interface StoreInfo extends Pick<StoreView, 'id' | 'alive' | 'full' | 'draining' | 'decommissioning'> {
-  node: string
-  /** The node's availability zone (`node.zone`), or null if it has none. */
-  zone: string | null
-  /** Set if the node is down because it was stopped cleanly, rather than because it failed. */
-  stopped?: true
-  /** Free disk space, or null if not reported. */
-  freeBytes: number | null
-  /**
-   * Total size of the ranges that have a replica on this store. Each range's size is the one that its Raft leader
-   * reports.
-   */
-  sizeBytes: number
-  /** The number of replicas on the store. `leaders` counts those that lead their range. */
-  replicas: number
-  leaders: number
-}
+export type StoreInfo = StoreList['stores'][number]
 
-export interface StoreList {
-  stores: StoreInfo[]
-}
+export type StoreList = Static<typeof STORES>
 
 /** Summarizes every store, sorted by node name. */
 export function storesOf(

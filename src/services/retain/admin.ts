@@ -3,15 +3,11 @@ import type { TenantId } from '../../model/ids.ts'
 import { hasWildcard } from '../../model/topic.ts'
 import { fromMessageJson } from '../../mqtt/message-json.ts'
 import type { RetainClient, RetainResult } from '../../retain/index.ts'
+import type { MatchRequest } from '../../rpc/generated/retain.ts'
 import { type MessageInput, type MessageOutput, quote } from '../messages/dto.ts'
 import { showStoredMessage } from '../messages/proto.ts'
 
-export interface RetainedQuery {
-  filter: string
-  /** The `next` cursor of the previous page, or empty for the first page. */
-  after: string
-  limit: number
-}
+export type RetainedQuery = Omit<MatchRequest, 'tenant'>
 
 /**
  * The HTTP API's operations on retained messages. Looking up a topic that contains a wildcard finds no message, whereas

@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { compareUtf8 } from '../../base/collections/top-k.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
@@ -8,36 +9,15 @@ import { parseSharedFilter, type SharedFilter } from '../../model/topic.ts'
 import type { LocalGroup } from '../../rpc/generated/topics.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
+import type { GROUP, MEMBER } from './schemas.ts'
 import { MEMBERS_LISTED_MAX, type TopicsClient } from './service.ts'
 
 /** Timeout in ms for reading the state of a shared subscription's queue. */
 const QUEUE_MS = 1_000
 
-export interface GroupMemberView {
-  client: string
-  persistent: boolean
-  /** The node to which this member of the shared subscription is connected, or null if the member is offline. */
-  node: string | null
-  /**
-   * The number of unacknowledged messages assigned to this member of the shared subscription. Applies only to members
-   * with a persistent session.
-   */
-  inFlight: number | null
-}
+export type GroupMemberView = Static<typeof MEMBER>
 
-export interface GroupView extends SharedFilter {
-  subscription: string
-  /**
-   * The total number of members of the shared subscription, of which `members` lists only the first few. Null if the
-   * members with persistent sessions could not be read from storage.
-   */
-  total: number | null
-  online: number | null
-  members: GroupMemberView[]
-  hasQueue: boolean
-  queuedMessages: number | null
-  queuedBytes: number | null
-}
+export type GroupView = Static<typeof GROUP> & SharedFilter
 
 export interface SharedGroupsParts {
   nodes: TopicsClient

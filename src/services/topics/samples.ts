@@ -1,25 +1,14 @@
+import type { Output } from '../../api/schema.ts'
 import { type Clock, type Random, randomName } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { SAMPLE_MESSAGES_MAX } from '../../mqtt/sampling/reservoir.ts'
-import type { UnreachableNode } from '../../rpc/index.ts'
-import type { MessageOutput } from '../messages/dto.ts'
 import { showStoredMessage } from '../messages/proto.ts'
+import type { SAMPLE } from './schemas.ts'
 import type { TopicsClient } from './service.ts'
 
 const ID_LENGTH = 12
 
-export interface MessageSample {
-  /** The sampled messages, oldest first. */
-  messages: MessageOutput[]
-  /**
-   * The total number of messages that matched the topic filter since the previous read. The sample itself may contain
-   * only some of them.
-   */
-  matched: number
-  /** Seconds since the previous sample of messages was read. */
-  seconds: number
-  silent: UnreachableNode[]
-}
+export type MessageSample = Output<typeof SAMPLE>
 
 /** Samples the messages that match a filter on all nodes. Only sampled messages leave the node that received them. */
 export class MessageSamples {

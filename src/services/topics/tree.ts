@@ -1,3 +1,5 @@
+import type { Static } from '@sinclair/typebox'
+import type { Output } from '../../api/schema.ts'
 import { compareUtf8 } from '../../base/collections/top-k.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -7,57 +9,31 @@ import { truncatePayload } from '../../mqtt/sampling/excerpt.ts'
 import { PREVIEW_BYTES } from '../../mqtt/sampling/live-tree.ts'
 import type { RetainedCount, RetainedLevels, RetainedTree } from '../../retain/index.ts'
 import type { StoredMessage } from '../../rpc/generated/message.ts'
-import type { LiveTopic } from '../../rpc/generated/topics.ts'
-import type { UnreachableNode } from '../../rpc/index.ts'
+import type { ListLiveTopicsRequest, LiveTopic, SearchLiveTopicsRequest } from '../../rpc/generated/topics.ts'
 import type { MessageOutput } from '../messages/dto.ts'
 import { showStoredMessage, toStoredMessage } from '../messages/proto.ts'
+import type { FOUND, LEVEL, LEVELS } from './schemas.ts'
 import { splitPrefix, type TopicsClient } from './service.ts'
 
-export interface LevelQuery {
-  prefix: string
-  from: string
-  limit: number
-  payloads: boolean
+export interface LevelQuery extends Omit<ListLiveTopicsRequest, 'tenant'> {
   /** Whether to count the retained messages of each subtree, which scans them. */
   counts: boolean
 }
 
-export interface TopicSearch {
-  text: string
-  limit: number
-  payloads: boolean
-}
+export type TopicSearch = Omit<SearchLiveTopicsRequest, 'tenant'>
 
 type Checkpoint = () => Promise<void>
 
-export interface TopicLevel {
-  name: string
-  topic: string
-  hasChildren: boolean
-  retained: boolean
-  /** The retained messages on this topic and below it. Null if they were not counted, or none is below it. */
+export interface TopicLevel extends Omit<Static<typeof LEVEL>, 'latest'> {
   retainedCount: RetainedCount | null
-  /** The traffic on this topic and below it, or null if none has been seen. */
-  live: { topics: number; messages: number; messagesPerSecond: number } | null
-  /** The newest known message on exactly this topic, with the beginning of its payload. */
   latest: MessageOutput | null
 }
 
-export interface TopicLevels {
+export interface TopicLevels extends Output<typeof LEVELS> {
   levels: TopicLevel[]
-  next: string | null
-  /** False if a node reported only some of the topics on which it has seen recent traffic. */
-  complete: boolean
-  /** The error that prevented listing the topics with retained messages, or null on success. */
-  retainedError: string | null
-  silent: UnreachableNode[]
 }
 
-export interface FoundTopics extends Pick<TopicLevels, 'retainedError' | 'silent'> {
-  topics: Pick<TopicLevel, 'topic' | 'retained' | 'live' | 'latest'>[]
-  /** False if more topics may match. */
-  complete: boolean
-}
+export type FoundTopics = Output<typeof FOUND>
 
 /** Lists and searches a tenant's topic tree, merged from the retained messages and the live traffic of all nodes. */
 export class TopicTree {

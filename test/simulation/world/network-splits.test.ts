@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { encodeUser } from '../../../src/auth/builtin/records.ts'
 import { hashPasswordForMosquitto } from '../../../src/auth/password.ts'
-import { clusterTolerance } from '../../../src/services/overview/tolerance.ts'
+import { clusterTolerance } from '../../../src/services/overview/placement.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { moveVoter } from './move-voter.ts'
 import type { Machine } from './node.ts'

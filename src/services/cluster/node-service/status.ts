@@ -1,7 +1,6 @@
 import type { Health } from '../../../cluster/health.ts'
 import type * as proto from '../../../rpc/generated/node.ts'
-import type { ClusterBalancing } from '../../overview/balancing.ts'
-import type { ClusterTolerance } from '../../overview/tolerance.ts'
+import type { ClusterTolerance } from '../../overview/placement.ts'
 
 /** A node's status, as `GET /status` shows it. Nodes of older releases omit the optional fields. */
 export interface NodeStatus
@@ -13,7 +12,7 @@ export interface NodeStatus
 
   health: Omit<Health, 'degraded'> & { degraded?: boolean | undefined }
   tolerance?: ClusterTolerance | undefined
-  balancing?: ClusterBalancing | undefined
+  balancing?: proto.BalancingProgress | undefined
   damage?: DamageStatus | undefined
   backup?: proto.BackupStatus | undefined
   encryption?: proto.EncryptionStatus | undefined

@@ -7,7 +7,7 @@ import type { DiagnosticsRpc, ReadTraceResponse } from '../../../rpc/generated/d
 import type { CallContext, LegacyAdapter, Stub } from '../../../rpc/index.ts'
 import type { LegacyControl } from '../../../rpc/legacy-control.ts'
 import type { TracedEvent } from '../trace.ts'
-import { fromTraceEvent, toTraceEvent } from './trace-events.ts'
+import { fromTraceEvent, toTraceEvent } from '../trace.ts'
 
 type LegacyEvents = Omit<ReadTraceResponse, 'events'> & { events: TracedEvent[] }
 

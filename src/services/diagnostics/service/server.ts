@@ -13,7 +13,7 @@ import type { SettingsSource } from '../../../tenant/index.ts'
 import type { UsageView } from '../../../tenant/usage/usage-view.ts'
 import type { RecentEvents } from '../../events/recent-events.ts'
 import type { LocalTraces } from '../local-traces.ts'
-import { toTraceEvent } from './trace-events.ts'
+import { toTraceEvent } from '../trace.ts'
 
 export interface DiagnosticsParts {
   self: NodeId

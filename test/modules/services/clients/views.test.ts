@@ -5,7 +5,8 @@ import type { InboxHead } from '../../../../src/inbox/index.ts'
 import type { OpenPage, OpenSession } from '../../../../src/mqtt/index.ts'
 import { mergePages } from '../../../../src/mqtt/merge-pages.ts'
 import { formatSession } from '../../../../src/services/clients/cli/tables.ts'
-import { mergeTenants, sessionOf } from '../../../../src/services/clients/views.ts'
+import { sessionOf } from '../../../../src/services/clients/views.ts'
+import { mergeTenants } from '../../../../src/services/tenants/tenant-list.ts'
 
 const open = (client: string, fields: Partial<OpenSession> = {}): OpenSession => ({
   client,

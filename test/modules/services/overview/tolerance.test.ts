@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { formatDetails } from '../../../../src/cli/commands/stop-status.ts'
 import type { RuleText, SplitTolerance } from '../../../../src/kv/balance/index.ts'
 import { rulesFromTexts } from '../../../../src/kv/controller/rules.ts'
-import { describeSplits, twoFailuresCommand } from '../../../../src/services/overview/tolerance.ts'
+import { describeSplits, twoFailuresCommand } from '../../../../src/services/overview/placement.ts'
 
 const TOGETHER: SplitTolerance = { tolerates: 'any-split', cause: null, apart: [] }
 const ZONED: SplitTolerance = { tolerates: 'zone-splits', cause: 'load', apart: ['inbox-2'] }

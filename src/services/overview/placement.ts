@@ -1,9 +1,11 @@
-/** Describes for an operator which failures and network splits a cluster survives. */
+/** Describes for an operator which failures and network splits the placement of replicas survives, and its balance. */
 
 import type { NodeNames } from '../../cluster/node-names.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import {
+  balancingProgress,
   type ClusterState,
+  notLeading,
   type Rules,
   type RuleText,
   type SplitTolerance,
@@ -14,7 +16,7 @@ import type { FailureTolerance } from '../../kv/controller/availability.ts'
 import { textsOf } from '../../kv/controller/rules.ts'
 import { roleOf } from '../../kv/key-spaces.ts'
 import type { MetaObserver } from '../../kv/meta/index.ts'
-import type { NetworkSplits } from '../../rpc/generated/node.ts'
+import type { BalancingProgress, NetworkSplits } from '../../rpc/generated/node.ts'
 
 export interface ClusterTolerance extends FailureTolerance {
   /** Absent on a single node, and while this node does not know all ranges. */
@@ -23,7 +25,7 @@ export interface ClusterTolerance extends FailureTolerance {
   twoFailuresCommand?: string | undefined
 }
 
-export interface ToleranceSources {
+export interface PlacementSources {
   readiness: { tolerance(down: readonly string[]): FailureTolerance }
   balanceController: { clusterState(self: null): ClusterState }
   meta: Pick<MetaObserver, 'state'>
@@ -45,7 +47,7 @@ const CAUSES: Record<NonNullable<SplitTolerance['cause']>, string> = {
 
 /** @param down the nodes that the same report does not show as up, so that its two statements agree */
 export function clusterTolerance(
-  sources: ToleranceSources,
+  sources: PlacementSources,
   names: Pick<NodeNames, 'of'>,
   down: readonly string[] = [],
 ): ClusterTolerance {
@@ -118,4 +120,15 @@ export function twoFailuresCommand(
   const names = services.filter((service) => serviceRules(rules, service).voters < TWO_FAILURES_VOTERS).map(ruleOf)
   const commands = [...new Set(names)].sort().map((name) => `flockmq balancers set ${name} ${TWO_FAILURES_VOTERS}`)
   return commands.join(' && ') || undefined
+}
+
+/** Reports the progress of balancing, and why nodes lead no range. */
+export function clusterBalancing(
+  sources: Pick<PlacementSources, 'balanceController' | 'rules'>,
+  names: Pick<NodeNames, 'of'>,
+  nowMs: number,
+): BalancingProgress {
+  const [state, rules] = [sources.balanceController.clusterState(null), sources.rules()]
+  const progress = balancingProgress(state, nowMs, rules)
+  return { ...progress, notLeading: notLeading(state, nowMs, rules, (id) => names.of(id)) }
 }

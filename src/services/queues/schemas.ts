@@ -1,0 +1,68 @@
+/** Response schemas of the queue routes. */
+import { choice, field, list, object, orNull } from '../../api/schema.ts'
+import { PROBLEMS_MAX, QUEUE_KINDS, STUCK_SECONDS } from '../../inbox/index.ts'
+
+export const QUEUE = object({
+  name: field('string', 'The client id, or the shared subscription.'),
+  kind: choice(QUEUE_KINDS, { type: 'string' }),
+  stored: field(
+    'boolean',
+    'false for a group of only clean sessions. Its size, limits, age, rates and drops are null.',
+  ),
+  messages: field('integer', 'The depth, including unacknowledged messages.'),
+  messagesMax: orNull('integer'),
+  bytes: orNull('integer'),
+  bytesMax: orNull('integer'),
+  fill: orNull('number', 'The used share of `messagesMax` or `bytesMax`, whichever is greater. 1 is full.'),
+  oldestAgeSeconds: orNull('number', 'Time since the first message was published, or 0 if the queue is empty.'),
+  inPerSecond: orNull('number', 'Arriving messages, over the last 5 to 10 s.'),
+  outPerSecond: orNull('number', 'Messages that were acknowledged or had expired, over the last 5 to 10 s.'),
+  droppedPerSecond: orNull('number'),
+  dropped: orNull('integer', 'Messages dropped because the queue was full, since it was created.'),
+  partitions: orNull('integer', "More than 1 if a busy group's queue has been divided."),
+  stuck: field(
+    'boolean',
+    `true if messages wait for a group or a connected session, and none was acknowledged for ${STUCK_SECONDS} s.`,
+  ),
+  refusing: field('boolean', 'true while the queue is full and refuses publishers.'),
+  deadLetters: field('integer', 'Stored messages of a declared group that have used up their attempts.'),
+  pausedUntil: orNull(
+    'string',
+    "When a declared group's pause between dead letters ends, unless a job succeeds first. null without a pause or messages.",
+  ),
+  sentAtQos0: orNull(
+    'integer',
+    "Messages that left a group's queue without an acknowledgement, because they were sent at QoS 0.",
+  ),
+  usesQos0: field(
+    'boolean',
+    'true if `sentAtQos0` rose in the last 24 hours, and the group does not require acknowledgements.',
+  ),
+  ackTimeoutSeconds: orNull('integer', 'The setting of a declared group. null for any other queue.'),
+  consumers: field('integer', 'Connected consumers.'),
+  unacknowledged: orNull(
+    'integer',
+    'Messages that the consumers hold. null for a session that is offline or in a list.',
+  ),
+})
+
+const MEMBER = object({
+  client: field('string'),
+  persistent: field('boolean'),
+  node: orNull('string', 'null while the member is offline.'),
+  unacknowledged: orNull('integer'),
+})
+
+export const QUEUE_DETAILS = object({
+  ...QUEUE.properties,
+  members: list(MEMBER, 'Connected members come first, ordered by their unacknowledged messages.'),
+})
+
+export const PROBLEMS = object({
+  queues: list(
+    object({ tenant: field('string'), ...QUEUE.properties }),
+    `Up to ${PROBLEMS_MAX}: those that refuse publishers, then groups, then sessions.`,
+  ),
+  more: field('boolean', 'true if further queues may have a problem.'),
+  incomplete: field('boolean', 'true if a range did not respond, or the cluster is being upgraded.'),
+})
