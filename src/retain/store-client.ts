@@ -1,6 +1,8 @@
 import { BrokerError } from '../base/errors.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { CallOptions } from '../kv/client/client.ts'
+import { TenantWalk } from '../kv/client/tenant-walk.ts'
+import type { StepResponse } from '../kv/range/tenant-removal.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../model/topic.ts'
@@ -26,7 +28,7 @@ import { RetainReservations } from './reservations.ts'
 import { checkLimits, type RetainCommand, type RetainResponse } from './store/codec.ts'
 import type { RetainQuery } from './store/coprocessor.ts'
 import { scanStart } from './store/matcher.ts'
-import { messageSlot, tenantStart, topicKey } from './store/schema.ts'
+import { lastValueTenant, messageSlot, tenantStart, topicKey } from './store/schema.ts'
 
 /**
  * Maximum number of storage queries for one page of a retained message search. After that many, `match` returns an
@@ -260,4 +262,13 @@ function unexpected(): BrokerError {
     'STORAGE_FAILED',
     'A request for retained messages got a response of the wrong type from storage',
   )
+}
+
+/** Removes a tenant's retained messages and presence states, and then the last values of its rules. */
+export function tenantRemoval(ranges: RetainRanges): TenantWalk {
+  const step = async (owner: TenantId, position: Uint8Array | null): Promise<Uint8Array | null> => {
+    const from = position ?? tenantStart(owner)
+    return ((await ranges.mutate(from, { type: 'remove-tenant', from })) as StepResponse).next
+  }
+  return new TenantWalk(step, (tenant, position) => step(lastValueTenant(tenant), position))
 }

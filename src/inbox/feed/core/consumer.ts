@@ -1,5 +1,5 @@
 import type { FeedOptions } from '../../contract.ts'
-import type { QueueLoad } from '../../queue/store/queue-load.ts'
+import type { QueueLoad } from '../../queue/store/queue-record.ts'
 import type { ClientActivity } from './client-activity.ts'
 import { BATCH_LIMIT, ClientWindow, OPENING } from './client-window.ts'
 import { QueuePressure } from './queue-pressure.ts'

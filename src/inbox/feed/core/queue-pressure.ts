@@ -1,4 +1,4 @@
-import type { QueueLoad } from '../../queue/store/queue-load.ts'
+import type { QueueLoad } from '../../queue/store/queue-record.ts'
 
 /** Above this fill, a queue opens its consumer's window. */
 const PRESSED_FILL = 0.25

@@ -12,8 +12,7 @@ import { packetIdOf } from './queue-entry-codec.ts'
 import { trackExpiry } from './queue-expiry.ts'
 import { countGaps, skipGap } from './queue-gaps.ts'
 import { recordLag } from './queue-grace.ts'
-import { loadOf } from './queue-load.ts'
-import { isFeedRevoked, type QueueState } from './queue-record.ts'
+import { isFeedRevoked, loadOf, type QueueState } from './queue-record.ts'
 import type { InsertCommand, TrimCommand, TrimmedResponse } from './types.ts'
 
 /**

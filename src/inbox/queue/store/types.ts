@@ -12,7 +12,7 @@ import type {
 } from '../../contract.ts'
 import type { Fenced, HasChildren, InboxRef } from '../../store/command.ts'
 import type { CommandExtension } from '../../store/extensions.ts'
-import type { QueueLoad } from './queue-load.ts'
+import type { QueueLoad } from './queue-record.ts'
 
 export interface InsertCommand {
   type: 'insert'
