@@ -29,6 +29,7 @@ export const DEFAULT_ROLE = 'default'
 export const USER_LIMITS = {
   /** Maximum UTF-8 length of the name of a user, role or token, and of a user's client id. */
   nameBytesMax: 256,
+  passwordCharsMax: 1_024,
   rolesMax: 32,
   /** Maximum topic patterns in all rules of one role. */
   topicsMax: 1_000,

@@ -17,7 +17,7 @@ import { defined, type Fields } from '../../kv/files/decide.ts'
 import { FileFollower, type FollowerParts } from '../../kv/files/follower.ts'
 import { digestField, fileRecord, sectionOf } from '../../kv/files/records.ts'
 import type { SettingChange } from '../../kv/meta/index.ts'
-import { mayHaveBeenDeleted } from '../../services/audit/deletions.ts'
+import { mayHaveBeenDeleted } from '../../services/audit/reader.ts'
 
 export const FIRST_USER_KIND = 'first-user'
 const KEY = 'plugins.authBuiltin.firstUser'

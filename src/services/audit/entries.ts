@@ -9,10 +9,12 @@
  * Each entry is an {@link AuditEntry}, kept as JSON in the record store.
  */
 
+import type { Static } from '@sinclair/typebox'
 import { shortened } from '../../base/text/phrases.ts'
 import { isTenantName } from '../../model/ids.ts'
 import type { AuditedCall } from '../../rpc/access/audit.ts'
 import { maskTokens } from '../../rpc/access/token-masking.ts'
+import type { ENTRY } from './schemas.ts'
 
 export const OPERATORS_LOG = ''
 export const OTHERS_LOG = '*'
@@ -23,16 +25,7 @@ export const TENANT_DELETION = 'DELETE /tenants/:tenant'
 const TEXT_CHARS_MAX = 200
 const TARGET_FIELDS_MAX = 8
 
-export interface AuditEntry extends Omit<AuditedCall, 'caller' | 'isContinuation'> {
-  /** Unix time in ms at which the outcome was known. */
-  timeMs: number
-  /** The name of the node that received the call. */
-  node: string
-  /** The name of the token, or null if the call failed authentication. */
-  caller: string | null
-  /** The tenant that the token is restricted to, if any. */
-  callerTenant: string | null
-}
+export type AuditEntry = Static<typeof ENTRY>
 
 export function entryOf(call: AuditedCall, timeMs: number, node: string): AuditEntry {
   const { caller, address, protocol, operation, tenant, outcome, error } = call

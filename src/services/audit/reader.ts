@@ -1,11 +1,14 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { Static } from '@sinclair/typebox'
+import { asBuffer } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { jsonFields } from '../../base/text/json.ts'
 import type { RecordReader } from '../../kv/records/index.ts'
+import { RECORD_LIMITS, type RecordKey, type RecordPage } from '../../kv/records/index.ts'
 import { type AuditEntry, OPERATORS_LOG, OTHERS_LOG } from './entries.ts'
+import type { ENTRIES } from './schemas.ts'
 
-export interface AuditPage {
-  entries: AuditEntry[]
-  next: string | null
-}
+export type AuditPage = Static<typeof ENTRIES>
 
 export interface AuditQuery {
   /** The tenant whose entries to list, or null for all entries. */
@@ -48,4 +51,26 @@ export function readAudit(records: RecordReader, { tenant, after, limit }: Audit
   }
   const isLast = sources.every(({ unread, hasMore }) => !hasMore && unread.length === 0)
   return { entries, next: isLast ? null : sources.map(({ position }) => position).join('.') }
+}
+
+/** Whether the audit log shows the deletion of a user or role, or of its tenant, or has dropped entries that could. */
+export async function mayHaveBeenDeleted(records: RecordReader, key: RecordKey): Promise<boolean> {
+  for (const tenant of [OPERATORS_LOG, OTHERS_LOG]) {
+    const scan = { table: 'audit', tenant, limit: RECORD_LIMITS.pageMax } as const
+    let page: RecordPage = records.scan(scan)
+    if (Number(page.records[0]?.name ?? 1) > 1) return true
+    for (;;) {
+      if (page.records.some(({ value }) => deletes(jsonFields(asBuffer(value).toString()), key))) return true
+      if (page.next === null) break
+      await nextTurn()
+      page = records.scan({ ...scan, after: page.next })
+    }
+  }
+  return false
+}
+
+function deletes({ operation, tenant, target, outcome }: Partial<AuditEntry>, key: RecordKey): boolean {
+  if (outcome === 'refused' || tenant !== key.tenant) return false
+  if (operation === 'DELETE /tenants/:tenant') return true
+  return operation === `DELETE /tenants/:tenant/${key.table}/:name` && target?.name === key.name
 }

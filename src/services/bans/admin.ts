@@ -1,3 +1,5 @@
+import type { Static } from '@sinclair/typebox'
+import type { Output } from '../../api/schema.ts'
 import type { BanList } from '../../auth/bans/ban-list.ts'
 import {
   BAN_LIMITS,
@@ -19,13 +21,11 @@ import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite } from '../../kv/records/index.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import { banWarnings, type NetworkWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
+import type { BANS, TERMS } from './schemas.ts'
 
 export type BanInfo = Ban & Warned
 
-export interface BanPage {
-  bans: BanInfo[]
-  next: string | null
-}
+export type BanPage = Static<typeof BANS>
 
 export interface BanQuery {
   /** The tenant whose bans to list, or null for the cluster-wide ones. */
@@ -35,11 +35,7 @@ export interface BanQuery {
   limit: number
 }
 
-export interface BanTerms {
-  reason?: string | undefined
-  /** If absent or null, the ban does not expire. */
-  seconds?: number | null | undefined
-}
+export type BanTerms = Output<typeof TERMS>
 
 /**
  * Maximum number of expired bans that are deleted when a new ban is created. This many deletions fit in one write

@@ -1,4 +1,5 @@
 import { X509Certificate } from 'node:crypto'
+import type { Static } from '@sinclair/typebox'
 import { BAN_LIMITS, canonicalFingerprint } from '../../auth/bans/records.ts'
 import {
   decodeRevocation,
@@ -12,9 +13,10 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { subjectOf } from '../../mqtt/listener/peer-certificate.ts'
-import { type Warned, withWarnings } from '../typing-warnings.ts'
+import { withWarnings } from '../typing-warnings.ts'
+import type { REVOCATION, REVOCATIONS } from './schemas.ts'
 
-export type RevocationInfo = Omit<Revocation, 'issuerKey'> & Warned & { kind: 'key' | 'issuer' }
+export type RevocationInfo = Static<typeof REVOCATION>
 
 export interface RevocationAdminOptions {
   records: RecordStore
@@ -37,7 +39,7 @@ export class RevocationAdmin {
   }
 
   /** Reads the local replica, so it needs no quorum. */
-  list(after: string | undefined, limit: number): { revocations: RevocationInfo[]; next: string | null } {
+  list(after: string | undefined, limit: number): Static<typeof REVOCATIONS> {
     const position = after === undefined ? null : { tenant: '', name: after }
     const page = this.#options.records.scan({
       table: 'bans',

@@ -1,31 +1,10 @@
 import { route } from '../../api/define-route.ts'
-import { NEXT, RECORD_PAGE } from '../../api/paging.ts'
-import { choice, field, list, object, optional, refine, warned } from '../../api/schema.ts'
+import { RECORD_PAGE } from '../../api/paging.ts'
+import { choice, object, optional } from '../../api/schema.ts'
 import { PAGE_DEFAULT } from '../../mqtt/paging.ts'
-import { type CertificateListener, compareTenant, TENANT_VERDICTS } from '../bans/certificate-tenant.ts'
-import { REASON } from '../bans/routes.ts'
+import { type CertificateListener, compareTenant, TENANT_VERDICTS } from './certificate-tenant.ts'
 import type { RevocationAdmin } from './revocation-admin.ts'
-
-const CERTIFICATE = refine(field('string', 'A certificate in PEM format. Of a chain, only the first one counts.'), {
-  maxLength: 32_768,
-})
-const KEY = field('string', 'The SHA-256 digest of the public key (SPKI), in hexadecimal.')
-const REVOCATION = warned({
-  key: KEY,
-  kind: choice(['key', 'issuer'] as const, {
-    type: 'string',
-    description: 'An issuer is revoked with all certificates below it.',
-  }),
-  certificates: list(
-    object({
-      fingerprint: field('string', 'The SHA-256 fingerprint of a certificate that was given for the key.'),
-      commonName: field('string', 'Its CN, or empty.'),
-      organization: field('string', 'Its O, or empty.'),
-    }),
-  ),
-  reason: REASON,
-  createdMs: field('integer', 'Time of revocation, in milliseconds since 1970.'),
-})
+import { CERTIFICATE, KEY, REASON, REVOCATION, REVOCATIONS } from './schemas.ts'
 
 /** The routes that revoke certificates, and the one that shows whether a tenant's ban would be enough. */
 export function revocationRoutes(admin: RevocationAdmin, listeners: readonly CertificateListener[]) {
@@ -35,7 +14,7 @@ export function revocationRoutes(admin: RevocationAdmin, listeners: readonly Cer
       tag: 'bans',
       summary: 'List the revoked keys of devices and CAs.',
       query: RECORD_PAGE,
-      result: object({ revocations: list(REVOCATION), next: NEXT }),
+      result: REVOCATIONS,
       handle: ({ query: { after, limit = PAGE_DEFAULT } }) => admin.list(after, limit),
     }),
     route('PUT /revocations/{key}', {

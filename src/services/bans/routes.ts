@@ -1,53 +1,12 @@
 import { route, type Scope } from '../../api/define-route.ts'
-import { NEXT, RECORD_PAGE } from '../../api/paging.ts'
+import { RECORD_PAGE } from '../../api/paging.ts'
 import type { ApiCaller } from '../../api/routes.ts'
-import { choice, field, list, object, optional, orNull, refine, warned } from '../../api/schema.ts'
-import {
-  BAN_KINDS,
-  BAN_LIMITS,
-  BAN_SETTERS,
-  type BanKind,
-  type BanSetter,
-  type BanTarget,
-} from '../../auth/bans/records.ts'
+import { refine } from '../../api/schema.ts'
+import type { BanKind, BanSetter, BanTarget } from '../../auth/bans/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
 import { PAGE_DEFAULT } from '../../mqtt/paging.ts'
 import type { BanAdmin } from './admin.ts'
-
-const KIND = choice(BAN_KINDS, { type: 'string' })
-const VALUE = field(
-  'string',
-  'A client id, a user name, an IP address or CIDR range, or the SHA-256 fingerprint of a certificate.',
-)
-export const REASON = refine(field('string', 'A note for operators. Clients never see it.'), {
-  maxLength: BAN_LIMITS.reasonCharsMax,
-})
-const BAN = warned({
-  tenant: orNull('string', 'The tenant whose clients the ban applies to, or null for all tenants.'),
-  kind: KIND,
-  value: VALUE,
-  reason: REASON,
-  createdMs: field('integer', 'Time of creation, in milliseconds since 1970.'),
-  expiresMs: orNull('integer', 'Time of expiry, in milliseconds since 1970, or null if the ban does not expire.'),
-  ...optional({
-    setBy: choice(BAN_SETTERS, {
-      description: "Who set a tenant's ban, if known. A tenant's token cannot change the operator's.",
-    }),
-  }),
-})
-const BANS = object({
-  bans: list(BAN),
-  next: NEXT,
-})
-const TERMS = object(
-  optional({
-    reason: REASON,
-    seconds: refine(orNull('integer', 'Duration of the ban. By default, it does not expire.'), {
-      minimum: 1,
-      maximum: BAN_LIMITS.secondsMax,
-    }),
-  }),
-)
+import { BAN, BANS, KIND, TERMS, VALUE } from './schemas.ts'
 
 /** The routes for cluster-wide bans and for the bans of one tenant. */
 export function banRoutes(admin: BanAdmin) {

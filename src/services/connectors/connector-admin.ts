@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { isMapping } from '../../base/options/mapping.ts'
@@ -7,8 +8,9 @@ import type { ConnectorControl, ConnectorView } from '../../connectors/contract.
 import { ruleFilterWarnings } from '../../connectors/filter-warnings.ts'
 import { kindOf } from '../../connectors/kinds.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { type Warned, withWarnings } from '../typing-warnings.ts'
+import { withWarnings } from '../typing-warnings.ts'
 import { readBacklogs } from './backlogs.ts'
+import type { DELETED, TESTED, UPDATED } from './schemas.ts'
 import type { ConnectorsClient } from './service.ts'
 import { type ConnectorDetail, type ConnectorList, connectorInfo, totalBacklog } from './views.ts'
 
@@ -27,24 +29,11 @@ export interface ConnectorRequest {
   by: string
 }
 
-export interface ConnectorUpdated extends ConnectorDetail {
-  /** How the update affects queued messages, and filters that look mistyped. */
-  warnings: string[]
-}
+export type ConnectorUpdated = Static<typeof UPDATED>
 
-export interface ConnectorDeleted {
-  tenant: TenantId
-  name: string
-  /** The number of queued messages that were deleted with the connector, or null if the count could not be read. */
-  discarded: number | null
-}
+export type ConnectorDeleted = Static<typeof DELETED>
 
-export interface ConnectorTest {
-  ok: boolean
-  /** The node that ran the connection test. */
-  node: string
-  error: string | null
-}
+export type ConnectorTest = Static<typeof TESTED>
 
 /** The operator's view of the connectors: their definitions together with their live state on all nodes. */
 export class ConnectorAdmin {
@@ -60,12 +49,12 @@ export class ConnectorAdmin {
     return views.length === 0 ? { connectors: [], silent: [] } : await this.#withStatus(views, { tenant, name: null })
   }
 
-  async show({ tenant, name }: ConnectorRequest): Promise<ConnectorDetail & Warned> {
+  async show({ tenant, name }: ConnectorRequest): Promise<ConnectorDetail> {
     const detail = await this.#detail(await this.#parts.control.get(tenant, name))
     return withWarnings(detail, ruleFilterWarnings(detail.definition))
   }
 
-  async create(request: ConnectorRequest, definition: unknown): Promise<ConnectorDetail & Warned> {
+  async create(request: ConnectorRequest, definition: unknown): Promise<ConnectorDetail> {
     const view = await this.#parts.control.create(request.tenant, request.name, definition)
     this.#log(request, 'Connector created', { type: view.type })
     return withWarnings(await this.#detail(view), warningsOf(definition, view))

@@ -5,7 +5,7 @@ import { object } from '../../api/schema.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { ConnectorAdmin, ConnectorRequest } from './connector-admin.ts'
 import { CONNECTOR, CONNECTORS, DEFINITION, DELETED, NAME, TESTED, TYPES, UPDATED } from './schemas.ts'
-import { listConnectorTypes } from './types.ts'
+import { listConnectorTypes } from './views.ts'
 
 /**
  * The HTTP API routes for connectors. A tenant's token can only read them: every change decides which addresses the

@@ -18,7 +18,27 @@ import {
 } from '../../api/schema.ts'
 import { CONNECTOR_TYPES } from '../../connectors/kinds.ts'
 import { COMMON_OPTIONS } from '../../connectors/options.ts'
-import { CONNECTOR_STATES, STALLED_MS } from './views.ts'
+
+/**
+ * A connector's work is split into partitions, and these are their possible states, worst first. The connector as a
+ * whole shows the worst state of any partition.
+ */
+export const CONNECTOR_STATES = [
+  'unassigned',
+  'unknown',
+  'retrying',
+  'stalled',
+  'starting',
+  'connecting',
+  'connected',
+  'paused',
+] as const
+
+/**
+ * A connector's work is split into partitions, each with its own queue. A partition is shown as stalled if it is
+ * connected to the remote system, but its oldest queued message is older than this many ms.
+ */
+export const STALLED_MS = 60_000
 
 const TYPE = choice<string>(CONNECTOR_TYPES)
 const LABEL = field('string', 'Display name of the connector type.')
@@ -79,7 +99,7 @@ const PROGRESS = {
   ),
 }
 
-const PARTITION = object({
+export const PARTITION = object({
   partition: field('integer'),
   node: orNull('string', 'The node that the partition is assigned to.'),
   since: orNull('string', 'When the connection state last changed, in ISO 8601.'),
@@ -111,7 +131,8 @@ export const UPDATED = object({
     ),
   ),
 })
-export const CONNECTORS = object({ connectors: list(object(INFO)), silent: SILENT })
+export const LISTED = object(INFO)
+export const CONNECTORS = object({ connectors: list(LISTED), silent: SILENT })
 const KEY = field('string', 'Path of the option in a definition, such as `tls.ca`. `*` stands for an entry of a list.')
 const KIND = object({
   type: TYPE,

@@ -2,68 +2,33 @@
  * Pure functions that build the API's view of a connector from its stored definition, its queue sizes and the status
  * that each node reports.
  */
+
+import type { Static } from '@sinclair/typebox'
+import { entryOptions, type OptionTable, type ScalarOption } from '../../base/options/option.ts'
 import { formatUnixMs } from '../../base/time/clock.ts'
 import type { Backlog, ConnectorView } from '../../connectors/contract.ts'
-import { kindOf } from '../../connectors/kinds.ts'
+import { CONNECTORS_OPTION } from '../../connectors/definition.ts'
+import { CONNECTOR_TYPES, kindOf } from '../../connectors/kinds.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { ConnectorPartition } from '../../rpc/generated/connectors.ts'
-import type { UnreachableNode } from '../../rpc/services/contract.ts'
+import {
+  type CONNECTOR,
+  CONNECTOR_STATES,
+  type CONNECTORS,
+  type LISTED,
+  type PARTITION,
+  STALLED_MS,
+} from './schemas.ts'
 
-/**
- * A connector's work is split into partitions, and these are their possible states, worst first. The connector as a
- * whole shows the worst state of any partition.
- */
-export const CONNECTOR_STATES = [
-  'unassigned',
-  'unknown',
-  'retrying',
-  'stalled',
-  'starting',
-  'connecting',
-  'connected',
-  'paused',
-] as const
 export type ConnectorState = (typeof CONNECTOR_STATES)[number]
 
-/**
- * A connector's work is split into partitions, each with its own queue. A partition is shown as stalled if it is
- * connected to the remote system, but its oldest queued message is older than this many ms.
- */
-export const STALLED_MS = 60_000
+export type PartitionInfo = Static<typeof PARTITION>
 
-interface Progress {
-  state: ConnectorState
-  /** The messages queued for the connector. Null if the queue's size could not be read. */
-  backlog: Backlog | null
-  lastError: { message: string; time: string } | null
-  sent: number
-  received: number
-  deadLetters: number
-  retries: number
-  sessionsLost: number
-}
+export type ConnectorInfo = Static<typeof LISTED>
 
-export interface PartitionInfo extends Progress {
-  partition: number
-  /** The name of the node that is assigned to run this partition of the connector. */
-  node: string | null
-  since: string | null
-}
+export type ConnectorList = Static<typeof CONNECTORS>
 
-export interface ConnectorInfo extends Progress, Omit<ConnectorView, 'isSuspended' | 'id' | 'nodes'> {
-  typeLabel: string
-  target: string
-  partitions: PartitionInfo[]
-}
-
-export interface ConnectorList {
-  connectors: ConnectorInfo[]
-  silent: UnreachableNode[]
-}
-
-export interface ConnectorDetail extends ConnectorInfo {
-  silent: UnreachableNode[]
-}
+export type ConnectorDetail = Static<typeof CONNECTOR>
 
 export interface NodeReports {
   /** For each node that responded, the shares (partitions) of the connectors' work that it is running. */
@@ -158,4 +123,30 @@ function runningState(status: ConnectorPartition | undefined, backlog: Backlog |
   if (status === undefined || status.state === 'stopped') return 'starting'
   if (status.state === 'connected' && (backlog?.oldestAgeMs ?? 0) > STALLED_MS) return 'stalled'
   return CONNECTOR_STATES.find((state) => state === status.state) ?? 'unknown'
+}
+
+type ListedOption = { key: string; type: ScalarOption['type'] | 'records'; sentence: string }
+
+const FIELDS = new Set(['type', 'sentence', 'default', 'min', 'max', 'unit', 'choices', 'required', 'absent'])
+
+/** Lists the options of each connector type, so that an API client can generate a form for configuring a connector. */
+export function listConnectorTypes() {
+  const types = CONNECTOR_TYPES.map((type) => {
+    const { label, description, connectionKeys, addressExample, optionLabels = {} } = kindOf(type)
+    const options = flatten(entryOptions(CONNECTORS_OPTION, type), '')
+    return { type, label, description, connectionKeys, addressExample, optionLabels, options }
+  })
+  return { types }
+}
+
+function flatten(table: OptionTable, prefix: string): ListedOption[] {
+  return Object.entries(table).flatMap(([name, spec]) => {
+    const key = `${prefix}${name}`
+    if (spec.type === 'group') return flatten(spec.options, `${key}.`)
+    const option = {
+      key,
+      ...Object.fromEntries(Object.entries(spec).filter(([field]) => FIELDS.has(field))),
+    } as ListedOption
+    return spec.type === 'records' ? [option, ...flatten(spec.entries, `${key}.*.`)] : [option]
+  })
 }

@@ -1,3 +1,4 @@
+import type { Output } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { formatCivil } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -12,8 +13,9 @@ import { civilDueTime } from '../../delayed/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../model/message.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
-import { type MessageOutput, quote } from '../messages/dto.ts'
+import { quote } from '../messages/dto.ts'
 import { showStoredMessage, toStoredMessage } from '../messages/proto.ts'
+import type { CANCELLED, CANCELLED_PAGE, PENDING, PENDING_PAGE } from './schemas.ts'
 
 export interface DelayedAdminParts {
   delayed: DelayedStoreClient
@@ -21,11 +23,7 @@ export interface DelayedAdminParts {
   clock: Clock
 }
 
-export interface DelayedOutput extends MessageOutput {
-  id: string
-  dueAt: string
-  user?: string
-}
+export type DelayedOutput = Output<typeof PENDING>
 
 /** The HTTP API's operations on pending delayed messages. */
 export class DelayedAdmin {
@@ -36,7 +34,7 @@ export class DelayedAdmin {
   }
 
   /** Lists a page of messages in due order, without their payloads and properties. */
-  async list(tenant: TenantId, scan: DelayedScan): Promise<{ messages: DelayedOutput[]; next: string | null }> {
+  async list(tenant: TenantId, scan: DelayedScan): Promise<Output<typeof PENDING_PAGE>> {
     const { messages, next } = await this.#parts.delayed.list(tenant, scan)
     return { messages: messages.map((summary) => this.#showSummary(summary)), next }
   }
@@ -47,14 +45,14 @@ export class DelayedAdmin {
     return this.#show(pending, true)
   }
 
-  async cancel(tenant: TenantId, id: string): Promise<{ cancelled: number }> {
+  async cancel(tenant: TenantId, id: string): Promise<Output<typeof CANCELLED>> {
     const outcome = await this.#parts.delayed.cancel(tenant, id)
     if (outcome === 'absent') throw notPending(id)
     if (outcome === 'cancelled') return { cancelled: 1 }
     throw new BrokerError('CONFLICT', `The delayed message ${quote(id)} is already being published`)
   }
 
-  cancelMatching(tenant: TenantId, scan: DelayedScan): Promise<{ cancelled: number; next: string | null }> {
+  cancelMatching(tenant: TenantId, scan: DelayedScan): Promise<Output<typeof CANCELLED_PAGE>> {
     return this.#parts.delayed.cancelMatching(tenant, scan)
   }
 

@@ -1,33 +1,9 @@
-import { Type } from '@sinclair/typebox'
 import { type QueryOf, route } from '../../api/define-route.ts'
-import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
-import { field, list, object, orNull } from '../../api/schema.ts'
+import { field, object, orNull } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { DelayedScan } from '../../delayed/index.ts'
 import type { DelayedAdmin } from './admin.ts'
-
-const LIMIT_DEFAULT = 100
-const LIMIT_MAX = 1_000
-const PAGE = {
-  filter: field(
-    'string',
-    'Topic or topic filter, without the $delayed prefix. # also matches topics that start with $.',
-  ),
-  after: field('string', 'Cursor for paging: the `next` value from the response for the previous page.'),
-  limit: Type.Integer({ minimum: 1, maximum: LIMIT_MAX, default: LIMIT_DEFAULT }),
-}
-const NEXT = orNull(
-  'string',
-  'Cursor for the next page, or null after the last. A page may be short or empty and still have a next one.',
-)
-const ID = { id: field('string', 'The id of the message, from the list.') }
-const PENDING = object({
-  ...ID,
-  dueAt: Type.String({ format: 'date-time', description: 'When the message is published.' }),
-  ...MESSAGE_OUTPUT.properties,
-  user: Type.Optional(field('string', 'The user of the client that sent the message.')),
-})
-const CANCELLED = field('integer', 'Number of messages that were deleted, and will never be published.')
+import { CANCELLED, CANCELLED_PAGE, ID, LIMIT_DEFAULT, PAGE, PENDING, PENDING_PAGE } from './schemas.ts'
 
 export function delayedRoutes(delayed: DelayedAdmin) {
   return [
@@ -36,7 +12,7 @@ export function delayedRoutes(delayed: DelayedAdmin) {
       tag: 'messages',
       summary: 'List pending delayed messages in due order, without their payloads.',
       query: PAGE,
-      result: object({ messages: list(PENDING), next: NEXT }),
+      result: PENDING_PAGE,
       handle: ({ params, query }) => delayed.list(params.tenant, scanOf(query)),
     }),
     route('DELETE /tenants/{tenant}/delayed', {
@@ -45,7 +21,7 @@ export function delayedRoutes(delayed: DelayedAdmin) {
       summary: 'Cancel one page of the delayed messages that match a topic or filter.',
       query: PAGE,
       requiredQuery: ['filter'],
-      result: object({ cancelled: CANCELLED, next: NEXT }),
+      result: CANCELLED_PAGE,
       handle: ({ params, query }) => {
         if (query.filter !== undefined) return delayed.cancelMatching(params.tenant, scanOf(query))
         throw new BrokerError(
@@ -67,7 +43,7 @@ export function delayedRoutes(delayed: DelayedAdmin) {
       tag: 'messages',
       summary: 'Cancel a delayed message. It fails with 409 if the message is already being published.',
       params: ID,
-      result: object({ cancelled: CANCELLED }),
+      result: CANCELLED,
       handle: ({ params }) => delayed.cancel(params.tenant, params.id),
     }),
     route('GET /tenants/{tenant}/delayed-usage', {

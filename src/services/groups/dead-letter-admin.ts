@@ -1,18 +1,12 @@
+import type { Output } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { formatEventTime } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { DeadLetterClient, FailureReason, GroupKey } from '../../inbox/index.ts'
-import { type MessageOutput, quote, showMessage } from '../messages/dto.ts'
+import type { DeadLetterClient, GroupKey } from '../../inbox/index.ts'
+import { quote, showMessage } from '../messages/dto.ts'
+import type { DEAD_LETTERS } from './schemas.ts'
 
-export interface DeadLetterView {
-  sequence: number
-  attempts: number
-  /** This field and the next two describe the last attempt. */
-  reason: FailureReason
-  client: string
-  time: string
-  message: MessageOutput
-}
+export type DeadLetterView = Output<typeof DEAD_LETTERS>['deadLetters'][number]
 
 const OVERTAKEN =
   'Later jobs have overtaken the retried ones, which now run out of order. Where order matters most, give the group `--attempts 0` (`attemptsMax: 0`), so that a failing job keeps its place.'
@@ -32,7 +26,7 @@ export class DeadLetterAdmin {
     group: GroupKey,
     page: { after: number; limit: number },
     payload: boolean,
-  ): Promise<{ deadLetters: DeadLetterView[]; next: string | null }> {
+  ): Promise<Output<typeof DEAD_LETTERS>> {
     const { entries, more } = await this.#deadLetters.list(group, page)
     const deadLetters = entries.map(({ sequence, failure, message, qos, retain }): DeadLetterView => {
       const { attempts, reason, client, failedAtMs } = failure!

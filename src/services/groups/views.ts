@@ -1,23 +1,21 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import { formatEventTime } from '../../base/time/civil-time.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
-import { type DeclaredGroup, type GroupDefinition, groupKeyOf } from '../../groups/contract.ts'
+import { type DeclaredGroup, groupKeyOf } from '../../groups/contract.ts'
 import { groupInbox, ownerNameOf, type QueueClient } from '../../inbox/index.ts'
 import { type QueueDetails, type QueueView, storedView } from '../queues/views.ts'
-import { filterWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
+import { filterWarnings, withWarnings } from '../typing-warnings.ts'
+import type { GROUP } from './schemas.ts'
 
 /** The number of queues that a listing reads concurrently. */
 const LIST_BATCH = 16
 /** How long a request waits for queues. A group whose queue takes longer is shown without it. */
 const READ_MS_MAX = 4_000
 
-export interface GroupView<Queue = QueueDetails> extends GroupDefinition, Pick<DeclaredGroup, 'state'>, Warned {
-  subscription: string
-  createdAt: string
-  declaredBy: string[]
+export interface GroupView<Queue = QueueDetails> extends Omit<Static<typeof GROUP>, 'queue'> {
   queue: Queue | null
-  error?: string
 }
 
 export interface GroupViewParts {

@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import { civilNow, requireCivilSettled } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -9,6 +10,7 @@ import { READ_BYTES_MAX, stateKeys } from '../../presence/state-keys.ts'
 import { PAGE_MESSAGES_MAX, type Retain, topicKey } from '../../retain/index.ts'
 import { isPresenceClient, type SettingsSource } from '../../tenant/index.ts'
 import { quote } from '../messages/dto.ts'
+import type { COUNTS, SCAN, STATES } from './schemas.ts'
 
 /** Maximum reads of retained messages per request. It bounds the cost of a filter that few states match. */
 const READS_MAX = 10
@@ -30,10 +32,7 @@ export interface PresenceParts {
   clock: Clock
 }
 
-export interface ScanReport extends Omit<ScanStatus, 'usage'> {
-  /** True if the tenant is at its quota of retained messages, so that clients may lack a state. */
-  quotaReached: boolean
-}
+export type ScanReport = Static<typeof SCAN>
 
 /** Reads the presence states of a tenant from their retained messages. */
 export class PresenceAdmin {
@@ -84,7 +83,7 @@ export class PresenceAdmin {
     tenant: TenantId,
     { online, prefix, after, limit }: PresenceQuery,
     checkpoint: () => Promise<void>,
-  ): Promise<{ clients: PresenceState[]; next: string | null }> {
+  ): Promise<Static<typeof STATES>> {
     const patterns = this.#patternsOf(tenant)
     const { start, has: hasPrefix } = stateKeys(tenant, prefix)
     let from: Uint8Array | null = after === '' ? start : Buffer.from(after, 'base64url')
@@ -117,10 +116,7 @@ export class PresenceAdmin {
   }
 
   /** Counts the online and offline clients whose ids begin with `prefix`. */
-  async count(
-    tenant: TenantId,
-    prefix: string,
-  ): Promise<{ online: number | null; offline: number | null; scan: ScanReport }> {
+  async count(tenant: TenantId, prefix: string): Promise<Static<typeof COUNTS>> {
     const { online, offline, ...status } = await this.#scans.count({
       tenant,
       patterns: this.#patternsOf(tenant),
@@ -134,7 +130,7 @@ export class PresenceAdmin {
     tenant: TenantId,
     order: OfflineOrder,
     { prefix, after, limit }: Omit<PresenceQuery, 'online'>,
-  ): Promise<{ clients: PresenceState[]; next: string | null; scan: ScanReport }> {
+  ): Promise<Static<typeof STATES> & { scan: ScanReport }> {
     const query = { tenant, patterns: this.#patternsOf(tenant), prefix, order, after: positionOf(after, order), limit }
     const { clients, hasMore, ...status } = await this.#scans.page(query)
     const last = clients.at(-1)

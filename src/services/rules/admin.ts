@@ -1,3 +1,5 @@
+import type { Static } from '@sinclair/typebox'
+import type { QueryOf } from '../../api/define-route.ts'
 import { BrokerError, invalidArgument } from '../../base/errors.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
@@ -9,7 +11,7 @@ import type { MessageCheck } from '../../mqtt/index.ts'
 import type { LastRuleError, RulesRpc } from '../../rpc/generated/rules.ts'
 import type { ServiceClient, UnreachableNode } from '../../rpc/index.ts'
 import { compileRules, parseRules } from '../../rules/compile.ts'
-import { describeWarning, type RuleDefinition, type RuleHost, type RuleWarning } from '../../rules/contract.ts'
+import { describeWarning, type RuleDefinition, type RuleHost } from '../../rules/contract.ts'
 import { readDefinitions } from '../../rules/definition.ts'
 import { type Sample, type TestResult, testRules } from '../../rules/sample.ts'
 import type { CountQuotas } from '../../tenant/count-quotas.ts'
@@ -18,7 +20,8 @@ import { CompileTime } from './compile-time.ts'
 import { checkQuotas, checkTogether, writeList } from './lists.ts'
 import { keyOf, listOf, RULES_SECTION, readableRules, type StoredRule } from './records.ts'
 import { NODES_MS_MAX } from './rpc-service.ts'
-import { type Counts, sumOf } from './statistics.ts'
+import type { PLACEMENT, RULES, SAVED, TENANTS } from './schemas.ts'
+import { sumOf } from './statistics.ts'
 
 /** Maximum attempts of an edit that has no `version` and loses to concurrent edits. */
 const ATTEMPTS_MAX = 10
@@ -33,26 +36,11 @@ export interface AdminParts {
   check: MessageCheck
 }
 
-export interface RuleEntry extends Omit<ListedRule, 'rule'> {
-  rule: RuleDefinition
-  counters: Counts
-  lastError: { time: number; topic: string; field: string; message: string } | null
-  lastWarning: RuleEntry['lastError']
-  warnings: RuleWarning[]
-}
+export type RuleEntry = Static<typeof RULES>['rules'][number]
 
-export interface Saved {
-  version: number
-  names: string[]
-  warnings: string[]
-  unreachable: string[]
-}
+export type Saved = Static<typeof SAVED>
 
-export interface Placement {
-  before?: string | undefined
-  after?: string | undefined
-  version?: number | undefined
-}
+export type Placement = QueryOf<typeof PLACEMENT>
 
 /** Lists and edits a tenant's rules. Only those that were written through the API can be edited. */
 export class RuleAdmin {
@@ -64,7 +52,7 @@ export class RuleAdmin {
     this.#compileTime = new CompileTime(parts.clock)
   }
 
-  async tenants(checkpoint: () => Promise<void>): Promise<{ tenant: string; rules: number; broken: number }[]> {
+  async tenants(checkpoint: () => Promise<void>): Promise<Static<typeof TENANTS>['tenants']> {
     const { catalog } = this.#parts
     const rows = []
     for (const tenant of catalog.tenants()) {
@@ -77,10 +65,7 @@ export class RuleAdmin {
   }
 
   /** @param showsPayload whether an error may quote the message */
-  async list(
-    tenant: TenantId,
-    showsPayload: boolean,
-  ): Promise<{ version: number; rules: RuleEntry[]; unreachable: string[] }> {
+  async list(tenant: TenantId, showsPayload: boolean): Promise<Static<typeof RULES>> {
     const { catalog, nodes } = this.#parts
     const version = catalog.versionOf(tenant)
     const compiled = catalog.of(tenant)

@@ -2,7 +2,17 @@ import { route } from '../../api/define-route.ts'
 import { field, list, object, optional } from '../../api/schema.ts'
 import { includesRole, PAYLOAD_ROLE } from '../../rpc/access/api-roles.ts'
 import type { RuleAdmin } from './admin.ts'
-import { IF_VERSION, RULE_DETAIL, RULE_INPUT, RULES, SAMPLE, SAVED, TENANTS, TEST_RESULT } from './schemas.ts'
+import {
+  IF_VERSION,
+  PLACEMENT,
+  RULE_DETAIL,
+  RULE_INPUT,
+  RULES,
+  SAMPLE,
+  SAVED,
+  TENANTS,
+  TEST_RESULT,
+} from './schemas.ts'
 
 /** Fits the largest list, even if it is indented. */
 const LIST_BYTES_MAX = 256 * 1024
@@ -34,7 +44,7 @@ export function ruleRoutes(admin: RuleAdmin) {
       summary: "Replace all of a tenant's rules atomically, except those of the configuration file.",
       body: object({ rules: list(RULE_INPUT), ...optional({ version: IF_VERSION }) }),
       bodyBytesMax: LIST_BYTES_MAX,
-      result: object(SAVED),
+      result: SAVED,
       handle: ({ params, body }) => admin.replace(params.tenant, body.rules, body.version),
     }),
     route('GET /tenants/{tenant}/rules/{name}', {
@@ -49,13 +59,9 @@ export function ruleRoutes(admin: RuleAdmin) {
       role: 'admin',
       tag,
       summary: 'Create or replace a rule. By default, a new rule runs last and an existing one keeps its place.',
-      query: {
-        before: field('string', 'Places the rule before the one with this name.'),
-        after: field('string', 'Places the rule after the one with this name.'),
-        version: IF_VERSION,
-      },
+      query: PLACEMENT,
       body: RULE_INPUT,
-      result: object({ ...SAVED, created: field('boolean') }),
+      result: object({ ...SAVED.properties, created: field('boolean') }),
       handle: ({ params, query, body }) => admin.put(params.tenant, params.name, body, query),
     }),
     route('DELETE /tenants/{tenant}/rules/{name}', {
@@ -64,7 +70,7 @@ export function ruleRoutes(admin: RuleAdmin) {
       tag,
       summary: 'Delete a rule.',
       query: { version: IF_VERSION },
-      result: object(SAVED),
+      result: SAVED,
       handle: ({ params, query }) => admin.delete(params.tenant, params.name, query.version),
     }),
     route('POST /tenants/{tenant}/rule-tests', {

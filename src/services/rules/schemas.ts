@@ -68,12 +68,18 @@ export const TENANTS = object({
   tenants: list(object({ tenant: TEXT, rules: field('integer'), broken: field('integer') })),
 })
 
-export const SAVED = {
+export const PLACEMENT = {
+  before: field('string', 'Places the rule before the one with this name.'),
+  after: field('string', 'Places the rule after the one with this name.'),
+  version: IF_VERSION,
+}
+
+export const SAVED = object({
   version: VERSION,
   names: list(TEXT, 'The rules from the file and the API, in their running order.'),
   warnings: list(TEXT, 'Likely mistakes in these rules.'),
   unreachable: list(TEXT, 'The nodes that did not confirm within a second that they apply the change.'),
-}
+})
 
 const ENCODING = choice(['text', 'base64'])
 const USER_PROPERTIES = list(object({ name: TEXT, value: TEXT }))

@@ -1,4 +1,5 @@
 import { type DefinitionPage, pageOfDefinitions } from '../../api/paging.ts'
+import type { Output } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { formatEventTime } from '../../base/time/civil-time.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
@@ -13,7 +14,8 @@ import {
   type StreamService,
 } from '../../stream/index.ts'
 import { quote } from '../messages/dto.ts'
-import { filterWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
+import { filterWarnings, withWarnings } from '../typing-warnings.ts'
+import type { STREAM, STREAM_DETAIL, STREAMS, UPDATED } from './schemas.ts'
 
 /** The number of streams whose partitions a listing reads concurrently. */
 const LIST_BATCH = 16
@@ -27,28 +29,12 @@ export interface StreamName {
 
 type Changes = Partial<Pick<StreamDefinition, 'filters' | 'retentionMs' | 'retentionBytes' | 'partitions'>>
 
-interface Contents {
-  messages: number
-  bytes: number
-  oldestAt: string | null
-  newestAt: string | null
-}
+export type StreamView = Output<typeof STREAM>
 
-export interface StreamView extends StreamDefinition, Pick<Stream, 'id' | 'state'>, Warned {
-  createdAt: string
-  declaredBy: string[]
-  /** This count and `bytes` are null if the partitions could not be read. `error` then has the cause. */
-  messages: number | null
-  bytes: number | null
-  oldestAt: string | null
-  newestAt: string | null
-  error?: string
-}
-
-export interface PartitionView extends Contents, Pick<PartitionStatus, 'firstOffset' | 'nextOffset'> {
-  partition: number
-  leader: string | null
-}
+type Contents = Pick<
+  Output<typeof STREAM_DETAIL>['partitionStatus'][number],
+  'messages' | 'bytes' | 'oldestAt' | 'newestAt'
+>
 
 export interface StreamAdminParts {
   streams: Pick<StreamService, 'catalog' | 'store' | 'readers'>
@@ -76,7 +62,7 @@ export class StreamAdmin {
     tenant: TenantId | null,
     page: DefinitionPage,
     checkpoint: () => Promise<void>,
-  ): Promise<{ streams: StreamView[]; next: string | null }> {
+  ): Promise<Output<typeof STREAMS>> {
     const { clock } = this.#parts
     const { catalog } = this.#parts.streams
     const { entries, next } = pageOfDefinitions(page, (countMax, after) => catalog.list(tenant, countMax, after))
@@ -91,7 +77,7 @@ export class StreamAdmin {
     return { streams, next }
   }
 
-  async show(target: StreamName): Promise<StreamView & { partitionStatus: PartitionView[] }> {
+  async show(target: StreamName): Promise<Output<typeof STREAM_DETAIL>> {
     const stream = await this.find(target)
     const status = await this.#status(stream)
     const partitionStatus = (typeof status === 'string' ? [] : status).map((each, partition) => {
@@ -113,11 +99,7 @@ export class StreamAdmin {
   }
 
   /** Changes the given fields. `expiring` estimates what the new retention deletes beyond the old one. */
-  async update(
-    target: StreamName,
-    changes: Changes,
-    dryRun: boolean,
-  ): Promise<StreamView & { expiring: { messages: number; bytes: number } }> {
+  async update(target: StreamName, changes: Changes, dryRun: boolean): Promise<Output<typeof UPDATED>> {
     const old = await this.find(target)
     const definition = parseStreamDefinition(old.tenant, old.name, changes, old)
     const expiring = await this.#expiring(old, definition)

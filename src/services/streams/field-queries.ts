@@ -1,6 +1,8 @@
 /** Validates queries of fields, and divides the node's slots and memory between them. */
 
 import { getHeapStatistics } from 'node:v8'
+import type { Static } from '@sinclair/typebox'
+import type { QueryOf } from '../../api/define-route.ts'
 import type { ApiRequest } from '../../api/routes.ts'
 import { BrokerError, invalidArgument } from '../../base/errors.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
@@ -18,9 +20,9 @@ import { RecordMerge, type RecordSelection, type RecordSource } from '../../stre
 import type { FieldRow } from '../../stream/fields/rows.ts'
 import { FieldScan } from '../../stream/fields/scan.ts'
 import { quote } from '../messages/dto.ts'
-import { parseSelection, type Selection } from './selection.ts'
+import { type FIELD_EVENTS, type FIELD_SELECTION, TOPICS_MAX } from './schemas.ts'
+import { parseSelection } from './selection.ts'
 
-export const TOPICS_MAX = 32
 const QUERIES_MAX = 32
 const MIB = 1024 * 1024
 /** Every query has this much memory for the topics of an interval. It borrows more in units of the same size. */
@@ -28,26 +30,11 @@ const OWN_BYTES = 8 * MIB
 /** The memory that all queries together can borrow, unless a quarter of the heap limit is less. One can borrow half. */
 const SHARED_BYTES_MAX = 512 * MIB
 
-export interface FieldSelection extends Omit<Selection, 'after'> {
-  topic?: string | string[]
-  fields?: string
-  every?: string
-  steps?: boolean
-  convert?: boolean
-  order?: 'oldest' | 'newest'
-  limit?: number
-}
+export type FieldSelection = QueryOf<typeof FIELD_SELECTION>
 
 /** A running query. It holds its slot and its memory until it is closed. */
 export interface FieldQuery {
-  start: {
-    from: string | null
-    to: string
-    fields: string[]
-    everyMs: number | null
-    everyMonths?: number
-    timeZone: string
-  }
+  start: Static<typeof FIELD_EVENTS.start>
   fields: readonly Field[]
   scan: Pick<FieldScan, 'progress' | 'totals' | 'gaps'>
   /** Waits for the query's turn, and does one step. Returns its rows, which may be none, or null after the last. */

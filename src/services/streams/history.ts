@@ -1,20 +1,19 @@
+import type { Output } from '../../api/schema.ts'
 import { toCivil } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { TimeZone } from '../../base/time/time-zone.ts'
 import type { TrafficMeter } from '../../mqtt/index.ts'
 import { QUERY_LIMIT_MAX, queryStream, type Stream, type StreamRecord, type StreamStore } from '../../stream/index.ts'
-import { type MessageOutput, showMessage } from '../messages/dto.ts'
+import { showMessage } from '../messages/dto.ts'
+import type { COUNTED, PURGED, RECORDS } from './schemas.ts'
 import { parseSelection, type Selection } from './selection.ts'
+
+type RecordOutput = Output<typeof RECORDS>['messages'][number]
 
 /** A request to purge or count returns its cursor once it has worked for this long. */
 const PURGE_MS_MAX = 2_000
 /** The number of records that are converted to JSON between two checkpoints. */
 const SHOW_BATCH = 100
-
-export interface RecordOutput extends MessageOutput {
-  partition: number
-  offset: number
-}
 
 /** The HTTP API's operations on recorded messages. */
 export class StreamHistory {
@@ -32,7 +31,7 @@ export class StreamHistory {
     stream: Stream,
     { reverse, limit, ...selection }: Selection & { reverse: boolean; limit: number },
     checkpoint: () => Promise<void>,
-  ): Promise<{ messages: RecordOutput[]; next: string | null; gap?: true }> {
+  ): Promise<Output<typeof RECORDS>> {
     const { records: selected, zone } = await parseSelection(selection, this.#clock)
     const query = { ...selected, reverse, limit, cursor: selection.after || null }
     const { records, ...rest } = await queryStream(this.#store, stream, query)
@@ -42,11 +41,7 @@ export class StreamHistory {
     return { messages, ...rest }
   }
 
-  async count(
-    stream: Stream,
-    selection: Selection,
-    checkpoint: () => Promise<void>,
-  ): Promise<{ messages: number; next: string | null }> {
+  async count(stream: Stream, selection: Selection, checkpoint: () => Promise<void>): Promise<Output<typeof COUNTED>> {
     const { records: selected } = await parseSelection(selection, this.#clock)
     const query = { ...selected, reverse: false, limit: QUERY_LIMIT_MAX }
     const deadlineMs = this.#clock.monotonic() + PURGE_MS_MAX
@@ -61,11 +56,7 @@ export class StreamHistory {
     return { messages, next }
   }
 
-  async purge(
-    stream: Stream,
-    selection: Selection,
-    checkpoint: () => Promise<void>,
-  ): Promise<{ purged: number; next: string | null }> {
+  async purge(stream: Stream, selection: Selection, checkpoint: () => Promise<void>): Promise<Output<typeof PURGED>> {
     const { records: purge } = await parseSelection(selection, this.#clock)
     const deadlineMs = this.#clock.monotonic() + PURGE_MS_MAX
     let purged = 0

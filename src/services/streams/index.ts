@@ -1,21 +1,22 @@
+import { BrokerError } from '../../base/errors.ts'
 import { isDeclared } from '../../kv/catalog/kind.ts'
 import { decodeRecord, STREAM_KIND, STREAMS_SECTION } from '../../stream/catalog/records.ts'
 import { StreamService } from '../../stream/node.ts'
 import { nameStreamRecord, reconcileStreams } from '../../stream/store/reconcile.ts'
 import { AREA, parseKey } from '../../stream/store/schema.ts'
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../descriptor.ts'
+import type { TenantData } from '../tenants/deletion/tenant-data.ts'
 import { StreamAdmin } from './admin.ts'
-import { STREAM_BACKUP } from './backup.ts'
+import { STREAM_BACKUP } from './backup/index.ts'
+import { barRestoringStreams } from './backup/restore.ts'
 import { FieldQueries } from './field-queries.ts'
 import { StreamHistory } from './history.ts'
 import { restoreStreams } from './mend.ts'
 import { ReaderSearch } from './reader-search.ts'
 import { STREAM_READERS_SERVICE, streamReadersServer } from './readers-rpc.ts'
 import { StreamReceiver } from './receiver.ts'
-import { barRestoringStreams } from './restore-barriers.ts'
 import { streamRoutes } from './routes.ts'
 import { STREAM_SALVAGE } from './salvage.ts'
-import { tenantRecords } from './tenant-data.ts'
 
 export const streamService = {
   keySpace: {
@@ -81,4 +82,24 @@ function configurationOf({ catalog }: StreamService): ServiceConfiguration {
         .map(([name]) => `streams.${name}: keeps recording; delete it and its messages with \`flockmq streams delete\``)
         .concat(catalog.warnings()),
   }
+}
+
+/** A tenant's keys in the `stream` key space. */
+function tenantRecords({ catalog, store, removal }: StreamService): TenantData {
+  return {
+    async count(tenant) {
+      let streamMessages = 0
+      for (const stream of catalog.list(tenant)) {
+        for (const { messages } of await store.status(stream).catch(noneIfAbsent)) streamMessages += messages
+      }
+      return { streamMessages }
+    },
+    remove: (tenant) => removal.advance(tenant),
+    forget: (tenant) => removal.forget(tenant),
+  }
+}
+
+function noneIfAbsent(error: unknown): [] {
+  if (error instanceof BrokerError && error.code === 'NOT_FOUND') return []
+  throw error
 }

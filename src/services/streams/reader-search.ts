@@ -1,27 +1,19 @@
+import type { Static } from '@sinclair/typebox'
 import type { Clock } from '../../base/time/clock.ts'
 import type { InboxSubscription } from '../../inbox/index.ts'
 import { pageOfSubscriptions, positionOf, subscriptionMatcher } from '../../mqtt/subscription-page.ts'
-import type { UnreachableNode } from '../../rpc/index.ts'
 import { parseStreamFilter, type Stream, type StreamPosition, type StreamStore } from '../../stream/index.ts'
 import { firstEnd, NODE_DEADLINE_MS, type StoredSessions, scanOffline } from '../clients/subscription-search.ts'
 import { LagMeter } from './lag.ts'
 import type { StreamReadersClient } from './readers-rpc.ts'
+import type { READERS } from './schemas.ts'
 
 /** A page ends once measuring its readers' lag has taken this many store reads. */
 const LAG_READS_MAX = 512
 /** Maximum concurrent store reads. After starting this many, the search waits for all of them. */
 const LAG_READS_CONCURRENT = 32
 
-export interface ReaderView {
-  client: string
-  subscription: string
-  /** Null for an offline session. */
-  node: string | null
-  lagMessages: number
-  lagMs: number
-  /** Null for an offline session. */
-  missed: number | null
-}
+export type ReaderView = Static<typeof READERS>['readers'][number]
 
 interface Row extends Pick<ReaderView, 'node' | 'missed'> {
   clientId: string
@@ -49,7 +41,7 @@ export class ReaderSearch {
     stream: Stream,
     page: { after: string; limit: number },
     checkpoint: () => Promise<void>,
-  ): Promise<{ readers: ReaderView[]; next: string | null; silent: UnreachableNode[] }> {
+  ): Promise<Static<typeof READERS>> {
     const { tenant, name } = stream
     const request = { tenant, name, limit: page.limit, after: Buffer.from(page.after, 'base64url').toString() }
     const { answers, silent } = await this.#parts.nodes.all((stub) => stub.listLocalReaders(request), {

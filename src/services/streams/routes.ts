@@ -1,27 +1,29 @@
 import { Type } from '@sinclair/typebox'
 import { downloadRoute, route, streamRoute } from '../../api/define-route.ts'
 import { DEFINITION_PAGE } from '../../api/paging.ts'
-import { choice, field, list, object, optional } from '../../api/schema.ts'
+import { choice, field, object, optional } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { TrafficMeter } from '../../mqtt/index.ts'
 import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
 import { FieldsCsv } from '../../stream/fields/csv.ts'
-import { FIELDS_MAX } from '../../stream/fields/names.ts'
 import type { StreamAdmin } from './admin.ts'
-import { type FieldQueries, TOPICS_MAX } from './field-queries.ts'
+import type { FieldQueries } from './field-queries.ts'
 import { csvChunks, sendEvents } from './field-responses.ts'
 import type { StreamHistory } from './history.ts'
 import type { ReaderSearch } from './reader-search.ts'
 import {
   COUNTED,
   FIELD_EVENTS,
+  FIELD_SELECTION,
   FILTERS,
   NAME,
+  ORDER,
   PURGED,
   READERS,
   RECORDS,
+  SELECTION,
   SETTINGS,
   STREAM,
   STREAM_DETAIL,
@@ -30,37 +32,8 @@ import {
 } from './schemas.ts'
 
 const tag = 'streams'
-const TIME = 'an ISO 8601 date or time (in `timeZone` unless it has an offset), or a duration before now such as -15m'
 const AFTER = field('string', 'Cursor: the `next` value of the previous response. Keep the other parameters unchanged.')
 const PAGE = { after: AFTER, limit: Type.Integer({ minimum: 1, maximum: PAGE_MAX, default: PAGE_DEFAULT }) }
-const SELECTION = {
-  filter: field('string', 'Topic or topic filter. # also matches topics that start with $.'),
-  from: field('string', `Selects messages recorded at or after this time: ${TIME}.`),
-  to: field('string', `Selects messages recorded before this time: ${TIME}.`),
-  timeZone: field('string', 'An IANA name or an offset, for the times in the query and the response. Default: UTC.'),
-}
-const ORDER = choice(['oldest', 'newest'], { type: 'string', default: 'oldest', description: 'Which come first.' })
-const FIELD_SELECTION = {
-  ...SELECTION,
-  topic: Type.Union([field('string'), list(field('string'))], {
-    description: `Narrows the filter to this topic. May be given up to ${TOPICS_MAX} times.`,
-  }),
-  fields: field(
-    'string',
-    `Up to ${FIELDS_MAX} names, as in temp,payload.a[0],topic[1]. With \`every\`, the default is payload.`,
-  ),
-  every: field(
-    'string',
-    'The length of an interval, from 10ms to 366d, or calendar months or years such as 1mo. Without it, each message is a row.',
-  ),
-  steps: field('boolean', "With `every`, a value holds until the topic's next one, and the mean is weighted by time."),
-  convert: field(
-    'boolean',
-    'With `every`, booleans, ON, OFF and quoted numbers count as numbers. Default: as `steps`.',
-  ),
-  order: ORDER,
-  limit: Type.Integer({ minimum: 1, description: 'Maximum rows. Not with `every`.' }),
-}
 
 export interface StreamServices {
   admin: StreamAdmin

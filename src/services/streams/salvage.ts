@@ -25,7 +25,7 @@ import {
 } from '../../stream/store/schema.ts'
 import { named } from '../backup/format/index.ts'
 import type { KeySpaceSalvage, SalvageContext } from '../salvage.ts'
-import type { StreamExportParts } from './backup-export.ts'
+import type { StreamExportParts } from './backup/export.ts'
 
 export const STREAM_SALVAGE: KeySpaceSalvage = {
   label: 'stream messages',

@@ -2,6 +2,7 @@ import { Type } from '@sinclair/typebox'
 import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
 import { NEXT as NEXT_PAGE } from '../../api/paging.ts'
 import { choice, field, list, object, optional, orNull, SILENT, TEXT, warned } from '../../api/schema.ts'
+import { FIELDS_MAX } from '../../stream/fields/names.ts'
 
 export const NAME = field('string', 'Up to 64 letters, digits and _ - .')
 
@@ -182,3 +183,39 @@ export const READERS = object({
   next: NEXT,
   silent: SILENT,
 })
+
+export const TOPICS_MAX = 32
+
+const TIME = 'an ISO 8601 date or time (in `timeZone` unless it has an offset), or a duration before now such as -15m'
+export const SELECTION = {
+  filter: field('string', 'Topic or topic filter. # also matches topics that start with $.'),
+  from: field('string', `Selects messages recorded at or after this time: ${TIME}.`),
+  to: field('string', `Selects messages recorded before this time: ${TIME}.`),
+  timeZone: field('string', 'An IANA name or an offset, for the times in the query and the response. Default: UTC.'),
+}
+export const ORDER = choice(['oldest', 'newest'], {
+  type: 'string',
+  default: 'oldest',
+  description: 'Which come first.',
+})
+export const FIELD_SELECTION = {
+  ...SELECTION,
+  topic: Type.Union([field('string'), list(field('string'))], {
+    description: `Narrows the filter to this topic. May be given up to ${TOPICS_MAX} times.`,
+  }),
+  fields: field(
+    'string',
+    `Up to ${FIELDS_MAX} names, as in temp,payload.a[0],topic[1]. With \`every\`, the default is payload.`,
+  ),
+  every: field(
+    'string',
+    'The length of an interval, from 10ms to 366d, or calendar months or years such as 1mo. Without it, each message is a row.',
+  ),
+  steps: field('boolean', "With `every`, a value holds until the topic's next one, and the mean is weighted by time."),
+  convert: field(
+    'boolean',
+    'With `every`, booleans, ON, OFF and quoted numbers count as numbers. Default: as `steps`.',
+  ),
+  order: ORDER,
+  limit: Type.Integer({ minimum: 1, description: 'Maximum rows. Not with `every`.' }),
+}

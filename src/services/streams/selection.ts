@@ -1,3 +1,4 @@
+import type { QueryOf } from '../../api/define-route.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { type CivilMs, requireCivilSettled, toCluster } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -6,13 +7,10 @@ import { isShared, isValidTopicFilter } from '../../model/topic.ts'
 import type { StreamPurge } from '../../stream/contract.ts'
 import { parseCivilTime, STREAM_PREFIX } from '../../stream/start.ts'
 import { quote } from '../messages/dto.ts'
+import type { SELECTION } from './schemas.ts'
 
 /** Selects messages as the HTTP API does. `after` is the cursor, and may be empty. */
-export interface Selection {
-  filter?: string
-  from?: string
-  to?: string
-  timeZone?: string
+export interface Selection extends QueryOf<typeof SELECTION> {
   after?: string
 }
 

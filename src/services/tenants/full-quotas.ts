@@ -1,14 +1,14 @@
 /** Finds the tenants that are at a quota on stored messages. Nodes do the work only on request. */
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { QueueClient } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { RetainStats } from '../../retain/index.ts'
 import type { StoredShare } from '../../rpc/generated/node.ts'
-import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
+import type { BroadcastResult } from '../../rpc/index.ts'
 import { limitOf, type Quotas, type SettingsSource } from '../../tenant/index.ts'
+import { type FULL_QUOTAS, STORAGE_QUOTAS } from './schemas.ts'
 
-/** The quotas that refuse publishes until data is removed. */
-export const STORAGE_QUOTAS = ['persistentSessionBytes', 'streamBytes', 'retainTopics', 'retainBytes'] as const
 type StorageQuota = (typeof STORAGE_QUOTAS)[number]
 
 /** A quota refuses large messages before it is used up, so it counts as full from this part on. */
@@ -20,14 +20,7 @@ const LISTED_MAX = 20
 /** Queues are ranked by length and by fill level, not by size. The largest is sought among this many of each ranking. */
 const RANKED_MAX = 100
 
-export interface FullQuota {
-  tenant: TenantId
-  name: StorageQuota
-  used: number
-  limit: number
-  /** Null for the other quotas than `persistentSessionBytes`, and if the queues cannot be read. */
-  largestQueue: { name: string; bytes: number } | null
-}
+export type FullQuota = Static<typeof FULL_QUOTAS>['quotas'][number] & { tenant: TenantId }
 
 export interface ShareSources {
   quotas: Pick<Quotas, 'tracked'>
@@ -60,10 +53,7 @@ export interface FullQuotaParts {
 }
 
 /** Adds up the shares of all nodes, and returns the quotas that are full. */
-export async function listFullQuotas({
-  nodes,
-  queues,
-}: FullQuotaParts): Promise<{ quotas: FullQuota[]; more: boolean; silent: UnreachableNode[] }> {
+export async function listFullQuotas({ nodes, queues }: FullQuotaParts): Promise<Static<typeof FULL_QUOTAS>> {
   const { answers, silent } = await nodes.storedShares()
   const sums = new Map<string, FullQuota>()
   for (const { tenant, name, used, limit } of answers.flatMap(({ answer }) => answer)) {

@@ -1,25 +1,6 @@
 import { route } from '../../api/define-route.ts'
-import { choice, field, list, object, record } from '../../api/schema.ts'
-import { CLUSTER_LIMIT_NAMES } from '../../kv/catalog/cluster-limits.ts'
 import type { LimitsAdmin } from './limits-admin.ts'
-
-const LIMITS = object({
-  limits: list(
-    object({
-      name: choice(CLUSTER_LIMIT_NAMES, { type: 'string' }),
-      used: field('integer', 'What all tenants use together.'),
-      limit: field('integer', 'The value in force.'),
-      default: field('integer'),
-      max: field('integer', 'The highest value that can be set.'),
-    }),
-  ),
-})
-const CHANGE = object({
-  limits: record(field(['string', 'number', 'null']), {
-    minProperties: 1,
-    description: 'Values by name. Text such as "20k" or "12Mi" is accepted, and null restores the default.',
-  }),
-})
+import { LIMITS, LIMITS_CHANGE } from './schemas.ts'
 
 export function limitRoutes(admin: LimitsAdmin) {
   return [
@@ -35,7 +16,7 @@ export function limitRoutes(admin: LimitsAdmin) {
       requires: { gate: 'tenant-lifecycle', problem: "Cannot change the cluster's limits yet" },
       tag: 'settings',
       summary: "Change some of the cluster's limits atomically.",
-      body: CHANGE,
+      body: LIMITS_CHANGE,
       result: LIMITS,
       handle: ({ body }) => admin.change(body.limits),
     }),

@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError, invalidArgument } from '../../base/errors.ts'
 import { quoted } from '../../base/options/option-mapping.ts'
 import { ambiguityOf, parseOption } from '../../base/options/option-value.ts'
@@ -10,10 +11,9 @@ import {
   LIMITS_SECTION,
 } from '../../kv/catalog/cluster-limits.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import type { LIMITS } from './schemas.ts'
 
-export interface LimitList {
-  limits: { name: ClusterLimitName; used: number; limit: number; default: number; max: number }[]
-}
+export type LimitList = Static<typeof LIMITS>
 
 /** The section of the cluster metadata that each limit bounds. */
 type Sections = Readonly<Record<ClusterLimitName, string>>

@@ -1,27 +1,16 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import { isTenantName, type TenantId } from '../../model/ids.ts'
 import type { Retain } from '../../retain/index.ts'
-import type { BroadcastResult, UnreachableNode } from '../../rpc/index.ts'
+import type { BroadcastResult } from '../../rpc/index.ts'
 import { limitOf, type Quotas, RESOURCES, type Resource, type SettingsSource } from '../../tenant/index.ts'
+import type { QUOTAS } from './schemas.ts'
 
 /** A tenant's cluster-wide use of one resource: the current total, or the rate over the last second. */
-export interface QuotaInfo {
-  /**
-   * The name of the resource, such as `connections`. The setting that limits it has the suffix `Max`: `connectionsMax`.
-   */
-  name: Resource
-  kind: 'total' | 'rate'
-  /** The tenant's usage of the resource, or null if the ranges that count it do not respond. */
-  used: number | null
-  /** The tenant's quota for the resource, or null if it is unlimited. */
-  limit: number | null
-}
+export type QuotaInfo = Static<typeof QUOTAS>['quotas'][number] & { name: Resource }
 
-export interface QuotaList {
-  tenant: TenantId
+export interface QuotaList extends Static<typeof QUOTAS> {
   quotas: QuotaInfo[]
-  /** Nodes that did not respond. The tenant's usage on them is missing from the result. */
-  silent: UnreachableNode[]
 }
 
 export interface QuotaAdminOptions {

@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { ambiguityOf } from '../../base/options/option-value.ts'
@@ -24,6 +25,7 @@ import { presencePatternWarnings } from '../../tenant/presence-clients.ts'
 import { ineffectiveSettings, type NodeLimits } from '../../tenant/settings-warnings.ts'
 import { ordinaryPrefixes } from './prefix-gates.ts'
 import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from './records.ts'
+import type { LIST } from './schemas.ts'
 
 export interface SettingsAdminOptions {
   meta: MetaRanges
@@ -54,17 +56,8 @@ export type SettingInfo = (typeof SETTINGS)[SettingName] & {
   group: SettingGroup
 }
 
-export interface SettingList {
-  /** The tenant whose settings are listed, or null for the defaults of all tenants. */
-  tenant: TenantId | null
-  /**
-   * Version of the tenant's stored settings, or 0 if there are none. Pass it with a change to get a compare-and-set:
-   * the change then applies only if the settings still have this version.
-   */
-  version: number
+export interface SettingList extends Omit<Static<typeof LIST>, 'settings'> {
   settings: SettingInfo[]
-  /** One warning for each setting that has no effect or is probably a mistake, giving the reason. */
-  warnings: string[]
 }
 
 export interface SettingsChange {

@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
@@ -5,16 +6,10 @@ import type { Clock } from '../../base/time/clock.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { SettingChange } from '../../kv/meta/index.ts'
 import type { TenantId } from '../../model/ids.ts'
-import type { TenantState } from '../../tenant/index.ts'
+import type { STATE } from './schemas.ts'
 import { decodeState, encodeState, STATE_SECTION, type StateRecord } from './state-records.ts'
 
-export interface StateInfo {
-  tenant: TenantId
-  state: TenantState
-  reason: string
-  by: string | null
-  sinceMs: number | null
-}
+export type StateInfo = Static<typeof STATE>
 
 /** Maximum compare-and-set attempts when a tenant's state is changed concurrently. */
 const TRIES_MAX = 5

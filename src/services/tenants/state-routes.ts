@@ -1,19 +1,7 @@
 import { route } from '../../api/define-route.ts'
-import { choice, field, object, optional, orNull, refine, TEXT } from '../../api/schema.ts'
-import { TENANT_STATES } from '../../tenant/index.ts'
+import { object, optional } from '../../api/schema.ts'
+import { REASON, STATE } from './schemas.ts'
 import type { StateAdmin } from './state-admin.ts'
-import { REASON_CHARS_MAX } from './state-records.ts'
-
-const REASON = refine(field('string', 'A note for operators. The tenant never sees it.'), {
-  maxLength: REASON_CHARS_MAX,
-})
-const STATE = object({
-  tenant: TEXT,
-  state: choice(TENANT_STATES),
-  reason: REASON,
-  by: orNull('string', 'The name of the token that set the state, or null if the tenant is active.'),
-  sinceMs: orNull('integer', 'When the state was set, in milliseconds since 1970, or null if the tenant is active.'),
-})
 
 export function tenantStateRoutes(admin: StateAdmin) {
   const requires = { gate: 'tenant-lifecycle', problem: 'Cannot suspend or resume a tenant yet' } as const

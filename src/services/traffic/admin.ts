@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
@@ -8,6 +9,7 @@ import type { MetaState } from '../../kv/meta/index.ts'
 import { isTenantName } from '../../model/ids.ts'
 import { EVERY_TENANT, type ServiceDirectory, type TrafficRule } from '../../rpc/index.ts'
 import { encodeRule, TRAFFIC_SECTION } from './records.ts'
+import type { RULE, RULES } from './schemas.ts'
 
 export interface TrafficRulesAdminOptions {
   meta: MetaRanges
@@ -18,17 +20,9 @@ export interface TrafficRulesAdminOptions {
   log: Logger
 }
 
-export interface TrafficRuleInfo extends TrafficRule {
-  /**
-   * The nodes to which this traffic rule directs its tenants: those that have the rule's tag and accept clients.
-   * `reference` is the MQTT 5 Server Reference that redirects a client to the node, or null if the node has none.
-   */
-  nodes: { node: string; reference: string | null }[]
-}
+export type TrafficRuleInfo = Static<typeof RULE>
 
-export interface TrafficList {
-  rules: TrafficRuleInfo[]
-}
+export type TrafficList = Static<typeof RULES>
 
 const RULES_MAX = 1_000
 const LIMIT = {

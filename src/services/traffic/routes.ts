@@ -1,32 +1,8 @@
 import { Type } from '@sinclair/typebox'
 import { route } from '../../api/define-route.ts'
-import { choice, field, list, object, orNull, TEXT } from '../../api/schema.ts'
+import { object, TEXT } from '../../api/schema.ts'
 import type { TrafficRulesAdmin } from './admin.ts'
-
-const TAG = field('string', "Selects the nodes that serve the rule's tenants: a tag from node.tags, or zone=ZONE.")
-const OTHERWISE = choice(['any', 'none'], {
-  default: 'any',
-  description:
-    'What to do with clients that cannot be redirected, such as MQTT 3.x clients: `any` serves them on any node, `none` rejects them.',
-})
-const RULE = object({
-  prefix: field(
-    'string',
-    'The traffic rule applies to tenants whose name starts with this prefix. * matches tenants that no other rule matches.',
-  ),
-  tag: TAG,
-  otherwise: OTHERWISE,
-  nodes: list(
-    object({
-      node: field('string'),
-      reference: orNull(
-        'string',
-        'The address to which clients are redirected to reach this node (mqtt.rebalance.reference). If null, none can be redirected to it.',
-      ),
-    }),
-    "The nodes that have the traffic rule's tag and currently accept clients.",
-  ),
-})
+import { OTHERWISE, RULE, RULES, TAG } from './schemas.ts'
 
 /** The HTTP API routes for traffic rules, which direct tenants to particular nodes. */
 export function trafficRoutes(admin: TrafficRulesAdmin) {
@@ -35,7 +11,7 @@ export function trafficRoutes(admin: TrafficRulesAdmin) {
       role: 'read',
       tag: 'traffic',
       summary: 'List the traffic rules. A tenant that matches no rule may use any node.',
-      result: object({ rules: list(RULE) }),
+      result: RULES,
       handle: () => admin.list(),
     }),
     route('PUT /traffic/{prefix}', {

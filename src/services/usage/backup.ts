@@ -8,13 +8,14 @@ import type { TenantId } from '../../model/ids.ts'
 import type * as proto from '../../rpc/generated/backup.ts'
 import { backupMessage, named, ownTenant, type RecordType, type Typed } from '../backup/format/index.ts'
 import { isTime } from '../backup/format/validation.ts'
+import type { TenantAccounts } from '../backup/restore/owners.ts'
 import type { Outcome } from '../backup/restore/report.ts'
 import { type BackupStage, ofType, positionAt, type RestoreStep } from '../backup/stage.ts'
 import { textOf } from '../backup/stages/section.ts'
 import { formatDay, parseDay, SUMS, TOTALS, totalsOf } from './days.ts'
 import { Ledger } from './ledger.ts'
 import { UsageReader } from './reader.ts'
-import { KEYS, Transaction, tenantAfter } from './records.ts'
+import { KEYS, scan, Transaction, tenantAfter, type UsageTable } from './records.ts'
 
 export type UsageRecord = Typed<'usage', proto.Usage>
 
@@ -112,4 +113,23 @@ function restoreDay(transaction: Transaction, record: UsageRecord, firstDay: num
   if (values !== null && missing.every((amount) => amount === 0)) return 'present'
   ledger.add(account, day, totalsOf([...missing, record.storedBytes]))
   return 'restored'
+}
+
+/** Gives a restore access to the accounts. A reopened account is like a restored one: new usage goes to another. */
+export function tenantAccounts(records: UsageTable): TenantAccounts {
+  const of: TenantAccounts['of'] = (tenant) =>
+    new Map([...scan(records, KEYS.account(tenant, ''))].map(([id, { deletedAtMs }]) => [id, deletedAtMs]))
+  return {
+    of,
+    async reopen(tenant, deletedAtMs) {
+      const ids = [...of(tenant)].flatMap(([id, closedMs]) => (closedMs === deletedAtMs ? id : []))
+      while (ids.length > 0) {
+        const transaction = new Transaction(records)
+        while (ids.length > 0 && !transaction.isFull)
+          transaction.set(KEYS.account(tenant, ids.pop()!), { deletedAtMs: null })
+        if (!(await transaction.commit()))
+          throw new BrokerError('UNAVAILABLE', 'Cannot restore usage while another request is changing it: retry')
+      }
+    },
+  }
 }

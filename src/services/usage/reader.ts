@@ -1,7 +1,9 @@
+import type { Static } from '@sinclair/typebox'
 import type { Clock } from '../../base/time/clock.ts'
 import { addSums, DAY_MS, type DaySpan, dayOf, formatDay, parseDay, type Totals, totalsOf } from './days.ts'
 import { Ledger } from './ledger.ts'
 import { type Account, KEYS, scan, Transaction, type UsageTable } from './records.ts'
+import type { ROW } from './schemas.ts'
 
 export interface AccountDay extends Account {
   account: string
@@ -10,18 +12,7 @@ export interface AccountDay extends Account {
 }
 
 /** A row of a bill. docs/usage.md defines the fields. */
-export interface UsageRow {
-  tenant: string
-  day: string
-  messagesIn: number
-  bytesIn: number
-  messagesOut: number
-  bytesOut: number
-  connectedSeconds: number
-  storedBytes: number
-  storedByteHours: number
-  deletedAtMs: number | null
-}
+export type UsageRow = Static<typeof ROW>
 
 /** Reads usage from this node's copy of the table, which needs no quorum. */
 export class UsageReader {

@@ -1,36 +1,13 @@
-import { downloadRoute, route } from '../../api/define-route.ts'
+import { downloadRoute, type QueryOf, route } from '../../api/define-route.ts'
 import { RECORD_PAGE } from '../../api/paging.ts'
 import type { Download } from '../../api/routes.ts'
-import { field, list, object, orNull, TEXT } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isTenantName } from '../../model/ids.ts'
 import { PAGE_DEFAULT } from '../../mqtt/paging.ts'
 import type { UsageReader } from './reader.ts'
 import { UsageReport } from './report.ts'
+import { OF_ALL, ROWS, SPAN } from './schemas.ts'
 
-const SPAN = {
-  from: field('string', 'The first UTC day, such as 2027-01-01. Default: 30 days before `to`.'),
-  to: field('string', 'The last UTC day, which is included. Default: today.'),
-}
-const OF_ALL = { ...SPAN, tenant: field('string', 'Only the current and the deleted tenants of this name.') }
-const ROW = object({
-  tenant: TEXT,
-  day: field('string', 'The UTC day, such as 2027-01-31.'),
-  messagesIn: field('integer', 'Messages that the broker received.'),
-  bytesIn: field('integer', 'Their size as PUBLISH packets.'),
-  messagesOut: field('integer', 'Messages that the broker sent, one for each receiver.'),
-  bytesOut: field('integer', 'Their size as PUBLISH packets.'),
-  connectedSeconds: field('integer', 'The sum of the durations of all MQTT connections.'),
-  storedBytes: field('integer', 'Bytes of stored messages at the end of the day, or now, before replication.'),
-  storedByteHours: field('integer', 'Stored bytes multiplied by the hours for which they were stored.'),
-  deletedAtMs: orNull('integer', 'When the tenant was deleted, in milliseconds since 1970. Null for a current tenant.'),
-})
-const ROWS = object({
-  days: list(ROW),
-  next: orNull('string', 'Pass as `after` to continue. null on the last page.'),
-  from: field('string', 'The first day that was selected.'),
-  to: field('string', 'The last day that was selected.'),
-})
 const CSV = { description: 'CSV in UTF-8, with a header and all selected rows.' }
 const COMMON = {
   role: 'read',
@@ -40,7 +17,7 @@ const COMMON = {
 
 interface UsageRequest {
   params: { tenant?: string }
-  query: { tenant?: string; from?: string; to?: string; after?: string; limit?: number }
+  query: QueryOf<typeof OF_ALL & typeof RECORD_PAGE>
   checkpoint(): Promise<void>
 }
 

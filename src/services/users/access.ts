@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { type AclSubject, TopicTemplate } from '../../auth/acl-template.ts'
 import { TenantPolicies } from '../../auth/builtin/policy.ts'
 import { DEFAULT_ROLE, type RoleRule } from '../../auth/builtin/records.ts'
@@ -9,6 +10,7 @@ import type { RecordReader } from '../../kv/records/index.ts'
 import { hasWildcard, isShared, isValidTopicFilter, isValidTopicName, parseSharedFilter } from '../../model/topic.ts'
 import { parseStreamFilter, STREAM_PREFIX } from '../../stream/index.ts'
 import type { RoleAdmin, RoleInfo } from './role-admin.ts'
+import type { ACCESS } from './schemas.ts'
 import type { UserInfo } from './user-admin.ts'
 
 export const ACCESS_ACTIONS = ['publish', 'subscribe'] as const
@@ -28,21 +30,9 @@ export interface AccessQuery {
   delayedPublish: boolean
 }
 
-export interface AccessMatch {
-  role: string
-  /** The rule's position in its role, from 1. */
-  rule: number
-  effect: RoleRule['effect']
-  pattern: string
-}
+export type AccessMatch = AccessResult['matches'][number]
 
-export interface AccessResult {
-  allowed: boolean
-  reason: string
-  clientId: string
-  /** The ACL topic patterns that apply to the tested topic or filter, in the order in which they are evaluated. */
-  matches: AccessMatch[]
-}
+export type AccessResult = Omit<Static<typeof ACCESS>, 'notes'>
 
 const MATCHES_MAX = 100
 /** Maximum characters that the placeholders in all patterns of the tested user may expand to. */

@@ -1,4 +1,5 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises'
+import type { Output } from '../../api/schema.ts'
 import {
   DEFAULT_ROLE,
   decodeRole,
@@ -10,11 +11,12 @@ import {
 import { BrokerError } from '../../base/errors.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
+import type { RecordScan } from '../../kv/records/index.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import { parseUserLimits } from '../../tenant/user-limits.ts'
 import { type NetworkWarnings, roleWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type Ceiling, withinCeiling } from './ceiling.ts'
-import { type NameQuery, scanOf } from './paging.ts'
+import type { ROLES } from './schemas.ts'
 import { hasLimits, hasNetworks, type LimitsGate, type UserInput } from './user-input.ts'
 
 export interface RoleInfo extends Role, Warned {
@@ -25,9 +27,8 @@ export interface RoleInfo extends Role, Warned {
   initial: boolean
 }
 
-export interface RoleList {
+export interface RoleList extends Output<typeof ROLES> {
   roles: RoleInfo[]
-  next: string | null
 }
 
 type RoleChange = Pick<Role, 'tenant' | 'name'> & Partial<Pick<Role, 'rules'>> & Pick<UserInput, 'limits'>
@@ -145,4 +146,14 @@ export class RoleAdmin {
     const warnings = [...this.#networkWarnings(role.limits?.networks ?? []), ...roleWarnings(role)]
     return withWarnings({ ...role, initial: role.initial === true }, warnings)
   }
+}
+
+/** Selects one page of a tenant's users or roles. */
+export interface NameQuery extends Pick<RecordScan, 'prefix' | 'limit'> {
+  /** The last name of the previous page. */
+  after?: string | undefined
+}
+
+export function scanOf(table: 'users' | 'roles', tenant: string, { prefix, after, limit }: NameQuery): RecordScan {
+  return { table, tenant, prefix, limit, after: after === undefined ? null : { tenant, name: after } }
 }

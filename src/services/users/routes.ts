@@ -20,8 +20,7 @@ import {
   USER_FORMATS,
   type UserFormat,
 } from './files/formats.ts'
-import type { NameQuery } from './paging.ts'
-import type { RoleAdmin } from './role-admin.ts'
+import type { NameQuery, RoleAdmin } from './role-admin.ts'
 import * as schemas from './schemas.ts'
 import { SECRETS_MAX, withSecret } from './secrets.ts'
 import type { Tokens } from './tokens.ts'

@@ -6,7 +6,6 @@ import { API_ROLES } from '../../api/routes.ts'
 import { choice, field, list, object, optional, orNull, refine, TEXT, warned } from '../../api/schema.ts'
 import { USER_LIMITS } from '../../auth/builtin/records.ts'
 import { CAPPED_LIMITS, USER_LIMIT_OPTIONS, type UserLimits, type UserLimitsInput } from '../../tenant/user-limits.ts'
-import { PASSWORD_CHARS_MAX } from './user-input.ts'
 
 const CREATED = field('integer', 'Time of creation, in milliseconds since 1970.')
 const NAME = Type.String({ minLength: 1, maxLength: USER_LIMITS.nameBytesMax })
@@ -66,7 +65,7 @@ const SETTABLE = {
   clientId: orNull('string', 'The only client id that the user may connect with, or null for any.'),
 }
 const USER_CHANGE_FIELDS = {
-  password: Type.String({ minLength: 1, maxLength: PASSWORD_CHARS_MAX }),
+  password: Type.String({ minLength: 1, maxLength: USER_LIMITS.passwordCharsMax }),
   passwordHash: orNull('string', 'A hash instead of `password`, or null for a user who logs in with a certificate.'),
   ...SETTABLE,
   limits: NEW_LIMITS,
@@ -118,17 +117,15 @@ const IMPORTED_FIELDS = {
   ),
 }
 export const IMPORTED = warned(IMPORTED_FIELDS)
+export const COMPARISON = object({
+  exists: field('boolean'),
+  hasSameHash: field('boolean', 'Whether the stored hash is the given `passwordHash`.'),
+  clientId: SETTABLE.clientId,
+})
 export const IMPORTED_BATCH = warned({
   ...IMPORTED_FIELDS,
   stored: Type.Optional(
-    list(
-      object({
-        exists: field('boolean'),
-        hasSameHash: field('boolean', 'Whether the stored hash is the given `passwordHash`.'),
-        clientId: SETTABLE.clientId,
-      }),
-      'With `compare`: the state of each given user after the request, in the same order.',
-    ),
+    list(COMPARISON, 'With `compare`: the state of each given user after the request, in the same order.'),
   ),
 })
 export const ACCESS = object({

@@ -1,4 +1,6 @@
 import { randomBytes, timingSafeEqual } from 'node:crypto'
+import type { Static } from '@sinclair/typebox'
+import type { Output } from '../../api/schema.ts'
 import { decodeToken, encodeToken, type Token, validateName } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
@@ -9,7 +11,6 @@ import type { TenantId } from '../../model/ids.ts'
 import {
   ANONYMOUS,
   type ApiCaller,
-  type ApiRole,
   checkRole,
   keyOfStoredToken,
   STORED_TOKEN_PREFIX,
@@ -18,25 +19,15 @@ import {
 } from '../../rpc/access/api-access.ts'
 import { digestOf } from '../../rpc/access/token-table.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
+import type { CREATED_TOKEN, NEW_TOKEN, TOKENS } from './schemas.ts'
 
 export type TokenInfo = Omit<Token, 'secretHash'>
 
-export interface TokenList {
-  tokens: TokenInfo[]
-  next: string | null
-}
+export type TokenList = Static<typeof TOKENS>
 
-export interface TokenRequest {
-  tenant: string | null
-  name: string
-  role: ApiRole
-  expiresSeconds?: number | undefined
-}
+export type TokenRequest = Output<typeof NEW_TOKEN> & Pick<Token, 'tenant'>
 
-export interface CreatedToken extends TokenInfo {
-  /** The new API token's secret. The cluster does not store it, so it can be shown only at creation. */
-  token: string
-}
+export type CreatedToken = Static<typeof CREATED_TOKEN>
 
 /**
  * The valid names of stored API tokens. A `.` is not allowed, so that logs cannot confuse a stored token with the

@@ -1,4 +1,6 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises'
+import type { Static } from '@sinclair/typebox'
+import type { Output } from '../../api/schema.ts'
 import { TenantPolicies } from '../../auth/builtin/policy.ts'
 import {
   DEFAULT_ROLE,
@@ -31,7 +33,8 @@ import {
 import { type NetworkWarnings, userWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type Ceiling, withinCeiling } from './ceiling.ts'
 import type { ConflictPolicy } from './files/formats.ts'
-import { type NameQuery, scanOf } from './paging.ts'
+import { type NameQuery, scanOf } from './role-admin.ts'
+import type { COMPARISON, IMPORTED, USERS } from './schemas.ts'
 import { getsSecret, lacksPassword, loginOf, SECRETS_MAX } from './secrets.ts'
 import { hasLimits, type LimitsGate, type UserInput, validateUserInput } from './user-input.ts'
 
@@ -40,17 +43,8 @@ export interface UserInfo extends Omit<User, 'passwordHash'>, Warned {
   hasPassword: boolean
 }
 
-export interface UserList {
+export interface UserList extends Output<typeof USERS> {
   users: UserInfo[]
-  next: string | null
-  total: number
-  /**
-   * True if the responding node actually uses the listed users for MQTT logins. That requires the setting
-   * `plugins.auth: builtin`.
-   */
-  active: boolean
-  /** The responding node's `plugins.tenantFromUser`. */
-  tenantFromUser: boolean
 }
 
 export interface ChangeOptions {
@@ -69,16 +63,9 @@ export interface ImportOptions extends ChangeOptions {
 /** Awaited between the steps of a change, so that other work can run. It throws to stop the change. */
 type Checkpoint = () => Promise<void>
 
-export interface ImportCounts {
-  created: number
-  updated: number
-  skipped: number
-}
+export type ImportCounts = Omit<ImportResult, 'secrets'>
 
-export interface ImportResult extends ImportCounts {
-  /** Present if the import generates secrets. It is empty in a dry run. */
-  secrets?: DeviceSecret[]
-}
+export type ImportResult = Omit<Static<typeof IMPORTED>, 'warnings'>
 
 /** What an import has done so far. `secrets` includes those of a write in flight, by user name. */
 interface ImportProgress {
@@ -87,11 +74,7 @@ interface ImportProgress {
 }
 
 /** How a stored user relates to an input of the same name. */
-export interface Comparison {
-  exists: boolean
-  hasSameHash: boolean
-  clientId: string | null
-}
+export type Comparison = Static<typeof COMPARISON>
 
 export interface UserAdminOptions {
   records: RecordStore

@@ -1,28 +1,15 @@
-import { encodeUser } from '../../auth/builtin/records.ts'
+import type { Static } from '@sinclair/typebox'
+import { encodeUser, USER_LIMITS } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import { DEFAULT_TENANT } from '../../model/ids.ts'
-import type { UserLimitsInput } from '../../tenant/user-limits.ts'
+import type { BATCH_USER } from './schemas.ts'
 
 /**
  * The input for creating or updating a user. An omitted field keeps its stored value, or gets its default if the user
  * is new.
  */
-export interface UserInput {
-  name: string
-  password?: string
-  /**
-   * The hash of the user's password. Null removes the password, so that the user can log in only with a certificate.
-   */
-  passwordHash?: string | null
-  roles?: string[]
-  disabled?: boolean
-  clientId?: string | null
-  /** Replaces all of the user's own limits. */
-  limits?: UserLimitsInput | null
-}
-
-export const PASSWORD_CHARS_MAX = 1_024
+export type UserInput = Static<typeof BATCH_USER>
 
 /** Throws INVALID_ARGUMENT unless the user can be stored. The message never quotes a password or a hash. */
 export function validateUserInput(input: UserInput): void {
@@ -40,8 +27,8 @@ export function validateUserInput(input: UserInput): void {
   if (password === undefined) return
   const invalid = (problem: string) => new BrokerError('INVALID_ARGUMENT', `Invalid user "${name}": ${problem}`)
   if (passwordHash !== null) throw invalid('give a password or a password hash, not both')
-  if (typeof password !== 'string' || password === '' || password.length > PASSWORD_CHARS_MAX) {
-    throw invalid(`a password must be text of 1 to ${PASSWORD_CHARS_MAX} characters`)
+  if (typeof password !== 'string' || password === '' || password.length > USER_LIMITS.passwordCharsMax) {
+    throw invalid(`a password must be text of 1 to ${USER_LIMITS.passwordCharsMax} characters`)
   }
 }
 

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto'
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/logging.ts'
 import { compareAndSet, RETRY } from '../../../base/scheduling/compare-and-set.ts'
@@ -8,6 +9,7 @@ import type { CountLimit, MetaSettings } from '../../../kv/controller/meta-setti
 import type { SettingChange } from '../../../kv/meta/index.ts'
 import { isTenantName } from '../../../model/ids.ts'
 import type { Barriers } from '../../../mqtt/index.ts'
+import type { RESTORE_STATE } from '../schemas.ts'
 import { mayUse } from './older-releases.ts'
 import {
   ALL_DONE,
@@ -33,13 +35,7 @@ export interface RestoreControlParts {
   log: Logger
 }
 
-export interface RestoreState {
-  /** False while an upgrade keeps the feature gate closed. Nothing is refused then. */
-  isEnabled: boolean
-  unreachable: string[]
-  /** What this node refuses now because of restores. */
-  refusals: string[]
-}
+export type RestoreState = Static<typeof RESTORE_STATE>
 
 export const RESTORE_TENANTS_MAX = 1_000
 const RESTORES_MAX = 32

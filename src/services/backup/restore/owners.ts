@@ -3,6 +3,8 @@
  * question is whether one has happened since. Three stored facts can show it: the name's history, the audit log, and the
  * usage accounts. The ids of accounts need no clock, and reach another cluster through its restore.
  */
+
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../../base/errors.ts'
 import type { RecordStore } from '../../../kv/client/record-store.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
@@ -10,26 +12,13 @@ import { isTenantName, type TenantId } from '../../../model/ids.ts'
 import type { DeletionAdmin } from '../../tenants/deletion/admin.ts'
 import type { DeletionHistory } from '../../tenants/deletion/history.ts'
 import { STATE_SECTION } from '../../tenants/state-records.ts'
-
-/**
- * - `same`: no deletion lies between the backup and the cluster, or this backup has undone it.
- * - `deleted`: the backup's tenant was deleted, and the name has nothing.
- * - `other`: a deletion lies between them, and the name is in use.
- */
-export const OWNERS = ['same', 'deleted', 'other'] as const
+import type { BACKUP_TENANT, TENANT_OWNER } from '../schemas.ts'
 
 /** Maximum tenants in one request. Counting what a deleted one has takes a query to each of its ranges. */
 export const OWNER_TENANTS_MAX = 100
 
 /** What a backup knows about the owner of a name. */
-export interface BackupTenant {
-  tenant: string
-  /** A civil time at which it owned the name. */
-  atMs: number
-  /** The ids of its usage accounts, and of those of the name's deleted owners. */
-  accounts: string[]
-  deletedAccounts: string[]
-}
+export type BackupTenant = Static<typeof BACKUP_TENANT>
 
 export interface OwnerRequest {
   backup: string
@@ -41,11 +30,7 @@ export interface OwnerRequest {
   dryRun: boolean
 }
 
-export interface TenantOwner {
-  tenant: string
-  owner: (typeof OWNERS)[number]
-  isActive: boolean
-}
+export type TenantOwner = Static<typeof TENANT_OWNER>
 
 export interface TenantAccounts {
   /** Returns when each usage account of a name was closed by a deletion, or null for an open one, by its id. */

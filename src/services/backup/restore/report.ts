@@ -1,6 +1,8 @@
 /** The options and the result of restoring a batch of records. */
+import type { Static } from '@sinclair/typebox'
 import { recordKey } from '../../../connectors/manager/records.ts'
 import type { BackupRecord, RecordCounts, RecordFormat } from '../format/index.ts'
+import type { CONFIGURED_ROW } from '../schemas.ts'
 
 export interface RestoreOptions {
   /** The id in the backup's header. */
@@ -47,12 +49,7 @@ const EXAMPLES_MAX = 20
 const EXAMPLE_CHARS_MAX = 400
 
 /** The first user or its role, unchanged since the configuration created it. */
-export interface ConfiguredRow {
-  table: 'users' | 'roles'
-  tenant: string
-  name: string
-  isOnlyUser: boolean
-}
+export type ConfiguredRow = Static<typeof CONFIGURED_ROW>
 
 export class RestoreReport {
   readonly #format: RecordFormat

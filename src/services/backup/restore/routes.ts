@@ -1,15 +1,15 @@
 import type { TProperties } from '@sinclair/typebox'
 import { route } from '../../../api/define-route.ts'
-import { choice, field, list, nullable, object, refine } from '../../../api/schema.ts'
+import { choice, field, list, nullable, object, refine, TEXT } from '../../../api/schema.ts'
 import { BLOCK_BYTES_MAX, type RecordFormat } from '../format/index.ts'
+import { BACKUP_TENANT, CONFIGURED_ROW, RESTORE_STATE, TENANT_OWNER } from '../schemas.ts'
 import type { RestoreParts } from '../stage.ts'
 import { RESTORE_PHASES, RESTORE_TENANTS_MAX, type RestoreControl } from './control.ts'
-import { OWNER_TENANTS_MAX, OWNERS, type TenantOwners } from './owners.ts'
+import { OWNER_TENANTS_MAX, type TenantOwners } from './owners.ts'
 import { OUTCOMES } from './report.ts'
 import { BATCH_RECORDS_MAX, restoreBatch } from './restore.ts'
 
 const flag = (description: string) => choice(['true', 'false'], { type: 'string', description })
-const texts = (description: string) => list(field('string'), description)
 
 /** An object that has the same schema under each of the given keys. */
 const each = <Key extends string, Value extends TProperties[string]>(keys: readonly Key[], value: Value) =>
@@ -23,20 +23,15 @@ function reportOf({ types }: RecordFormat) {
   return object({
     counts: refine(each(OUTCOMES, counts), { description: 'The number of records, by outcome and type.' }),
     conflicts: field('integer', 'Number of records that already exist in the cluster with different content.'),
-    conflictExamples: texts('The first conflicts.'),
-    warnings: texts('The first records that were skipped for another reason, and other side effects.'),
-    skippedConnectors: texts('The connectors that were skipped, as TENANT/NAME. Do not send their queues.'),
+    conflictExamples: list(TEXT, 'The first conflicts.'),
+    warnings: list(TEXT, 'The first records that were skipped for another reason, and other side effects.'),
+    skippedConnectors: list(TEXT, 'The connectors that were skipped, as TENANT/NAME. Do not send their queues.'),
     hasOnlyFirstUser: field(
       'boolean',
       'True if the batch is empty and the only stored user is the first user, unchanged and under a day old.',
     ),
     configuredRows: list(
-      object({
-        table: choice(['users', 'roles'], { type: 'string' }),
-        tenant: field('string'),
-        name: field('string'),
-        isOnlyUser: field('boolean'),
-      }),
+      CONFIGURED_ROW,
       'If the batch is empty: the role and the first user that the configuration created, while they are unchanged.',
     ),
   })
@@ -92,12 +87,6 @@ export function restoreRoute(
 }
 
 export function restoreTenantsRoute(owners: TenantOwners) {
-  const tenant = object({
-    tenant: field('string'),
-    atMs: field('number', 'When the backup began, or the deletion that it shows, in milliseconds since 1970.'),
-    accounts: texts("The accounts in the tenant's usage records."),
-    deletedAccounts: texts('The accounts in the usage records of deleted tenants of that name.'),
-  })
   return route('POST /restores/{backup}/tenants', {
     role: 'admin',
     tag: 'backup',
@@ -106,7 +95,7 @@ export function restoreTenantsRoute(owners: TenantOwners) {
     body: object(
       {
         cluster: nullable(field('string'), "The cluster id in the backup's header."),
-        tenants: refine(list(tenant), { maxItems: OWNER_TENANTS_MAX }),
+        tenants: refine(list(BACKUP_TENANT), { maxItems: OWNER_TENANTS_MAX }),
         isNamed: field('boolean', 'Also prepare a tenant whose name has another owner.'),
         dryRun: field('boolean', 'Only check.'),
       },
@@ -114,30 +103,11 @@ export function restoreTenantsRoute(owners: TenantOwners) {
     ),
     result: object({
       isSameCluster: field('boolean', 'Whether the backup was made of this cluster.'),
-      tenants: list(
-        object({
-          tenant: field('string'),
-          owner: choice(OWNERS, {
-            type: 'string',
-            description:
-              '`deleted` if the tenant was deleted and its name is unused. `other` if the name was deleted and is in use again: do not send its records.',
-          }),
-          isActive: field('boolean', 'False if the name is suspended or being deleted.'),
-        }),
-      ),
+      tenants: list(TENANT_OWNER),
     }),
     handle: ({ params, body }) => owners.resolve({ backup: params.backup, ...body }),
   })
 }
-
-const RESTORE_STATE = object({
-  isEnabled: field(
-    'boolean',
-    'False while an upgrade keeps the feature gate `restore-barrier` closed. Nothing is refused then.',
-  ),
-  unreachable: texts('The nodes that have not confirmed the change. They apply it when they catch up.'),
-  refusals: texts('What this node refuses now because of restores.'),
-})
 
 export function restorePhaseRoutes(control: RestoreControl) {
   return [

@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import { civilNow } from '../../../base/time/civil-time.ts'
 import { type Clock, within } from '../../../base/time/clock.ts'
@@ -6,20 +7,13 @@ import type { RecordStore } from '../../../kv/client/record-store.ts'
 import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { DELETIONS_SECTION } from '../../../kv/meta/tenant-deletions.ts'
 import type { TenantId } from '../../../model/ids.ts'
-import type { TenantState } from '../../../tenant/index.ts'
 import { activeRestores } from '../../backup/restore/state.ts'
+import type { DELETION } from '../schemas.ts'
 import type { StateAdmin } from '../state-admin.ts'
-import { awaitedMembers, type DeletionProgress, decodeProgress, encodeProgress, QUEUED } from './progress.ts'
+import { awaitedMembers, decodeProgress, encodeProgress, QUEUED } from './progress.ts'
 import type { TenantCounts, TenantData } from './tenant-data.ts'
 
-export interface DeletionInfo {
-  tenant: TenantId
-  state: TenantState
-  counts: TenantCounts
-  uncounted: string[]
-  comesBack: string[]
-  progress: (DeletionProgress & { waitingFor: string[] }) | null
-}
+export type DeletionInfo = Static<typeof DELETION>
 
 export interface DeletionAdminParts {
   meta: MetaSettings

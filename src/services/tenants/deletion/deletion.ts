@@ -16,7 +16,6 @@ import { STATE_SECTION } from '../state-records.ts'
 import type { DeletionHistory } from './history.ts'
 import { awaitedMembers, type DeletionProgress, encodeProgress, QUEUED } from './progress.ts'
 import type { TenantData } from './tenant-data.ts'
-import type { TenantWork } from './tenant-work.ts'
 
 export interface DeletionParts {
   meta: MetaSettings
@@ -134,4 +133,24 @@ export class Deletion {
 
 function replaced(): BrokerError {
   return new BrokerError('CONFLICT', 'The leader of the cluster metadata has changed')
+}
+
+/** Counts the API requests and deletion steps that this process is running for each tenant. */
+export class TenantWork {
+  readonly #counts = new Map<string, number>()
+
+  has(tenant: string): boolean {
+    return this.#counts.has(tenant)
+  }
+
+  async run<Result>(tenant: string, work: () => Result | Promise<Result>): Promise<Result> {
+    this.#counts.set(tenant, (this.#counts.get(tenant) ?? 0) + 1)
+    try {
+      return await work()
+    } finally {
+      const left = this.#counts.get(tenant)! - 1
+      if (left === 0) this.#counts.delete(tenant)
+      else this.#counts.set(tenant, left)
+    }
+  }
 }

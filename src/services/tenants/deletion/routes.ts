@@ -1,25 +1,6 @@
 import { route } from '../../../api/define-route.ts'
-import { choice, field, list, nullable, object, orNull, record, TEXT } from '../../../api/schema.ts'
-import { TENANT_STATES } from '../../../tenant/index.ts'
+import { DELETION } from '../schemas.ts'
 import type { DeletionAdmin } from './admin.ts'
-import { DELETION_STEPS } from './progress.ts'
-
-const DELETION = object({
-  tenant: TEXT,
-  state: choice(TENANT_STATES),
-  counts: record(field('integer'), {
-    description: 'What the tenant has, by kind, such as `users` or `sessions`. A kind with nothing is left out.',
-  }),
-  uncounted: list(field('string', 'Why a service is missing from `counts`.')),
-  comesBack: list(field('string', 'Something that a configuration file or an outside provider would bring back.')),
-  progress: nullable(
-    object({
-      step: choice(DELETION_STEPS),
-      waitingFor: list(field('string', 'A node that has not yet ended its work for the tenant.')),
-      problem: orNull('string', 'Why the step has failed so far. The cluster keeps trying.'),
-    }),
-  ),
-})
 
 export function tenantDeletionRoutes(admin: DeletionAdmin) {
   const requires = { gate: 'tenant-lifecycle', problem: 'Cannot delete a tenant yet' } as const

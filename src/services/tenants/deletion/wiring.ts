@@ -13,12 +13,12 @@ import { StateAdmin } from '../state-admin.ts'
 import { countConnections } from '../tenant-list.ts'
 import { NoticeAcknowledger } from './acknowledger.ts'
 import { DeletionAdmin } from './admin.ts'
+import { TenantWork } from './deletion.ts'
 import { DeletionDriver } from './driver.ts'
 import { DeletionHistory } from './history.ts'
 import { definitionData, recordData, settingsData } from './metadata.ts'
 import { tenantDeletionRoutes } from './routes.ts'
 import type { TenantData } from './tenant-data.ts'
-import { TenantWork } from './tenant-work.ts'
 
 const CATALOGS = [CONNECTOR_KIND, ...SERVICES.flatMap(({ catalog }) => catalog ?? [])]
 

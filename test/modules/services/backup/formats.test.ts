@@ -2,7 +2,7 @@ import { type BackupCursor, decodeCursor, encodeCursor } from '../../../../src/s
 import { encodeBlock, encodePreamble } from '../../../../src/services/backup/format/blocks.ts'
 import { type BackupRecord, decodeRecords, encodeRecords } from '../../../../src/services/backup/format/index.ts'
 import { type BackupPage, decodePage, encodePage } from '../../../../src/services/backup/pages.ts'
-import { decodeProgress, encodeProgress, type StreamProgress } from '../../../../src/services/streams/backup-export.ts'
+import { decodeProgress, encodeProgress, type StreamProgress } from '../../../../src/services/streams/backup/export.ts'
 import { frozen } from '../../../support/formats.ts'
 import { DELAYED, FORMAT, STREAM, STREAM_MESSAGE, STREAM_SUBSCRIPTION } from './sample.ts'
 

@@ -13,7 +13,7 @@ import {
   writeBackup,
 } from '../../../../src/services/backup/format/index.ts'
 import type { DelayedRecord } from '../../../../src/services/delayed/backup.ts'
-import type { StreamDefinitionRecord, StreamMessageRecord } from '../../../../src/services/streams/backup-records.ts'
+import type { StreamDefinitionRecord, StreamMessageRecord } from '../../../../src/services/streams/backup/records.ts'
 
 export const FORMAT = backupFormat()
 

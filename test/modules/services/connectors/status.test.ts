@@ -10,8 +10,8 @@ import { BACKLOGS_MS_MAX } from '../../../../src/services/connectors/backlogs.ts
 import { formatConnector, formatConnectors } from '../../../../src/services/connectors/cli/tables.ts'
 import { ConnectorAdmin } from '../../../../src/services/connectors/connector-admin.ts'
 import { ConnectorMetrics, POLL_MS } from '../../../../src/services/connectors/metrics.ts'
+import { STALLED_MS } from '../../../../src/services/connectors/schemas.ts'
 import { type ConnectorsClient, connectorsServer } from '../../../../src/services/connectors/service.ts'
-import { STALLED_MS } from '../../../../src/services/connectors/views.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { TABLE } from '../../telemetry/table.ts'
 

@@ -10,6 +10,7 @@ import { DELETIONS_SECTION, NOTICES_SECTION } from '../../../../../src/kv/meta/t
 import { TenantFences } from '../../../../../src/kv/remote/tenant-fence.ts'
 import type { NodeId } from '../../../../../src/model/ids.ts'
 import { NoticeAcknowledger } from '../../../../../src/services/tenants/deletion/acknowledger.ts'
+import { TenantWork } from '../../../../../src/services/tenants/deletion/deletion.ts'
 import { DELETIONS_MAX, DeletionDriver } from '../../../../../src/services/tenants/deletion/driver.ts'
 import {
   awaitedMembers,
@@ -17,7 +18,6 @@ import {
   encodeProgress,
   QUEUED,
 } from '../../../../../src/services/tenants/deletion/progress.ts'
-import { TenantWork } from '../../../../../src/services/tenants/deletion/tenant-work.ts'
 import { followStates } from '../../../../../src/services/tenants/state-records.ts'
 import { until } from '../../../../support/wait.ts'
 

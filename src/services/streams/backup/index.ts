@@ -1,9 +1,9 @@
-import { nullIfNotFound } from '../../base/errors.ts'
-import { topicPrefixOf } from '../../stream/index.ts'
-import { type BackupStage, ofType, positionAt } from '../backup/stage.ts'
-import { exportStreams, type StreamExportParts } from './backup-export.ts'
-import { positionProblem, STREAM, STREAM_MESSAGE } from './backup-records.ts'
-import { clampPositions, restoreStreams, type StreamRestoreParts, withRestoredPositions } from './backup-restore.ts'
+import { nullIfNotFound } from '../../../base/errors.ts'
+import { topicPrefixOf } from '../../../stream/index.ts'
+import { type BackupStage, ofType, positionAt } from '../../backup/stage.ts'
+import { exportStreams, type StreamExportParts } from './export.ts'
+import { positionProblem, STREAM, STREAM_MESSAGE } from './records.ts'
+import { clampPositions, restoreStreams, type StreamRestoreParts, withRestoredPositions } from './restore.ts'
 
 /** Streams come before sessions, because the position of a restored session names the restored stream. */
 export const STREAM_BACKUP: BackupStage<{ streams: StreamExportParts & StreamRestoreParts }> = {

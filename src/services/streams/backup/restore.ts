@@ -1,18 +1,20 @@
 /** Restores streams with their messages, and points restored sessions at them. */
+
 import { createHash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
-import { BrokerError, errorMessage, nullIfNotFound } from '../../base/errors.ts'
+import { BrokerError, errorMessage, nullIfNotFound } from '../../../base/errors.ts'
+import type { Barrier, Barriers } from '../../../mqtt/index.ts'
 import {
   checkedStreamDefinition,
   type Stream,
   type StreamCatalog,
   type StreamDefinition,
   type StreamStore,
-} from '../../stream/index.ts'
-import type { BackupRecord } from '../backup/format/index.ts'
-import type { RestoreOptions, RestoreReport } from '../backup/restore/report.ts'
-import type { RestoreStep } from '../backup/stage.ts'
-import { STREAM, type StreamDefinitionRecord, type StreamMessageRecord } from './backup-records.ts'
+} from '../../../stream/index.ts'
+import type { BackupRecord } from '../../backup/format/index.ts'
+import type { RestoreOptions, RestoreReport } from '../../backup/restore/report.ts'
+import type { RestoreStep } from '../../backup/stage.ts'
+import { STREAM, type StreamDefinitionRecord, type StreamMessageRecord } from './records.ts'
 
 export interface StreamRestoreParts {
   catalog: Pick<StreamCatalog, 'list' | 'find' | 'beginRestore' | 'finishRestore'>
@@ -178,5 +180,23 @@ export function clampPositions(): (record: BackupRecord) => BackupRecord {
     const { id, offsets } = record.position
     const ends = endsById.get(id)
     return { ...record, position: { id, offsets: offsets.map((offset, at) => Math.min(offset, ends?.[at] ?? offset)) } }
+  }
+}
+
+/** Refuses the publishes that a stream would record, from the start of its restore until it has its routes. */
+export function barRestoringStreams(catalog: Pick<StreamCatalog, 'restoring' | 'watch'>, barriers: Barriers): void {
+  const update = () => barriers.set('streams', catalog.restoring().map(barrierOf))
+  update()
+  catalog.watch(update)
+}
+
+function barrierOf({ tenant, name, filters }: Pick<Stream, 'tenant' | 'name' | 'filters'>): Barrier {
+  return {
+    kind: 'restore',
+    tenants: [tenant],
+    filters,
+    refusesClients: false,
+    cause: `stream "${name}" is being restored`,
+    notice: `Stream "${name}" of tenant "${tenant}" is being restored, so matching publishes are refused. If \`flockmq restore\` is no longer running, run it again, or delete the stream`,
   }
 }

@@ -1,8 +1,8 @@
 /** The record types of streams in a backup. */
 
-import { CLUSTER_LIMITS } from '../../kv/catalog/cluster-limits.ts'
-import type { Message } from '../../model/message.ts'
-import type * as proto from '../../rpc/generated/backup.ts'
+import { CLUSTER_LIMITS } from '../../../kv/catalog/cluster-limits.ts'
+import type { Message } from '../../../model/message.ts'
+import type * as proto from '../../../rpc/generated/backup.ts'
 import {
   type BackupRecord,
   backupMessage,
@@ -11,13 +11,13 @@ import {
   ownTenant,
   type RecordType,
   type Typed,
-} from '../backup/format/index.ts'
-import { isName, isTime, isWhole, messageProblem } from '../backup/format/validation.ts'
+} from '../../backup/format/index.ts'
+import { isName, isTime, isWhole, messageProblem } from '../../backup/format/validation.ts'
 
 export type StreamDefinitionRecord = Typed<'stream', proto.Stream>
 export type StreamMessageRecord = Typed<'streamMessage', proto.StreamMessage, { message: Message }>
 
-declare module '../backup/format/records.ts' {
+declare module '../../backup/format/records.ts' {
   interface BackupRecords {
     stream: StreamDefinitionRecord
     streamMessage: StreamMessageRecord

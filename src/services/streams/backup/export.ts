@@ -1,13 +1,13 @@
 /** Exports streams to a backup: each definition, followed by its messages partition by partition. */
 
-import { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
-import { restOf, struct, TEXT, VARINT, type ValueOf } from '../../base/bytes/fields.ts'
-import { nullIfNotFound } from '../../base/errors.ts'
-import type { TenantId } from '../../model/ids.ts'
-import type { Stream, StreamCatalog, StreamStore } from '../../stream/index.ts'
-import { CURSOR_FORMAT } from '../backup/cursor.ts'
-import { BLOCK_BYTES } from '../backup/format/index.ts'
-import type { ExportStep } from '../backup/stage.ts'
+import { BinaryReader, BinaryWriter } from '../../../base/bytes/binary.ts'
+import { restOf, struct, TEXT, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'
+import { nullIfNotFound } from '../../../base/errors.ts'
+import type { TenantId } from '../../../model/ids.ts'
+import type { Stream, StreamCatalog, StreamStore } from '../../../stream/index.ts'
+import { CURSOR_FORMAT } from '../../backup/cursor.ts'
+import { BLOCK_BYTES } from '../../backup/format/index.ts'
+import type { ExportStep } from '../../backup/stage.ts'
 
 export interface StreamExportParts {
   catalog: Pick<StreamCatalog, 'get' | 'after'>
