@@ -1,9 +1,16 @@
-import { type Command, InvalidArgumentError, Option } from 'commander'
 import { DEFAULT_TENANT } from '../model/ids.ts'
-import type { ShowFlags } from './output.ts'
+import type { QoS } from '../model/message.ts'
+import {
+  type AnyCommand,
+  type AnyFlags,
+  type Command,
+  type FlagsOf,
+  InvalidArgumentError,
+  Option,
+} from './commander.ts'
 
 /** Adds the command-line options that choose the configuration file and override its keys. */
-export function withConfig(command: Command): Command {
+export function withConfig(command: Command) {
   return command
     .addOption(new Option('-c, --config <file>', 'configuration file (also FLOCKMQ_CONFIG)'))
     .addOption(new Option('--set <key=value>', 'override a configuration key; may be repeated').argParser(collect))
@@ -11,7 +18,7 @@ export function withConfig(command: Command): Command {
 }
 
 /** Adds the options that select the target node, by data directory or by API URL. */
-export function withNode(command: Command): Command {
+export function withNode(command: Command) {
   return withConfig(command)
     .option('--api <url>', 'HTTP API URL of the node, instead of the local node (also FLOCKMQ_API_URL)')
     .option(...TOKEN_FILE)
@@ -19,7 +26,7 @@ export function withNode(command: Command): Command {
 }
 
 /** Adds the login and TLS options of an MQTT client. */
-export function withMqttAccess(command: Command): Command {
+export function withMqttAccess<Args extends unknown[], Flags extends AnyFlags>(command: Command<Args, Flags>) {
   return command
     .option('-u, --user <name>', 'user name')
     .option('-P, --password [text]', 'password; prompts for it if no text is given')
@@ -28,6 +35,33 @@ export function withMqttAccess(command: Command): Command {
     .option('--cert <file>', 'client certificate, in PEM format')
     .option('--key <file>', 'private key of the client certificate')
     .option('--insecure', 'do not verify the certificate of the broker')
+}
+
+/** Adds the connection options that `pub` and `sub` share. */
+export function withMqttClient(command: Command) {
+  const addressed = withConfig(command)
+    .option('--url <url>', 'broker URL: mqtt://, mqtts://, ws://, wss:// or mqtt+unix:// (default: the local node)')
+    .addOption(
+      new Option(
+        '-h, --host <host>',
+        'broker host, instead of --url; uses TLS with port 8883, --ca, --cert or --insecure',
+      ).conflicts('url'),
+    )
+    .addOption(
+      new Option('-p, --port <port>', 'broker port, instead of --url (default: 1883, or 8883 with TLS)')
+        .argParser(integerBetween(1, 65_535))
+        .conflicts('url'),
+    )
+    .option('--api [url]', 'use the HTTP API instead of MQTT; without a URL, that of the local node')
+    .option(...TOKEN_FILE)
+  return withMqttAccess(addressed)
+    .option('--tenant <tenant>', 'tenant to use; the same as --user TENANT/NAME for an MQTT client')
+    .option('-i, --id <id>', 'client id (default: random)')
+    .option('--session <seconds>', 'use a persistent session with this expiry interval; requires --id', integerFrom(1))
+    .option('--will-topic <topic>', 'topic of the will message')
+    .option('--will-message <text>', 'payload of the will message')
+    .option('--will-qos <level>', 'QoS of the will message: 0, 1 or 2', parseQos)
+    .option('--will-retain', 'set the retain flag of the will message')
 }
 
 /**
@@ -65,25 +99,41 @@ export function integerBetween(min: number, max: number): (text: string) => numb
   }
 }
 
+export function parseQos(text: string): QoS {
+  if (/^[012]$/.test(text)) return Number(text) as QoS
+  throw new InvalidArgumentError('It must be 0, 1 or 2.')
+}
+
 export function examples(...lines: string[]): string {
   return `\nExamples:\n${lines.map((line) => `  $ ${line}`).join('\n')}`
 }
 
-/** The flags of commands that operate on one tenant. */
-export interface TenantFlags extends ShowFlags {
-  tenant: string
-}
+/** A command that operates on one tenant. */
+export type TenantCommand<Args extends unknown[] = []> = Command<Args, TenantFlags>
+export type TenantFlags = FlagsOf<typeof withTenant>
 
 /**
  * Adds the options `--tenant` and `--json` to a CLI command, along with those that select the node.
  * @param description help text of `--tenant`
  */
-export function withTenant(command: Command, description: string): Command {
+export function withTenant(command: Command, description: string) {
   return withNode(command).option('--tenant <tenant>', description, DEFAULT_TENANT).option('--json', 'print JSON')
 }
 
+/** Returns a command's flags with `hasTenant`, which is false if the tenant is the default and a file may name another. */
+export function withTenantChoice<Flags>(command: {
+  opts(): Flags
+  getOptionValueSource(name: string): string | undefined
+}): Flags & { hasTenant: boolean } {
+  return { ...command.opts(), hasTenant: command.getOptionValueSource('tenant') === 'cli' }
+}
+
 /** Adds a subcommand. Each `usage` is an example, without the words that select the subcommand. */
-type AddVerb = (verb: string, description: string, ...usage: string[]) => Command
+type AddVerb<Args extends unknown[] = []> = (
+  verb: string,
+  description: string,
+  ...usage: string[]
+) => TenantCommand<Args>
 
 /**
  * Returns the functions that add subcommands to a command for a tenant's objects, such as `flockmq streams`. `addNamed`
@@ -92,10 +142,10 @@ type AddVerb = (verb: string, description: string, ...usage: string[]) => Comman
  * @param defaultVerb the subcommand that runs if none is given
  */
 export function tenantVerbsOf(
-  parent: Command,
+  parent: AnyCommand,
   help: { tenant: string; name: string },
   defaultVerb?: string,
-): { add: AddVerb; addNamed: AddVerb } {
+): { add: AddVerb; addNamed: AddVerb<[string]> } {
   const add: AddVerb = (verb, description, ...usage) =>
     withTenant(parent.command(verb, { isDefault: verb === defaultVerb }), help.tenant)
       .description(description)
@@ -103,7 +153,7 @@ export function tenantVerbsOf(
   return { add, addNamed: (...parts) => add(...parts).argument('<name>', help.name) }
 }
 
-function pathOf(command: Command): string {
+function pathOf(command: AnyCommand): string {
   return command.parent === null ? 'flockmq' : `${pathOf(command.parent)} ${command.name()}`
 }
 

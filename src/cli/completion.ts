@@ -1,4 +1,4 @@
-import type { Command, Option } from 'commander'
+import type { AnyCommand, Option } from './commander.ts'
 
 export const SHELLS = ['bash', 'zsh', 'fish'] as const
 export type Shell = (typeof SHELLS)[number]
@@ -10,18 +10,18 @@ export type Shell = (typeof SHELLS)[number]
 interface CommandPath {
   /** The subcommand as typed on the command line, for example `ranges split`. */
   path: string
-  command: Command
+  command: AnyCommand
 }
 
 /** Generates a shell completion script from the command definitions. */
-export function completionScript(program: Command, shell: Shell): string {
+export function completionScript(program: AnyCommand, shell: Shell): string {
   const commandPaths = commandPathsOf(program, '')
   if (shell === 'fish') return fishScript(commandPaths)
   const bash = bashScript(commandPaths)
   return shell === 'bash' ? bash : `autoload -U +X bashcompinit && bashcompinit\n${bash}`
 }
 
-function commandPathsOf(command: Command, path: string): CommandPath[] {
+function commandPathsOf(command: AnyCommand, path: string): CommandPath[] {
   const below = command.commands.flatMap((each) =>
     [each.name(), ...each.aliases()].flatMap((name) => commandPathsOf(each, `${path} ${name}`.trim())),
   )
@@ -56,16 +56,16 @@ complete -o default -F _flockmq flockmq
 `
 }
 
-function wordsOf(command: Command): string[] {
+function wordsOf(command: AnyCommand): string[] {
   const { commands, options } = command
   return [...argumentsOf(command), ...commands.map(nameOf), ...options.flatMap(({ long }) => long ?? []), '--help']
 }
 
-function nameOf(command: Command): string {
+function nameOf(command: AnyCommand): string {
   return command.name()
 }
 
-function argumentsOf({ registeredArguments }: Command): string[] {
+function argumentsOf({ registeredArguments }: AnyCommand): string[] {
   return registeredArguments.flatMap(({ argChoices }) => argChoices ?? [])
 }
 

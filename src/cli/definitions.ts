@@ -1,16 +1,21 @@
 /** What the commands for a tenant's named definitions share: streams, groups, connectors and rules. */
-import { type Command, Option } from 'commander'
-import { type TenantFlags, WATCH, withTenantTitle } from './common-options.ts'
+
+import type { Result } from '../api-client/client.ts'
+import { apiRequest, type CliApiRequest } from './api-client.ts'
+import { type FlagsOf, Option } from './commander.ts'
+import { type TenantCommand, WATCH, withTenantTitle } from './common-options.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { type WatchFlags, watch } from './output.ts'
+import type { Paged } from './pages.ts'
+import type { NodeFlags } from './target.ts'
 
 /** The timeout of a change, which waits for all nodes, and may create a range or work through many messages. */
 export const CHANGE_MS_MAX = 60_000
-const PAGE_LIMIT = 1_000
+export const PAGE_DEFINITIONS = 1_000
 
-export type ListFlags = TenantFlags & WatchFlags & { allTenants?: boolean }
+export type ListFlags = FlagsOf<typeof withListOptions>
 
-export function withListOptions(command: Command, plural: string): Command {
+export function withListOptions(command: TenantCommand, plural: string) {
   return command
     .addOption(new Option('--all-tenants', `list the ${plural} of all tenants`).conflicts('tenant'))
     .option(...WATCH)
@@ -31,20 +36,17 @@ export async function listDefinitions<Found>(
   return EXIT.ok
 }
 
-/** Fetches all pages of a list. A node of an earlier release refuses `limit`, and sends everything in one response. */
-export async function allPages<Page extends { next: string | null }>(
-  fetchPage: (query: { after?: string; limit?: number }) => Promise<Page>,
-): Promise<Page[]> {
-  let page = await fetchPage({ limit: PAGE_LIMIT }).catch((error: unknown) => {
-    if (error instanceof CommandError && error.message.includes('unknown field "limit"')) return fetchPage({})
-    throw error
+/** Fetches a page of definitions. A node of an earlier release refuses `limit`, and sends everything in one response. */
+export function pageOrWholeList<Name extends Paged>(
+  flags: NodeFlags,
+  name: Name,
+  request: CliApiRequest<Name>,
+): Promise<Result<Name>> {
+  const isFirst = (request as { query: { after?: string } }).query.after === undefined
+  return apiRequest(flags, name, request).catch((error: unknown) => {
+    if (!isFirst || !(error instanceof CommandError && error.message.includes('unknown field "limit"'))) throw error
+    return apiRequest(flags, name, { ...request, query: {} })
   })
-  const pages = [page]
-  while (page.next) {
-    page = await fetchPage({ after: page.next, limit: PAGE_LIMIT })
-    pages.push(page)
-  }
-  return pages
 }
 
 export async function showDefinition<Found>(

@@ -1,8 +1,8 @@
-import { type Argument, type Command, InvalidArgumentError, type Option } from 'commander'
 import type { OptionUnit } from '../base/options/option.ts'
 import { findChoice } from '../base/options/option-value.ts'
 import { findAmbiguity, parseQuantity, quantityExamples } from '../base/options/quantity.ts'
 import { expandHome, UnresolvedReference } from '../config/references.ts'
+import { type AnyCommand, type Argument, InvalidArgumentError, type Option } from './commander.ts'
 
 const PATH_PLACEHOLDERS = new Set(['file', 'folder', 'directory', 'path'])
 const UNITS = new Map<string, OptionUnit>([
@@ -18,7 +18,7 @@ const UNITS = new Map<string, OptionUnit>([
  * help text selects the format: `<file>` expands `~`, `<seconds>` takes `1m30s`, `<count>` takes `10k`. Choices ignore
  * letter case. Call it after all commands are added.
  */
-export function normalizeFlagValues(command: Command): void {
+export function normalizeFlagValues(command: AnyCommand): void {
   for (const option of command.options) {
     // Do not expand `~` in the `--data` flag here. The flag sets the option `node.data`, which the configuration loader
     // already expands.

@@ -1,11 +1,11 @@
-import type { Command } from 'commander'
+import type { AnyCommand } from './commander.ts'
 import { usageError } from './exit.ts'
 
 /**
  * Keeps `-h HOST` and `-V VERSION`, which other MQTT clients take, from printing a text and reporting success. Returns
  * the arguments to parse. A bare `-h` becomes `--help`, because `pub` and `sub` declare `-h` as the host.
  */
-export function resolveHelpFlags(program: Command, given: readonly string[]): string[] {
+export function resolveHelpFlags(program: AnyCommand, given: readonly string[]): string[] {
   const args = [...given]
   let command = program
   let asksForVersion = false
@@ -28,11 +28,11 @@ export function resolveHelpFlags(program: Command, given: readonly string[]): st
   return args
 }
 
-function subcommandOf(command: Command, name: string): Command | undefined {
+function subcommandOf(command: AnyCommand, name: string): AnyCommand | undefined {
   return command.commands.find((each) => each.name() === name)
 }
 
-function refuseValue(command: Command, flag: string): void {
+function refuseValue(command: AnyCommand, flag: string): void {
   if (flag === '-V' || flag === '--version')
     throw usageError(`${flag} prints the version of flockmq, and takes no value. pub and sub always use MQTT 5`)
   if (flag !== '-h') return

@@ -1,4 +1,4 @@
-import { CommanderError } from 'commander'
+import { CommanderError } from './commander.ts'
 import { notifyParent } from './daemon.ts'
 import { EXIT } from './exit.ts'
 import { resolveHelpFlags } from './help-flags.ts'

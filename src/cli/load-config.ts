@@ -1,4 +1,5 @@
 import { hostname } from 'node:os'
+import { resolve } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
 import {
   API_URL_VARIABLE,
@@ -10,15 +11,14 @@ import {
 } from '../config/index.ts'
 import { expandHome, readSecretFile, UnresolvedReference } from '../config/references.ts'
 import { cores } from '../node/cgroup.ts'
-import type { ConfigSource } from '../node/contract.ts'
+import type { ConfigSource, Launch } from '../node/contract.ts'
 import { memoryBytes } from '../node/memory-limits.ts'
+import type { FlagsOf } from './commander.ts'
+import type { withConfig } from './common-options.ts'
 import { CommandError, EXIT } from './exit.ts'
 
-/** The flags that select and override the configuration. */
-export interface ConfigFlags {
-  config?: string
-  set?: string[]
-  data?: string
+/** The flags that select and override the configuration. Only some commands have these shorthands for `--set`. */
+export interface ConfigFlags extends FlagsOf<typeof withConfig> {
   acceptLoss?: boolean
   seed?: string[]
 }
@@ -63,6 +63,16 @@ export function inspectFlags(flags: ConfigFlags): ReturnType<typeof inspectConfi
 /** Loads a node's configuration. Also returns a function that reloads it with the same command-line flags. */
 export function configSourceOf(flags: ConfigFlags): ConfigSource {
   return { initial: loadFlags(flags), load: () => loadConfig(requestOf(flags)) }
+}
+
+/** Describes this start, for messages that suggest another one. A checkout has no `flockmq` on its PATH. */
+export function launchOf(flags: ConfigFlags): Launch {
+  const { npm_lifecycle_event: script, npm_package_name: name } = process.env
+  const file = configFileOf(flags)
+  return {
+    command: script === 'start' && name === 'flockmq' ? 'npm start --' : 'flockmq start',
+    file: file === null ? null : resolve(file),
+  }
 }
 
 /** Returns the path of the configuration file, or null if there is none. */

@@ -7,12 +7,13 @@ import { explainedMessage } from '../base/io/permissions.ts'
 import { isLoopback } from '../base/net/loopback.ts'
 import { systemCas } from '../base/net/system-cas.ts'
 import { readSecretFile } from '../config/references.ts'
-import type { QoS } from '../model/message.ts'
 import { isValidTopicName } from '../model/topic.ts'
 import type { Connect, Will } from '../mqtt/codec/index.ts'
 import { MqttClient, type OnPublish } from '../mqtt-client/client.ts'
 import { openSocket, parseAddress, type TransportOptions } from '../mqtt-client/transport.ts'
 import { apiRequestTo } from './api-client.ts'
+import type { FlagsOf } from './commander.ts'
+import type { withMqttAccess, withMqttClient } from './common-options.ts'
 import { type Announce, findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { promptHidden } from './prompt.ts'
@@ -24,35 +25,11 @@ type ListenerInfo = Result<'GET /status'>['listeners'][number]
 const KEEP_ALIVE_SECONDS = 60
 const TLS_PORT = 8883
 
-/** The login and TLS flags of `pub`, `sub` and `bench`. */
-export interface AccessFlags {
-  /** CA file to trust instead of the system's certificates. */
-  ca?: string
-  cert?: string
-  key?: string
-  /** Skips verification of the broker's certificate. */
-  insecure?: boolean
-  user?: string
-  /** The MQTT password, or `true` to prompt the user for it. */
-  password?: string | true
-  passwordFile?: string
-  tenant?: string
-}
+/** The login and TLS flags of `pub`, `sub` and `bench`. A `password` of `true` prompts the user for it. */
+export type AccessFlags = FlagsOf<typeof withMqttAccess<[], { tenant?: string }>>
 
 /** The connection flags of `pub` and `sub`. */
-export interface ClientFlags extends NodeFlags, AccessFlags {
-  /** Broker URL. Default: the local node. */
-  url?: string
-  host?: string
-  port?: number
-  id?: string
-  /** Session Expiry Interval in seconds. */
-  session?: number
-  willTopic?: string
-  willMessage?: string
-  willQos?: QoS
-  willRetain?: boolean
-}
+export type ClientFlags = FlagsOf<typeof withMqttClient>
 
 /**
  * Connects an MQTT client to the broker that the command line flags select.

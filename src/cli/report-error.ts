@@ -43,3 +43,8 @@ export function printFailure(message: string): void {
       .join(''),
   )
 }
+
+/** Prints to standard error, so that the output of the command stays parseable. */
+export function printWarnings(warnings: readonly string[]): void {
+  for (const warning of warnings) printFailure(`warning: ${warning}`)
+}

@@ -27,6 +27,10 @@ export function formatBytes(bytes: number): string {
   return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`
 }
 
+export function formatNumber(value: number | null, format: (value: number) => string = String): string {
+  return value === null ? '-' : format(value)
+}
+
 /** Formats a duration in its two largest units: `3d4h`, `2m10s`, `7s`. */
 export function formatAge(ms: number): string {
   const seconds = Math.max(0, Math.floor(ms / 1000))
@@ -49,9 +53,18 @@ export function formatLine(text: string): string {
   return `${escapeText(text)}\n`
 }
 
+export function formatUnreachableNodes(silent: readonly { node: string; error: string }[]): string {
+  return silent.map(({ node, error }) => formatLine(`node ${node} did not respond: ${error}`)).join('')
+}
+
 /** Formats a value as JSON with control characters escaped, and appends a line feed. */
 export function formatJson(value: unknown, indent = 0): string {
   return `${escapeJson(JSON.stringify(value, null, indent))}\n`
+}
+
+/** Returns the payload of a message that the API has sent. */
+export function payloadOf({ payload = '', payloadBase64 }: { payload?: string; payloadBase64?: string }): Buffer {
+  return payloadBase64 === undefined ? Buffer.from(payload) : Buffer.from(payloadBase64, 'base64')
 }
 
 /**

@@ -6,18 +6,18 @@ import { splitSecrets } from '../config/secret-list.ts'
 import { whyHidden } from '../node/data-dir/access.ts'
 import { findHolder, LOCK_FILE, type LockHolder } from '../node/data-dir/lock.ts'
 import { apiTokens } from '../node/options.ts'
+import type { FlagsOf } from './commander.ts'
+import type { withNode } from './common-options.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { apiTokenOfEnvironment, apiUrlOfEnvironment, type ConfigFlags, loadFlags } from './load-config.ts'
 
 /** The flags that select the target node. */
-export interface NodeFlags extends ConfigFlags {
+export interface NodeFlags extends ConfigFlags, Omit<FlagsOf<typeof withNode>, 'api'> {
   /**
    * The value of `--api`: the URL of the node's HTTP API. The commands `pub` and `sub` also accept the flag without a
    * URL. The value is then `true`, which selects the local node's API.
    */
   api?: string | true
-  tokenFile?: string
-  ca?: string
   /** If true, a configured token that cannot be read counts as no token. */
   isTokenOptional?: boolean
 }

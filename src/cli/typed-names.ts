@@ -1,6 +1,7 @@
 /** Checks the names and topics on a command line for stray characters, such as a trailing space. */
-import type { Command } from 'commander'
+
 import { findStray, findStrayInFilter, strayWarnings } from '../model/stray-characters.ts'
+import type { Command } from './commander.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { printFailure } from './report-error.ts'
 
@@ -27,7 +28,7 @@ const KINDS = new Map([
  */
 export function checkTypedNames(program: Command): void {
   program.hook('preAction', (_program, command) => {
-    const flags = command.optsWithGlobals()
+    const flags = command.opts()
     const given: [string | undefined, unknown][] = [
       ...command.registeredArguments.map((each, index): [string, unknown] => [
         each.name(),

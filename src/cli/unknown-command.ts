@@ -2,7 +2,7 @@
  * Reports an unknown command. Commander's own suggestions allow three edits, which turns `clients` into `certs`. These
  * are limited to a known synonym, one typing error, or the start of a name.
  */
-import type { Command } from 'commander'
+import type { AnyCommand } from './commander.ts'
 
 /** For each command, the words that other brokers and tools use for it. The plural of a word counts too. */
 export const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
@@ -57,7 +57,7 @@ const VERBS = [
 const SIMILAR_CHARS_MIN = 3
 
 /** Ends with a usage error if the leading words of a command line name no command. */
-export function refuseUnknownCommand(program: Command, args: readonly string[]): void {
+export function refuseUnknownCommand(program: AnyCommand, args: readonly string[]): void {
   if (args.includes('--help')) return
   const path: string[] = []
   let command = program
@@ -70,7 +70,7 @@ export function refuseUnknownCommand(program: Command, args: readonly string[]):
   }
 }
 
-function refuse(command: Command, path: readonly string[], word: string): void {
+function refuse(command: AnyCommand, path: readonly string[], word: string): void {
   const typed = [...path, word].join(' ')
   const synonyms = Object.keys(SYNONYMS).filter((name) =>
     SYNONYMS[name]!.some((synonym) => [synonym, `${synonym}s`].includes(typed.toLowerCase())),
@@ -83,12 +83,12 @@ function refuse(command: Command, path: readonly string[], word: string): void {
 }
 
 /** False if a word can also be an argument of the command, or of `list`, which is the default subcommand. */
-function expectsSubcommand(command: Command): boolean {
+function expectsSubcommand(command: AnyCommand): boolean {
   const receivers = [command, ...command.commands.filter((each) => each.name() === 'list')]
   return command.commands.length > 0 && receivers.every((each) => each.registeredArguments.length === 0)
 }
 
-function similarCommands(command: Command, path: readonly string[], word: string): string[] {
+function similarCommands(command: AnyCommand, path: readonly string[], word: string): string[] {
   const names = command
     .createHelp()
     .visibleCommands(command)

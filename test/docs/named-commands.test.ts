@@ -1,8 +1,8 @@
 /** Checks that every command, subcommand and flag that a page, a deployment file or a message names exists. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Command } from 'commander'
 import { expect, test } from 'vitest'
+import type { AnyCommand } from '../../src/cli/commander.ts'
 import { createProgram } from '../../src/cli/program.ts'
 import { commandLinesIn, findUnknown, shortCommandLinesIn } from './named-commands.ts'
 
@@ -22,7 +22,7 @@ function unknownIn(text: string, path = ''): string[] {
 }
 
 /** The help of a command and of its subcommands. Some of its examples are assembled at run time. */
-function helpOf(command: Command): string {
+function helpOf(command: AnyCommand): string {
   let text = ''
   command.configureOutput({ writeOut: (chunk) => (text += chunk), getOutHelpWidth: () => Infinity }).outputHelp()
   return [text, ...command.commands.map(helpOf)].join('\n')

@@ -1,5 +1,5 @@
 /** Finds the `flockmq` command lines in a text, and checks their commands and flags against the real program. */
-import type { Command, Option } from 'commander'
+import type { AnyCommand, Option } from '../../src/cli/commander.ts'
 
 /** The program's name, or a path to it, before a word or a flag. */
 const PROGRAM = /(?:(?<=^|[\s`'"([|;>]|build\/|bin\/)flockmq|build\/main\.js)(?= +[a-z-])/g
@@ -23,7 +23,7 @@ export function commandLinesIn(text: string): string[][] {
 }
 
 /** Returns the words of each code span that begins with a command but omits `flockmq`, such as `restore --tenant`. */
-export function shortCommandLinesIn(markdown: string, program: Command): string[][] {
+export function shortCommandLinesIn(markdown: string, program: AnyCommand): string[][] {
   const spans = markdown.match(/(?<=`)[a-z][a-z -]* --[^`\n]+(?=`)/g) ?? []
   return spans
     .map((span) => wordsOf(` ${span}`))
@@ -39,7 +39,7 @@ function wordsOf(text: string): string[] {
 }
 
 /** Returns the first command, flag or argument that the program lacks, with the command before it. Returns null if there is none. */
-export function findUnknown(program: Command, words: readonly string[]): string | null {
+export function findUnknown(program: AnyCommand, words: readonly string[]): string | null {
   let command = program
   let hasArgument = false
   for (let at = 0; at < words.length && words[at] !== '--'; at++) {
@@ -65,21 +65,21 @@ export function findUnknown(program: Command, words: readonly string[]): string 
 }
 
 /** A command also accepts the options of its parents and of its default subcommand. */
-function optionsOf(command: Command): Option[] {
+function optionsOf(command: AnyCommand): Option[] {
   const owners = withDefault(command)
   for (let parent = command.parent; parent !== null; parent = parent.parent) owners.push(parent)
   return owners.flatMap((owner) => [...owner.options, ...owner.createHelp().visibleOptions(owner)])
 }
 
-function takesArguments(command: Command): boolean {
+function takesArguments(command: AnyCommand): boolean {
   return withDefault(command).some(({ registeredArguments }) => registeredArguments.length > 0)
 }
 
-function withDefault(command: Command): Command[] {
+function withDefault(command: AnyCommand): AnyCommand[] {
   const { _defaultCommandName: name } = command as { _defaultCommandName?: string }
   return [command, ...command.commands.filter((each) => each.name() === name)]
 }
 
-function pathOf(command: Command): string {
+function pathOf(command: AnyCommand): string {
   return command.parent === null ? 'flockmq' : `${pathOf(command.parent)} ${command.name()}`
 }

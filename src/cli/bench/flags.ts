@@ -7,10 +7,11 @@ import type { Endpoint } from '../../loadgen/remote/endpoint.ts'
 import { flagOf } from '../../loadgen/remote/result.ts'
 import { isValidTopicName } from '../../model/topic.ts'
 import type { TransportOptions } from '../../mqtt-client/transport.ts'
+import type { FlagsOf } from '../commander.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'
-import { type AccessFlags, credentialsOf, localAddress, parseBrokerUrl, transportOf } from '../mqtt-connection.ts'
-import type { ShowFlags } from '../output.ts'
+import { credentialsOf, localAddress, parseBrokerUrl, transportOf } from '../mqtt-connection.ts'
 import { promptHidden } from '../prompt.ts'
+import type { declareBench } from './declaration.ts'
 
 const URLS_MAX = 64
 const PREFIX_BYTES_MAX = 128
@@ -42,20 +43,7 @@ const FLEET_FLAGS = ['backEnd', 'sourceAddress', 'credentials', 'resumeTls'] as 
 
 export type Load = Partial<Record<(typeof LOAD_FLAGS | typeof SUBSCRIBER_FLAGS)[number], number>>
 
-export interface BenchFlags extends ShowFlags, AccessFlags, Load {
-  url?: string[]
-  mqttVersion: keyof typeof VERSIONS
-  connectRate?: number
-  topicPrefix: string
-  idPrefix: string
-  report?: string
-  quiet?: boolean
-  clean?: true
-  backEnd?: true
-  sourceAddress?: string[]
-  credentials?: string
-  resumeTls?: true
-}
+export type BenchFlags = FlagsOf<typeof declareBench>
 
 export function loadOf(scenario: string, defaults: Load, flags: Load): Load {
   const load = { ...defaults }

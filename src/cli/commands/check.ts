@@ -6,9 +6,12 @@ import type { VerifiedRange } from '../../kv/store/offline/replay.ts'
 import type { StoreReport } from '../../kv/store/offline/verify.ts'
 import { type DataDirectory, FORMAT, openExistingDataDirectory } from '../../node/data-dir/data-dir.ts'
 import { version } from '../../node/version.ts'
+import type { Command, Finish, FlagsOf } from '../commander.ts'
+import { examples } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { loadFlags } from '../load-config.ts'
 import { printFailure } from '../report-error.ts'
+import { topCommand } from '../top-commands.ts'
 
 /** Maximum number of damaged records that are listed. Further ones are only counted. */
 const DAMAGE_MAX = 1_000
@@ -42,11 +45,25 @@ interface Findings {
   damaged: number
 }
 
+export function addCheck(program: Command, finish: Finish) {
+  const command = topCommand(program, 'check', 'Offline repair', 10)
+    .description('Verify the data directory of a stopped node, and report damaged records.')
+    .argument('<directory>', 'data directory')
+    .option('--json', 'print JSON')
+    .option(
+      '--prepare-downgrade',
+      'if there is no damage, remove the unused column families that an older release cannot open',
+    )
+    .addHelpText('after', examples('flockmq check /var/lib/flockmq', 'flockmq check data --json'))
+  command.action(async (folder, flags) => finish(await check(folder, flags)))
+  return command
+}
+
 /**
  * Verifies every record in the data directory of a stopped node. Fails if a node is running there. It changes
  * the store only with `prepareDowngrade`, and only if there is no damage.
  */
-export async function check(path: string, flags: { json?: boolean; prepareDowngrade?: boolean }): Promise<number> {
+async function check(path: string, flags: FlagsOf<typeof addCheck>): Promise<number> {
   const dataDir = openExistingDataDirectory(path)
   try {
     const found = await readAll(dataDir)

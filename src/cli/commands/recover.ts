@@ -3,17 +3,14 @@ import type { Recovery } from '../../kv/store/offline/unsafe-recovery.ts'
 import { isListening, readAddresses } from '../../node/data-dir/address-book.ts'
 import { type DataDirectory, openExistingDataDirectory } from '../../node/data-dir/data-dir.ts'
 import { retireWorkers } from '../../node/workers/directories.ts'
+import { type Command, type Finish, type FlagsOf, Option } from '../commander.ts'
+import { collect, examples } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { formatTable } from '../table.ts'
+import { topCommand } from '../top-commands.ts'
 import { openOfflineEngine } from './check.ts'
 
-export interface RecoverFlags {
-  range?: string[]
-  all?: boolean
-  yes?: boolean
-  force?: boolean
-  json?: boolean
-}
+type RecoverFlags = FlagsOf<typeof addRecover>
 
 interface Recovered {
   path: string
@@ -23,12 +20,32 @@ interface Recovered {
   done: boolean
 }
 
+export function addRecover(program: Command, finish: Finish) {
+  const command = topCommand(program, 'recover', 'Offline repair', 20)
+    .description('LAST RESORT: make a stopped node the only voter of ranges that have permanently lost quorum.')
+    .argument('<directory>', 'data directory of the stopped node')
+    .addOption(new Option('--range <id>', 'range to recover; may be repeated').argParser(collect))
+    .option('--all', 'recover every range that has a replica in the data directory')
+    .option('--yes', 'apply the recovery; without this flag, only show the plan')
+    .option('--force', 'also recover ranges whose other voters appear to be running')
+    .option('--json', 'print JSON')
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq recover /var/lib/flockmq --all',
+        'flockmq recover /var/lib/flockmq --range inbox-1 --range dist-1 --yes',
+      ),
+    )
+  command.action(async (folder, flags) => finish(await recover(folder, flags)))
+  return command
+}
+
 /**
  * Runs `flockmq recover`, for ranges that have permanently lost their quorum. It makes the replica in this data
  * directory the only voter of each such range. Fails if a node is using the directory. Without `--yes`, it only prints
  * the plan.
  */
-export async function recover(path: string, flags: RecoverFlags): Promise<number> {
+async function recover(path: string, flags: RecoverFlags): Promise<number> {
   const wanted = flags.range ?? []
   if (wanted.length === 0 && flags.all !== true) {
     throw new CommandError(EXIT.usage, 'No ranges selected: use --range ID or --all')

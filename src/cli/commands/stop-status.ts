@@ -6,11 +6,14 @@ import { isAlive } from '../../node/data-dir/lock.ts'
 import { formatProblems, type Problems } from '../../services/queues/cli/problems.ts'
 import { formatQuotaProblems, type QuotaProblems } from '../../services/tenants/cli/quotas.ts'
 import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
+import type { Command, Finish, FlagsOf } from '../commander.ts'
+import { examples, integerFrom, withConfig, withNode } from '../common-options.ts'
 import { type FoundTarget, findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
-import { type ConfigFlags, loadFlags } from '../load-config.ts'
+import { loadFlags } from '../load-config.ts'
 import { formatAge, formatLine } from '../table.ts'
-import { type NodeFlags, requireHolder, type Target } from '../target.ts'
+import { requireHolder, type Target } from '../target.ts'
+import { topCommand } from '../top-commands.ts'
 
 /** Maximum stored values in the text of `status`. */
 const STORED_SHOWN_MAX = 20
@@ -21,8 +24,29 @@ type FailureTolerance = NonNullable<NodeStatus['tolerance']>
 
 const POLL_MS = 50
 
+export function addStopAndStatus(program: Command, finish: Finish) {
+  const stopCommand = withConfig(topCommand(program, 'stop', 'Node', 40))
+    .description('Stop the node that uses a data directory, and wait for it to exit.')
+    .option('--timeout <seconds>', 'how long to wait for the node to exit', integerFrom(1), 30)
+    .addHelpText('after', examples('flockmq stop', 'flockmq stop --data /var/lib/flockmq --timeout 60'))
+  stopCommand.action(async (flags) => finish(await stop(flags)))
+  const statusCommand = withNode(topCommand(program, 'status', 'Node', 50))
+    .description('Show whether a node is running and ready.')
+    .option('--json', 'print JSON')
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq status',
+        'flockmq status --data /var/lib/flockmq --json',
+        'flockmq status --api https://n1.example:8091 --token-file token',
+      ),
+    )
+  statusCommand.action(async (flags) => finish(await status(flags)))
+  return { stop: stopCommand, status: statusCommand }
+}
+
 /** Sends SIGTERM to the node that holds the data directory, and waits for its process to exit. */
-export async function stop(flags: ConfigFlags & { timeout: number }): Promise<number> {
+async function stop(flags: FlagsOf<typeof addStopAndStatus, 'stop'>): Promise<number> {
   const { config } = loadFlags(flags, ['node.data'])
   const holder = requireHolder(config.node.data)
   process.kill(holder.pid, 'SIGTERM')
@@ -55,7 +79,7 @@ interface Status {
 }
 
 /** Prints the readiness, cluster and listeners of a node. */
-export async function status(flags: NodeFlags & { json?: boolean }): Promise<number> {
+async function status(flags: FlagsOf<typeof addStopAndStatus, 'status'>): Promise<number> {
   const found = await fetchStatus(await findTarget({ ...flags, isTokenOptional: true }))
   process.stdout.write(flags.json ? `${JSON.stringify(found, null, 2)}\n` : formatStatus(found))
   return found.ready ? EXIT.ok : EXIT.notReady

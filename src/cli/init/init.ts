@@ -9,25 +9,18 @@ import { addressOf, parseEndpoint } from '../../cluster/underlay/shell/addresses
 import { resolveName } from '../../cluster/underlay/shell/dns.ts'
 import { CLUSTER_OPTIONS } from '../../config/schema-cluster.ts'
 import { canonicalHost } from '../../services/certificates/pki/hosts.ts'
-import { printWarnings } from '../../services/config/cli/check.ts'
+import type { FlagsOf } from '../commander.ts'
 import { usageError } from '../exit.ts'
 import { expandedHome } from '../load-config.ts'
 import { show } from '../output.ts'
 import { readLineFromStdin } from '../prompt.ts'
+import { printWarnings } from '../report-error.ts'
 import { createFiles, type NewFile } from '../write-files.ts'
 import { BACKEND_ROLE, configText, FILE_NAMES } from './config-text.ts'
+import type { declareInit } from './declaration.ts'
 import { DEFAULT_PORTS, type Endpoint, ipOf, isAllLoopback, planConfigs } from './plan.ts'
 
-export interface InitFlags {
-  cluster?: string[]
-  user: string
-  stdin?: boolean
-  tls?: boolean
-  tlsName?: string[]
-  rsa?: boolean
-  data?: string
-  json?: boolean
-}
+export type InitFlags = FlagsOf<typeof declareInit>
 
 interface InitResult {
   files: string[]

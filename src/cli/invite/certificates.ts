@@ -10,17 +10,13 @@ import { isIssuedBy, isSelfSigned, joinPem, pathToRoot } from '../../mqtt/listen
 import { type PemCertificate, parseCertificates } from '../../mqtt/listener/pem.ts'
 import { keyFileOf } from '../../services/certificates/cli/file-names.ts'
 import { hostsOf, issueServer, type KeyedCertificate } from '../../services/certificates/pki/issue.ts'
+import type { FlagsOf } from '../commander.ts'
 import { usageError } from '../exit.ts'
 import { FILE_NAMES } from '../init/config-text.ts'
 import { type Attachments, readNamedFile } from './attachments.ts'
+import type { declareInvite } from './declaration.ts'
 
-export interface CertificateFlags {
-  ca?: string
-  caKey?: string
-  cert?: string
-  key?: string
-  copyKey?: boolean
-}
+export type CertificateFlags = Pick<FlagsOf<typeof declareInvite>, 'ca' | 'caKey' | 'cert' | 'key' | 'copyKey'>
 
 export interface NewCertificates {
   /** The new node's values of the `cert` and `key` options, by dotted key. */

@@ -1,26 +1,22 @@
 import { lookup } from 'node:dns/promises'
 import { basename, dirname, resolve } from 'node:path'
-import { printWarnings } from '../../services/config/cli/check.ts'
 import { apiRequestTo } from '../api-client.ts'
+import type { FlagsOf } from '../commander.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'
 import { literal } from '../init/config-text.ts'
 import { checkedHost, ownAddresses, shellWord } from '../init/init.ts'
 import { onlyWildcard } from '../init/wildcard.ts'
-import { type ConfigFlags, configFileOf, loadFlags } from '../load-config.ts'
+import { configFileOf, loadFlags } from '../load-config.ts'
 import { show } from '../output.ts'
+import { printWarnings } from '../report-error.ts'
 import { targetOf } from '../target.ts'
 import { createFiles } from '../write-files.ts'
-import type { CertificateFlags } from './certificates.ts'
+import type { declareInvite } from './declaration.ts'
 import { encodeInvitation, INVITATION_BYTES_MAX } from './invitation.ts'
 import { addOwnSeeds } from './own-seeds.ts'
 import { planInvitation, planOwnSeeds } from './plan.ts'
 
-interface InviteFlags extends ConfigFlags, CertificateFlags {
-  out?: string
-  local?: number
-  tlsName?: string[]
-  json?: boolean
-}
+type InviteFlags = FlagsOf<typeof declareInvite>
 
 /** Writes the file from which a new node joins the cluster of the node on this machine. */
 export async function invite(given: string, flags: InviteFlags): Promise<number> {

@@ -4,29 +4,24 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join, relative, resolve } from 'node:path'
 import { isatty } from 'node:tty'
-import type { Command } from 'commander'
+import type { Command, Finish, FlagsOf } from '../commander.ts'
 import { collect, examples, integerBetween } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { loadFlags } from '../load-config.ts'
+import { topCommand } from '../top-commands.ts'
 import { BASE_PORT_MAX, howToConnect, MQTT_PORT, NODES_MAX, planNodes } from './plan.ts'
 import { checkPorts } from './ports.ts'
 import { Supervisor } from './supervisor.ts'
 
-interface Flags {
-  basePort: number
-  data?: string
-  set?: string[]
-  keepGoing?: boolean
-}
+type Flags = FlagsOf<typeof addLocalCluster>
 
 const NOTES = `
 Counting from 0, node i listens on 1883+i (MQTT), 8083+i (WebSocket), 8091+i (HTTP), 7946+2i (gossip) and 7947+2i (RPC).
 On a terminal, or with --keep-going, the other nodes keep running when one exits, and SIGUSR2 starts that node again.
 The exit code is 0 after Ctrl-C or SIGTERM, and 1 if a node died or had to be killed. A second Ctrl-C kills the nodes.`
 
-export function addLocalCluster(program: Command, finish: (exitCode: number) => void): void {
-  program
-    .command('cluster')
+export function addLocalCluster(program: Command, finish: Finish) {
+  const command = topCommand(program, 'cluster', 'Cluster', 10)
     .description('Run a cluster on this machine until Ctrl-C, for development.')
     .argument('[nodes]', `number of nodes, 1 to ${NODES_MAX}`, integerBetween(1, NODES_MAX), 3)
     .option(
@@ -43,7 +38,8 @@ export function addLocalCluster(program: Command, finish: (exitCode: number) => 
       'after',
       examples('flockmq cluster 3', 'flockmq cluster 5 --data data-cluster --base-port 2883 --set log.level=debug'),
     )
-    .action(async (nodes: number, flags: Flags) => finish(await runCluster(nodes, flags)))
+  command.action(async (nodes, flags) => finish(await runCluster(nodes, flags)))
+  return command
 }
 
 async function runCluster(nodes: number, { basePort, data, set = [], keepGoing = false }: Flags): Promise<number> {

@@ -1,5 +1,5 @@
 /** Generates the inputs that are tried on a release. */
-import type { Command } from 'commander'
+import type { AnyCommand } from '../../../src/cli/commander.ts'
 import type { Input, Kind } from './readers.ts'
 
 const product = (...lists: string[][]): string[] =>
@@ -47,7 +47,7 @@ const STARTS = [
   ...Array.from({ length: 19 }, (_, index) => '1796112000000000000'.slice(0, index + 1)),
 ]
 
-export function generateInputs(program: Command): Input[] {
+export function generateInputs(program: AnyCommand): Input[] {
   const of = (kind: Kind, subjects: string[], values: string[]) =>
     subjects.flatMap((subject) => values.map((value): Input => [kind, subject, value]))
   const queries = product(['', ...product(MODES, ['&'])], ['', ...MODES, ...PARAMETERS])
@@ -66,7 +66,7 @@ export function generateInputs(program: Command): Input[] {
 }
 
 /** Lists the flags that parse their values, such as `streams create --retention`. */
-function flagsOf(command: Command): string[] {
+function flagsOf(command: AnyCommand): string[] {
   return [
     ...command.options.flatMap(({ long, parseArg }) => (long && parseArg ? long : [])),
     ...command.commands.flatMap((each) => flagsOf(each).map((flag) => `${each.name()} ${flag}`)),

@@ -2,8 +2,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type ConnectionOptions, type PeerCertificate, rootCertificates } from 'node:tls'
-import type { Command } from 'commander'
 import pg from 'pg'
+import type { AnyCommand } from '../../../src/cli/commander.ts'
 import type * as Program from '../../../src/cli/program.ts'
 import type * as Configuration from '../../../src/config/index.ts'
 import type * as Requests from '../../../src/mqtt/subscriptions/stream-requests.ts'
@@ -24,7 +24,7 @@ const REQUIRED: Record<string, string[]> = {
 }
 
 export class Readers {
-  readonly program: Command
+  readonly program: AnyCommand
   readonly #source: Source
   readonly #scratch: string
   readonly #running: Configuration.LoadedConfig
@@ -137,7 +137,7 @@ function valueAt(config: unknown, key: string): unknown {
   return key.split('.').reduce((inner, name) => (inner as Record<string, unknown> | undefined)?.[name], config) ?? null
 }
 
-function commandOf(program: Command, line: string): Command {
+function commandOf(program: AnyCommand, line: string): AnyCommand {
   return line
     .split(' ')
     .reduce((parent, word) => parent.commands.find((each) => each.name() === word) ?? parent, program)

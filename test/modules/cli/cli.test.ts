@@ -3,10 +3,10 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, 
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Command } from 'commander'
 import { afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import { parse } from 'yaml'
 import { parseStoredPassword, verifyPassword } from '../../../src/auth/password.ts'
+import type { AnyCommand } from '../../../src/cli/commander.ts'
 import { run } from '../../../src/cli/index.ts'
 import { createProgram } from '../../../src/cli/program.ts'
 import { exampleFile } from '../../../src/config/index.ts'
@@ -477,7 +477,7 @@ describe('config and help', () => {
   })
 
   test('the help of every command has examples', async () => {
-    const pathsBelow = (command: Command, path: string[]): string[][] => {
+    const pathsBelow = (command: AnyCommand, path: string[]): string[][] => {
       return [path, ...command.commands.flatMap((each) => pathsBelow(each, [...path, each.name()]))]
     }
     const written = vi.spyOn(process.stdout, 'write').mockReturnValue(true)

@@ -1,7 +1,7 @@
 /** Generates the command reference in docs/cli.md. Run this file with `-u` to update the page. */
 import { readFileSync } from 'node:fs'
-import { Command, Option } from 'commander'
 import { expect, test } from 'vitest'
+import { type AnyCommand, Command, Option } from '../../../src/cli/commander.ts'
 import { withNode } from '../../../src/cli/common-options.ts'
 import { createProgram } from '../../../src/cli/program.ts'
 import { markdownNames, markdownTable, markdownText } from '../config/markdown.ts'
@@ -25,15 +25,15 @@ const COMMON_ARGUMENTS: Record<string, string> = { client: 'client id', node: 'n
 /** A section refers to an unrelated command only if that saves this many descriptions. */
 const BORROWED_OPTIONS_MIN = 4
 
-function groups(): Map<string, Command[]> {
-  const byHeading = new Map<string, Command[]>()
+function groups(): Map<string, AnyCommand[]> {
+  const byHeading = new Map<string, AnyCommand[]>()
   for (const command of program.commands) {
     byHeading.set(command.helpGroup(), [...(byHeading.get(command.helpGroup()) ?? []), command])
   }
   return byHeading
 }
 
-function helpText(command: Command): string {
+function helpText(command: AnyCommand): string {
   let text = ''
   command.configureOutput({ writeOut: (chunk) => (text += chunk) }).outputHelp()
   return text
@@ -56,24 +56,24 @@ function names(options: readonly Option[]): string {
   return markdownNames(options.map(({ long }) => long!))
 }
 
-function pathOf(command: Command): string {
+function pathOf(command: AnyCommand): string {
   return command.parent ? `${pathOf(command.parent)} ${command.name()}` : 'flockmq'
 }
 
-function topOf(command: Command): Command {
+function topOf(command: AnyCommand): AnyCommand {
   return command.parent === program ? command : topOf(command.parent!)
 }
 
-function link(command: Command): string {
+function link(command: AnyCommand): string {
   return `[\`${pathOf(command).replace('flockmq ', '')}\`](#flockmq-${topOf(command).name()})`
 }
 
-function withSubcommands(command: Command): Command[] {
+function withSubcommands(command: AnyCommand): AnyCommand[] {
   return [command, ...command.commands.flatMap(withSubcommands)]
 }
 
 /** Says how a command differs from the usual options. Returns no sentence if it does not. */
-function usualOptionsNote(command: Command): string[] {
+function usualOptionsNote(command: AnyCommand): string[] {
   if (isOnlyParent(command)) return []
   // A subcommand also accepts the options of its parent.
   const accepted = [...command.options, ...command.parent!.options]
@@ -85,21 +85,21 @@ function usualOptionsNote(command: Command): string[] {
   return [`Of the usual options, takes only ${names(present)}.`]
 }
 
-function isOnlyParent(command: Command): boolean {
+function isOnlyParent(command: AnyCommand): boolean {
   return command.commands.length > 0 && command.options.length === 0
 }
 
-function examplesOf(command: Command): string[] {
+function examplesOf(command: AnyCommand): string[] {
   return [...helpText(command).matchAll(/^ {2}\$ (.*)$/gm)].map(([, line]) => line!)
 }
 
 /** The options that are neither usual nor shared. */
-function specificOptions(command: Command): Option[] {
+function specificOptions(command: AnyCommand): Option[] {
   return command.options.filter((option) => !isAmong([...usualOptions, ...sharedOptions], option))
 }
 
 /** Selects the examples that show more than the usage does: options that work together, a pipe or a special syntax. */
-function usefulExamples(command: Command): string[] {
+function usefulExamples(command: AnyCommand): string[] {
   const flags = specificOptions(command).flatMap(({ short, long }) => [short, long])
   const shown = new Set<string>()
   return examplesOf(command).filter((line) => {
@@ -112,26 +112,26 @@ function usefulExamples(command: Command): string[] {
 }
 
 /** The shared options that a top-level command and all its subcommands take. */
-function familyOptions(top: Command): Option[] {
+function familyOptions(top: AnyCommand): Option[] {
   if (top.commands.length === 0) return []
   const runnable = withSubcommands(top).filter((command) => !isOnlyParent(command))
   return sharedOptions.filter((option) => runnable.every(({ options }) => isAmong(options, option)))
 }
 
 /** Whether an option of an `update` command differs from that of `create` only by having no default. */
-function isAsInCreate(command: Command, option: Option): boolean {
+function isAsInCreate(command: AnyCommand, option: Option): boolean {
   const create = command.parent!.commands.find((sibling) => sibling.name() === 'create')
   if (command.name() !== 'update' || !create) return false
   const described = create.options.map((other) => optionRow(other).join())
   return described.some((text) => text.replace(/ \(default: [^)]+\)/, '') === optionRow(option).join())
 }
 
-function usageOf(command: Command): string {
+function usageOf(command: AnyCommand): string {
   return help.commandUsage(command).replace(/ \[(options|command)\]/g, '')
 }
 
 /** Names the shared options of a command, and its differences from the usual ones. */
-function commonOptionsNotes(command: Command): string[] {
+function commonOptionsNotes(command: AnyCommand): string[] {
   const top = topOf(command)
   const ofFamily = familyOptions(top)
   const shared = command.options.filter((option) => isAmong(sharedOptions, option) && !isAmong(ofFamily, option))
@@ -145,17 +145,17 @@ function commonOptionsNotes(command: Command): string[] {
 /** Writes the sections of the commands in page order, and remembers what they have described. */
 class Sections {
   /** The commands whose sections describe an option, by its flags and description. */
-  private readonly described = new Map<string, Command[]>()
+  private readonly described = new Map<string, AnyCommand[]>()
   /** The latest description of each argument of the current top-level command, by name. */
   private readonly argumentTexts = new Map<string, string>()
 
   /** Returns the section of a top-level command, which has an entry for itself and for each subcommand. */
-  of(top: Command): string[] {
+  of(top: AnyCommand): string[] {
     this.argumentTexts.clear()
     return [`### ${pathOf(top)}`, ...withSubcommands(top).map((command) => this.entry(command))]
   }
 
-  private entry(command: Command): string {
+  private entry(command: AnyCommand): string {
     const specific = specificOptions(command)
     const borrowed = this.borrow(specific, withSubcommands(topOf(command)))
     const rest = specific.filter((option) => ![...borrowed.values()].flat().includes(option))
@@ -181,7 +181,7 @@ class Sections {
     ].join('\n\n')
   }
 
-  private newArguments(command: Command): string[] {
+  private newArguments(command: AnyCommand): string[] {
     return command.registeredArguments.flatMap((argument) => {
       const text = markdownText(help.argumentDescription(argument))
       const obvious = ['', `${topOf(command).name().replace(/s$/, '')} name`]
@@ -192,13 +192,13 @@ class Sections {
     })
   }
 
-  private describers(option: Option): Command[] {
+  private describers(option: Option): AnyCommand[] {
     return this.described.get(optionRow(option).join()) ?? []
   }
 
   /** Groups the options that need no description by the earlier command that has it. */
-  private borrow(options: readonly Option[], family: readonly Command[]): Map<Command, Option[]> {
-    const bySource = new Map<Command, Option[]>()
+  private borrow(options: readonly Option[], family: readonly AnyCommand[]): Map<AnyCommand, Option[]> {
+    const bySource = new Map<AnyCommand, Option[]>()
     for (const option of options) {
       const sources = this.describers(option)
       const source = sources.find((command) => family.includes(command)) ?? sources[0]
@@ -239,7 +239,7 @@ test('docs/cli.md is current', async () => {
 
 test("a command's entry names each of its options, except the usual ones and those of its family", () => {
   const entries = reference().split(/\n(?:### |\*\*`)(?=flockmq )/)
-  const entryOf = (command: Command) =>
+  const entryOf = (command: AnyCommand) =>
     entries.findLast((text) => text.startsWith(`${pathOf(command)}\n`) || text.startsWith(`${usageOf(command)}\``))!
   const missing = program.commands.flatMap(withSubcommands).flatMap((command) => {
     const section = entryOf(command).concat(/All `\S+` commands take [^.]+/.exec(entryOf(topOf(command)))?.[0] ?? '')

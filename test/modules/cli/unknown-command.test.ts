@@ -1,5 +1,5 @@
-import type { Command } from 'commander'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import type { AnyCommand } from '../../../src/cli/commander.ts'
 import { run } from '../../../src/cli/index.ts'
 import { createProgram } from '../../../src/cli/program.ts'
 import { refuseUnknownCommand, SYNONYMS } from '../../../src/cli/unknown-command.ts'
@@ -11,7 +11,7 @@ async function flockmq(line: string, stream: 'stdout' | 'stderr'): Promise<[numb
   return [await run(line.split(' ')), write.mock.calls.map(([text]) => text).join('')]
 }
 
-function linesOf(command: Command): string[] {
+function linesOf(command: AnyCommand): string[] {
   return command.commands.flatMap((each) => [each.name(), ...linesOf(each).map((line) => `${each.name()} ${line}`)])
 }
 

@@ -1,29 +1,24 @@
-import type { Command } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish } from '../../../cli/commander.ts'
 import { examples, integerBetween, withNode } from '../../../cli/common-options.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
+import { show } from '../../../cli/output.ts'
 import { formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 
 type AuditPage = Result<'GET /audit'>
 type AuditEntry = AuditPage['entries'][number]
 
-interface AuditFlags extends ShowFlags {
-  tenant?: string
-  limit: number
-  after?: string
-}
-
 /** Adds the `audit` command. */
-export function addAudit(program: Command, finish: (exitCode: number) => void): void {
-  withNode(program.command('audit'))
+export function addAudit(program: Command, finish: Finish): void {
+  withNode(topCommand(program, 'audit', 'Tenants and users', 110))
     .description('List who changed what through the API, newest first.')
     .option('--tenant <tenant>', "list only this tenant's entries")
     .option('--limit <n>', 'maximum entries to list', integerBetween(1, 1_000), 50)
     .option('--after <cursor>', 'continue with older entries, from the cursor of the previous page')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq audit', 'flockmq audit --tenant acme --limit 1000 --json'))
-    .action(async ({ tenant, limit, after, ...flags }: AuditFlags) => {
+    .action(async ({ tenant, limit, after, ...flags }) => {
       const page = await apiRequest(flags, 'GET /audit', {
         to: 'read the audit log',
         scope: tenant,

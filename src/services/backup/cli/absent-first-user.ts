@@ -4,19 +4,17 @@
  */
 
 import { apiRequestTo } from '../../../cli/api-client.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import type { Target } from '../../../cli/target.ts'
 import { toStoredRow } from '../../users/backup/networks.ts'
 import { type BackupHeader, type BackupRecord, named } from '../format/index.ts'
 import type { ConfiguredRow, RestoreReport } from '../restore/report.ts'
+import type { declareRestore } from './declaration.ts'
 
 /** A converted mosquitto database holds no users, so it says nothing about them. */
 const CONVERTED_SOURCE = / import mosquitto$/
 
-interface Flags {
-  onConflict: 'fail' | 'skip' | 'replace'
-  dryRun?: boolean
-  tenant?: string
-}
+type Flags = Pick<FlagsOf<typeof declareRestore>, 'onConflict' | 'dryRun' | 'tenant'>
 
 export class AbsentFirstUser {
   /** The rows that the backup covers, and that it has not been seen to contain. */

@@ -6,8 +6,8 @@ import { makeStdoutPrivate } from '../../../base/io/private-files.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
 import { escapeLines } from '../../../base/text/escape.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
-import type { ShowFlags } from '../../../cli/output.ts'
 import { Progress } from '../../../cli/progress.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import { formatJson } from '../../../cli/table.ts'
@@ -16,20 +16,14 @@ import { isTenantName } from '../../../model/ids.ts'
 import { version } from '../../../node/version.ts'
 import { type BackupSummary, type RecordFormat, writeBackupFile } from '../format/index.ts'
 import { assembleBackup, type BackupOrigin } from '../pages.ts'
+import type { declareBackup } from './declaration.ts'
 import { fileNameOf, prepareDirectory, prune, type Retention } from './directory.ts'
 import { discoverApis, PageClient } from './page-client.ts'
 import { recordAttempt, tryRecordSuccess } from './record.ts'
 import { damageOf, requireReplaceable } from './stored.ts'
 import { formatProgress, formatSummary, SECRETS_NOTICE } from './summary.ts'
 
-export interface BackupFlags extends ShowFlags {
-  tenant?: string
-  keep?: number
-  history?: boolean
-  fallback?: string[]
-  timeout: number
-  quiet?: boolean
-}
+type BackupFlags = FlagsOf<typeof declareBackup, 'create'>
 
 interface Run {
   format: RecordFormat

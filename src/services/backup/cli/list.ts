@@ -1,13 +1,15 @@
 import { describeFileError } from '../../../base/io/text-file.ts'
 import { formatUnixMs } from '../../../base/time/clock.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
 import { formatBytes, formatTable } from '../../../cli/table.ts'
+import type { declareBackup } from './declaration.ts'
 import { listBackups, type StoredBackup } from './directory.ts'
 import { formatScope } from './summary.ts'
 
 /** Lists the backups in a directory without a running node. */
-export async function list(directory: string, flags: { json?: boolean }): Promise<number> {
+export async function list(directory: string, flags: FlagsOf<typeof declareBackup, 'list'>): Promise<number> {
   const backups = await listBackups(directory).catch((error) => {
     throw new CommandError(EXIT.failed, `Cannot read the directory "${directory}": ${describeFileError(error)}`)
   })

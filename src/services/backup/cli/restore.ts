@@ -1,8 +1,9 @@
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
+import { show } from '../../../cli/output.ts'
 import { Progress } from '../../../cli/progress.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import { formatTable } from '../../../cli/table.ts'
@@ -18,24 +19,14 @@ import type { BackupFormat } from '../stage.ts'
 import { AbsentFirstUser } from './absent-first-user.ts'
 import { BacklogFilter } from './backlog-filter.ts'
 import { BatchSender } from './batch-sender.ts'
+import type { declareRestore } from './declaration.ts'
 import { openVerified, type VerifiedBackup } from './input.ts'
 import { BARRIER_ADVICE, cancelRestores, RestorePhases } from './restore-phases.ts'
 import { onlyTenant, recordFilter, Selection } from './selection.ts'
 import { formatContents, formatProgress, listedTypes } from './summary.ts'
 import { TenantPlan } from './tenant-plan.ts'
 
-export interface RestoreFlags extends ShowFlags {
-  onConflict: 'fail' | 'skip' | 'replace'
-  dryRun?: boolean
-  tenant?: string
-  redirectBacklog?: string[]
-  startConnectors?: boolean
-  publishOverdue?: boolean
-  keepServing?: boolean
-  cancel?: boolean
-  timeout: number
-  quiet?: boolean
-}
+export type RestoreFlags = FlagsOf<typeof declareRestore>
 
 interface Sending {
   format: BackupFormat

@@ -2,19 +2,16 @@
 
 import type { Problem } from '../../../api/problems.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import type { Target } from '../../../cli/target.ts'
 import { decodeState, STATE_SECTION } from '../../tenants/state-records.ts'
 import type { BackupHeader, BackupRecord, RecordFormat } from '../format/index.ts'
 import { type BackupTenant, OWNER_TENANTS_MAX } from '../restore/owners.ts'
 import { withRetries } from './batch-sender.ts'
+import type { declareRestore } from './declaration.ts'
 
-interface Flags {
-  onConflict: 'fail' | 'skip' | 'replace'
-  dryRun?: boolean
-  tenant?: string
-  timeout: number
-}
+type Flags = FlagsOf<typeof declareRestore>
 
 interface Found extends Omit<BackupTenant, 'atMs'> {
   /** False if the backup has only the usage of deleted tenants under this name. */

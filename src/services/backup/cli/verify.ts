@@ -1,17 +1,22 @@
 import { createReadStream } from 'node:fs'
 import { BrokerError } from '../../../base/errors.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
+import { show } from '../../../cli/output.ts'
 import { Progress } from '../../../cli/progress.ts'
-import { targetOf } from '../../../cli/target.ts'
+import { type NodeFlags, targetOf } from '../../../cli/target.ts'
 import { BLOCK_BYTES, verifyBackup } from '../format/index.ts'
 import { ContentsCollector } from '../scope.ts'
+import type { declareBackup } from './declaration.ts'
 import { recordSuccess } from './record.ts'
 import { formatContents, formatProgress, formatSummary, isSalvaged } from './summary.ts'
 
 /** Checks a backup. Only `record` needs a running node. @param file `-` for standard input */
-export async function verify(file: string, flags: ShowFlags & { quiet?: boolean; record?: boolean }): Promise<number> {
+export async function verify(
+  file: string,
+  flags: FlagsOf<typeof declareBackup, 'verify'> & NodeFlags,
+): Promise<number> {
   const name = file === '-' ? 'standard input' : `"${file}"`
   const source = file === '-' ? process.stdin : createReadStream(file, { highWaterMark: BLOCK_BYTES })
   const progress = new Progress(flags.quiet)

@@ -1,38 +1,35 @@
 import { X509Certificate } from 'node:crypto'
-import { Argument, type Command, Option } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { BAN_KINDS, BAN_LIMITS, type BanKind } from '../../../auth/bans/records.ts'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../../../base/io/bounded-read.ts'
 import { describeDenial, isPermissionError } from '../../../base/io/permissions.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
-import { examples, integerBetween, type TenantFlags, withTenant } from '../../../cli/common-options.ts'
+import { Argument, type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
+import { examples, integerBetween, withTenant } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
+import { apiList } from '../../../cli/pages.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import { formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../../../cli/typed-names.ts'
 import { DEFAULT_TENANT } from '../../../model/ids.ts'
 import { markStray } from '../../../model/stray-characters.ts'
 import { banWarnings } from '../../typing-warnings.ts'
 import { readsTenantFromUser } from '../../users/cli/logins.ts'
 
-type BanPage = Result<'GET /bans'>
-type Ban = BanPage['bans'][number]
+type Ban = Result<'GET /bans'>['bans'][number]
 
-interface BanFlags extends TenantFlags, ExactFlags {
-  allTenants?: boolean
-  for?: number
-  reason?: string
-}
+type BanFlags = FlagsOf<typeof withScope> & ExactFlags
 
 const FINGERPRINT = /^[\da-f:]+$/i
 
 /** Adds the `bans` command. */
-export function addBans(program: Command, finish: (exitCode: number) => void): void {
-  const bans = withScope(program.command('bans'))
+export function addBans(program: Command, finish: Finish): void {
+  const bans = withScope(topCommand(program, 'bans', 'Tenants and users', 100))
     .description('List, add or remove bans of client ids, users, addresses and certificates.')
     .addHelpText('after', examples('flockmq bans', 'flockmq bans --tenant acme', 'flockmq bans --all-tenants'))
-    .action(async (flags: BanFlags) => finish(await listBans(flags)))
+    .action(async (flags) => finish(await listBans(flags)))
   withTarget(bans.command('add'))
     .description('Ban clients, and disconnect them on all nodes.')
     .option(
@@ -51,8 +48,7 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
         'flockmq bans add certificate client.pem',
       ),
     )
-    .action(async (kind: BanKind, value: string, _flags, own: Command) => {
-      const flags = own.optsWithGlobals<BanFlags>()
+    .action(async (kind, value, flags) => {
       refuseUnlessExact(flags, banWarnings({ kind, value }))
       if (kind === 'user' && value.includes('/') && !flags.exact && (await readsTenantFromUser(flags))) {
         refuseUnlessExact(flags, [
@@ -71,8 +67,7 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
   withTarget(bans.command('remove'))
     .description('Remove a ban.')
     .addHelpText('after', examples('flockmq bans remove client sensor-7'))
-    .action(async (kind: BanKind, value: string, _flags, own: Command) => {
-      const flags = own.optsWithGlobals<BanFlags>()
+    .action(async (kind, value, flags) => {
       const ban = await apiRequest(flags, 'DELETE /bans/{kind}/{value}', {
         to: 'remove a ban',
         ...targetOf(kind, value, flags),
@@ -81,13 +76,13 @@ export function addBans(program: Command, finish: (exitCode: number) => void): v
     })
 }
 
-function withScope(command: Command): Command {
+function withScope(command: Command) {
   return withTenant(command, 'the tenant that the bans apply to').addOption(
     new Option('--all-tenants', 'use the cluster-wide bans, which apply to every tenant').conflicts('tenant'),
   )
 }
 
-function withTarget(command: Command): Command {
+function withTarget(command: Command) {
   return withScope(command)
     .addArgument(new Argument('<kind>', 'what to match').choices(BAN_KINDS))
     .argument(
@@ -97,17 +92,8 @@ function withTarget(command: Command): Command {
 }
 
 async function listBans(flags: BanFlags): Promise<number> {
-  const bans: Ban[] = []
-  let after: string | null = null
-  do {
-    const page: BanPage = await apiRequest(flags, 'GET /bans', {
-      to: 'list bans',
-      scope: scopeOf(flags),
-      query: { limit: 1_000, after },
-    })
-    bans.push(...page.bans)
-    after = page.next
-  } while (after !== null)
+  const request = { to: 'list bans', scope: scopeOf(flags), query: { limit: 1_000 } }
+  const { items: bans } = await apiList(flags, 'GET /bans', request, { items: 'bans' })
   const hint = flags.tenant === DEFAULT_TENANT ? ' (select others with --tenant or --all-tenants)' : ''
   const none = flags.allTenants ? 'There are no cluster-wide bans.\n' : `Tenant ${flags.tenant} has no bans${hint}.\n`
   return show(flags, { bans }, () => (bans.length === 0 ? none : formatBans(bans)))

@@ -1,13 +1,14 @@
 import { X509Certificate } from 'node:crypto'
-import type { Command } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { isKeyDigest, keyDigestOf } from '../../../auth/bans/revocation-records.ts'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../../../base/io/bounded-read.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish } from '../../../cli/commander.ts'
 import { examples, withNode } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { type ShowFlags, show } from '../../../cli/output.ts'
+import { apiList } from '../../../cli/pages.ts'
 import { formatTable } from '../../../cli/table.ts'
 import { formatWarnings } from '../../../cli/typed-names.ts'
 import { parseCertificates } from '../../../mqtt/listener/pem.ts'
@@ -15,8 +16,8 @@ import { parseCertificates } from '../../../mqtt/listener/pem.ts'
 type Page = Result<'GET /revocations'>
 
 /** Adds the subcommands of `certs` that manage the revocations of a running cluster. */
-export function addRevoke(certs: Command, finish: (exitCode: number) => void): void {
-  const add = (verb: string, description: string, ...usage: string[]): Command =>
+export function addRevoke(certs: Command, finish: Finish): void {
+  const add = (verb: string, description: string, ...usage: string[]) =>
     withNode(certs.command(verb))
       .description(description)
       .option('--json', 'print JSON')
@@ -24,17 +25,17 @@ export function addRevoke(certs: Command, finish: (exitCode: number) => void): v
   add('revoke', 'Revoke the key of a device or a CA on all nodes and in all tenants.', 'sensor-1.pem --reason stolen')
     .argument('<file>', 'certificate of the device or the CA')
     .option('--reason <text>', 'a note for operators')
-    .action(async (file: string, flags: ShowFlags & { reason?: string }) => {
+    .action(async (file, flags) => {
       const x509 = readCertificate(file)
       const params = { key: keyDigestOf(x509.publicKey) }
       const body = { certificate: x509.toString(), reason: flags.reason }
       const revocation = await apiRequest(flags, 'PUT /revocations/{key}', { to: 'revoke a certificate', params, body })
       finish(show(flags, revocation, () => formatRevocations([revocation])))
     })
-  add('revoked', 'List the revoked keys.', '').action(async (flags: ShowFlags) => finish(await listRevocations(flags)))
+  add('revoked', 'List the revoked keys.', '').action(async (flags) => finish(await listRevocations(flags)))
   add('unrevoke', 'Delete a revocation.', 'sensor-1.pem')
     .argument('<file>', 'a certificate, or its key as `certs revoked` shows it')
-    .action(async (given: string, flags: ShowFlags) => {
+    .action(async (given, flags) => {
       const params = { key: isKeyDigest(given) ? given : keyDigestOf(readCertificate(given).publicKey) }
       const revocation = await apiRequest(flags, 'DELETE /revocations/{key}', { to: 'delete a revocation', params })
       finish(show(flags, revocation, () => ''))
@@ -66,16 +67,8 @@ function readCertificates(file: string): [X509Certificate, ...X509Certificate[]]
 }
 
 async function listRevocations(flags: ShowFlags): Promise<number> {
-  const revocations: Page['revocations'] = []
-  let after: string | null = null
-  do {
-    const page: Page = await apiRequest(flags, 'GET /revocations', {
-      to: 'list revocations',
-      query: { limit: 1_000, after },
-    })
-    revocations.push(...page.revocations)
-    after = page.next
-  } while (after !== null)
+  const request = { to: 'list revocations', query: { limit: 1_000 } }
+  const { items: revocations } = await apiList(flags, 'GET /revocations', request, { items: 'revocations' })
   return show(flags, { revocations }, () =>
     revocations.length === 0 ? 'No key is revoked.\n' : formatRevocations(revocations),
   )

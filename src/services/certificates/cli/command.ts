@@ -1,68 +1,14 @@
-import type { Command } from 'commander'
-import { collect, examples, integerBetween } from '../../../cli/common-options.ts'
-import { EXACT } from '../../../cli/typed-names.ts'
+import type { Command, Finish } from '../../../cli/commander.ts'
 import { addRevoke } from '../../bans/cli/revoke.ts'
-import { VALID_DAYS } from '../pki/validity.ts'
-import { CERTIFICATE_FILES } from './file-names.ts'
+import { declareCerts } from './declaration.ts'
 
-const { serverCa, deviceCa, server } = CERTIFICATE_FILES
-const CA_KEY = ['--ca-key <file>', 'private key of the CA (default: NAME-key.pem beside its certificate)'] as const
-const RSA = ['--rsa', 'create an RSA key, even if that of the CA is not one'] as const
-const OUT = 'file for the certificate; the key is written beside it, as NAME-key.pem'
-
-export function addCerts(program: Command, finish: (exitCode: number) => void): void {
-  const certs = program
-    .command('certs')
-    .description('Create a CA, and issue, renew and revoke certificates. Only revocation needs a running node.')
-    .addHelpText('after', examples('flockmq certs create-ca', 'flockmq certs issue-server mqtt.example.net'))
-  const add = (verb: string, description: string, days: number | string, ...usage: string[]): Command =>
-    certs
-      .command(verb)
-      .description(description)
-      .option('--days <days>', `days until it expires (default: ${days})`, integerBetween(1, VALID_DAYS.max))
-      .option('--json', 'print JSON')
-      .addHelpText('after', examples(...usage.map((line) => `flockmq certs ${verb} ${line}`.trim())))
+/** Adds `flockmq certs`. The code that creates certificates is imported only when it runs. */
+export function addCerts(program: Command, finish: Finish): void {
+  const { certs, createCa, issueServer, issueDevice, renew } = declareCerts(program)
   const load = () => import('./run.ts')
-
-  add('create-ca', 'Create a certificate authority for servers, or for devices.', VALID_DAYS.authority, '', '--devices')
-    .option('--devices', 'create a CA for device certificates')
-    .option('--rsa', 'use RSA instead of ECDSA, also for the certificates that it issues')
-    .option('--out <file>', `${OUT} (default: ${serverCa} or ${deviceCa})`)
-    .action(async (flags) => finish(await (await load()).createCa(flags)))
-  add(
-    'issue-server',
-    'Issue a certificate for listeners, api.tls and rpc.tls.',
-    VALID_DAYS.server,
-    'mqtt.example.net 10.0.0.1',
-    'n4.example.net --out n4.pem',
-  )
-    .argument('<host...>', 'DNS names and IP addresses that clients connect to')
-    .option('--ca <file>', 'certificate of the CA', serverCa)
-    .option(...CA_KEY)
-    .option(...RSA)
-    .option('--out <file>', OUT, server)
-    .action(async (hosts, flags) => finish(await (await load()).createServerCertificate(hosts, flags)))
-  add('issue-device', 'Issue a client certificate.', VALID_DAYS.device, 'sensor-1 --tenant acme --role device')
-    .argument('<user>', 'NAME or TENANT/NAME; the name is stored as CN')
-    .option('--tenant <tenant>', 'tenant, stored as O; with this option, the user name may contain /')
-    .option('--role <name>', 'role, stored as OU')
-    .option('--ca <file>', 'certificate of the CA', deviceCa)
-    .option(...CA_KEY)
-    .option(...RSA)
-    .option('--out <file>', `${OUT} (default: USER.pem)`)
-    .option(...EXACT)
-    .action(async (user, flags) => finish(await (await load()).createDeviceCertificate(user, flags)))
-  add(
-    'renew',
-    'Renew server or device certificates in place, with the same keys.',
-    'as many as before',
-    server,
-    `${server} --add-host 10.0.0.4`,
-  )
-    .argument('<file...>', 'certificate files')
-    .option('--add-host <host>', 'a further DNS name or IP address; may be repeated', collect)
-    .option('--ca <file>', `certificate of the CA (default: ${serverCa} or ${deviceCa}, beside the file or here)`)
-    .option(...CA_KEY)
-    .action(async (files, flags) => finish(await (await load()).renewFiles(files, flags)))
+  createCa.action(async (flags) => finish(await (await load()).createCa(flags)))
+  issueServer.action(async (hosts, flags) => finish(await (await load()).createServerCertificate(hosts, flags)))
+  issueDevice.action(async (user, flags) => finish(await (await load()).createDeviceCertificate(user, flags)))
+  renew.action(async (files, flags) => finish(await (await load()).renewFiles(files, flags)))
   addRevoke(certs, finish)
 }

@@ -4,6 +4,7 @@ import { basename, dirname, join, resolve } from 'node:path'
 import { splitUserName } from '../../../auth/identity.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import { describeFileError, readTextFileSync } from '../../../base/io/text-file.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { usageError } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
 import { printFailure } from '../../../cli/report-error.ts'
@@ -11,15 +12,10 @@ import { createFiles, replaceFile } from '../../../cli/write-files.ts'
 import { isIssuedBy } from '../../../mqtt/listener/certificate-chain.ts'
 import { parseCertificates } from '../../../mqtt/listener/pem.ts'
 import { createAuthority, issueDevice, issueServer, type KeyedCertificate, renew, renewableIn } from '../pki/issue.ts'
+import type { declareCerts } from './declaration.ts'
 import { CERTIFICATE_FILES, keyFileOf } from './file-names.ts'
 
-interface Flags {
-  days?: number
-  rsa?: boolean
-  out?: string
-  caKey?: string
-  json?: boolean
-}
+type Flags<Verb extends keyof ReturnType<typeof declareCerts>> = FlagsOf<typeof declareCerts, Verb>
 
 /** A certificate that a command has written. `key` is null after a renewal. */
 interface Written {
@@ -32,26 +28,20 @@ interface Written {
 const FILE_BYTES_MAX = 1024 * 1024
 const RENEW_ADVICE = 'use `flockmq certs renew`, or choose another file with --out'
 
-export async function createCa(flags: Flags & { devices?: boolean }): Promise<number> {
+export async function createCa(flags: Flags<'createCa'>): Promise<number> {
   const out = flags.out ?? (flags.devices ? CERTIFICATE_FILES.deviceCa : CERTIFICATE_FILES.serverCa)
   const authority = await createAuthority(flags.devices ? 'devices' : 'servers', flags)
   return show(flags, save(out, authority, 'choose another file with --out'), format)
 }
 
-export async function createServerCertificate(
-  hosts: string[],
-  flags: Flags & { ca: string; out: string },
-): Promise<number> {
+export async function createServerCertificate(hosts: string[], flags: Flags<'issueServer'>): Promise<number> {
   const authority = readAuthority(flags.ca, flags.caKey)
   const issued = await issueServer(authority, hosts, flags).catch(asUsageError)
   warnIfShortened(issued.cert, authority)
   return show(flags, save(flags.out, issued, RENEW_ADVICE), format)
 }
 
-export async function createDeviceCertificate(
-  name: string,
-  flags: Flags & { ca: string; tenant?: string; role?: string },
-): Promise<number> {
+export async function createDeviceCertificate(name: string, flags: Flags<'issueDevice'>): Promise<number> {
   const { tenant, user } = flags.tenant === undefined ? splitUserName(name) : { tenant: flags.tenant, user: name }
   const authority = readAuthority(flags.ca, flags.caKey)
   const issued = await issueDevice(authority, { tenant, user, role: flags.role }, flags).catch(asUsageError)
@@ -61,7 +51,7 @@ export async function createDeviceCertificate(
 }
 
 /** Signs all renewals before it writes the first, so that a wrong argument changes nothing. */
-export async function renewFiles(paths: string[], flags: Flags & { ca?: string; addHost?: string[] }): Promise<number> {
+export async function renewFiles(paths: string[], flags: Flags<'renew'>): Promise<number> {
   const renewals = new Map<string, string>()
   for (const path of paths) {
     const pem = read(path)

@@ -1,32 +1,46 @@
-import type { Command } from 'commander'
-import { examples, integerFrom, WATCH, withNode, withTenant } from '../../../cli/common-options.ts'
-import { EXACT } from '../../../cli/typed-names.ts'
-import { explain } from '../../diagnostics/cli/explain.ts'
-import { top } from '../../diagnostics/cli/top.ts'
-import { endTrace, listTraces, readTrace, trace } from '../../diagnostics/cli/traces.ts'
-import { addTenantDelete } from '../../tenants/cli/delete.ts'
-import { addTenantStates } from '../../tenants/cli/states.ts'
-import { tenants } from '../../tenants/cli/tenants.ts'
-import { endSession, expireSessions, listSessions, showSession } from './sessions.ts'
-import { addSubscription, listSubscriptions, removeSubscription } from './subscriptions.ts'
+import type { Problem } from '../../../api/problems.ts'
+import type { Input, Result } from '../../../api-client/client.ts'
+import { escapeLines } from '../../../base/text/escape.ts'
+import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
+import {
+  examples,
+  integerFrom,
+  type TenantFlags,
+  WATCH,
+  withTenant,
+  withTenantTitle,
+} from '../../../cli/common-options.ts'
+import { CommandError, EXIT } from '../../../cli/exit.ts'
+import { show, type WatchFlags, watch } from '../../../cli/output.ts'
+import { apiList, apiPages, silentNodesOf } from '../../../cli/pages.ts'
+import { printFailure } from '../../../cli/report-error.ts'
+import { formatLine, formatUnreachableNodes } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
+import { formatClientEvents, type RecentEvent } from '../../events/cli/tables.ts'
+import { addSubscriptions, fetchSubscriptions } from './subscriptions.ts'
+import { formatSession, formatSessions, formatSubscriptions, type SessionList } from './tables.ts'
 
-type Finish = (exitCode: number) => void
+type History = Pick<Result<'GET /events'>, 'events' | 'silent'>
+
+type ListFlags = FlagsOf<typeof addSessions, 'list'>
 
 const TENANT_HELP = 'tenant of the clients'
+const PAGE = 1_000
+/** Maximum events that `sessions show` lists. */
+const EVENTS_MAX = 10
+const NO_HISTORY: History = { events: [], silent: [] }
+const EXPIRE_MS_MAX = 60_000
 
 /** Adds the commands that inspect and manage clients, sessions and subscriptions. */
 export function addClients(program: Command, finish: Finish): void {
   addSessions(program, finish)
   addKick(program, finish)
   addSubscriptions(program, finish)
-  addExplain(program, finish)
-  addTraces(program, finish)
-  addTop(program, finish)
-  addTenants(program, finish)
 }
 
-function addSessions(program: Command, finish: Finish): void {
-  const command = withTenant(program.command('sessions'), TENANT_HELP)
+function addSessions(program: Command, finish: Finish) {
+  const command = withTenant(topCommand(program, 'sessions', 'Clients', 10), TENANT_HELP)
     .description('List online and offline sessions on all nodes, sorted by client id.')
     .option('--online', 'only connected clients')
     .option('--offline', 'only disconnected clients')
@@ -45,132 +59,152 @@ function addSessions(program: Command, finish: Finish): void {
         'flockmq sessions expire --idle 604800',
       ),
     )
-    .action(async (flags) => finish(await listSessions(flags)))
+  command.action(async (flags) => finish(await listSessions(flags)))
   withTenant(command.command('show'), TENANT_HELP)
     .description('Show a session with its node, queue and subscriptions, and what recently happened to its client.')
     .argument('<client>', 'client id')
     .option(...WATCH)
     .addHelpText('after', examples('flockmq sessions show meter-17', 'flockmq sessions show meter-17 --json'))
-    .action(async (client, _flags, own: Command) => finish(await showSession(client, own.optsWithGlobals())))
+    .action(async (client, flags) => finish(await showSession(client, flags)))
   withTenant(command.command('end'), TENANT_HELP)
     .description('Delete a session with its queue and subscriptions, and disconnect its client.')
     .argument('<client>', 'client id')
     .addHelpText('after', examples('flockmq sessions end meter-17 --tenant acme'))
-    .action(async (client, _flags, own: Command) => {
-      finish(await endSession(client, { ...own.optsWithGlobals(), remove: true }))
+    .action(async (client, flags) => {
+      finish(await endSession(client, { ...flags, remove: true }))
     })
-  withTenant(command.command('expire'), TENANT_HELP)
+  const expire = withTenant(command.command('expire'), TENANT_HELP)
     .description('Delete persistent sessions whose clients have been offline for a given time.')
     .requiredOption('--idle <seconds>', 'minimum time offline', integerFrom(0))
     .addHelpText('after', examples('flockmq sessions expire --idle 604800'))
-    .action(async (_flags, own: Command) => finish(await expireSessions(own.optsWithGlobals())))
+  expire.action(async (flags) => finish(await expireSessions(flags)))
+  return { list: command, expire }
 }
 
-function addKick(program: Command, finish: Finish): void {
-  withTenant(program.command('kick'), TENANT_HELP)
+function addKick(program: Command, finish: Finish) {
+  const command = withTenant(topCommand(program, 'kick', 'Clients', 60), TENANT_HELP)
     .description('Disconnect a client. A persistent session is kept, and the client may reconnect.')
     .argument('<client>', 'client id')
     .option('--to <server>', 'redirect an MQTT 5 client to this server (Server Reference)')
     .option('--permanent', 'with --to: send Server Moved instead of Use Another Server')
     .addHelpText('after', examples('flockmq kick meter-17', 'flockmq kick meter-17 --to b2.example:1883'))
-    .action(async (client, flags) => finish(await endSession(client, flags)))
+  command.action(async (client, flags) => finish(await endSession(client, flags)))
+  return command
 }
 
-function addTenants(program: Command, finish: Finish): void {
-  const command = withNode(program.command('tenants'))
-    .description('List, suspend, resume or delete tenants.')
-    .option('--after <tenant>', 'start after this tenant, for paging')
-    .option('--limit <n>', 'maximum number of tenants, up to 1000', integerFrom(1), 100)
-    .option('--json', 'print JSON')
-    .option(...WATCH)
-    .addHelpText('after', examples('flockmq tenants', 'flockmq tenants --limit 1000 --json'))
-    .action(async (flags) => finish(await tenants(flags)))
-  addTenantStates(command, finish)
-  addTenantDelete(command, finish)
+async function listSessions(flags: ListFlags): Promise<number> {
+  if (flags.online && flags.offline) throw new CommandError(EXIT.usage, 'Use --online or --offline, not both')
+  const format = withTenantTitle(flags, (list: SessionList) => formatSessions(list, Date.now()))
+  await watch(flags, { query: () => fetchSessions(flags), format })
+  return EXIT.ok
 }
 
-function addSubscriptions(program: Command, finish: Finish): void {
-  const command = withTenant(program.command('subs'), TENANT_HELP)
-    .description('List, add or remove the subscriptions of a client, online or offline.')
-    .argument('<client>', 'client id')
-    .addHelpText(
-      'after',
-      examples(
-        'flockmq subs meter-17',
-        "flockmq subs add meter-17 'commands/meter-17/#' --qos 1",
-        "flockmq subs remove meter-17 'commands/meter-17/#'",
-      ),
-    )
-    .action(async (client, flags) => finish(await listSubscriptions(client, flags)))
-  withTenant(command.command('add'), TENANT_HELP)
-    .description('Add a subscription on behalf of a client.')
-    .argument('<client>', 'client id')
-    .argument('<filter>', 'topic filter')
-    .option('-q, --qos <level>', 'maximum QoS of the subscription: 0, 1 or 2', integerFrom(0), 0)
-    .option('--no-retained', 'do not deliver existing retained messages')
-    .option(...EXACT)
-    .addHelpText('after', examples("flockmq subs add meter-17 'commands/#' --qos 1"))
-    .action(async (client, filter, _flags, own: Command) => {
-      finish(await addSubscription(client, filter, own.optsWithGlobals()))
+/** Fetches pages of sessions until `--limit` is reached. */
+async function fetchSessions(flags: ListFlags): Promise<SessionList> {
+  const { online, offline, prefix, node, after = '', limit } = flags
+  const state = online ? 'online' : offline ? 'offline' : undefined
+  const { items, next, pages } = await apiList(
+    flags,
+    'GET /tenants/{tenant}/sessions',
+    {
+      to: 'list sessions',
+      params: { tenant: flags.tenant },
+      query: { state, prefix, node: node || null, after, limit: PAGE },
+    },
+    { items: 'sessions', itemsMax: limit },
+  )
+  return { sessions: items, next, silent: silentNodesOf(pages) }
+}
+
+/**
+ * Prints one session with its subscriptions and recent events. If there is no session, or a node that could have it does
+ * not respond, what the other nodes know follows the error.
+ */
+async function showSession(client: string, flags: TenantFlags & WatchFlags): Promise<number> {
+  let known = ''
+  const query = async () => {
+    known = ''
+    const session = await apiRequest(flags, 'GET /tenants/{tenant}/sessions/{client}', {
+      to: 'show a session',
+      params: { tenant: flags.tenant, client },
     })
-  withTenant(command.command('remove'), TENANT_HELP)
-    .description('Remove a subscription on behalf of a client.')
-    .argument('<client>', 'client id')
-    .argument('<filter>', 'topic filter')
-    .addHelpText('after', examples("flockmq subs remove meter-17 'commands/#'"))
-    .action(async (client, filter, _flags, own: Command) => {
-      finish(await removeSubscription(client, filter, own.optsWithGlobals()))
-    })
+    known = formatSession(session, Date.now())
+    const [subscriptions, history] = await Promise.all([fetchSubscriptions(client, flags), clientEvents(client, flags)])
+    return { session, ...subscriptions, ...history }
+  }
+  const format = ({ subscriptions, events, silent }: Awaited<ReturnType<typeof query>>) => {
+    const history = events.length === 0 ? '' : `\n${formatClientEvents(events, Date.now())}`
+    return `${known}\n${formatSubscriptions({ subscriptions })}${history}${formatUnreachableNodes(silent)}`
+  }
+  try {
+    await watch(flags, { query, format })
+    return EXIT.ok
+  } catch (error) {
+    if (!(error instanceof CommandError) || flags.json) throw error
+    const { code, status = 0 } = (error.cause ?? {}) as Partial<Problem>
+    if (code !== 'NOT_FOUND' && status < 500) throw error
+    const { events, silent } = await clientEvents(client, flags, true)
+    process.stdout.write(escapeLines(known))
+    const where = silent.length === 0 ? '' : ' on the nodes that responded'
+    if (events.length > 0) printFailure(`${error.message}. These are its recent events${where}:`)
+    else if (code !== 'NOT_FOUND') printFailure(`${error.message}. It has no recent event${where}`)
+    else printFailure(`${error.message}, and no recent event in tenant ${flags.tenant}. Select another with --tenant`)
+    const history = events.length === 0 ? '' : formatClientEvents(events, Date.now())
+    process.stderr.write(escapeLines(history + formatUnreachableNodes(silent)))
+    return EXIT.failed
+  }
 }
 
-function addExplain(program: Command, finish: Finish): void {
-  withTenant(program.command('explain'), 'tenant of the topic')
-    .description('Show the subscriptions that match a topic, with their clients and queues.')
-    .argument('<topic>', 'topic name, without wildcards')
-    .option(...WATCH)
-    .addHelpText('after', examples('flockmq explain sensors/kitchen', 'flockmq explain sensors/kitchen --json'))
-    .action(async (topic, flags) => finish(await explain(topic, flags)))
-}
-
-function addTraces(program: Command, finish: Finish): void {
-  withTenant(program.command('trace'), TENANT_HELP)
-    .description('Stream the events of a client, topic or address from all nodes, until Ctrl-C.')
-    .argument('[client]', 'client id')
-    .option('--topic <filter>', 'only events whose topic matches this filter')
-    .option('--address <ip>', 'only clients that connect from this IP address')
-    .option('--seconds <n>', 'stop after this many seconds', integerFrom(1), 300)
-    .option(...EXACT)
-    .addHelpText(
-      'after',
-      examples('flockmq trace meter-17', "flockmq trace --topic 'alarms/#' --seconds 60", 'flockmq trace m1 --json'),
+/**
+ * Returns a client's latest problems, disconnects and lost messages, newest first. It leaves out what the token may not
+ * read, and the types that a node of an earlier release does not know.
+ * @param mayLackTenant also looks for logins without their tenant, which belong to no tenant's events
+ */
+async function clientEvents(client: string, flags: TenantFlags, mayLackTenant = false): Promise<History> {
+  const list = (scope: string | undefined, only: NonNullable<Input<'GET /events'>['query']>): Promise<History> =>
+    apiRequest(flags, 'GET /events', { to: 'list events', scope, query: { client, limit: EVENTS_MAX, ...only } }).catch(
+      (error) => (error instanceof CommandError ? NO_HISTORY : Promise.reject(error)),
     )
-    .action(async (client, flags) => finish(await trace(client ?? null, flags)))
-  const command = withTenant(program.command('traces'), TENANT_HELP)
-    .description('List, read or delete active and recently finished traces.')
-    .addHelpText(
-      'after',
-      examples('flockmq traces', 'flockmq traces read 4k2p0z81qd7w', 'flockmq traces end 4k2p0z81qd7w'),
-    )
-    .action(async (flags) => finish(await listTraces(flags)))
-  withTenant(command.command('read'), TENANT_HELP)
-    .description('Print the events of a trace, and follow it until it finishes or Ctrl-C.')
-    .argument('<id>', 'trace')
-    .addHelpText('after', examples('flockmq traces read 4k2p0z81qd7w'))
-    .action(async (id, _flags, own: Command) => finish(await readTrace(id, own.optsWithGlobals())))
-  withTenant(command.command('end'), TENANT_HELP)
-    .description('Stop a trace and discard its events.')
-    .argument('<id>', 'trace')
-    .addHelpText('after', examples('flockmq traces end 4k2p0z81qd7w'))
-    .action(async (id, _flags, own: Command) => finish(await endTrace(id, own.optsWithGlobals())))
+  const lists = await Promise.all([
+    list(flags.tenant, { type: 'message.dropped', limit: PAGE }),
+    list(flags.tenant, { type: 'session.stopped', limit: 1 }),
+    list(flags.tenant, { problems: true }),
+    list(flags.tenant, { type: 'client.disconnected' }),
+    mayLackTenant ? list(undefined, { type: 'login.tenant-missing' }) : NO_HISTORY,
+  ])
+  const [drops, ends, ...others] = lists
+  const newestFirst = (a: RecentEvent, b: RecentEvent) => Date.parse(b.time) - Date.parse(a.time)
+  const distinct = new Map(others.flatMap(({ events }) => events).map((event) => [event.id, event]))
+  // Losses do not count towards the limit, so that reconnects cannot hide them.
+  const latest = [...distinct.values()].sort(newestFirst).slice(0, EVENTS_MAX)
+  const silent = new Map(lists.flatMap(({ silent }) => silent).map((each) => [each.node, each]))
+  return { events: [...drops.events, ...ends.events, ...latest].sort(newestFirst), silent: [...silent.values()] }
 }
 
-function addTop(program: Command, finish: Finish): void {
-  withNode(program.command('top'))
-    .description('Show the busiest clients and tenants, and the slowest subscribers.')
-    .option('--tenant <tenant>', 'only clients of this tenant')
-    .option('--limit <n>', 'maximum number of rows per table', integerFrom(1), 10)
-    .option('--json', 'print JSON')
-    .option(...WATCH)
-    .addHelpText('after', examples('flockmq top', 'flockmq top --watch --tenant acme'))
-    .action(async (flags) => finish(await top(flags)))
+/** Disconnects a client. With `remove`, also deletes its session. */
+async function endSession(client: string, flags: FlagsOf<typeof addKick> & { remove?: true }): Promise<number> {
+  const { remove, to: reference, permanent } = flags
+  const end = await apiRequest(flags, 'DELETE /tenants/{tenant}/sessions/{client}', {
+    to: 'end a session',
+    params: { tenant: flags.tenant, client },
+    query: { remove, reference, permanent },
+  })
+  const done = [end.disconnected ? 'disconnected' : '', end.removed ? 'removed its session' : ''].filter(Boolean)
+  return show(flags, end, () => formatLine(`${client}: ${done.join(', ')}`))
+}
+
+/**
+ * Deletes a tenant's idle sessions. It repeats the API request until all are done, because each request handles only a
+ * few thousand sessions.
+ */
+async function expireSessions(flags: FlagsOf<typeof addSessions, 'expire'>): Promise<number> {
+  let expired = 0
+  const steps = apiPages(flags, 'POST /tenants/{tenant}/sessions/expire', {
+    to: 'expire sessions',
+    params: { tenant: flags.tenant },
+    body: { idleSeconds: flags.idle, after: '' },
+    msMax: EXPIRE_MS_MAX,
+  })
+  for await (const step of steps) expired += step.expired
+  return show(flags, { expired }, () => `ended ${expired} ${expired === 1 ? 'session' : 'sessions'}\n`)
 }

@@ -1,5 +1,12 @@
 import type { Result } from '../../../api-client/client.ts'
-import { formatAge, formatBytes, formatLine, formatTable } from '../../../cli/table.ts'
+import {
+  formatAge,
+  formatBytes,
+  formatLine,
+  formatNumber,
+  formatTable,
+  formatUnreachableNodes,
+} from '../../../cli/table.ts'
 import { markStray } from '../../../model/stray-characters.ts'
 
 export type SessionList = Result<'GET /tenants/{tenant}/sessions'>
@@ -30,10 +37,6 @@ export function formatSessions({ sessions, next, silent }: SessionList, nowMs: n
   const more =
     next === null ? '' : formatLine(`More sessions exist: use --after ${JSON.stringify(next)} or raise --limit`)
   return `${table}${more}${formatUnreachableNodes(silent)}`
-}
-
-export function formatUnreachableNodes(silent: SessionList['silent']): string {
-  return silent.map(({ node, error }) => formatLine(`node ${node} did not respond: ${error}`)).join('')
 }
 
 /**
@@ -96,10 +99,6 @@ function endOf(expirySeconds: number): string {
 function sinceOf({ connectedAt, disconnectedAt }: SessionInfo, nowMs: number): string {
   const since = connectedAt ?? disconnectedAt
   return since === null ? '-' : formatAge(nowMs - Date.parse(since))
-}
-
-export function formatNumber(value: number | null, format: (value: number) => string = String): string {
-  return value === null ? '-' : format(value)
 }
 
 export function formatSubscriptions({ subscriptions }: Pick<SubscriptionList, 'subscriptions'>): string {

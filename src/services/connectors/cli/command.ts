@@ -1,32 +1,33 @@
-import type { Command } from 'commander'
 import { apiRequest } from '../../../cli/api-client.ts'
-import { examples, type TenantFlags, tenantVerbsOf, WATCH, withTenant } from '../../../cli/common-options.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
+import {
+  examples,
+  type TenantFlags,
+  tenantVerbsOf,
+  WATCH,
+  withTenant,
+  withTenantChoice,
+} from '../../../cli/common-options.ts'
 import { CHANGE_MS_MAX, listDefinitions } from '../../../cli/definitions.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { show, type WatchFlags, watch } from '../../../cli/output.ts'
 import { confirmLoss } from '../../../cli/prompt.ts'
 import { formatLine } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { KIND_LABELS } from '../../../connectors/kinds.ts'
 import { readDefinition } from './file.ts'
 import { type ConnectorDetail, type ConnectorList, formatConnector, formatConnectors } from './tables.ts'
 
-interface Flags extends TenantFlags, WatchFlags {
-  /**
-   * True if `--tenant` was given on the command line. If not, the tenant is taken from the `tenant` key in the
-   * connector's definition.
-   */
-  hasTenant: boolean
-  allTenants?: boolean
-  yes?: boolean
-}
+/** Without `--tenant` on the command line, the tenant is taken from the `tenant` key in the connector's definition. */
+type FileFlags = TenantFlags & { hasTenant: boolean }
 
 const TENANT_HELP = 'tenant of the connector'
 const ALL_TENANTS = ['--all-tenants', 'list the connectors of all tenants'] as const
 const FILE_HELP = 'definition in YAML or JSON, or - for standard input'
 
 /** Adds the commands that manage connectors. */
-export function addConnectors(program: Command, finish: (exitCode: number) => void): void {
-  const parent = withTenant(program.command('connectors'), TENANT_HELP)
+export function addConnectors(program: Command, finish: Finish) {
+  const parent = withTenant(topCommand(program, 'connectors', 'Messages', 80), TENANT_HELP)
     .description(`List or manage connectors to external systems (${KIND_LABELS}).`)
     .option(...ALL_TENANTS)
     .option(...WATCH)
@@ -34,17 +35,13 @@ export function addConnectors(program: Command, finish: (exitCode: number) => vo
       'after',
       examples('flockmq connectors', 'flockmq connectors create hook hook.yml', 'flockmq connectors show hook'),
     )
-    .action(async (flags) => finish(await list(flags)))
-  const flagsOf = (own: Command): Flags => ({
-    ...own.optsWithGlobals<Flags>(),
-    hasTenant: parent.getOptionValueSource('tenant') === 'cli',
-  })
+  parent.action(async (flags) => finish(await list(flags)))
   const { add, addNamed } = tenantVerbsOf(parent, { tenant: TENANT_HELP, name: 'connector name' })
 
   add('list', 'List connectors with their state, backlog and last error.', '--tenant acme', '--all-tenants --watch')
     .option(...ALL_TENANTS)
     .option(...WATCH)
-    .action(async (_flags, own) => finish(await list(flagsOf(own))))
+    .action(async (flags) => finish(await list(flags)))
   addNamed(
     'show',
     'Show a connector: its partitions, last error and definition. Secrets are masked.',
@@ -52,33 +49,38 @@ export function addConnectors(program: Command, finish: (exitCode: number) => vo
     'hook --json',
   )
     .option(...WATCH)
-    .action(async (name, _flags, own) => finish(await showConnector(name, flagsOf(own))))
+    .action(async (name, flags) => finish(await showConnector(name, flags)))
   addNamed('create', 'Create a connector from a definition.', 'hook hook.yml', 'hook --tenant acme < hook.json')
     .argument('[file]', FILE_HELP, '-')
-    .action(async (name, file, _flags, own) => finish(await create(name, file, flagsOf(own))))
+    .action(async (name, file, _flags, own) => finish(await create(name, file, withTenantChoice(own))))
   addNamed('update', "Replace a connector's definition. The backlog and omitted secrets are kept.", 'hook hook.yml')
     .argument('[file]', FILE_HELP, '-')
-    .action(async (name, file, _flags, own) => finish(await update(name, file, flagsOf(own))))
-  addNamed('pause', 'Disconnect a connector. Outbound messages are still queued.', 'hook').action(
-    async (name, _flags, own) => finish(await setPaused(name, 'pause', flagsOf(own))),
+    .action(async (name, file, _flags, own) => finish(await update(name, file, withTenantChoice(own))))
+  addNamed('pause', 'Disconnect a connector. Outbound messages are still queued.', 'hook').action(async (name, flags) =>
+    finish(await setPaused(name, 'pause', flags)),
   )
-  addNamed('resume', 'Resume a paused connector.', 'hook').action(async (name, _flags, own) =>
-    finish(await setPaused(name, 'resume', flagsOf(own))),
+  addNamed('resume', 'Resume a paused connector.', 'hook').action(async (name, flags) =>
+    finish(await setPaused(name, 'resume', flags)),
   )
-  addNamed('delete', 'Delete a connector. Asks for confirmation if it has a backlog.', 'hook', 'hook --yes')
-    .option('--yes', 'discard the backlog without asking')
-    .action(async (name, _flags, own) => finish(await deleteConnector(name, flagsOf(own))))
+  const deleteCommand = addNamed(
+    'delete',
+    'Delete a connector. Asks for confirmation if it has a backlog.',
+    'hook',
+    'hook --yes',
+  ).option('--yes', 'discard the backlog without asking')
+  deleteCommand.action(async (name, flags) => finish(await deleteConnector(name, flags)))
   addNamed('test', "Check that a connector's external system is reachable. Nothing is stored.", 'hook', 'hook hook.yml')
     .argument('[file]', `${FILE_HELP} (default: the stored definition)`)
-    .action(async (name, file, _flags, own) => finish(await test(name, file, flagsOf(own))))
+    .action(async (name, file, _flags, own) => finish(await test(name, file, withTenantChoice(own))))
+  return { list: parent, delete: deleteCommand }
 }
 
-function list(flags: Flags): Promise<number> {
+function list(flags: FlagsOf<typeof addConnectors, 'list'>): Promise<number> {
   const query = (scope: string | null) => apiRequest(flags, 'GET /connectors', { to: 'list connectors', scope })
   return listDefinitions(flags, query, (found: ConnectorList) => formatConnectors(found, Date.now()))
 }
 
-async function showConnector(name: string, flags: Flags): Promise<number> {
+async function showConnector(name: string, flags: TenantFlags & WatchFlags): Promise<number> {
   await watch(flags, {
     query: () => fetchConnector(name, flags),
     format: (found) => formatConnector(found, Date.now()),
@@ -86,7 +88,7 @@ async function showConnector(name: string, flags: Flags): Promise<number> {
   return EXIT.ok
 }
 
-async function create(name: string, file: string, flags: Flags): Promise<number> {
+async function create(name: string, file: string, flags: FileFlags): Promise<number> {
   const definition = await readDefinition(file, name)
   const created = await apiRequest(flags, 'POST /tenants/{tenant}/connectors', {
     to: 'create a connector',
@@ -98,7 +100,7 @@ async function create(name: string, file: string, flags: Flags): Promise<number>
   return showChange(flags, 'created', created)
 }
 
-async function update(name: string, file: string, flags: Flags): Promise<number> {
+async function update(name: string, file: string, flags: FileFlags): Promise<number> {
   const definition = await readDefinition(file, name)
   const updated = await apiRequest(flags, 'PUT /tenants/{tenant}/connectors/{name}', {
     to: 'update a connector',
@@ -115,7 +117,7 @@ function printWarnings({ warnings = [] }: ConnectorDetail & { warnings?: readonl
   for (const warning of warnings) process.stderr.write(formatLine(`warning: ${warning}`))
 }
 
-async function setPaused(name: string, verb: 'pause' | 'resume', flags: Flags): Promise<number> {
+async function setPaused(name: string, verb: 'pause' | 'resume', flags: TenantFlags): Promise<number> {
   const request = { to: `${verb} a connector`, params: { tenant: flags.tenant, name }, msMax: CHANGE_MS_MAX }
   return showChange(
     flags,
@@ -124,7 +126,7 @@ async function setPaused(name: string, verb: 'pause' | 'resume', flags: Flags): 
   )
 }
 
-async function deleteConnector(name: string, flags: Flags): Promise<number> {
+async function deleteConnector(name: string, flags: FlagsOf<typeof addConnectors, 'delete'>): Promise<number> {
   const force = flags.yes === true || (await confirmDiscard(await fetchConnector(name, flags)))
   const deleted = await apiRequest(flags, 'DELETE /tenants/{tenant}/connectors/{name}', {
     to: 'delete a connector',
@@ -154,7 +156,7 @@ function describeBacklog(messages: number | null): string {
     : `${messages} undelivered ${messages === 1 ? 'message' : 'messages'}`
 }
 
-async function test(name: string, file: string | undefined, flags: Flags): Promise<number> {
+async function test(name: string, file: string | undefined, flags: FileFlags): Promise<number> {
   const definition = file === undefined ? undefined : await readDefinition(file, name)
   const result = await apiRequest(flags, 'POST /tenants/{tenant}/connectors/{name}/test', {
     to: 'test a connector',
@@ -173,17 +175,17 @@ async function test(name: string, file: string | undefined, flags: Flags): Promi
   return ok ? EXIT.ok : EXIT.failed
 }
 
-function fetchConnector(name: string, flags: Flags): Promise<ConnectorDetail> {
+function fetchConnector(name: string, flags: TenantFlags): Promise<ConnectorDetail> {
   return apiRequest(flags, 'GET /tenants/{tenant}/connectors/{name}', {
     to: 'show a connector',
     params: { tenant: flags.tenant, name },
   })
 }
 
-function showChange(flags: Flags, done: string, connector: ConnectorDetail): number {
+function showChange(flags: TenantFlags, done: string, connector: ConnectorDetail): number {
   return show(flags, connector, ({ name, tenant }) => formatLine(`${done} connector ${name} of tenant ${tenant}`))
 }
 
-function tenantOf({ tenant }: Record<string, unknown>, flags: Flags): string {
+function tenantOf({ tenant }: Record<string, unknown>, flags: FileFlags): string {
   return flags.hasTenant || tenant === undefined || tenant === null ? flags.tenant : String(tenant)
 }

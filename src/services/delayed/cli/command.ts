@@ -1,56 +1,54 @@
-import type { Command } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
 import { examples, integerFrom, type TenantFlags, withTenant } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
-import { formatAge, formatBytes, formatPayload, formatTable } from '../../../cli/table.ts'
-import { payloadOf } from '../../retain/cli/retained.ts'
+import { apiList, apiPages } from '../../../cli/pages.ts'
+import { formatAge, formatBytes, formatPayload, formatTable, payloadOf } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 
-type Page = Result<'GET /tenants/{tenant}/delayed'>
-type Pending = Page['messages'][number]
+type Pending = Result<'GET /tenants/{tenant}/delayed'>['messages'][number]
 type Usage = Result<'GET /tenants/{tenant}/delayed-usage'>
 
 const PAGE_MESSAGES = 500
 const CANCEL_MS_MAX = 60_000
 
-export function addDelayed(program: Command, finish: (exitCode: number) => void): void {
-  const command = program
-    .command('delayed')
+export function addDelayed(program: Command, finish: Finish) {
+  const command = topCommand(program, 'delayed', 'Messages', 50)
     .description('List, show or cancel pending delayed messages.')
     .addHelpText('after', examples('flockmq delayed list', "flockmq pub -t '$delayed/60/lamps/1' -m off -q 1"))
   const subcommand = (name: string, tenantHelp = 'tenant of the messages') =>
     withTenant(command.command(name, { isDefault: name === 'list' }), tenantHelp)
-  subcommand('list')
+  const listCommand = subcommand('list')
     .description("List pending delayed messages, and show the tenant's usage and limits.")
     .argument('[filter]', 'topic filter, without the $delayed/SECONDS/ prefix', '#')
     .option('--limit <n>', 'maximum number of messages', integerFrom(1), 1000)
     .addHelpText('after', examples('flockmq delayed list', "flockmq delayed list 'lamps/#' --tenant acme --json"))
-    .action(async (filter, flags) => finish(await list(filter, flags)))
+  listCommand.action(async (filter, flags) => finish(await list(filter, flags)))
   subcommand('show', 'tenant of the message')
     .description('Show a pending delayed message with its payload.')
     .argument('<id>', 'id of the message, from `flockmq delayed list`')
     .addHelpText('after', examples('flockmq delayed show ID', 'flockmq delayed show ID --json'))
     .action(async (id, flags) => finish(await showOne(id, flags)))
-  subcommand('cancel')
+  const cancelCommand = subcommand('cancel')
     .description('Cancel pending delayed messages by id, topic or filter.')
     .argument('[id]', 'id of the message, from `flockmq delayed list`')
     .option('-t, --topic <filter>', "cancel all messages for this topic, or for a filter such as 'a/#'")
     .addHelpText('after', examples('flockmq delayed cancel ID', "flockmq delayed cancel --topic 'lamps/#'"))
-    .action(async (id, flags) => finish(await cancel(id, flags)))
+  cancelCommand.action(async (id, flags) => finish(await cancel(id, flags)))
+  return { list: listCommand, cancel: cancelCommand }
 }
 
-async function list(filter: string, flags: TenantFlags & { limit: number }): Promise<number> {
+async function list(filter: string, flags: FlagsOf<typeof addDelayed, 'list'>): Promise<number> {
   const request = { to: 'list delayed messages', params: { tenant: flags.tenant } }
-  const messages: Pending[] = []
-  let after: string | null = ''
-  while (after !== null && messages.length < flags.limit) {
-    const query = { filter, after, limit: Math.min(PAGE_MESSAGES, flags.limit - messages.length) }
-    const page: Page = await apiRequest(flags, 'GET /tenants/{tenant}/delayed', { ...request, query })
-    messages.push(...page.messages)
-    after = page.next
-  }
-  const more = after !== null
+  const { items: messages, next } = await apiList(
+    flags,
+    'GET /tenants/{tenant}/delayed',
+    { ...request, query: { filter, after: '', limit: PAGE_MESSAGES } },
+    { items: 'messages', itemsMax: flags.limit },
+  )
+  const more = next !== null
   const usage = await apiRequest(flags, 'GET /tenants/{tenant}/delayed-usage', request)
   return show(flags, { messages, more, usage }, () => `${formatList(messages, more)}${formatUsage(usage)}`)
 }
@@ -77,7 +75,7 @@ async function showOne(id: string, flags: TenantFlags): Promise<number> {
   return EXIT.ok
 }
 
-async function cancel(id: string | undefined, flags: TenantFlags & { topic?: string }): Promise<number> {
+async function cancel(id: string | undefined, flags: FlagsOf<typeof addDelayed, 'cancel'>): Promise<number> {
   const { tenant, topic } = flags
   if ((id === undefined) === (topic === undefined)) {
     throw new CommandError(
@@ -90,19 +88,10 @@ async function cancel(id: string | undefined, flags: TenantFlags & { topic?: str
   if (id !== undefined) {
     const params = { tenant, id }
     cancelled = (await apiRequest(flags, 'DELETE /tenants/{tenant}/delayed/{id}', { ...request, params })).cancelled
-  }
-  for (let after: string | null = ''; topic !== undefined && after !== null; ) {
-    const page: Result<'DELETE /tenants/{tenant}/delayed'> = await apiRequest(
-      flags,
-      'DELETE /tenants/{tenant}/delayed',
-      {
-        ...request,
-        params: { tenant },
-        query: { filter: topic, after, limit: PAGE_MESSAGES },
-      },
-    )
-    cancelled += page.cancelled
-    after = page.next
+  } else if (topic !== undefined) {
+    const query = { filter: topic, after: '', limit: PAGE_MESSAGES }
+    const pages = apiPages(flags, 'DELETE /tenants/{tenant}/delayed', { ...request, params: { tenant }, query })
+    for await (const page of pages) cancelled += page.cancelled
   }
   return show(
     flags,

@@ -3,9 +3,8 @@ import { apiRequest } from '../../../cli/api-client.ts'
 import { type TenantFlags, withTenantTitle } from '../../../cli/common-options.ts'
 import { EXIT } from '../../../cli/exit.ts'
 import { type WatchFlags, watch } from '../../../cli/output.ts'
-import { formatBytes, formatLine, formatTable } from '../../../cli/table.ts'
+import { formatBytes, formatLine, formatTable, formatUnreachableNodes } from '../../../cli/table.ts'
 import { describeEffect } from '../../../model/rule-effects.ts'
-import { formatUnreachableNodes } from '../../clients/cli/tables.ts'
 
 type Explanation = Result<'GET /tenants/{tenant}/explain'>
 type Receiver = Explanation['receivers'][number]

@@ -1,14 +1,28 @@
 import type { Result } from '../../../api-client/client.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
+import { examples, integerFrom, WATCH, withNode } from '../../../cli/common-options.ts'
 import { EXIT } from '../../../cli/exit.ts'
-import { type WatchFlags, watch } from '../../../cli/output.ts'
-import { formatBytes, formatTable } from '../../../cli/table.ts'
-import { formatUnreachableNodes } from '../../clients/cli/tables.ts'
+import { watch } from '../../../cli/output.ts'
+import { formatBytes, formatTable, formatUnreachableNodes } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 
 type Top = Result<'GET /top'>
 
+export function addTop(program: Command, finish: Finish) {
+  const command = withNode(topCommand(program, 'top', 'Clients', 110))
+    .description('Show the busiest clients and tenants, and the slowest subscribers.')
+    .option('--tenant <tenant>', 'only clients of this tenant')
+    .option('--limit <n>', 'maximum number of rows per table', integerFrom(1), 10)
+    .option('--json', 'print JSON')
+    .option(...WATCH)
+    .addHelpText('after', examples('flockmq top', 'flockmq top --watch --tenant acme'))
+  command.action(async (flags) => finish(await top(flags)))
+  return command
+}
+
 /** Prints the busiest clients and tenants of the last second. */
-export async function top(flags: WatchFlags & { tenant?: string; limit: number }): Promise<number> {
+async function top(flags: FlagsOf<typeof addTop>): Promise<number> {
   const { tenant, limit } = flags
   const query = () => apiRequest(flags, 'GET /top', { to: 'list the busiest clients', scope: tenant, query: { limit } })
   // `flockmq top` needs no pause between screen updates, because each request already takes one second to sample the

@@ -1,12 +1,15 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../../api-client/client.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
+import { examples, integerFrom, type TenantFlags, withTenant } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
-import { formatAge, formatJson, formatLine, formatTable } from '../../../cli/table.ts'
+import { apiPages } from '../../../cli/pages.ts'
+import { formatAge, formatJson, formatLine, formatTable, formatUnreachableNodes } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
+import { EXACT } from '../../../cli/typed-names.ts'
 import { markStray } from '../../../model/stray-characters.ts'
-import { formatUnreachableNodes } from '../../clients/cli/tables.ts'
 
 type TraceList = Result<'GET /tenants/{tenant}/traces'>
 type TracePage = Result<'GET /tenants/{tenant}/traces/{id}'>
@@ -16,15 +19,43 @@ type TraceEventOutput = TracePage['events'][number]
 /** Interval between polls for new trace events. */
 const POLL_MS = 500
 const PAGE = 1_000
+const TENANT_HELP = 'tenant of the clients'
 
-interface TraceFlags extends TenantFlags {
-  topic?: string
-  address?: string
-  seconds: number
+export function addTraces(program: Command, finish: Finish) {
+  const traceCommand = withTenant(topCommand(program, 'trace', 'Clients', 90), TENANT_HELP)
+    .description('Stream the events of a client, topic or address from all nodes, until Ctrl-C.')
+    .argument('[client]', 'client id')
+    .option('--topic <filter>', 'only events whose topic matches this filter')
+    .option('--address <ip>', 'only clients that connect from this IP address')
+    .option('--seconds <n>', 'stop after this many seconds', integerFrom(1), 300)
+    .option(...EXACT)
+    .addHelpText(
+      'after',
+      examples('flockmq trace meter-17', "flockmq trace --topic 'alarms/#' --seconds 60", 'flockmq trace m1 --json'),
+    )
+  traceCommand.action(async (client, flags) => finish(await trace(client ?? null, flags)))
+  const command = withTenant(topCommand(program, 'traces', 'Clients', 100), TENANT_HELP)
+    .description('List, read or delete active and recently finished traces.')
+    .addHelpText(
+      'after',
+      examples('flockmq traces', 'flockmq traces read 4k2p0z81qd7w', 'flockmq traces end 4k2p0z81qd7w'),
+    )
+    .action(async (flags) => finish(await listTraces(flags)))
+  withTenant(command.command('read'), TENANT_HELP)
+    .description('Print the events of a trace, and follow it until it finishes or Ctrl-C.')
+    .argument('<id>', 'trace')
+    .addHelpText('after', examples('flockmq traces read 4k2p0z81qd7w'))
+    .action(async (id, flags) => finish(await readTrace(id, flags)))
+  withTenant(command.command('end'), TENANT_HELP)
+    .description('Stop a trace and discard its events.')
+    .argument('<id>', 'trace')
+    .addHelpText('after', examples('flockmq traces end 4k2p0z81qd7w'))
+    .action(async (id, flags) => finish(await endTrace(id, flags)))
+  return traceCommand
 }
 
 /** Starts a trace and prints its events until it finishes. */
-export async function trace(client: string | null, flags: TraceFlags): Promise<number> {
+async function trace(client: string | null, flags: FlagsOf<typeof addTraces>): Promise<number> {
   const { topic, address, seconds } = flags
   const selector = { ...(client !== null && { client }), ...(topic && { topic }), ...(address && { address }) }
   if (Object.keys(selector).length === 0)
@@ -69,24 +100,21 @@ async function interruptible<T>(task: (signal: AbortSignal) => Promise<T>): Prom
 }
 
 async function printEvents(id: string, flags: TenantFlags, signal: AbortSignal, fetchPage: FetchPage): Promise<void> {
+  if (signal.aborted) return
   const missing = new Set<string>()
-  for (let after: string | null = ''; after !== null && !signal.aborted; ) {
-    const page: TracePage = await fetchPage(flags, 'GET /tenants/{tenant}/traces/{id}', {
-      to: 'read a trace',
-      params: { tenant: flags.tenant, id },
-      query: { after, limit: PAGE },
-    })
+  const request = { to: 'read a trace', params: { tenant: flags.tenant, id }, query: { after: '', limit: PAGE } }
+  for await (const page of apiPages(flags, 'GET /tenants/{tenant}/traces/{id}', request, { send: fetchPage })) {
     for (const event of page.events) process.stdout.write(flags.json ? formatJson(event) : formatEvent(event))
     if (page.lost > 0) process.stderr.write(`${page.lost} events were dropped: the trace buffer was full\n`)
     process.stderr.write(formatUnreachableNodes(page.silent.filter(({ node }) => !missing.has(node))))
     for (const { node } of page.silent) missing.add(node)
-    after = page.next
-    if (page.events.length === 0 && after !== null) await delay(POLL_MS)
+    if (page.events.length === 0 && page.next !== null) await delay(POLL_MS)
+    if (signal.aborted) break
   }
 }
 
 /** Fails if a node did not respond, because the trace may go on there. */
-export async function endTrace(id: string, flags: TenantFlags): Promise<number> {
+async function endTrace(id: string, flags: TenantFlags): Promise<number> {
   const { silent } = await apiRequest(flags, 'DELETE /tenants/{tenant}/traces/{id}', {
     to: 'end a trace',
     params: { tenant: flags.tenant, id },
@@ -95,7 +123,7 @@ export async function endTrace(id: string, flags: TenantFlags): Promise<number> 
   return silent.length === 0 ? EXIT.ok : EXIT.failed
 }
 
-export async function listTraces(flags: TenantFlags): Promise<number> {
+async function listTraces(flags: TenantFlags): Promise<number> {
   const list = await apiRequest(flags, 'GET /tenants/{tenant}/traces', {
     to: 'list traces',
     params: { tenant: flags.tenant },

@@ -1,19 +1,7 @@
-import { type Command, Option } from 'commander'
-import { collect, examples, withNode } from '../../../cli/common-options.ts'
+import type { Command, Finish } from '../../../cli/commander.ts'
+import { declareDoctor } from './declaration.ts'
 
-export function addDoctor(program: Command, finish: (exitCode: number) => void): void {
-  const seed = new Option('--seed <host:port>', 'for a stopped node: a seed to probe, as for start; may be repeated')
-  withNode(program.command('doctor'))
-    .description('Check a node and its cluster, and report what is wrong and what to do.')
-    .addOption(seed.argParser(collect).conflicts('api'))
-    .option('--bundle <file>', 'also save what a bug report needs from all nodes to a new JSON file')
-    .option('--json', 'print JSON')
-    .addHelpText(
-      'after',
-      examples(
-        'flockmq doctor -c flockmq.yml',
-        'flockmq doctor --api https://n1.example:8091 --token-file token --bundle report.json',
-      ),
-    )
-    .action(async (flags) => finish(await (await import('./run.ts')).doctor(flags)))
+/** Adds `flockmq doctor`, whose code is imported only when it runs. */
+export function addDoctor(program: Command, finish: Finish): void {
+  declareDoctor(program).action(async (flags) => finish(await (await import('./run.ts')).doctor(flags)))
 }

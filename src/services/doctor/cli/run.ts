@@ -3,21 +3,21 @@ import type { Problem } from '../../../api/problems.ts'
 import { errorMessage } from '../../../base/errors.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
 import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../../../cli/api-client.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { findTarget } from '../../../cli/default-ports.ts'
 import { CommandError, EXIT, usageError } from '../../../cli/exit.ts'
 import { inspectFlags } from '../../../cli/load-config.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
+import { show } from '../../../cli/output.ts'
 import { formatJson } from '../../../cli/table.ts'
 import { apiUrlOf, type Target } from '../../../cli/target.ts'
 import type { Health } from '../../../cluster/health.ts'
 import { type Bundle, withReducedUrls } from '../bundle.ts'
 import type { DoctorReport } from '../report.ts'
 import { EXAMINE_MS_MAX } from '../service.ts'
+import type { declareDoctor } from './declaration.ts'
 import { formatReport } from './format.ts'
 
-interface DoctorFlags extends ShowFlags {
-  bundle?: string
-}
+type DoctorFlags = FlagsOf<typeof declareDoctor>
 
 interface Examination {
   report: DoctorReport

@@ -1,23 +1,19 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Command } from 'commander'
-import type { Input, Result } from '../../../api-client/client.ts'
+import type { Query, Result } from '../../../api-client/client.ts'
 import { evictOldest } from '../../../base/collections/bounded-map.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
+import { apiRequest, type CliApiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
 import { examples, integerBetween, withNode } from '../../../cli/common-options.ts'
 import { EXIT } from '../../../cli/exit.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
-import { formatJson } from '../../../cli/table.ts'
-import { formatUnreachableNodes } from '../../clients/cli/tables.ts'
+import { show } from '../../../cli/output.ts'
+import { apiPages } from '../../../cli/pages.ts'
+import { formatJson, formatUnreachableNodes } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { formatEventLine, formatEvents, type RecentEvent } from './tables.ts'
 
 type EventPage = Result<'GET /events'>
-type EventQuery = NonNullable<Input<'GET /events'>['query']>
 
-interface EventFlags extends ShowFlags, Pick<EventQuery, 'client' | 'type' | 'search' | 'problems' | 'after'> {
-  tenant?: string
-  limit: number
-  follow?: boolean
-}
+type EventFlags = FlagsOf<typeof addEvents>
 
 const POLL_MS = 1_000
 /** `--follow` reads pages until one has an event that it has printed, but at most `PAGES_MAX` for each poll. */
@@ -27,8 +23,8 @@ const PAGES_MAX = 5
 const SEEN_MAX = 20_000
 
 /** Adds the `events` command. */
-export function addEvents(program: Command, finish: (exitCode: number) => void): void {
-  withNode(program.command('events'))
+export function addEvents(program: Command, finish: Finish) {
+  const command = withNode(topCommand(program, 'events', 'Clients', 80))
     .description('List what recently happened to the clients and nodes of the cluster, oldest first.')
     .option('--tenant <tenant>', "list only this tenant's events")
     .option('--client <client>', 'list only the events of this client id')
@@ -47,16 +43,18 @@ export function addEvents(program: Command, finish: (exitCode: number) => void):
         'flockmq events --type node.changed',
       ),
     )
-    .action(async (flags: EventFlags) => {
-      if (flags.follow) await follow(flags)
-      finish(show(flags, await fetchEvents(flags, flags.limit, flags.after), formatPage))
-    })
+  command.action(async (flags) => {
+    if (flags.follow) await follow(flags)
+    finish(show(flags, await apiRequest(flags, 'GET /events', requestOf(flags, flags.limit, flags.after)), formatPage))
+  })
+  return command
 }
 
-function fetchEvents(flags: EventFlags, limit: number, after?: string | null): Promise<EventPage> {
+function requestOf(flags: EventFlags, limit: number, after?: string): CliApiRequest<'GET /events'> {
   const { tenant, client, type, search, problems } = flags
-  const query = { client, type, search, problems, limit, after }
-  return apiRequest(flags, 'GET /events', { to: 'list events', scope: tenant, query })
+  // The node checks the type, because it may know newer ones.
+  const query = { client, type: type as Query<'GET /events'>['type'], search, problems, limit, after }
+  return { to: 'list events', scope: tenant, query }
 }
 
 function formatPage({ events, next, silent }: EventPage): string {
@@ -76,24 +74,25 @@ async function follow(flags: EventFlags): Promise<never> {
       process.stdout.write(flags.json ? formatJson(event) : formatEventLine(event))
   }
   const isNew = ({ id }: RecentEvent) => !seen.has(id) && seen.add(id).size > 0
-  const first = await fetchEvents(flags, Math.max(PAGE, flags.limit))
+  const first = await apiRequest(flags, 'GET /events', requestOf(flags, Math.max(PAGE, flags.limit)))
   print(first.events.filter(isNew).slice(0, flags.limit))
   // Evictions can move events into a page that were too old for the first one.
   const oldest = first.next === null ? '' : (first.events.at(-1)?.time ?? '')
   for (;;) {
     await delay(POLL_MS)
     const fresh: RecentEvent[] = []
-    let after: string | null = ''
-    for (let pages = 0; after !== null && pages < PAGES_MAX; pages++) {
-      const { events, next, silent }: EventPage = await fetchEvents(flags, PAGE, after)
+    let hasMore = false
+    let pages = 0
+    for await (const { events, next, silent } of apiPages(flags, 'GET /events', requestOf(flags, PAGE, ''))) {
       const unseen = events.filter((event) => event.time >= oldest && isNew(event))
       fresh.push(...unseen)
-      after = unseen.length < events.length ? null : next
+      hasMore = unseen.length === events.length && next !== null
       process.stderr.write(formatUnreachableNodes(silent.filter(({ node }) => !missing.has(node))))
       missing.clear()
       for (const { node } of silent) missing.add(node)
+      if (!hasMore || ++pages === PAGES_MAX) break
     }
-    if (after !== null) process.stderr.write('Events arrive too fast, so some are left out: narrow the selection\n')
+    if (hasMore) process.stderr.write('Events arrive too fast, so some are left out: narrow the selection\n')
     print(fresh)
     while (seen.size > SEEN_MAX) evictOldest(seen, SEEN_MAX)
   }

@@ -1,39 +1,31 @@
-import { type Command, Option } from 'commander'
 import { apiRequest } from '../../../cli/api-client.ts'
-import { examples, integerBetween, type TenantFlags, tenantVerbsOf, WATCH, YES } from '../../../cli/common-options.ts'
+import { type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
+import { examples, integerBetween, type TenantCommand, tenantVerbsOf, WATCH, YES } from '../../../cli/common-options.ts'
 import {
-  allPages,
   CHANGE_MS_MAX,
   type ListFlags,
   listDefinitions,
+  PAGE_DEFINITIONS,
+  pageOrWholeList,
   requireChange,
   showDefinition,
   withListOptions,
 } from '../../../cli/definitions.ts'
 import { show } from '../../../cli/output.ts'
+import { apiList } from '../../../cli/pages.ts'
 import { confirmLoss } from '../../../cli/prompt.ts'
 import { formatLine } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { EXACT } from '../../../cli/typed-names.ts'
 import { GROUP_OPTIONS } from '../../../groups/definition.ts'
 import { addDeadLetters } from './dead-letters.ts'
-import { fetchGroup, type Group, HELP } from './requests.ts'
+import { fetchGroup, HELP } from './requests.ts'
 import { formatContents, formatCreated, formatGroup, formatGroups, formatSettings } from './tables.ts'
 
-interface SettingFlags extends TenantFlags {
-  orderKey?: string
-  window?: number
-  attempts?: number
-  ackTimeout?: number
-  requireAcks?: boolean
-  deadLetterPause?: boolean
-  maxMessages?: number
-  maxSize?: number
-  dropPolicy?: Group['dropPolicy']
-}
+type SettingFlags = FlagsOf<typeof withSettings>
 
-export function addGroups(program: Command, finish: (exitCode: number) => void): void {
-  const parent = program
-    .command('groups')
+export function addGroups(program: Command, finish: Finish) {
+  const parent = topCommand(program, 'groups', 'Clients', 30)
     .description('Declare shared groups that keep their jobs while no worker runs.')
     .addHelpText(
       'after',
@@ -73,18 +65,26 @@ export function addGroups(program: Command, finish: (exitCode: number) => void):
   )
     .alias('set')
     .action(async (name, flags) => finish(await update(name, flags)))
-  addNamed('delete', 'Delete a group. Asks for confirmation if it has messages.', 'workers', 'workers --yes')
-    .option(...YES)
-    .action(async (name, flags) => finish(await deleteGroup(name, flags)))
+  const deleteCommand = addNamed(
+    'delete',
+    'Delete a group. Asks for confirmation if it has messages.',
+    'workers',
+    'workers --yes',
+  ).option(...YES)
+  deleteCommand.action(async (name, flags) => finish(await deleteGroup(name, flags)))
   addDeadLetters(parent, finish)
+  return { delete: deleteCommand }
 }
 
-function withSettings(command: Command): Command {
+function withSettings(command: TenantCommand<[string]>) {
   const { window, attemptsMax, ackTimeoutSeconds, messagesMax, bytesMax, dropPolicy } = GROUP_OPTIONS
   const help = (text: string, value: number | null): string =>
     command.name() === 'create' ? `${text} (default: ${value ?? "the tenant's setting"})` : text
-  const integer = (flags: string, text: string, option: { min: number; max: number; default: number | null }): Option =>
-    new Option(flags, help(text, option.default)).argParser(integerBetween(option.min, option.max))
+  const integer = <Usage extends string>(
+    flags: Usage,
+    text: string,
+    option: { min: number; max: number; default: number | null },
+  ) => new Option(flags, help(text, option.default)).argParser(integerBetween(option.min, option.max))
   return command
     .option(
       '--order-key <order>',
@@ -141,10 +141,12 @@ function list(flags: ListFlags): Promise<number> {
   return listDefinitions(
     flags,
     async (scope) => {
-      const pages = await allPages((query) =>
-        apiRequest(flags, 'GET /declared-groups', { to: 'list groups', scope, query }),
-      )
-      return { groups: pages.flatMap((page) => page.groups) }
+      const request = { to: 'list groups', scope, query: { limit: PAGE_DEFINITIONS } }
+      const { items } = await apiList(flags, 'GET /declared-groups', request, {
+        items: 'groups',
+        send: pageOrWholeList,
+      })
+      return { groups: items }
     },
     formatGroups,
   )
@@ -174,7 +176,7 @@ async function update(name: string, flags: SettingFlags): Promise<number> {
   )
 }
 
-async function deleteGroup(name: string, flags: TenantFlags & { yes?: boolean }): Promise<number> {
+async function deleteGroup(name: string, flags: FlagsOf<typeof addGroups, 'delete'>): Promise<number> {
   const { tenant } = flags
   if (!flags.yes) {
     const group = await fetchGroup(name, flags)

@@ -1,13 +1,6 @@
-import type { Command } from 'commander'
 import { apiRequest } from '../../../cli/api-client.ts'
-import {
-  examples,
-  integerBetween,
-  integerFrom,
-  type TenantFlags,
-  tenantVerbsOf,
-  YES,
-} from '../../../cli/common-options.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
+import { examples, integerBetween, integerFrom, tenantVerbsOf, YES } from '../../../cli/common-options.ts'
 import { CHANGE_MS_MAX } from '../../../cli/definitions.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
@@ -17,11 +10,11 @@ import { formatDeadLetterCount } from '../../queues/cli/problems.ts'
 import { fetchGroup, HELP } from './requests.ts'
 import { formatDeadLetters } from './tables.ts'
 
-type EditFlags = TenantFlags & { all?: boolean; yes?: boolean }
+type EditFlags = FlagsOf<typeof addDeadLetters, 'delete'>
 
 const PATH = '/tenants/{tenant}/declared-groups/{name}/dead-letters'
 
-export function addDeadLetters(groups: Command, finish: (exitCode: number) => void): void {
+export function addDeadLetters(groups: Command, finish: Finish) {
   const parent = groups
     .command('dead-letters')
     .description('List, retry or delete the messages that have used up their attempts.')
@@ -30,22 +23,27 @@ export function addDeadLetters(groups: Command, finish: (exitCode: number) => vo
       examples('flockmq groups dead-letters list workers', 'flockmq groups dead-letters retry workers --all'),
     )
   const { addNamed } = tenantVerbsOf(parent, HELP, 'list')
-  const addEdit = (verb: string, description: string): Command =>
+  const addEdit = (verb: string, description: string) =>
     addNamed(verb, description, 'workers 17', 'workers --all')
       .argument('[sequence]', 'number of the dead letter, from the list', integerFrom(1))
       .option('--all', `${verb} all dead letters of the group`)
 
-  addNamed('list', "List a group's dead letters, and why each failed.", 'workers', 'workers --limit 1 --json')
+  const listCommand = addNamed(
+    'list',
+    "List a group's dead letters, and why each failed.",
+    'workers',
+    'workers --limit 1 --json',
+  )
     .option('--limit <n>', 'maximum number of dead letters, up to 1000', integerBetween(1, 1000), 20)
     .option('--after <sequence>', 'start after this dead letter', integerFrom(0))
     .option('--no-payload', 'omit the payloads, which need the role publish')
-    .action(async (name, flags) => finish(await list(name, flags)))
+  listCommand.action(async (name, flags) => finish(await list(name, flags)))
   addEdit('retry', 'Return dead letters to the queue, with new attempts.').action(async (name, sequence, flags) =>
     finish(await retry(name, select(sequence, flags), flags)),
   )
-  addEdit('delete', 'Delete dead letters. Asks for confirmation with --all.')
-    .option(...YES)
-    .action(async (name, sequence, flags) => finish(await remove(name, select(sequence, flags), flags)))
+  const deleteCommand = addEdit('delete', 'Delete dead letters. Asks for confirmation with --all.').option(...YES)
+  deleteCommand.action(async (name, sequence, flags) => finish(await remove(name, select(sequence, flags), flags)))
+  return { list: listCommand, delete: deleteCommand }
 }
 
 /** Returns null for all dead letters. That needs a flag, so that an unset shell variable does not select them. */
@@ -54,10 +52,7 @@ function select(sequence: number | undefined, { all = false }: EditFlags): strin
   throw new CommandError(EXIT.usage, 'Give either the sequence number of a dead letter, or --all')
 }
 
-async function list(
-  name: string,
-  flags: TenantFlags & { limit: number; after?: number; payload: boolean },
-): Promise<number> {
+async function list(name: string, flags: FlagsOf<typeof addDeadLetters, 'list'>): Promise<number> {
   const { tenant, limit, after = 0, payload } = flags
   const page = await apiRequest(flags, `GET ${PATH}`, {
     to: 'list dead letters',

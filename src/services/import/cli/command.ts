@@ -1,38 +1,12 @@
-import type { Command } from 'commander'
-import { examples } from '../../../cli/common-options.ts'
-import type { ImportFlags, Origin } from './run.ts'
+import type { Command, Finish } from '../../../cli/commander.ts'
+import { declareImport } from './declaration.ts'
 
-/** Adds `flockmq import`. */
-export function addImport(program: Command, finish: (exitCode: number) => void): void {
-  const parent = program
-    .command('import')
-    .description("Convert another broker's configuration and data, and list what could not be converted.")
-    .addHelpText('after', examples('flockmq import mosquitto mosquitto.conf --out moved'))
-  const add = (origin: Origin, description: string, file: string, ...lines: string[]) =>
-    parent
-      .command(origin)
-      .description(description)
-      .argument('<file>', `path of ${file}`)
-      .requiredOption('--out <directory>', 'where to write flockmq.yml and the files that belong to it')
-      .option('--root <directory>', 'look for absolute paths below this directory, such as the volumes of a container')
-      .option('--force', 'overwrite the files of an earlier import')
-      .option('--json', 'print JSON')
-      .addHelpText('after', examples(...lines))
-      .action(async (path: string, flags: ImportFlags) => {
-        const { runImport } = await import('./run.ts')
-        finish(await runImport(origin, path, flags))
-      })
-  add(
-    'mosquitto',
-    'Convert the listeners, limits, bridges, users, ACLs, sessions and retained messages of mosquitto.',
-    'mosquitto.conf',
-    'flockmq import mosquitto /etc/mosquitto/mosquitto.conf --out moved',
-    'flockmq import mosquitto mosquitto/config/mosquitto.conf --root . --out moved',
-  )
-  add(
-    'bifromq',
-    'Convert the configuration of BifroMQ 3 or 4.',
-    'standalone.yml',
-    'flockmq import bifromq conf/standalone.yml --out moved',
-  )
+/** Adds `flockmq import`, whose code is imported only when it runs. */
+export function addImport(program: Command, finish: Finish): void {
+  const commands = declareImport(program)
+  for (const origin of ['mosquitto', 'bifromq'] as const) {
+    commands[origin].action(async (file, flags) =>
+      finish(await (await import('./run.ts')).runImport(origin, file, flags)),
+    )
+  }
 }

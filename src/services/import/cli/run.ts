@@ -7,6 +7,7 @@ import { encodeRole, encodeUser } from '../../../auth/builtin/records.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
 import { shellQuote } from '../../../base/text/shell-quote.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { inspectFlags } from '../../../cli/load-config.ts'
 import { show } from '../../../cli/output.ts'
@@ -19,17 +20,13 @@ import { convertBifromq } from '../bifromq.ts'
 import { Conversion, type SourceFiles } from '../conversion.ts'
 import { convertMosquitto } from '../mosquitto/index.ts'
 import { IMPORT_FORMAT, mosquittoDbRecords } from '../mosquitto-db.ts'
+import type { declareImport } from './declaration.ts'
 import { formatNotes, formatReport, type ImportReport } from './report.ts'
 import { sourceFiles } from './source-files.ts'
 
 export type Origin = 'mosquitto' | 'bifromq'
 
-export interface ImportFlags {
-  out: string
-  root?: string
-  force?: boolean
-  json?: boolean
-}
+type ImportFlags = FlagsOf<typeof declareImport, Origin>
 
 const CONFIG_FILE = 'flockmq.yml'
 const BACKUP_FILE = 'data.backup'

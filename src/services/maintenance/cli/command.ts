@@ -1,25 +1,28 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { Argument, type Command } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { LOG_LEVELS, type LogLevel } from '../../../base/logging.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import { Argument, type Command, type Finish, type FlagsOf } from '../../../cli/commander.ts'
 import { examples, integerFrom, withNode } from '../../../cli/common-options.ts'
 import { EXIT } from '../../../cli/exit.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
+import { show } from '../../../cli/output.ts'
 import { formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
+import { declareSafeToStop } from './declaration.ts'
+import { addRebalance } from './rebalance.ts'
 
 type DrainInfo = Result<'GET /drain/{node}'>
 type LogLevelList = Result<'GET /log-level'>
 
-type DrainFlags = ShowFlags & { rate?: number; cancel?: boolean }
-type LevelFlags = ShowFlags & { node?: string }
+type DrainFlags = FlagsOf<typeof addMaintenance, 'drain'>
+type LevelFlags = FlagsOf<typeof addMaintenance, 'logLevel'>
 
 const POLL_MS = 1_000
 const AS_CONFIGURED = 'configured'
 
-/** Adds the maintenance commands `drain`, `safe-to-stop` and `log-level`. */
-export function addMaintenanceCommands(program: Command, finish: (exitCode: number) => void): void {
-  withNode(program.command('drain'))
+/** Adds the maintenance commands `drain`, `safe-to-stop`, `log-level` and `rebalance`. */
+export function addMaintenance(program: Command, finish: Finish) {
+  const drainCommand = withNode(topCommand(program, 'drain', 'Node', 80))
     .description('Move Raft leaderships and clients off a node before maintenance, and wait for completion.')
     .argument('[node]', 'node name or id (default: the node that receives the request)')
     .option('--rate <count>', 'clients moved per second (default: mqtt.rebalance.perSecond)', integerFrom(1))
@@ -29,15 +32,11 @@ export function addMaintenanceCommands(program: Command, finish: (exitCode: numb
       'after',
       examples('flockmq drain && flockmq stop', 'flockmq drain n2 --rate 200', 'flockmq drain n2 --cancel'),
     )
-    .action(async (node, flags) => finish(await drain(node, flags)))
-  withNode(program.command('safe-to-stop'))
-    .description('Check that no range with three or more voters loses its quorum if this node stops.')
-    .option('--wait', 'wait until the node can be stopped, and reserve that permission for two minutes')
-    .option('--while-resolves <name>', 'with --wait: stop waiting when this DNS name has had no address for 8 s')
-    .option('--json', 'print JSON')
-    .addHelpText('after', examples('flockmq safe-to-stop --wait && flockmq drain && flockmq stop'))
-    .action(async (flags) => finish(await (await import('./safe-to-stop.ts')).safeToStop(flags)))
-  withNode(program.command('log-level'))
+  drainCommand.action(async (node, flags) => finish(await drain(node, flags)))
+  declareSafeToStop(program).action(async (flags) =>
+    finish(await (await import('./safe-to-stop.ts')).safeToStop(flags)),
+  )
+  const logLevelCommand = withNode(topCommand(program, 'log-level', 'Node', 70))
     .description('Show or change the log level of running nodes. A change lasts until the node restarts.')
     .addArgument(new Argument('[level]', 'new log level').choices([...LOG_LEVELS, AS_CONFIGURED]))
     .option('--node <node>', 'change the log level of only this node (name or id)')
@@ -46,7 +45,9 @@ export function addMaintenanceCommands(program: Command, finish: (exitCode: numb
       'after',
       examples('flockmq log-level', 'flockmq log-level debug --node n2', `flockmq log-level ${AS_CONFIGURED}`),
     )
-    .action(async (level, flags) => finish(await logLevel(level, flags)))
+  logLevelCommand.action(async (level, flags) => finish(await logLevel(level, flags)))
+  addRebalance(program, finish)
+  return { drain: drainCommand, logLevel: logLevelCommand }
 }
 
 async function drain(given: string | undefined, flags: DrainFlags): Promise<number> {

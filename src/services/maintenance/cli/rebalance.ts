@@ -2,21 +2,47 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../../api-client/client.ts'
 import { systemClock } from '../../../base/time/clock.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
+import { examples, integerFrom, withNode } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
-import type { ConfigFlags } from '../../../cli/load-config.ts'
 import { formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { NoResponse, untilKnown } from '../../../rpc/no-response.ts'
 
 type RebalanceInfo = Result<'GET /rebalance'>
 type RebalanceNode = RebalanceInfo['nodes'][number]
 
-type Flags = ConfigFlags & { dryRun?: boolean; cancel?: boolean; spread?: number; rate?: number; json?: boolean }
+type Flags = FlagsOf<typeof addRebalance>
 
 const POLL_MS = 1_000
 const TO = 'rebalance connections'
 
+export function addRebalance(program: Command, finish: Finish) {
+  const command = withNode(topCommand(program, 'rebalance', 'Cluster', 70))
+    .description('Even out client connections across nodes, and wait for completion.')
+    .option('--dry-run', 'only show how many connections each node has and would move')
+    .option(
+      '--spread <percent>',
+      'move connections off nodes this far above the mean (default: mqtt.rebalance.spreadPercent)',
+      integerFrom(0),
+    )
+    .option(
+      '--rate <count>',
+      'connections moved per second and node (default: mqtt.rebalance.perSecond)',
+      integerFrom(1),
+    )
+    .option('--cancel', 'cancel a rebalance in progress')
+    .option('--json', 'print one JSON line per second')
+    .addHelpText(
+      'after',
+      examples('flockmq rebalance --dry-run', 'flockmq rebalance --spread 10 --rate 200', 'flockmq rebalance --cancel'),
+    )
+  command.action(async (flags) => finish(await rebalance(flags)))
+  return command
+}
+
 /** Moves connections from overloaded nodes to the others, and waits for completion. */
-export async function rebalance(flags: Flags): Promise<number> {
+async function rebalance(flags: Flags): Promise<number> {
   const { spread: spreadPercent, rate: perSecond } = flags
   if (flags.cancel) return print(flags, await apiRequest(flags, 'DELETE /rebalance', { to: TO }))
   if (flags.dryRun)

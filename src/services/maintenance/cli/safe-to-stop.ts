@@ -2,13 +2,15 @@ import { lookup } from 'node:dns/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Problem } from '../../../api/problems.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { type ShowFlags, show } from '../../../cli/output.ts'
 import { CERTIFICATE_PART } from '../../../cluster/health.ts'
 import { fetchRanges } from '../../ranges/cli/ranges.ts'
 import { rangesNeeding, type StopCheck } from '../stop-check.ts'
+import type { declareSafeToStop } from './declaration.ts'
 
-export type SafeToStopFlags = ShowFlags & { wait?: boolean; whileResolves?: string }
+type SafeToStopFlags = FlagsOf<typeof declareSafeToStop>
 
 interface Verdict extends StopCheck {
   /** Why the node's `rpc.tls` files would keep it from rejoining. */

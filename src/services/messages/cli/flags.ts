@@ -3,29 +3,30 @@ import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import { errorMessage } from '../../../base/errors.ts'
 import { readBounded } from '../../../base/io/bounded-read.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { checkTopic, readFile, toUserProperty } from '../../../cli/mqtt-connection.ts'
 import type { PublishProperties } from '../../../mqtt/codec/index.ts'
+import type { declarePub } from './declaration.ts'
 
 /** The most that an MQTT packet can hold. */
 const PAYLOAD_BYTES_MAX = 268_435_455
 /** A line is held as a string, which takes heap space. */
 const LINE_BYTES_MAX = 32 * 1024 * 1024
 
-export interface MessageFlags {
-  message?: string
-  file?: string
-  /** If true, each line of standard input is published as a message. */
-  lines?: boolean
-  /** If true, all of standard input is published as one message. */
-  stdin?: boolean
-  empty?: boolean
-  expiry?: number
-  contentType?: string
-  responseTopic?: string
-  correlation?: string
-  property?: string[]
-}
+type MessageFlags = Pick<
+  FlagsOf<typeof declarePub>,
+  | 'message'
+  | 'file'
+  | 'lines'
+  | 'stdin'
+  | 'empty'
+  | 'expiry'
+  | 'contentType'
+  | 'responseTopic'
+  | 'correlation'
+  | 'property'
+>
 
 export type Payloads = Iterable<Buffer> | AsyncIterable<Buffer>
 

@@ -1,20 +1,16 @@
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { type ClientFlags, checkTopic, connectClient, unlessLost } from '../../../cli/mqtt-connection.ts'
+import { checkTopic, connectClient, unlessLost } from '../../../cli/mqtt-connection.ts'
 import { printFailure } from '../../../cli/report-error.ts'
-import type { QoS } from '../../../model/message.ts'
 import { type PublishProperties, REASON, reasonName } from '../../../mqtt/codec/index.ts'
 import { describeReasonCode, type MqttClient } from '../../../mqtt-client/client.ts'
 import { showProperties } from '../dto.ts'
-import { type MessageFlags, type Payloads, payloadsOf, propertiesOf } from './flags.ts'
+import type { declarePub } from './declaration.ts'
+import { type Payloads, payloadsOf, propertiesOf } from './flags.ts'
 import { publishOverApi, type TenantEndpoint, tenantEndpointOf } from './pubsub-http.ts'
 import { likelyRefusal, subscriptionPrefixWarning } from './reserved-topics.ts'
 
-export interface PubFlags extends ClientFlags, MessageFlags {
-  topic: string
-  qos: QoS
-  retain?: boolean
-  json?: boolean
-}
+type PubFlags = FlagsOf<typeof declarePub>
 
 /** Publishes messages as an MQTT client, or through the HTTP API. */
 export async function pub(flags: PubFlags): Promise<number> {

@@ -1,23 +1,17 @@
 import type { Problem } from '../../../api/problems.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { checkTopic } from '../../../cli/mqtt-connection.ts'
-import { formatJson, formatPayload } from '../../../cli/table.ts'
-import type { QoS } from '../../../model/message.ts'
-import { payloadOf } from '../../retain/cli/retained.ts'
+import { formatJson, formatPayload, payloadOf } from '../../../cli/table.ts'
 import { showProperties } from '../dto.ts'
-import { type MessageFlags, payloadsOf, propertiesOf } from './flags.ts'
+import type { declareRequest } from './declaration.ts'
+import { payloadsOf, propertiesOf } from './flags.ts'
 
 /** The CLI waits this much longer than the node, so that the user sees the node's error. */
 const GRACE_MS = 10_000
 
-export interface RequestFlags extends TenantFlags, MessageFlags {
-  topic: string
-  qos: QoS
-  replyTopic?: string
-  timeout: number
-}
+type RequestFlags = FlagsOf<typeof declareRequest>
 
 /** Publishes a command through the HTTP API, and prints its reply. */
 export async function request(flags: RequestFlags): Promise<number> {

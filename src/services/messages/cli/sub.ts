@@ -1,30 +1,19 @@
 import { escapeText } from '../../../base/text/escape.ts'
+import type { FlagsOf } from '../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { type ClientFlags, connectClient, unlessLost } from '../../../cli/mqtt-connection.ts'
+import { connectClient, unlessLost } from '../../../cli/mqtt-connection.ts'
 import { printFailure } from '../../../cli/report-error.ts'
-import { formatJson, formatPayload } from '../../../cli/table.ts'
-import type { QoS } from '../../../model/message.ts'
+import { formatJson, formatPayload, payloadOf } from '../../../cli/table.ts'
 import { isValidTopicFilter } from '../../../model/topic.ts'
 import type { Publish, Subscription } from '../../../mqtt/codec/index.ts'
 import { describeReasonCode, type MqttClient } from '../../../mqtt-client/client.ts'
 import { parseStreamFilter, startWarning } from '../../../stream/index.ts'
-import { payloadOf } from '../../retain/cli/retained.ts'
 import { warnOfMissingZones } from '../../streams/cli/times.ts'
 import { showBytes, showProperties } from '../dto.ts'
+import type { declareSub } from './declaration.ts'
 import { readOverApi, type TenantEndpoint, tenantEndpointOf } from './pubsub-http.ts'
 
-export interface SubFlags extends ClientFlags {
-  topic: string[]
-  qos: QoS
-  verbose?: boolean
-  /** `flockmq sub` exits after printing this many messages. */
-  count?: number
-  /** `flockmq sub` exits after this many seconds. */
-  timeout?: number
-  /** If false, existing retained messages are not printed. */
-  retained: boolean
-  json?: boolean
-}
+type SubFlags = FlagsOf<typeof declareSub>
 
 /** Subscribes over MQTT or the HTTP API and prints messages until `--count`, `--timeout` or a signal ends it. */
 export async function sub(flags: SubFlags): Promise<number> {

@@ -1,23 +1,18 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { type Command, Option } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import { type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
 import { examples, integerFrom, type TenantFlags, withTenant, withTenantTitle } from '../../../cli/common-options.ts'
 import { show } from '../../../cli/output.ts'
+import { apiPages } from '../../../cli/pages.ts'
 import { formatAge, formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 
 type Page = Result<'GET /tenants/{tenant}/presence'>
 type Counts = Result<'GET /tenants/{tenant}/presence-counts'>
 type Scan = Counts['scan']
 
-interface ListFlags extends TenantFlags {
-  online?: boolean
-  offline?: boolean
-  prefix?: string
-  sort?: (typeof ORDERS)[number]
-  after?: string
-  limit: number
-}
+type ListFlags = FlagsOf<typeof addPresence>
 
 const PAGE = 1_000
 const ORDERS = ['longest-offline', 'recently-offline'] as const
@@ -28,8 +23,8 @@ const AGE_SHOWN_MS = 5_000
 const TENANT_HELP = 'tenant of the clients'
 
 /** Adds the `presence` command. */
-export function addPresence(program: Command, finish: (exitCode: number) => void): void {
-  const command = withTenant(program.command('presence'), TENANT_HELP)
+export function addPresence(program: Command, finish: Finish) {
+  const command = withTenant(topCommand(program, 'presence', 'Clients', 40), TENANT_HELP)
     .description('List which clients are online, and when the others were last seen.')
     .addOption(new Option('--online', 'only connected clients').conflicts('offline'))
     .option('--offline', 'only disconnected clients')
@@ -51,23 +46,22 @@ export function addPresence(program: Command, finish: (exitCode: number) => void
         'flockmq presence show meter-17',
       ),
     )
-    .action(async (flags: ListFlags) => {
-      const page = await fetchStates(flags)
-      const nowMs = page.nowMs ?? (await fetchNowMs(flags))
-      finish(
-        show(
-          flags,
-          page,
-          withTenantTitle(flags, () => formatPage(page, nowMs)),
-        ),
-      )
-    })
+  command.action(async (flags) => {
+    const page = await fetchStates(flags)
+    const nowMs = page.nowMs ?? (await fetchNowMs(flags))
+    finish(
+      show(
+        flags,
+        page,
+        withTenantTitle(flags, () => formatPage(page, nowMs)),
+      ),
+    )
+  })
   withTenant(command.command('count'), TENANT_HELP)
     .description('Count the online and offline clients.')
     .option('--prefix <text>', 'only client ids with this prefix')
     .addHelpText('after', examples('flockmq presence count', 'flockmq presence count --prefix meter- --json'))
-    .action(async (_flags, own: Command) => {
-      const flags = own.optsWithGlobals<ListFlags>()
+    .action(async (flags) => {
       const counts = await whenScanned(() =>
         apiRequest(flags, 'GET /tenants/{tenant}/presence-counts', {
           to: 'count the online and offline clients',
@@ -81,8 +75,7 @@ export function addPresence(program: Command, finish: (exitCode: number) => void
     .description('Show whether a client is online, and since when.')
     .argument('<client>', 'client id')
     .addHelpText('after', examples('flockmq presence show meter-17', 'flockmq presence show meter-17 --json'))
-    .action(async (client: string, _flags, own: Command) => {
-      const flags = own.optsWithGlobals<TenantFlags>()
+    .action(async (client, flags) => {
       const state = await apiRequest(flags, 'GET /tenants/{tenant}/presence/{client}', {
         to: "show a client's presence",
         params: { tenant: flags.tenant, client },
@@ -90,6 +83,7 @@ export function addPresence(program: Command, finish: (exitCode: number) => void
       const nowMs = await fetchNowMs(flags)
       finish(show(flags, state, () => formatPage({ clients: [state], next: null }, nowMs)))
     })
+  return command
 }
 
 /** Fetches pages of states until `--limit` is reached. A sorted list reports the oldest scan among its pages. */
@@ -97,21 +91,17 @@ async function fetchStates(flags: ListFlags): Promise<Page> {
   const { online, offline, prefix, sort, after = '', limit } = flags
   const state = online ? 'online' : offline ? 'offline' : undefined
   const found: Page = { clients: [], next: after }
-  while (found.next !== null && found.clients.length < limit) {
-    const query = {
-      state,
-      prefix,
-      sort,
-      after: found.next,
-      limit: Math.min(PAGE, limit - found.clients.length),
-    } as const
-    const { clients, next, scan, nowMs } = await whenScanned(() =>
-      apiRequest(flags, 'GET /tenants/{tenant}/presence', {
-        to: 'list the presence of clients',
-        params: { tenant: flags.tenant },
-        query,
-      }),
-    )
+  const pages = apiPages(
+    flags,
+    'GET /tenants/{tenant}/presence',
+    {
+      to: 'list the presence of clients',
+      params: { tenant: flags.tenant },
+      query: { state, prefix, sort, after, limit: PAGE },
+    },
+    { items: 'clients', itemsMax: limit, send: (...call) => whenScanned(() => apiRequest(...call)) },
+  )
+  for await (const { clients, next, scan, nowMs } of pages) {
     found.clients.push(...clients)
     found.next = next
     if (nowMs !== undefined) found.nowMs = nowMs

@@ -1,22 +1,21 @@
-import { type Command, Option } from 'commander'
-import type { Query } from '../../../api-client/contract.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
-import { examples, integerBetween, integerFrom, type TenantFlags, withTenant } from '../../../cli/common-options.ts'
+import { type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
+import { examples, integerBetween, integerFrom, withTenant } from '../../../cli/common-options.ts'
 import { show } from '../../../cli/output.ts'
 import { confirmLoss } from '../../../cli/prompt.ts'
 import { formatLine } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { formatProblems } from './problems.ts'
 import { formatMessageCount, formatMessages, formatQueue, formatQueues, type MessagePage } from './tables.ts'
 
-type ListQuery = Query<'GET /tenants/{tenant}/queues'>
-type QueueFlags = TenantFlags & Pick<ListQuery, 'kind'>
+type Flags<Verb extends keyof ReturnType<typeof addQueues>> = FlagsOf<typeof addQueues, Verb>
+type QueueFlags = Flags<'show'>
 
 const PURGE_MS_MAX = 60_000
 const GROUP = "'$share/workers/jobs/#'"
 
-export function addQueues(program: Command, finish: (exitCode: number) => void): void {
-  const command = program
-    .command('queues')
+export function addQueues(program: Command, finish: Finish) {
+  const command = topCommand(program, 'queues', 'Clients', 20)
     .description('List, show or purge the queues of sessions and shared groups.')
     .addHelpText('after', examples('flockmq queues', `flockmq queues show ${GROUP}`))
   const kind = (help: string) => new Option('--kind <kind>', help).choices(['session', 'group'])
@@ -24,7 +23,7 @@ export function addQueues(program: Command, finish: (exitCode: number) => void):
     withTenant(command.command(name), 'tenant of the queue')
       .argument('<queue>', `client id, or a group such as ${GROUP}`)
       .addOption(kind('needed only for a client id that starts with $share/'))
-  withTenant(command.command('list', { isDefault: true }), 'tenant of the queues')
+  const listCommand = withTenant(command.command('list', { isDefault: true }), 'tenant of the queues')
     .description('List the sessions and groups that are furthest behind.')
     .addOption(kind('list only this kind'))
     .addOption(
@@ -34,31 +33,32 @@ export function addQueues(program: Command, finish: (exitCode: number) => void):
     )
     .option('--limit <n>', 'maximum number of queues, up to 500', integerBetween(1, 500), 20)
     .addHelpText('after', examples('flockmq queues list --sort age', 'flockmq queues list --kind group --json'))
-    .action(async (flags) => finish(await list(flags)))
-  ofQueue('show')
+  listCommand.action(async (flags) => finish(await list(flags)))
+  const showCommand = ofQueue('show')
     .description("Show a queue, with each member's unacknowledged messages.")
     .addHelpText('after', examples('flockmq queues show billing', `flockmq queues show ${GROUP}`))
-    .action(async (queue, flags) => finish(await showOne(queue, flags)))
-  ofQueue('peek')
+  showCommand.action(async (queue, flags) => finish(await showOne(queue, flags)))
+  const peekCommand = ofQueue('peek')
     .description('Show the first messages of a queue, without consuming them.')
     .option('--limit <n>', 'maximum number of messages, up to 1000', integerBetween(1, 1000), 10)
     .option('--after <sequence>', 'start after this message', integerFrom(0))
     .option('--no-payload', 'omit the payloads, which need the role publish')
     .addHelpText('after', examples('flockmq queues peek billing', 'flockmq queues peek billing --limit 1 --json'))
-    .action(async (queue, flags) => finish(await peek(queue, flags)))
+  peekCommand.action(async (queue, flags) => finish(await peek(queue, flags)))
   ofQueue('delete')
     .description('Delete one message, and disconnect a consumer that may hold it.')
     .argument('<sequence>', 'number of the message, from `flockmq queues peek`', integerFrom(1))
     .addHelpText('after', examples('flockmq queues delete billing 17'))
     .action(async (queue, sequence, flags) => finish(await deleteOne(queue, sequence, flags)))
-  ofQueue('purge')
+  const purgeCommand = ofQueue('purge')
     .description('Delete all messages, and disconnect the consumers that may hold some.')
     .option('-y, --yes', 'do not ask for confirmation')
     .addHelpText('after', examples('flockmq queues purge billing', `flockmq queues purge ${GROUP} --yes`))
-    .action(async (queue, flags) => finish(await purge(queue, flags)))
+  purgeCommand.action(async (queue, flags) => finish(await purge(queue, flags)))
+  return { list: listCommand, show: showCommand, peek: peekCommand, purge: purgeCommand }
 }
 
-async function list(flags: TenantFlags & ListQuery): Promise<number> {
+async function list(flags: Flags<'list'>): Promise<number> {
   const { tenant, kind, sort, limit } = flags
   const request = { to: 'list queues', params: { tenant }, query: { kind, sort, limit } }
   const result = await apiRequest(flags, 'GET /tenants/{tenant}/queues', request)
@@ -86,10 +86,7 @@ async function showOne(queue: string, flags: QueueFlags): Promise<number> {
   return show(flags, result, () => formatQueue(result, flags.tenant))
 }
 
-async function peek(
-  queue: string,
-  flags: QueueFlags & { limit: number; after?: number; payload: boolean },
-): Promise<number> {
+async function peek(queue: string, flags: Flags<'peek'>): Promise<number> {
   const { kind, limit, after = 0, payload } = flags
   const page: MessagePage = await apiRequest(flags, 'GET /tenants/{tenant}/queues/{queue}/messages', {
     ...requestFor('list queued messages', queue, flags),
@@ -106,7 +103,7 @@ async function deleteOne(queue: string, sequence: number, flags: QueueFlags): Pr
   return show(flags, result, () => formatLine(`deleted message ${sequence} from queue ${queue}`))
 }
 
-async function purge(queue: string, flags: QueueFlags & { yes?: boolean }): Promise<number> {
+async function purge(queue: string, flags: Flags<'purge'>): Promise<number> {
   const request = { ...requestFor('purge a queue', queue, flags), msMax: PURGE_MS_MAX }
   if (!flags.yes) {
     const { messages, consumers, stored } = await apiRequest(flags, 'GET /tenants/{tenant}/queues/{queue}', request)

@@ -1,8 +1,14 @@
 import type { Result } from '../../../api-client/client.ts'
 import { shortened } from '../../../base/text/phrases.ts'
-import { formatAge, formatBytes, formatLine, formatTable } from '../../../cli/table.ts'
+import {
+  formatAge,
+  formatBytes,
+  formatLine,
+  formatNumber,
+  formatTable,
+  formatUnreachableNodes,
+} from '../../../cli/table.ts'
 import { markStray } from '../../../model/stray-characters.ts'
-import { formatNumber, formatUnreachableNodes } from '../../clients/cli/tables.ts'
 import { describeProblems, formatState } from './problems.ts'
 
 type QueueList = Result<'GET /tenants/{tenant}/queues'>

@@ -1,14 +1,16 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../../api-client/client.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
+import { examples, withNode } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
-import type { ConfigFlags } from '../../../cli/load-config.ts'
 import { formatLine } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { refusalOf } from '../decommission.ts'
 
 type DecommissionInfo = Result<'GET /decommission/{node}'>
 
-type Flags = ConfigFlags & { cancel?: boolean; yes?: boolean; json?: boolean }
+type Flags = FlagsOf<typeof addDecommission>
 
 const ACCESS_ADVICE =
   "its machine still has the cluster's secrets: to end its access, follow docs/removing-a-machine.md"
@@ -22,8 +24,23 @@ const WRITE_MS_MAX = 30_000
 /** How a request fails once a stopping node has closed its API. */
 const STOPPED_CODES = ['ECONNREFUSED', 'ECONNRESET', 'EPIPE']
 
+export function addDecommission(program: Command, finish: Finish) {
+  const command = withNode(topCommand(program, 'decommission', 'Cluster', 80))
+    .description('Move all replicas off a node and remove it from the cluster permanently.')
+    .argument('<node>', 'node name or id')
+    .option('--cancel', 'cancel a decommission that has not finished')
+    .option('--yes', 'proceed even if ranges end up with fewer replicas')
+    .option('--json', 'print one JSON line per change')
+    .addHelpText(
+      'after',
+      examples('flockmq decommission n3', 'flockmq decommission n3 --yes --json', 'flockmq decommission n3 --cancel'),
+    )
+  command.action(async (node, flags) => finish(await decommission(node, flags)))
+  return command
+}
+
 /** Starts a decommission and waits until the node has left the cluster. With `--cancel`, cancels it instead. */
-export async function decommission(node: string, flags: Flags): Promise<number> {
+async function decommission(node: string, flags: Flags): Promise<number> {
   const request = { to: 'decommission a node', params: { node }, msMax: WRITE_MS_MAX }
   if (flags.cancel) return print(flags, await apiRequest(flags, 'DELETE /decommission/{node}', request))
   let info = await apiRequest(flags, 'POST /decommission/{node}', { ...request, body: { yes: flags.yes === true } })

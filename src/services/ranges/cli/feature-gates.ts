@@ -1,15 +1,16 @@
-import type { Command } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish } from '../../../cli/commander.ts'
 import { examples, withNode } from '../../../cli/common-options.ts'
 import { type ShowFlags, show } from '../../../cli/output.ts'
 import { formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 
 type GateList = Result<'GET /gates'>
 
 /** Adds the commands that show and control feature gates during an upgrade. */
-export function addGates(program: Command, finish: (exitCode: number) => void): void {
-  const command = withNode(program.command('gates'))
+export function addGates(program: Command, finish: Finish): void {
+  const command = withNode(topCommand(program, 'gates', 'Cluster', 90))
     .description('List the feature gates, which enable a new feature once all nodes support it, or hold them closed.')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq gates', 'flockmq gates hold', 'flockmq gates release'))
@@ -17,11 +18,11 @@ export function addGates(program: Command, finish: (exitCode: number) => void): 
   withNode(command.command('hold'))
     .description('Keep new features disabled (hold the feature gates), so that an upgrade can be rolled back.')
     .addHelpText('after', examples('flockmq gates hold'))
-    .action(async (_flags, own: Command) => finish(await hold(true, own.optsWithGlobals())))
+    .action(async (flags) => finish(await hold(true, flags)))
   withNode(command.command('release'))
     .description('Enable the new features that all nodes support. Older versions can no longer join afterwards.')
     .addHelpText('after', examples('flockmq gates release'))
-    .action(async (_flags, own: Command) => finish(await hold(false, own.optsWithGlobals())))
+    .action(async (flags) => finish(await hold(false, flags)))
 }
 
 async function list(flags: ShowFlags): Promise<number> {

@@ -1,10 +1,16 @@
 import type { Body, Query, Result } from '../../../api-client/client.ts'
 import { compareUtf16 } from '../../../base/collections/top-k.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import { type AnyCommand, type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
+import { examples, WATCH, withNode } from '../../../cli/common-options.ts'
 import { EXIT } from '../../../cli/exit.ts'
 import type { ConfigFlags } from '../../../cli/load-config.ts'
-import { type ShowFlags, show, type WatchFlags, watch } from '../../../cli/output.ts'
+import { type ShowFlags, show, watch } from '../../../cli/output.ts'
+import { apiList } from '../../../cli/pages.ts'
 import { formatBytes, formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
+import { STATEFUL_ROLES } from '../../../cluster/roles.ts'
+import { KEY_SPACE_NAMES } from '../../../kv/key-spaces.ts'
 
 type RangeList = Result<'GET /ranges'>
 type RangeExplanation = Result<'GET /ranges/{id}'>
@@ -18,22 +24,83 @@ const NUMERIC_COLUMNS = new Set(['TERM', 'COMMIT', 'APPLIED', 'LAG', 'LOG', 'SIZ
 const HEADER = ['RANGE', 'NODE', 'KIND', 'ROLE', 'TERM', 'EPOCH', 'COMMIT', 'APPLIED', 'LAG', 'LOG']
 const HEADER_END = ['SIZE', 'WRITES/S', 'QUERIES/S', 'NOTE']
 
+export function addRangeList(program: Command, finish: Finish) {
+  const command = withNode(topCommand(program, 'ranges', 'Cluster', 40))
+    .description('List the ranges (replicated shards of the data) and the state of each replica.')
+    .addOption(
+      new Option(
+        '--service <name>',
+        'only ranges of this service, such as dist (subscriptions), inbox (sessions) or retain',
+      ).choices(['cluster', ...STATEFUL_ROLES, ...KEY_SPACE_NAMES]),
+    )
+    .option('--json', 'print JSON')
+    .option(...WATCH)
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq ranges',
+        'flockmq ranges --service inbox --watch',
+        'flockmq ranges --data /var/lib/flockmq --json',
+        'flockmq ranges explain dist-1',
+      ),
+    )
+  command.action(async (flags) => finish(await ranges(flags)))
+  withNode(command.command('explain'))
+    .description("Show the leader of a range, its lagging replicas, and the balancers' next steps.")
+    .argument('<id>', 'range')
+    .addHelpText('after', examples('flockmq ranges explain inbox-1', 'flockmq ranges explain dist-1 --json'))
+    .option('--json', 'print JSON')
+    .action(async (id, flags) => finish(await explainRange(id, flags)))
+  addRangeActions(command, finish)
+  return command
+}
+
+function addRangeActions(command: AnyCommand, finish: Finish): void {
+  const add = (name: 'split' | 'transfer' | 'move' | 'merge', description: string, ...shown: string[]) =>
+    withNode(command.command(name))
+      .description(description)
+      .argument('<id>', 'range')
+      .addHelpText('after', examples(...shown.map((line) => `flockmq ranges ${name} ${line}`)))
+  add('split', 'Split a range (a replicated shard of the data) in two.', 'inbox-1 --middle', 'dist-1 --at 61636d6500')
+    .addOption(new Option('--at <key>', 'first key of the right-hand range, in hexadecimal').conflicts('middle'))
+    .option('--middle', 'split into two halves of about equal size')
+    .action(async (id, { at, middle, ...flags }) =>
+      finish(await actOnRange(id, 'split', { at: middle ? 'middle' : at }, flags)),
+    )
+  add('transfer', 'Transfer the leadership of a range to another voter.', 'dist-1 --to n2')
+    .requiredOption('--to <node>', 'node of the new leader (name or id)')
+    .action(async (id, { to, ...flags }) => finish(await actOnRange(id, 'transfer', { to }, flags)))
+  add(
+    'move',
+    'Move a replica to another node. The balancer range-spread may move it back. Quiet ranges follow the meta range.',
+    'dist-1 --from n1 --to n4',
+  )
+    .requiredOption('--from <node>', 'source node (name or id)')
+    .requiredOption('--to <node>', 'target node (name or id)')
+    .action(async (id, { from, to, ...flags }) => finish(await actOnRange(id, 'move', { from, to }, flags)))
+  add(
+    'merge',
+    'Merge a range (data shard) with the next one in key order. Both must have their replicas on the same nodes.',
+    'inbox-1',
+  ).action(async (id, flags) => finish(await actOnRange(id, 'merge', {}, flags)))
+}
+
 /** Prints the ranges of the cluster with their replicas. */
-export async function ranges(flags: WatchFlags & { service?: Service }): Promise<number> {
+async function ranges(flags: FlagsOf<typeof addRangeList>): Promise<number> {
   const { service = null } = flags
   const { ranges: found } = await watch(flags, { query: () => fetchRanges(flags, service), format: formatRanges })
   return found.length > 0 && found.every(({ leader }) => leader !== null) ? EXIT.ok : EXIT.notReady
 }
 
 /** Prints the state of one range with an explanation. */
-export async function explainRange(id: string, flags: ShowFlags): Promise<number> {
+async function explainRange(id: string, flags: ShowFlags): Promise<number> {
   const explained = await apiRequest(flags, 'GET /ranges/{id}', { to: 'explain a range', params: { id } })
   show(flags, explained, formatExplained)
   return explained.range.leader === null ? EXIT.notReady : EXIT.ok
 }
 
 /** Splits, transfers, moves or merges a range, and prints the result. */
-export async function actOnRange(
+async function actOnRange(
   id: string,
   act: 'split' | 'transfer' | 'move' | 'merge',
   body: Body<'POST /ranges/{id}/{act}'>,
@@ -49,16 +116,9 @@ export async function actOnRange(
 }
 
 export async function fetchRanges(flags: ConfigFlags, service: Service): Promise<Omit<RangeList, 'next'>> {
-  const found: RangeInfo[] = []
-  let nodes: QueriedNode[] = []
-  let after: string | null = ''
-  while (after !== null) {
-    const page: RangeList = await apiRequest(flags, 'GET /ranges', { to: 'list the ranges', query: { after, service } })
-    found.push(...page.ranges)
-    nodes = page.nodes
-    after = page.next
-  }
-  return { nodes, ranges: found.sort(byKeys) }
+  const request = { to: 'list the ranges', query: { after: '', service } }
+  const { items, pages } = await apiList(flags, 'GET /ranges', request, { items: 'ranges' })
+  return { nodes: pages.at(-1)!.nodes, ranges: items.sort(byKeys) }
 }
 
 export function formatRanges({ nodes, ranges: found }: Omit<RangeList, 'next'>): string {

@@ -1,20 +1,16 @@
 import { apiRequest } from '../../../cli/api-client.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
 import { CHANGE_MS_MAX } from '../../../cli/definitions.ts'
 import { show } from '../../../cli/output.ts'
 import { confirmLoss } from '../../../cli/prompt.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import { formatLine } from '../../../cli/table.ts'
 import { describeWarning, type RuleWarning } from '../../../rules/contract.ts'
+import type { Flags } from './declaration.ts'
 import { readRuleFile, type TenantChoice } from './file.ts'
 import { type Plan, planApply } from './plan.ts'
 import { fetchRules, SOURCES, storedRules, warnOfUnreachable } from './stored.ts'
 
-export interface ApplyFlags extends TenantFlags, TenantChoice {
-  dryRun?: boolean
-  prune?: boolean
-  yes?: boolean
-}
+type ApplyFlags = Flags<'apply'> & TenantChoice
 
 /** Stores the rules of a file in one atomic change, which fails if the stored rules have changed meanwhile. */
 export async function applyRules(path: string, flags: ApplyFlags): Promise<number> {

@@ -3,39 +3,21 @@ import { errorMessage } from '../../../base/errors.ts'
 import { readBounded } from '../../../base/io/bounded-read.ts'
 import { asCivil } from '../../../base/time/civil-time.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
 import { CommandError, EXIT, usageError } from '../../../cli/exit.ts'
 import { checkTopic, readFile, toUserProperty } from '../../../cli/mqtt-connection.ts'
 import { show } from '../../../cli/output.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import { type Target, targetOf } from '../../../cli/target.ts'
 import { isDelayedTopic } from '../../../delayed/index.ts'
-import type { QoS } from '../../../model/message.ts'
 import { compileRules } from '../../../rules/compile.ts'
 import { InvalidRule, RULE_LIMITS } from '../../../rules/contract.ts'
 import { testRules as runSample, type Sample, type TestResult } from '../../../rules/sample.ts'
 import { likelyRefusal } from '../../messages/cli/reserved-topics.ts'
+import type { Flags } from './declaration.ts'
 import { type RuleFile, readRuleFile, type TenantChoice } from './file.ts'
 import { formatTrace } from './trace.ts'
 
-export interface TestFlags extends TenantFlags, TenantChoice {
-  topic: string
-  message?: string
-  payloadFile?: string
-  stdin?: boolean
-  empty?: boolean
-  previous?: string
-  qos: QoS
-  retain?: boolean
-  expiry?: number
-  contentType?: string
-  responseTopic?: string
-  property?: string[]
-  id: string
-  user?: string
-  file?: string
-  offline?: boolean
-}
+type TestFlags = Flags<'test'> & TenantChoice
 
 /** Enough to show what happens to a payload that is too large for a rule to read, and small enough for one request. */
 const PAYLOAD_BYTES_MAX = 2 * RULE_LIMITS.payloadBytes

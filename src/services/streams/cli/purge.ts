@@ -1,18 +1,17 @@
-import type { Result } from '../../../api-client/client.ts'
 import type { TimeZone } from '../../../base/time/time-zone.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
 import { CommandError } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
+import { apiPages } from '../../../cli/pages.ts'
 import { confirmLoss } from '../../../cli/prompt.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import { formatLine } from '../../../cli/table.ts'
+import type { Flags } from './declaration.ts'
 import { needingRelease, type SelectionFlags, zoneOf } from './selection.ts'
 import { formatContents, formatCount } from './tables.ts'
 import { formatInBothZones, lacksZone, ZONE_OPTION_ADVICE, zoneAdvice } from './times.ts'
 
-interface PurgeFlags extends SelectionFlags {
-  yes?: boolean
-}
+type PurgeFlags = Flags<'purge'>
 
 const STEP_MS_MAX = 60_000
 /** Maximum requests to count the selected messages. Each works for 2 s. */
@@ -31,20 +30,13 @@ async function purge(name: string, flags: PurgeFlags, zone: TimeZone | undefined
   else if (zone === undefined && (lacksZone(from) || lacksZone(to)))
     printFailure(`warning: ${await describePurge(name, flags, zone)}`)
   let purged = 0
-  for (let after: string | null = ''; after !== null; ) {
-    const step: Result<'DELETE /tenants/{tenant}/streams/{name}/messages'> = await apiRequest(
-      flags,
-      'DELETE /tenants/{tenant}/streams/{name}/messages',
-      {
-        to: 'purge a stream',
-        params: { tenant, name },
-        query: { filter, from, to, timeZone, after },
-        msMax: STEP_MS_MAX,
-      },
-    )
-    purged += step.purged
-    after = step.next
-  }
+  const steps = apiPages(flags, 'DELETE /tenants/{tenant}/streams/{name}/messages', {
+    to: 'purge a stream',
+    params: { tenant, name },
+    query: { filter, from, to, timeZone, after: '' },
+    msMax: STEP_MS_MAX,
+  })
+  for await (const step of steps) purged += step.purged
   return show(flags, { purged }, () => formatLine(`purged ${formatCount(purged)} from stream ${name}`))
 }
 
@@ -65,21 +57,17 @@ async function describePurge(name: string, flags: SelectionFlags, zone: TimeZone
 async function countSelected(name: string, flags: SelectionFlags, timeZone: string | undefined): Promise<string> {
   const { tenant, filter, from, to } = flags
   let messages = 0
-  let after: string | null = ''
+  let count = 0
+  const steps = apiPages(flags, 'GET /tenants/{tenant}/streams/{name}/count', {
+    to: 'count messages',
+    params: { tenant, name },
+    query: { filter, from, to, timeZone, after: '' },
+    msMax: STEP_MS_MAX,
+  })
   try {
-    for (let steps = 0; after !== null && steps < COUNT_STEPS_MAX; steps++) {
-      const step: Result<'GET /tenants/{tenant}/streams/{name}/count'> = await apiRequest(
-        flags,
-        'GET /tenants/{tenant}/streams/{name}/count',
-        {
-          to: 'count messages',
-          params: { tenant, name },
-          query: { filter, from, to, timeZone, after },
-          msMax: STEP_MS_MAX,
-        },
-      )
+    for await (const step of steps) {
       messages += step.messages
-      after = step.next
+      if (++count === COUNT_STEPS_MAX && step.next !== null) return `at least ${formatCount(messages)}`
     }
   } catch (error) {
     // A node of an earlier release cannot count.
@@ -88,5 +76,5 @@ async function countSelected(name: string, flags: SelectionFlags, timeZone: stri
     if (isUnknownRoute) return 'every message'
     throw error
   }
-  return `${after === null ? '' : 'at least '}${formatCount(messages)}`
+  return formatCount(messages)
 }

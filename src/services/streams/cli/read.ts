@@ -1,19 +1,21 @@
 import type { Result } from '../../../api-client/client.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
 import { EXIT, usageError } from '../../../cli/exit.ts'
+import { apiPages } from '../../../cli/pages.ts'
 import { printFailure } from '../../../cli/report-error.ts'
-import { formatJson } from '../../../cli/table.ts'
+import { formatJson, payloadOf } from '../../../cli/table.ts'
 import { targetOf } from '../../../cli/target.ts'
 import { CsvDialect } from '../../../stream/index.ts'
-import { CSV_COLUMNS, formatCsvRow } from './csv.ts'
 import { printPages } from './print.ts'
 import { readFields } from './read-fields.ts'
 import { needingRelease, type ReadFlags, zoneOf } from './selection.ts'
 import { warnOfMissingZones, ZONE_OPTION_ADVICE } from './times.ts'
 
-type Page = Result<'GET /tenants/{tenant}/streams/{name}/messages'>
+type StreamMessage = Result<'GET /tenants/{tenant}/streams/{name}/messages'>['messages'][number]
 
 const PAGE_MESSAGES = 1_000
+const CSV_COLUMNS = ['time', 'topic', 'payload', 'encoding', 'qos', 'retain', 'client_id', 'partition', 'offset']
+const BINARY = /[^\P{Cc}\t\r\n]/u
 
 /** Prints a stream's messages, their fields or their statistics, oldest first. */
 export async function readStream(name: string, given: ReadFlags): Promise<number> {
@@ -38,18 +40,35 @@ async function* pagesOf(name: string, flags: ReadFlags, csv: CsvDialect | null):
   const target = targetOf(flags)
   const order = last === undefined ? 'oldest' : 'newest'
   let hasGap = false
-  let left = last ?? flags.limit ?? Number.POSITIVE_INFINITY
-  for (let after: string | null = ''; after !== null && left > 0; ) {
-    const page: Page = await apiRequestTo(target, 'GET /tenants/{tenant}/streams/{name}/messages', {
+  const pages = apiPages(
+    flags,
+    'GET /tenants/{tenant}/streams/{name}/messages',
+    {
       to: 'read a stream',
       params: { tenant, name },
-      query: { filter, from, to, timeZone, order, after, limit: Math.min(PAGE_MESSAGES, left) },
-    })
+      query: { filter, from, to, timeZone, order, after: '', limit: PAGE_MESSAGES },
+    },
+    {
+      items: 'messages',
+      itemsMax: last ?? flags.limit ?? Number.POSITIVE_INFINITY,
+      send: (_flags, ...call) => apiRequestTo(target, ...call),
+    },
+  )
+  for await (const page of pages) {
     yield page.messages.map((message) => (csv ? formatCsvRow(message, csv) : formatJson(message)))
-    left -= page.messages.length
-    after = page.next
     hasGap ||= page.gap === true
   }
   if (hasGap)
     printFailure('warning: messages expired or were lost before they were read, so the output may be incomplete')
+}
+
+/** Formats a message as a CSV row. A payload that is not printable text is written in base64. */
+function formatCsvRow(message: StreamMessage, csv: CsvDialect): string {
+  const { time, topic, payload, qos, retain, clientId = '', partition, offset } = message
+  const isText = payload !== undefined && !BINARY.test(payload)
+  const content = isText
+    ? [csv.payload(payload), 'utf8']
+    : [csv.text(Buffer.from(payloadOf(message)).toString('base64')), 'base64']
+  const cells = [time, csv.text(topic), ...content, qos, String(retain), csv.text(clientId), partition, offset]
+  return csv.format([cells])
 }

@@ -1,27 +1,13 @@
 /** The options with which `read` and `purge` select messages. */
 import { BrokerError } from '../../../base/errors.ts'
 import { parseTimeZone, type TimeZone } from '../../../base/time/time-zone.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
 import { CommandError, EXIT, usageError } from '../../../cli/exit.ts'
-import type { CsvOptions } from '../../../stream/index.ts'
+import type { Flags } from './declaration.ts'
 import { localZone } from './local-zone.ts'
 
-export interface SelectionFlags extends TenantFlags {
-  filter?: string
-  from?: string
-  to?: string
-  timeZone?: string
-}
+export type SelectionFlags = Omit<Flags<'purge'>, 'yes'>
 
-export interface ReadFlags extends SelectionFlags, CsvOptions {
-  fields?: string
-  every?: string
-  steps?: boolean
-  convert?: boolean
-  limit?: number
-  last?: number
-  csv?: boolean
-}
+export type ReadFlags = Flags<'read'>
 
 /** Resolves `--time-zone`. Returns undefined without it. `local` is the zone of this machine, not of the node. */
 export function zoneOf({ timeZone }: Pick<SelectionFlags, 'timeZone'>): TimeZone | undefined {

@@ -1,30 +1,26 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Command } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { errorMessage } from '../../../base/errors.ts'
 import { escapeLines, escapeText } from '../../../base/text/escape.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
+import type { AnyCommand, Finish, FlagsOf } from '../../../cli/commander.ts'
 import { examples, withNode } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
+import { show } from '../../../cli/output.ts'
 import { Progress } from '../../../cli/progress.ts'
 import { confirmLoss } from '../../../cli/prompt.ts'
 import { targetOf } from '../../../cli/target.ts'
 
 type Deletion = Result<'GET /tenants/{tenant}/deletion'>
 
-interface DeleteFlags extends ShowFlags {
-  yes?: boolean
-  dryRun?: boolean
-  wait: boolean
-}
+type DeleteFlags = FlagsOf<typeof addTenantDelete>
 
 const POLL_MS = 250
 /** For how long the command keeps polling a node that fails to respond, as during an election. */
 const FAILING_MS_MAX = 30_000
 
-export function addTenantDelete(tenants: Command, finish: (exitCode: number) => void): void {
-  withNode(tenants.command('delete'))
+export function addTenantDelete(tenants: AnyCommand, finish: Finish) {
+  const command = withNode(tenants.command('delete'))
     .description('Delete a tenant with all its data. Shows what will go, and asks first.')
     .argument('<tenant>', 'tenant name')
     .option('-y, --yes', 'do not ask for confirmation')
@@ -32,7 +28,8 @@ export function addTenantDelete(tenants: Command, finish: (exitCode: number) => 
     .option('--no-wait', 'return once the deletion has started')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq tenants delete acme --dry-run', 'flockmq tenants delete acme --yes'))
-    .action(async (tenant: string, _flags, own: Command) => finish(await deleteTenant(tenant, own.optsWithGlobals())))
+  command.action(async (tenant, flags) => finish(await deleteTenant(tenant, flags)))
+  return command
 }
 
 async function deleteTenant(tenant: string, flags: DeleteFlags): Promise<number> {

@@ -1,18 +1,19 @@
-import type { Command } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { formatInteger } from '../../../base/options/option-value.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish } from '../../../cli/commander.ts'
 import { examples, withNode } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { type ShowFlags, show } from '../../../cli/output.ts'
 import { formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { CLUSTER_LIMITS } from '../../../kv/catalog/cluster-limits.ts'
 
 type Change = [name: string, value: string | null]
 
 /** Adds the `limits` command. */
-export function addLimits(program: Command, finish: (exitCode: number) => void): void {
-  const command = withNode(program.command('limits'))
+export function addLimits(program: Command, finish: Finish): void {
+  const command = withNode(topCommand(program, 'limits', 'Tenants and users', 50))
     .description('Show or change how many streams, groups, connectors and rules all tenants may have together.')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq limits', 'flockmq limits set streamsMax=20000'))
@@ -21,16 +22,14 @@ export function addLimits(program: Command, finish: (exitCode: number) => void):
     .description('Change limits of the cluster.')
     .argument('<name=value...>')
     .addHelpText('after', examples('flockmq limits set streamsMax=20000 ruleBytesMax=12Mi'))
-    .action(async (words: string[], _flags, own: Command) =>
-      finish(await change(words.map(parseChange), own.optsWithGlobals())),
-    )
+    .action(async (words, flags) => finish(await change(words.map(parseChange), flags)))
   withNode(command.command('unset'))
     .description('Reset limits of the cluster to their defaults.')
     .argument('<name...>')
     .addHelpText('after', examples('flockmq limits unset streamsMax'))
-    .action(async (names: string[], _flags, own: Command) => {
+    .action(async (names, flags) => {
       const changes = names.map((name): Change => [name, null])
-      finish(await change(changes, own.optsWithGlobals()))
+      finish(await change(changes, flags))
     })
 }
 

@@ -1,11 +1,12 @@
-import type { Command } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { formatInteger } from '../../../base/options/option-value.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
 import { examples, withNode } from '../../../cli/common-options.ts'
 import { EXIT } from '../../../cli/exit.ts'
-import { type WatchFlags, watch } from '../../../cli/output.ts'
+import { watch } from '../../../cli/output.ts'
 import { formatBytes, formatLine, formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { markStray } from '../../../model/stray-characters.ts'
 import { SETTINGS } from '../../../tenant/index.ts'
 
@@ -14,8 +15,8 @@ export type QuotaProblems = Result<'GET /quota-problems'>
 type QuotaInfo = QuotaList['quotas'][number]
 
 /** Adds the `quotas` command. */
-export function addQuotas(program: Command, finish: (exitCode: number) => void): void {
-  withNode(program.command('quotas'))
+export function addQuotas(program: Command, finish: Finish) {
+  const command = withNode(topCommand(program, 'quotas', 'Tenants and users', 30))
     .description("Show a tenant's cluster-wide usage and quotas.")
     .argument('<tenant>')
     .option('--all', 'include resources that are unused and unlimited')
@@ -25,10 +26,11 @@ export function addQuotas(program: Command, finish: (exitCode: number) => void):
       'after',
       examples('flockmq quotas acme', 'flockmq quotas acme --watch', 'flockmq settings set acme connectionsMax=500'),
     )
-    .action(async (tenant, flags) => finish(await quotas(tenant, flags)))
+  command.action(async (tenant, flags) => finish(await quotas(tenant, flags)))
+  return command
 }
 
-async function quotas(tenant: string, flags: WatchFlags & { all?: boolean }): Promise<number> {
+async function quotas(tenant: string, flags: FlagsOf<typeof addQuotas>): Promise<number> {
   const query = async () => {
     const list = await apiRequest(flags, 'GET /tenants/{tenant}/quotas', { to: 'show quotas', params: { tenant } })
     if (flags.all) return list

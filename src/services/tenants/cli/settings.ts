@@ -1,24 +1,25 @@
-import type { Command } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import type { IntegerOption, ScalarOption } from '../../../base/options/option.ts'
 import { describeAllowed, formatInteger } from '../../../base/options/option-value.ts'
 import { nearest } from '../../../base/text/nearest.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
 import { examples, integerFrom, withNode } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
+import { show } from '../../../cli/output.ts'
+import { printWarnings } from '../../../cli/report-error.ts'
 import { formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { SETTINGS, sameSetting } from '../../../tenant/index.ts'
-import { printWarnings } from '../../config/cli/check.ts'
 
 type SettingList = Result<'GET /settings'>
 type SettingInfo = SettingList['settings'][number]
 
-type ChangeFlags = ShowFlags & { allTenants?: boolean; ifVersion?: number }
+type ChangeFlags = FlagsOf<typeof addSettings, 'set'>
 
 /** Adds the commands that show and change tenant settings. */
-export function addSettings(program: Command, finish: (exitCode: number) => void): void {
-  const command = withNode(program.command('settings'))
+export function addSettings(program: Command, finish: Finish) {
+  const command = withNode(topCommand(program, 'settings', 'Tenants and users', 20))
     .description('List or change tenant settings.')
     .argument('[tenant]', 'tenant name; omit it to list the defaults for all tenants')
     .option('--changed', 'only settings that differ from the built-in default')
@@ -34,7 +35,7 @@ export function addSettings(program: Command, finish: (exitCode: number) => void
         'flockmq settings unset acme connectionsMax',
       ),
     )
-    .action(async (tenant, flags) => finish(await settings(tenant ?? null, flags)))
+  command.action(async (tenant, flags) => finish(await settings(tenant ?? null, flags)))
   const add = (name: string, description: string, words: string, ...shown: string[]) =>
     withNode(command.command(name))
       .description(description)
@@ -47,23 +48,19 @@ export function addSettings(program: Command, finish: (exitCode: number) => void
         integerFrom(0),
       )
       .addHelpText('after', examples(...shown))
-      .action(async (given, _flags, own: Command) => {
-        finish(await change(given, own.optsWithGlobals(), name === 'set' ? valuesIn : nullsIn))
-      })
-  add(
+  const set = add(
     ...['set', 'Change tenant settings atomically, for the whole cluster.', '<key=value...>'],
     ...['flockmq settings set acme maximumQos=1', 'flockmq settings set --all-tenants sessionExpirySecondsMax=1d'],
   )
+  set.action(async (words, flags) => finish(await change(words, flags, valuesIn)))
   add(
     ...['unset', 'Reset tenant settings to their inherited values.', '<key...>'],
     ...['flockmq settings unset acme maximumQos', 'flockmq settings unset --all-tenants sessionExpirySecondsMax'],
-  )
+  ).action(async (words, flags) => finish(await change(words, flags, nullsIn)))
+  return { list: command, set }
 }
 
-async function settings(
-  tenant: string | null,
-  flags: ShowFlags & { changed?: boolean; explain?: boolean },
-): Promise<number> {
+async function settings(tenant: string | null, flags: FlagsOf<typeof addSettings, 'list'>): Promise<number> {
   const list = await apiRequest(flags, 'GET /settings', { to: 'list settings', scope: tenant })
   // A node of an earlier release sends no warnings.
   printWarnings(list.warnings ?? [])

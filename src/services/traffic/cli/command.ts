@@ -1,16 +1,17 @@
-import { type Command, Option } from 'commander'
-import type { Body, Result } from '../../../api-client/client.ts'
+import type { Result } from '../../../api-client/client.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import { type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
 import { examples, WATCH, withNode } from '../../../cli/common-options.ts'
 import { EXIT } from '../../../cli/exit.ts'
 import { type ShowFlags, show, type WatchFlags, watch } from '../../../cli/output.ts'
 import { formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 
 type TrafficList = Result<'GET /traffic'>
 
 /** Adds the commands for traffic rules, which assign tenants to nodes. */
-export function addTraffic(program: Command, finish: (exitCode: number) => void): void {
-  const command = withNode(program.command('traffic'))
+export function addTraffic(program: Command, finish: Finish) {
+  const command = withNode(topCommand(program, 'traffic', 'Tenants and users', 60))
     .description('List or change the rules that assign tenants to nodes.')
     .option('--json', 'print JSON')
     .option(...WATCH)
@@ -23,8 +24,8 @@ export function addTraffic(program: Command, finish: (exitCode: number) => void)
         'flockmq traffic remove acme',
       ),
     )
-    .action(async (flags) => finish(await traffic(flags)))
-  withNode(command.command('set'))
+  command.action(async (flags) => finish(await traffic(flags)))
+  const setCommand = withNode(command.command('set'))
     .description('Assign tenants to the nodes with a tag. Other nodes redirect their MQTT 5 clients.')
     .argument('<prefix>', "tenant name prefix, or '*' for tenants that match no other rule")
     .requiredOption('--tag <tag>', 'node tag: one of node.tags, or zone=ZONE')
@@ -37,12 +38,13 @@ export function addTraffic(program: Command, finish: (exitCode: number) => void)
         .default('any'),
     )
     .addHelpText('after', examples('flockmq traffic set acme --tag gold --otherwise none'))
-    .action(async (prefix, _flags, own: Command) => finish(await setTraffic(prefix, own.optsWithGlobals())))
+  setCommand.action(async (prefix, flags) => finish(await setTraffic(prefix, flags)))
   withNode(command.command('remove'))
     .description('Remove a traffic rule, which assigns tenants to nodes.')
     .argument('<prefix>', 'tenant name prefix, as listed by `flockmq traffic`')
     .addHelpText('after', examples('flockmq traffic remove acme'))
-    .action(async (prefix, _flags, own: Command) => finish(await removeTraffic(prefix, own.optsWithGlobals())))
+    .action(async (prefix, flags) => finish(await removeTraffic(prefix, flags)))
+  return { set: setCommand }
 }
 
 async function traffic(flags: WatchFlags): Promise<number> {
@@ -53,7 +55,7 @@ async function traffic(flags: WatchFlags): Promise<number> {
 
 async function setTraffic(
   prefix: string,
-  { tag, otherwise, ...flags }: ShowFlags & Body<'PUT /traffic/{prefix}'>,
+  { tag, otherwise, ...flags }: FlagsOf<typeof addTraffic, 'set'>,
 ): Promise<number> {
   const rule = await apiRequest(flags, 'PUT /traffic/{prefix}', {
     to: 'set a traffic rule',

@@ -1,28 +1,20 @@
 import { pipeline } from 'node:stream/promises'
-import { type Command, Option } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import { apiRequest, openApiStream } from '../../../cli/api-client.ts'
+import { type Command, type Finish, Option } from '../../../cli/commander.ts'
 import { examples, integerBetween, withNode } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
+import { show } from '../../../cli/output.ts'
 import { formatBytes, formatTable } from '../../../cli/table.ts'
 import { targetOf } from '../../../cli/target.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 
 const DOWNLOAD_MS_MAX = 3_600_000
 const NUMBERS = ['MESSAGES IN', 'BYTES IN', 'MESSAGES OUT', 'BYTES OUT', 'CONNECTED HOURS', 'STORED']
 
-interface UsageFlags extends ShowFlags {
-  tenant?: string
-  from?: string
-  to?: string
-  limit: number
-  after?: string
-  csv?: boolean
-}
-
 /** Adds the `usage` command. */
-export function addUsage(program: Command, finish: (exitCode: number) => void): void {
-  withNode(program.command('usage'))
+export function addUsage(program: Command, finish: Finish): void {
+  withNode(topCommand(program, 'usage', 'Tenants and users', 40))
     .description("List each tenant's messages, connected time and stored bytes by day.")
     .option('--tenant <tenant>', 'list only the current tenant of this name')
     .option('--from <date>', 'first UTC day, such as 2027-01-01 (default: 30 days before --to)')
@@ -35,7 +27,7 @@ export function addUsage(program: Command, finish: (exitCode: number) => void): 
       'after',
       examples('flockmq usage --tenant acme', 'flockmq usage --from 2027-01-01 --to 2027-01-31 --csv'),
     )
-    .action(async ({ tenant, from, to, limit, after, csv, ...flags }: UsageFlags) => {
+    .action(async ({ tenant, from, to, limit, after, csv, ...flags }) => {
       const call = { to: 'read the usage', scope: tenant }
       if (!csv) {
         const page = await apiRequest(flags, 'GET /usage', { ...call, query: { from, to, limit, after } })

@@ -2,13 +2,13 @@ import { pipeline } from 'node:stream/promises'
 import { makeStdoutPrivate } from '../../../base/io/private-files.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
 import { openApiStream } from '../../../cli/api-client.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import { targetOf } from '../../../cli/target.ts'
 import { writeBackupFile } from '../../backup/format/index.ts'
-import { OMITTED, type UserFormat } from '../files/formats.ts'
+import { OMITTED } from '../files/formats.ts'
+import type { Flags } from './declaration.ts'
 
 const EXPORT_MS_MAX = 30 * 60_000
 const LINE_FEED = 0x0a
@@ -17,7 +17,7 @@ const LINE_FEED = 0x0a
  * Downloads a tenant's users to `file`. The file is readable only by its owner (mode 0600), and appears only once it is
  * complete.
  */
-export async function exportUsers(file: string, flags: TenantFlags & { format?: UserFormat }): Promise<number> {
+export async function exportUsers(file: string, flags: Flags<'export'>): Promise<number> {
   const { format = /\.(jsonl?|ndjson)$/i.test(file) ? 'jsonl' : 'csv' } = flags
   const response = await openApiStream(
     targetOf(flags),

@@ -8,12 +8,13 @@ import { formatWarnings } from '../../../cli/typed-names.ts'
 import { withWarnings } from '../../typing-warnings.ts'
 import { refuse } from '../files/fields.ts'
 import { readUsers } from '../files/read.ts'
-import { ImportReview, placeUser, type ReviewOptions } from '../files/review.ts'
+import { ImportReview, placeUser } from '../files/review.ts'
 import { lacksPassword, loginOf } from '../secrets.ts'
+import type { Flags } from './declaration.ts'
 import { openTwice, readFailure } from './list-file.ts'
 import { SecretsFile } from './secrets-file.ts'
 
-type GenerateFlags = TenantFlags & Pick<ReviewOptions, 'exact' | 'ignoreUnknown'> & { out?: string }
+type GenerateFlags = Flags<'generate'> & Pick<TenantFlags, 'tenant'>
 
 /** Generates secrets and their hashes for users that are stored outside the cluster. It needs no node. */
 export async function generateSecrets(list: string | undefined, flags: GenerateFlags): Promise<number> {

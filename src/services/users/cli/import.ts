@@ -1,7 +1,6 @@
 import { hashPassword } from '../../../auth/password.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
 import { Progress } from '../../../cli/progress.ts'
@@ -13,18 +12,17 @@ import { withWarnings } from '../../typing-warnings.ts'
 import type { Chunks } from '../files/lines.ts'
 import { readUsers } from '../files/read.ts'
 import { ImportReview, placeUser, type ReviewOptions } from '../files/review.ts'
-import type { ImportCounts, ImportOptions } from '../user-admin.ts'
+import type { ImportCounts } from '../user-admin.ts'
 import type { UserInput } from '../user-input.ts'
-import { warnOfFullAccess } from './default-role.ts'
+import type { Flags } from './declaration.ts'
 import { openTwice, readFailure } from './list-file.ts'
 import { warnOfLoginObstacles } from './login-obstacles.ts'
-import { readsTenantFromUser } from './logins.ts'
+import { readsTenantFromUser, warnOfFullAccess } from './logins.ts'
 import { SecretIssuer } from './secret-issuer.ts'
 import { SecretsFile } from './secrets-file.ts'
 
-interface ImportFlags extends TenantFlags, ReviewOptions, Pick<ImportOptions, 'onConflict'> {
-  dryRun?: boolean
-}
+/** The flags, with what the review of a file needs to know. */
+type ImportFlags = Omit<Flags<'import'>, 'generate'> & Pick<ReviewOptions, 'generate' | 'tenantFromUser'>
 
 /** A batch is sent once it has this many plaintext passwords, so that progress stays visible while they are hashed. */
 const BATCH_PASSWORDS = 32
@@ -33,10 +31,7 @@ const BATCH_PASSWORDS = 32
  * Imports users from a file. The whole file is validated first. It is then read again and sent to the broker in
  * batches. Passwords are hashed here in the CLI, before they are sent.
  */
-export async function importUsers(
-  file: string,
-  given: Omit<ImportFlags, 'generate'> & { generate?: string },
-): Promise<number> {
+export async function importUsers(file: string, given: Flags<'import'>): Promise<number> {
   if (given.onConflict === 'rotate' && given.generate === undefined) {
     throw new CommandError(EXIT.usage, '--on-conflict rotate requires --generate')
   }

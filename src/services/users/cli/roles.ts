@@ -1,34 +1,34 @@
-import type { Command } from 'commander'
 import type { Result } from '../../../api-client/client.ts'
 import type { RoleRule } from '../../../auth/builtin/records.ts'
 import { isEmqxAcl } from '../../../auth/emqx-acl.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
 import { examples, type TenantFlags, withTenant, withTenantTitle } from '../../../cli/common-options.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
 import { formatTable } from '../../../cli/table.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
 import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../../../cli/typed-names.ts'
 import { findRefusedInPattern, markStray, quoteVisibly } from '../../../model/stray-characters.ts'
 import { formatLimitPairs } from '../../../tenant/user-limits.ts'
 import { roleWarnings } from '../../typing-warnings.ts'
-import { changedLimits, LIMIT, type LimitFlags } from './limits.ts'
-import { formatNext, type PageFlags, withPaging } from './pages.ts'
+import { changedLimits, formatNext, LIMIT, withPaging } from './options.ts'
 
 type RoleList = Result<'GET /tenants/{tenant}/roles'>
 type RoleInfo = RoleList['roles'][number]
 
 /** Adds the `flockmq roles` commands, which manage the roles of the built-in auth plugin. */
-export function addRoles(program: Command, finish: (exitCode: number) => void): void {
-  const roles = withPaging(withTenant(program.command('roles'), 'tenant of the roles'))
+export function addRoles(program: Command, finish: Finish) {
+  const roles = withPaging(withTenant(topCommand(program, 'roles', 'Tenants and users', 80), 'tenant of the roles'))
     .description('List or change the roles, which say what users may publish and subscribe to.')
     .addHelpText('after', examples('flockmq roles', 'flockmq roles --tenant acme --json'))
-    .action(async (flags) => finish(await listRoles(flags)))
+  roles.action(async (flags) => finish(await listRoles(flags)))
   const add = (name: string) => withTenant(roles.command(name), 'tenant of the role').argument('<role>', 'role name')
   add('show')
     .description('Show a role.')
     .addHelpText('after', examples('flockmq roles show default'))
-    .action(async (name, _flags, own: Command) => finish(await showRole(name, own.optsWithGlobals())))
-  add('set')
+    .action(async (name, flags) => finish(await showRole(name, flags)))
+  const set = add('set')
     .description(
       'Create a role, replace its rules or change its limits. The first matching rule wins, and the rest is denied.',
     )
@@ -44,14 +44,15 @@ export function addRoles(program: Command, finish: (exitCode: number) => void): 
         'flockmq roles set backend --limits networks=10.0.0.0/8,fd00::/8',
       ),
     )
-    .action(async (name, rules, _flags, own: Command) => finish(await setRole(name, rules, own.optsWithGlobals())))
+  set.action(async (name, rules, flags) => finish(await setRole(name, rules, flags)))
   add('delete')
     .description('Delete a role. Deleting the default role resets it to full access.')
     .addHelpText('after', examples('flockmq roles delete sensor'))
-    .action(async (name, _flags, own: Command) => finish(await deleteRole(name, own.optsWithGlobals())))
+    .action(async (name, flags) => finish(await deleteRole(name, flags)))
+  return { list: roles, set }
 }
 
-async function listRoles(flags: TenantFlags & PageFlags): Promise<number> {
+async function listRoles(flags: FlagsOf<typeof addRoles, 'list'>): Promise<number> {
   const { tenant, after, limit } = flags
   const list = await apiRequest(flags, 'GET /tenants/{tenant}/roles', {
     to: 'list roles',
@@ -70,11 +71,11 @@ async function showRole(name: string, flags: TenantFlags): Promise<number> {
   return show(flags, role, () => formatRoles([role]))
 }
 
-async function setRole(name: string, texts: string[], flags: TenantFlags & ExactFlags & LimitFlags): Promise<number> {
+async function setRole(name: string, texts: string[], flags: FlagsOf<typeof addRoles, 'set'>): Promise<number> {
   if (texts.length === 0 && flags.limits === undefined) throw new CommandError(EXIT.usage, 'Give rules or --limits')
   const rules = texts.map((rule) => parseRule(rule, flags))
   refuseUnlessExact(flags, roleWarnings({ name, rules }, findRefusedInPattern))
-  const limits = await changedLimits(flags, async () => {
+  const limits = await changedLimits(flags.limits, async () => {
     const { roles } = await apiRequest(flags, 'GET /tenants/{tenant}/roles', {
       to: 'set the role',
       params: { tenant: flags.tenant },

@@ -1,14 +1,8 @@
 import { writeFileSync } from 'node:fs'
-import { Option } from 'commander'
 import { makeStdoutPrivate } from '../../../base/io/private-files.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
 import { CommandError, EXIT } from '../../../cli/exit.ts'
 import { printFailure } from '../../../cli/report-error.ts'
-
-/** @param conflicts the command's options that set the password in another way */
-export function generateOption(...conflicts: string[]): Option {
-  return new Option('--generate', 'generate a secret as the password, and print it once').conflicts(conflicts)
-}
 
 /**
  * Prints the output that holds a new secret. The summary goes to standard error, so that a script can capture the secret.

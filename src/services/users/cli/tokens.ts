@@ -1,27 +1,28 @@
-import { type Command, Option } from 'commander'
 import { apiRequest } from '../../../cli/api-client.ts'
+import { type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
 import { examples, integerFrom, withNode } from '../../../cli/common-options.ts'
 import { type ShowFlags, show } from '../../../cli/output.ts'
 import { formatTable } from '../../../cli/table.ts'
-import { API_ROLES, type ApiRole } from '../../../rpc/access/api-access.ts'
-import { formatNext, type PageFlags, withPaging } from './pages.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
+import { API_ROLES } from '../../../rpc/access/api-access.ts'
+import { formatNext, withPaging } from './options.ts'
 
-interface TokenFlags extends ShowFlags {
-  tenant?: string
-}
+type Flags<Verb extends keyof ReturnType<typeof addTokens>> = FlagsOf<typeof addTokens, Verb>
 
 const ALL_TENANTS = '(all)'
 
 /** Adds the commands for the API tokens that are stored in the cluster. */
-export function addTokens(program: Command, finish: (exitCode: number) => void): void {
+export function addTokens(program: Command, finish: Finish) {
   const withScope = (command: Command, tenant: string) => {
     return withNode(command).option('--tenant <tenant>', tenant).option('--json', 'print JSON')
   }
-  const tokens = withPaging(withScope(program.command('tokens'), "list only this tenant's tokens"))
+  const tokens = withPaging(
+    withScope(topCommand(program, 'tokens', 'Tenants and users', 90), "list only this tenant's tokens"),
+  )
     .description('List or change the API tokens that are stored in the cluster.')
     .addHelpText('after', examples('flockmq tokens', 'flockmq tokens --tenant acme'))
-    .action(async (flags) => finish(await listTokens(flags)))
-  withScope(tokens.command('create'), 'restrict the token to this tenant')
+  tokens.action(async (flags) => finish(await listTokens(flags)))
+  const create = withScope(tokens.command('create'), 'restrict the token to this tenant')
     .description('Create an API token and print its secret, which cannot be shown again.')
     .argument('<name>', 'token name')
     .addOption(new Option('--role <role>', 'what the token may do').choices(API_ROLES).makeOptionMandatory())
@@ -33,20 +34,21 @@ export function addTokens(program: Command, finish: (exitCode: number) => void):
         'flockmq tokens create acme-admin --role admin --tenant acme --expires 90d',
       ),
     )
-    .action(async (name, _flags, own: Command) => finish(await createToken(name, own.optsWithGlobals())))
-  withScope(tokens.command('delete'), 'tenant that the token is restricted to')
+  create.action(async (name, flags) => finish(await createToken(name, flags)))
+  const remove = withScope(tokens.command('delete'), 'tenant that the token is restricted to')
     .description('Delete an API token.')
     .argument('<name>', 'token name')
     .addHelpText('after', examples('flockmq tokens delete acme-admin --tenant acme'))
-    .action(async (name, _flags, own: Command) => finish(await deleteToken(name, own.optsWithGlobals())))
+  remove.action(async (name, flags) => finish(await deleteToken(name, flags)))
   withNode(tokens.command('whoami'))
     .description('Show the name, role and tenant of the token in use.')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq tokens whoami --token-file token'))
-    .action(async (_flags, own: Command) => finish(await whoami(own.optsWithGlobals())))
+    .action(async (flags) => finish(await whoami(flags)))
+  return { list: tokens, create, delete: remove }
 }
 
-async function listTokens(flags: TokenFlags & PageFlags): Promise<number> {
+async function listTokens(flags: Flags<'list'>): Promise<number> {
   const { tenant: scope, after, limit } = flags
   const list = await apiRequest(flags, 'GET /tokens', { to: 'list tokens', scope, query: { after, limit } })
   return show(flags, list, ({ tokens, next }) => {
@@ -58,7 +60,7 @@ async function listTokens(flags: TokenFlags & PageFlags): Promise<number> {
   })
 }
 
-async function createToken(name: string, flags: TokenFlags & { role: ApiRole; expires?: number }): Promise<number> {
+async function createToken(name: string, flags: Flags<'create'>): Promise<number> {
   const created = await apiRequest(flags, 'POST /tokens', {
     to: 'create the token',
     scope: flags.tenant,
@@ -67,7 +69,7 @@ async function createToken(name: string, flags: TokenFlags & { role: ApiRole; ex
   return show(flags, created, ({ token }) => `${token}\n`)
 }
 
-async function deleteToken(name: string, flags: TokenFlags): Promise<number> {
+async function deleteToken(name: string, flags: Flags<'delete'>): Promise<number> {
   const result = await apiRequest(flags, 'DELETE /tokens/{name}', {
     to: 'delete the token',
     scope: flags.tenant,

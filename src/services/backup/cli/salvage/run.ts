@@ -3,6 +3,7 @@ import { createReadStream, mkdtempSync, rmSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { describeFileError } from '../../../../base/io/text-file.ts'
 import { escapeLines } from '../../../../base/text/escape.ts'
+import type { FlagsOf } from '../../../../cli/commander.ts'
 import { CommandError, EXIT } from '../../../../cli/exit.ts'
 import { show } from '../../../../cli/output.ts'
 import { Progress } from '../../../../cli/progress.ts'
@@ -20,17 +21,14 @@ import {
   writeBackup,
   writeBackupFile,
 } from '../../format/index.ts'
+import type { declareSalvage } from '../declaration.ts'
 import { formatSummary, SALVAGE_SOURCE, SECRETS_NOTICE } from '../summary.ts'
 import { checkOutputs, findStore } from './paths.ts'
 import { Report } from './report.ts'
 
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 
-interface SalvageFlags {
-  scratch?: string
-  quiet?: boolean
-  json?: boolean
-}
+type SalvageFlags = FlagsOf<typeof declareSalvage>
 
 /** Shows the progress, and throws if the command was interrupted. */
 type Step = (verb: string, bytes: number) => void

@@ -1,9 +1,10 @@
-import type { Command } from 'commander'
 import { CERTIFICATE_FILES } from '../../services/certificates/cli/file-names.ts'
+import type { Command } from '../commander.ts'
 import { collect, examples, integerBetween, withConfig } from '../common-options.ts'
+import { topCommand } from '../top-commands.ts'
 
-export function addInvite(program: Command, finish: (exitCode: number) => void): void {
-  withConfig(program.command('invite'))
+export function declareInvite(program: Command) {
+  return withConfig(topCommand(program, 'invite', 'Node', 20))
     .description("Create the file from which a new node joins, with this node's settings and those of --set.")
     .argument('<host>', 'DNS name or IP address of the new machine, which also names the node')
     .option('--out <file>', 'file to create (default: HOST.invite)')
@@ -27,5 +28,4 @@ export function addInvite(program: Command, finish: (exitCode: number) => void):
         'flockmq invite beta --local 10',
       ),
     )
-    .action(async (host, flags) => finish(await (await import('./invite.ts')).invite(host, flags)))
 }

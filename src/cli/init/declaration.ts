@@ -1,9 +1,9 @@
-import { type Command, Option } from 'commander'
+import { type Command, Option } from '../commander.ts'
 import { collect, examples } from '../common-options.ts'
+import { topCommand } from '../top-commands.ts'
 
-export function addInit(program: Command, finish: (exitCode: number) => void): void {
-  program
-    .command('init')
+export function declareInit(program: Command) {
+  return topCommand(program, 'init', 'Node', 10)
     .description('Create a configuration for a LAN or a cluster, with secrets and a first user. Overwrites no file.')
     .argument('[directory]', 'directory for the files; created if it does not exist', '.')
     .option('--cluster <hosts>', 'the first nodes of a cluster, as host or host:port, separated by commas', collect)
@@ -34,8 +34,4 @@ export function addInit(program: Command, finish: (exitCode: number) => void): v
         'flockmq init /etc/flockmq --join beta.invite --data /var/lib/flockmq',
       ),
     )
-    .action(async (directory, flags) => {
-      if (flags.join === undefined) finish(await (await import('./init.ts')).init(directory, flags))
-      else finish(await (await import('./init-invited.ts')).initInvited(directory, flags.join, flags))
-    })
 }

@@ -1,0 +1,124 @@
+import type { Result } from '../../../api-client/client.ts'
+import { apiRequest } from '../../../cli/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
+import { examples, withConfig, withNode } from '../../../cli/common-options.ts'
+import { EXIT } from '../../../cli/exit.ts'
+import { inspectFlags, launchOf, loadFlags } from '../../../cli/load-config.ts'
+import { type ShowFlags, show } from '../../../cli/output.ts'
+import { printFailure, printWarnings } from '../../../cli/report-error.ts'
+import { topCommand } from '../../../cli/top-commands.ts'
+import { exampleFile, jsonSchema, printConfig } from '../../../config/index.ts'
+
+type ReloadResult = Result<'POST /config/reload'>
+
+export function addConfig(program: Command, finish: Finish) {
+  const config = topCommand(program, 'config', 'Configuration and help', 10)
+    .description('Print, check, reload or generate a configuration.')
+    .addHelpText('after', examples('flockmq config print', 'flockmq config check -c my.yml'))
+  withNode(config.command('print'))
+    .description('Print the effective configuration with the source of each value. Secrets are masked.')
+    .option('--running', 'print what the running node uses, instead of reading the file; implied by --api')
+    .option('--json', 'print JSON')
+    .addHelpText('after', examples('flockmq config print -c my.yml', 'flockmq config print --running --json'))
+    .action(async (flags) => {
+      if (flags.running || flags.api !== undefined) finish(await printRunningConfig(flags))
+      else process.stdout.write(printConfig(loadFlags(flags), flags.json ? 'json' : 'yaml'))
+    })
+  withNode(config.command('reload'))
+    .description('Make a running node apply its changed configuration file, and list the keys that need a restart.')
+    .option('--json', 'print JSON')
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq config reload -c my.yml',
+        'flockmq config reload --api https://n2.example:8091 --token-file token',
+      ),
+    )
+    .action(async (flags) => finish(await configReload(flags)))
+  const applyCommand = withNode(config.command('apply'))
+    .description("Apply the values that all nodes' files have, but that are not in force. This can delete data.")
+    .option('--dry-run', 'list the values, and change nothing')
+    .option('--json', 'print JSON')
+    .addHelpText('after', examples('flockmq config apply --dry-run', 'flockmq config apply'))
+  applyCommand.action(async (flags) => finish(await configApply(flags)))
+  const checkCommand = withConfig(config.command('check'))
+    .description('Validate the configuration and the files that it refers to, without starting a node.')
+    .option(
+      '--no-files',
+      'do not check certificates, users, plugins and the data directory, which may be on another machine',
+    )
+    .addHelpText('after', examples('flockmq config check -c my.yml', 'flockmq config check -c my.yml --no-files'))
+  checkCommand.action(async (flags) => finish(await configCheck(flags)))
+  config
+    .command('schema')
+    .description('Print the JSON Schema of the configuration file.')
+    .addHelpText('after', examples('flockmq config schema > flockmq.schema.json'))
+    .action(() => void process.stdout.write(`${JSON.stringify(jsonSchema(), null, 2)}\n`))
+  config
+    .command('example')
+    .description('Print a commented configuration file with every key.')
+    .option('--cluster', 'print the example for a three-node cluster')
+    .addHelpText('after', examples('flockmq config example > my.yml', 'flockmq config example --cluster > node.yml'))
+    .action((flags) => void process.stdout.write(exampleFile(flags.cluster ? 'cluster' : 'standalone')))
+  config.action(() => {
+    config.outputHelp({ error: true })
+    finish(2)
+  })
+  return { apply: applyCommand, check: checkCommand }
+}
+
+/** Reports every problem of the configuration and of the files that it names. Warnings do not change the exit code. */
+async function configCheck(flags: FlagsOf<typeof addConfig, 'check'>): Promise<number> {
+  const loaded = inspectFlags(flags)
+  const { config, problems, warnings, knowsDataDirectory } = loaded
+  if (flags.files) {
+    const { checkDataDirectory, checkFiles } = await import('../../../node/check-files.ts')
+    const { checkStored } = await import('../../../node/check-stored.ts')
+    if (knowsDataDirectory) problems.push(...(await checkDataDirectory(config.node.data)))
+    if (problems.length === 0) problems.push(...(await checkStored(loaded, launchOf(flags), warnings)))
+    problems.push(...(await checkFiles(config, warnings)))
+  }
+  printWarnings(warnings)
+  if (problems.length > 0) {
+    printFailure(problems.join('\n'))
+    return EXIT.usage
+  }
+  process.stdout.write('The configuration is valid.\n')
+  return EXIT.ok
+}
+
+async function configReload(flags: ShowFlags): Promise<number> {
+  const result = await apiRequest(flags, 'POST /config/reload', {
+    to: 'reload the configuration',
+    tokenHint: 'if you replaced it in the configuration, pass the previous one with --token-file',
+  })
+  if (!flags.json) printWarnings(result.warnings)
+  return show(flags, result, formatReload)
+}
+
+async function configApply(flags: FlagsOf<typeof addConfig, 'apply'>): Promise<number> {
+  const query = flags.dryRun ? ({ dryRun: 'true' } as const) : {}
+  const result = await apiRequest(flags, 'POST /config/apply', { query, to: 'apply the configuration' })
+  return show(flags, result, ({ subjects, changes }) => {
+    if (subjects === 0) return 'Nothing to apply: every value on which all files agree is in force\n'
+    const outcome = flags.dryRun
+      ? 'Dry run: nothing was changed. Without --dry-run, the values of the files apply'
+      : 'The nodes now apply the values of the files: check the result with `flockmq status`'
+    return [...changes, outcome].map((line) => `${line}\n`).join('')
+  })
+}
+
+async function printRunningConfig(flags: ShowFlags): Promise<number> {
+  const { yaml, ...running } = await apiRequest(flags, 'GET /config', { to: 'read the configuration' })
+  const pending = running.restartRequired.map((key) => `# Changed, but needs a restart: ${key}\n`)
+  return show(flags, running, () => `# In effect on node ${running.node}\n${pending.join('')}${yaml}`)
+}
+
+function formatReload({ node, applied, files, restartRequired }: ReloadResult): string {
+  const lines = [
+    ...applied.map((key) => `applied        ${key}\n`),
+    ...files.map((key) => `loaded files   ${key}\n`),
+    ...restartRequired.map((key) => `needs restart  ${key}\n`),
+  ]
+  return `Reloaded the configuration of node ${node}${lines.length === 0 ? ': nothing has changed' : ''}.\n${lines.join('')}`
+}
