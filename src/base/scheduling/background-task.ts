@@ -111,7 +111,10 @@ export class BackgroundTask {
     this.cancel()
   }
 
+  /** The simulated clock of a paused process delivers a timer that was cancelled after it fell due. */
   readonly #onTimer = (): void => {
+    if (this.#cancelTimer === null) return
+    this.#cancelTimer()
     this.#cancelTimer = null
     if (this.#isInRound) this.#isOverdue = true
     else this.#begin(this.#dueMs)

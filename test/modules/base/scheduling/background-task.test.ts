@@ -177,3 +177,22 @@ test('without a handler an error is not caught, and the task stays usable', asyn
   await expect(slow.end(new Error('broken'))).rejects.toThrow('broken')
   expect([sync.task.state, slow.task.state]).toEqual(['idle', 'idle'])
 })
+
+test('a timer that fires although it was cancelled leaves no second timer, and does not outlive a stop', () => {
+  const callbacks: (() => void)[] = []
+  const pending = new Set<number>()
+  let rounds = 0
+  const after = (_: number, callback: () => void) => {
+    const id = callbacks.push(callback)
+    pending.add(id)
+    return () => void pending.delete(id)
+  }
+  const task = new BackgroundTask({ after, monotonic: () => 0 }, () => ++rounds)
+  task.wake(20)
+  task.hurry(10)
+  callbacks[0]!()
+  expect([rounds, [...pending]]).toEqual([1, [3]])
+  task.stop()
+  callbacks[2]!()
+  expect([rounds, pending.size]).toEqual([1, 0])
+})
