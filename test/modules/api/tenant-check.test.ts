@@ -22,7 +22,7 @@ test('while a tenant is deleted, the operator can only read it and repeat the de
   const call = await open(states, [
     echo({ path }),
     echo({ path, method: 'PUT' }),
-    echo({ path: '/tenants/:tenant', method: 'DELETE' }),
+    echo({ path: '/tenants/:tenant', method: 'DELETE', inAnyState: true }),
   ])
   states.set(ACME, 'deleting')
   expect([await call('ops', 'GET'), await call('ops', 'PUT'), await call('ops', 'DELETE', '')]).toEqual([200, 409, 200])
