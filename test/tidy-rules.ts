@@ -142,8 +142,15 @@ export function checkSource(path: string, text: string): string[] {
     ...checkOwnTimers(path, text),
     ...checkWholeReads(path, text),
     ...checkInternals(path, text),
+    ...checkPromiseTests(path, text),
     ...checkText(path, text),
   ]
+}
+
+/** A program that embeds the broker may have replaced the global `Promise`. */
+function checkPromiseTests(path: string, text: string): string[] {
+  const isWrong = folderOf(path) !== 'console' && /\binstanceof Promise\b/.test(stripComments(text, true))
+  return isWrong ? [`${path}: uses instanceof Promise instead of isPromise`] : []
 }
 
 const INTERNALS_HOME = 'src/base/io/node-internals/'

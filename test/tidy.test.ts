@@ -360,6 +360,10 @@ test.each([
   expect(checkSource(path, `isOpen('scrub')\n${text}`)).toHaveLength(count)
 })
 
+test('a test for a promise with instanceof is caught', () => {
+  expect(checkSource('src/auth/x.ts', 'if (a instanceof Promise) return')).toHaveLength(1)
+})
+
 test('only the composition root reads the environment', () => {
   expect(checkEnvironment('src/mqtt/x.ts', 'const a = process.env.HOME')).toHaveLength(1)
   expect(checkEnvironment('src/api/index.ts', 'const a = process\n.env')).toHaveLength(1)

@@ -2,6 +2,7 @@ import { types } from 'node:util'
 import { errorMessage } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { isPromise } from '../base/scheduling/is-promise.ts'
 import { DEFAULT_TENANT, isTenantName } from '../model/ids.ts'
 import type { Message, QoS } from '../model/message.ts'
 import type {
@@ -17,7 +18,7 @@ import type {
   SubscribeDecision,
   UnsubscribeDecision,
 } from '../plugin/contract.ts'
-import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '../plugin/guard.ts'
+import { type GuardOptions, type PluginCaller, PluginGuard } from '../plugin/guard.ts'
 import type { LoginWait } from '../plugin/login-wait.ts'
 import { parseUserLimits } from '../tenant/user-limits.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'

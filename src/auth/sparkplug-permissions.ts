@@ -2,6 +2,7 @@
  * Keeps a Sparkplug certificate from the clients that may not read its birth. Every way to read a message consults the
  * client's {@link Permissions}, so wrapping them covers all of those ways, for every provider.
  */
+import { isPromise } from '../base/scheduling/is-promise.ts'
 import type { QoS } from '../model/message.ts'
 import { originalFilter } from '../model/sparkplug.ts'
 import type { Identity, Permissions, SubscribeDecision } from '../plugin/contract.ts'
@@ -88,5 +89,5 @@ function decideBoth(filter: string, decide: (filter: string) => Decision): Decis
   const original = originalFilter(filter)
   if (original === null) return first
   const next = (decision: SubscribeDecision) => (decision === true ? decide(original) : decision)
-  return first instanceof Promise ? first.then(next) : next(first)
+  return isPromise(first) ? first.then(next) : next(first)
 }

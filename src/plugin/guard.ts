@@ -3,6 +3,7 @@ import { setBounded } from '../base/collections/bounded-map.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { InvalidPluginResponse } from '../base/net/invalid-response.ts'
+import { isPromise } from '../base/scheduling/is-promise.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { EventBus } from '../events/event-bus.ts'
 import type { TenantId } from '../model/ids.ts'
@@ -86,7 +87,7 @@ export class PluginGuard implements MetricSource {
     if (breaker?.allows(clock.monotonic(), subjectOf(caller)) === false) return fail('circuit-open')
     try {
       const result = invoke()
-      if (isPromise(result)) return this.#wait(caller, result, valid, fail)
+      if (isPromise(result)) return this.#wait(caller, result as PromiseLike<Result>, valid, fail)
       if (!valid(result)) return fail('shape')
       this.#breakers.delete(ownerOf(caller))
       return result
@@ -208,8 +209,4 @@ function ownerOf({ owner, tenant }: PluginCaller): string {
 
 function subjectOf({ tenant, user, clientId }: PluginCaller): string {
   return `${tenant}/${user || clientId}`
-}
-
-export function isPromise<Value>(value: Value | PromiseLike<Value>): value is PromiseLike<Value> {
-  return typeof value === 'object' && value !== null && 'then' in value && typeof value.then === 'function'
 }

@@ -1,4 +1,5 @@
 import { assert } from '../base/assert.ts'
+import { isPromise } from '../base/scheduling/is-promise.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { RetainObserver } from './observer.ts'
 import { RetainQuota } from './quota.ts'
@@ -33,7 +34,7 @@ export class LastValues {
     const owner = lastValueTenant(tenant)
     const key = topicKey(owner, name)
     const rest = this.#quota.limitsFor(owner, key, { topicsMax: recordsMax, bytesMax: Infinity })
-    const { topicsMax } = rest instanceof Promise ? await rest : rest
+    const { topicsMax } = isPromise(rest) ? await rest : rest
     const response = await this.#ranges.mutate(key, { type: 'last-value', key, step, topicsMax })
     assert(response.type === 'last-value', 'A response has the type of its command')
     this.#quota.note(owner, key, response.usage)

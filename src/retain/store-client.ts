@@ -1,4 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
+import { isPromise } from '../base/scheduling/is-promise.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { CallOptions } from '../kv/client/client.ts'
 import { TenantWalk } from '../kv/client/tenant-walk.ts'
@@ -200,7 +201,7 @@ export class RetainStoreClient implements Retain {
     // Storing a retained message must first wait for the tenant's quota to be looked up. Clearing one needs no quota
     // but waits too, so that it cannot overtake an earlier write to the same topic.
     const rest = this.#quota.limitsFor(tenant, key, options)
-    const left = rest instanceof Promise ? await rest : rest
+    const left = isPromise(rest) ? await rest : rest
     if (slot === null) return this.#change(tenant, key, { type: 'clear', key, timestamp }, options, left)
     const { topicsMax, bytesMax } = options.isAdmitted ? NO_LIMITS : left
     return this.#change(tenant, key, { type: 'set', key, slot, topicsMax, bytesMax }, options, left)

@@ -40,9 +40,9 @@ export class SysPublisher {
 
   constructor(parts: SysParts) {
     this.#parts = parts
-    this.#publishing = new BackgroundTask(parts.clock, async () => {
-      await this.#publishAll()
-      return parts.options.periodSeconds * 1_000
+    this.#publishing = new BackgroundTask(parts.clock, () => {
+      this.#publishing.wake(parts.options.periodSeconds * 1_000)
+      return this.#publishAll().then(() => null)
     })
   }
 

@@ -4,6 +4,7 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { HttpClient, type HttpClientResponse, type HttpEnvironment, isRedirect } from '../../base/net/http-client.ts'
 import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
+import { isPromise } from '../../base/scheduling/is-promise.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { QoS } from '../../model/message.ts'
@@ -230,7 +231,7 @@ export class HttpAuth implements AuthPlugin, MetricSource {
 function toSubscribeDecision(
   decision: PublishDecision | Promise<PublishDecision>,
 ): SubscribeDecision | Promise<SubscribeDecision> {
-  return decision instanceof Promise ? decision.then(toSubscribeDecision) : (decision ?? 0x88)
+  return isPromise(decision) ? decision.then(toSubscribeDecision) : (decision ?? 0x88)
 }
 
 type ClientIdentity = Omit<Identity, 'permissions'>

@@ -1,6 +1,7 @@
 import { atMonotonic } from '../time/aligned-timer.ts'
 import type { Clock } from '../time/clock.ts'
 import { nextMultiple } from '../time/next-multiple.ts'
+import { isPromise } from './is-promise.ts'
 
 /**
  * When a round is due: after a delay in ms, at the next multiple of a period, or at a monotonic time. The last two
@@ -128,7 +129,7 @@ export class BackgroundTask {
     } catch (error) {
       return this.#onFailure(error)
     }
-    if (result instanceof Promise) this.#running = result.then(this.#onSuccess, this.#onFailure)
+    if (isPromise(result)) this.#running = result.then(this.#onSuccess, this.#onFailure)
     else this.#onSuccess(result)
   }
 

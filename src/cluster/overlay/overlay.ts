@@ -165,7 +165,7 @@ export class Overlay implements MetricSource {
     if (deadlineMs === this.#wakeAtMs) return
     this.#wakeAtMs = deadlineMs
     this.#ticks.cancel()
-    this.#ticks.wake(Math.max(0, Math.ceil(deadlineMs - this.#clock.monotonic())))
+    this.#ticks.hurry(Math.max(0, Math.ceil(deadlineMs - this.#clock.monotonic())))
   }
 
   #dispatchEvents(): void {

@@ -385,7 +385,7 @@ export class UnderlayLoop implements UnderlayPort {
     this.#ticks.cancel()
     this.#wakeAtMs = deadlineMs
     if (deadlineMs === Number.POSITIVE_INFINITY) return
-    this.#ticks.wake(Math.max(0, Math.ceil(deadlineMs - this.#options.clock.monotonic())))
+    this.#ticks.hurry(Math.max(0, Math.ceil(deadlineMs - this.#options.clock.monotonic())))
   }
 
   /** Saves the membership state to disk. If that fails, stops the membership protocol and returns false. */

@@ -94,6 +94,8 @@ export class WebhookSink implements EventPlugin, MetricSource {
 
   async #send(): Promise<number | null> {
     if (this.#left > 0 && !(await this.#drain())) return this.#pauseMs()
+    // The events that woke the task during this round may have left in its batches.
+    this.#sending.cancel()
     return this.#left > 0 ? this.#options.delayMs : null
   }
 

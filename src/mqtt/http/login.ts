@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { currentLimits, loginReader, userNameReader, withSparkplugPermissions } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { isPromise } from '../../base/scheduling/is-promise.ts'
 import { wallClock } from '../../base/time/clock.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { LoginDiagnosis } from '../../plugin/contract.ts'
@@ -231,7 +232,7 @@ export class ConnectionLogin {
     const startedMs = clock.monotonic()
     const response = auth.authenticate(authRequestOf(claim), wait)
     const result = await response
-    if (response instanceof Promise && !wait.hasBegun) admission.loginTook(clock.monotonic() - startedMs)
+    if (isPromise(response) && !wait.hasBegun) admission.loginTook(clock.monotonic() - startedMs)
     return applyCertificate(result, claim.socket)
   }
 

@@ -1,6 +1,7 @@
 import { currentLimits, NO_ENHANCED_AUTH, withSparkplugPermissions } from '../../auth/index.ts'
 import type { Slot } from '../../base/collections/slot-list.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { isPromise } from '../../base/scheduling/is-promise.ts'
 import { wallClock } from '../../base/time/clock.ts'
 import type { InboxSubscription, SessionHandle } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -551,7 +552,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       this.#authenticated(
         result.result === 'accepted' ? { result: 'accepted', identity: result.identity, data: null } : result,
       )
-    if (!(response instanceof Promise)) return done(response)
+    if (!isPromise(response)) return done(response)
     pauseUntil(this.#connection, this, response, (result) => {
       loginEnded()
       if (this.#session.state !== 'closed') return done(result)

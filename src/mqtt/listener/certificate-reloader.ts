@@ -82,9 +82,9 @@ export class CertificateReloader implements MetricSource {
       certificateReloads: 0,
       certificateReloadsFailed: 0,
     }
-    this.#polls = new BackgroundTask(options.clock, async () => {
-      await this.#check()
-      return options.everyMs ?? CHECK_MS
+    this.#polls = new BackgroundTask(options.clock, () => {
+      this.#polls.wake(options.everyMs ?? CHECK_MS)
+      return this.#check().then(() => null)
     })
     this.#current = credentials
     this.#contents = contents

@@ -1,5 +1,6 @@
 import { BrokerError, isTemporary } from '../../base/errors.ts'
 import { retry } from '../../base/scheduling/backoff.ts'
+import { isPromise } from '../../base/scheduling/is-promise.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -58,7 +59,7 @@ export class Retainer {
     const stored = messages.find(({ payload }) => payload.length > 0)
     const denied = stored && retainExcess(this.#parts.quotas.of(tenant), stored.payload.length)
     const decision = denied ?? this.#admission.decide(tenant, messages, completion.context)
-    if (decision instanceof Promise) return Wait.for('storage-quota', decision)
+    if (isPromise(decision)) return Wait.for('storage-quota', decision)
     if (decision instanceof Error) {
       this.reportFailed(tenant, stored ?? messages[0]!, decision)
       return decision

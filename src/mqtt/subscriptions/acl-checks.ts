@@ -1,4 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
+import { isPromise } from '../../base/scheduling/is-promise.ts'
 import { type Clock, sleep } from '../../base/time/clock.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { Feed, FeedEntry, InboxSubscription } from '../../inbox/index.ts'
@@ -55,7 +56,7 @@ export function checkInBatches<Filter>(
     const batch = filters
       .slice(start, start + CHECKS_IN_FLIGHT_MAX)
       .map((filter, i) => client.session.state !== 'closed' && check(filter, start + i))
-    if (batch.some((decision) => decision instanceof Promise))
+    if (batch.some((decision) => isPromise(decision)))
       return Promise.all(batch).then((decided) => checkInBatches(client, filters, check, decisions.concat(decided)))
     decisions.push(...(batch as SubscribeDecision[]))
   }

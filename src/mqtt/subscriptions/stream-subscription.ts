@@ -1,3 +1,4 @@
+import { isPromise } from '../../base/scheduling/is-promise.ts'
 import type { CivilMs } from '../../base/time/civil-time.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
@@ -115,7 +116,7 @@ export class StreamSubscription implements Replay {
     this.#allowsAll = permissions.all
     this.#roots = this.#hasFilter || (isLocal && permissions.replay !== undefined) ? null : new Map()
     const decision = isLocal ? mayReplay(permissions, this.filter, this.options.qos) : true
-    const isRefused = decision !== true && !(decision instanceof Promise) && !isUndecided(decision)
+    const isRefused = decision !== true && !isPromise(decision) && !isUndecided(decision)
     this.#isDenied = isRefused || permissions.revoked === true
     if (this.#isDenied && !wasDenied) reportDenied(this.#services.events, this.#client, [this])
   }

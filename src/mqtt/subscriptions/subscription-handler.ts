@@ -1,3 +1,4 @@
+import { isPromise } from '../../base/scheduling/is-promise.ts'
 import type { InboxSubscription } from '../../inbox/index.ts'
 import type { QoS } from '../../model/message.ts'
 import { exceeds, thresholds } from '../../model/thresholds.ts'
@@ -116,7 +117,7 @@ export class SubscriptionHandler {
       packet.subscriptions,
       ({ filter, qos }, i) => i < max && this.#maySubscribe(filter, qos),
     )
-    if (decisions instanceof Promise) pauseUntil(this.#reads, client, decisions, decided)
+    if (isPromise(decisions)) pauseUntil(this.#reads, client, decisions, decided)
     else decided(decisions)
   }
 

@@ -91,6 +91,14 @@ test.each([429, 503, 302])('after status %i the batch is sent again when Retry-A
   expect(hook.calls).toEqual(['0: a', '0: a'])
 })
 
+test('events that left in a full batch do not shorten the delay of a later one', async () => {
+  const hook = await webhook()
+  const { clock, connected, count } = setup({ type: 'webhook', url: hook.url, batchMax: 2 })
+  for (const client of ['a', 'b', 'c', 'd']) connected(client)
+  await until(() => expect(count('taken')).toBe(4))
+  expect(clock.pending).toBe(0)
+})
+
 test('an accepted batch is not sent again, however large the response is', async () => {
   const hook = await webhook()
   hook.answer = 'x'.repeat(1_000_000)

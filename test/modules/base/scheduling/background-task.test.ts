@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { BackgroundTask, type Next } from '../../../../src/base/scheduling/background-task.ts'
 import { backoffMs } from '../../../../src/base/scheduling/backoff.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
@@ -195,4 +195,15 @@ test('a timer that fires although it was cancelled leaves no second timer, and d
   task.stop()
   callbacks[2]!()
   expect([rounds, pending.size]).toEqual([1, 0])
+})
+
+test('an asynchronous round is awaited in a program that has replaced the global Promise', async () => {
+  const { clock, task } = taskOf(async () => null)
+  vi.stubGlobal('Promise', class extends Promise<unknown> {})
+  onTestFinished(() => void vi.unstubAllGlobals())
+  task.run()
+  vi.unstubAllGlobals()
+  expect(task.state).toBe('running')
+  await task.running
+  expect([task.state, clock.pending]).toEqual(['idle', 0])
 })
