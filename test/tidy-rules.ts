@@ -52,9 +52,9 @@ const SHARED_WITH_CONSOLE = [
 const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
 
 const DESCRIPTOR = /^src\/services\/[^/]+\/index\.ts$/
-/** What only a running node needs: the routes with their schemas, the wirings and the descriptors. */
+/** What only a running node needs: the routes with their schemas and admin classes, the wirings and the descriptors. */
 const OF_SERVER =
-  /^(@sinclair\/typebox|src\/api\/(define-route|schema)|src\/api-client\/contract|src\/services\/(index|operations|[^/]+\/index|.+[/-](routes|schemas|wiring))\.ts)/
+  /^(@sinclair\/typebox|src\/api\/(define-route|schema)|src\/api-client\/contract|src\/services\/(index|operations|[^/]+\/index|.+[/-](routes|schemas|wiring|admin|all-stages))\.ts)/
 
 /** The folders of `src/inbox` that have a part of its state machine. */
 const INBOX_SUBJECTS = [
@@ -264,7 +264,7 @@ export function checkStartup(entry: string, read: (path: string) => string): str
   const problems: string[] = []
   const loaded = new Set([entry])
   for (const path of loaded) {
-    for (const [, specifier] of read(path).matchAll(/^(?:import|export) (?!type )[\w\s,{}*]* from '([^']*)'/gm)) {
+    for (const [, specifier] of read(path).matchAll(/^(?:import|export) (?!type )(?:[\w\s,{}*]* from )?'([^']*)'/gm)) {
       const target = specifier!.startsWith('.') ? resolvePath(path, specifier!) : specifier!
       if (OF_SERVER.test(target)) problems.push(`${entry} loads ${target} through ${path}`)
       else if (target.startsWith('src/')) loaded.add(target)
@@ -296,7 +296,11 @@ function checkDirection(path: string, target: string): string[] {
   if (toRank < 0) return [`${path}: imports ${target}, a folder that is not in the layer table`]
   if (from !== '' && LAYERS.indexOf(from) < 0) return [`${path}: is in a folder that is not in the layer table`]
   if (from !== '' && toRank > LAYERS.indexOf(from)) return [`${path}: imports ${target}, which is above ${from}`]
-  if (STORES.includes(to) && target !== `src/${to}/index.ts` && !new RegExp(`^src/services/${to}s?/`).test(path)) {
+  if (
+    STORES.includes(to) &&
+    target !== `src/${to}/index.ts` &&
+    !new RegExp(`^src/services/${to}s?/`).test(placeOf(path))
+  ) {
     return [`${path}: imports ${target}; ${to} is reached only through src/${to}/index.ts`]
   }
   return []
@@ -460,13 +464,13 @@ export function importsOf(text: string): string[] {
   return [...code.matchAll(pattern)].map((match) => match[2]!)
 }
 
-/** Returns the top-level folder under src/, or '' for a file directly in src/. */
 /** A feature's wiring is on the layer of `node`, and its commands are on that of `cli`. They follow those folders' rules. */
 function placeOf(path: string): string {
   if (/^src\/services\/[^/]+\/cli\//.test(path)) return path.replace('services', 'cli')
   return /^src\/services\/(operations|.+\/wiring)\.ts$/.test(path) ? path.replace('services', 'node') : path
 }
 
+/** Returns the top-level folder under src/, or '' for a file directly in src/. */
 function folderOf(path: string): string {
   const parts = placeOf(path).split('/')
   return parts.length > 2 ? parts[1]! : ''

@@ -45,7 +45,7 @@ describe('the source tree', () => {
   test('the CLI starts without the routes, their schemas and the descriptors', () => {
     expect(checkStartup('src/cli/index.ts', (path) => readFileSync(path, 'utf8'))).toEqual([])
     const planted = (path: string) =>
-      path === 'src/cli/x.ts' ? "import { a } from '../services/bans/admin.ts'" : "import { b } from './routes.ts'"
+      path === 'src/cli/x.ts' ? "import '../services/bans/y.ts'" : "import { b } from './routes.ts'"
     expect(checkStartup('src/cli/x.ts', planted)).toHaveLength(1)
   })
 
@@ -209,6 +209,9 @@ describe('planted violations of the layer table are caught', () => {
     ['src/stream/x.ts', "import { a } from '../api/define-route.ts'", 'above stream'],
     ['src/api/x.ts', "import type { A } from '../services/index.ts'", 'above api'],
     ['src/config/x.ts', "import type { A } from '../services/delayed/admin.ts'", 'above config'],
+    ['src/services/bans/cli/x.ts', "import { a } from '../admin.ts'", 'only types'],
+    ['src/services/retain/wiring.ts', "import { a } from '../../retain/store/codec.ts'", 'only through src/retain/'],
+    ['src/services/streams/cli/x.ts', "import { a } from '../../../stream/store/a.ts'", 'only through src/stream/'],
     ['src/services/bans/admin.ts', "import type { A } from './wiring.ts'", 'above services'],
     ['src/services/bans/wiring.ts', "import { a } from './cli/command.ts'", 'above node'],
     ['src/services/bans/cli/x.ts', "import { a } from '../routes.ts'", 'only types'],

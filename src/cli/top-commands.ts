@@ -1,4 +1,5 @@
 /** Places the top-level commands in `flockmq --help`. */
+import { assert } from '../base/assert.ts'
 import type { AnyCommand, Command } from './commander.ts'
 
 /** The headings, in display order. */
@@ -29,7 +30,8 @@ export function topCommand(program: Command, name: string, heading: (typeof HEAD
 export function sortTopCommands(program: Command): void {
   const commands = program.commands as AnyCommand[]
   commands.sort((first, second) => {
-    const [a, b] = [places.get(first)!, places.get(second)!]
+    const [a, b] = [places.get(first), places.get(second)]
+    assert(a !== undefined && b !== undefined, 'A top-level command must be added with topCommand')
     return a.section - b.section || a.rank - b.rank
   })
 }

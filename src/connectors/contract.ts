@@ -17,7 +17,6 @@ import type { Gate } from '../cluster/feature-gates.ts'
 import type { DropReason } from '../events/index.ts'
 import type { NodeId, TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
-import type { ConnectorPartition } from '../rpc/generated/connectors.ts'
 import type { CommonOptions, DefinitionProblem, OUT_RULE_OPTIONS, TLS_OPTIONS } from './options.ts'
 
 /**
@@ -322,9 +321,20 @@ export interface ConnectorQueues {
 
 // The following types describe runners. A runner moves messages from a connector's queue to the remote system.
 
-export interface PartitionStatus extends ConnectorPartition {
+export interface PartitionStatus {
   tenant: TenantId
+  name: string
+  partition: number
   state: 'starting' | 'connecting' | 'connected' | 'retrying' | 'stopped'
+  /** When the state last changed, in milliseconds since 1970. */
+  sinceMs: number
+  lastError: { message: string; timeMs: number } | null
+  /** This counter and those below restart at 0 whenever the connector partition is started on a node. */
+  sent: number
+  received: number
+  deadLetters: number
+  retries: number
+  sessionsLost: number
 }
 
 /**

@@ -85,7 +85,7 @@ describe('the tarball, installed globally', () => {
   test('has only the public types, and no sources or secrets', () => {
     const types = files.filter((path) => path.endsWith('.d.ts'))
     expect(types).toEqual(expect.arrayContaining(['build/types/index.d.ts', 'build/types/plugin/contract.d.ts']))
-    expect(types.filter((path) => /^build\/types\/(kv|mqtt|cluster|rpc|cli|api|admin)\//.test(path))).toEqual([])
+    expect(types.filter((path) => /^build\/types\/(kv|mqtt|cluster|rpc|cli|api|services)\//.test(path))).toEqual([])
     expect(files.filter((path) => /^build\/dev|(?<!\.d)\.ts$|\.env$/.test(path))).toEqual([])
   })
 

@@ -54,7 +54,7 @@ async function runningNodeError(error: unknown, { api }: Config): Promise<Comman
   const url = isAddressInUse(error) ? await nodeListeningAt(api) : null
   if (url === null) return null
   const advice =
-    'Use that node, stop it with `flockmq stop`, or give this one other ports with --instance and an unused number'
+    'Use that node, stop it with `flockmq stop`, or start a further node, with its own data directory, with --instance and an unused number'
   return new CommandError(EXIT.failed, `A FlockMQ node is already running at ${url}. ${advice}`)
 }
 

@@ -32,7 +32,7 @@ export interface ProtoService<Server> {
 
 /** The access rules of a gRPC method, and its retry, audit and timeout settings. */
 export interface MethodPolicy<Request = Record<string, unknown>> {
-  /** The role of the matching operation in `rpc/access/api-roles.ts`, or `node` if only cluster nodes may call the method. */
+  /** The role of the matching HTTP operation, or `node` if only cluster nodes may call the method. */
   access: ApiRole | 'node'
   /**
    * The request field that names the tenant. If this is unset, an API token that is restricted to one tenant cannot

@@ -8,7 +8,7 @@
  *     ''       writer/NODE/START      Progress
  *     ''       range/KEY_SPACE/RANGE  the range's first key, in base64
  *     ''       month/MONTH/TENANT     true: the tenant has records that expire with this month
- *     ''       deleted/TENANT         see admin/tenants/deletion/history.ts
+ *     ''       deleted/TENANT         see services/tenants/deletion/history.ts
  */
 import { asBuffer } from '../../base/bytes/binary.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'

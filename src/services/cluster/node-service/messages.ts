@@ -1,4 +1,4 @@
-/** Converts between the admin layer's types and the messages of node.proto, where they differ. */
+/** Converts between the admin classes' types and the messages of node.proto, where they differ. */
 import { BrokerError } from '../../../base/errors.ts'
 import { LOG_LEVELS, type LogLevel } from '../../../base/logging.ts'
 import type { NodeId } from '../../../model/ids.ts'
