@@ -185,7 +185,7 @@ export function nodesOn(ranges: LocalRanges, names: readonly string[]): RetainSt
       return () => {}
     }
     const others = { peers: peers as never, watchAlive }
-    return new RetainStoreClient(ranges, new RetainObserver(), { after: () => () => {} }, others)
+    return new RetainStoreClient(ranges, new RetainObserver(), { monotonic: () => 0, after: () => () => {} }, others)
   })
 }
 
