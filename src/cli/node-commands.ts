@@ -1,4 +1,5 @@
 import { BENCH_SCENARIOS, declareBench } from './bench/declaration.ts'
+import { isOfSuite } from './bench/open-suite.ts'
 import { type Command, type Finish, Option } from './commander.ts'
 import { addCheck } from './commands/check.ts'
 import { addRecover } from './commands/recover.ts'
@@ -26,11 +27,14 @@ export function addNodeCommands(program: Command, finish: Finish): void {
   addLocalCluster(program, finish)
   addCheck(program, finish)
   addRecover(program, finish)
-  declareBench(program).action(async (scenario, flags) => {
+  declareBench(program).action(async (scenario, flags, command) => {
     const { defaults } = BENCH_SCENARIOS[scenario]
     if (scenario === 'fleet') finish(await (await import('./bench/fleet.ts')).benchFleet(defaults, flags))
     else if (scenario === 'capacity') finish(await (await import('./bench/capacity.ts')).benchCapacity(defaults, flags))
-    else finish(await (await import('./bench/run.ts')).bench(scenario, defaults, flags))
+    else if (isOfSuite(scenario)) {
+      const hasVersion = command.getOptionValueSource('mqttVersion') !== 'default'
+      finish(await (await import('./bench/run.ts')).benchSuite(scenario, flags, hasVersion))
+    } else finish(await (await import('./bench/run.ts')).bench(scenario, defaults, flags))
   })
 }
 

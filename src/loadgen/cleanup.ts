@@ -41,7 +41,7 @@ export async function cleanUp(
   await forEachBounded(sessions, async ({ node, retained: own = [], ...identity }, i) => {
     // Delete the persistent session by connecting with the same client id and a clean session, and then disconnecting.
     const removed = await nodes.attempt(node, async (options) => {
-      const localAddress = loopbackSource(options.host, i)
+      const localAddress = options.openStream ? undefined : loopbackSource(options.host, i)
       const link = new Cleaner({ ...options, ...identity, ...(localAddress === undefined ? {} : { localAddress }) })
       await link.clear(own)
     })

@@ -89,6 +89,6 @@ async function timedOpen(context: Context, link: Link): Promise<void> {
 function newLink(context: Context, i: number): Link {
   const { will } = context.spec
   const options = linkOptions(context, `c${i}`, 'publisher', i)
-  const localAddress = loopbackSource(options.host, i)
-  return new Link({ ...options, will, ...(localAddress === undefined ? {} : { localAddress }) })
+  const localAddress = options.openStream ? undefined : loopbackSource(options.host, i)
+  return new Link({ ...(localAddress !== undefined && { localAddress }), ...options, will })
 }

@@ -15,6 +15,8 @@ export interface Context {
    * Overrides of the MQTT connection options, one element per broker node. The defaults come from `target` and `spec`.
    */
   linkOverrides?: readonly Partial<LinkOptions>[]
+  /** Returns the local address from which a publisher or subscriber connects, or undefined for the default one. */
+  sourceOf?: ((host: string, client: number) => string | undefined) | undefined
   /**
    * The sessions and retained messages that `cleanUp` must delete from the broker after the benchmark. Each one is
    * added here before it is created.
@@ -44,7 +46,9 @@ type Role = 'publisher' | 'subscriber'
  * (publisher or subscriber) and its index `i`.
  */
 export function linkOptions(context: Context, name: string, role: Role = 'publisher', i = 0): LinkOptions {
-  return optionsAt(context, nodeOf(context, role, i), name)
+  const options = optionsAt(context, nodeOf(context, role, i), name)
+  const localAddress = context.sourceOf?.(options.host, i)
+  return localAddress === undefined ? options : { localAddress, ...options }
 }
 
 /** Returns the options of subscriber `i`, with its window and its impairment. */

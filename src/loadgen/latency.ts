@@ -98,7 +98,7 @@ function summarize(histogram: Histogram): Latency | null {
   const max = histogram.maxValue
   // A percentile is the upper edge of its bucket, which can exceed the largest recorded value.
   const at = (percentile: number) => Math.min(histogram.getValueAtPercentile(percentile), max)
-  return { p50: at(50), p99: at(99), p999: at(99.9), max }
+  return { p50: at(50), p99: at(99), p999: at(99.9), max, mean: Math.min(Math.round(histogram.mean), max) }
 }
 
 /**

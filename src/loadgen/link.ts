@@ -59,7 +59,7 @@ export interface LinkOptions extends Omit<ConnectOptions, 'clean' | 'will'> {
    * Opens a custom stream to the broker. If set, it is used instead of `host`, `port` and `tls`. Compared with a raw
    * socket, a stream copies the data once more in each direction.
    */
-  openStream?: () => Promise<Duplex>
+  openStream?: (localAddress?: string) => Promise<Duplex>
   supervisor?: LinkSupervisor
   /** How error messages name the broker. */
   address?: string
@@ -154,7 +154,9 @@ export class Link implements Received {
     this.#closing = false
     this.#carry = undefined
     this.openedAt = clockMicros()
-    const socket = openStream ? await this.#openStream(openStream) : this.#openSocket(options)
+    const socket = openStream
+      ? await this.#openStream(() => openStream(options.localAddress))
+      : this.#openSocket(options)
     this.#socket = socket
     const onEnd = (error: Error) => this.#socket === socket && this.#onEnd(error)
     socket.on('error', onEnd)

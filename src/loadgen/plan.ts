@@ -24,12 +24,10 @@ export function planTraffic(spec: Spec, run: string): Plan {
   const root = topicRoot(spec, run)
   const topics = range(connections).map((i) => [`${root}/${pad(i)}`])
   switch (spec.scenario) {
-    case 'fan-out':
-      return {
-        publishers: [[`${root}/all`]],
-        subscribers: range(connections).map(() => [`${root}/all`]),
-        reach: 'all',
-      }
+    case 'fan-out': {
+      const all = range(spec.publishers).map((i) => `${root}/all${i || ''}`)
+      return { publishers: all.map((topic) => [topic]), subscribers: range(connections).map(() => all), reach: 'all' }
+    }
     case 'fan-in':
     case 'persistent-fan-in':
       return { publishers: topics, subscribers: [[`${root}/+`]], reach: 'one' }

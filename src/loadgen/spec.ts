@@ -59,6 +59,8 @@ export interface Spec {
    * - `idle`: clients
    */
   connections: number
+  /** The number of publishers in `fan-out`. Each has its own topic, and every subscriber has all of them. */
+  publishers: number
   /** Maximum messages in flight per publisher, or concurrent connects in `connect` and `idle`. */
   inFlight: number
   /**
@@ -157,8 +159,9 @@ export interface Target {
   others?: readonly Target[]
 }
 
-/** Latency percentiles in microseconds. */
+/** Latency in microseconds. */
 export interface Latency {
+  mean: number
   p50: number
   p99: number
   p999: number
@@ -226,6 +229,7 @@ const common: Omit<Spec, 'scenario'> = {
   qos: 0,
   payload: 64,
   connections: 50,
+  publishers: 1,
   inFlight: 64,
   rate: 0,
   burst: 1,

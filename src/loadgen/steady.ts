@@ -19,6 +19,8 @@ import { account, Flow, Publisher, Subscriber, startLoad } from './traffic.ts'
 /** A closed loop continues without the messages that have not arrived after this long. */
 const stallMs = 2000
 const sessionExpirySeconds = 600
+/** The memory for the windows of all publishers' trackers. A message that falls behind its window is still counted. */
+const WINDOWS_BYTES = 2 ** 27
 
 /** The connected clients of a run. */
 export interface Traffic {
@@ -124,7 +126,8 @@ export function anomalyCounts(flow: Flow): Record<string, number> {
  */
 function createTrackers(context: Context, plan: Plan): PublisherTracker[][] {
   const { spec } = context
-  const windowMin = spec.rate > 0 ? 65_536 : Math.max(1024, 4 * spec.inFlight)
+  const windowMin =
+    spec.rate > 0 ? Math.min(65_536, WINDOWS_BYTES / plan.publishers.length) : Math.max(1024, 4 * spec.inFlight)
   const streams = () =>
     plan.publishers.map(() =>
       plan.reach === 'any' ? new SharedTracker(plan.subscribers.length, windowMin) : new OrderedTracker(),

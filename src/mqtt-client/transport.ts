@@ -16,6 +16,8 @@ const OMITTED_PORTS: Readonly<Record<string, number>> = { 'ws:': 80, 'wss:': 443
 const withDefaultPort = new WeakSet<URL>()
 
 export interface TransportOptions {
+  /** The local IP address to connect from. */
+  localAddress?: string | undefined
   /**
    * TLS options for `mqtts://` and `wss://` URLs. SNI defaults to the URL's host name. For `mqtts://`, ALPN defaults to
    * `mqtt`.
@@ -65,10 +67,10 @@ export function hostAndPort(url: URL): { host: string; port: number } {
 /** Connects to the broker. Throws UNAVAILABLE with a one-line reason on failure. */
 export async function openSocket(
   url: URL,
-  { tls, caSetting, webSocketBytesMax }: TransportOptions,
+  { tls, caSetting, localAddress, webSocketBytesMax }: TransportOptions,
   abort?: AbortSignal,
 ): Promise<Duplex> {
-  const { socket, opened } = await startConnecting(url, tls, undefined, webSocketBytesMax)
+  const { socket, opened } = await startConnecting(url, tls, localAddress, webSocketBytesMax)
   const timeout = AbortSignal.timeout(CONNECT_MS_MAX)
   const signal = abort === undefined ? timeout : AbortSignal.any([timeout, abort])
   try {

@@ -3,6 +3,7 @@
 import { Argument, type Command, Option } from '../commander.ts'
 import { collect, examples, integerBetween, withConfig, withMqttAccess } from '../common-options.ts'
 import { topCommand } from '../top-commands.ts'
+import { OPEN_SUITE } from './open-suite.ts'
 
 const MESSAGES = { qos: 0, payload: 64 }
 const STEADY = { ...MESSAGES, connections: 50, inFlight: 64, rate: 0, warmup: 1, seconds: 10 }
@@ -58,6 +59,7 @@ export const BENCH_SCENARIOS = {
       processes: 1,
     },
   },
+  ...OPEN_SUITE,
 } as const
 
 export function declareBench(program: Command) {
@@ -74,7 +76,7 @@ export function declareBench(program: Command) {
       'in fleet, a name, password and client id for each device; --user is then the back end',
     )
     .option('--resume-tls', 'in fleet, resume the TLS session when a device reconnects')
-    .option('--source-address <ip>', 'in fleet, a local address to connect from; repeat it for more ports', collect)
+    .option('--source-address <ip>', 'a local address to connect from; repeat it for more ports', collect)
     .option('--topic-prefix <topic>', 'first levels of every topic', 'bench')
     .option('--id-prefix <text>', 'start of every client id', 'bench')
     .option('--report <file>', 'write an HTML report with throughput and latency plots')
@@ -172,6 +174,9 @@ function withLoad(command: ReturnType<typeof withBroker>) {
     .option(...ranged('--omit-acks <n>', 0, 10_000, 'subscribers never acknowledge their first n messages'))
     .option(
       ...ranged('--impaired <n>', 1, 100_000, 'apply --work-ms, --pause and --omit-acks to only this many subscribers'),
+    )
+    .option(
+      ...ranged('--scale <percent>', 1, 100, 'in the open-* scenarios, the percentage of the clients and the load'),
     )
     .option(...ranged('--connect-rate <n>', 1, 100_000, 'ramp up with at most this many new connections per second'))
     .option(...ranged('--arrival <seconds>', 0, 3600, 'in fleet, the time over which the devices start'))

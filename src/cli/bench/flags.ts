@@ -1,5 +1,8 @@
 /** Reads and validates the flags that all scenarios of `flockmq bench` share. */
+
+import { once } from 'node:events'
 import { accessSync, constants, existsSync, statSync, writeFileSync } from 'node:fs'
+import { createServer, isIP } from 'node:net'
 import { dirname } from 'node:path'
 import { createSecureContext } from 'node:tls'
 import { errorMessage } from '../../base/errors.ts'
@@ -34,12 +37,13 @@ const LOAD_FLAGS = [
   'timeout',
   'retryPause',
   'processes',
+  'scale',
 ] as const
 
 /** The flags that describe subscribers. They have no defaults, and apply to every scenario that has a `--qos`. */
 const SUBSCRIBER_FLAGS = ['receiveMaximum', 'workMs', 'pause', 'omitAcks', 'impaired'] as const
 
-const FLEET_FLAGS = ['backEnd', 'sourceAddress', 'credentials', 'resumeTls'] as const
+const FLEET_FLAGS = ['backEnd', 'credentials', 'resumeTls'] as const
 
 export type Load = Partial<Record<(typeof LOAD_FLAGS | typeof SUBSCRIBER_FLAGS)[number], number>>
 
@@ -60,8 +64,22 @@ export function loadOf(scenario: string, defaults: Load, flags: Load): Load {
 export function rejectFleetFlags(scenario: string, flags: BenchFlags): void {
   const misplaced = FLEET_FLAGS.find((name) => flags[name] !== undefined)
   if (misplaced !== undefined) throw usageError(`${flagOf(misplaced)} applies only to the fleet scenario`)
+  if (flags.sourceAddress !== undefined && scenario === 'capacity')
+    throw usageError('--source-address does not apply to the capacity scenario')
   if (flags.clean && scenario !== 'capacity')
     throw usageError('--clean applies only to the fleet scenario and to capacity')
+}
+
+/** Throws unless a socket can be bound to the address. */
+export async function checkSourceAddress(address: string): Promise<void> {
+  if (isIP(address) === 0) throw usageError(`--source-address "${address}" is not an IP address`)
+  const server = createServer().listen(0, address)
+  try {
+    await once(server, 'listening')
+    server.close()
+  } catch {
+    throw usageError(`--source-address ${address} is not an address of this machine`)
+  }
 }
 
 export function checkPrefixes({ topicPrefix, idPrefix }: BenchFlags): void {

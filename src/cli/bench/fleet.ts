@@ -1,6 +1,4 @@
 import { randomBytes } from 'node:crypto'
-import { once } from 'node:events'
-import { createServer, isIP } from 'node:net'
 import { errorMessage } from '../../base/errors.ts'
 import { checkPorts, ephemeralPorts, shardsFor } from '../../loadgen/fleet/resources.ts'
 import { type FleetResult, fleetHtml, fleetRows, formatFleetSample } from '../../loadgen/fleet/result.ts'
@@ -17,6 +15,7 @@ import {
   abortOnSignal,
   type BenchFlags,
   checkPrefixes,
+  checkSourceAddress,
   checkWritable,
   endpointsOf,
   type Load,
@@ -110,18 +109,6 @@ function checkLoad({ connections, payload, arrival, seconds }: Required<Load>, f
   if (arrival >= seconds)
     throw usageError(`--seconds (${seconds}) must be more than --arrival (${arrival}), which it includes`)
   if (connections * payload > LOAD_BYTES_MAX) throw usageError('--connections times --payload must be at most 1 GB')
-}
-
-/** Throws unless a socket can be bound to the address. */
-async function checkSourceAddress(address: string): Promise<void> {
-  if (isIP(address) === 0) throw usageError(`--source-address "${address}" is not an IP address`)
-  const server = createServer().listen(0, address)
-  try {
-    await once(server, 'listening')
-    server.close()
-  } catch {
-    throw usageError(`--source-address ${address} is not an address of this machine`)
-  }
 }
 
 function formatResult(result: FleetResult): string {

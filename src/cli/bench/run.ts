@@ -1,6 +1,7 @@
 import { htmlReport } from '../../loadgen/remote/html-report.ts'
 import { type BenchResult, formatSample, formatSettings, summaryRows, warningsOf } from '../../loadgen/remote/result.ts'
 import { type Outcome, runLoadTest } from '../../loadgen/remote/run.ts'
+import { loopbackSource } from '../../loadgen/source-address.ts'
 import { completeSpec, type ScenarioName, type Spec } from '../../loadgen/spec.ts'
 import { formatAddress } from '../../mqtt-client/transport.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'
@@ -11,6 +12,7 @@ import {
   abortOnSignal,
   type BenchFlags,
   checkPrefixes,
+  checkSourceAddress,
   checkWritable,
   endpointsOf,
   type Load,
@@ -19,28 +21,46 @@ import {
   VERSIONS,
   writeReport,
 } from './flags.ts'
+import { OPEN_SUITE, SUITE_KEEP_ALIVE_SECONDS, type SuiteScenario, scaled, type UseCase } from './open-suite.ts'
 
 const RAMP_SECONDS_MAX = 3600
 /** Maximum payload bytes that a benchmark has in flight. It also limits the bytes per second of a fixed-rate run. */
 export const LOAD_BYTES_MAX = 1e9
 /** Maximum messages that a benchmark scenario stores or reads back. The load generator tracks each of them. */
 const STORED_MESSAGES_MAX = 100_000_000
-/** Maximum publishers in the benchmark scenario `shared`. Tracking one publisher's messages takes up to 72 KB. */
-const SHARED_PUBLISHERS_MAX = 10_000
+/** Maximum publishers in the benchmark scenario `shared`. Tracking so many takes up to 800 MB. */
+const SHARED_PUBLISHERS_MAX = 50_000
 /**
  * Maximum clients in the benchmark scenario `retained`. Memory grows quadratically, because every reader tracks the
  * messages of every publisher.
  */
 const RETAINED_CLIENTS_MAX = 500
 
+/** @param hasVersion whether the user has chosen the MQTT version */
+export function benchSuite(name: SuiteScenario, flags: BenchFlags, hasVersion: boolean): Promise<number> {
+  const { scale = 100 } = flags
+  const useCase = scaled(OPEN_SUITE[name], scale)
+  const mqttVersion = hasVersion ? flags.mqttVersion : (useCase.mqttVersion ?? flags.mqttVersion)
+  const connectRate = flags.connectRate ?? useCase.connectRate ?? 0
+  return bench(useCase.scenario, { scale, ...useCase.defaults }, { ...flags, mqttVersion, connectRate }, name)
+}
+
 /** Runs a load test and prints its result. Progress goes to standard error. */
-export async function bench(scenario: ScenarioName, defaults: Load, flags: BenchFlags): Promise<number> {
-  const { mqttVersion, connectRate = 0, report, quiet } = flags
-  const load = loadOf(scenario, defaults, flags)
-  rejectFleetFlags(scenario, flags)
+export async function bench(
+  scenario: ScenarioName,
+  defaults: Load,
+  flags: BenchFlags,
+  ofSuite?: SuiteScenario,
+): Promise<number> {
+  const { mqttVersion, connectRate = 0, sourceAddress: sourceAddresses = [], report, quiet } = flags
+  const name = ofSuite ?? scenario
+  const useCase: UseCase | undefined = ofSuite && OPEN_SUITE[ofSuite]
+  const load = loadOf(name, defaults, flags)
+  rejectFleetFlags(name, flags)
   const spec = completeSpec(scenario, {
     ...(load as Partial<Spec>),
     ...(scenario === 'idle' ? { warmup: 0 } : {}),
+    publishers: useCase?.publishers ?? 1,
     version: VERSIONS[mqttVersion],
     placing: 'spread',
     topicPrefix: flags.topicPrefix,
@@ -50,6 +70,7 @@ export async function bench(scenario: ScenarioName, defaults: Load, flags: Bench
   checkSpec(spec, connectRate)
   checkSubscribers(spec, load)
   if (report !== undefined) checkWritable(report)
+  for (const address of sourceAddresses) await checkSourceAddress(address)
   const endpoints = await endpointsOf(flags)
   const settings = { mqttVersion, ...load, ...(connectRate === 0 ? {} : { connectRate }) }
   const startedAt = new Date().toISOString()
@@ -57,12 +78,23 @@ export async function bench(scenario: ScenarioName, defaults: Load, flags: Bench
     spec,
     endpoints,
     connectRate,
+    ...(useCase && { keepAliveSeconds: SUITE_KEEP_ALIVE_SECONDS }),
+    // The suite has more clients than one address has ports.
+    sourceOf: (host, client) =>
+      sourceAddresses[client % sourceAddresses.length] ?? (useCase && loopbackSource(host, client)),
     signal: abortOnSignal(),
     onSample: (sample) => quiet || process.stderr.write(formatLine(formatSample(sample, scenario))),
     onWarning: printFailure,
   })
   const urls = endpoints.map(({ url }) => formatAddress(url))
-  const measured = { scenario, urls, startedAt, settings, ...resultOf(outcome, spec) }
+  const measured = {
+    scenario: name,
+    ...(useCase && { useCase: useCase.name }),
+    urls,
+    startedAt,
+    settings,
+    ...resultOf(outcome, spec),
+  }
   const result: BenchResult = { ...measured, warnings: warningsOf(measured) }
   show(flags, result, formatResult)
   if (flags.json) for (const warning of result.warnings) printFailure(warning)
@@ -82,7 +114,7 @@ export function checkSpec(spec: Spec, connectRate: number): void {
     throw usageError(`--connections divided by --connect-rate must be at most ${RAMP_SECONDS_MAX} s`)
   }
   if (scenario === 'connect' || scenario === 'idle') return
-  const publishers = scenario === 'fan-out' ? 1 : connections
+  const publishers = scenario === 'fan-out' ? spec.publishers : connections
   if (publishers * spec.inFlight * payload > LOAD_BYTES_MAX) {
     throw usageError('More than 1 GB would be in flight: lower --connections, --in-flight or --payload')
   }

@@ -50,7 +50,9 @@ export async function probeEndpoint(
     keepAliveSeconds: client.limits.keepAliveSeconds,
     ...(username === null ? {} : { username }),
     ...(password === null ? {} : { password }),
-    ...(url.protocol === 'mqtt:' ? {} : { openStream: () => openSocket(url, transport) }),
+    ...(url.protocol === 'mqtt:'
+      ? {}
+      : { openStream: (localAddress) => openSocket(url, { ...transport, localAddress }) }),
   }
 }
 

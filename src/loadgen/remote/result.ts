@@ -14,7 +14,9 @@ export interface BenchRun<Scenario extends string = string> {
   clientIdPrefix: string
 }
 
-export interface BenchResult extends BenchRun<ScenarioName> {
+export interface BenchResult extends BenchRun {
+  /** The name of the scenario in the Open MQTT Benchmark Suite, if it is one of those. */
+  useCase?: string
   /** The duration of the measurement. `received` and `receivedPerSecond` cover only this period. */
   seconds: number
   /**
@@ -97,8 +99,8 @@ export function describeMissing(counts: Pick<BenchResult, 'missing' | 'lost' | '
   return parts.flatMap(([count, fate]) => (count > 0 ? `${formatCount(count)} ${fate}` : [])).join(', ')
 }
 
-export function countsConnections(scenario: ScenarioName): boolean {
-  return scenario === 'connect' || scenario === 'idle'
+export function countsConnections(scenario: string): boolean {
+  return scenario === 'connect' || scenario === 'idle' || scenario === 'open-connections'
 }
 
 /** Returns a benchmark's result as pairs of label and text, for the terminal and the HTML report. */
@@ -110,6 +112,12 @@ export function summaryRows(result: BenchResult): [string, string][] {
     ['throughput', `${formatCount(result.receivedPerSecond)} ${connects ? 'connections' : 'messages'}/s (${total})`],
   ]
   if (latency !== null) rows.push(['latency', formatLatency(latency)])
+  // The suite's published results have the mean.
+  if (result.useCase !== undefined)
+    rows.push([
+      'suite',
+      `${result.useCase} at ${result.settings.scale} %${latency === null ? '' : `, mean latency ${formatMicros(latency.mean)}`}`,
+    ])
   if (storedPerSecond !== null) rows.push(['stored', `${formatCount(storedPerSecond)} messages/s`])
   if (!connects) {
     const { sent, lost, duplicated, outOfOrder, rejected } = result

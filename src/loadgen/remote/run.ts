@@ -33,6 +33,9 @@ export interface LoadTest {
   endpoints: readonly Endpoint[]
   /** Maximum new connections per second, or 0 for no limit. */
   connectRate: number
+  /** Default 60. */
+  keepAliveSeconds?: number
+  sourceOf?: Context['sourceOf']
   /** Ends the run early. The cleanup still runs. */
   signal: AbortSignal
   onSample(sample: Sample): void
@@ -57,7 +60,9 @@ export async function runLoadTest(
   const { spec, endpoints } = test
   const run = randomBytes(4).toString('hex')
   const nodes = await Promise.all(
-    endpoints.map((endpoint, i) => probeEndpoint(endpoint, spec, `${spec.clientPrefix}${run}t${i}`)),
+    endpoints.map((endpoint, i) =>
+      probeEndpoint(endpoint, spec, `${spec.clientPrefix}${run}t${i}`, test.keepAliveSeconds),
+    ),
   )
   const group = new LinkGroup(test.connectRate)
   const ended = new AbortController()
@@ -66,6 +71,7 @@ export async function runLoadTest(
     run,
     target: targetOf(nodes),
     linkOverrides: supervised(test, nodes, group),
+    sourceOf: test.sourceOf,
     meter: new Meter(0),
     leftovers: { sessions: [], retained: [] },
     signal: ended.signal,
@@ -121,8 +127,10 @@ function supervised(test: LoadTest, nodes: Partial<LinkOptions>[], supervisor: L
 
 function describeFailure(error: unknown): string {
   const message = errorMessage(error)
-  if (message.includes('EMFILE')) return `${message}; raise this shell's limit of open files with ulimit -n`
-  if (message.includes('EADDRNOTAVAIL')) return `${message}; this machine has no free source port for that address`
+  if (message.includes('EMFILE'))
+    return `${message}; raise this shell's limit of open files with ulimit -n, or use fewer clients`
+  if (message.includes('EADDRNOTAVAIL'))
+    return `${message}; this machine has no free source port for that address, so add a --source-address`
   return message
 }
 

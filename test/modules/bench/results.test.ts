@@ -38,6 +38,7 @@ test('consecutive equal latencies are all recorded', () => {
     p50: 100,
     p99: 900,
     p999: expect.closeTo(5000, -1),
+    mean: 127,
     max: expect.closeTo(8000, -1),
   })
   recorder.record(0, 5)

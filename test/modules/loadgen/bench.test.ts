@@ -213,6 +213,25 @@ describe.skipIf(!hasMosquittoBroker).concurrent('against Mosquitto (skipped wher
     expect(result.latencyMicros?.p50).toBeGreaterThan(0)
   })
 
+  test.for([
+    ['open-p2p', 1000, 500, { mqttVersion: '3.1.1', qos: 1, payload: 16 }],
+    ['open-fan-out', 15, 2500, { rate: 250 }],
+    ['open-fan-in', 505, 500, { mqttVersion: '5', group: 5 }],
+  ] as const)('%s at a hundredth of its size', async ([scenario, connections, perSecond, settings], { expect }) => {
+    const result = await bench(scenario, '--scale', '1', '--seconds', '3', '--warmup', '0', '--url', url)
+    expect(result).toMatchObject({ ...INTACT, scenario, settings, requestedPerSecond: perSecond, missing: 0 })
+    expect(result.useCase).toMatch(/^singlenode-/)
+    expect(result.timeline).toContainEqual(expect.objectContaining({ connections }))
+    expect(result.latencyMicros?.mean).toBeGreaterThan(0)
+  })
+
+  test("open-connections has the suite's keep-alive, and connects from the given address", async ({ expect }) => {
+    const flags = '--scale 1 -n 20 --seconds 1 --id-prefix suite --source-address 127.0.0.1'.split(' ')
+    const result = await bench('open-connections', ...flags, '--url', url)
+    expect(result).toMatchObject({ received: 20, settings: { connectRate: 50 } })
+    await mosquitto.line(/from 127\.0\.0\.1:\d+ as suite\w+c19 \(p2, c1, k300\)/)
+  })
+
   test("a QoS above the broker's maximum is reported before the run", async ({ expect }) => {
     const { code, stderr } = await runCli(['bench', 'pairs', '--url', url, '-q', '2', '--mqtt-version', '5'])
     expect([code, stderr]).toEqual([1, `flockmq: ${url}: The broker's Maximum QoS is 1: lower --qos\n`])
@@ -228,6 +247,9 @@ test.for([
   ['pairs --cert client.pem', '--cert and --key must be used together'],
   ['pairs -P secret', 'A password needs --user'],
   ['pairs --report .', 'it is a directory'],
+  ['pairs --scale 10', '--scale does not apply to the pairs scenario'],
+  ['open-connections --qos 1', '--qos does not apply to the open-connections scenario'],
+  ['open-p2p --source-address here', 'is not an IP address'],
   ['idle --qos 1', '--qos does not apply to the idle scenario'],
   ['capacity --rate 0', 'needs a --rate from 1'],
   ['capacity --rate 20 --max-rate 10', 'to --max-rate (10)'],
