@@ -87,6 +87,28 @@ test("a session's writes stay pipelined between its QoS 0 copies of another topi
   expect(requests.at(-1)!.respondedMs - requests[0]!.sentMs).toBeLessThan(1_000)
 })
 
+test('a QoS 0 message passes an exhausted window only while the acknowledgement is unread', async () => {
+  const outcomeWith = async (limit: string) => {
+    const given = parseCase(`
+      cluster broadcastSessionsMax=2 ${limit}
+      tenant persistentFanoutBytesPerSecondMax=8000
+      away crowd topic=t/a count=3
+      b connect receiveMaximum=1
+      b subscribe topic=t/a qos=1
+      b publish topic=t/a count=20 bytes=100
+      e publish topic=t/a qos=1 count=2 bytes=100
+      e publish topic=t/a qos=1
+      e publish topic=t/a`)
+    const report = newReport()
+    await using(SIMULATED, given.shape, 1, async (target) => {
+      for (let i = 0; i < TRIES; i++) expect((await judge(SIMULATED, target, given, report)).differences).toEqual([])
+    })
+    return Object.keys(report.excused)
+  }
+  expect(await outcomeWith('heldPacketsMax=3')).toEqual(['heldPacketsMax'])
+  expect(await outcomeWith('')).toEqual([])
+})
+
 const restorer = (spy: { mockRestore(): void }) => () => spy.mockRestore()
 
 /** Each bug has the kind of difference that it causes, the first seed of its search, and the features that expose it best. */

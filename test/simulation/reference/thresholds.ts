@@ -3,6 +3,7 @@
 import { mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { THRESHOLD_DEFAULTS, THRESHOLD_TABLE, type ThresholdName } from '../../../src/model/thresholds.ts'
+import { PASSES_UNREAD } from './model/order.ts'
 
 /** Values that a few clients can reach. Any combination of them and the defaults is valid. */
 export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = {
@@ -71,7 +72,7 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   delayedBatchBytesMax: [64, 700],
 }
 
-const LATE_EXPIRY = ['message after its expiry', 'wrong expiry interval']
+const PAUSED_READS = ['message after its expiry', 'wrong expiry interval', PASSES_UNREAD]
 
 /** The thresholds beyond which the manual weakens a promise, each with the kinds of difference that it then explains. */
 export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>> = {
@@ -96,10 +97,11 @@ export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>>
   // "That wait ends after 750 ms, plus 1 ms for each retained message that is sent meanwhile, and after 5 s at most."
   retainedHoldMsMax: ['missing retained message', 'retained message after a later live one'],
   // "The time before the broker handles a packet does not count against its expiry."
-  heldPacketsMax: LATE_EXPIRY,
-  heldBytesMax: LATE_EXPIRY,
-  clientRequestsMax: LATE_EXPIRY,
-  surplusWritesMax: LATE_EXPIRY,
+  // "An acknowledgement counts when the broker has read it."
+  heldPacketsMax: PAUSED_READS,
+  heldBytesMax: PAUSED_READS,
+  clientRequestsMax: PAUSED_READS,
+  surplusWritesMax: PAUSED_READS,
 }
 
 const NAMES = Object.keys(THRESHOLD_DEFAULTS) as ThresholdName[]
@@ -108,8 +110,8 @@ const NAMES = Object.keys(THRESHOLD_DEFAULTS) as ThresholdName[]
 const LOWERED_SHARES = [0, 0.5, 0.5, 0.9, 0.9]
 const LIMIT_WEIGHT = 0.15
 
-/** The limits on reading excuse only an expiry, so they are drawn like any other threshold. */
-export const isDrawnRarely = (name: ThresholdName): boolean => name in LIMITS && LIMITS[name] !== LATE_EXPIRY
+/** The limits on reading excuse only narrow kinds of difference, so they are drawn like any other threshold. */
+export const isDrawnRarely = (name: ThresholdName): boolean => name in LIMITS && LIMITS[name] !== PAUSED_READS
 
 /**
  * Returns a value for every threshold.

@@ -10,12 +10,19 @@ import type { Change, Subscriber } from './subscriber.ts'
 /** The smallest window that the broker estimates for a client without a Receive Maximum. */
 const ESTIMATE_MIN = 4
 
-/** A QoS 0 message may pass a queued one that waits for the subscriber's acknowledgements. */
+/** This is a fault unless the broker has reached a limit at which it stops reading the subscriber's connection. */
+export const PASSES_UNREAD = 'QoS 0 message before one that waits for an unread acknowledgement'
+
+/**
+ * A QoS 0 message may pass a queued one that waits for the subscriber's acknowledgements.
+ * @param unreadFromMs the acknowledgements that were sent after this time do not count
+ */
 export function mayPass(
   { history }: Run,
   { arrivals }: Subscriber,
   { qos, connection, atMs }: Arrival,
   queued: { qos: number; sentMs: number },
+  unreadFromMs = Infinity,
 ): boolean {
   if (qos > 0 || queued.qos === 0) return false
   const { receiveMaximum } = connection
@@ -23,7 +30,10 @@ export function mayPass(
   const handlingMs = 2 * (history.timing?.messageMs ?? Infinity)
   const open = arrivals
     .filter((each) => each.connection === connection || (each.qos === 2 && each.completedMs < Infinity))
-    .filter((each) => each.qos > 0 && each.atMs < atMs && each.completedMs + handlingMs > queued.sentMs)
+    .filter(
+      (each) =>
+        each.qos > 0 && each.atMs < atMs && each.completedMs > Math.min(queued.sentMs - handlingMs, unreadFromMs),
+    )
   // A queue's limit caps its window, to a quarter.
   const window = Math.min(
     receiveMaximum === Infinity ? ESTIMATE_MIN : receiveMaximum,
@@ -37,10 +47,28 @@ export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Deliver
     for (const second of deliveries.slice(i + 1)) {
       const sentMs = Math.min(...second.causes.map(({ message }) => message.firstSentMs))
       const faults = first.causes.flatMap((a) => second.causes.map((b) => faultOf(run, subscriber, a, b, second)))
-      if (faults.includes(null) || mayPass(run, subscriber, first, { qos: second.qos, sentMs })) continue
-      run.report(faults[0]!, subscriber.client, `got ${nameOf(first)} before ${nameOf(second)}`)
+      const queued = { qos: second.qos, sentMs }
+      if (faults.includes(null) || mayPass(run, subscriber, first, queued)) continue
+      const isUnread = mayPass(run, subscriber, first, queued, backlogFromMs(run, first))
+      run.report(
+        isUnread ? PASSES_UNREAD : faults[0]!,
+        subscriber.client,
+        `got ${nameOf(first)} before ${nameOf(second)}`,
+      )
     }
   }
+}
+
+/** Returns when the receiver sent its first publish that was acknowledged, or first delivered, only after this arrival. */
+function backlogFromMs({ subscribers }: Run, { connection, atMs }: Arrival): number {
+  const arrivals = subscribers.flatMap((each) => each.arrivals)
+  const waiting = connection.requests.find((request) => {
+    if (request.type !== 'publish') return false
+    const times = arrivals.flatMap((each) => (each.payload === request.message.payload ? each.atMs : []))
+    const effectMs = Math.min(request.respondedMs, ...times)
+    return effectMs > atMs && effectMs < Infinity
+  })
+  return waiting?.sentMs ?? Infinity
 }
 
 /** Returns what is wrong if a subscriber gets `a` before `b`, or null. */
