@@ -178,7 +178,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: flockmq }
       containers:
         - name: flockmq
-          image: flockmq:0.7.0
+          image: flockmq:0.8.0
           args: [ start, -c, /etc/flockmq/flockmq.yml ]
           env:
             - name: FLOCKMQ_NODE_NAME

@@ -28,7 +28,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: flockmq
-          image: flockmq:0.7.0
+          image: flockmq:0.8.0
           command: [ sleep, infinity ]
           env:
             - name: FLOCKMQ_API_URL

@@ -40,7 +40,7 @@ spec:
             seccompProfile: { type: RuntimeDefault }
           containers:
             - name: flockmq
-              image: flockmq:0.7.0
+              image: flockmq:0.8.0
               args: [ backup, /var/backups/flockmq, --keep, "8", --ca, /etc/flockmq/api/tls.crt ]
               env:
                 - name: FLOCKMQ_API_URL
