@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
+import { connect as connectTls } from 'node:tls'
 import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
 import { issue, presenting, SERVER, writePem } from '../support/client-certificates.ts'
@@ -42,6 +43,20 @@ test('behind a TCP proxy, flockmq pub still works, and a health check is not log
     await send('proxied', `${HEADER.replace('192.0.2.1', '192.0.2.2')}\x10`)
     await node.logged(/192\.0\.2\.2/)
     expect(node.output.split('\n').filter((line) => line.includes('client.refused'))).toHaveLength(1)
+  }))
+
+test('a TLS 1.2 device that rejects the certificate after the handshake is logged', () =>
+  using(async (fleet) => {
+    const [cert, key, file] = ['cert.pem', 'key.pem', 'flockmq.yml'].map((name) => join(fleet.directory, name))
+    writePem(cert!, SERVER.cert)
+    writePem(key!, SERVER.key)
+    const tls = { type: 'tls', host: '127.0.0.1', port: 0, tls: { cert, key } }
+    writeFileSync(file!, JSON.stringify({ mqtt: { listeners: { tls } } }))
+    const node = fleet.add(['-c', file!])
+    await node.start()
+    await node.ready()
+    await once(connectTls({ host: '127.0.0.1', port: node.port('tls'), maxVersion: 'TLSv1.2' }), 'error')
+    await node.logged(/Connection closed before CONNACK/)
   }))
 
 test('a device logs in through a HAProxy that ends TLS', { tags: 'long' }, ({ skip }) =>

@@ -716,8 +716,10 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #reportClose(effect: Close): void {
     const { counters, clientEvents } = this.#services
     if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) counters.keepAliveTimeouts++
-    // A load balancer's health check closes its connection without sending anything. It is no client.
-    if (this.readBytes === 0 && effect.initiator === 'network') return
+    // A load balancer's health check sends at most a PROXY header. A peer that leaves after a TLS or WebSocket handshake
+    // is reported, because a device that rejects the server's certificate does the same.
+    const hasHandshake = this.socket.type !== 'tcp' && this.socket.type !== 'unix'
+    if (this.readBytes === 0 && !hasHandshake && effect.initiator === 'network') return
     if (this.#sender === null) return this.#reportRefusal(effect)
     clientEvents.ended(this, effect, this.#openedAtMs)
     counters.disconnected(effect.reasonCode)
