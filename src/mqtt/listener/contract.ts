@@ -214,6 +214,8 @@ export interface Listener {
   readonly address: string
   /** The TCP port that the listener is bound to, or 0 for a unix socket. */
   readonly port: number
+  /** True while the port is not open, as after {@link setListening}. It is false in a worker, which binds no port. */
+  readonly isPortClosed: boolean
   readonly counters: Readonly<ListenerCounters>
   /** Null without TLS. */
   readonly certificates: CertificateState | null

@@ -199,6 +199,10 @@ export class OpenListener implements Listener {
     return this.#port
   }
 
+  get isPortClosed(): boolean {
+    return this.#server === null && this.#context.handoff?.role !== 'adopts'
+  }
+
   get address(): string {
     const { type, host, path } = this.#options
     if (type === 'unix') return path!

@@ -72,3 +72,14 @@ test('a port that another program has taken meanwhile is reported, and opened wh
   await until(() => listener.counters.accepted === 1)
   expect(logger.lines).toHaveLength(1)
 })
+
+test('a port opens again while the closing of another waits for a stalled worker', async () => {
+  const { listener, context } = await open()
+  const stalled = { setListening: () => new Promise<void>(() => {}) }
+  const ports = new ListenerPorts([stalled, listener], context.clock, recordingLogger())
+  void ports.set(false)
+  await until(() => listener.isPortClosed)
+  void ports.set(true)
+  await until(() => !listener.isPortClosed)
+  await dial({ host: '127.0.0.1', port: listener.port })
+})
