@@ -122,7 +122,12 @@ export async function unlessLost<Result>(client: MqttClient, work: Promise<Resul
 export async function localAddress(flags: NodeFlags, announce?: Announce): Promise<string> {
   const target = await findTarget(flags, announce)
   const address = await apiRequestTo(target, 'GET /status', { to: 'list the listeners' }).then(
-    ({ listeners }) => addressOf(listeners),
+    ({ listeners }) => {
+      const open = addressOf(listeners.filter(({ closed }) => !closed))
+      if (open !== null || addressOf(listeners) === null) return open
+      const advice = 'pass the address of another node with --url. `flockmq status` shows the cause'
+      throw new CommandError(EXIT.failed, `The local node has closed its MQTT ports: ${advice}`)
+    },
     (error) => {
       // Fall back to the default MQTT URL if the listeners cannot be listed. Listing them may require an API token,
       // which the user of an MQTT client command should not need.

@@ -83,7 +83,8 @@ export class Endpoints implements EndpointsPort<ServedNode> {
     // The fields have the order in which they arrive through another node.
     const { health, tolerance, balancing, slowNodes, encryption, settings, ...identity } = base
     const own = { damage: this.#repair.status(), backup: this.#backups.status() }
-    const listeners = this.#listeners()
+    const closed = this.#node.listening.flatMap(({ isPortClosed, address }) => (isPortClosed ? address : []))
+    const listeners = this.#listeners().map((listener) => ({ ...listener, closed: closed.includes(listener.address) }))
     const status = { ...identity, listeners, health, tolerance, balancing, ...own, slowNodes, encryption, settings }
     return this.#trust?.addTo(status) ?? status
   }

@@ -165,7 +165,8 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
     for (const { at, kind, detail } of damage.findings)
       lines.push(`             ${at} ${kind}: ${formatLine(detail).trimEnd()}`)
   }
-  for (const { name, type, address } of listeners) lines.push(`  listening  ${name} (${type}) ${address}`)
+  for (const { name, type, address, closed } of listeners)
+    lines.push(`  ${closed ? 'closed   ' : 'listening'}  ${name} (${type}) ${address}`)
   return lines.map((line) => `${line}\n`).join('')
 }
 

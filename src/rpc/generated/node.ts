@@ -242,6 +242,8 @@ export interface Listener {
   type: string
   /** The bound address. */
   address: string
+  /** True while the port is closed, because the node is drained or slow, or another program took the port meanwhile. */
+  closed: boolean
 }
 
 export interface Health {

@@ -100,7 +100,7 @@ export const STATUS = partial(
     connections: COUNT,
     tags: TEXTS,
     cluster: partial({ ...CLUSTER, members: COUNT, alive: COUNT }, { stopped: COUNT }),
-    listeners: list(object({ name: TEXT, type: TEXT, address: TEXT })),
+    listeners: list(partial({ name: TEXT, type: TEXT, address: TEXT }, { closed: FLAG })),
     health: partial({ ready: FLAG, reasons: REASONS }, { degraded: FLAG, draining: FLAG }),
   },
   {

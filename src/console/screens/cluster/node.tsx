@@ -129,6 +129,7 @@ function NodeDetails({ node }: { node: ClusterNode }): VNode {
                     { header: 'Name', cell: ({ name }) => <Text value={name} /> },
                     { header: 'Type', cell: ({ type }) => type },
                     { header: 'Address', cell: ({ address }) => <Text mono value={address} /> },
+                    { header: 'Port', cell: ({ closed }) => (closed ? 'closed' : 'listening') },
                   ]}
                 />
               )}
