@@ -329,6 +329,7 @@ export const LONG: readonly string[] = [
   'modules/services/users/edit',
   'modules/services/users/routes',
   'modules/telemetry/influx',
+  'simulation/reference/releases',
   'simulation/stores/bugs',
   'simulation/world/bugs',
   'simulation/world/civil-time',

@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { drawProgram, drawShape, type Feature } from './generate.ts'
+import { Comparison } from './mixed.ts'
 import { Broker } from './model/broker.ts'
 import { parseCase, printCase } from './program.ts'
 import { newReport, runSeed, shrinkCase } from './search.ts'
@@ -267,4 +268,22 @@ test('a failure shrinks to a few lines', async () => {
   expect(finding!.program.steps.length).toBeGreaterThan(8)
   expect(program.steps.map(({ does }) => does).sort()).toEqual(['publish', 'subscribe', 'unsubscribe'])
   expect(printCase({ shape, program })).not.toContain('cluster')
+})
+
+describe('a comparison with a release', () => {
+  const kind = 'message without a subscription'
+  const faulty = idealVenue(planted(() => ({ unsubscribe() {} })))
+
+  test.each([
+    ['only the mixed cluster', faulty, idealVenue(), true],
+    ['both clusters', faulty, faulty, false],
+    ['only the release', idealVenue(), faulty, false],
+  ])('judges a fault of %s', async (_, mixed, release, isWorse) => {
+    const comparison = new Comparison({ ...mixed, features: ['unsubscribes'] }, release, 3)
+    await comparison.runSeed(1, 10)
+    const { counts, worse } = comparison
+    expect(counts[kind]!.mixed > 0).toBe(mixed === faulty)
+    expect(counts[kind]!.release > 0).toBe(release === faulty)
+    expect(worse.some(({ difference }) => difference.kind === kind)).toBe(isWorse)
+  })
 })

@@ -1,14 +1,20 @@
 /** `npm run model`: runs random programs against a broker, and prints how it differs from the model. */
-import { readFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
+import { GATE_RELEASES, type GateRelease, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+import type { Installation } from '../../compat/installation.ts'
+import { obtainRelease } from '../../compat/release.ts'
 import { FEATURES, type Feature } from './generate.ts'
+import { Comparison, MIXED_RELEASE, mixedVenue } from './mixed.ts'
 import { type Case, parseCase, printCase } from './program.ts'
 import type { Outcome } from './runner.ts'
 import { judge, newReport, type Report, runSeed, shrinkCase, using } from './search.ts'
 import { brokenStatements, excusing } from './statements.ts'
 import { idealVenue } from './targets/ideal.ts'
 import { processVenue } from './targets/processes.ts'
-import { SIMULATED } from './targets/simulated.ts'
+import { SIMULATED, simulatedVenue } from './targets/simulated.ts'
 import { urlVenue } from './targets/url.ts'
 import type { Venue } from './targets/venue.ts'
 import { printHistory } from './trace.ts'
@@ -21,6 +27,9 @@ interface Given {
   real?: true
   url?: string
   ideal?: true
+  gates?: GateRelease
+  mixed?: string | true
+  upgraded?: string
   wait: number
   show?: number
   file?: string
@@ -43,20 +52,50 @@ const given = new Command('model')
   .addOption(new Option('--real', 'start real nodes in place of the simulator').conflicts(['url', 'ideal']))
   .addOption(new Option('--url <url>', 'run plain MQTT against mqtt[s]://[user:password@]host:port').conflicts('ideal'))
   .option('--ideal', 'run against the model itself, which tests the checker')
-  .option('--wait <seconds>', 'how long --real and --url wait for a missing message', integer, 20)
+  .addOption(
+    new Option('--gates <release>', 'open only the feature gates of this release in the simulator')
+      .choices(GATE_RELEASES)
+      .conflicts(['real', 'url', 'ideal', 'mixed']),
+  )
+  .addOption(
+    new Option(
+      '--mixed [dir]',
+      `compare real nodes of mixed versions with ${MIXED_RELEASE} alone, which is built from git unless it is in this directory`,
+    ).conflicts(['real', 'url', 'ideal']),
+  )
+  .addOption(
+    new Option('--upgraded <count>', 'nodes of the current build with --mixed (default: the seed decides)')
+      .choices(['0', '1', '2', '3'])
+      .implies({ mixed: true }),
+  )
+  .option('--wait <seconds>', 'how long --real, --mixed and --url wait for a missing message', integer, 20)
   .addOption(
     new Option('--show <number>', 'print this program of the first seed, and what its clients saw')
       .argParser(integer)
       .conflicts('file'),
   )
   .option('--file <path>', 'run the program in this file, and print what its clients saw')
-  .option('--tries <count>', 'how often --file and --shrink run a program that shows no difference', integer, 10)
+  .option(
+    '--tries <count>',
+    'how often --file, --shrink and --mixed run a program that shows no difference',
+    integer,
+    10,
+  )
   .option('--shrink [kind]', 'shrink the differences, or those whose kind contains this text')
   .parse()
   .opts<Given>()
 
-async function chooseVenue(): Promise<Venue> {
+function obtainMixedRelease(): Installation {
+  const scratch = mkdtempSync(join(tmpdir(), 'flockmq-release-'))
+  process.once('exit', () => rmSync(scratch, { recursive: true, force: true }))
+  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(2))
+  return obtainRelease(MIXED_RELEASE, given.mixed === true ? undefined : given.mixed, scratch, { types: false })
+}
+
+async function chooseVenue(release?: Installation): Promise<Venue> {
+  if (release) return mixedVenue(release, given.wait * 1_000, given.upgraded ? Number(given.upgraded) : undefined)
   if (given.ideal) return idealVenue()
+  if (given.gates) return simulatedVenue({ gates: gatesOfRelease(given.gates) })
   if (given.url === undefined) return given.real ? processVenue(given.wait * 1_000) : SIMULATED
   const venue = urlVenue(given.url, given.wait * 1_000)
   if (given.file !== undefined) return venue
@@ -80,6 +119,22 @@ async function search(venue: Venue): Promise<string[]> {
     await printShrunk(venue, shortest, [kind])
   }
   return [...report.findings.keys()]
+}
+
+async function compare(mixed: Venue, release: Installation): Promise<string[]> {
+  const comparison = new Comparison(mixed, mixedVenue(release, given.wait * 1_000, 0), given.tries)
+  for (let seed = given.from; seed < given.from + given.seeds; seed++) await comparison.runSeed(seed, given.programs)
+  const { counts, report, suspects, worse } = comparison
+  console.log(`${report.programs} programs, and the numbers of those with a difference:`)
+  console.table(counts)
+  printPaths(report)
+  for (const suspect of suspects) {
+    const { seed, index, difference, isRepeated } = suspect
+    console.log(`\n${worse.includes(suspect) ? 'worse' : 'not counted'}: ${difference.kind}`)
+    console.log(`  ${isRepeated ? 'repeatedly' : 'once'} with mixed versions, and never with the release alone`)
+    console.log(`  ${difference.client} ${difference.detail} (--from ${seed} --show ${index})`)
+  }
+  return worse.map(({ difference }) => difference.kind)
 }
 
 /** The seed's earlier programs run too, so that the simulator repeats the run exactly. */
@@ -125,8 +180,10 @@ function printPaths({ crossings, excused }: Report): void {
 }
 
 try {
-  const venue = { ...(await chooseVenue()), features: given.with ?? [] }
-  const kinds = await (given.file ? replay(venue, given.file) : given.show ? show(venue, given.show) : search(venue))
+  const release = given.mixed === undefined ? undefined : obtainMixedRelease()
+  const venue = { ...(await chooseVenue(release)), features: given.with ?? [] }
+  const runSeeds = () => (release ? compare(venue, release) : search(venue))
+  const kinds = await (given.file ? replay(venue, given.file) : given.show ? show(venue, given.show) : runSeeds())
   process.exit(kinds.length === 0 ? 0 : 1)
 } catch (error) {
   console.error(`error: ${(error as Error).message}`)

@@ -61,7 +61,7 @@ export async function judge(
 
 /** Runs a seed's programs one after another on its cluster, each in its own tenant. Returns the last one. */
 export async function runSeed(venue: Venue, seed: number, programs: number, report: Report): Promise<Case & Outcome> {
-  const shape = venue.isPlain ? PLAIN_SHAPE : drawShape(seed)
+  const shape = venue.isPlain ? PLAIN_SHAPE : (venue.shapeOf ?? drawShape)(seed)
   return await using(venue, shape, seed, async (target) => {
     for (let index = 1; ; index++) {
       const program = drawProgram(seed, index, venue)

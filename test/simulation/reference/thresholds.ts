@@ -145,17 +145,19 @@ export function crossings(): Record<string, number> {
 /**
  * Returns the environment variables that make a node and its workers use `values`, and write their counters to
  * `directory`.
+ * @param release the directory of the built release that the node runs, unless it runs the current build
  */
 export function thresholdEnvironment(
   values: Readonly<Record<string, number>>,
   directory: string,
+  release?: string,
 ): Record<string, string> {
   checkNames(values)
   mkdirSync(directory, { recursive: true })
   const preload = new URL('./thresholds-preload.js', import.meta.url)
   return {
     NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} --import=${preload.href}`.trim(),
-    TEST_THRESHOLDS: JSON.stringify({ values, directory: resolve(directory) }),
+    TEST_THRESHOLDS: JSON.stringify({ values, directory: resolve(directory), release }),
   }
 }
 

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { Installation } from '../../../compat/installation.ts'
 import { Fleet } from '../../../support/fleet.ts'
 import { until } from '../../../support/wait.ts'
 import { readCrossings, thresholdEnvironment } from '../thresholds.ts'
@@ -10,8 +11,15 @@ import type { Venue } from './venue.ts'
 /** Two of the intervals at which a main process polls its workers. */
 const REPORT_LAG_MS = 500
 
-/** Starts a cluster of real nodes on loopback, and resolves when its ranges are replicated and its gates are open. */
-export async function processTarget(shape: Shape): Promise<ClusterTarget> {
+/** A cluster that a release has founded, and whose gates are held. */
+export interface Upgrade {
+  release: Installation
+  /** The indexes of the nodes that are then restarted with the current build. */
+  upgraded: readonly number[]
+}
+
+/** Starts a cluster of real nodes on loopback, and resolves when its ranges are replicated and its gates are open or held. */
+export async function processTarget(shape: Shape, upgrade?: Upgrade): Promise<ClusterTarget> {
   // The fleet's default engine would lose the node's data in a restart.
   const fleet = new Fleet({ engine: 'auto', workers: Math.max(1, shape.workers), keepsPorts: true })
   const { nodes, directory } = fleet
@@ -19,14 +27,32 @@ export async function processTarget(shape: Shape): Promise<ClusterTarget> {
     await fleet.waitUntilFormed()
     await fleet.ready()
   }
+  const restart = async (node: number) => {
+    await nodes[node]!.stop()
+    await nodes[node]!.start()
+    await untilReady()
+  }
   try {
     const env = thresholdEnvironment(shape.thresholds, directory)
-    if (shape.nodes === 1) fleet.add([], { env })
-    else await fleet.addPeers(shape.nodes, () => ({ env, set: [NO_NOTICE] }))
+    const set = shape.nodes === 1 ? [] : [NO_NOTICE]
+    const first = upgrade
+      ? {
+          program: upgrade.release.program,
+          env: thresholdEnvironment(shape.thresholds, directory, upgrade.release.root),
+        }
+      : { env, set }
+    if (shape.nodes === 1) fleet.add([], first)
+    else await fleet.addPeers(shape.nodes, () => first)
     await fleet.startAll()
     await untilReady()
     await fleet.replicated(shape.nodes)
     await fleet.gatesOpen()
+    if (upgrade) await nodes[0]!.call('PUT', '/gates/hold')
+    for (const node of upgrade?.upgraded ?? []) {
+      const { options } = nodes[node]!
+      Object.assign(options, { program: undefined, env, set: [...options.set!, ...set] })
+      await restart(node)
+    }
   } catch (error) {
     await fleet.end()
     throw error
@@ -42,11 +68,7 @@ export async function processTarget(shape: Shape): Promise<ClusterTarget> {
         path.replaceAll(/:(\w+)/g, (_, name: string) => params[name]!),
         body,
       ),
-    restart: async (node) => {
-      await nodes[node]!.stop()
-      await nodes[node]!.start()
-      await untilReady()
-    },
+    restart,
     until,
     sleep,
   })
@@ -87,6 +109,6 @@ function nullIfRefused(error: NodeJS.ErrnoException): null {
 }
 
 export const processVenue = (waitMsMax: number): Venue => ({
-  open: processTarget,
+  open: (shape) => processTarget(shape),
   conditions: ({ nodes }) => ({ nodes, timing: null, isAnyBroker: false, waitMsMax }),
 })

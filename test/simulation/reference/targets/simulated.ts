@@ -1,4 +1,5 @@
 import { BrokerError } from '../../../../src/base/errors.ts'
+import { ALL_GATES, type Gate } from '../../../../src/cluster/feature-gates.ts'
 import { upcomingChanges } from '../../../../src/kv/balance/progress.ts'
 import type { World } from '../../simulator/world.ts'
 import type { Machine } from '../../world/node.ts'
@@ -28,6 +29,8 @@ const EVENTS_PER_TURN = 1_000
 export interface SimulatedOptions {
   /** Receives each log line of the nodes. */
   onLogLine?: (line: string) => void
+  /** The feature gates that open. Default: all. */
+  gates?: readonly Gate[]
 }
 
 /** Starts a simulated cluster, and resolves when it has settled. The thresholds are global, so close it before the next. */
@@ -38,7 +41,7 @@ export async function simulatedTarget(
 ): Promise<ClusterTarget> {
   const restoreThresholds = useThresholds(shape.thresholds)
   try {
-    const cluster = new Cluster(shape, seed)
+    const cluster = new Cluster(shape, seed, options.gates ?? ALL_GATES)
     const { it } = cluster
     if (options.onLogLine) it.onLogLine = options.onLogLine
     await run(it.world, () => cluster.start())
@@ -75,8 +78,8 @@ class Cluster implements OperatedCluster {
   readonly #mains: Machine[]
   readonly #running = new Map<Machine, MainProcess>()
 
-  constructor({ nodes, workers, diskMs, clientMs }: Shape, seed: number) {
-    const it = new BrokerWorld({ seed, nodes: nodes * (1 + workers) })
+  constructor({ nodes, workers, diskMs, clientMs }: Shape, seed: number, gates: readonly Gate[]) {
+    const it = new BrokerWorld({ seed, nodes: nodes * (1 + workers), gates })
     this.it = it
     it.reportsEvents = false
     it.world.network.options.delayMsMax = clientMs
@@ -216,4 +219,9 @@ async function run<T>(world: World, work: () => Promise<T>): Promise<T> {
   return await result
 }
 
-export const SIMULATED: Venue = { open: simulatedTarget, conditions: simulatedConditions }
+export const simulatedVenue = (options: SimulatedOptions = {}): Venue => ({
+  open: (shape, seed) => simulatedTarget(shape, seed, options),
+  conditions: simulatedConditions,
+})
+
+export const SIMULATED = simulatedVenue()

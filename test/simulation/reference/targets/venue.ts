@@ -8,6 +8,8 @@ import type { Shape, Target } from './target.ts'
 export interface Venue extends Scope {
   open(shape: Shape, seed: number): Promise<Target>
   conditions(shape: Shape): Conditions
+  /** Returns a seed's cluster, if this venue cannot run every shape. */
+  shapeOf?(seed: number): Shape
   /** Whether the broker is known to have this kind of difference. */
   isKnown?(kind: string): boolean
   /** Names a statement of MQTT that the broker breaks and that the program depends on, if there is one. */
