@@ -49,6 +49,13 @@ export interface Feed {
   isUnacknowledged?(sequence: number): boolean
   /** True while the session's queue has entries that the feed has not delivered. */
   readonly hasUnsent?: boolean
+  /**
+   * For a session's own queue: takes back a delivered entry if the client's estimated window has no space for it, or
+   * if earlier ones are postponed. It then passes the entry to {@link FeedSink.resumed}. Returns false if the caller
+   * must send it now.
+   */
+  postpone?(entry: FeedEntry): boolean
+  readonly hasPostponed?: boolean
   /** For a shared subscription: applies a change of {@link FeedOptions.isListedOrdered} to the group's queue. */
   renew?(): void
   /**
@@ -64,6 +71,8 @@ export interface Feed {
  */
 export interface FeedSink {
   entries(entries: readonly FeedEntry[]): void
+  /** Required if the connection calls {@link Feed.postpone}. */
+  resumed?(entries: readonly FeedEntry[]): void
   /** Called when the session was taken over or has ended, or an operator has edited its queue. Delivery then stops. */
   lost(reason: 'taken-over' | 'expired' | 'removed' | 'edited' | 'closed'): void
 }

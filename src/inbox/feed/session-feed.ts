@@ -32,12 +32,14 @@ export type Grown = Extract<FeedUpdate, { type: 'grown' }>
 export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
   readonly watchedAs = ''
   readonly #options: FeedOptions
+  readonly #sink: FeedSink
   /** The callers of {@link awaitQos0Turn}, by the empty QoS 0 entries that stand for them. Null if there are none. */
   #turns: Map<FeedEntry, () => void> | null = null
 
   constructor(scheduler: FeedScheduler, name: string, owner: SessionHandle, options: FeedOptions, sink: FeedSink) {
     super(scheduler, name, owner, new SessionMachine(scheduler.environment, name, owner, options), sink)
     this.#options = options
+    this.#sink = sink
   }
 
   get acceptsQos0(): boolean {
@@ -64,6 +66,16 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
 
   get hasUnsent(): boolean {
     return this.machine.hasUnsent
+  }
+
+  get hasPostponed(): boolean {
+    return this.machine.hasPostponed
+  }
+
+  postpone(entry: FeedEntry): boolean {
+    const isPostponed = this.machine.postpone(entry)
+    if (isPostponed) this.flush()
+    return isPostponed
   }
 
   get spareUpTo(): number {
@@ -142,6 +154,8 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
         return this.#inTurn(() => (this.isOpen ? { entries: 1, finished: this.#readPosition(false) } : null))
       case 'read-page':
         return this.#inTurn(() => this.#readPage())
+      case 'resume':
+        return this.#sink.resumed!(effect.entries)
       case 'allow':
         return this.scheduler.allow(this, effect.upTo)
       case 'blocked':

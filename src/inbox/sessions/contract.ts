@@ -248,6 +248,8 @@ export interface OwedRetained extends RetainedProgress {
 export interface RetainedProgress {
   /** Those at QoS 1 and 2 up to this topic need not be read again. `#` stands for all. */
   sentUpTo?: string
+  /** None at QoS 0 after this topic was sent. Empty if none was sent at all, and absent if that is unknown. */
+  qos0SentUpTo?: string
   runs?: readonly RetainedRun[]
 }
 

@@ -16,6 +16,8 @@ interface Pending {
   isDue: boolean
   /** The latest retained message that the session's queue has delivered. `false` after one has failed to enter it. */
   last?: { place: Place; topic: string } | false
+  /** The highest topic whose retained message any of the SUBSCRIBEs has sent at QoS 0. Null if that is unknown. */
+  qos0UpTo: string | null
 }
 
 /**
@@ -27,7 +29,7 @@ export class PendingFilters {
 
   add(filter: string, place: Place): void {
     const known = this.#filters.get(filter)
-    if (known === undefined) this.#filters.set(filter, { places: [place], reading: [], isDue: false })
+    if (known === undefined) this.#filters.set(filter, { places: [place], reading: [], isDue: false, qos0UpTo: '' })
     else known.places.push(place)
   }
 
@@ -50,6 +52,13 @@ export class PendingFilters {
     if (known !== undefined && known.last !== false) known.last = { place, topic }
   }
 
+  /** @param topic null for the retained messages of an earlier connection that has not stored its progress */
+  sentAtQos0(filter: string, topic: string | null): void {
+    const known = this.#filters.get(filter)
+    if (known === undefined || known.qos0UpTo === null) return
+    if (topic === null || !isUpTo(topic, known.qos0UpTo)) known.qos0UpTo = topic
+  }
+
   /** Reports that a retained message will follow later ones, so that no topic marks the progress. */
   deferred(filter: string): void {
     const known = this.#filters.get(filter)
@@ -57,18 +66,22 @@ export class PendingFilters {
   }
 
   /** Returns what the next connection needs to continue where this one ends. */
-  progress(): FilterProgress[] {
-    return [...this.#filters].flatMap(([filter, { places, reading, last }]) => {
+  progress(filters: Iterable<string> = this.#filters.keys()): FilterProgress[] {
+    return [...filters].flatMap((filter) => {
+      const known = this.#filters.get(filter)
+      if (known === undefined) return []
+      const { places, reading, last, qos0UpTo } = known
       const runs = [...new Set(places)]
         .filter(({ lastSequence }) => lastSequence > 0)
         .slice(0, RUNS_MAX)
         .map(({ earlierUpTo, lastSequence }) => ({ earlierUpTo: earlierUpTo ?? 0, lastSequence }))
       if (reading.length > 0 && reading.every(({ isFinished }) => isFinished))
         return { filter, runs, sentUpTo: ALL_TOPICS }
-      if (runs.length === 0) return []
-      return last && last.place === reading.findLast(({ isFinished }) => !isFinished)
-        ? { filter, runs, sentUpTo: last.topic }
-        : { filter, runs }
+      const progress: FilterProgress = { filter, runs }
+      if (reading.length > 0 && qos0UpTo !== null) progress.qos0SentUpTo = qos0UpTo
+      else if (runs.length === 0) return []
+      if (last && last.place === reading.findLast(({ isFinished }) => !isFinished)) progress.sentUpTo = last.topic
+      return progress
     })
   }
 
@@ -86,4 +99,10 @@ export class PendingFilters {
       return known.places.length === 0 && this.#filters.delete(filter) && known.isDue
     })
   }
+}
+
+/** Compares topics as the retained store sorts them: level by level, by their bytes. */
+export function isUpTo(topic: string, last: string | undefined): boolean {
+  const keyOf = (name: string) => Buffer.from(name.replaceAll('/', '\0'))
+  return last !== undefined && keyOf(topic).compare(keyOf(last)) <= 0
 }

@@ -6,6 +6,7 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import {
   type Feed,
   type FeedEntry,
+  type FilterProgress,
   type OwedRetained,
   type RetainedRun,
   StorageWindow,
@@ -24,7 +25,7 @@ import type { Services } from '../services.ts'
 import type { Outbound } from '../session/outbound.ts'
 import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import { LiveTopics } from './live-topics.ts'
-import { PendingFilters } from './pending-filters.ts'
+import { ALL_TOPICS, isUpTo, PendingFilters } from './pending-filters.ts'
 import { QueuedRetained } from './queued-retained.ts'
 import { FIRST_PAGE, RetainedScan } from './retained-scan.ts'
 import { type Ordered, type Place, SendOrder, UNQUEUED } from './send-order.ts'
@@ -73,6 +74,8 @@ export interface SubscribedFilters {
   has(filter: string): boolean
   /** For a persistent session: stores that the retained messages of these filters are sent. */
   confirm?(filters: readonly string[]): void
+  /** For a persistent session: stores how far this connection has come, for subscriptions that stay pending. */
+  noteProgress?(progress: readonly FilterProgress[]): void
   /** For a persistent session: whether its next connection would retransmit this entry of its queue, in its stored place. */
   keepsPlaceOf?(sequence: number): boolean
   /** For a persistent session: whether its queue has entries that are not delivered yet. */
@@ -201,8 +204,14 @@ export class RetainedStream {
   /** Reports that no further filter of a SUBSCRIBE will be added, or that another part of its work is done. */
   finish(place: Place): void {
     const wasFinished = place.isFinished
-    if (!wasFinished && place.unfinished === 1 && !this.#stopped && !this.#confirm(place)) this.#unconfirmed.push(place)
+    const isUnconfirmed = !wasFinished && place.unfinished === 1 && !this.#stopped && !this.#confirm(place)
+    if (isUnconfirmed) this.#unconfirmed.push(place)
     this.order.finish(place)
+    // The client may take long to acknowledge. After a crash, the next connection would then send the messages again.
+    if (isUnconfirmed && !place.isResumed && place.late === 0 && !this.#stopped)
+      this.#filters.noteProgress!(
+        this.pending.progress(place.filters).filter(({ sentUpTo }) => sentUpTo === ALL_TOPICS),
+      )
     if (wasFinished) this.acknowledged()
     this.#idle()
   }
@@ -227,12 +236,15 @@ export class RetainedStream {
    * Takes the place of a SUBSCRIBE whose retained messages an earlier connection did not all send. Call this and
    * {@link resumeRun} in the order of `earlierUpTo`.
    */
-  resume(filter: string, { earlierUpTo, sentUntilMs = Number.POSITIVE_INFINITY, sentUpTo }: OwedRetained): Place {
+  resume(filter: string, owed: OwedRetained): Place {
+    const { earlierUpTo, sentUntilMs = Number.POSITIVE_INFINITY, sentUpTo, qos0SentUpTo } = owed
     const place = this.#takePlace(earlierUpTo, [filter])
     this.pending.willRead(filter, place)
     this.#resumed.push({ filter, place })
     place.sentUntilMs = sentUntilMs
     place.sentUpTo = sentUpTo
+    place.qos0SentUpTo = qos0SentUpTo
+    this.pending.sentAtQos0(filter, qos0SentUpTo ?? null)
     return place
   }
 
@@ -248,7 +260,6 @@ export class RetainedStream {
 
   #takePlace(earlierUpTo: number, filters: readonly string[]): Place {
     const place = this.order.begin(true)
-    place.located = Promise.resolve()
     this.order.locate(place, earlierUpTo)
     this.order.acknowledge(place)
     for (const filter of filters) this.addFilter(place, filter)
@@ -515,11 +526,14 @@ export class RetainedStream {
     const { router, inbox } = this.#services
     const arrived = router.liveBarrier.arrived(tenant, messages, persistent ? 'persistent' : 'clean')
     if (!persistent || messages.length === 0) return arrived
-    const located = Promise.all([arrived, place.located?.then(() => this.order.heldSent(place))])
     // At QoS 1 and 2, the session's queue keeps the order. At QoS 0, the message bypasses the queue. After a resume, the
     // queue may have the message already.
-    if (!place.isResumed && !messages.some(({ qos }) => Math.min(qos, options.qos) === 0)) return located
-    return located.then(() => new Promise((resolve) => inbox.awaitQos0Turn(owner!, resolve)))
+    if (!place.isResumed && !messages.some(({ qos }) => Math.min(qos, options.qos) === 0)) return arrived
+    // A turn follows all that the queue has when it is requested, so that must not wait for the client's backlog.
+    const turn = () => new Promise((resolve) => inbox.awaitQos0Turn(owner!, resolve))
+    return Promise.resolve(arrived)
+      .then(turn)
+      .then(() => this.order.heldSent(place)?.then(turn))
   }
 
   async #stream(job: Job): Promise<void> {
@@ -577,15 +591,23 @@ export class RetainedStream {
     const { options, place } = job
     if (options.noLocal && message.publisher === this.#client.clientId) return null // No Local [MQTT-3.8.3-3]
     const qos = message.qos < options.qos ? message.qos : options.qos
-    // The earlier connection may have sent it, and QoS 0 allows no repeat.
-    if (qos === 0 && hlcToMs(message.timestamp) < place.sentUntilMs && !this.#owedTopics.has(message.topic)) return null
-    if (qos > 0 && isUpTo(message.topic, place.sentUpTo)) return null
+    if (qos === 0 ? this.#mayBeRepeat(message, place) : isUpTo(message.topic, place.sentUpTo)) return null
     return { message, qos, ids: options.subscriptionId === 0 ? [] : [options.subscriptionId], job, failures: 0 }
+  }
+
+  /** Whether an earlier connection may have sent a retained message at QoS 0, which allows no repeat. */
+  #mayBeRepeat({ topic, timestamp }: Message, { sentUntilMs, qos0SentUpTo }: Place): boolean {
+    if (hlcToMs(timestamp) >= sentUntilMs || this.#owedTopics.has(topic)) return false
+    return qos0SentUpTo === undefined || isUpTo(topic, qos0SentUpTo)
   }
 
   /** Sends a retained message, or keeps it until the client has acknowledged others. Returns false if neither is possible. */
   #offer(copy: Copy): boolean {
-    if (copy.qos === 0) return this.#send(copy)
+    if (copy.qos === 0) {
+      const isDone = this.#send(copy)
+      if (isDone) this.pending.sentAtQos0(copy.job.filter, copy.message.topic)
+      return isDone
+    }
     if (this.#blocked.length === 0 && this.#send(copy)) return true
     if (this.#blocked.length >= BLOCKED_MAX.messages || this.#blockedBytes >= BLOCKED_MAX.bytes) return false
     this.#block(copy)
@@ -737,12 +759,6 @@ export class RetainedStream {
     if (isEarlier && this.#filters.hasBacklog) return
     if (this.#blocked.length + this.#waiting.length + this.#retrying === 0) this.#target.retainedEnded(this)
   }
-}
-
-/** Compares topics as the retained store sorts them: level by level, by their bytes. */
-function isUpTo(topic: string, last: string | undefined): boolean {
-  const keyOf = (name: string) => Buffer.from(name.replaceAll('/', '\0'))
-  return last !== undefined && keyOf(topic).compare(keyOf(last)) <= 0
 }
 
 function retryDelayMs(failures: number): number {

@@ -33,10 +33,11 @@ export class Place {
   number = 0
   /** The entries of the session's queue up to this one precede the SUBSCRIBE. Null while that is unknown. */
   earlierUpTo: number | null = null
-  /** For a persistent session: resolves when `earlierUpTo` is known. Null until the lookup has begun. */
-  located: Promise<void> | null = null
-  /** An earlier connection may have sent the retained messages from before this time. */
+  /** For a persistent session: true once the lookup of `earlierUpTo` has begun. */
+  isLookedUp = false
+  /** An earlier connection may have sent the retained messages at QoS 0 from before this time, up to this topic. */
   sentUntilMs = 0
+  qos0SentUpTo: string | undefined = undefined
   /** An earlier connection has sent those at QoS 1 and 2 up to this topic. */
   sentUpTo: string | undefined = undefined
   /** True if one of its retained messages was sent ahead of earlier entries of the session's queue. */

@@ -4,6 +4,7 @@ import {
   type Feed,
   type FeedEntry,
   type FeedSink,
+  type FilterProgress,
   type GroupKey,
   type InboxSubscription,
   owedRetainedOf,
@@ -49,7 +50,6 @@ interface Entry {
 interface Lookup {
   readonly places: Place[]
   earlierUpTo: number | null
-  done: Promise<void>
 }
 
 export type PersistentServices = Services<'clock' | 'events' | 'inbox' | 'log' | 'routes'>
@@ -102,6 +102,7 @@ export class PersistentSubscriptions implements Subscriptions {
     this.#hasSubscribed = subscriptions.length > 0
     this.#feed = this.#services.inbox.open(this.#owner, new ClientFeedOptions(client, sender), {
       entries: (entries) => this.#deliver(this.#feed, entries),
+      resumed: (entries) => this.#send(entries),
       lost: (reason) => closeForLostSession(this.#client, reason),
     })
     const runs = runsOf(subscriptions)
@@ -157,6 +158,11 @@ export class PersistentSubscriptions implements Subscriptions {
     this.#isConfirming = true
   }
 
+  noteProgress(progress: readonly FilterProgress[]): void {
+    const { inbox } = this.#services
+    if (inbox.notesProgress?.()) inbox.noteProgress!(this.#owner, progress)
+  }
+
   keepsPlaceOf(sequence: number): boolean {
     return this.#services.inbox.notesProgress?.() === true && this.#feed.isUnacknowledged?.(sequence) === true
   }
@@ -187,9 +193,8 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   close(): void {
-    const { inbox } = this.#services
     const { retained } = this.#sender
-    if (retained !== null && inbox.notesProgress?.()) inbox.noteProgress!(this.#owner, retained.pending.progress())
+    if (retained !== null) this.noteProgress(retained.pending.progress())
     this.#feed.close()
     for (const feed of this.#groups?.values() ?? []) feed.close()
   }
@@ -251,30 +256,24 @@ export class PersistentSubscriptions implements Subscriptions {
    * that are handled together had all arrived before the first one's lookup, so they share it.
    */
   #locate(place: Place | undefined): void {
-    if (place === undefined || place.located !== null) return
+    if (place === undefined || place.isLookedUp) return
+    place.isLookedUp = true
     const { order } = this.#sender.retained!
-    if (!this.#hasSubscribed) {
-      place.located = Promise.resolve()
-      return order.locate(place, this.#owner.tailAtAttach ?? 0)
-    }
+    if (!this.#hasSubscribed) return order.locate(place, this.#owner.tailAtAttach ?? 0)
     const lookup = this.#lookup ?? this.#beginLookup()
-    place.located = lookup.done
     if (lookup.earlierUpTo === null) lookup.places.push(place)
     else order.locate(place, lookup.earlierUpTo)
   }
 
   #beginLookup(): Lookup {
     const { order } = this.#sender.retained!
-    const lookup: Lookup = { places: [], earlierUpTo: null, done: Promise.resolve() }
+    const lookup: Lookup = { places: [], earlierUpTo: null }
     this.#lookup = lookup
     queueMicrotask(() => (this.#lookup = null))
-    lookup.done = new Promise((resolve) =>
-      this.#services.inbox.awaitQos0Turn(this.#owner, (earlierUpTo) => {
-        lookup.earlierUpTo = earlierUpTo
-        for (const place of lookup.places) order.locate(place, earlierUpTo)
-        resolve()
-      }),
-    )
+    this.#services.inbox.awaitQos0Turn(this.#owner, (earlierUpTo) => {
+      lookup.earlierUpTo = earlierUpTo
+      for (const place of lookup.places) order.locate(place, earlierUpTo)
+    })
     return lookup
   }
 
@@ -573,9 +572,16 @@ export class PersistentSubscriptions implements Subscriptions {
     if (this.#client.session.state !== 'open') return
     if (feed !== this.#feed) return this.#sender.deliverEntries(feed, entries, 'shared')
     const { retained } = this.#sender
-    if (retained === null) this.#send(entries)
-    else for (const entry of entries) retained.deliverEntry(feed, entry, () => this.#send([entry]))
+    if (retained !== null)
+      for (const entry of entries) retained.deliverEntry(feed, entry, () => this.#sendWithinWindow(entry))
+    else if (feed.hasPostponed) for (const entry of entries) this.#sendWithinWindow(entry)
+    else this.#send(entries)
     this.#hastenConfirmation()
+  }
+
+  /** The feed reads past the client's window while entries wait behind a SUBSCRIBE, so they may not all fit. */
+  #sendWithinWindow(entry: FeedEntry): void {
+    if (!this.#feed.postpone?.(entry)) this.#send([entry])
   }
 
   /** Without its confirmation, the next connection would send a delivered message again, as a retained one. */

@@ -47,6 +47,7 @@ export interface SubscriptionExtension {
   /** In the record: as in `FilterProgress`. */
   sentUpTo: string | null
   runs: readonly RetainedRun[]
+  qos0SentUpTo: string | null
 }
 
 /** The command `note-progress` (feature gate `publisher-queues`). */
@@ -63,6 +64,8 @@ export interface FilterProgress {
   sentUpTo: string | null
   /** Where those that may be unacknowledged were sent. */
   runs: readonly RetainedRun[]
+  /** None at QoS 0 after this topic was sent. It is empty if none was sent at all. */
+  qos0SentUpTo: string | null
 }
 
 /** The retained messages of one SUBSCRIBE in a session's queue. */

@@ -21,6 +21,8 @@ export class Consumer {
   /** The unacknowledged entries by sequence number, in the order in which they were sent. The feed chooses the values. */
   readonly inFlight = new Map<number, number>()
   acknowledgedCount = 0
+  /** The number of entries in flight between {@link postpone} and {@link resume}. */
+  #postponedCount = 0
   /** Those of the acknowledged entries that the broker dropped instead of sending them. */
   #skippedCount = 0
   readonly #estimate: ClientWindow
@@ -39,9 +41,13 @@ export class Consumer {
     this.#base = shared?.base ?? 0
   }
 
-  /** The number of entries that take a place in the client's window, including those of other partitions. */
+  /**
+   * The number of entries that take a place in the client's window, including those of other partitions. Those that
+   * wait behind a SUBSCRIBE, or are postponed, take none.
+   */
   get held(): number {
-    if (this.#sharers === undefined) return this.inFlight.size
+    if (this.#sharers === undefined)
+      return this.inFlight.size - this.#postponedCount - (this.#options.heldEntries?.() ?? 0)
     let held = 0
     for (const { inFlight } of this.#sharers) held += inFlight.size
     return held
@@ -112,6 +118,17 @@ export class Consumer {
     this.inFlight.set(sequence, value)
     const observer = this.#stated === null ? this.#estimate : this.client
     observer.sent(this.#base + sequence, this.held, nowMs)
+  }
+
+  /** Records that the client has not been sent this entry after all. Its wait says nothing about the client's speed. */
+  postpone(sequence: number): void {
+    this.#postponedCount++
+    this.#estimate.skipped(this.#base + sequence)
+  }
+
+  resume(sequence: number, nowMs: number): void {
+    this.#postponedCount--
+    this.#estimate.sent(this.#base + sequence, this.held, nowMs)
   }
 
   /** Returns the entry's value, or undefined if it was not in flight. */

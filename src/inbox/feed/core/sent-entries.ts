@@ -39,21 +39,16 @@ export class SentEntries {
   hasCredit(): boolean {
     const { inFlight, limit } = this.consumer
     if (inFlight.size > 0 && this.freeBytes <= 0) return false
-    return inFlight.size < limit || (this.#options.awaitsRetained?.() === true && this.#atClient < limit)
+    return inFlight.size < limit || (this.#options.awaitsRetained?.() === true && this.consumer.held < limit)
   }
 
   /** Whether the client's own limits are exhausted, or it has stalled on the window that was estimated for it. */
   isBlockedByClient(nowMs: number): boolean {
-    const { inFlight, limit, client } = this.consumer
+    const { inFlight, held, limit, client } = this.consumer
     // While the broker does not read the client, its acknowledgements may have been sent.
     if ((this.#options.pausedSinceMs?.() ?? null) !== null) return false
-    if (this.#atClient >= this.#options.credit || (inFlight.size > 0 && this.freeBytes <= 0)) return true
-    return this.#atClient >= limit && client.silenceMs(nowMs) >= STALL_MS
-  }
-
-  /** The entries in flight, without those that wait behind a SUBSCRIBE. */
-  get #atClient(): number {
-    return this.consumer.inFlight.size - (this.#options.heldEntries?.() ?? 0)
+    if (held >= this.#options.credit || (inFlight.size > 0 && this.freeBytes <= 0)) return true
+    return held >= limit && client.silenceMs(nowMs) >= STALL_MS
   }
 
   add(sequence: number, bytes: number, nowMs: number): void {

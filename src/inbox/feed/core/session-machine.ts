@@ -37,6 +37,7 @@ import {
   type Transitions,
   transition,
 } from './machine.ts'
+import { PostponedEntries } from './postponed-entries.ts'
 import { QueueCursor } from './queue-cursor.ts'
 import { availableBytes, ENTRY_BYTES, type SizedEntry } from './read-ahead.ts'
 import { SentEntries } from './sent-entries.ts'
@@ -64,6 +65,8 @@ export type SessionEffect =
   /** The node that stores the queue may push entries up to `upTo` (flow control). */
   | { type: 'allow'; upTo: number }
   | { type: 'blocked'; packetId: number }
+  /** The connection sends these postponed entries now. */
+  | { type: 'resume'; entries: FeedEntry[] }
   /** The driver runs the machine immediately. */
   | { type: 'run' }
 
@@ -103,6 +106,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   #batch: FeedEntry[] = []
   /** QoS 0 messages that wait until earlier queued messages have been sent, or null if there are none. */
   #held: HeldQos0 | null = null
+  /** Null if there are none. They precede everything else that is unsent. */
+  #postponed: PostponedEntries | null = null
 
   constructor(environment: FeedEnvironment, name: string, owner: SessionHandle, options: FeedSettings) {
     this.#environment = environment
@@ -123,7 +128,11 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   }
 
   get hasUnsent(): boolean {
-    return this.#cursor.hasUnsent
+    return this.#cursor.hasUnsent || this.#postponed !== null
+  }
+
+  get hasPostponed(): boolean {
+    return this.#postponed !== null
   }
 
   get sent(): Pick<SentEntries, 'consumer' | 'spareUpTo' | 'trims'> | null {
@@ -239,7 +248,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
       this.#trim(nowMs)
     }
     if (consumer.inFlight.size === 0) this.#lag?.starved()
-    if (!cursor.hasUnsent) return
+    if (!this.hasUnsent) return
     // A silent client's exemption is left to the slower timer.
     const needsExemption = this.#sent.needsExemption && consumer.client.silenceMs(nowMs) < STALL_MS
     if (needsExemption || this.#needsLoad) this.outbox.wantsTick = true
@@ -299,7 +308,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   addQos0(entry: FeedEntry, after: number): void {
     if (this.#state === 'closed') return
     const last = Math.max(after, this.#cursor.tail)
-    if (this.#state === 'open' && this.#held === null && last < this.#cursor.next) this.#batch.push(entry)
+    const isFirst = this.#held === null && this.#postponed === null && last < this.#cursor.next
+    if (this.#state === 'open' && isFirst) this.#batch.push(entry)
     else {
       if (entry.message !== null) unpoolMessage(entry.message)
       this.#held ??= new HeldQos0(this.#options.bytesMax)
@@ -319,10 +329,37 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     if (this.#state !== 'open') return -1
     // If the client blocks the stored messages, QoS 0 messages may overtake them, unless some of those have QoS 0.
     const keepsOrder = this.#isIdle || this.#queuesQos0 || !this.#sent.isBlockedByClient(nowMs)
-    return keepsOrder ? this.#cursor.next - 1 : Number.POSITIVE_INFINITY
+    if (!keepsOrder) return Number.POSITIVE_INFINITY
+    return this.#postponed === null ? this.#cursor.next - 1 : -1
+  }
+
+  /** See `Feed.postpone`. */
+  postpone(entry: FeedEntry): boolean {
+    if (this.#state !== 'open' || this.#options.isWindowStated) return false
+    if (this.#postponed === null && (entry.qos === 0 || this.#sent.consumer.held <= this.#sent.consumer.limit))
+      return false
+    if (entry.message !== null) unpoolMessage(entry.message)
+    if (entry.qos > 0) this.#sent.consumer.postpone(entry.sequence)
+    this.#postponed ??= new PostponedEntries(this.#options.bytesMax)
+    this.#postponed.add(entry)
+    this.outbox.wantsRun = true
+    return true
+  }
+
+  /** Returns false if no postponed entry may be sent. The window is then full, so no later entry is sent either. */
+  #resume(postponed: PostponedEntries, nowMs: number): boolean {
+    const { consumer } = this.#sent
+    const mayOvertake = this.#qos0MayFollow(nowMs) === Number.POSITIVE_INFINITY
+    const entries = postponed.take(consumer.limit - consumer.held, mayOvertake)
+    if (entries.length === 0) return false
+    if (postponed.isEmpty) this.#postponed = null
+    for (const { qos, sequence } of entries) if (qos > 0) consumer.resume(sequence, nowMs)
+    this.outbox.push({ type: 'resume', entries })
+    return true
   }
 
   send(nowMs: number, clusterMs: number): boolean {
+    if (this.#postponed !== null && this.#resume(this.#postponed, nowMs)) return true
     if (this.#state === 'open' && !this.#isIdle) this.#fillBatch(nowMs, clusterMs)
     if (this.#held !== null) this.#release(this.#qos0MayFollow(nowMs))
     if (this.#batch.length === 0) return false
@@ -400,7 +437,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
       if (next?.qos === 2 && this.#sent.isOmitted(next.packetId))
         this.outbox.push({ type: 'blocked', packetId: next.packetId })
       // The client may be waiting for a QoS 0 message, which goes first.
-      if (this.#held === null || this.#qos0MayFollow(nowMs) < Number.POSITIVE_INFINITY) this.#sent.consumer.probe(nowMs)
+      const hasQos0 = this.#held !== null || this.#postponed?.hasUnqueued === true
+      if (!hasQos0 || this.#qos0MayFollow(nowMs) < Number.POSITIVE_INFINITY) this.#sent.consumer.probe(nowMs)
       this.#sent.renewExemption()
     }
     if (this.#isPaused(nowMs) && !this.#cursor.isReading) this.#cursor.clear()
@@ -510,7 +548,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     this.#become('closed')
     this.outbox.push({ type: 'closed', undelivered: this.#held?.messages ?? 0 })
     this.#batch = []
-    this.#held = null
+    this.#held = this.#postponed = null
     this.#cursor.clear()
   }
 

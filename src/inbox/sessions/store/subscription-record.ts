@@ -36,6 +36,7 @@ function encodeExtension(extension: Extension): Buffer {
     known.earlierUpTo === extension.earlierUpTo &&
     known.sentUntilMs === extension.sentUntilMs &&
     known.sentUpTo === extension.sentUpTo &&
+    known.qos0SentUpTo === extension.qos0SentUpTo &&
     known.runs === extension.runs
   if (isKnown) return last!.bytes
   const writer = new BinaryWriter(24)

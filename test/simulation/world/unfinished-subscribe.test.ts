@@ -1,0 +1,106 @@
+/** A persistent session's SUBSCRIBE whose retained messages take long, because its client is slow or reconnects. */
+import { describe, expect, test } from 'vitest'
+import { ConsumerTrial } from './consumer-trial.ts'
+import { connected, numbers, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
+
+describe('a worker without a stated window that subscribes while it has a backlog', () => {
+  const BACKLOG = 100
+  const JOBS = 600
+  /** More than are read or queued together, so that the feed must read past the later jobs to reach the last ones. */
+  const MANY = 300
+
+  /** More jobs arrive before the worker is done with its backlog. Returns the payloads in the right order. */
+  async function subscribeBehindBacklog(qos: 0 | 1, count: number, bytes = 0) {
+    const trial = await ConsumerTrial.start(1, { queueBytesMax: 64 * 1024 * 1024 })
+    const backEnd = await connected(trial.it, trial.leader, { id: 'back-end' })
+    const retained = numbers(count).map((n) => `-1${n.padStart(3, '0')}`)
+    await trial.it.world.resolve(Promise.all(retained.map((n) => backEnd.publish(`config/${n}`, n, { retain: true }))))
+    await trial.register('c', {})
+    await trial.publish(BACKLOG)
+    const consumer = await trial.connect('c', { workMs: 50 })
+    await trial.it.world.resolve(consumer.client.subscribe('config/#', qos))
+    await trial.wait(100)
+    await trial.publish(JOBS, 4_000, { bytes })
+    return { trial, consumer, backEnd, expected: numbers(BACKLOG + JOBS).toSpliced(BACKLOG, 0, ...retained) }
+  }
+
+  test.each([0, 1] as const)('gets a retained message at QoS %i before more jobs than can be held', async (qos) => {
+    const { trial, consumer } = await subscribeBehindBacklog(qos, 1, 15_000)
+    await trial.msUntil(BACKLOG + 1)
+    expect(consumer.client.got.indexOf('-1000')).toBe(BACKLOG)
+  })
+
+  test('gets the jobs that waited behind the SUBSCRIBE in order, and within its estimated window', async () => {
+    const { trial, consumer, expected } = await subscribeBehindBacklog(1, MANY)
+    await trial.msUntil(expected.length)
+    expect(consumer.client.got.toSorted()).toEqual(expected.toSorted())
+    expect(consumer.client.got.filter((payload) => Number(payload) >= 0)).toEqual(numbers(BACKLOG + JOBS))
+    expect(consumer.heldMax).toBeLessThan(100)
+  })
+
+  test('gets a QoS 0 message ahead of those jobs only when it stalls', async () => {
+    const { trial, consumer, backEnd } = await subscribeBehindBacklog(1, MANY)
+    const { got } = consumer.client
+    await trial.msUntil(BACKLOG + MANY)
+    backEnd.send({ cmd: 'publish', topic: 'data', payload: '-2', qos: 0, dup: false, retain: false })
+    await trial.wait(2_000)
+    expect(got).not.toContain('-2')
+    consumer.worker.pause()
+    await trial.wait(1_500)
+    expect(got).toContain('-2')
+    expect(got).not.toContain(String(BACKLOG + JOBS - 1))
+  })
+})
+
+test('the next connection gets the QoS 0 retained messages that the last one has not sent, and no others', async () => {
+  // A small queue keeps the broker from reading far ahead of the client.
+  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
+  const { it } = trial
+  const backEnd = await connected(it, trial.leader, { id: 'back-end' })
+  const topics = numbers(600).map((n) => `state/${n.padStart(3, '0')}`)
+  const atQos0 = topics.filter((_, i) => i % 10 === 0)
+  for (const topic of atQos0) backEnd.send({ cmd: 'publish', topic, payload: topic, qos: 0, dup: false, retain: true })
+  const others = topics.filter((topic) => !atQos0.includes(topic))
+  await it.world.resolve(Promise.all(others.map((topic) => backEnd.publish(topic, topic, { retain: true }))))
+  await trial.wait(500)
+
+  const got: string[] = []
+  for (const acks of [0, 100, Number.POSITIVE_INFINITY]) {
+    const client = new ScriptedClient(it, trial.follower)
+    client.onPublish = () => {
+      client.acknowledges = client.got.length < acks
+    }
+    const properties = { ...PERSISTENT_SESSION.properties, receiveMaximum: 2 }
+    await it.world.resolve(client.connect('c', { clean: false, properties }))
+    if (acks === 0) await it.world.resolve(client.subscribe('state/#', 1))
+    await trial.wait(3_000)
+    client.leave('disconnect')
+    await trial.wait(500)
+    got.push(...client.got)
+    expect(got.includes(atQos0.at(-1)!)).toBe(acks > topics.length)
+  }
+  expect(got.filter((topic) => atQos0.includes(topic))).toEqual(atQos0)
+  expect([...new Set(got)].sort()).toEqual(topics)
+})
+
+test('a crash repeats no acknowledged retained message of a SUBSCRIBE that has sent them all', async () => {
+  const trial = await ConsumerTrial.start()
+  const { it } = trial
+  const backEnd = await connected(it, trial.leader, { id: 'back-end' })
+  await it.world.resolve(Promise.all(['a', 'b'].map((n) => backEnd.publish(`state/${n}`, n, { qos: 2, retain: true }))))
+  const first = await connected(it, trial.follower, { id: 'c', ...PERSISTENT_SESSION })
+  first.onPublish = ({ payload }) => {
+    first.acknowledges = String(payload) !== 'b'
+  }
+  // The retained messages overtake this one in the queue, so the subscription stays pending until they are acknowledged.
+  await it.world.resolve(Promise.all([first.subscribe('state/#', 2), first.publish('state/c', 'live')]))
+  await trial.wait(2_000)
+  expect(first.got).toEqual(['a', 'b', 'live'])
+
+  it.crash(trial.follower)
+  await trial.wait(30_000)
+  const second = new ScriptedClient(it, trial.leader)
+  await it.world.resolve(second.connect('c', PERSISTENT_SESSION))
+  await trial.wait(5_000)
+  expect(second.got).toEqual(['b'])
+})
