@@ -194,7 +194,7 @@ export class InboxLeaseGrantor {
       if (replica.led !== led || replica.watched.range.merge.frozen !== null) return
       // A new incarnation makes the leader fence the previous one.
       if (!led.machine.tracks(request.holder, request.incarnation)) this.#wake(replica)
-      const response = led.machine.handleRequest(request, nowMs)
+      const response = led.machine.handleRequest(request, nowMs, requestedMs)
       reply(response.type === 'granted' ? { ...response, index: this.#quiesced.revisionOf(replica.watched) } : response)
     })
   }

@@ -78,17 +78,19 @@ export class LeaseGrants {
   /**
    * Grants the node `holder` a lease, which takes effect once that node has applied the Raft log up to `index`. Returns
    * the lease's duration in ms on that node's clock, or null if none can be granted now.
+   * @param requestedMs when the request arrived. The holder counts the lease from before then, so deducting the time for
+   * which the request has since waited for a quorum would count that time twice.
    */
-  grant(holder: string, index: number, nowMs: number): number | null {
+  grant(holder: string, index: number, nowMs: number, requestedMs = nowMs): number | null {
     assert(this.#confirmedMs <= nowMs, 'A heartbeat is acknowledged after it was sent')
     if (!this.#ready) return null
     const max = grantMaxMs(this.options)
-    const forMs = Math.min(max, this.#confirmedMs + max - nowMs)
-    if (forMs < max / 4) return null
+    const forMs = Math.min(max, this.#confirmedMs + max - requestedMs)
+    if (forMs - (nowMs - requestedMs) < max / 4) return null
     const grants = this.#unexpired(holder, nowMs)
     if (grants.length === 0 && !this.#byHolder.has(holder) && this.#byHolder.size >= this.options.holdersMax)
       return null
-    const grant = { index, endMs: nowMs + onLeadersClock(forMs, this.options) }
+    const grant = { index, endMs: requestedMs + onLeadersClock(forMs, this.options) }
     // Keep the node's list of leases short by dropping those that the new lease makes redundant. These expire no later
     // than the new one, and take effect no earlier in the Raft log.
     const kept = grants.filter((other) => other.index < index || other.endMs > grant.endMs)

@@ -66,7 +66,7 @@ export class BulkLeader {
       reason,
     })
     if (!this.isCurrent(request)) return refuse('version')
-    const forMs = this.#grants.grant(holder, 0, nowMs)
+    const forMs = this.#grants.grant(holder, 0, nowMs, requestedMs)
     if (forMs === null) return refuse('not-ready')
     const latestMs = Math.max(requestedMs, this.#renewals.get(holder)?.requestedMs ?? requestedMs)
     const endMs = this.#grants.endMs(holder, nowMs)!

@@ -106,7 +106,8 @@ export class NodeLeader {
     this.#version = version
   }
 
-  handleRequest(request: LeaseRequest, nowMs: number): LeaseResponse {
+  /** @param requestedMs when the request arrived, if it has waited for a quorum since */
+  handleRequest(request: LeaseRequest, nowMs: number, requestedMs = nowMs): LeaseResponse {
     const { holder, incarnation } = request
     const refuse = (reason: LeaseRefused['reason']): LeaseRefused => ({
       type: 'refused',
@@ -119,7 +120,7 @@ export class NodeLeader {
     if (this.#isFenced(holder, incarnation)) return refuse('fenced')
     this.#track(holder, incarnation)
     if (request.version !== this.#version) return refuse('version')
-    const forMs = this.#grants.grant(key(holder, incarnation), 0, nowMs)
+    const forMs = this.#grants.grant(key(holder, incarnation), 0, nowMs, requestedMs)
     if (forMs === null) return refuse('not-ready')
     return { type: 'granted', holder, incarnation, sequence: request.sequence, index: 0, forMs }
   }

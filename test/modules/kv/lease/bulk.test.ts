@@ -44,6 +44,16 @@ test('one request renews all leases, and the leader counts each for at least as 
   expect(leader.renewals(12_000)).toEqual([])
 })
 
+test('the wait for a quorum does not shorten a renewal, and a request that has outwaited the lease is refused', () => {
+  const { holder, leader, tick, renewedMs } = setUp()
+  const { bulk } = tick(1_000)
+  leader.confirmed(1_000)
+  holder.handleBulkResponse('l', leader.handleRequest(bulk, 1_000, 1_300), 1_300)
+  expect(renewedMs('a')).toBe(1_000)
+  leader.confirmed(12_000)
+  expect(leader.handleRequest(bulk, 1_000, 12_000)).toMatchObject({ type: 'refused', reason: 'not-ready' })
+})
+
 test('after a range has woken, the renewal is refused and each range is asked', () => {
   const { leader, tick, renew, renewedMs } = setUp()
   leader.rangeWoke()

@@ -40,6 +40,23 @@ describe('clocks that drift by up to 1 %', () => {
     )
   }
 
+  test.each(rates.flatMap((leader) => rates.map((holder) => [leader, holder])))(
+    'a node lease whose request waited for a quorum expires before any leader assumes so: leader x%d, holder x%d',
+    (leaderRate, holderRate) => {
+      // The confirmation begins at 100,000, which is before, at or after the arrival of the request.
+      for (const requestedMs of [100_090, 100_000, 99_000]) {
+        const leader = new NodeLeader(0, NODE_LEASE)
+        leader.ready([{ host: 'n1', incarnation: 1 }], [], 1)
+        leader.confirmed(100_000)
+        const answer = leader.handleRequest(leaseRequest(1, 'n1'), 102_000, requestedMs)
+        if (answer.type !== 'granted') throw new Error('the lease was refused')
+        const endsMs = (requestedMs - 100_000) / leaderRate! + answer.forMs / holderRate!
+        expect(endsMs).toBeLessThanOrEqual(NODE_LEASE.leaseMs / 1.01 + 1e-6)
+        expect((leader.nextMs(102_000)! - 100_000) / leaderRate!).toBeGreaterThanOrEqual(endsMs - 1e-6)
+      }
+    },
+  )
+
   test('figures', () => {
     expect(grantMaxMs(MATCH_LEASE)).toBeCloseTo(1_470.3, 1)
     expect(onLeadersClock(grantMaxMs(MATCH_LEASE), MATCH_LEASE)).toBeCloseTo(1_500, 6)
@@ -246,6 +263,20 @@ describe('the node lease leader', () => {
     expect(leader.held(110_500)).toBe(false)
     expect(leader.handleRequest(leaseRequest(3, 'n1'), 110_500)).toMatchObject({ type: 'refused', reason: 'fenced' })
     expect(leader.handleRequest(leaseRequest(1, 'n1', 0, 2), 110_500)).toMatchObject({ type: 'granted' })
+  })
+
+  test('deducts the age that a confirmation had when the request arrived, but not the wait for the quorum', () => {
+    const leader = readyNodes()
+    expect(leader.handleRequest(leaseRequest(1, 'n1'), 101_000, 100_000)).toMatchObject({ forMs: 10_000 })
+    expect(leader.handleRequest(leaseRequest(2, 'n1'), 101_000, 100_090)).toMatchObject({ forMs: 9_910 })
+    leader.attached('n1', 1)
+    expect(leader.nextMs(101_000)).toBe(110_000)
+  })
+
+  test('refuses a request that has waited for most of the lease', () => {
+    const leader = readyNodes()
+    expect(leader.handleRequest(leaseRequest(1, 'n1'), 107_500, 100_000)).toMatchObject({ type: 'granted' })
+    expect(leader.handleRequest(leaseRequest(2, 'n1'), 107_501, 100_000)).toMatchObject({ reason: 'not-ready' })
   })
 
   test('fences a node that attaches a session without a lease', () => {

@@ -53,6 +53,8 @@ interface Replica {
   sessions: Sessions
   leader: NodeLeader | null
   proposedMs: Map<string, number>
+  /** The lease requests that wait for the next confirmation. */
+  waiting: (() => void)[]
 }
 
 interface Node {
@@ -113,7 +115,7 @@ export class NodeWorld implements MemberHooks {
     if (member.host !== null) {
       const sessions = new Sessions()
       for (let index = 0; index <= member.host.app.index; index++) sessions.apply(this.group?.log[index] ?? '')
-      this.#replicas.set(member, { sessions, leader: null, proposedMs: new Map() })
+      this.#replicas.set(member, { sessions, leader: null, proposedMs: new Map(), waiting: [] })
       return
     }
     const incarnation = (this.#incarnations.get(member) ?? 0) + 1
@@ -128,14 +130,16 @@ export class NodeWorld implements MemberHooks {
     const electedMs = this.#mistake === 'leader-waits-not' ? Number.NEGATIVE_INFINITY : this.group.clock(member)
     replica.leader = leads ? new NodeLeader(electedMs, this.#lease) : null
     replica.proposedMs.clear()
+    replica.waiting = []
     this.#ready.delete(member)
   }
   readonly #ready = new Set<Member>()
 
   confirmed(member: Member, sentMs: number): void {
-    const { leader, sessions } = this.#replicas.get(member)!
+    const { leader, sessions, waiting } = this.#replicas.get(member)!
     if (leader === null) return
     leader.confirmed(sentMs)
+    for (const respond of waiting.splice(0)) respond()
     if (this.#ready.has(member)) return
     this.#ready.add(member)
     const fenced = [...sessions.fenced].map(([host, incarnation]) => ({ host, incarnation }))
@@ -207,11 +211,16 @@ export class NodeWorld implements MemberHooks {
   }
 
   /** Handles a message on the range's leader. */
-  #serve(member: Member, { leader, sessions }: Replica, from: string, message: Message): void {
+  #serve(member: Member, { leader, sessions, waiting }: Replica, from: string, message: Message): void {
     if (leader === null || !this.#ready.has(member)) return
     const nowMs = this.group.clock(member)
     if ('request' in message) {
-      this.group.send(member, from, { answer: leader.handleRequest(message.request, nowMs) } satisfies Message)
+      const respond = () => {
+        const answer = leader.handleRequest(message.request, this.group.clock(member), nowMs)
+        this.group.send(member, from, { answer } satisfies Message)
+      }
+      if (message.request.sequence % 2 === 0) respond()
+      else waiting.push(respond)
     } else if ('attach' in message) {
       // As in the session store, only applying the entry rejects a fenced node.
       const now = sessions.attached.get(message.attach)
