@@ -6,22 +6,27 @@ import type { Message } from '../../../src/model/message.ts'
 import { parseNodeStats } from '../../../src/telemetry/node-stats.ts'
 import { SysPublisher } from '../../../src/telemetry/sys-publisher.ts'
 import { World } from '../../simulation/simulator/world.ts'
+import { collectRejections } from '../../support/rejections.ts'
+import { until } from '../../support/wait.ts'
 
 /** Nodes `a`, `b`, ... that respond to each other immediately. Those in `enabled` have `$SYS` enabled. */
 function clusterOf(names: string, enabled: string) {
   const world = new World({ seed: 1 })
   const dead = new Set<string>()
   const slow = new Set<string>()
+  const fault = { error: null as Error | null }
   const published: { by: string; tenant: string; message: Message }[] = []
   for (const id of names) {
     const statistics = async (node: string) => {
       if (dead.has(node)) throw new Error('It is gone')
       return { ...parseNodeStats({ connections: 1 }), publishes: enabled.includes(node) && !slow.has(node) }
     }
-    const members = () =>
-      [...names].map(
+    const members = () => {
+      if (fault.error !== null) throw fault.error
+      return [...names].map(
         (name) => ({ id: name, name: `node/${name}`, state: 'alive', self: name === id }) as unknown as Member,
       )
+    }
     const publisher = new SysPublisher({
       options: { enabled: enabled.includes(id), periodSeconds: 10, tenant: 'ops' },
       version: '1',
@@ -46,7 +51,7 @@ function clusterOf(names: string, enabled: string) {
     const found = published.filter(({ message }) => message.topic === `$SYS/broker/${topic}`)
     return found.map(({ by, tenant, message }) => `${by} ${tenant} ${Buffer.from(message.payload)}`)
   }
-  return { next, dead, slow, published }
+  return { next, dead, slow, fault, published }
 }
 
 test('only the enabled node with the lowest id publishes', async () => {
@@ -69,4 +74,14 @@ test('no node publishes by default', async () => {
   const cluster = clusterOf('abc', '')
   expect(await cluster.next('clients/connected')).toEqual([])
   expect(cluster.published).toEqual([])
+})
+
+test('publishing continues after an unexpected error', async () => {
+  const rejections = collectRejections()
+  const cluster = clusterOf('a', 'a')
+  cluster.fault.error = new Error('Planted')
+  expect(await cluster.next('clients/connected')).toEqual([])
+  await until(() => expect(rejections).toEqual([cluster.fault.error]))
+  cluster.fault.error = null
+  expect(await cluster.next('clients/connected')).toEqual(['a ops 1'])
 })

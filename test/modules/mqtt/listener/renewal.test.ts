@@ -1,11 +1,13 @@
 import { X509Certificate } from 'node:crypto'
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, expect, test } from 'vitest'
+import { afterAll, expect, test, vi } from 'vitest'
 import { systemClock } from '../../../../src/base/time/clock.ts'
 import { CertificateReloader } from '../../../../src/mqtt/listener/certificate-reloader.ts'
 import { createAuthority, issueServer, type KeyedCertificate } from '../../../../src/services/certificates/pki/issue.ts'
-import { recordingLogger } from '../../plugin/helpers.ts'
+import { collectRejections } from '../../../support/rejections.ts'
+import { until } from '../../../support/wait.ts'
+import { ManualClock, recordingLogger } from '../../plugin/helpers.ts'
 import { Authority, type Pem, temporaryDirectory } from './harness.ts'
 
 const DAY_MS = 86_400_000
@@ -143,4 +145,19 @@ test.each<[string, Issue]>([
   for (const { current } of [endpoint.reloader, later]) {
     expect([serialOf(current), String(current.ca)]).toEqual([serialOf(first), textOf(other.ca.cert)])
   }
+})
+
+test('the files are still polled after an unexpected error', async () => {
+  const rejections = collectRejections()
+  const { files, logger } = (await openWith(await working())).options
+  const clock = Object.assign(new ManualClock(), { nowMs: Date.now() })
+  const reloader = await CertificateReloader.open({ endpoint: 'api', files, clock, logger, everyMs: 1_000 })
+  reloader.watch(() => {})
+  const error = new Error('Planted')
+  vi.spyOn(clock, 'now').mockImplementationOnce(() => {
+    throw error
+  })
+  clock.advance(1_000)
+  await until(() => expect(rejections).toEqual([error]))
+  expect(clock.pending).toBe(1)
 })
