@@ -24,6 +24,7 @@ import {
   type Load,
   loadOf,
   rejectFleetFlags,
+  sourcesOf,
   VERSIONS,
   writeReport,
 } from './flags.ts'
@@ -36,6 +37,7 @@ export async function benchCapacity(defaults: Load, flags: BenchFlags): Promise<
   const goal = goalOf(load, flags)
   const spec = specOf({ ...load, ...goal }, flags)
   if (report !== undefined) checkWritable(report)
+  const sourceOf = await sourcesOf(flags)
   const endpoints = await endpointsOf(flags)
   const startedAt = new Date().toISOString()
   const { steps, error, cleanedUp } = await runCapacityTest({
@@ -43,6 +45,7 @@ export async function benchCapacity(defaults: Load, flags: BenchFlags): Promise<
     goal,
     endpoints,
     connectRate,
+    sourceOf: (_host, client) => sourceOf(client),
     signal: abortOnSignal(),
     onStep: flags.quiet ? () => {} : stepPrinter(),
     onWarning: printFailure,

@@ -64,8 +64,6 @@ export function loadOf(scenario: string, defaults: Load, flags: Load): Load {
 export function rejectFleetFlags(scenario: string, flags: BenchFlags): void {
   const misplaced = FLEET_FLAGS.find((name) => flags[name] !== undefined)
   if (misplaced !== undefined) throw usageError(`${flagOf(misplaced)} applies only to the fleet scenario`)
-  if (flags.sourceAddress !== undefined && scenario === 'capacity')
-    throw usageError('--source-address does not apply to the capacity scenario')
   if (flags.clean && scenario !== 'capacity')
     throw usageError('--clean applies only to the fleet scenario and to capacity')
 }
@@ -80,6 +78,12 @@ export async function checkSourceAddress(address: string): Promise<void> {
   } catch {
     throw usageError(`--source-address ${address} is not an address of this machine`)
   }
+}
+
+/** Returns a function that assigns the addresses of `--source-address` to the clients in turn. */
+export async function sourcesOf({ sourceAddress = [] }: BenchFlags): Promise<(client: number) => string | undefined> {
+  for (const address of sourceAddress) await checkSourceAddress(address)
+  return (client) => sourceAddress[client % sourceAddress.length]
 }
 
 export function checkPrefixes({ topicPrefix, idPrefix }: BenchFlags): void {

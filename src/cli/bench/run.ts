@@ -12,12 +12,12 @@ import {
   abortOnSignal,
   type BenchFlags,
   checkPrefixes,
-  checkSourceAddress,
   checkWritable,
   endpointsOf,
   type Load,
   loadOf,
   rejectFleetFlags,
+  sourcesOf,
   VERSIONS,
   writeReport,
 } from './flags.ts'
@@ -52,7 +52,7 @@ export async function bench(
   flags: BenchFlags,
   ofSuite?: SuiteScenario,
 ): Promise<number> {
-  const { mqttVersion, connectRate = 0, sourceAddress: sourceAddresses = [], report, quiet } = flags
+  const { mqttVersion, connectRate = 0, report, quiet } = flags
   const name = ofSuite ?? scenario
   const useCase: UseCase | undefined = ofSuite && OPEN_SUITE[ofSuite]
   const load = loadOf(name, defaults, flags)
@@ -70,7 +70,7 @@ export async function bench(
   checkSpec(spec, connectRate)
   checkSubscribers(spec, load)
   if (report !== undefined) checkWritable(report)
-  for (const address of sourceAddresses) await checkSourceAddress(address)
+  const sourceOf = await sourcesOf(flags)
   const endpoints = await endpointsOf(flags)
   const settings = { mqttVersion, ...load, ...(connectRate === 0 ? {} : { connectRate }) }
   const startedAt = new Date().toISOString()
@@ -80,8 +80,7 @@ export async function bench(
     connectRate,
     ...(useCase && { keepAliveSeconds: SUITE_KEEP_ALIVE_SECONDS }),
     // The suite has more clients than one address has ports.
-    sourceOf: (host, client) =>
-      sourceAddresses[client % sourceAddresses.length] ?? (useCase && loopbackSource(host, client)),
+    sourceOf: (host, client) => sourceOf(client) ?? (useCase && loopbackSource(host, client)),
     signal: abortOnSignal(),
     onSample: (sample) => quiet || process.stderr.write(formatLine(formatSample(sample, scenario))),
     onWarning: printFailure,

@@ -232,6 +232,14 @@ describe.skipIf(!hasMosquittoBroker).concurrent('against Mosquitto (skipped wher
     await mosquitto.line(/from 127\.0\.0\.1:\d+ as suite\w+c19 \(p2, c1, k300\)/)
   })
 
+  test('capacity connects from the given address', async ({ expect }) => {
+    const load = '-n 2 --rate 10 --max-rate 10 --seconds 1 --warmup 0 --target-ms 10000'.split(' ')
+    const source = process.platform === 'linux' ? '127.0.0.7' : '127.0.0.1'
+    const flags = ['--id-prefix', 'sourced', '--source-address', source, '--url', url]
+    expect(await runCli(['bench', 'capacity', ...load, ...flags])).toMatchObject({ code: 0 })
+    await mosquitto.line(new RegExp(`from ${source}:\\d+ as sourced\\w+p1 `))
+  })
+
   test("a QoS above the broker's maximum is reported before the run", async ({ expect }) => {
     const { code, stderr } = await runCli(['bench', 'pairs', '--url', url, '-q', '2', '--mqtt-version', '5'])
     expect([code, stderr]).toEqual([1, `flockmq: ${url}: The broker's Maximum QoS is 1: lower --qos\n`])
