@@ -58,20 +58,22 @@ export class MqttServiceClient {
 
   /**
    * Finds a client's connection. Two nodes may both report a client that is moving; the newer connection wins.
+   * `withBacklog` lists the processes in which its closed connections still have publishes waiting.
    * @param findMs how long to wait for each node, here and in the methods that must first find the client
    */
   async find(
     tenant: TenantId,
     clientId: string,
     findMs?: number,
-  ): Promise<ClientResult<{ node: Member; session: OpenSession }>> {
+  ): Promise<ClientResult<{ node: Member; session: OpenSession }> & { withBacklog: Member[] }> {
     const options = { deadlineMs: findMs, conclusive: true }
     const { answers, silent } = await this.#client.all((stub) => stub.getLocalClient({ tenant, clientId }), options)
     const found = answers.flatMap(({ node, answer: { client } }) =>
       client ? [{ node, session: fromClient(client) }] : [],
     )
     found.sort((a, b) => b.session.connectedAtMs - a.session.connectedAtMs)
-    return { result: found[0] ?? null, silent }
+    const withBacklog = answers.filter(({ answer }) => answer.hasBacklog).map(({ node }) => node)
+    return { result: found[0] ?? null, silent, withBacklog }
   }
 
   /** Asks every node for one page of the tenant's connected clients. If `only` is set, only that node is asked. */
@@ -84,16 +86,22 @@ export class MqttServiceClient {
     return this.#client.all(list, { only, withWorkers: true })
   }
 
-  /** Closes a client's connection. The result is false if the client left in the meantime. */
-  disconnect(
+  /**
+   * Closes a client's connection. Without a redirect, its waiting publishes are dropped on every node. The result is false
+   * if there was neither.
+   */
+  async disconnect(
     tenant: TenantId,
     clientId: string,
     redirect: RedirectTarget | null,
     findMs?: number,
   ): Promise<ClientResult<boolean>> {
-    return this.#onClientNode(tenant, clientId, findMs, async (stub) => {
-      return (await stub.disconnectLocalClient({ tenant, clientId, redirect })).ended
-    })
+    const { result: found, silent, withBacklog } = await this.find(tenant, clientId, findMs)
+    const nodes = redirect === null ? withBacklog.filter(({ id }) => id !== found?.node.id) : []
+    if (found !== null) nodes.unshift(found.node)
+    const end = async (stub: Stub<MqttRpc>) => (await stub.disconnectLocalClient({ tenant, clientId, redirect })).ended
+    const ended = await Promise.all(nodes.map((node) => this.#onNode(node, clientId, end)))
+    return { result: ended.includes(true), silent }
   }
 
   subscriptions(
@@ -180,14 +188,20 @@ export class MqttServiceClient {
     call: (stub: Stub<MqttRpc>) => Promise<Result | null>,
   ): Promise<ClientResult<Result>> {
     const { result: found, silent } = await this.find(tenant, clientId, findMs)
-    if (found === null) return { result: null, silent }
-    const { id, name } = found.node
+    return { result: found && (await this.#onNode(found.node, clientId, call)), silent }
+  }
+
+  async #onNode<Result>(
+    { id, name }: Member,
+    clientId: string,
+    call: (stub: Stub<MqttRpc>) => Promise<Result | null>,
+  ): Promise<Result | null> {
     const { answers, silent: failed } = await this.#client.all(call, {
       only: id,
       deadlineMs: CLIENT_NODE_DEADLINE_MS,
       conclusive: true,
     })
-    if (failed.length === 0) return { result: answers[0]?.answer ?? null, silent }
+    if (failed.length === 0) return answers[0]?.answer ?? null
     const text = `The request to node ${name}, where client "${clientId}" is connected, failed and may still take effect: ${failed[0]!.error}`
     throw new BrokerError('UNAVAILABLE', text)
   }

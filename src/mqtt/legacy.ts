@@ -72,7 +72,7 @@ export function legacyMqttAdapter(control: Pick<LegacyControl, 'request'>): Lega
     return {
       async getLocalClient({ tenant, clientId: client }, call) {
         const { session } = await send('session', { tenant, client }, call)
-        return { client: session === null ? null : fromLegacySession(session) }
+        return { client: session === null ? null : fromLegacySession(session), hasBacklog: false }
       },
       async listLocalClients(request, call) {
         const { sessions, until } = await send('sessions', request, call)

@@ -114,8 +114,10 @@ export class MqttServiceServer implements rpc.MqttRpc {
   }
 
   async getLocalClient({ tenant, clientId }: rpc.GetClientRequest): Promise<rpc.GetLocalClientResponse> {
-    const session = this.#parts.sessions.find(checkTenant(tenant), checkString('client_id', clientId))
-    return { client: session === null ? null : toClient(session) }
+    const { sessions } = this.#parts
+    const key = [checkTenant(tenant), checkString('client_id', clientId)] as const
+    const session = sessions.find(...key)
+    return { client: session === null ? null : toClient(session), hasBacklog: sessions.hasBacklog(...key) }
   }
 
   async listLocalClients(request: rpc.ListClientsRequest): Promise<rpc.ListLocalClientsResponse> {

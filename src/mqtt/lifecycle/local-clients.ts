@@ -1,4 +1,4 @@
-import type { Slot } from '../../base/collections/slot-list.ts'
+import { type Slot, SlotList } from '../../base/collections/slot-list.ts'
 import { SortedMap } from '../../base/collections/sorted-map.ts'
 import type { TenantId } from '../../model/ids.ts'
 
@@ -14,6 +14,8 @@ export interface LocalClient {
  * release the session.
  */
 export class LocalClients<Entry extends LocalClient = LocalClient> {
+  /** The closed connections that may have publishes waiting. One client id can have several. */
+  readonly closed = new SlotList<Entry>()
   readonly #tenants = new SortedMap<TenantId, Map<string, Slot<Entry>>>()
   readonly #onCountChanged: (tenant: TenantId, connections: number) => void
 

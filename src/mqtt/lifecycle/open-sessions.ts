@@ -213,18 +213,32 @@ export class OpenSessions {
     return driver === null ? null : this.#describe(driver)
   }
 
+  /** Whether a closed connection of the client still has publishes waiting on this node. */
+  hasBacklog(tenant: TenantId, client: string): boolean {
+    return this.#finishing(tenant, client).length > 0
+  }
+
+  #finishing(tenant: TenantId, client: string): SessionDriver[] {
+    return [...this.#clients.closed].filter(
+      (each) => each.clientId === client && each.tenant === tenant && each.isFinishing,
+    )
+  }
+
   /**
-   * Disconnects a client and resolves once its session is detached. Resolves with false if it is not connected to this
-   * node.
+   * Disconnects a client and resolves once its session is detached. Without a `target`, the waiting publishes of all its
+   * connections are dropped. Resolves with false if this node has nothing to end.
    */
   async end(tenant: TenantId, client: string, target: RedirectTarget | null): Promise<boolean> {
     const driver = this.#open(tenant, client)
-    if (driver === null) return false
-    if (target === null) await driver.disconnect(REASON.ADMINISTRATIVE_ACTION, 'Disconnected by an administrator')
-    else {
-      const reasonCode = target.permanent ? REASON.SERVER_MOVED : REASON.USE_ANOTHER_SERVER
-      await driver.disconnect(reasonCode, 'Redirected by an administrator', target.reference)
+    if (target === null) {
+      const drivers = this.#finishing(tenant, client).concat(driver ?? [])
+      const reason = 'Disconnected by an administrator'
+      await Promise.all(drivers.map((each) => each.disconnect(REASON.ADMINISTRATIVE_ACTION, reason)))
+      return drivers.length > 0
     }
+    if (driver === null) return false
+    const reasonCode = target.permanent ? REASON.SERVER_MOVED : REASON.USE_ANOTHER_SERVER
+    await driver.disconnect(reasonCode, 'Redirected by an administrator', target.reference)
     return true
   }
 

@@ -40,12 +40,15 @@ import { type AttachingClient, type AttachServices, attach, needsPresence } from
 import { applyCertificate, toAuthRequest } from './auth-request.ts'
 import { isForTenantState } from './exclusions.ts'
 import { ClosedPublisher, followEarlier, inputAfter } from './handover.ts'
+import type { LocalClients } from './local-clients.ts'
 import { offlineReason } from './offline-reason.ts'
 import type { QueueLimitUpdates } from './queue-limit-updates.ts'
 
 export { SETTLE_MS } from './handover.ts'
 
 const NO_SUBSCRIPTIONS: readonly InboxSubscription[] = []
+/** The memory of a closed connection whose publishes outlast its session. No limit on connections counts it any more. */
+const HANDED_OVER_BYTES = 16 * 1024
 
 type Close = Extract<Effect, { type: 'close' }>
 
@@ -61,7 +64,11 @@ export type DriverServices = Services<
   ConnectionServices &
   InboundServices &
   SenderServices &
-  SubscriptionServices & { clientEvents: ClientEvents; queueLimitUpdates: QueueLimitUpdates }
+  SubscriptionServices & {
+    clientEvents: ClientEvents
+    localClients: Pick<LocalClients, 'closed'>
+    queueLimitUpdates: QueueLimitUpdates
+  }
 
 /**
  * Runs one client connection from accept to close. It feeds inputs to the MQTT session state machine and performs the
@@ -223,7 +230,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   get heldBytes(): number {
     const sender = this.#sender
     const queuedBytes = (sender?.outbound.queuedBytes ?? 0) + (sender?.retained?.order.bytes ?? 0)
-    return this.#connection.heldBytes + queuedBytes + (this.#inbound?.waitingBytes ?? 0)
+    const ownBytes = this.#closed?.finished ? HANDED_OVER_BYTES : 0
+    return this.#connection.heldBytes + queuedBytes + (this.#inbound?.waitingBytes ?? 0) + ownBytes
   }
 
   /**
@@ -404,6 +412,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   enforceAcl(): void {
+    if (this.isFinishing && this.#session.identity!.permissions.revoked === true) return this.discardPublishes()
     this.#subscriptionHandler?.enforceAcl()
     this.#renewLimits()
   }
@@ -686,6 +695,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     inbound?.queue?.close(subscriptions!.settled())
     if (input === 'expelled') inbound?.discard()
     const routed = connection.closed()
+    void routed?.then(this.#services.localClients.closed.add(this))
     this.#abortOnClose?.abort()
     this.#sender?.closed()
     if (inbound !== null) this.#closed = new ClosedPublisher(this.#services, this, inbound, routed)

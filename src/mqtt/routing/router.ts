@@ -336,10 +336,14 @@ export class Router {
     })
   }
 
-  /** The broker's own messages, and calls without a client id, have many senders. They keep their order by topic. */
+  /**
+   * The broker's own messages, and calls without a client id, have many senders. They keep their order by topic. Only a
+   * will belongs to its client's connection, so no other call waits for the backlog of a closed one.
+   */
   #queueOf(name: OriginName, { publisher, topic }: Message, { arrival }: PublishContext): string {
-    if (name === 'api' && this.#batchQueue !== null) return (this.#batchQueue ||= publisher || `\0\0${arrival}`)
-    return publisher || `\0${topic}`
+    const own = publisher === '' || name === 'will' ? publisher : `${publisher}\0calls`
+    if (name === 'api' && this.#batchQueue !== null) return (this.#batchQueue ||= own || `\0\0${arrival}`)
+    return own || `\0${topic}`
   }
 
   /** Resolves when no call waits and no broadcast runs. An orderly stop waits for that. */

@@ -31,7 +31,7 @@ export interface MqttRpc {
   getLocalClient(request: GetClientRequest, call: CallContext): Promise<GetLocalClientResponse>
   /** Lists a tenant's clients on this node. */
   listLocalClients(request: ListClientsRequest, call: CallContext): Promise<ListLocalClientsResponse>
-  /** Closes a client's connection if it is connected to this node. */
+  /** Closes a client's connection if it is connected to this node. Without a redirect, also drops its waiting publishes. */
   disconnectLocalClient(request: DisconnectClientRequest, call: CallContext): Promise<DisconnectLocalClientResponse>
   /** Lists a client's subscriptions if it is connected to this node. */
   listLocalSubscriptions(request: ListSubscriptionsRequest, call: CallContext): Promise<ListLocalSubscriptionsResponse>
@@ -281,6 +281,8 @@ export interface PublishOutcome {
 export interface GetLocalClientResponse {
   /** Absent if the client is not connected to this node. */
   client: Client | null
+  /** True if a closed connection of the client still has publishes waiting on this node. */
+  hasBacklog: boolean
 }
 
 export interface ListLocalClientsResponse {
@@ -290,7 +292,7 @@ export interface ListLocalClientsResponse {
 }
 
 export interface DisconnectLocalClientResponse {
-  /** False if the client is not connected to this node. */
+  /** False if the client is not connected to this node, and no publishes were dropped. */
   ended: boolean
 }
 

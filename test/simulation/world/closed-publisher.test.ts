@@ -2,8 +2,12 @@
 
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { TenantId } from '../../../src/model/ids.ts'
+import { MqttServiceClient } from '../../../src/mqtt/client.ts'
 import { ClientQueue } from '../../../src/mqtt/inbound/client-queue.ts'
+import { type MqttServiceParts, MqttServiceServer } from '../../../src/mqtt/server.ts'
+import { MQTT_SERVICE } from '../../../src/mqtt/service.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
+import { ApiPublisher } from '../../../src/services/messages/publisher.ts'
 import { connected, numbers, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
 import { BrokerWorld } from './world.ts'
@@ -14,6 +18,12 @@ let tenants = 0
 
 beforeAll(async () => {
   it = await settle(new BrokerWorld({ seed: 1, nodes: 3 }))
+  for (const { node } of it.up) {
+    const { settings, clock, mqtt, services, broker } = node!
+    const publisher = new ApiPublisher({ ...services.parts, settings, clock, packetBytesMax: MIB })
+    const parts = { sessions: mqtt.sessions, publisher } as unknown as MqttServiceParts
+    broker.cluster.services.serve(MQTT_SERVICE, new MqttServiceServer(parts))
+  }
 })
 
 async function tenantWith(extra: Partial<TenantSettings> = {}) {
@@ -39,6 +49,11 @@ const willOf = (payload: string) => ({ topic: 'state', payload: Buffer.from(payl
 async function leaveWithWill(client: ScriptedClient): Promise<void> {
   client.send({ cmd: 'disconnect', reasonCode: 4 })
   await it.world.run(300)
+}
+
+function adminClient(): MqttServiceClient {
+  const { services, control } = it.machines[2]!.node!.broker.cluster
+  return new MqttServiceClient(services, control)
 }
 
 describe.each([0, 1])('when the client returns on node %i', (at) => {
@@ -84,6 +99,66 @@ describe.each([0, 1])('when the client returns on node %i', (at) => {
     expect(new Set(watcher.got)).toEqual(new Set(numbers(100)))
     expect(watcher.got.length).toBeLessThanOrEqual(102)
   })
+
+  test('a kick drops the backlog of its earlier connection too, but not the will', async () => {
+    const { tenant, client, watcher } = await tenantWith()
+    const first = await client('c', { will: willOf('offline') })
+    publishAll(first, numbers(1_000))
+    await leaveWithWill(first)
+    const second = await client('c', {}, at)
+    publishAll(second, ['second'])
+    await it.world.run(100)
+    expect((await it.world.resolve(adminClient().disconnect(tenant, 'c', null))).result).toBe(true)
+    const count = watcher.got.length
+    void (await client('c')).publish('data', 'third')
+    await it.world.run(2_000)
+    expect(watcher.got.slice(count).filter((payload) => payload !== 'offline')).toEqual(['third'])
+    expect(watcher.got.slice(-2)).toEqual(['offline', 'third'])
+  })
+
+  test('a redirect keeps the backlog', async () => {
+    const { tenant, client, watcher } = await tenantWith()
+    const first = await client('c')
+    publishAll(first, numbers(100))
+    await leaveWithWill(first)
+    await client('c', {}, at)
+    await it.world.resolve(adminClient().disconnect(tenant, 'c', { reference: 'other:1883', permanent: false }))
+    await it.world.run(5_000)
+    expect(watcher.got).toEqual(numbers(100))
+  })
+})
+
+test('a kick drops the backlog of a client that is not connected, and of no other', async () => {
+  const [own, other] = [await tenantWith(), await tenantWith()]
+  const clients = [await own.client('c'), await own.client('d'), await other.client('c')]
+  for (const [i, each] of clients.entries()) {
+    publishAll(each, numbers(100).fill(`${i}`))
+    each.send({ cmd: 'pingreq' })
+  }
+  await it.world.run(1_500)
+  for (const each of clients) each.leave('cut')
+  await it.world.run(300)
+  const kick = async () => (await it.world.resolve(adminClient().disconnect(own.tenant, 'c', null))).result
+  for (const id of ['c', 'd']) (await own.client(id)).leave('disconnect')
+  await it.world.run(100)
+  expect([await kick(), await kick()]).toEqual([true, false])
+  await it.world.run(5_000)
+  const countOf = (payload: string) =>
+    [...own.watcher.got, ...other.watcher.got].filter((got) => got === payload).length
+  expect(countOf('0')).toBeLessThan(100)
+  expect([countOf('1'), countOf('2')]).toEqual([100, 100])
+})
+
+test('an API publish does not wait for the backlog of the client id that it names', async () => {
+  const { tenant, client, watcher } = await tenantWith()
+  const first = await client('c')
+  publishAll(first, numbers(200))
+  await leaveWithWill(first)
+  await client('c')
+  const message = { topic: 'api', payload: 'api', qos: 1, clientId: 'c' } as const
+  await it.world.resolve(adminClient().publish(tenant, message))
+  await it.world.resolve(adminClient().publishAll(tenant, [message]))
+  expect(watcher.got).not.toContain('199')
 })
 
 test('a raised limit applies to the backlog', async () => {
@@ -113,14 +188,14 @@ test("a client's presence does not wait for its backlog", async () => {
   expect(JSON.parse(states.got.at(-1)!).online).toBe(true)
 })
 
-test('reconnecting does not bypass the memory quota', async () => {
+test.each([1, 1_000])('reconnecting does not bypass the memory quota, with payloads of %i bytes', async (bytes) => {
   const { username } = await tenantWith({ publishesPerSecondMax: 1, sessionMemoryBytesMax: MIB })
   const codes: number[] = []
   while (codes.length < 100 && codes.at(-1) !== 0x97) {
     const client = new ScriptedClient(it, it.machines[0]!)
     codes.push((await it.world.resolve(client.connect('c', { username }))).code)
     if (client.closed) continue
-    publishAll(client, numbers(200).fill('x'.repeat(1_000)))
+    publishAll(client, numbers(200).fill('x'.repeat(bytes)))
     client.leave('disconnect')
     await it.world.run(300)
   }

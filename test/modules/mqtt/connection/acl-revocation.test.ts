@@ -162,6 +162,23 @@ test.each([5, 4] as const)('a revoked user is disconnected (version %i)', async 
   ])
 })
 
+test("the publishes that a revoked user's closed connection has left waiting are dropped", async () => {
+  const { auth, change } = rules({ alice: ['a'], bob: ['a'] })
+  const harness = await new Harness({ auth }).start()
+  const bob = await harness.connect({ username: 'bob' })
+  await bob.subscribe('a', 1)
+  const release = harness.router.calls.hold('default' as never, 'p')
+  const alice = await harness.connect({ clientId: 'p', username: 'alice' })
+  alice.publish('a', 'waiting')
+  alice.send({ type: 'disconnect', reasonCode: 0, properties: {} })
+  await harness.world.run(500)
+  change('alice', null)
+  await harness.world.run(500)
+  release()
+  await harness.world.run(500)
+  expect(bob.payloads()).toEqual([])
+})
+
 test('a subscription that was authorized before an ACL change and completes after it is removed too', async () => {
   const { auth, change } = rules({ alice: ['a'], bob: [] })
   const harness = await new Harness({ auth }).start()

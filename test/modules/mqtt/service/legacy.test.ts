@@ -117,6 +117,7 @@ function currentNodes() {
   const open = { ...session, messagesIn: null, messagesOut: null, certificate: null, backpressure: null }
   const sessions = {
     find: () => open,
+    hasBacklog: () => false,
     page: async () => ({ sessions: [open], until: client }),
     end: vi.fn(async () => true),
     subscriptions: () => [{ filter: 'a/#', options }],

@@ -88,7 +88,8 @@ function withOutages<Server>(node: LocalAdminNode, server: Server): Server {
 /** Serves Mqtt on a node whose connected clients are `sessions`, and returns the node's client for it. */
 export function serveMqtt({ services, control }: LocalAdminNode, sessions: object, clock?: Clock): MqttServiceClient {
   const cluster = new MqttServiceClient(services, control)
-  services.serve(MQTT_SERVICE, new MqttServiceServer({ sessions, cluster, clock } as MqttServiceParts))
+  const parts = { sessions: { hasBacklog: () => false, ...sessions }, cluster, clock }
+  services.serve(MQTT_SERVICE, new MqttServiceServer(parts as unknown as MqttServiceParts))
   return cluster
 }
 
