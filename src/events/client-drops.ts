@@ -1,7 +1,9 @@
 import type { DropReason } from './catalogue.ts'
 
-/** Maximum clients, across all tenants. When it is reached, the counts of the tenant that has the most are discarded. */
+/** Maximum clients, across all tenants. When it is reached, the counts of the tenants that have the most are discarded. */
 const CLIENTS_MAX = 10_000
+/** An overflow leaves at most this many clients. It scans all tenants, so it must not recur with the next client. */
+const CLIENTS_KEPT_MAX = 9_000
 /** Drops are not counted for longer client ids, which limits the memory of the counts. */
 const CLIENT_ID_LENGTH_MAX = 256
 
@@ -55,11 +57,18 @@ export class ClientDrops {
   }
 
   #addClient(tenant: string, clientId: string): Reasons {
-    if (this.#size >= CLIENTS_MAX) this.forget([...this.#tenants].reduce((a, b) => (b[1].size > a[1].size ? b : a))[0])
+    if (this.#size >= CLIENTS_MAX) this.#evict()
     if (!this.#tenants.has(tenant)) this.#tenants.set(tenant, new Map())
     const reasons: Reasons = {}
     this.#tenants.get(tenant)!.set(clientId, reasons)
     this.#size++
     return reasons
+  }
+
+  #evict(): void {
+    for (const [tenant] of [...this.#tenants].sort((a, b) => b[1].size - a[1].size)) {
+      if (this.#size <= CLIENTS_KEPT_MAX) return
+      this.forget(tenant)
+    }
   }
 }
