@@ -68,9 +68,9 @@ export class ClosedPublisher {
 
   /**
    * Resolves when the session may be released. Null if it may now.
-   * @param restRead resolves when the socket has been read to its end
+   * @param restRead resolves when the socket has been read to its end, with true if a DISCONNECT there withdraws the will
    */
-  beforeRelease(hasWill: boolean, restRead: Promise<unknown> | null): Promise<unknown> | null {
+  beforeRelease(hasWill: boolean, restRead: Promise<boolean> | null): Promise<unknown> | null {
     if (this.#routed !== null) return this.#routeOrHandOver(this.#routed, hasWill, restRead)
     return this.#inbound.receivedMessages === 0 ? null : this.#settle(hasWill)
   }
@@ -80,18 +80,18 @@ export class ClosedPublisher {
     this.#onHurry?.()
   }
 
-  async #routeOrHandOver(routed: Promise<void>, hasWill: boolean, restRead: Promise<unknown> | null): Promise<void> {
+  async #routeOrHandOver(routed: Promise<void>, hasWill: boolean, restRead: Promise<boolean> | null): Promise<void> {
     const { router } = this.#services
     const { tenant, clientId } = this.#client
     await Promise.race([routed, new Promise<void>((resolve) => (this.#onHurry = resolve))])
     // The will needs that wait anyway, and it is often all that is left.
-    if (hasWill) await restRead
+    const keepsWill = hasWill && (await restRead) !== true
     if (!this.#inbound.link.takesPublishes) return await this.#settle(hasWill)
     this.#inbound.handOver()
     this.finished = routed.then(() => this.#settle(true))
     void this.finished.then(router.calls.hold(tenant, clientId))
     // An older node cannot be told, and would publish the will immediately.
-    await (router.handovers.announce(tenant, clientId, this.finished) ?? (hasWill ? this.finished : null))
+    await (router.handovers.announce(tenant, clientId, this.finished) ?? (keepsWill ? this.finished : null))
   }
 
   /** @param isFollowedElsewhere true if another process may publish the client's next message */

@@ -1,4 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import { THRESHOLD_DEFAULTS } from '../../../src/model/thresholds.ts'
 import { Receipts } from '../../../src/mqtt/forward/receipts.ts'
 import { CleanBroadcasts } from '../../../src/mqtt/routing/clean-broadcasts.ts'
@@ -7,7 +8,7 @@ import type { Feature } from './generate.ts'
 import { HARD_PROGRAMS } from './hard-programs.ts'
 import { parseCase } from './program.ts'
 import { judge, newReport, provoke, runSeed, using } from './search.ts'
-import { SIMULATED } from './targets/simulated.ts'
+import { SIMULATED, simulatedVenue } from './targets/simulated.ts'
 
 /**
  * Seeds, with the features that all their programs use. Together they must cross every threshold. If a change of timing
@@ -107,6 +108,21 @@ test('a QoS 0 message passes an exhausted window only while the acknowledgement 
   }
   expect(await outcomeWith('heldPacketsMax=3')).toEqual(['heldPacketsMax'])
   expect(await outcomeWith('')).toEqual([])
+})
+
+test('with the gates held, a CONNECT does not wait for a will that an unread DISCONNECT has withdrawn', async () => {
+  const held = simulatedVenue({ gates: gatesOfRelease('0.7.0') })
+  const given = parseCase(`
+    tenant persistentFanoutBytesPerSecondMax=2000
+    away crowd topic=t/# count=20
+    c connect session=600 will=t/w
+    c publish topic=t/a qos=1 count=6 bytes=100 wait=no
+    c sleep ms=300
+    c publish topic=t/b bytes=100
+    c leave
+    c connect session=600`)
+  const { differences } = await using(held, given.shape, 1, (target) => judge(held, target, given))
+  expect(differences).toEqual([])
 })
 
 const restorer = (spy: { mockRestore(): void }) => () => spy.mockRestore()
