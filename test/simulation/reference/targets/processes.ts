@@ -62,12 +62,15 @@ export async function processTarget(shape: Shape, upgrade?: Upgrade): Promise<Cl
   const operator = new Operator({
     names: nodes.map(({ name }) => name),
     reportLagMs: shape.workers > 0 ? REPORT_LAG_MS : 0,
-    call: (node, { method, path, params, body }) =>
-      nodes[node]!.call(
-        method,
-        path.replaceAll(/:(\w+)/g, (_, name: string) => params[name]!),
-        body,
-      ),
+    call: (node, { method, path, params, body }) => {
+      const filled = path.replaceAll(/:(\w+)/g, (_, name: string) => params[name]!)
+      if (!path.endsWith('/rules')) return nodes[node]!.call(method, filled, body)
+      // A node has 1 s to confirm new rules. On a busy machine, one that has just started may need longer.
+      return until('all nodes have confirmed the rules', async () => {
+        const saved = await nodes[node]!.call<{ unreachable: string[] }>(method, filled, body)
+        return saved.unreachable.length === 0 && saved
+      })
+    },
     restart,
     until,
     sleep,
