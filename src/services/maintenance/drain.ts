@@ -28,6 +28,8 @@ export interface DrainOptions {
   /** Whether the node refuses clients because it is slow. It then keeps doing so when a drain is cancelled. */
   isEvicting?(): boolean
   quorumAtRisk?(): string[]
+  /** Why an MQTT port that should be open is not. */
+  portProblem?(): string | undefined
   /** Advertises to the other nodes whether this node is draining. */
   announce(draining: boolean): void
   /**
@@ -97,6 +99,9 @@ export class Drain {
         const reopened = departure?.reopen()
         announce(false)
         await reopened
+        const problem = this.#options.portProblem?.()
+        if (problem !== undefined)
+          throw new BrokerError('CONFLICT', `The drain is cancelled, but an MQTT port stays closed for now: ${problem}`)
         log.info({}, 'Drain cancelled: accepting clients again')
       }
     } else if (order !== undefined && order !== null) {

@@ -43,6 +43,7 @@ export function createMaintenance(
   })
   const drain = new Drain({
     nodes,
+    portProblem: () => parts.mqtt?.portHealth()[0]?.message,
     names,
     redirectTargetsFor,
     log,

@@ -13,7 +13,7 @@ const MEMBERS = ['n1', 'n2', 'n3'].map((name, i) => {
 }) as unknown as Member[]
 
 /** Two live nodes that call each other through the Node service, or through its adapter for the control channel. */
-function flock(channel: string) {
+function flock(channel: string, portProblem?: string) {
   const services = new InProcessServices(() => MEMBERS)
   const answerers = new Map<string, ControlHandler>()
   const names = new NodeNames(() => MEMBERS)
@@ -47,6 +47,7 @@ function flock(channel: string) {
       log,
       departure: departure as never,
       connections: () => 5,
+      portProblem: () => portProblem,
       perSecond: 50,
       announce: (draining) => void done.push(draining ? 'away' : 'back'),
       redirectTargetsFor: async (node) => (node === 'id-n1' ? null : [{ reference: 'n1:1883', count: 5 }]),
@@ -77,6 +78,16 @@ test.each(CHANNELS)(
     const both = ['n1', 'n2'].map((node) => ({ node, level: 'info', configured: 'info' }))
     expect(await one!.levels.list()).toEqual({ nodes: both, silent })
     await expect(one!.levels.set({ level: 'debug', node: 'n9' })).rejects.toThrow('Unknown node "n9"')
+  },
+)
+
+test.each(CHANNELS)(
+  'the cancellation of a drain reports a port that another program has taken (%s)',
+  async (channel) => {
+    const [one] = flock(channel, '127.0.0.1:1883 is in use')
+    await one!.drain.begin('n2', null)
+    await expect(one!.drain.cancel('n2')).rejects.toThrow('an MQTT port stays closed for now: 127.0.0.1:1883 is in use')
+    expect((await one!.drain.info('n2')).draining).toBe(false)
   },
 )
 
