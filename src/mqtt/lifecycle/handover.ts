@@ -14,6 +14,7 @@ import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ReadControl } from '../connection/read-control.ts'
 import type { Inbound } from '../inbound/inbound.ts'
+import { ANNOUNCE_MS_MAX } from '../routing/handovers.ts'
 import type { Services } from '../services.ts'
 import type { Initiator } from '../session/effects.ts'
 
@@ -90,8 +91,18 @@ export class ClosedPublisher {
     this.#inbound.handOver()
     this.finished = routed.then(() => this.#settle(true))
     void this.finished.then(router.calls.hold(tenant, clientId))
-    // An older node cannot be told, and would publish the will immediately.
-    await (router.handovers.announce(tenant, clientId, this.finished) ?? (keepsWill ? this.finished : null))
+    await (router.handovers.announce(tenant, clientId, this.finished) ?? (keepsWill ? this.#cutShort(routed) : null))
+  }
+
+  /**
+   * An older node cannot be told to hold the client id, and would publish the will immediately. The client's next CONNECT
+   * must not wait for a rate, so the publishes that are not routed soon are lost with their connection.
+   */
+  async #cutShort(routed: Promise<void>): Promise<void> {
+    await within(this.#services.clock, ANNOUNCE_MS_MAX, routed)
+    this.#inbound.link.dropInput()
+    this.#inbound.discard()
+    await this.finished
   }
 
   /** @param isFollowedElsewhere true if another process may publish the client's next message */

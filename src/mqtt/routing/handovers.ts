@@ -12,7 +12,7 @@ import type { NodeId, TenantId } from '../../model/ids.ts'
 import { CHANNEL, jsonCodec, type RequestChannel } from '../../rpc/index.ts'
 import type { LiveBarrierCluster } from '../outbound/live-barrier.ts'
 
-const ANNOUNCE_MS_MAX = 500
+export const ANNOUNCE_MS_MAX = 500
 /** The interval between renewals, and the deadline of a request. */
 const RENEW_MS = 1_000
 const RETRY_MS = 250

@@ -110,16 +110,21 @@ test('a QoS 0 message passes an exhausted window only while the acknowledgement 
   expect(await outcomeWith('')).toEqual([])
 })
 
-test('with the gates held, a CONNECT does not wait for a will that an unread DISCONNECT has withdrawn', async () => {
+test.each([
+  ['is withdrawn by an unread DISCONNECT', 'c leave'],
+  ['is due after a takeover', 'c ping wait=no\nc sleep ms=300'],
+  ['is due after a reset', 'c leave how=reset'],
+])('with the gates held, a CONNECT does not wait for a rate if the will %s', async (_, end) => {
   const held = simulatedVenue({ gates: gatesOfRelease('0.7.0') })
   const given = parseCase(`
     tenant persistentFanoutBytesPerSecondMax=2000
     away crowd topic=t/# count=20
     c connect session=600 will=t/w
+    c subscribe topic=t/x wait=no
     c publish topic=t/a qos=1 count=6 bytes=100 wait=no
     c sleep ms=300
     c publish topic=t/b bytes=100
-    c leave
+    ${end}
     c connect session=600`)
   const { differences } = await using(held, given.shape, 1, (target) => judge(held, target, given))
   expect(differences).toEqual([])
