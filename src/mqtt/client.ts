@@ -88,7 +88,7 @@ export class MqttServiceClient {
 
   /**
    * Closes a client's connection. Without a redirect, its waiting publishes are dropped on every node. The result is false
-   * if there was neither.
+   * if there was neither, or if the client may be connected to a silent node.
    */
   async disconnect(
     tenant: TenantId,
@@ -101,7 +101,7 @@ export class MqttServiceClient {
     if (found !== null) nodes.unshift(found.node)
     const end = async (stub: Stub<MqttRpc>) => (await stub.disconnectLocalClient({ tenant, clientId, redirect })).ended
     const ended = await Promise.all(nodes.map((node) => this.#onNode(node, clientId, end)))
-    return { result: ended.includes(true), silent }
+    return { result: ended.includes(true) && (found !== null || silent.length === 0), silent }
   }
 
   subscriptions(

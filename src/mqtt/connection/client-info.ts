@@ -37,7 +37,7 @@ export interface ClientInfo {
 export interface ClientCloser {
   /** Closes the connection with this reason code. Resolves once the client's session is detached. */
   disconnect(reasonCode: number, reason: string, serverReference?: string): Promise<void>
-  /** Closes the connection because the client violated the protocol or a limit. */
+  /** Closes the connection because the client violated the protocol or a limit. Its queued publishes go first. */
   fail(reasonCode: number, reason: string): void
   /** Closes the connection after a failed storage request or an unexpected error. Other connections are not affected. */
   closeOnError(error: unknown): void

@@ -136,6 +136,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #isInputOver = false
   /** Ends the session, once the queue no longer needs it. */
   #ending: (() => void) | null = null
+  /** True if that is for a violation, which also waits for the queued publishes. */
+  #hasViolation = false
   #onFinished: (() => void) | null = null
   #pendingRequests = 0
   /** Enforces the tenant's per-client limits on publishes and bytes read. Null if neither limit is set. */
@@ -407,6 +409,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (!this.#open) return this.#finishIfDone()
     if (this.#ending === null) return
     const queue = this.#inbound!.queue
+    if (this.#hasViolation && !this.#transportClosed && queue?.entries.isEmpty === false) return
     if (queue === null || !(queue.needsSession || (this.keepsOrder && queue.barrier.isPending()))) this.endNow()
   }
 
@@ -603,7 +606,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       return this.#client.onTransportClosed(`The client sent invalid WebSocket or TLS data: ${code}`)
     if (!this.#open) this.#client.onTransportClosed()
     else if (this.#ahead !== null && error === null) this.#closeIsDeferred = true
-    else if (this.#ending === null) this.#endInOrder(() => this.#client.onTransportClosed())
+    else this.#endInOrder(this.#ending ?? (() => this.#client.onTransportClosed()))
   }
 
   /**
@@ -756,7 +759,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (!this.#open && this.takesPublishes) return
     const { buffer, first, start, body, end } = reader
     const packet = decodePacket(buffer, first, body, end, this.#client.version, 'from-client')
-    if (packet.type === 'error') return this.#endInput(() => this.#client.onDecodeError(packet))
+    if (packet.type === 'error') return this.endAtViolation(() => this.#client.onDecodeError(packet))
     if (packet.type === 'disconnect') {
       this.#endInput(() => this.#client.onPacket(packet))
       return this.#services.scheduler.checkOverrun()
@@ -769,10 +772,19 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     else queue.pushRequest(end - start, true, () => this.#client.onPacket(packet))
   }
 
+  /**
+   * Drops the rest of the input, and calls `ending` when the publishes before it have left the queue. A client that got
+   * none of their acknowledgements would repeat them all, with the same violation.
+   */
+  endAtViolation(ending: () => void): void {
+    this.#hasViolation = true
+    this.#endInput(ending)
+  }
+
   /** Handles the packet or the error that ends the client's input. */
   #endInput(ending: () => void): void {
-    if (!this.#open) return ending()
     this.dropInput()
+    if (!this.#open) return ending()
     this.#endInOrder(ending)
     if (this.#ending !== null) this.#transport.pause()
   }
@@ -799,18 +811,14 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     const first = status === FRAME_MORE ? reader.incompleteFirst : reader.first
     if (first < 0) return
     const invalid = checkFirstByte(first, this.#client.version, 'from-client')
-    if (invalid !== null) return this.#failInOrder(invalid.reasonCode, invalid.message)
+    if (invalid !== null) return this.#client.fail(invalid.reasonCode, invalid.message)
     if (status === FRAME_MORE) return
     if (status !== FRAME_TOO_LARGE)
-      return this.#failInOrder(REASON.MALFORMED_PACKET, 'The remaining length is malformed')
+      return this.#client.fail(REASON.MALFORMED_PACKET, 'The remaining length is malformed')
     const packet = `${packetName(first >> 4)} of ${reader.announcedBytes} bytes`
-    this.#failInOrder(
+    this.#client.fail(
       REASON.PACKET_TOO_LARGE,
       `${packet} exceeds the limit of ${reader.packetBytesMax} bytes (packetBytesMax)`,
     )
-  }
-
-  #failInOrder(reasonCode: number, reason: string): void {
-    this.#endInput(() => this.#client.fail(reasonCode, reason))
   }
 }

@@ -131,6 +131,11 @@ export class Inbound implements PublishHandler, PublishHome {
     return this.#acksOrNull?.qos2?.storeRouted() ?? null
   }
 
+  /** Like {@link PublishAcks.settled}, but null unless the client has sent a publish that needs its session. */
+  qos2Settled(timeoutMs: number): Promise<void> | null {
+    return this.#acksOrNull?.qos2 ? this.#acksOrNull.settled(timeoutMs) : null
+  }
+
   /** Fails the queued publishes that need the session: those at QoS 2. The client retransmits them when it resumes it. */
   handOver(): void {
     this.#isHandedOver = true

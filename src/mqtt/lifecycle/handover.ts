@@ -58,6 +58,8 @@ export class ClosedPublisher {
   readonly #inbound: Inbound
   readonly #routed: Promise<void> | null
   #onHurry: (() => void) | null = null
+  /** True if the client's input ended with a DISCONNECT. */
+  #hasDisconnected = false
 
   /** @param routed resolves when they have left the client's queue, and is null if they have */
   constructor(services: HandoverServices, client: Client, inbound: Inbound, routed: Promise<void> | null) {
@@ -71,7 +73,9 @@ export class ClosedPublisher {
    * Resolves when the session may be released. Null if it may now.
    * @param restRead resolves when the socket has been read to its end, with true if a DISCONNECT there withdraws the will
    */
-  beforeRelease(hasWill: boolean, restRead: Promise<boolean> | null): Promise<unknown> | null {
+  beforeRelease(initiator: Initiator, hasWill: boolean, restRead: Promise<boolean> | null): Promise<unknown> | null {
+    this.#hasDisconnected = initiator === 'client'
+    void restRead?.then((isFound) => (this.#hasDisconnected ||= isFound))
     if (this.#routed !== null) return this.#routeOrHandOver(this.#routed, hasWill, restRead)
     return this.#inbound.receivedMessages === 0 ? null : this.#settle(hasWill)
   }
@@ -87,6 +91,9 @@ export class ClosedPublisher {
     await Promise.race([routed, new Promise<void>((resolve) => (this.#onHurry = resolve))])
     // The will needs that wait anyway, and it is often all that is left.
     const keepsWill = hasWill && (await restRead) !== true
+    // The handover drops QoS 2 publishes, which a client that has left on purpose may never retransmit. Most wait only
+    // for the commit of their numbers.
+    if (this.#hasDisconnected) await this.#inbound.qos2Settled(SETTLE_MS)
     if (!this.#inbound.link.takesPublishes) return await this.#settle(hasWill)
     this.#inbound.handOver()
     this.finished = routed.then(() => this.#settle(true))

@@ -71,8 +71,9 @@ export class OpenSessions {
     return { tenants, until: names.length > limit ? names[limit - 1]! : null }
   }
 
+  /** Whether the tenant has a connection on this node, including a closed one that still has publishes. */
   hasClients(tenant: TenantId): boolean {
-    return this.#clients.count(tenant) > 0
+    return this.#clients.count(tenant) > 0 || [...this.#clients.closed].some((each) => each.tenant === tenant)
   }
 
   /** Measures the busiest clients and tenants over `query.ms`. Scans all connections at the start and at the end. */

@@ -488,8 +488,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   fail(reasonCode: number, reason: string): void {
     this.#inbound?.endRun()
     this.#services.counters.malformed++
-    this.#connection.dropInput()
-    this.step({ type: 'end', reasonCode, reason })
+    this.#connection.endAtViolation(() => this.step({ type: 'end', reasonCode, reason }))
   }
 
   closeOnError(error: unknown): void {
@@ -749,6 +748,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     }
     this.#services.userConnections.release(this)
     const released = this.#closed?.beforeRelease(
+      effect.initiator,
       this.#willDelaySeconds !== null && !effect.detach.discardWill,
       unreadDisconnect,
     )

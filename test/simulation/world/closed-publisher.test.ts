@@ -1,6 +1,7 @@
 /** The publishes of a closed connection, while a rate keeps them waiting. */
 
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { MqttServiceClient } from '../../../src/mqtt/client.ts'
 import { ClientQueue } from '../../../src/mqtt/inbound/client-queue.ts'
@@ -116,6 +117,22 @@ describe.each([0, 1])('when the client returns on node %i', (at) => {
     expect(watcher.got.slice(-2)).toEqual(['offline', 'third'])
   })
 
+  test.each([false, true])('its QoS 2 publishes before a DISCONNECT arrive once (Clean Start: %s)', async (clean) => {
+    const { client, watcher } = await tenantWith({ publishesPerSecondMax: 0 })
+    const first = await client('c', PERSISTENT_SESSION)
+    const publish = (from: ScriptedClient, dup: boolean) =>
+      Promise.all(numbers(100).map((payload) => from.publish('data', payload, { qos: 2, dup })))
+    void publish(first, false)
+    first.leave('disconnect')
+    await it.world.resolve(new Promise<void>((resolve) => first.line.afterArrival(resolve)))
+    const second = await client('c', { ...PERSISTENT_SESSION, clean }, at)
+    await it.world.run(2_000)
+    expect(watcher.got).toEqual(numbers(100))
+    if (!clean) await it.world.resolve(publish(second, true))
+    await it.world.run(500)
+    expect(watcher.got).toEqual(numbers(100))
+  })
+
   test('a redirect keeps the backlog', async () => {
     const { tenant, client, watcher } = await tenantWith()
     const first = await client('c')
@@ -147,6 +164,32 @@ test('a kick drops the backlog of a client that is not connected, and of no othe
     [...own.watcher.got, ...other.watcher.got].filter((got) => got === payload).length
   expect(countOf('0')).toBeLessThan(100)
   expect([countOf('1'), countOf('2')]).toEqual([100, 100])
+})
+
+test("a tenant's deletion sees the backlog of a client that has moved to another node", async () => {
+  const { tenant, client } = await tenantWith()
+  const first = await client('c', {}, 1)
+  publishAll(first, numbers(100))
+  await leaveWithWill(first)
+  await client('c')
+  const { sessions } = it.machines[1]!.node!.mqtt
+  expect(sessions.hasClients(tenant)).toBe(true)
+  await it.world.run(5_000)
+  expect(sessions.hasClients(tenant)).toBe(false)
+})
+
+test('a kick that drops a backlog does not report success while the client may be on a silent node', async () => {
+  const { tenant, client } = await tenantWith()
+  const first = await client('c')
+  publishAll(first, numbers(1_000))
+  await leaveWithWill(first)
+  await client('c', {}, 1)
+  const find = vi.spyOn(it.machines[1]!.node!.mqtt.sessions, 'find').mockImplementation(() => {
+    throw new BrokerError('UNAVAILABLE', 'No response')
+  })
+  onTestFinished(() => find.mockRestore())
+  const kicked = await it.world.resolve(adminClient().disconnect(tenant, 'c', null))
+  expect(kicked).toMatchObject({ result: false, silent: [{}] })
 })
 
 test('an API publish does not wait for the backlog of the client id that it names', async () => {

@@ -346,6 +346,24 @@ describe('QoS 2 of a persistent publisher', () => {
     expect(subscriber.payloads()).toEqual([])
   })
 
+  test.each([
+    ['handled', {}, ['x', 'y']],
+    ['unread', { receiveMaximum: 1 }, ['x']],
+  ])('that waits for its number is routed if the client returns after a %s DISCONNECT', async (_, settings, routed) => {
+    const harness = await new Harness({ settings }).start()
+    const subscriber = await harness.subscriber('t')
+    const client = await harness.connect({ clientId: 'p', ...KEPT })
+    harness.inbox.receives.shut()
+    const publishes = ['x', 'y'].map((payload, i) => client.publishOf('t', payload, { qos: 2, packetId: i + 1 }))
+    client.send(...publishes, { type: 'disconnect', reasonCode: 0, properties: {} })
+    await harness.settle()
+    const next = harness.begin({ clientId: 'p', ...KEPT })
+    await harness.settle()
+    harness.inbox.receives.open()
+    await next.expect('connack')
+    expect(subscriber.payloads()).toEqual(routed)
+  })
+
   test('that is numbered after an earlier one was abandoned does not overtake it', async () => {
     const harness = await new Harness().start()
     const subscriber = await harness.subscriber('t')

@@ -39,6 +39,23 @@ test('a SUBSCRIBE and a ping pass, and each publish waits for all earlier SUBSCR
   expect(observer.payloads()).toEqual(['3'])
 })
 
+describe('a violation follows the acknowledgements of the publishes that wait before it', () => {
+  const settings = { publishesPerSecondMax: 3, publishRatePolicy: 'disconnect', retainEnabled: false } as const
+  test.each([
+    [3, false, REASON.MESSAGE_RATE_TOO_HIGH],
+    [2, true, REASON.RETAIN_NOT_SUPPORTED],
+  ])('after %i publishes', async (count, retain, reasonCode) => {
+    const { observer, client, routes, send } = await start({ settings })
+    const ids = [1, 2, 3].slice(0, count)
+    const publishes = ids.map((packetId) => client.publishOf('out/a', `${packetId}`, { qos: 1, packetId }))
+    await send(subscribeOf(9, 'in'), ...publishes, client.publishOf('out/a', 'over', { retain }), PING)
+    await routes.commitAll()
+    expect(client.lines()).toEqual(['suback 9', ...ids.map((id) => `puback ${id}`), 'disconnect'])
+    expect(client.arrived().at(-1)).toMatchObject({ reasonCode })
+    expect(observer.payloads()).toEqual(ids.map(String))
+  })
+})
+
 describe('a SUBSCRIBE does not pass a publish', () => {
   test.each(['out/a', 'out/+', '#', '$share/g/out/a', '$oshare/g/+/a'])('that %s matches', async (filter) => {
     const { client, routes, send } = await start()
