@@ -39,7 +39,7 @@ import { Arrival, type ArrivalServices, type Arriving } from './arrival.ts'
 import { type AttachingClient, type AttachServices, attach, needsPresence } from './attach.ts'
 import { applyCertificate, toAuthRequest } from './auth-request.ts'
 import { isForTenantState } from './exclusions.ts'
-import { ClosedPublisher, followEarlier, inputAfter } from './handover.ts'
+import { ClosedPublisher, followEarlier, inputAfter, SETTLE_MS } from './handover.ts'
 import type { LocalClients } from './local-clients.ts'
 import { offlineReason } from './offline-reason.ts'
 import type { QueueLimitUpdates } from './queue-limit-updates.ts'
@@ -118,6 +118,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #attaching: ReturnType<typeof attach> | null = null
   #abortOnClose: AbortController | null = null
   #released: Promise<void> | null = null
+  #releasedAtMs: number | null = null
   #onReleased: (() => void) | null = null
   /** Set from the close of an open session until its publishes have finished. */
   #closed: ClosedPublisher | null = null
@@ -230,8 +231,15 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   get heldBytes(): number {
     const sender = this.#sender
     const queuedBytes = (sender?.outbound.queuedBytes ?? 0) + (sender?.retained?.order.bytes ?? 0)
-    const ownBytes = this.#closed?.finished ? HANDED_OVER_BYTES : 0
+    const ownBytes = this.#hasLastingBacklog ? HANDED_OVER_BYTES : 0
     return this.#connection.heldBytes + queuedBytes + (this.#inbound?.waitingBytes ?? 0) + ownBytes
+  }
+
+  /** True if backpressure holds its publishes long after its release. In a storm of takeovers, many wait briefly. */
+  get #hasLastingBacklog(): boolean {
+    const sinceMs = this.#releasedAtMs
+    if (sinceMs === null || this.backpressure?.isHeld !== true) return false
+    return this.#services.clock.monotonic() - sinceMs >= SETTLE_MS
   }
 
   /**
@@ -757,6 +765,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (lingers) this.#connection.end()
     if (this.#session.agreement !== null) localClients.release(this.#tenant, this.#clientId, this)
     clients.release(this)
+    this.#releasedAtMs = this.#services.clock.monotonic()
     if (this.#closed?.finished) void this.#closed.finished.then(this.#onReleased)
     else this.#onReleased?.()
   }

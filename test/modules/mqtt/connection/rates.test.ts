@@ -27,6 +27,21 @@ describe('a client over the publish rate of its tenant', () => {
     ])
   })
 
+  test('counts the memory of its replaced connection only while that has a lasting backlog', async () => {
+    const harness = await new Harness({ settings: { publishesPerSecondMax: 1 } }).start()
+    const client = await harness.connect({ clientId: 'c' })
+    flood(client, 4)
+    client.send({ type: 'disconnect', reasonCode: 0, properties: {} })
+    await harness.settle()
+    await harness.connect({ clientId: 'c' })
+    const heldKib: number[] = []
+    for (const ms of [750, 1_000, 2_000]) {
+      await harness.run(ms)
+      heldKib.push(Math.floor(harness.metric('flockmq_mqtt_held_bytes') / KIB))
+    }
+    expect(heldKib).toEqual([0, 16, 0])
+  })
+
   test('may still ping, acknowledge and subscribe', async () => {
     const harness = await new Harness({ settings: { publishesPerSecondMax: 1 } }).start()
     const client = await harness.connect()
