@@ -25,7 +25,8 @@ export abstract class FeedDriver<Effect, Machine extends FeedMachine<Effect>> im
   /** Both are allocated lazily, because most feeds are idle. */
   #timers: Partial<Record<Timer, () => void>> | null = null
   #receipts: Map<Proposal, (error: Error | null) => void> | null = null
-  #isDelivering = false
+  /** True while the sink handles entries. */
+  protected isDelivering = false
 
   constructor(scheduler: FeedScheduler, name: string, owner: SessionHandle, machine: Machine, sink: FeedSink) {
     this.scheduler = scheduler
@@ -57,7 +58,7 @@ export abstract class FeedDriver<Effect, Machine extends FeedMachine<Effect>> im
 
   /** The connection skips an entry by acknowledging it during its delivery. */
   acknowledge(sequence: number): void {
-    this.machine.acknowledge(sequence, this.scheduler.nowMs(), this.#isDelivering)
+    this.machine.acknowledge(sequence, this.scheduler.nowMs(), this.isDelivering)
     this.flush()
   }
 
@@ -110,9 +111,9 @@ export abstract class FeedDriver<Effect, Machine extends FeedMachine<Effect>> im
     const { options } = this.scheduler
     switch (effect.type) {
       case 'deliver':
-        this.#isDelivering = true
+        this.isDelivering = true
         this.deliver(effect.entries)
-        this.#isDelivering = false
+        this.isDelivering = false
         return
       case 'propose':
         return this.#propose(effect)

@@ -155,7 +155,10 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
       case 'read-page':
         return this.#inTurn(() => this.#readPage())
       case 'resume':
-        return this.#sink.resumed!(effect.entries)
+        this.isDelivering = true
+        this.#sink.resumed!(effect.entries)
+        this.isDelivering = false
+        return
       case 'allow':
         return this.scheduler.allow(this, effect.upTo)
       case 'blocked':

@@ -57,7 +57,7 @@ export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' |
 
 /** The sending side of a client's connection, to which retained messages are written. */
 export interface RetainedTarget {
-  readonly outbound: Pick<Outbound, 'sendMessage'>
+  readonly outbound: Pick<Outbound, 'sendMessage' | 'hasUnsentRetained'>
   readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued'>>
   readonly outputBytesMax: number
   /**
@@ -80,6 +80,8 @@ export interface SubscribedFilters {
   keepsPlaceOf?(sequence: number): boolean
   /** For a persistent session: whether its queue has entries that are not delivered yet. */
   readonly hasBacklog?: boolean
+  /** For a persistent session: whether its feed has taken back delivered entries. */
+  readonly hasPostponed?: boolean
 }
 
 interface Job {
@@ -219,7 +221,8 @@ export class RetainedStream {
   /** Returns false while the next connection would need the place: to retransmit in this order, or to skip a late message. */
   #confirm(place: Place): boolean {
     if (this.#client.persistent && (place.late > 0 || (place.isFinished && place.unfinished > 0))) return false
-    if (place.hasOvertaken && this.#filters.keepsPlaceOf!(place.lastSequence)) return false
+    const needsPlace = place.hasOvertaken || this.#target.outbound.hasUnsentRetained
+    if (needsPlace && this.#filters.keepsPlaceOf!(place.lastSequence)) return false
     const sent = this.pending.finish(place)
     if (sent.length > 0) this.#filters.confirm!(sent)
     return true
@@ -397,6 +400,7 @@ export class RetainedStream {
       sequence: entry.sequence || UNQUEUED,
       subscriptionIds,
       publisher: message.publisher,
+      awaitsAck: entry.qos > 0,
     }
     const run = this.#runs.find(({ lastSequence }) => entry.sequence <= lastSequence)
     const place = standing && (run ?? this.#resumed.find(({ filter }) => topicMatches(filter, message.topic))?.place)
@@ -533,7 +537,7 @@ export class RetainedStream {
     const turn = () => new Promise((resolve) => inbox.awaitQos0Turn(owner!, resolve))
     return Promise.resolve(arrived)
       .then(turn)
-      .then(() => this.order.heldSent(place)?.then(turn))
+      .then(() => this.order.heldSent(place)?.then(turn) ?? (this.#filters.hasPostponed && turn()))
   }
 
   async #stream(job: Job): Promise<void> {

@@ -68,6 +68,8 @@ export interface Ordered {
   readonly sequence: number
   /** Absent for packets that are forwarded as they are. */
   readonly publisher?: string | undefined
+  /** True for an entry of the session's queue at QoS 1 or 2, which its feed counts as in flight. */
+  readonly awaitsAck?: boolean | undefined
 }
 
 interface Held extends Ordered {
@@ -83,7 +85,7 @@ interface Held extends Ordered {
 
 export class SendOrder {
   bytes = 0
-  /** The number of held entries of the session's queue. */
+  /** The number of held entries of the session's queue at QoS 1 and 2. */
   entries = 0
   lastSerial = 0
   /** Counts the retained messages that have been sent. */
@@ -166,11 +168,22 @@ export class SendOrder {
   }
 
   hold(message: Ordered, follows: number, contentBytes: number, send: () => void): void {
-    const { topic, timestamp, sequence, publisher } = message
+    const { topic, timestamp, sequence, publisher, awaitsAck } = message
     const bytes = contentBytes + OVERHEAD_BYTES
     const sinceMs = this.#clock.monotonic()
     const sentBefore = this.retainedSent
-    const held = { topic, timestamp, sequence, publisher, follows, bytes, sinceMs, sentBefore, actions: [send] }
+    const held = {
+      topic,
+      timestamp,
+      sequence,
+      publisher,
+      awaitsAck,
+      follows,
+      bytes,
+      sinceMs,
+      sentBefore,
+      actions: [send],
+    }
     this.#held.splice(this.#held.findLastIndex((each) => each.follows <= follows) + 1, 0, held)
     const onTopic = this.#byTopic.get(topic)
     if (onTopic === undefined) this.#byTopic.set(topic, [held])
@@ -266,9 +279,9 @@ export class SendOrder {
     return this.#byFilter
   }
 
-  #count({ bytes, sequence }: Held, change: 1 | -1): void {
+  #count({ bytes, awaitsAck }: Held, change: 1 | -1): void {
     this.bytes += change * bytes
-    if (sequence !== UNQUEUED) this.entries += change
+    if (awaitsAck) this.entries += change
   }
 
   #startTimer(): void {

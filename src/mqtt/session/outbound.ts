@@ -23,6 +23,7 @@ import type { LocalTarget } from '../routing/subscriber.ts'
 import { AWAITS_PUBACK, AWAITS_PUBCOMP, AWAITS_PUBREC, AWAITS_TRIM, PacketIds, RESERVED } from './packet-ids.ts'
 import { keptBytes, SharedInFlight, type UnackedSharedMessage } from './shared-inflight.ts'
 import { OutboundAliases } from './topic-alias.ts'
+import { UnsentRetained } from './unsent-retained.ts'
 
 /** Where packets are written: a connection's write buffer, or an array in a test. */
 export interface PacketTarget {
@@ -177,6 +178,8 @@ export class Outbound {
   #lastId = 0
   #window: DeliveryWindow | undefined
   readonly #held = new Fifo<{ feed: Feed; entry: FeedEntry }>()
+  /** Null if there are none. */
+  #unsentRetained: UnsentRetained | null = null
   /** Counts of QoS 1 and 2 messages: those in flight, and those fully acknowledged. */
   inFlight = 0
   acknowledged = 0
@@ -300,6 +303,17 @@ export class Outbound {
       if (entry.qos > 0 && (this.#held.length > 0 || this.#mustWait(entry))) this.#hold(feed, entry)
       else this.#sendEntry(feed, entry)
     }
+  }
+
+  /** While this is true, every entry of the session's own queue must go through {@link expectEntry}. */
+  get hasUnsentRetained(): boolean {
+    return this.#unsentRetained !== null
+  }
+
+  /** Records the place of an entry in the connection's order, before it may have to wait for the client's window. */
+  expectEntry(entry: FeedEntry): void {
+    if (entry.standing && entry.message !== null) this.#unsentRetained ??= new UnsentRetained()
+    this.#unsentRetained?.add(entry)
   }
 
   /** Sends waiting messages in order. Called when packet ids or buffer space become free. */
@@ -511,8 +525,9 @@ export class Outbound {
     if (entry.released) return this.#release(feed, entry)
     const message = withCurrentTopic(entry.message!)
     const expiry = this.#remainingSeconds(message)
-    if (expiry === 0 && (!entry.dup || message.withdrawEarlyMs !== undefined)) {
-      this.#options.dropped(1, 'expired', message.topic, entry.qos)
+    const isExpired = expiry === 0 && (!entry.dup || message.withdrawEarlyMs !== undefined)
+    if (this.#isOvertaken(entry) || isExpired) {
+      if (isExpired) this.#options.dropped(1, 'expired', message.topic, entry.qos)
       // The client may hold this packet id. Without a PUBREL, it would take the id's next message for a duplicate.
       if (entry.qos === 2 && entry.dup && entry.packetId !== 0) this.#release(feed, entry)
       else if (entry.qos > 0) feed.acknowledge(entry.sequence)
@@ -540,6 +555,13 @@ export class Outbound {
     if (bytes === 0 && entry.qos > 0) return this.#finish(id, this.#entries.get(id)!)
     this.#noteStored(bytes)
     if (entry.dup) this.#options.traffic.resent++
+  }
+
+  #isOvertaken(entry: FeedEntry): boolean {
+    if (this.#unsentRetained === null) return false
+    const isOvertaken = this.#unsentRetained.take(entry)
+    if (this.#unsentRetained.isEmpty) this.#unsentRetained = null
+    return isOvertaken
   }
 
   /** Continues the QoS 2 exchange of an earlier connection with its PUBREL, as if a PUBREC had just arrived. */

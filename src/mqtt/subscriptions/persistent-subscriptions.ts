@@ -171,6 +171,10 @@ export class PersistentSubscriptions implements Subscriptions {
     return this.#feed.hasUnsent === true
   }
 
+  get hasPostponed(): boolean {
+    return this.#feed.hasPostponed === true
+  }
+
   whenResumed(done: () => void): void {
     let left = 1
     const opened = () => {
@@ -571,16 +575,17 @@ export class PersistentSubscriptions implements Subscriptions {
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {
     if (this.#client.session.state !== 'open') return
     if (feed !== this.#feed) return this.#sender.deliverEntries(feed, entries, 'shared')
-    const { retained } = this.#sender
+    const { retained, outbound } = this.#sender
     if (retained !== null)
       for (const entry of entries) retained.deliverEntry(feed, entry, () => this.#sendWithinWindow(entry))
-    else if (feed.hasPostponed) for (const entry of entries) this.#sendWithinWindow(entry)
+    else if (feed.hasPostponed || outbound.hasUnsentRetained) for (const entry of entries) this.#sendWithinWindow(entry)
     else this.#send(entries)
     this.#hastenConfirmation()
   }
 
   /** The feed reads past the client's window while entries wait behind a SUBSCRIBE, so they may not all fit. */
   #sendWithinWindow(entry: FeedEntry): void {
+    this.#sender.outbound.expectEntry(entry)
     if (!this.#feed.postpone?.(entry)) this.#send([entry])
   }
 

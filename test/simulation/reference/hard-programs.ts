@@ -750,4 +750,67 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a publish wait=self topic=t/a qos=1 retain count=20
       d subscribe topic=t/a,t/b,t/# qos=1`,
   },
+  {
+    kind: 'retained message after a newer one',
+    cause: 'a QoS 0 message passes a retained one that the feed has postponed',
+    program: `
+      cluster firstWindowLimit=4 batchWindowLimit=8 queuedRetainedMessagesMax=2
+      b publish topic=t/r/1,t/r/2,t/r/3,t/b qos=1 retain count=4
+      a connect session=600 version=4
+      a subscribe topic=t/a qos=1
+      a stop-acks
+      b publish topic=t/a qos=1 count=4
+      a subscribe topic=t/r/# qos=1
+      b sleep ms=50
+      b publish topic=t/a qos=1 count=8
+      a subscribe topic=t/b qos=1
+      b sleep ms=1000
+      b publish topic=t/b retain
+      b sleep ms=1000
+      a resume`,
+  },
+  {
+    kind: 'retained message after a newer one',
+    cause: 'a QoS 0 message passes a retained one that waits for the Receive Maximum',
+    program: `
+      cluster queuedRetainedMessagesMax=2
+      b publish topic=t/r/1,t/r/2,t/r/3,t/b qos=1 retain count=4
+      a connect session=600 receiveMaximum=4
+      a subscribe topic=t/a qos=1
+      a stop-acks
+      b publish topic=t/a qos=1 count=4
+      a subscribe topic=t/r/# qos=1
+      b sleep ms=50
+      b publish topic=t/a qos=1 count=8
+      a subscribe topic=t/b qos=1
+      b sleep ms=100
+      a resume
+      a stop-acks
+      b sleep ms=1000
+      b publish topic=t/b retain
+      b sleep ms=1000
+      a resume`,
+  },
+  {
+    kind: 'retained message after a newer one',
+    cause: 'a subscription is confirmed while its retained message is unsent, so the next connection does not skip it',
+    program: `
+      cluster firstWindowLimit=4 batchWindowLimit=8 queuedRetainedMessagesMax=2
+      b publish topic=t/r/1,t/r/2,t/r/3,t/b qos=1 retain count=4
+      a connect session=600 version=4
+      a subscribe topic=t/a qos=1
+      a stop-acks
+      b publish topic=t/a qos=1 count=4
+      a subscribe topic=t/r/# qos=1
+      b sleep ms=50
+      b publish topic=t/a qos=1 count=8
+      a subscribe topic=t/b qos=1
+      b sleep ms=1500
+      a connect session=600 version=4
+      a stop-acks
+      b sleep ms=100
+      b publish topic=t/b retain
+      b sleep ms=1500
+      a resume`,
+  },
 ]

@@ -52,6 +52,54 @@ describe('a worker without a stated window that subscribes while it has a backlo
   })
 })
 
+describe('a worker with a full window whose retained message has overtaken jobs', () => {
+  const BACKLOG = 100
+  const JOBS = 200
+
+  /** The jobs follow the SUBSCRIBE so closely that they precede its retained message in the queue. */
+  async function subscribeAheadOfJobs(settings = {}) {
+    const trial = await ConsumerTrial.start(1, settings)
+    const backEnd = await connected(trial.it, trial.leader, { id: 'back-end' })
+    const retain = (topic: string, payload: string) => backEnd.publish(topic, payload, { retain: true })
+    await trial.it.world.resolve(Promise.all([retain('config', '-1'), retain('other', '-2')]))
+    await trial.register('c', { version: 5 })
+    await trial.publish(BACKLOG)
+    const consumer = await trial.connect('c', { version: 5, workMs: 50 })
+    void consumer.client.subscribe('config', 1)
+    return { trial, consumer, client: consumer.client, jobs: numbers(BACKLOG + JOBS).slice(BACKLOG) }
+  }
+
+  test("gets a later SUBSCRIBE's retained message at QoS 0 after those jobs", async () => {
+    const { trial, client, jobs } = await subscribeAheadOfJobs()
+    // All of them precede the first retained message in the queue, so none is left there when that arrives.
+    const few = jobs.slice(0, 10)
+    for (const job of few) void client.publish('data', job)
+    await trial.wait(300)
+    void client.subscribe('other', 0)
+    await trial.msUntil(BACKLOG + few.length + 2)
+    expect(client.got).toEqual([...numbers(BACKLOG), '-1', ...few, '-2'])
+  })
+
+  test('keeps its window when queued QoS 0 messages wait behind those jobs', async () => {
+    const { trial, consumer, client, jobs } = await subscribeAheadOfJobs({ queueQos0: true })
+    const atQos0 = jobs.splice(JOBS / 2)
+    for (const job of jobs) void client.publish('data', job)
+    for (const payload of atQos0)
+      client.send({ cmd: 'publish', topic: 'data', payload, qos: 0, dup: false, retain: false })
+    await trial.msUntil(BACKLOG + JOBS + 1)
+    expect(consumer.heldMax).toBeLessThan(70 + atQos0.length)
+  })
+
+  test('keeps its window when the first of those jobs expire while they wait', async () => {
+    const { trial, consumer, client, jobs } = await subscribeAheadOfJobs()
+    const expiring = { properties: { messageExpiryInterval: 4 } }
+    for (const [i, job] of jobs.entries()) void client.publish('data', job, i < 80 ? expiring : {})
+    await trial.it.world.runUntil(() => trial.done.has(BACKLOG + JOBS - 1), 100_000)
+    expect(client.got.length).toBeLessThan(BACKLOG + JOBS - 10)
+    expect(consumer.heldMax).toBeLessThan(70)
+  })
+})
+
 test('the next connection gets the QoS 0 retained messages that the last one has not sent, and no others', async () => {
   // A small queue keeps the broker from reading far ahead of the client.
   const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })

@@ -12,6 +12,7 @@ const ESTIMATE_MIN = 4
 
 /** This is a fault unless the broker has reached a limit at which it stops reading the subscriber's connection. */
 export const PASSES_UNREAD = 'QoS 0 message before one that waits for an unread acknowledgement'
+const AFTER_NEWER = 'retained message after a newer one'
 
 /**
  * A QoS 0 message may pass a queued one that waits for the subscriber's acknowledgements.
@@ -48,8 +49,11 @@ export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Deliver
       const sentMs = Math.min(...second.causes.map(({ message }) => message.firstSentMs))
       const faults = first.causes.flatMap((a) => second.causes.map((b) => faultOf(run, subscriber, a, b, second)))
       const queued = { qos: second.qos, sentMs }
-      if (faults.includes(null) || mayPass(run, subscriber, first, queued)) continue
-      const isUnread = mayPass(run, subscriber, first, queued, backlogFromMs(run, first))
+      if (faults.includes(null)) continue
+      // A retained message that a newer one has passed must be skipped.
+      const isPassable = faults.some((fault) => fault !== AFTER_NEWER)
+      if (isPassable && mayPass(run, subscriber, first, queued)) continue
+      const isUnread = isPassable && mayPass(run, subscriber, first, queued, backlogFromMs(run, first))
       run.report(
         isUnread ? PASSES_UNREAD : faults[0]!,
         subscriber.client,
@@ -86,7 +90,7 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause, second: D
   if (a.way === 'live' && b.way === 'retained') {
     if (isOneMessage && b.isRepeat) return null
     if (isOneTopic && a.message.retain && comesFirst(b.message, a.message) && !mayNotBeRetained(run, a.message))
-      return 'retained message after a newer one'
+      return AFTER_NEWER
     // The live message followed the SUBSCRIBE if no earlier state of the session matches it.
     const earlier = subscriber.changes.slice(0, subscriber.changes.indexOf(b.change!) + 1)
     const wasMatched = earlier.some((each) => subscriber.statesBefore(each).some((state) => liveCopy(state, a.message)))
