@@ -130,6 +130,22 @@ test.each([
   expect(differences).toEqual([])
 })
 
+test('a filter may match beside a later one until its UNSUBACK', async () => {
+  const given = parseCase(`
+    cluster nodes=3 diskMs=40 clientMs=0.3
+    b connect session=600 at=1
+    b subscribe topic=t/a qos=1 id=1
+    e connect at=2
+    e publish wait=no topic=t/a count=60 ms=8
+    b subscribe wait=no topic=$share/g/t/b qos=1
+    b unsubscribe wait=no topic=t/a
+    b subscribe wait=no topic=t/# qos=1 retainHandling=2 id=3`)
+  const { history, differences } = await using(SIMULATED, given.shape, 1, (target) => judge(SIMULATED, target, given))
+  const { arrivals } = history.connections.find(({ client }) => client === 'b')!
+  expect(differences).toEqual([])
+  expect([...new Set(arrivals.map(({ ids }) => ids.toSorted().join()))]).toEqual(['1', '1,3', '3'])
+})
+
 const restorer = (spy: { mockRestore(): void }) => () => spy.mockRestore()
 
 /** Each bug has the kind of difference that it causes, the first seed of its search, and the features that expose it best. */

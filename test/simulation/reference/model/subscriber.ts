@@ -12,6 +12,7 @@ export interface Change extends Event {
   apply(state: State): State
   /** Set for a SUBSCRIBE, which is one change for each filter. */
   subscription?: Subscription
+  isUnsubscribe?: true
 }
 
 export class Subscriber {
@@ -81,10 +82,22 @@ export class Subscriber {
     for (const [i, change] of this.changes.entries()) {
       if (isAfter(change)) continue
       // A response speaks only for its own request, so later requests may be done while this one is not.
-      if (!precedes(change, message))
-        met.push(
-          ...this.changes.slice(i).reduce((all, each) => (precedes(each, message) ? after(all, each) : all), states),
+      if (!precedes(change, message)) {
+        const later = this.changes.slice(i + 1)
+        // Those that are concurrent with the message count only if they subscribe before an UNSUBSCRIBE is done.
+        const early = later.filter(
+          (each) =>
+            change.isUnsubscribe &&
+            each.subscription &&
+            each.line === change.line &&
+            each.sentMs < change.doneMs &&
+            !isAfter(each),
         )
+        for (let count = 0; count <= early.length; count++) {
+          const done = later.filter((each) => precedes(each, message) || early.slice(0, count).includes(each))
+          met.push(...done.reduce(after, states))
+        }
+      }
       states = after(states, change)
     }
     return [...met, ...states]
@@ -129,7 +142,7 @@ function changesOf(history: History, line: Connection): Change[] {
     for (const subscription of request.type === 'subscribe' ? request.subscriptions : [])
       changes.push({ ...change(request), subscription, apply: (state) => subscribe(state, subscription) })
     for (const filter of request.type === 'unsubscribe' ? request.filters : [])
-      changes.push({ ...change(request), apply: (state) => unsubscribe(state, filter) })
+      changes.push({ ...change(request), isUnsubscribe: true, apply: (state) => unsubscribe(state, filter) })
   }
   const sentMs = endingMs(history, line)
   const happens = Math.min(line.leftMs, line.closedMs) < Infinity ? 'surely' : 'never'
