@@ -136,7 +136,7 @@ interface Sent {
  */
 export class RetainedStream {
   readonly order: SendOrder
-  /** True once a read has returned a retained message. */
+  /** True once a read has returned a retained message, or an earlier connection has queued one. */
   hasFound = false
   /** Empty for a clean session. */
   readonly pending = new PendingFilters()
@@ -257,6 +257,7 @@ export class RetainedStream {
     place.lastSequence = lastSequence
     place.hasOvertaken = true
     this.#runs.push(place)
+    this.hasFound = true
     // The client may have acknowledged them all.
     queueMicrotask(() => this.#services.inbox.awaitQos0Turn(this.#client.owner!, () => this.#endRuns(lastSequence)))
   }

@@ -813,4 +813,24 @@ export const HARD_PROGRAMS: HardProgram[] = [
       b sleep ms=1500
       a resume`,
   },
+  {
+    kind: 'missing retransmission',
+    cause:
+      "a resumed session's feed does not read past its window to reach the retained messages that it must retransmit",
+    program: `
+      cluster nodes=1 diskMs=40 clientMs=0.3 firstWindowLimit=4 batchWindowLimit=8 queuedRetainedMessagesMax=2 retainedPageMessages=2
+      b publish topic=t/r/1,t/r/2,t/r/3,t/r/4,t/r/5,t/r/6 qos=1 retain count=6
+      b publish topic=t/b,t/c,t/r/6 qos=2 retain count=3
+      a connect session=600 version=4 at=1
+      a subscribe topic=t/a qos=1
+      a subscribe topic=t/r/# qos=2
+      b publish topic=t/a qos=1 count=16 wait=no
+      a stop-acks
+      b publish topic=t/r/6 qos=1 count=2 retain
+      a unsubscribe topic=t/c
+      b publish topic=t/c qos=0 count=1 retain
+      b sleep ms=200
+      a connect session=600 version=4 at=0
+      b sleep ms=200`,
+  },
 ]
