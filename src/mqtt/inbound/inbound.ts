@@ -38,6 +38,8 @@ interface PublisherLink extends QueueLink {
   dropInput(): void
 }
 
+const needsSession = (entry: unknown): boolean => entry instanceof ClientPublish && entry.numbered !== null
+
 export class Inbound implements PublishHandler, PublishHome {
   readonly client: Publisher
   readonly link: PublisherLink
@@ -131,15 +133,15 @@ export class Inbound implements PublishHandler, PublishHome {
     return this.#acksOrNull?.qos2?.storeRouted() ?? null
   }
 
-  /** Like {@link PublishAcks.settled}, but null unless the client has sent a publish that needs its session. */
+  /** Like {@link PublishAcks.settled}, but null unless a queued publish needs the session. */
   qos2Settled(timeoutMs: number): Promise<void> | null {
-    return this.#acksOrNull?.qos2 ? this.#acksOrNull.settled(timeoutMs) : null
+    return this.queue?.entries.has(needsSession) ? this.acks.settled(timeoutMs) : null
   }
 
   /** Fails the queued publishes that need the session: those at QoS 2. The client retransmits them when it resumes it. */
   handOver(): void {
     this.#isHandedOver = true
-    this.queue?.entries.discard(closedError(), (entry) => entry instanceof ClientPublish && entry.numbered !== null)
+    this.queue?.entries.discard(closedError(), needsSession)
   }
 
   /** Fails all queued publishes. */

@@ -447,8 +447,9 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (identity === null || (state === 'closed' && !this.isFinishing)) return
     const refusal = this.#services.exclusions.check(this, identity) ?? this.#checkPresence(identity.tenant)
     if (refusal === null) return
-    if (state === 'closed') this.#discardIfExpelled(refusal.reasonCode)
-    else this.step({ type: state === 'open' ? 'end' : 'refused', ...refusal })
+    if (state !== 'closed') this.step({ type: state === 'open' ? 'end' : 'refused', ...refusal })
+    // The close may have had another reason, such as a violation that was waiting for these publishes.
+    if (state === 'open' || state === 'closed') this.#discardIfExpelled(refusal.reasonCode)
   }
 
   #discardIfExpelled(reasonCode: number): void {

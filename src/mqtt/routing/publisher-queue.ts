@@ -92,6 +92,10 @@ export class PublisherQueue {
     this.#run()
   }
 
+  has(matches: (entry: Entry) => boolean): boolean {
+    return [...this.#entries].some(matches)
+  }
+
   /** Discards the entries that `matches` selects. One whose attempt is in progress is left to finish. */
   discard(error: Error, matches: (entry: Entry) => boolean = () => true): void {
     const first = this.#entries.peek()

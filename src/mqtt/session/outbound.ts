@@ -553,6 +553,7 @@ export class Outbound {
     }
     const bytes = this.#sendIndividual(scratch, entry.qos, entry.retain, entry.dup, id, entry.subscriptionIds)
     if (bytes === 0 && entry.qos > 0) return this.#finish(id, this.#entries.get(id)!)
+    if (bytes > 0 && entry.qos === 0) this.#unsentRetained?.sent(entry)
     this.#noteStored(bytes)
     if (entry.dup) this.#options.traffic.resent++
   }

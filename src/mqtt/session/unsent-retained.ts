@@ -2,8 +2,8 @@ import type { FeedEntry } from '../../inbox/index.ts'
 
 interface Unsent {
   readonly entry: FeedEntry
-  /** The first newer QoS 0 message on its topic that follows it in the connection's order. */
-  newer: FeedEntry | null
+  /** The newer QoS 0 messages on its topic that follow it in the connection's order. */
+  newer: WeakSet<FeedEntry> | null
   isOvertaken: boolean
 }
 
@@ -25,14 +25,20 @@ export class UnsentRetained {
     const earlier = this.#byTopic.get(topic) ?? []
     if (entry.standing) this.#byTopic.set(topic, [...earlier, { entry, newer: null, isOvertaken: false }])
     else if (entry.qos === 0)
-      for (const each of earlier) if (each.entry.message!.timestamp <= timestamp) each.newer ??= entry
+      for (const each of earlier)
+        if (each.entry.message!.timestamp <= timestamp) each.newer = (each.newer ?? new WeakSet()).add(entry)
+  }
+
+  /** Call this when a QoS 0 message has been sent. One that is dropped overtakes nothing. */
+  sent(entry: FeedEntry): void {
+    for (const each of this.#byTopic.get(entry.message!.topic) ?? [])
+      if (each.newer?.has(entry)) each.isOvertaken = true
   }
 
   /** Call this right before an entry is sent. Returns true if it must be skipped. */
   take(entry: FeedEntry): boolean {
     const { topic } = entry.message!
     const unsent = this.#byTopic.get(topic) ?? []
-    for (const each of unsent) each.isOvertaken ||= each.newer === entry
     const at = unsent.findIndex((each) => each.entry === entry)
     if (at < 0) return false
     if (unsent.length === 1) this.#byTopic.delete(topic)

@@ -99,9 +99,6 @@ export class Drain {
         const reopened = departure?.reopen()
         announce(false)
         await reopened
-        const problem = this.#options.portProblem?.()
-        if (problem !== undefined)
-          throw new BrokerError('CONFLICT', `The drain is cancelled, but an MQTT port stays closed for now: ${problem}`)
         log.info({}, 'Drain cancelled: accepting clients again')
       }
     } else if (order !== undefined && order !== null) {
@@ -111,6 +108,9 @@ export class Drain {
       departure?.drain(parsed)
       log.info({ perSecond: parsed.perSecond }, 'Drain started: moving range leaderships and clients to other nodes')
     }
+    const problem = order === null ? this.#options.portProblem?.() : undefined
+    if (problem !== undefined)
+      throw new BrokerError('CONFLICT', `The drain is cancelled, but an MQTT port stays closed for now: ${problem}`)
     return {
       draining: balanceController.draining,
       inNotice: departure?.isInNotice,

@@ -833,4 +833,22 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a connect session=600 version=4 at=0
       b sleep ms=200`,
   },
+  {
+    kind: 'late response to a connect',
+    cause: 'a takeover waits for QoS 1 publishes because their connection has once sent one at QoS 2',
+    program: `
+      cluster nodes=3
+      tenant persistentFanoutBytesPerSecondMax=2000
+      away crowd topic=t/a count=20
+      s connect at=1
+      s subscribe topic=t/# qos=1
+      c connect session=600 at=0
+      c publish topic=t/b qos=2
+      c subscribe topic=t/x wait=no
+      c publish topic=t/a qos=1 count=8 bytes=100 wait=no
+      c leave wait=no
+      s sleep ms=200
+      c connect session=600 at=2 cleanStart
+      c publish topic=t/a qos=1`,
+  },
 ]

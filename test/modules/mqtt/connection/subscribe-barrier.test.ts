@@ -1,11 +1,12 @@
 /** Which of a client's packets may pass those that wait for its SUBSCRIBE. */
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { encodePacket, type Packet, REASON } from '../../../../src/mqtt/codec/index.ts'
 import {
   HELD_BYTES_MAX,
   HELD_PACKETS_MAX,
   PASSING_WILDCARDS_MAX,
 } from '../../../../src/mqtt/connection/subscribe-barrier.ts'
+import { Exclusions } from '../../../../src/mqtt/lifecycle/exclusions.ts'
 import type { RulesRow, StoringPrefix } from '../../../../src/mqtt/routing/rows.ts'
 import { Harness, type HarnessOptions } from './harness.ts'
 import { holdRoutes, subscribeOf } from './held-routes.ts'
@@ -54,6 +55,22 @@ describe('a violation follows the acknowledgements of the publishes that wait be
     expect(client.arrived().at(-1)).toMatchObject({ reasonCode })
     expect(observer.payloads()).toEqual(ids.map(String))
   })
+})
+
+test('a ban drops the publishes for which a violation waits', async () => {
+  const { harness, observer, client, routes, send } = await start(
+    { settings: { retainEnabled: false } },
+    { clientId: 'c' },
+  )
+  await send(subscribeOf(9, 'in'), client.publishOf('out/a', '1'), client.publishOf('out/a', '2', { retain: true }))
+  const ban = { reasonCode: REASON.BANNED, reason: 'Banned' }
+  onTestFinished(() => void vi.restoreAllMocks())
+  vi.spyOn(Exclusions.prototype, 'check').mockImplementation(({ clientId }) => (clientId === 'c' ? ban : null))
+  vi.spyOn(Exclusions.prototype, 'generation', 'get').mockReturnValue(99)
+  await harness.pass(2_000)
+  expect(client.closed).toBe(true)
+  await routes.commitAll()
+  expect(observer.payloads()).toEqual([])
 })
 
 describe('a SUBSCRIBE does not pass a publish', () => {

@@ -65,6 +65,31 @@ const show = (packets: readonly Packet[]) =>
     return `${packet.payload} ${packet.packetId}${packet.dup ? ' dup' : ''}${packet.retain ? ' retain' : ''}`
   })
 
+test.each([
+  ['one that is dropped', [true], ['m1 2 retain']],
+  ['one that is sent', [false], ['m2 0']],
+  ['one that is dropped and one that is sent', [true, false], ['m3 0']],
+])(
+  'a waiting retained message is skipped only for a newer QoS 0 message that is sent: %s',
+  (_, areDropped, packets) => {
+    const { outbound, target, feed } = setup({ clientReceiveMaximum: 1 })
+    outbound.deliverEntries(feed, [entryOf(9)])
+    target.take()
+    const deliver = (entry: FeedEntry) => {
+      outbound.expectEntry(entry)
+      outbound.deliverEntries(feed, [entry])
+    }
+    deliver(entryOf(1, { standing: true, retain: true }))
+    for (const [i, isDropped] of areDropped.entries()) {
+      target.unsentBytes = isDropped ? 100_000 : 0
+      deliver(entryOf(2 + i, { qos: 0, packetId: 0 }))
+    }
+    target.unsentBytes = 0
+    outbound.onPuback(10)
+    expect(show(target.take())).toEqual(packets)
+  },
+)
+
 describe('the command of a request that times out after 700 ms', () => {
   const message = setWithdrawal(messageOf({ payload: 'open', qos: 2, timestamp: 0, expirySeconds: 1 }), 300)
 

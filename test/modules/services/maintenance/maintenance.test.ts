@@ -88,6 +88,7 @@ test.each(CHANNELS)(
     await one!.drain.begin('n2', null)
     await expect(one!.drain.cancel('n2')).rejects.toThrow('an MQTT port stays closed for now: 127.0.0.1:1883 is in use')
     expect((await one!.drain.info('n2')).draining).toBe(false)
+    await expect(one!.drain.cancel('n2')).rejects.toThrow('stays closed')
   },
 )
 
