@@ -93,7 +93,7 @@ export class ClosedPublisher {
     const keepsWill = hasWill && (await restRead) !== true
     // The handover drops QoS 2 publishes, which a client that has left on purpose may never retransmit. Most wait only
     // for the commit of their numbers.
-    if (this.#hasDisconnected) await this.#inbound.qos2Settled(SETTLE_MS)
+    if (this.#hasDisconnected) await this.#inbound.qos2Settled(ANNOUNCE_MS_MAX)
     if (!this.#inbound.link.takesPublishes) return await this.#settle(hasWill)
     this.#inbound.handOver()
     this.finished = routed.then(() => this.#settle(true))
