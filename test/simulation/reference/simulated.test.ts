@@ -172,7 +172,7 @@ const BUGS: [name: string, kind: string, from: number, features: Feature[], plan
   [
     'a PUBACK does not wait for the nodes of clean subscribers',
     'out of order on one topic',
-    18,
+    47,
     [],
     () => restorer(vi.spyOn(Receipts.prototype, 'wait').mockImplementation((_, done) => done(null))),
   ],
