@@ -50,7 +50,7 @@ export interface Feed {
   /** True while the session's queue has entries that the feed has not delivered. */
   readonly hasUnsent?: boolean
   /**
-   * For a session's own queue: takes back a delivered entry if the client's estimated window has no space for it, or
+   * For a session's own queue: postpones a delivered entry if the client's estimated window has no space for it, or
    * if earlier ones are postponed. It then passes the entry to {@link FeedSink.resumed}. Returns false if the caller
    * must send it now.
    */

@@ -80,7 +80,7 @@ export interface SubscribedFilters {
   keepsPlaceOf?(sequence: number): boolean
   /** For a persistent session: whether its queue has entries that are not delivered yet. */
   readonly hasBacklog?: boolean
-  /** For a persistent session: whether its feed has taken back delivered entries. */
+  /** For a persistent session: whether its feed has postponed delivered entries. */
   readonly hasPostponed?: boolean
 }
 

@@ -8,6 +8,7 @@ test('the commands report the closed ports of a drained node', async () => {
     await n1.start()
     const n2 = fleet.add(['--seed', n1.address])
     await n2.start()
+    await fleet.waitUntilFormed()
     await n2.runUntilOk('drain', 'n1', /no other node is ready/)
     const { stdout } = await n1.run('status')
     expect(stdout).toMatch(/^ {2}closed {5}tcp \(tcp\)/m)
