@@ -74,26 +74,32 @@ export function fileRecord(state: MetaState, kind: string, key: string): FileRec
  * @param only restricts some kinds to these keys
  */
 export function valuesInForce(state: MetaState, only: Readonly<Record<string, string[]>> = {}): ValueInForce[] {
-  return [...state.settings].flatMap(([section, settings]) => {
-    if (!section.startsWith(SECTION_PREFIX)) return []
-    const kind = section.slice(SECTION_PREFIX.length)
-    const keys = only[kind] ?? [...settings.keysFrom('')]
-    return keys.flatMap((key) => valuesOfRecord(kind, key, fileRecord(state, kind, key)))
-  })
+  return kindsOf(state).flatMap((kind) =>
+    [...(only[kind] ?? keysOf(state, kind))].flatMap((key) => valuesOfRecord(kind, key, fileRecord(state, kind, key))),
+  )
+}
+
+/** Sorted, because each node's copy has its sections in the order in which it received them. */
+function kindsOf(state: MetaState): string[] {
+  const sections = [...state.settings.keys()].filter((section) => section.startsWith(SECTION_PREFIX))
+  return sections.map((section) => section.slice(SECTION_PREFIX.length)).sort()
+}
+
+function keysOf(state: MetaState, kind: string): Iterable<string> {
+  return state.settings.get(sectionOf(kind))?.keysFrom('') ?? []
 }
 
 /** Returns a text that changes whenever {@link valuesInForce} may give another result for this copy. */
 export function filesVersion(state: MetaState): string {
-  const sections = [...state.settings.keys()].filter((section) => section.startsWith(SECTION_PREFIX))
-  return sections.map((section) => `${section}=${state.changeCount(section)}`).join()
+  return kindsOf(state)
+    .map((kind) => `${kind}=${state.changeCount(sectionOf(kind))}`)
+    .join()
 }
 
 /** Yields every record, of all kinds. */
 export function* allRecords(state: MetaState): Generator<{ kind: string; key: string; record: FileRecord }> {
-  for (const [section, settings] of state.settings) {
-    if (!section.startsWith(SECTION_PREFIX)) continue
-    const kind = section.slice(SECTION_PREFIX.length)
-    for (const key of settings.keysFrom('')) {
+  for (const kind of kindsOf(state)) {
+    for (const key of keysOf(state, kind)) {
       const record = fileRecord(state, kind, key)
       if (record !== null) yield { kind, key, record }
     }
