@@ -105,6 +105,8 @@ interface Copy {
 
 interface Live extends Ordered {
   readonly subscriptionIds: readonly number[]
+  /** True for a retransmission. The client may have had it before any SUBSCRIBE of this connection. */
+  readonly dup?: boolean
 }
 
 /** When and how the client got the latest live message on a topic. */
@@ -349,14 +351,14 @@ export class RetainedStream {
     })
   }
 
-  #noteLive({ topic, timestamp, sequence, subscriptionIds, publisher }: Live, position: number): void {
+  #noteLive({ topic, timestamp, sequence, subscriptionIds, publisher, dup }: Live, position: number): void {
     const known = this.#live.get(topic) ?? 0
     if (timestamp < known) return
     const same = timestamp === known ? this.#sent.get(topic) : undefined
     const earlierIds = same?.ids ?? []
     const publishers = same?.publishers.includes(publisher) ? same.publishers : [...(same?.publishers ?? []), publisher]
     const ids = this.#copiesEach ? earlierIds.concat(subscriptionIds) : earlierIds
-    this.#sent.set(topic, { position, serial: this.order.lastSerial, sequence, publishers, ids })
+    this.#sent.set(topic, { position, serial: dup ? 0 : this.order.lastSerial, sequence, publishers, ids })
     if (timestamp === known) return
     this.#liveUpdates++
     const evicted = this.#live.note(topic, timestamp)
@@ -402,6 +404,7 @@ export class RetainedStream {
       subscriptionIds,
       publisher: message.publisher,
       awaitsAck: entry.qos > 0,
+      dup,
     }
     const run = this.#runs.find(({ lastSequence }) => entry.sequence <= lastSequence)
     const place = standing && (run ?? this.#resumed.find(({ filter }) => topicMatches(filter, message.topic))?.place)

@@ -851,4 +851,32 @@ export const HARD_PROGRAMS: HardProgram[] = [
       c connect session=600 at=2 cleanStart
       c publish topic=t/a qos=1`,
   },
+  {
+    kind: 'missing retained message',
+    cause: 'a retransmission stands in for the retained message of a later SUBSCRIBE',
+    program: `
+      cluster nodes=3 diskMs=40 clientMs=0.3
+      a connect session=600 at=2
+      a subscribe topic=t/a qos=2
+      a stop-acks
+      b publish topic=t/a qos=1 retain
+      a sleep ms=100
+      a leave how=reset
+      a connect session=600 at=2
+      a subscribe topic=t/a qos=2`,
+  },
+  {
+    kind: 'missing retained message',
+    cause: 'a retransmitted retained message stands in for that of a later SUBSCRIBE',
+    program: `
+      cluster nodes=3 diskMs=40 clientMs=0.3
+      b publish topic=t/a,t/b qos=2 retain count=2
+      a connect session=600 at=2
+      a stop-acks
+      a subscribe topic=t/+ qos=2
+      a sleep ms=200
+      a leave how=reset
+      a connect session=600 at=2
+      a subscribe topic=t/+ qos=2`,
+  },
 ]
