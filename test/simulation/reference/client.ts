@@ -286,6 +286,7 @@ export class Client {
       qos,
       retain,
       dup,
+      packetId: messageId,
       ids: [...new Set([properties?.subscriptionIdentifier ?? []].flat())].sort(),
       expirySeconds: properties?.messageExpiryInterval ?? Infinity,
       isKnown: known !== undefined,

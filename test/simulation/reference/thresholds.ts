@@ -84,6 +84,7 @@ export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>>
     'will before an earlier message',
     'delayed messages out of order',
     'message without a subscription',
+    'wrong QoS or identifiers',
     'retained message before an earlier live one',
   ],
   // "A QoS 0 message waits up to 2 s for the earlier messages in a group's queue."

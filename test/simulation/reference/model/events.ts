@@ -63,7 +63,7 @@ export function comesFirst(a: Published, b: Published): boolean {
   if (b.origin === 'will' && a.request?.repeats && a.qos === 2) return false
   if (a.publisher === b.publisher && (a.keepsTurn || (b.keepsTurn && !a.mayWait))) return true
   // A client's unacknowledged publishes may change places, unless they have one topic and QoS.
-  return isOneSeries(a, b)
+  return a.origin !== 'will' && isOneSeries(a, b)
 }
 
 const isOneSeries = (a: Published, b: Published): boolean =>

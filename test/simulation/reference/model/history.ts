@@ -93,6 +93,7 @@ export interface Arrival extends Copy {
   topic: string
   payload: string
   dup: boolean
+  packetId: number | undefined
   /** The Message Expiry Interval, or Infinity. */
   expirySeconds: number
   /** True at QoS 2 if the client still knew the packet id, and so did not process the message again. */

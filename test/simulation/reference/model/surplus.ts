@@ -29,12 +29,13 @@ const describe = (arrival: Arrival): string =>
   (arrival.ids.length > 0 ? `, identifiers ${arrival.ids}` : '') +
   (arrival.expirySeconds < Infinity ? `, expiring in ${arrival.expirySeconds} s` : '')
 
-/** A resumed session is sent once more what was in flight. At QoS 2, the client recognizes the packet id. */
+/** A resumed session is sent once more what was in flight, with its packet id. At QoS 2, the client recognizes that. */
 function isRetransmission(subscriber: Subscriber, arrival: Arrival): boolean {
   const { connection, qos, atMs } = arrival
   if (!arrival.dup || (qos === 2 && !arrival.isKnown)) return false
   // A group's member gets the RETAIN flag of its current subscription.
-  const isAlike = (each: Arrival) => each.qos === qos && (qos === 2 || each.retain === arrival.retain)
+  const isAlike = (each: Arrival) =>
+    each.qos === qos && each.packetId === arrival.packetId && (qos === 2 || each.retain === arrival.retain)
   const copies = subscriber.arrivals.filter((each) => isSame(each, arrival) && isAlike(each) && each.atMs < atMs)
   const earlier = copies.filter(
     (each) => each.connection !== connection && subscriber.continues(each.connection, connection),
