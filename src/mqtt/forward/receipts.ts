@@ -51,6 +51,7 @@ export class Receipts implements DeliveryReceipts {
   wait(node: string, done: (error: null) => void): void {
     if (!this.#ports.isFlowing(node)) return done(null)
     if (this.#lagging.has(node)) {
+      crossed('receiptMsMax')
       if (!this.#lagging.get(node)) this.#probe(node)
       return done(null)
     }
