@@ -133,6 +133,8 @@ export class SendOrder {
   /** Reports that the messages from now on may follow the SUBSCRIBE, except the queue's entries up to `earlierUpTo`. */
   locate(place: Place, earlierUpTo: number): void {
     place.earlierUpTo = earlierUpTo
+    // A place can finish before this. Its late retained messages still need a number, to tell which messages follow them.
+    if (place.isFinished) place.number = ++this.#lastNumber
     if (place.isAcknowledged) this.acknowledge(place)
   }
 

@@ -245,6 +245,20 @@ test.each([
   expect(isSent).toBe(true)
 })
 
+test('a SUBSCRIBE that finishes before its lookup still stands between the earlier and the later entries', async () => {
+  const { harness } = await start()
+  const order = new SendOrder(harness.clock, 1_000)
+  const place = order.begin(false)
+  order.addFilter(place, 'a')
+  order.acknowledge(place)
+  order.finish(place)
+  const earlier = order.position({ topic: 'a', timestamp: 1, sequence: 7 })
+  order.locate(place, 7)
+  const later = order.position({ topic: 'a', timestamp: 2, sequence: 8 })
+  expect(earlier).toBeLessThan(place.number)
+  expect([later >= place.number, order.isClosed(later)]).toEqual([true, false])
+})
+
 test('below the limit in bytes, the retained message still comes first', async () => {
   const { client, publish, read } = await startWithSlowRead({ options: { outputBytesPerConnectionMax: 100_000 } })
   for (let i = 0; i < 4; i++) await publish('a', `${i}`.padEnd(10_000))
