@@ -1,29 +1,26 @@
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { beforeEach, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import type { TenantId } from '../../../../src/model/ids.ts'
 import { HANDOVERS, Handovers, HOLDS_MAX, type HoldList } from '../../../../src/mqtt/routing/handovers.ts'
 import type { Peers } from '../../../../src/rpc/index.ts'
 import { frozen, onChannel } from '../../../support/formats.ts'
+import { ManualClock } from '../../plugin/helpers.ts'
 
 const TENANT = 't' as TenantId
 const NEVER = new Promise(() => {})
-const pass = (ms: number) => vi.advanceTimersByTimeAsync(ms)
-/** Other test files of this worker may have timers too. */
-const timers = new Set<unknown>()
-const clock = {
-  monotonic: () => Date.now(),
-  after(ms: number, run: () => void) {
-    const timer = setTimeout(() => timers.delete(timer) && run(), ms)
-    timers.add(timer)
-    return () => void timers.delete(timer)
-  },
-}
-
+let clock: ManualClock
 beforeEach(() => {
-  timers.clear()
-  vi.useFakeTimers()
+  clock = new ManualClock()
 })
-afterEach(() => void vi.useRealTimers())
+
+/** Runs the promise callbacks before each ms, and after the last. */
+async function pass(ms: number): Promise<void> {
+  for (let passed = 0; passed <= ms; passed++) {
+    clock.advance(Math.min(passed, 1))
+    await new Promise(setImmediate)
+    clock.advance(0)
+  }
+}
 
 /** Processes whose messages take 1 ms. */
 class Network {
@@ -96,7 +93,7 @@ frozen('the response to a list of holds', onChannel(HANDOVERS.answer), {
 
 test('the others hold in order until the work settles, and then no timer is left', async () => {
   const { network, a, b, c } = three()
-  expect([timers.size, network.bytes]).toEqual([0, 0])
+  expect([clock.pending, network.bytes]).toEqual([0, 0])
   const [x, y] = [a.announce('x'), a.announce('y')]
   await pass(1)
   expect(y.isConfirmed).toBe(false)
@@ -108,7 +105,7 @@ test('the others hold in order until the work settles, and then no timer is left
   expect(b.held).toEqual(['y'])
   y.end()
   await pass(10)
-  expect([b.log, c.held, timers.size]).toEqual([['+x', '+y', '-x', '-y'], [], 0])
+  expect([b.log, c.held, clock.pending]).toEqual([['+x', '+y', '-x', '-y'], [], 0])
 })
 
 test('two holds of one client id leave no gap', async () => {
@@ -171,7 +168,7 @@ test('a hold whose end is lost ends with its lease', async () => {
   network.cut.add('b')
   x.end()
   await pass(3_100)
-  expect([b.held, timers.size]).toEqual([[], 0])
+  expect([b.held, clock.pending]).toEqual([[], 0])
 })
 
 test('a process that joins or restarts learns the holds in order', async () => {
@@ -203,7 +200,7 @@ test('a stopped process holds nothing, and its own holds end with their lease', 
   expect([b.held, c.held]).toEqual([['x'], []])
   a.handovers.stop()
   await pass(3_100)
-  expect([b.held, timers.size]).toEqual([[], 0])
+  expect([b.held, clock.pending]).toEqual([[], 0])
 })
 
 test('10,000 holds arrive in order, and cost little while they last and end', async () => {
