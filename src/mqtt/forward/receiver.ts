@@ -266,8 +266,7 @@ export class Receiver {
     if (topic.names.group !== null) {
       const outcome = this.#toMember(topic, outcomes === null || reader.force)
       if (outcomes !== null) outcomes.push(outcome)
-      else if (outcome !== OUTCOME.taken)
-        this.#redeliver(topic, outcome === OUTCOME.denied || outcome === OUTCOME.tooLarge)
+      else if (outcome !== OUTCOME.taken) this.#redeliver(topic)
       return
     }
     const { fanout } = topic
@@ -277,11 +276,10 @@ export class Receiver {
   }
 
   /**
-   * Redelivers or drops a forwarded shared subscription message whose group has no member left on this node. This
-   * happens when the sending node has not yet learned that the last member left. A declined message is offered to the other nodes.
+   * Offers a group's message to the other nodes, because no member on this node takes it. The members may have declined it,
+   * or the sending node may not yet have learned that the last one left.
    */
-  #redeliver({ tenant, names }: ReceivedTopic, wasDeclined: boolean): void {
-    if (!wasDeclined && reader.qos === 0) return this.#parts.dropped('unroutable', tenant, names.topic, 0, 1)
+  #redeliver({ tenant, names }: ReceivedTopic): void {
     const { name: group, ordered } = names.group!
     const key = { tenant, group, filter: names.filters[0]!, ordered }
     this.#parts.redeliver({ group: key, message: publication.message(), redirected: true })
@@ -324,7 +322,7 @@ export class Receiver {
     let taken = 0
     for (let i = 0; i < plain.length; i++) {
       taken += plain[i]!.streaming
-        ? plain[i]!.deliverPackets(packets, count, topic.names.topic, timestamp)
+        ? plain[i]!.deliverPackets(packets, count, topic.names.topic, timestamp, publisher)
         : sendQos0(plain[i]!, packets, 0, packets.length, count, topic.names.topic)
     }
     if (taken > 0) plain[0]!.traffic.send(topic.tenant, 0, taken * count, taken * packets.length)

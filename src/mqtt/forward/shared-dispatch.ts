@@ -80,14 +80,14 @@ const MESSAGE_BYTES = 400
 const scratch = new Publication()
 
 /**
- * Sends QoS 1 and 2 messages of unordered shared subscriptions to group members on other nodes. A message is offered to
+ * Sends the messages of shared subscriptions to group members on other nodes. A message is offered to
  * one node at a time, until a node has a member with free capacity. If all members are full, one is forced to take the
  * message. Each node gets at most one ordinary offer and one forced offer.
  *
  * A message that may be a repeat is offered only after each reachable node has been queried whether it has delivered it.
  *
  * The outcome of an offer is unknown if the node dies or times out. A QoS 1 message is then offered to another node,
- * because duplicates are allowed. A QoS 2 message is dropped and counted [MQTT-4.8.2-5].
+ * because duplicates are allowed. Any other message is dropped and counted [MQTT-4.8.2-5].
  */
 export class SharedDispatcher {
   refused = 0

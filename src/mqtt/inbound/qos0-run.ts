@@ -82,7 +82,13 @@ export class Qos0Run implements PublicationSource {
     for (let i = 0; allowed && i < subscribers.length; i++) {
       const subscriber = subscribers[i]!
       taken += subscriber.streaming
-        ? subscriber.deliverPackets(buffer.subarray(this.#start, this.#end), count, topic, hlc.next(clock.now()))
+        ? subscriber.deliverPackets(
+            buffer.subarray(this.#start, this.#end),
+            count,
+            topic,
+            hlc.next(clock.now()),
+            clientId,
+          )
         : sendQos0(subscriber, buffer, this.#start, size, count, topic)
     }
     traffic.send(this.#client.tenant, 0, taken * count, taken * size)

@@ -758,7 +758,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#services.userConnections.release(this)
     const released = this.#closed?.beforeRelease(
       effect.initiator,
-      this.#willDelaySeconds !== null && !effect.detach.discardWill,
+      effect.detach.discardWill ? null : this.#willDelaySeconds,
       unreadDisconnect,
     )
     if (released) await released

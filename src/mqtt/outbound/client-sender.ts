@@ -191,8 +191,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     })
   }
 
-  deliverPackets(packets: Buffer, count: number, topic: string, timestamp: number): 0 | 1 {
-    const live = { topic, timestamp, sequence: UNQUEUED, subscriptionIds: [] }
+  deliverPackets(packets: Buffer, count: number, topic: string, timestamp: number, publisher: string): 0 | 1 {
+    const live = { topic, timestamp, publisher, sequence: UNQUEUED, subscriptionIds: [] }
     if (this.#retained!.passes(live)) return sendQos0(this, packets, 0, packets.length, count, topic)
     const copy = Buffer.from(packets)
     this.#retained!.hold(live, copy.length, () => {

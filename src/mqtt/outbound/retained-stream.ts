@@ -116,7 +116,7 @@ interface Sent {
   readonly serial: number
   readonly sequence: number
   /** Two processes can give their messages the same timestamp. */
-  readonly publishers: readonly (string | undefined)[]
+  readonly publishers: readonly string[]
   /** Only with `copy-each`. */
   readonly ids: readonly number[]
 }
@@ -746,7 +746,7 @@ export class RetainedStream {
     const { position, serial, sequence, publishers, ids } = this.#sent.get(topic)!
     // A resumed subscription has matched that message, and so it has every newer one too, unless it missed that at QoS 0.
     if (place.isResumed) return sequence > place.earlierUpTo! && (qos > 0 || live >= timestamp)
-    const isSame = live === timestamp && (publishers.includes(publisher) || publishers.includes(undefined))
+    const isSame = live === timestamp && publishers.includes(publisher)
     if (!isSame) return live >= timestamp && place.number > 0 && position >= place.number
     // The client has this very message, but perhaps only under the identifier of an earlier subscription.
     return serial >= place.serial && (subscriptionId === 0 || !this.#copiesEach || ids.includes(subscriptionId))

@@ -66,8 +66,7 @@ export interface Ordered {
   readonly timestamp: number
   /** Its position in the session's queue, or {@link UNQUEUED}. */
   readonly sequence: number
-  /** Absent for packets that are forwarded as they are. */
-  readonly publisher?: string | undefined
+  readonly publisher: string
   /** True for an entry of the session's queue at QoS 1 or 2, which its feed counts as in flight. */
   readonly awaitsAck?: boolean | undefined
 }
@@ -221,7 +220,7 @@ export class SendOrder {
    */
   afterOlder(message: Omit<Ordered, 'sequence'>, passesOthers: boolean, action: () => void): boolean {
     const { topic, timestamp, publisher } = message
-    const counts = (each: Held) => !passesOthers || each.publisher === publisher || each.timestamp === timestamp
+    const counts = (each: Held) => !passesOthers || each.publisher === publisher
     const older = this.#byTopic.get(topic)?.findLast((each) => each.timestamp <= timestamp && counts(each))
     older?.actions.push(action)
     return older !== undefined

@@ -79,6 +79,7 @@ function sendPlain(
           1,
           publication.topic,
           publication.timestamp,
+          publication.publisher,
         )
       : sendQos0(subscriber, template.buffer, template.start, size, 1, publication.topic)
   }

@@ -54,8 +54,8 @@ const late = new Publication()
  * - An unordered group (`$share`) first tries a member of this process that has capacity, in proportion to this
  *   process's share of the members. With `groupStrategy: local`, only the members on this node count, on whichever of
  *   its workers, and they are preferred in the next two steps.
- * - A remaining QoS 0 message goes to a node chosen by its last known capacity.
- * - A remaining QoS 1 or 2 message goes to the group's queue if there is one, or else is offered to each node in turn.
+ * - A remaining QoS 0 message goes to a node that last had capacity, unless another node has redirected it.
+ * - Any other message goes to the group's queue if there is one, or else is offered to each node in turn.
  */
 export class GroupDelivery {
   readonly #parts: GroupDeliveryParts
@@ -136,7 +136,12 @@ export class GroupDelivery {
     const siblings = settings.groupStrategy === 'local' ? others.siblings : undefined
     const isTurn = siblings?.size === 0 || this.#isLocalTurn(group, siblings)
     if (isTurn && deliverToLocalMember(local, publication, false)) return 'taken'
-    if (publication.qos === 0) return this.#deliverQos0(tenant, publication, group, local, siblings)
+    const isDirect = publication.qos === 0 && !publication.redirected
+    const member = isDirect ? this.#pick(group, publication.publisher, false, siblings) : null
+    if (member?.kind === 'node') {
+      this.#route(member.node, tenant, publication.topic, group).send(publication)
+      return 'taken'
+    }
     if (rest === 'inbox') return rest
     const message = publication.message()
     const taken = others.dispatchShared({
@@ -226,20 +231,6 @@ export class GroupDelivery {
   #isIdle(node: string, local: LocalGroup | undefined): boolean {
     if (node !== this.#parts.node) return this.#parts.others.isGone(node)
     return local === undefined || activeMemberCount(local) === 0
-  }
-
-  #deliverQos0(
-    tenant: TenantId,
-    publication: Publication,
-    group: MatchedGroup,
-    local: LocalGroup | undefined,
-    siblings: ReadonlySet<string> | undefined,
-  ): GroupOutcome {
-    const member = this.#pick(group, publication.publisher, false, siblings)
-    if (member?.kind === 'inbox') return 'inbox'
-    if (member === null) return deliverToLocalMember(local, publication, true) ? 'taken' : 'nobody'
-    this.#route(member.node, tenant, publication.topic, group).send(publication)
-    return 'taken'
   }
 
   #takeHere(

@@ -37,7 +37,7 @@ export interface Subscriber {
   /** Shows in the subscriber's trace that {@link mayReceive} has kept a message from it. */
   reportWithheld?(topic: string, qos: number): void
   /** Takes the place of `sendQos0` while {@link streaming} is true. The packets are valid only during the call. */
-  deliverPackets(packets: Buffer, count: number, topic: string, timestamp: number): 0 | 1
+  deliverPackets(packets: Buffer, count: number, topic: string, timestamp: number, publisher: string): 0 | 1
   /**
    * Counts dropped messages: the client reads too slowly, the packet is too large for it, or its tenant exceeded a
    * quota.

@@ -879,4 +879,59 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a connect session=600 at=2
       a subscribe topic=t/+ qos=2`,
   },
+  {
+    kind: 'missing retained message',
+    cause: "another node's QoS 0 message with the same timestamp is taken for the retained one",
+    program: `
+      cluster nodes=3 diskMs=40 clientMs=0.3
+      tenant durability=none
+      b connect version=4 at=2
+      b publish topic=t/b qos=1 retain
+      c connect version=4 at=0
+      c publish topic=t/b qos=1 retain
+      c subscribe topic=t/a qos=1
+      c sleep ms=100
+      c publish topic=t/a qos=1 retain wait=self
+      b publish topic=t/a wait=no
+      c subscribe topic=t/a qos=1`,
+  },
+  {
+    kind: 'missing message in a group',
+    cause: 'a node drops the QoS 0 messages that arrive after its last member has left',
+    program: `
+      cluster nodes=3 diskMs=40 clientMs=0.3
+      a connect at=0
+      a subscribe topic=$share/g/t/#,$oshare/g/t/#
+      b connect at=1
+      b subscribe topic=$share/g/t/#,$oshare/g/t/#
+      c connect at=2
+      a unsubscribe topic=$share/g/t/#,$oshare/g/t/#
+      c publish topic=t/a count=20`,
+  },
+  {
+    kind: 'missing message in a group',
+    cause: "a QoS 0 message is dropped because all of its group's nodes have recently been full",
+    program: `
+      cluster nodes=3 clientMs=0.3
+      a connect at=0 receiveMaximum=1
+      a subscribe topic=$share/g/t/# qos=1
+      b connect at=1
+      b publish topic=t/a qos=1 count=10
+      b sleep ms=40
+      b publish topic=t/a`,
+  },
+  {
+    kind: 'missing will',
+    cause: 'its delay begins only after the publishes that wait for a rate',
+    program: `
+      tenant persistentFanoutBytesPerSecondMax=8000
+      away crowd topic=t/a qos=1 count=12
+      s subscribe topic=t/b qos=1
+      c connect session=600 will=t/b qos=1 delay=1
+      c publish topic=t/a qos=1 count=30 bytes=100 wait=no
+      c sleep ms=30
+      c leave how=reset wait=no
+      s sleep ms=2500
+      c connect session=600`,
+  },
 ]
