@@ -276,9 +276,7 @@ export class PublishAcks {
       if (isRefused && this.#client.version < 5) reason = 0
       if (error instanceof QueueFull && this.#client.version < 5) this.#queueFull ??= error
       if (qos === 2 && reason >= 0x80) this.#received.delete(packetId)
-      if (reason >= 0x80 && !isRefused && this.#blocksLaterPublishes(error!))
-        this.#ensureRefusals().failed(packetId, topic, ticket, error!)
-      if (reason >= 0x80 && !isRefused) this.#abandonIfUntold(ticket, error!)
+      if (reason >= 0x80 && !isRefused) this.#blockLater(packetId, topic, ticket, error!)
       if (error !== null && (isRefused || error instanceof QueueFull || this.#hasStoringPrefix(topic)))
         this.explain(packetId, error)
       if (error !== null || this.#services.events.messages) {
@@ -289,10 +287,16 @@ export class PublishAcks {
     }
   }
 
-  #abandonIfUntold(position: number, error: Error): void {
+  /**
+   * Keeps the client's later publishes from overtaking the retry of a failed one. If the client is not told, it retransmits
+   * them all, so none is stored as refused. If it is told of a quota, it may continue with messages that fit.
+   */
+  #blockLater(packetId: number, topic: string, position: number, error: Error): void {
     const isTold = this.#client.version === 5 && this.#client.session.state === 'open'
-    if (!isTold && position < (this.#abandoned?.position ?? Number.POSITIVE_INFINITY))
-      this.#abandoned = { position, error }
+    if (!isTold) {
+      if (position < (this.#abandoned?.position ?? Number.POSITIVE_INFINITY)) this.#abandoned = { position, error }
+    } else if (!(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED'))
+      this.#ensureRefusals().failed(packetId, topic, position, error)
   }
 
   /** Every failure of a publish to a topic such as `$delayed/...` gets a reason string, whichever step failed. */
@@ -422,14 +426,6 @@ export class PublishAcks {
   refusalFor(packetId: number, topic: string, position: number): Error | null {
     if (this.#abandoned !== null && this.#abandoned.position < position) return this.#abandoned.error
     return this.refusals?.errorFor(packetId, topic, position) ?? null
-  }
-
-  /**
-   * Whether the client's later publishes on a topic must fail after this error, so that they cannot overtake the failed
-   * one's retry. False only for an MQTT 5 client that exceeded a quota, which may continue with messages that fit it.
-   */
-  #blocksLaterPublishes(error: Error): boolean {
-    return this.#client.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')
   }
 }
 

@@ -1,13 +1,12 @@
 /**
- * Keeps a client's messages in order when one of its publishes fails.
+ * Keeps an MQTT 5 client's messages in order when one of its publishes fails.
  *
  * The broker refuses a failed publish with a negative acknowledgement, but cannot tell whether the client received it.
  * If it was lost, the client retransmits the publish. The retransmission could then be routed after later publishes on
  * the same topic. Two rules prevent that:
  *
  * 1. When a publish fails, later publishes on its topic fail too, until the negative acknowledgement is sent.
- *    This is enough for MQTT 3.x, where a failure closes the connection.
- *    It is also enough for clean sessions, which never retransmit.
+ *    This is enough for clean sessions, which never retransmit.
  * 2. A persistent MQTT 5 session stores the refused packet id before a later publish on the topic is routed.
  *    Any node then refuses a retransmission with that id.
  *

@@ -934,4 +934,17 @@ export const HARD_PROGRAMS: HardProgram[] = [
       s sleep ms=2500
       c connect session=600`,
   },
+  {
+    kind: 'refused without a limit',
+    cause: 'a publish that fails with its closed connection is stored as refused',
+    program: `
+      cluster clientRequestsMax=1
+      a connect session=600
+      a publish topic=t/a qos=2 count=2 wait=no
+      a subscribe topic=$oshare/g/t/a wait=self
+      a publish topic=t/b qos=2 wait=no
+      a publish topic=t/b qos=1 bytes=600 wait=no
+      a leave
+      a publish topic=t/b`,
+  },
 ]
