@@ -92,7 +92,7 @@ export function sessionCalls(
       }
     },
 
-    async detach({ owner, expirySeconds, discardWill, sentUpTo, reason }) {
+    async detach({ owner, expirySeconds, discardWill, sentUpTo, liveSentUpTo = sentUpTo, ageMs, reason }) {
       const fence = fenceOf(owner)
       const name = nameOf(fence.key)
       // Stop delivering queued messages first, because that also stores the client's pending acknowledgements. Commands
@@ -104,7 +104,11 @@ export function sessionCalls(
       if (members?.owner.connection === owner.connection) for (const group of [...members.feeds]) group.close()
       const command: DetachCommand = { type: 'detach', ...fence, expirySeconds, discardWill, sentUpTo }
       command.sentUpTo = Math.max(sentUpTo, feed?.spareUpTo ?? 0)
+      if (ageMs) command.extension = { ageMs }
+      const overtakenAfter = Math.max(liveSentUpTo, feed?.spareUpTo ?? 0)
+      if (overtakenAfter < command.sentUpTo) command.extension = { overtakenAfter, ...command.extension }
       if (reason !== undefined) command.reason = reason
+      downgrade(command, parts)
       const outcome = await ownership.detach(command)
       if (outcome === 'conflict') throw conflict(owner)
     },

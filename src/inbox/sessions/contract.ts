@@ -177,6 +177,10 @@ export interface DetachRequest {
    * sent, so they get DUP=0 when the session resumes.
    */
   sentUpTo: number
+  /** The same without the retained messages of a SUBSCRIBE, which can overtake others. */
+  liveSentUpTo?: number
+  /** How long ago the connection was closed. The will's delay began then. */
+  ageMs?: number
   /** Why the connection ended. Set only if its presence is recorded. */
   reason?: OfflineReason
 }

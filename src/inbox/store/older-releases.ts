@@ -29,6 +29,9 @@ export function downgrade(command: Command | (Keyed & Omit<AttachCommand, 'nodeI
       if (!gates.isOpen('session-owners')) delete command.ownsClientId
       if (!gates.isOpen('delivery-windows')) delete command.reportsLag
       return
+    case 'detach':
+      if (!gates.isOpen('publisher-queues')) delete command.extension
+      return
     case 'subscribe':
       if (!gates.isOpen('publisher-queues'))
         command.subscriptions = command.subscriptions.map(({ retainHandling: _, ...rest }) => rest)

@@ -138,10 +138,13 @@ export class Inbound implements PublishHandler, PublishHome {
     return this.queue?.entries.has(needsSession) ? this.acks.settled(timeoutMs) : null
   }
 
-  /** Fails the queued publishes that need the session: those at QoS 2. The client retransmits them when it resumes it. */
+  /**
+   * Fails the queued publishes that need the session: those at QoS 2. The client retransmits them when it resumes it.
+   * Those that wait only for their numbers are still routed, because their commit precedes the session's release.
+   */
   handOver(): void {
     this.#isHandedOver = true
-    this.queue?.entries.discard(closedError(), needsSession)
+    void this.#acksOrNull?.qos2?.lastRequest.then(() => this.queue?.entries.discard(closedError(), needsSession))
   }
 
   /** Fails all queued publishes. */

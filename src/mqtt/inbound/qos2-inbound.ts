@@ -24,6 +24,8 @@ export class Qos2Inbound {
   readonly failed = new Map<number, PublishDigests>()
   /** The numbers of the publishes that were routed and await their PUBREL, by packet id. */
   readonly routed = new Map<number, number>()
+  /** The latest request for a number. Requests end in their order. */
+  lastRequest: Promise<void> = Promise.resolve()
 
   constructor(client: ClientInfo, { inbox }: Services<'inbox'>) {
     this.client = client
@@ -96,7 +98,8 @@ export class NumberedPublish {
       this.failure = failure
       this.#onEnded?.()
     }
-    this.#inbound.inbox.receive(this.#owner, this.#held.packetId, this.#digests, this.#held.dup).then(
+    const { packetId, dup } = this.#held
+    this.#inbound.lastRequest = this.#inbound.inbox.receive(this.#owner, packetId, this.#digests, dup).then(
       (assigned) => ended(assigned, null),
       (error: Error) => ended(null, error),
     )

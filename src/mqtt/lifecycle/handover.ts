@@ -71,18 +71,13 @@ export class ClosedPublisher {
 
   /**
    * Resolves when the session may be released. Null if it may now.
-   * @param willDelaySeconds null if the connection leaves no will
    * @param restRead resolves when the socket has been read to its end, with true if a DISCONNECT there withdraws the will
    */
-  beforeRelease(
-    initiator: Initiator,
-    willDelaySeconds: number | null,
-    restRead: Promise<boolean> | null,
-  ): Promise<unknown> | null {
+  beforeRelease(initiator: Initiator, hasWill: boolean, restRead: Promise<boolean> | null): Promise<unknown> | null {
     this.#hasDisconnected = initiator === 'client'
     void restRead?.then((isFound) => (this.#hasDisconnected ||= isFound))
-    if (this.#routed !== null) return this.#routeOrHandOver(this.#routed, willDelaySeconds, restRead)
-    return this.#inbound.receivedMessages === 0 ? null : this.#settle(willDelaySeconds !== null)
+    if (this.#routed !== null) return this.#routeOrHandOver(this.#routed, hasWill, restRead)
+    return this.#inbound.receivedMessages === 0 ? null : this.#settle(hasWill)
   }
 
   /** Called when someone waits for the session, such as the client's next connection. */
@@ -90,18 +85,10 @@ export class ClosedPublisher {
     this.#onHurry?.()
   }
 
-  async #routeOrHandOver(
-    routed: Promise<void>,
-    willDelaySeconds: number | null,
-    restRead: Promise<boolean> | null,
-  ): Promise<void> {
-    const { clock, router } = this.#services
+  async #routeOrHandOver(routed: Promise<void>, hasWill: boolean, restRead: Promise<boolean> | null): Promise<void> {
+    const { router } = this.#services
     const { tenant, clientId } = this.#client
-    const hasWill = willDelaySeconds !== null
-    const routedOrWanted = Promise.race([routed, new Promise<void>((resolve) => (this.#onHurry = resolve))])
-    // A Will Delay Interval begins when the session is released, so a delayed will wants the session too.
-    if (willDelaySeconds) await within(clock, ANNOUNCE_MS_MAX, routedOrWanted)
-    if (!willDelaySeconds || (await restRead) === true) await routedOrWanted
+    await Promise.race([routed, new Promise<void>((resolve) => (this.#onHurry = resolve))])
     // The will needs that wait anyway, and it is often all that is left.
     const keepsWill = hasWill && (await restRead) !== true
     // The handover drops QoS 2 publishes, which a client that has left on purpose may never retransmit. Most wait only

@@ -746,7 +746,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   async #releaseSession(effect: Close, unreadDisconnect: Promise<boolean> | null, lingers: boolean): Promise<void> {
-    const { clients, localClients } = this.#services
+    const { clients, clock, localClients } = this.#services
+    const closedAtMs = clock.monotonic()
     if (this.#attaching !== null) {
       // The client disconnected while its connection was still being bound to its session. Wait for that to finish, so
       // that the session can be released below.
@@ -758,15 +759,15 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#services.userConnections.release(this)
     const released = this.#closed?.beforeRelease(
       effect.initiator,
-      effect.detach.discardWill ? null : this.#willDelaySeconds,
+      this.#willDelaySeconds !== null && !effect.detach.discardWill,
       unreadDisconnect,
     )
     if (released) await released
-    if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect)
+    if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect, closedAtMs)
     if (lingers) this.#connection.end()
     if (this.#session.agreement !== null) localClients.release(this.#tenant, this.#clientId, this)
     clients.release(this)
-    this.#releasedAtMs = this.#services.clock.monotonic()
+    this.#releasedAtMs = clock.monotonic()
     if (this.#closed?.finished) void this.#closed.finished.then(this.#onReleased)
     else this.#onReleased?.()
   }
@@ -775,8 +776,13 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
    * Marks the stored session of a closed connection as offline, and decides whether its will is discarded. Never
    * rejects.
    */
-  async #detach(owner: SessionHandle, effect: Close, unreadDisconnect: Promise<boolean> | null): Promise<void> {
-    const { inbox, log } = this.#services
+  async #detach(
+    owner: SessionHandle,
+    effect: Close,
+    unreadDisconnect: Promise<boolean> | null,
+    closedAtMs: number,
+  ): Promise<void> {
+    const { clock, inbox, log } = this.#services
     const { expirySeconds, discardWill } = effect.detach
     await this.#subscriptionHandler?.subscriptions.settled()
     const discardedByClient = discardWill || (await unreadDisconnect) === true
@@ -790,6 +796,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
         expirySeconds,
         discardWill: discards,
         sentUpTo: this.#sender?.outbound.sentUpTo ?? 0,
+        liveSentUpTo: this.#sender?.outbound.liveSentUpTo ?? 0,
+        ageMs: discards || !this.#willDelaySeconds ? 0 : Math.floor(clock.monotonic() - closedAtMs),
         ...(this.#hasPresence && { reason: offlineReason(effect, this.#services.stopping()) }),
       })
     } catch (error) {

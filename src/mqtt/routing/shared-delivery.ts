@@ -54,8 +54,9 @@ const late = new Publication()
  * - An unordered group (`$share`) first tries a member of this process that has capacity, in proportion to this
  *   process's share of the members. With `groupStrategy: local`, only the members on this node count, on whichever of
  *   its workers, and they are preferred in the next two steps.
- * - A remaining QoS 0 message goes to a node that last had capacity, unless another node has redirected it.
- * - Any other message goes to the group's queue if there is one, or else is offered to each node in turn.
+ * - A remaining QoS 0 message goes to a node that last had capacity, or else to any member.
+ * - A remaining QoS 1 or 2 message, or one that a node has redirected, goes to the group's queue if there is one, or else
+ *   is offered to each node in turn.
  */
 export class GroupDelivery {
   readonly #parts: GroupDeliveryParts
@@ -136,12 +137,8 @@ export class GroupDelivery {
     const siblings = settings.groupStrategy === 'local' ? others.siblings : undefined
     const isTurn = siblings?.size === 0 || this.#isLocalTurn(group, siblings)
     if (isTurn && deliverToLocalMember(local, publication, false)) return 'taken'
-    const isDirect = publication.qos === 0 && !publication.redirected
-    const member = isDirect ? this.#pick(group, publication.publisher, false, siblings) : null
-    if (member?.kind === 'node') {
-      this.#route(member.node, tenant, publication.topic, group).send(publication)
-      return 'taken'
-    }
+    if (publication.qos === 0 && !publication.redirected)
+      return this.#deliverQos0(tenant, publication, group, local, siblings)
     if (rest === 'inbox') return rest
     const message = publication.message()
     const taken = others.dispatchShared({
@@ -201,11 +198,7 @@ export class GroupDelivery {
   ): GroupOutcome {
     const { node } = this.#parts
     const key = orderingKey(orderBy, publication)
-    let member = this.#pick(group, key, true)
-    if (member?.kind === 'node' && this.#isIdle(member.node, local)) {
-      const members = group.members.filter((other) => other.kind === 'inbox' || !this.#isIdle(other.node, local))
-      member = this.#pick({ ...group, members }, key, true)
-    }
+    const member = this.#pickByKey(group, key, local)
     if (member?.kind === 'inbox') return 'inbox'
     if (member === null || member.node === node) {
       return deliverToLocalMember(local, publication, true, orderBy) ? 'taken' : hasInbox(group) ? 'inbox' : 'nobody'
@@ -224,6 +217,14 @@ export class GroupDelivery {
     return 'taken'
   }
 
+  /** Chooses a member regardless of its capacity. */
+  #pickByKey(group: MatchedGroup, key: string, local: LocalGroup | undefined): GroupMember | null {
+    const member = this.#pick(group, key, true)
+    if (member?.kind !== 'node' || !this.#isIdle(member.node, local)) return member
+    const members = group.members.filter((other) => other.kind === 'inbox' || !this.#isIdle(other.node, local))
+    return this.#pick({ ...group, members }, key, true)
+  }
+
   /**
    * True if a node that the route table still lists for a shared subscription cannot take messages, because it is gone
    * or has no active group member.
@@ -231,6 +232,22 @@ export class GroupDelivery {
   #isIdle(node: string, local: LocalGroup | undefined): boolean {
     if (node !== this.#parts.node) return this.#parts.others.isGone(node)
     return local === undefined || activeMemberCount(local) === 0
+  }
+
+  #deliverQos0(
+    tenant: TenantId,
+    publication: Publication,
+    group: MatchedGroup,
+    local: LocalGroup | undefined,
+    siblings: ReadonlySet<string> | undefined,
+  ): GroupOutcome {
+    let member = this.#pick(group, publication.publisher, false, siblings)
+    if (member === null && deliverToLocalMember(local, publication, true)) return 'taken'
+    member ??= this.#pickByKey(group, publication.publisher, local)
+    if (member?.kind === 'inbox') return 'inbox'
+    if (member === null || member.node === this.#parts.node) return 'nobody'
+    this.#route(member.node, tenant, publication.topic, group).send(publication)
+    return 'taken'
   }
 
   #takeHere(

@@ -188,6 +188,8 @@ export class Outbound {
    * client, or 0 if none.
    */
   sentUpTo = 0
+  /** The same without the retained messages of a SUBSCRIBE. */
+  liveSentUpTo = 0
   /** Called when flow control allows sending again, after {@link sendMessage} returned false. */
   onRoom: (() => void) | null = null
   #resuming = false
@@ -545,8 +547,10 @@ export class Outbound {
     const id = taken ? this.#ids.take(RESERVED) : entry.packetId
     if (id >= OTHER_IDS && this.#options.persistent) this.#ids.reserve(id, RESERVED)
     if (entry.qos > 0) {
-      if (entry.packetId !== 0 && entry.packetId < OTHER_IDS && entry.sequence > this.sentUpTo)
-        this.sentUpTo = entry.sequence
+      if (entry.packetId !== 0 && entry.packetId < OTHER_IDS) {
+        this.sentUpTo = Math.max(this.sentUpTo, entry.sequence)
+        if (!entry.standing) this.liveSentUpTo = Math.max(this.liveSentUpTo, entry.sequence)
+      }
       this.inFlight++
       const state = entry.qos === 1 ? AWAITS_PUBACK : AWAITS_PUBREC
       this.#entries.set(id, { feed, sequence: entry.sequence, state, taken, received: false })

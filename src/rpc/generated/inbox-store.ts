@@ -14,7 +14,10 @@ export interface CommandExtension {
   isPaused: boolean | null
   /** In `member-fail`: the entry stays with its member, unless it becomes a dead letter. */
   keepsAssigned: boolean
-  /** In `begin-pause`: how long ago the failed delivery was sent. */
+  /**
+   * In `begin-pause`: how long ago the failed delivery was sent.
+   * In `detach`: how long ago a connection with a delayed will was closed (feature gate `publisher-queues`).
+   */
   ageMs: number
   /** In `member-fail`: a job that the pause keeps from becoming a dead letter steps aside (feature gate `aside-jobs`). */
   stepsAside: boolean
@@ -26,6 +29,8 @@ export interface CommandExtension {
   resetsRestore: boolean
   /** In `receive-digest`: the message's sound digest (feature gate `publisher-queues`). */
   soundDigest: number | null
+  /** In `detach`: the entries after this one were not sent, except for retained messages (feature gate `publisher-queues`). */
+  overtakenAfter: number | null
 }
 
 /** The command `mark-routed` (feature gate `publisher-queues`). */

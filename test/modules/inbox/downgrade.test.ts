@@ -36,6 +36,7 @@ test.each<[Gate, object, object]>([
     { type: 'member-fail', extension: { checksPause: true, stepsAside: true } },
     { extension: { checksPause: true } },
   ],
+  ['publisher-queues', { type: 'detach', extension: { ageMs: 1, overtakenAfter: 0 } }, { extension: undefined }],
   ['recent-publishers', insert, { dedup: {} }],
   ['queue-admin', insert, { countsDrops: undefined }],
   ['queue-limits', insert, { allowance: undefined }],

@@ -245,6 +245,17 @@ const commands: EachType<Command> = {
     { type: 'detach', ...owner, expirySeconds: 60, discardWill: true, sentUpTo: 400 },
     '01000106057400633100ac020278313d019003',
   ],
+  'detach with its age and overtaken entries': [
+    {
+      type: 'detach',
+      ...owner,
+      expirySeconds: 60,
+      discardWill: true,
+      sentUpTo: 400,
+      extension: { overtakenAfter: 0, ageMs: 300 },
+    },
+    '010001 7f05 2800 68ac02 06057400633100ac020278313d019003',
+  ],
   configure: [
     {
       type: 'configure',
@@ -418,6 +429,10 @@ frozen(
   { encode: encodeSession, decode: decodeSession },
   {
     session: [session, '0102ac02027831026e310175033a3a31053c80d095ffbc3104090203'],
+    'with overtaken entries': [
+      { ...session, overtakenAfter: 300, limitsSource: 's' },
+      '0182ac02027831026e310175033a3a31053c80d095ffbc3104090203 ac02 0173',
+    ],
     'with presence': [{ ...session, hasPresence: true }, '0106ac02027831026e310175033a3a31053c80d095ffbc3104090203'],
   },
 )

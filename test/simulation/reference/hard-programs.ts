@@ -924,15 +924,16 @@ export const HARD_PROGRAMS: HardProgram[] = [
     kind: 'missing will',
     cause: 'its delay begins only after the publishes that wait for a rate',
     program: `
+      cluster nodes=3
       tenant persistentFanoutBytesPerSecondMax=8000
       away crowd topic=t/a qos=1 count=12
       s subscribe topic=t/b qos=1
-      c connect session=600 will=t/b qos=1 delay=1
+      c connect session=600 will=t/b qos=1 delay=1 at=0
       c publish topic=t/a qos=1 count=30 bytes=100 wait=no
       c sleep ms=30
       c leave how=reset wait=no
       s sleep ms=2500
-      c connect session=600`,
+      c connect session=600 at=1`,
   },
   {
     kind: 'refused without a limit',

@@ -88,6 +88,55 @@ test("a session's writes stay pipelined between its QoS 0 copies of another topi
   expect(requests.at(-1)!.respondedMs - requests[0]!.sentMs).toBeLessThan(1_000)
 })
 
+async function arrivalsOf(client: string, program: string) {
+  const given = parseCase(program)
+  const { history } = await using(SIMULATED, given.shape, 1, (target) => judge(SIMULATED, target, given))
+  return history.connections.filter((each) => each.client === client).map(({ arrivals }) => arrivals)
+}
+
+// The checker cannot know which messages were in flight when a connection ended.
+test('the unsent messages that retained ones have overtaken still expire, also after another connection', async () => {
+  const connections = await arrivalsOf(
+    'a',
+    `
+    cluster diskMs=40 clientMs=0.3 firstWindowLimit=4 batchWindowLimit=8 retainedPageMessages=2 queuedRetainedMessagesMax=2
+    b publish topic=t/r/1,t/r/2,t/r/3,t/r/4,t/r/5,t/r/6 qos=1 retain count=6
+    a connect version=4 session=600
+    a subscribe topic=t/a qos=1
+    a stop-acks
+    a subscribe topic=t/r/# qos=1
+    b publish topic=t/a qos=1 count=30 expiry=4
+    b sleep ms=700
+    a leave
+    a connect version=4 session=600
+    a leave
+    b sleep ms=5000
+    a connect version=4 session=600`,
+  )
+  const [first, second, last] = connections.map((arrivals) => arrivals.filter(({ topic }) => topic === 't/a'))
+  expect(first!.length).toBeLessThan(30)
+  expect(last!.length).toBe(Math.max(first!.length, second!.length))
+  expect(last!.every(({ dup }) => dup)).toBe(true)
+})
+
+// The checker reports every response of such a slow disk as late.
+test('a quick return drops no QoS 2 publish that only waits for a slow disk', async () => {
+  const [arrivals] = await arrivalsOf(
+    's',
+    `
+    cluster diskMs=1500
+    s subscribe topic=t/a qos=2
+    c connect session=600
+    c publish topic=t/b qos=2 wait=no
+    c sleep ms=10
+    c publish topic=t/a qos=2 count=3 wait=no
+    c leave wait=no
+    c sleep ms=10
+    c connect session=600 cleanStart`,
+  )
+  expect(arrivals!.length).toBe(3)
+})
+
 test('a QoS 0 message passes an exhausted window only while the acknowledgement is unread', async () => {
   const outcomeWith = async (limit: string) => {
     const given = parseCase(`

@@ -1,4 +1,5 @@
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
+import type { FeedEntry } from '../../contract.ts'
 import { decodeEntry, packetIdOf } from '../../queue/store/queue-entry-codec.ts'
 import type { InboxQueryResult } from '../../store/tables.ts'
 import type { SizedEntry } from './read-ahead.ts'
@@ -15,12 +16,14 @@ export class QueueCursor {
   tail = 0
   /** The last entry that may be sent. This limit is replicated with the session, in `QueueState.window`. */
   window = 0
-  /** Entries up to this one may have been sent to an earlier connection. */
-  sentUpTo = 0
   /** Every entry up to this one has been sent, is ready in the buffer, or does not exist. */
   loadedUpTo = 0
   /** True from the request of a page to its outcome. `loadedUpTo` stays fixed meanwhile, because the page follows it. */
   isReading = false
+  /** Entries up to this one may have been sent to an earlier connection. */
+  #sentUpTo = 0
+  /** Of those after this one, only retained messages may. */
+  #overtakenAfter = 0
   /** Reports of appended entries up to this one are outdated: the entries may have been sent or dropped. */
   #staleUpTo = 0
   /** Created for the first entry, because most devices receive few messages. */
@@ -49,13 +52,18 @@ export class QueueCursor {
     return this.buffer.ready.length + this.window - this.loadedUpTo
   }
 
-  start({ head, window, sentUpTo }: QueuePosition, tailAtAttach: number): void {
+  start({ head, window, sentUpTo, overtakenAfter = sentUpTo }: QueuePosition, tailAtAttach: number): void {
     this.loadedUpTo = head - 1
     this.window = window
-    this.sentUpTo = sentUpTo
+    this.#sentUpTo = sentUpTo
+    this.#overtakenAfter = overtakenAfter
     // A lagging replica may have reported entries from before the attach as new, after the client had acknowledged
     // them or an operator had deleted them.
     this.#forget(Math.max(sentUpTo, tailAtAttach))
+  }
+
+  mayHaveSent({ sequence, standing, released }: FeedEntry): boolean {
+    return sequence <= (standing || released ? this.#sentUpTo : this.#overtakenAfter)
   }
 
   appended(sized: SizedEntry, storageWindow: number): void {
@@ -73,7 +81,8 @@ export class QueueCursor {
     for (let i = 0; i < sequences.length; i++) {
       const sequence = sequences[i]!
       if (sequence <= this.loadedUpTo) continue
-      const entry = decodeEntry(sequence, packetIdOf(sequence), sequence <= this.sentUpTo, values[i]!)
+      const entry = decodeEntry(sequence, packetIdOf(sequence), false, values[i]!)
+      entry.dup = this.mayHaveSent(entry)
       if (entry.qos === 0) entry.packetId = 0
       this.buffer.ready.push({ entry, bytes: values[i]!.length })
       this.loadedUpTo = sequence

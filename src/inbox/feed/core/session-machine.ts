@@ -377,8 +377,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     for (let entry = ready.peek(); entry !== undefined && sent.hasCredit(); entry = ready.peek()) {
       // An entry that may have been sent does not expire. Nor does a retained message for a new subscription: the
       // connection is waiting for it, and drops it itself.
-      const isExpired =
-        !entry.standing && entry.sequence > this.#cursor.sentUpTo && hasExpired(entry.message, clusterMs)
+      const isExpired = !entry.standing && !this.#cursor.mayHaveSent(entry) && hasExpired(entry.message, clusterMs)
       const awaitsAck = !isExpired && entry.qos > 0
       if (awaitsAck && !sent.claimPacketId(entry, this.#floor)) break
       const { bytes } = ready.shift()

@@ -126,6 +126,8 @@ export interface FeedStart {
   tail: number
   window: number
   sentUpTo: number
+  /** See `Session.overtakenAfter`. */
+  overtakenAfter?: number
   messagesMax: number
   queueQos0: boolean
 }

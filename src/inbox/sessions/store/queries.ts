@@ -171,5 +171,7 @@ function readFeedStart(request: Fenced, reader: Reader): FeedStart | 'conflict' 
   if (queue === null || isFeedRevoked(queue)) return 'conflict'
   const { head, tail, window, sentUpTo, limits } = queue
   const { messagesMax, queueQos0 } = limits
-  return { type: 'feed', head, tail, window, sentUpTo, messagesMax, queueQos0 }
+  const start: FeedStart = { type: 'feed', head, tail, window, sentUpTo, messagesMax, queueQos0 }
+  if (session!.overtakenAfter !== undefined) start.overtakenAfter = Math.min(session!.overtakenAfter, sentUpTo)
+  return start
 }

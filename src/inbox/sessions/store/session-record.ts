@@ -44,6 +44,11 @@ export interface Session {
   hasPresence?: boolean
   /** See `InboxLimits.origin` (feature gate `queue-upkeep`). */
   limitsSource?: string
+  /**
+   * Set if the connections that have ended sent no entry after this one, except retained messages. The others up to
+   * `QueueState.sentUpTo` can then still expire (feature gate `publisher-queues`).
+   */
+  overtakenAfter?: number
 }
 
 /** Returns the Unix time in ms at which the session expires, or Infinity if it is attached or never expires. */
@@ -69,7 +74,8 @@ export function encodeSession(session: Session): Buffer {
     (session.attached ? 1 : 0) |
       (session.resumed ? 2 : 0) |
       (session.hasPresence ? 4 : 0) |
-      (session.ownsClientId ? 64 : 0),
+      (session.ownsClientId ? 64 : 0) |
+      (session.overtakenAfter === undefined ? 0 : 128),
   )
   writer.varint(session.incarnation)
   writer.text(session.connection)
@@ -83,6 +89,7 @@ export function encodeSession(session: Session): Buffer {
   writer.varint(session.filtersMax)
   writer.varint(session.attachment)
   writer.varint(session.nodeIncarnation)
+  if (session.overtakenAfter !== undefined) writer.varint(session.overtakenAfter)
   if (session.limitsSource !== undefined) writer.text(session.limitsSource)
   return writer.finish()
 }
@@ -107,6 +114,7 @@ export function decodeSession(bytes: Uint8Array): Session {
     // Records written by earlier releases lack this last field, so it defaults to 0 (unknown).
     nodeIncarnation: reader.left > 0 ? reader.varint() : 0,
   }
+  if ((flags & 128) !== 0) session.overtakenAfter = reader.varint()
   if (reader.left > 0) session.limitsSource = reader.text()
   if ((flags & 4) !== 0) session.hasPresence = true
   if ((flags & 64) !== 0) session.ownsClientId = true

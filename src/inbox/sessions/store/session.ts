@@ -4,7 +4,7 @@ import type { InboxLimits, InboxSubscription } from '../../contract.ts'
 import { admit, isFenced } from '../../fencing/store/fencing.ts'
 import { recordOffline, recordOnline } from '../../presence/store/presence.ts'
 import { endGrace } from '../../queue/store/queue-grace.ts'
-import { newQueueState, toQueueLimits } from '../../queue/store/queue-record.ts'
+import { newQueueState, type QueueState, toQueueLimits } from '../../queue/store/queue-record.ts'
 import { applyLimits } from '../../queue/store/refusal.ts'
 import type { InboxRef, Keyed, Status } from '../../store/command.ts'
 import type { EndedEffect } from '../../store/effects.ts'
@@ -106,7 +106,10 @@ function resume(txn: InboxTxn, inbox: InboxState, session: Session): void {
   if (queue.keepsUp) endGrace(queue, isFenced(txn, session.node, session.nodeIncarnation))
   // The previous connection did not end in an orderly way, so it never reported which queued messages it had sent.
   // Assume that it sent all that it was allowed to. They are then resent with the DUP flag.
-  if (session.attached) queue.sentUpTo = Math.min(queue.window, queue.tail)
+  if (session.attached) {
+    queue.sentUpTo = Math.min(queue.window, queue.tail)
+    delete session.overtakenAfter
+  }
   inbox.queue.set(queue)
 }
 
@@ -223,7 +226,7 @@ export function detachSession(
   txn: InboxTxn,
   inbox: InboxState,
   session: Session,
-  options: Pick<DetachCommand, 'expirySeconds' | 'sentUpTo' | 'reason'> & { moment: WillMoment },
+  options: Pick<DetachCommand, 'expirySeconds' | 'sentUpTo' | 'reason' | 'extension'> & { moment: WillMoment },
 ): void {
   countSession(txn.count, session, -1)
   recordOffline(
@@ -233,12 +236,19 @@ export function detachSession(
     options.reason ?? (options.moment === 'abandoned' ? 'node-lost' : 'connection-lost'),
   )
   endGrace(inbox.queue.get()!, options.moment === 'abandoned')
-  release(txn, inbox, session, options.sentUpTo)
+  noteSent(session, inbox.queue.get()!, options.sentUpTo, options.extension?.overtakenAfter ?? options.sentUpTo)
+  release(txn, inbox, session)
   txn.effects.push({ type: 'freed', name: inbox.name })
   if (options.expirySeconds !== null) session.expirySeconds = options.expirySeconds
   countSession(txn.count, session, 1)
   const { expirySeconds, incarnation } = session
-  settleWill(txn, inbox, incarnation, { moment: options.moment, expirySeconds, cleanStart: false })
+  settleWill(
+    txn,
+    inbox,
+    incarnation,
+    { moment: options.moment, expirySeconds, cleanStart: false },
+    options.extension?.ageMs,
+  )
   if (expirySeconds === 0) endSession(txn, inbox, session, 'expired', subscriptionsOf(txn, inbox, session))
   else armExpiry(txn, inbox, session)
 }
@@ -249,16 +259,24 @@ function receivedBy(inbox: InboxState): AttachResponse['received'] {
   return received.filter(({ refused }) => refused === null).map(({ packetId, number }) => ({ packetId, number }))
 }
 
-function release(txn: InboxTxn, inbox: InboxState, session: Session, sentUpTo: number): void {
+/**
+ * Records the last entry that a connection may have sent, and the last one that was not a retained message. Neither
+ * decreases, because an earlier connection may have got further through the queue.
+ */
+function noteSent(session: Session, queue: QueueState, sentUpTo: number, liveUpTo: number): void {
+  const overtakenAfter = Math.max(session.overtakenAfter ?? queue.sentUpTo, liveUpTo)
+  queue.sentUpTo = Math.max(queue.sentUpTo, Math.min(sentUpTo, queue.window))
+  if (overtakenAfter < queue.sentUpTo) session.overtakenAfter = overtakenAfter
+  else if (session.overtakenAfter !== undefined) delete session.overtakenAfter
+}
+
+function release(txn: InboxTxn, inbox: InboxState, session: Session): void {
   session.attached = false
   inbox.reportsHolders = true
   session.detachedAtMs = txn.nowMs
   inbox.session.set(session)
   const queue = inbox.queue.get()!
   queue.attached = false
-  // `sentUpTo` is the sequence number of the last queued message that the client may have received. It must never
-  // decrease, because an earlier connection may have got further through the queue than this one.
-  queue.sentUpTo = Math.max(queue.sentUpTo, Math.min(sentUpTo, queue.window))
   queue.window = Math.max(queue.sentUpTo, queue.droppedTo)
   inbox.queue.set(queue)
 }

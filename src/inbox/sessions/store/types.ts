@@ -1,6 +1,6 @@
 import type { OfflineReason } from '../../../model/presence.ts'
 import type { InboxLimits, InboxSubscription, Will } from '../../contract.ts'
-import type { Fenced } from '../../store/command.ts'
+import type { Fenced, Keyed } from '../../store/command.ts'
 
 export interface AttachCommand {
   type: 'attach'
@@ -51,7 +51,7 @@ export interface AttachResponse {
  * Records in a stored session that its connection has ended. `incarnation` may be 0 to match any session of the client
  * id, because the connection id already identifies the session.
  */
-export interface DetachCommand extends Fenced {
+export interface DetachCommand extends Fenced, Keyed {
   type: 'detach'
   expirySeconds: number | null
   discardWill: boolean

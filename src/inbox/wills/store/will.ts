@@ -88,19 +88,21 @@ export function willDueMs(nowMs: number, delaySeconds: number, expirySeconds: nu
 /**
  * Publishes, delays or discards the session's will message, if it has one, according to what happened to the connection
  * or session.
+ * @param ageMs how long ago that happened
  */
 export function settleWill(
   txn: InboxTxn,
   inbox: InboxState,
   incarnation: number,
   given: Omit<WillCase, 'delaySeconds'>,
+  ageMs = 0,
 ): void {
   const will = inbox.will.get()
   if (will === null) return
   const decision = willDecision({ delaySeconds: will.delaySeconds, ...given })
   if (will.dueMs > 0) disarm(txn, { dueMs: will.dueMs, kind: 'will', number: 0, start: inbox.key })
   if (decision === 'arm') {
-    const dueMs = willDueMs(txn.nowMs, will.delaySeconds, given.expirySeconds)
+    const dueMs = Math.max(txn.nowMs, willDueMs(txn.nowMs - ageMs, will.delaySeconds, given.expirySeconds))
     inbox.will.set({ ...will, dueMs })
     arm(txn, { dueMs, kind: 'will', number: 0, start: inbox.key })
     return
