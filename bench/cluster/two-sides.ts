@@ -46,7 +46,7 @@ export async function compareSides({ nodes, headings, measure }: Sides, options:
   }))
   const measureAll = async () => {
     const runs = clusters.map((cluster) => measure(cluster))
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       for (const [i, { build, costs }] of builds.entries()) {
         const next = await runs[i]!.next()
         isDone = next.done === true

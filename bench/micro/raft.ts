@@ -94,7 +94,7 @@ class Group {
   }
 
   settle(): void {
-    for (let moved = true; moved; ) {
+    for (let moved = true; moved;) {
       moved = false
       const arriving: Message[] = []
       for (let at = 0; at < 3; at++) {

@@ -44,7 +44,7 @@ async function writeRound(name: string, writers: number, size: number): Promise<
   const start = performance.now()
   const end = start + ROUND_MS
   const writer = async () => {
-    for (let from = performance.now(); from < end; ) {
+    for (let from = performance.now(); from < end;) {
       await engine.write({ writes: Array.from({ length: size }, put), sync: true })
       const now = performance.now()
       times.push(now - from)

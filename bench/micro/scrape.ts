@@ -43,7 +43,7 @@ async function longestTurn(work: Promise<unknown>): Promise<number> {
     pending = false
   })
   let longest = 0
-  for (let last = performance.now(); pending; ) {
+  for (let last = performance.now(); pending;) {
     await new Promise((resolve) => setImmediate(resolve))
     const now = performance.now()
     longest = Math.max(longest, now - last)

@@ -39,7 +39,7 @@ export async function* apiPages<Name extends Paged>(
 ): AsyncGenerator<Result<Name>> {
   const { query, body } = first as PageRequest
   let cursor = {}
-  for (let left = itemsMax; left > 0; ) {
+  for (let left = itemsMax; left > 0;) {
     const size = query?.limit === undefined ? {} : { limit: Math.min(query.limit, left) }
     const changed = body === undefined ? { query: { ...query, ...size, ...cursor } } : { body: { ...body, ...cursor } }
     const page = await send(flags, name, { ...first, ...changed })

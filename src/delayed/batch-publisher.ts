@@ -74,7 +74,7 @@ export class BatchPublisher {
         this.wasThrottled = true
         await throttled.catch((error: unknown) => errors.push(error))
       }
-      for (let wait = this.#outlet.whenReady(due.tenant); wait !== null && errors.length === 0; ) {
+      for (let wait = this.#outlet.whenReady(due.tenant); wait !== null && errors.length === 0;) {
         await wait.catch((error: unknown) => errors.push(error))
         wait = errors.length === 0 ? this.#outlet.whenReady(due.tenant) : null
       }

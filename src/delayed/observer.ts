@@ -21,7 +21,7 @@ export class DelayedObserver implements RangeObserver<TenantUpdate> {
     this.ranges.set(range.id, new DueTenants())
     const cursor = reader.cursor()
     try {
-      for (let found = cursor.next(); found; ) {
+      for (let found = cursor.next(); found;) {
         const { tenant } = parseKey(cursor.key)
         this.#note(range, updateOf(tenant, decodeHead(reader.get(partKey(tenant, PART.head)))))
         found = cursor.seek(tenantEnd(tenant))

@@ -121,8 +121,7 @@ export type Receiver =
  * group's stored queue. That queue exists if a persistent session is in the group.
  */
 export type GroupMember =
-  | { kind: 'node'; node: string; count: number }
-  | { kind: 'inbox'; inbox: InboxId; incarnation: number }
+  { kind: 'node'; node: string; count: number } | { kind: 'inbox'; inbox: InboxId; incarnation: number }
 
 export interface SubscriptionOptions {
   qos: QoS

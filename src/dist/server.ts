@@ -114,7 +114,7 @@ export class DistServer implements proto.DistRpc {
     const watch = dist.watch(tenant as TenantId, call.caller === null ? undefined : holderOf(call.caller, tenant))
     call.signal.addEventListener('abort', () => watch.close())
     try {
-      for (let after: string | null = ''; after !== null; ) {
+      for (let after: string | null = ''; after !== null;) {
         const { routes, next }: proto.ListRoutesResponse = await this.listRoutes({ tenant, after, limit: PAGE_MAX })
         yield { changes: routes.map((route) => ({ route, removed: false })), snapshotComplete: next === null }
         after = next

@@ -154,5 +154,5 @@ export function remainingExpirySeconds(message: Message, nowMs: number): number 
   if (isWithdrawn(message, nowMs)) return 0
   const waited = Math.floor((nowMs - hlcToMs(message.timestamp)) / 1000)
   const left = message.expirySeconds - Math.max(0, waited)
-  return left > 0 ? left : 0
+  return Math.max(left, 0)
 }

@@ -38,7 +38,7 @@ export class PacketReader {
   read(chunk: Buffer, onFrame: (frame: Frame) => void): string | null {
     const input = this.#header.length === 0 ? chunk : Buffer.concat([this.#header, chunk])
     this.#header = NOTHING
-    for (let at = 0; at < input.length; ) {
+    for (let at = 0; at < input.length;) {
       if (this.#frame === null) {
         let length = 0
         let body = 1

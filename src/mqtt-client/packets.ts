@@ -4,7 +4,7 @@
  * mqtt-packet cannot represent two things that MQTT 5 allows: a password without a user name, and the order of received
  * user properties. Only those go through the broker's codec.
  */
-import mqttPacket, { type IPublishPacket, type Packet as LibraryPacket } from 'mqtt-packet'
+import mqttPacket, { type IPublishPacket, type Packet as LibraryPacket, type Parser } from 'mqtt-packet'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { QoS } from '../model/message.ts'
 import { isValidTopicName } from '../model/topic.ts'
@@ -118,7 +118,7 @@ function toLibraryProperties(properties: Pick<MessageProperties, 'userProperties
 /** Decodes the packets of one connection. The caller does the framing, because mqtt-packet has no size limit. */
 export class Decoder {
   readonly #version: ProtocolVersion
-  readonly #parser: mqttPacket.Parser
+  readonly #parser: Parser
   readonly #isForwarding: boolean
   #parsed: LibraryPacket | null = null
 

@@ -110,7 +110,7 @@ class MessageReader {
 
   /** Throws as soon as a message is invalid or announces too much. */
   push(chunk: Buffer): void {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const end = Math.min(chunk.length, at + this.#size - this.#received)
       const isHeader = this.#received < HEADER_BYTES
       const target = isHeader ? this.#header : this.#target
@@ -194,7 +194,7 @@ class ErrorFields {
   #isComplete = false
 
   push(bytes: Buffer): void {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       if (this.#isComplete || this.#fields > ERROR_FIELDS_MAX) throw invalid('an error message is malformed')
       const terminator = bytes.indexOf(0, at)
       const end = terminator < 0 ? bytes.length : terminator

@@ -181,7 +181,7 @@ export class SharedScans {
     const clock = this.#clock
     const { scan, startedMs } = run
     const isWhole = entry.scope.prefix === '' && entry.scope.from === null
-    for (let isComplete = false; !isComplete; ) {
+    for (let isComplete = false; !isComplete;) {
       const pauseMs = run.failure === null ? this.#reservedUntilMs - clock.monotonic() : RETRY_MS
       await sleep(clock, Math.max(0, pauseMs))
       if (entry.run !== run) return

@@ -45,7 +45,7 @@ export class RetainExporter {
   /** Returns the tenants that have a retained message below the first topic level `level`. It skips all other subtrees. */
   async tenantsUnder(level: string): Promise<Set<TenantId>> {
     const found = new Set<TenantId>()
-    for (let position: Uint8Array | null = null; ; ) {
+    for (let position: Uint8Array | null = null; ;) {
       const { messages, next } = await this.page(null, position)
       for (const { tenant, message } of messages) if (message.topic.startsWith(`${level}/`)) found.add(tenant)
       if (next === null) return found

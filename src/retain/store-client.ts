@@ -150,7 +150,7 @@ export class RetainStoreClient implements Retain {
       )
     }
     let cleared = 0
-    for (let from: Uint8Array | null = tenantStart(tenant); from !== null; ) {
+    for (let from: Uint8Array | null = tenantStart(tenant); from !== null;) {
       const response: RetainResponse = await this.#ranges.mutate(from, { type: 'purge', from, olderThanSeconds })
       if (response.type !== 'purge') throw unexpected()
       cleared += response.cleared

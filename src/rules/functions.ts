@@ -219,8 +219,10 @@ export const FUNCTIONS: Table = {
       return BigInt.asUintN(whole(count, 1, 64 - first, 'the number of bits', at), BigInt(a) >> BigInt(first))
     }),
   ]),
+  // biome-ignore-start lint/complexity/useMathMinMax: a number may be a bigint, for which Math.min throws
   min: [overload(['number', 'number'], 'number', (_, __, a, b) => (b < a ? b : a))],
   max: [overload(['number', 'number'], 'number', (_, __, a, b) => (b > a ? b : a))],
+  // biome-ignore-end lint/complexity/useMathMinMax: see above
   merge: [
     overload(['map', 'map'], 'map', (work, _, base, fields) => {
       const merged = newMap()

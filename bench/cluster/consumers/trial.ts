@@ -89,7 +89,7 @@ export class Trial {
   async settle(msMax = Infinity): Promise<void> {
     const { ledger } = this
     const endMs = nowMs() + msMax
-    for (let progressMs = nowMs(); ledger.missing > 0 && nowMs() - progressMs < SILENCE_MS; ) {
+    for (let progressMs = nowMs(); ledger.missing > 0 && nowMs() - progressMs < SILENCE_MS;) {
       if (nowMs() > endMs) return
       const { received } = ledger
       await delay(50)

@@ -148,7 +148,7 @@ export class Load {
     const counts = new Uint8Array(this.#numbers)
     let unknown = 0
     for (let first = 0; first < 256; first++) {
-      for (let start: Uint8Array | null = Uint8Array.of(first); start !== null && start[0] === first; ) {
+      for (let start: Uint8Array | null = Uint8Array.of(first); start !== null && start[0] === first;) {
         const page = await this.#client.query(start, { start, limit: PAGE }, { deadlineMs: DEADLINE_MS })
         for (const [key, count] of page.found) {
           const number = numberOf(key)

@@ -110,7 +110,7 @@ function* csvOf(users: number): Generator<string> {
 
 async function listAll(api: string): Promise<number> {
   let count = 0
-  for (let after: string | null = ''; after !== null; ) {
+  for (let after: string | null = ''; after !== null;) {
     const url: string = `${api}/api/v1/tenants/default/users?limit=1000${after && `&after=${after}`}`
     const page = JSON.parse(String(await getPage(url))) as { users: unknown[]; next: string | null }
     count += page.users.length

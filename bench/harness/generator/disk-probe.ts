@@ -13,7 +13,7 @@ export function probeDisk(directory: string | null): Record<string, number> {
   const block = Buffer.alloc(blockBytes)
   const micros: number[] = []
   try {
-    for (const end = performance.now() + probeMs; performance.now() < end; ) {
+    for (const end = performance.now() + probeMs; performance.now() < end;) {
       const began = performance.now()
       writeSync(file, block)
       fdatasyncSync(file)

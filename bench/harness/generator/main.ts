@@ -28,9 +28,7 @@ export interface Order {
 }
 
 export type Report =
-  | { type: 'progress'; line: Progress }
-  | { type: 'measured'; measured: Measured }
-  | { type: 'failed'; reason: string }
+  { type: 'progress'; line: Progress } | { type: 'measured'; measured: Measured } | { type: 'failed'; reason: string }
 
 const scenarios: Partial<Record<ScenarioName, Scenario>> = {
   'persistent-offline': runPersistentOffline,

@@ -144,7 +144,7 @@ async function startOnce(options: BrokerOptions, spec: Spec, directory: string):
 
 /** Waits until the metrics count all sessions, and returns that count. Returns 0 if the broker has no metrics. */
 async function untilCounted(broker: RunningBroker, spec: Spec): Promise<number> {
-  for (const began = performance.now(); performance.now() - began < timeoutMs; ) {
+  for (const began = performance.now(); performance.now() - began < timeoutMs;) {
     const page = await readMetrics(broker.target)
     const sessions = page === null ? null : metricOf(page, 'flockmq_inbox_sessions')
     if (sessions === null || sessions >= spec.sessions) return sessions ?? 0

@@ -84,7 +84,7 @@ export class Clients {
   async countLost(msMax: number): Promise<number> {
     this.#isLoading = false
     const missing = (): number => [...this.#acknowledged].filter((id) => !this.#received.has(id)).length
-    for (const endMs = performance.now() + msMax; missing() > 0 && performance.now() < endMs; ) await delay(250)
+    for (const endMs = performance.now() + msMax; missing() > 0 && performance.now() < endMs;) await delay(250)
     return missing()
   }
 

@@ -34,7 +34,7 @@ export async function checkPresence(
   const beganMs = performance.now()
   for (;;) {
     const wrong = new Set(Array.from({ length: devices }, (_, device) => clientIdPrefix + deviceName(device)))
-    for (let after: string | null = ''; after !== null; ) {
+    for (let after: string | null = ''; after !== null;) {
       const page: Page | null = await readPage(cluster.running[0]!, after)
       for (const state of page?.clients ?? []) if (state.online === online) wrong.delete(state.clientId)
       after = page?.next ?? null

@@ -48,7 +48,7 @@ export async function timed(
 export async function untilListed(service: Service, expected: number): Promise<void> {
   await until(`${expected} tenants are listed with their data`, async () => {
     let count = 0
-    for (let after: string | null = ''; after !== null; ) {
+    for (let after: string | null = ''; after !== null;) {
       const page: TenantPage = await service.call('GET', `/tenants?limit=1000&after=${after}`)
       count += page.tenants.filter((each) => each.configured && each.sessions > 0 && each.retained > 0).length
       after = page.next

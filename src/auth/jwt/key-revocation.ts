@@ -1,4 +1,4 @@
-import { createPublicKey, type JsonWebKey, KeyObject } from 'node:crypto'
+import { createPublicKey, KeyObject, type webcrypto } from 'node:crypto'
 import type { CryptoKey } from 'jose'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -55,7 +55,7 @@ export class SigningKeys {
    * Checks the keys that signed connected clients' JWTs against the issuer's freshly loaded key set. Revokes those that
    * have been missing from it for too long.
    */
-  update(keys: readonly JsonWebKey[]): void {
+  update(keys: readonly webcrypto.JsonWebKey[]): void {
     if (this.#signers.size === 0) return
     const now = this.#clock.monotonic()
     const there = new Set(keys.map(readId))
@@ -84,7 +84,7 @@ export function signedBy(signer: SigningKey, permissions: Permissions): Permissi
 }
 
 /** Returns the id of a JWT signing key, or null if it is not a usable public key. */
-function readId(key: JsonWebKey): string | null {
+function readId(key: webcrypto.JsonWebKey): string | null {
   try {
     return idOf(createPublicKey({ key, format: 'jwk' }))
   } catch {

@@ -1,4 +1,4 @@
-import { createPublicKey, type JsonWebKey } from 'node:crypto'
+import { createPublicKey, type webcrypto } from 'node:crypto'
 import { type CryptoKey, createLocalJWKSet, errors, type JSONWebKeySet, type JWTHeaderParameters } from 'jose'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { readBoundedFile } from '../../base/io/bounded-read.ts'
@@ -33,14 +33,14 @@ export function secretKey(secret: string): KeySource {
 
 /** A set of public keys in which the key for a JWT is looked up by the token's header. */
 export class KeySet {
-  readonly keys: readonly JsonWebKey[]
+  readonly keys: readonly webcrypto.JsonWebKey[]
   readonly #find: ReturnType<typeof createLocalJWKSet>
   readonly #named: boolean
 
   /** @param named whether the public keys have key ids. If they do not, the `kid` in a JWT's header is ignored. */
   constructor(keys: JSONWebKeySet, named: boolean) {
     this.#find = createLocalJWKSet(keys)
-    this.keys = keys.keys as JsonWebKey[]
+    this.keys = keys.keys as webcrypto.JsonWebKey[]
     this.#named = named
   }
 
@@ -67,7 +67,7 @@ export function parseKeys(text: string): KeySet {
   const keys = blocks.map((block) => {
     // createPublicKey() would accept a private key, but the broker should not have one.
     if (block.includes('PRIVATE')) throw new Error('it contains a private key; use the public key instead')
-    return createPublicKey(block).export({ format: 'jwk' }) as JsonWebKey
+    return createPublicKey(block).export({ format: 'jwk' }) as webcrypto.JsonWebKey
   })
   return new KeySet({ keys } as JSONWebKeySet, false)
 }
@@ -99,7 +99,7 @@ export class FileKeys implements KeySource {
     this.#logger = logger
   }
 
-  get loaded(): readonly JsonWebKey[] {
+  get loaded(): readonly webcrypto.JsonWebKey[] {
     return this.#keys!.keys
   }
 

@@ -75,7 +75,7 @@ export function firstKeys<Key extends string>(pages: readonly (readonly Key[])[]
 /** Binary search for the first index below `length` that fails the test. Returns `length` if there is none. */
 function countLeading(length: number, test: (index: number) => boolean): number {
   let low = 0
-  for (let high = length; low < high; ) {
+  for (let high = length; low < high;) {
     const middle = (low + high) >>> 1
     if (test(middle)) low = middle + 1
     else high = middle

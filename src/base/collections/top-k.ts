@@ -10,7 +10,7 @@ const SURROGATES_END = 0xe000
  * above U+FFFF.
  */
 export function compareUtf8(a: string, b: string): number {
-  const length = a.length < b.length ? a.length : b.length
+  const length = Math.min(a.length, b.length)
   for (let i = 0; i < length; i++) {
     const one = a.charCodeAt(i)
     const other = b.charCodeAt(i)

@@ -31,7 +31,7 @@ export function parseLimits(heapBytes = nominalHeapBytes()): ParseLimits {
 /** Returns why `JSON.parse` must not be given this text, or null. Brackets in strings count too, which is harmless. */
 export function jsonSizeProblem(text: string, { itemsMax } = parseLimits()): string | null {
   const opening = /[[{]/g
-  for (let count = 0; opening.test(text); ) {
+  for (let count = 0; opening.test(text);) {
     if (++count > itemsMax) return `it has more than ${itemsMax} objects and arrays; ${RAISE_HEAP}`
   }
   return null

@@ -117,7 +117,7 @@ export class Supervisor {
 
   async #announceWhenReady(readyText: ReadyText): Promise<void> {
     const startedMs = performance.now()
-    for (let ready = false; !ready; ) {
+    for (let ready = false; !ready;) {
       await delay(POLL_MS)
       const nodes = [...this.#running]
       const results = await Promise.all(nodes.map((node) => node.isReady(nodes.length, this.#options.token)))

@@ -58,7 +58,7 @@ export function* readLog(topic: string, log: FetchedLog, offset: bigint): Genera
    */
   const aborting = new Set<bigint>()
   let next = offset
-  for (let at = 0; at + AT.magic < batches.length; ) {
+  for (let at = 0; at + AT.magic < batches.length;) {
     const size = AT.counted + batches.readUInt32BE(at + AT.length)
     const batch = batches.subarray(at, at + size)
     at += size

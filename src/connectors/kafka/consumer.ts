@@ -187,7 +187,7 @@ export class KafkaConsumer {
     const { groupId } = this.#settings
     const counts = (topics: readonly TopicMetadata[]): string =>
       String(topics.map(({ name, leaders }) => `${name}:${leaders.length}`).sort())
-    for (let known = counts(this.#settings.topics); ; ) {
+    for (let known = counts(this.#settings.topics); ;) {
       this.#group.library.clearMetadata()
       await this.#group.run(`join of group ${groupId}`, () => this.#group.library.joinGroup({}), HOLD_MS_MAX)
       const joined = known

@@ -39,9 +39,7 @@ function gunzip(data: Buffer, maxOutputLength: number): Buffer {
 }
 
 function unzstd(data: Buffer, maxOutputLength: number): Buffer {
-  const { zstdDecompressSync } = zlib as { zstdDecompressSync?: typeof zlib.gunzipSync }
-  if (!zstdDecompressSync) throw new Error('it is compressed with zstd, which needs Node.js 22.15 or later')
-  return zstdDecompressSync(data, { maxOutputLength })
+  return zlib.zstdDecompressSync(data, { maxOutputLength })
 }
 
 /**

@@ -110,7 +110,7 @@ export class ResponseGuard {
 
   /** Takes bytes from the socket, and emits each complete response. Throws as soon as one is invalid. */
   push(chunk: Buffer, emit: (response: Buffer) => void): void {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const discarded = this.#target === this.#size ? Math.min(this.#discardBytes, chunk.length - at) : 0
       this.#discardBytes -= discarded
       const copied = chunk.copy(this.#target, this.#filled, at + discarded)

@@ -65,7 +65,7 @@ export async function connectTo(
     ...session,
   }
   try {
-    for (let packet = preferred; ; ) {
+    for (let packet = preferred; ;) {
       const socket = await openSocket(url, transport, signal)
       const { onPublish, onUnreadable } = receiver(() => client)
       const client: MqttClient = new MqttClient(socket, packet, onPublish, onUnreadable)

@@ -133,7 +133,7 @@ class ResendingQueue implements PartitionQueue {
   }
 
   acknowledge(count: number): void {
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       const batch = this.#unacknowledged.peek()!
       const taken = Math.min(left, batch.count)
       if (batch.isQueued) this.#queue.acknowledge(taken)

@@ -173,7 +173,7 @@ export class HashIndex {
     const from = added & (this.#mask >>> 1)
     let kept = 0
     let moved = 0
-    for (let id = this.#headAt(from); id !== 0; ) {
+    for (let id = this.#headAt(from); id !== 0;) {
       const next = this.#records.get(id, this.#chain)
       if ((this.#hashOf(id) & this.#mask) === added) {
         this.#records.set(id, this.#chain, moved)
@@ -192,7 +192,7 @@ export class HashIndex {
   #merge(): void {
     const removed = --this.#buckets
     const into = removed & (this.#mask >>> 1)
-    for (let id = this.#headAt(removed); id !== 0; ) {
+    for (let id = this.#headAt(removed); id !== 0;) {
       const next = this.#records.get(id, this.#chain)
       this.#records.set(id, this.#chain, this.#headAt(into))
       this.#setHead(into, id)

@@ -156,7 +156,7 @@ export class RouteTrie {
   filterOf(list: number): string {
     let filter = (list & 1) === 1 ? '#' : ''
     let joined = filter !== ''
-    for (let node = list >>> 1; ; ) {
+    for (let node = list >>> 1; ;) {
       const parent = this.#nodes.get(node, PARENT)
       if (parent === 0) return filter
       const level = this.#nodes.get(node, LEVEL)

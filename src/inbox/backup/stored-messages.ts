@@ -27,7 +27,7 @@ export class StoredMessages {
     for (const { division, incarnation, appended: to, deadLetters } of await readPartitions(ranges, root)) {
       const key = partitionStart(root, division?.partition ?? 0)
       for (const part of deadLetters === undefined ? [{}] : [{}, { isDead: true } as const]) {
-        for (let from = 1; from <= to; ) {
+        for (let from = 1; from <= to;) {
           const page = await queryAt(ranges, { type: 'entries', key, incarnation, from, to, ...PAGE, ...part })
           for (const value of page.values) if (!isReleased(value)) stored.#add(digestOf(value))
           from = page.examined + 1

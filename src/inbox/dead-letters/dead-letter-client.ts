@@ -66,7 +66,7 @@ export class DeadLetterClient {
 
   /** Each step continues behind the previous one, so a message that fails again meanwhile is not retried twice. */
   async #inSteps(command: DeadLettersCommand, edited: Edited): Promise<void> {
-    for (let from: number | null = command.from; from !== null; ) {
+    for (let from: number | null = command.from; from !== null;) {
       const step: DeadLettersCommand = { ...command, from }
       const response = await this.#ranges.mutate(step.key, step, { independent: true })
       if (typeof response !== 'object' || response.type !== 'dead-letters') break

@@ -203,7 +203,7 @@ function locate(depths: Depths, { message, orderBy }: InsertCommand): { partitio
   // An unordered group spreads even one publisher's topics, and keeps the order within each.
   const key = orderBy === undefined ? message.publisher + message.topic : orderingKey(orderBy, message)
   const hash = murmurFinish(hashText(key))
-  for (let partition = 0; ; ) {
+  for (let partition = 0; ;) {
     const depth = depths.get(partition) ?? firstDepth(partition)
     const child = childFor(partition, depth, hash)
     if (child === null || depths.get(child) === ENDED) return { partition, depth }

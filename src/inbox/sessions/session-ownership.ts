@@ -176,7 +176,7 @@ export class SessionOwnership {
   async #whenFree(command: AttachCommand, { left }: Connecting): Promise<AttachResponse> {
     const { clock } = this.#options
     let mayBeAbandoned = true
-    for (const untilMs = clock.monotonic() + FREE_MS; ; ) {
+    for (const untilMs = clock.monotonic() + FREE_MS; ;) {
       // Another node may still be serving the session. Listen for its release before trying to take the session over,
       // or a release right after a failed attempt would be missed.
       const free = this.#listen(nameOf(command.key))

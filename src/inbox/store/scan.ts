@@ -18,7 +18,7 @@ export function scanInboxes(
 ): Buffer | null {
   const cursor = reader.cursor(bounds)
   try {
-    for (let found = cursor.next(); found; ) {
+    for (let found = cursor.next(); found;) {
       const start = startOf(cursor.key)
       if (start === null) {
         found = cursor.seek(rangeMetadataEnd(undefined)) // Skip the metadata keys at the start of the first range.

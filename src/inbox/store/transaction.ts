@@ -417,7 +417,7 @@ export class InboxTxn {
     const found = this.#written.within(bounds)
     const cursor = this.reader.cursor(bounds)
     try {
-      for (let left = limit; left > 0 && cursor.next(); ) {
+      for (let left = limit; left > 0 && cursor.next();) {
         if (this.#plain.size > 0 && this.#plain.has(nameOf(cursor.key))) continue
         found.push({ key: Buffer.from(cursor.key), value: Buffer.from(cursor.value) })
         left--

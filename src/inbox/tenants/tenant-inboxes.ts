@@ -29,7 +29,7 @@ export class TenantInboxes {
   /** The messages include dead letters, and those in the queues of groups and connectors. */
   async count(tenant: TenantId): Promise<{ sessions: number; queuedMessages: number }> {
     const counts = { sessions: 0, queuedMessages: 0 }
-    for (let key: Uint8Array | null = spanOf(tenant).start; key !== null; ) {
+    for (let key: Uint8Array | null = spanOf(tenant).start; key !== null;) {
       const page = (await this.#ranges.query(key, { type: 'count-tenant', key })) as TenantCountResult
       counts.sessions += page.sessions
       counts.queuedMessages += page.messages

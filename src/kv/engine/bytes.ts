@@ -5,7 +5,7 @@ import type { Bounds } from './families.ts'
 
 /** Returns a negative number, zero or a positive number if `a` sorts before, equal to or after `b`. */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
-  const shared = a.length < b.length ? a.length : b.length
+  const shared = Math.min(a.length, b.length)
   for (let i = 0; i < shared; i++) {
     const difference = a[i]! - b[i]!
     if (difference !== 0) return difference

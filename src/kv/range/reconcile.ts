@@ -161,7 +161,7 @@ export class Pass {
     try {
       for (const span of this.scope.damage?.filter((each) => overlaps(each, bounds)) ?? [bounds]) {
         if (span.start !== undefined && cursor.seekBefore(span.start)) add()
-        for (let found = cursor.seek(span.start ?? FIRST_KEY); found; ) {
+        for (let found = cursor.seek(span.start ?? FIRST_KEY); found;) {
           const { end } = under(add())
           found = end !== undefined && within(end, span) && cursor.seek(end)
         }

@@ -107,7 +107,7 @@ export class Unpacker {
    * malformed, and otherwise null.
    */
   push(bytes: Uint8Array, take: (pair: Pair) => void): string | null {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       if (this.#body !== null) at += this.#fill(this.#body, bytes.subarray(at), take)
       else {
         const valueBytes = this.#head(bytes[at++]!)

@@ -70,12 +70,7 @@ export interface SnapshotCancel extends InStream {
 }
 
 export type SnapshotMessage =
-  | SnapshotOffer
-  | SnapshotChunk
-  | SnapshotEnd
-  | SnapshotCredit
-  | SnapshotDone
-  | SnapshotCancel
+  SnapshotOffer | SnapshotChunk | SnapshotEnd | SnapshotCredit | SnapshotDone | SnapshotCancel
 
 /**
  * Adds `bytes` to the running CRC-32 `before`, which starts at 0. The function is injected so that a native

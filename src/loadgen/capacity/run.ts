@@ -47,7 +47,7 @@ async function runSteps(test: CapacityTest, search: Search): Promise<void> {
     const traffic = await openTraffic(context, planDevices(context.spec, context.run))
     context.signal?.throwIfAborted()
     rate = nextRate(search.steps, goal)!
-    for (let duplicated = 0; ; ) {
+    for (let duplicated = 0; ;) {
       const measured = await measureTraffic(context, traffic, rate)
       context.signal?.throwIfAborted()
       const step = measuredStep(rate, { ...measured, duplicated: measured.duplicated - duplicated }, goal)

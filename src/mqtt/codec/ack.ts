@@ -110,7 +110,7 @@ function parseAckProperties(view: AckView, at: number, end: number): number {
   if (length < 0 || at + varintSize(length) + length !== end) return REASON.MALFORMED_PACKET
   view.propertiesStart = end - length
   let reasonSeen = false
-  for (let next = view.propertiesStart; next < end; ) {
+  for (let next = view.propertiesStart; next < end;) {
     const id = buffer[next++]!
     if (id === PROPERTY.REASON_STRING) {
       if (reasonSeen) return REASON.PROTOCOL_ERROR

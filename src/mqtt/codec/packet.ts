@@ -199,17 +199,7 @@ export interface Auth {
 }
 
 export type Packet =
-  | Connect
-  | Connack
-  | Publish
-  | Ack
-  | Subscribe
-  | Suback
-  | Unsubscribe
-  | Unsuback
-  | Ping
-  | Disconnect
-  | Auth
+  Connect | Connack | Publish | Ack | Subscribe | Suback | Unsubscribe | Unsuback | Ping | Disconnect | Auth
 
 /** Why a packet was refused. The connection closes after it; `message` is for logs and the reason string. */
 export interface DecodeError {

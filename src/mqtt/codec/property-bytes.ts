@@ -45,7 +45,7 @@ export const PROPERTY = {
  */
 export function stripProperties(bytes: Uint8Array, start: number, end: number): Uint8Array {
   let kept = 0
-  for (let at = start; at < end; ) {
+  for (let at = start; at < end;) {
     const next = afterProperty(bytes, at, end)
     if (isForwarded(bytes[at]!)) kept += next - at
     at = next
@@ -54,7 +54,7 @@ export function stripProperties(bytes: Uint8Array, start: number, end: number): 
   const target = new Uint8Array(kept)
   let offset = 0
   let run = start // Kept properties are copied in consecutive runs. This is the start offset of the current run.
-  for (let at = start; at < end; ) {
+  for (let at = start; at < end;) {
     const next = afterProperty(bytes, at, end)
     if (!isForwarded(bytes[at]!)) {
       offset = copyBytes(bytes, run, at, target, offset)

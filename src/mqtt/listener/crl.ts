@@ -119,7 +119,7 @@ function timeOf({ tag, content }: Element): number {
 
 function* childrenOf(sequence: Element | undefined): Generator<Element> {
   const content = contentOf(sequence, TAG.SEQUENCE)
-  for (let at = 0; at < content.length; ) {
+  for (let at = 0; at < content.length;) {
     const child = elementAt(content, at)
     at += child.whole.length
     yield child

@@ -29,7 +29,7 @@ export class Revocations {
     const chain = issuers.authorities.map(({ id, x509 }) => ({ id, x509, issuer: issuers.issuerOf(x509) }))
     // A CA below a revoked CA is revoked too. Repeat until no more are found, because one pass may get only one level
     // further down the chain.
-    for (let known = -1; known < this.#revokedIssuers.size; ) {
+    for (let known = -1; known < this.#revokedIssuers.size;) {
       known = this.#revokedIssuers.size
       for (const { id, x509, issuer } of chain)
         if (issuer && this.#isRevoked(issuer.id, x509.serialNumber)) this.#revokedIssuers.add(id)

@@ -34,7 +34,7 @@ export class SocketTransport implements Transport {
   attach(socket: Socket): void {
     this.#socket = socket
     socket.pause()
-    socket.on('data', (buffer) => this.onData(buffer))
+    socket.on('data', (buffer: Buffer) => this.onData(buffer))
     socket.on('drain', () => this.onDrain())
     socket.on('end', () => this.#peerEnded())
     socket.on('error', (error) => {

@@ -45,7 +45,7 @@ export class WsTransport implements Transport {
     }
     this.#frames = new WsFrames(pass)
     socket.removeAllListeners('data')
-    socket.on('data', (chunk) => this.#onChunk(chunk, pass))
+    socket.on('data', (chunk: Buffer) => this.#onChunk(chunk, pass))
     ws.on('ping', (data: Buffer) => this.#onPing(data))
     ws.on('error', (error) => {
       // When the socket breaks, the `ws` library parses the unread input, which starts in the middle of a frame. That

@@ -108,7 +108,7 @@ export class ReplaySender implements Step {
 
   #sendSlice(active: Replay[]): void {
     const { session } = this.#client
-    for (let records = 0, bytes = 0; active.length > 0 && session.state === 'open'; ) {
+    for (let records = 0, bytes = 0; active.length > 0 && session.state === 'open';) {
       if (records >= SLICE_RECORDS || bytes >= SLICE_BYTES) return this.wake()
       const at = this.#turn % active.length
       const replay = active[at]!

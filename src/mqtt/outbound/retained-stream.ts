@@ -598,7 +598,7 @@ export class RetainedStream {
   #copyOf(message: Message, job: Job): Copy | null {
     const { options, place } = job
     if (options.noLocal && message.publisher === this.#client.clientId) return null // No Local [MQTT-3.8.3-3]
-    const qos = message.qos < options.qos ? message.qos : options.qos
+    const qos = Math.min(message.qos, options.qos) as QoS
     if (qos === 0 ? this.#mayBeRepeat(message, place) : isUpTo(message.topic, place.sentUpTo)) return null
     return { message, qos, ids: options.subscriptionId === 0 ? [] : [options.subscriptionId], job, failures: 0 }
   }

@@ -42,7 +42,7 @@ export function addCopyTargets(targets: InsertTarget[], matched: MatchedInbox, p
   const { inbox, incarnation, subscriptions } = matched
   const isOwn = inbox === publication.publisher
   const copies = copiesOf(isOwn ? subscriptions.filter(({ noLocal }) => !noLocal) : subscriptions).map((copy) => ({
-    qos: publication.qos < copy.qos ? publication.qos : copy.qos,
+    qos: Math.min(publication.qos, copy.qos) as QoS,
     retain: publication.retain && copy.retainAsPublished,
     subscriptionIds: copy.subscriptionIds,
   }))

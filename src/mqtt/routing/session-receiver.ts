@@ -8,7 +8,7 @@ import { type Allowance, type Inbox, type InsertTarget, ownerNameOf } from '../.
 import { orderOf } from '../../model/group-order.ts'
 import type { GroupSettings } from '../../model/group-settings.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
+import type { Message, QoS } from '../../model/message.ts'
 import { QueueFull } from '../../model/refusals.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
@@ -487,7 +487,7 @@ function toInsertTarget(matched: MatchedInbox, publication: Publication): Insert
   return {
     inbox: matched.inbox,
     incarnation: matched.incarnation,
-    qos: publication.qos < qos ? publication.qos : qos,
+    qos: Math.min(publication.qos, qos) as QoS,
     retain: publication.retain && retainAsPublished,
     subscriptionIds: ids,
   }

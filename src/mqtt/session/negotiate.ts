@@ -34,8 +34,7 @@ export interface Agreement {
 }
 
 export type Negotiation =
-  | { result: 'agreed'; agreement: Agreement }
-  | { result: 'refused'; reasonCode: number; reason: string }
+  { result: 'agreed'; agreement: Agreement } | { result: 'refused'; reasonCode: number; reason: string }
 
 /**
  * The inputs to the negotiation of a CONNECT that come from this node, rather than from the client or the tenant's

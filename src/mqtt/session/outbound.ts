@@ -14,6 +14,7 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import type { Feed, FeedEntry, GroupKey, RepeatFilter, SentStates } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
+import type { QoS } from '../../model/message.ts'
 import { isWithdrawn, type Message, NO_EXPIRY, remainingExpirySeconds, unpoolMessage } from '../../model/message.ts'
 import { isPresenceTopic, withCurrentTopic } from '../../model/presence.ts'
 import { BurstCopier, PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
@@ -252,7 +253,7 @@ export class Outbound {
   /** Sends or queues a message, at the lower of the publish QoS and the subscription QoS. */
   deliver(given: Publication, target: LocalTarget): void {
     const publication = isPresenceTopic(given.topic) ? onCurrentTopic(given) : given
-    const qos = publication.qos < target.qos ? publication.qos : target.qos
+    const qos = Math.min(publication.qos, target.qos) as QoS
     const retain = publication.retain && target.retainAsPublished
     if (publication.withdrawEarlyMs !== 0 && isWithdrawn(publication.message(), this.#options.nowMs())) {
       return this.#options.dropped(1, 'expired', publication.topic, qos)

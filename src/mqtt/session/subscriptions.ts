@@ -1,3 +1,4 @@
+import type { QoS } from '../../model/message.ts'
 import { hasWildcard, isShared } from '../../model/topic.ts'
 import type { SubscribeDecision, TenantSettings } from '../../plugin/index.ts'
 import { STREAM_PREFIX } from '../../stream/index.ts'
@@ -29,7 +30,7 @@ export function checkSubscribe(
   return packet.subscriptions.map((subscription, i) => ({
     filter: subscription.filter,
     options: {
-      qos: subscription.qos < settings.maximumQos ? subscription.qos : settings.maximumQos,
+      qos: Math.min(subscription.qos, settings.maximumQos) as QoS,
       noLocal: subscription.noLocal || (bridge && !isShared(subscription.filter)),
       retainAsPublished: subscription.retainAsPublished || bridge,
       subscriptionId: identifier,

@@ -101,7 +101,7 @@ export class SessionRoutes {
    * otherwise removed only when a message matches it. That may never happen, so it could stay on all nodes forever.
    */
   async removeEnded(key: InboxKey, incarnation: number, subscriptions: readonly InboxSubscription[]): Promise<void> {
-    for (let left = subscriptions; ; ) {
+    for (let left = subscriptions; ;) {
       const again = await Promise.all(left.map((subscription) => this.#tryRemove(key, incarnation, subscription)))
       left = left.filter((_, i) => again[i])
       if (left.length === 0 || this.#retriesPending + left.length > RETRIES_PENDING_MAX) return

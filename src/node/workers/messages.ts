@@ -47,9 +47,7 @@ export type WorkerCommand =
   | ({ id: number } & WorkerRequest)
 
 export type WorkerRequest =
-  | { type: 'metrics' }
-  | { type: 'reload'; config: Config }
-  | { type: 'catch-up'; revision: number }
+  { type: 'metrics' } | { type: 'reload'; config: Config } | { type: 'catch-up'; revision: number }
 
 export type WorkerMessage =
   | { type: 'damaged'; detail: string }

@@ -409,7 +409,7 @@ function match(
   if (compareBytes(from, end) < 0) {
     const cursor = reader.cursor({ start: from, end })
     try {
-      for (let found = cursor.next(); found; ) {
+      for (let found = cursor.next(); found;) {
         const { key } = cursor
         if (cost >= thresholds.retainQueryCostMax) {
           crossed('retainQueryCostMax')

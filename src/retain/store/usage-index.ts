@@ -160,7 +160,7 @@ export class UsageIndex {
     try {
       let bytes = 0
       let slots = 0
-      for (let found = cursor.seek(position); found; ) {
+      for (let found = cursor.seek(position); found;) {
         const { key } = cursor
         if (slots >= REBUILD_SLOTS_MAX || bytes >= REBUILD_BYTES_MAX) {
           this.#head.position = key.slice()

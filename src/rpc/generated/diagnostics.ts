@@ -169,10 +169,7 @@ export interface ClientFilter {
 
 /** The order of a search. Every order but the first returns only the highest scores above 0. */
 export type ClientOrder =
-  | 'CLIENT_ORDER_UNSPECIFIED'
-  | 'CLIENT_ORDER_BACKLOG'
-  | 'CLIENT_ORDER_RATE'
-  | 'CLIENT_ORDER_DROPS'
+  'CLIENT_ORDER_UNSPECIFIED' | 'CLIENT_ORDER_BACKLOG' | 'CLIENT_ORDER_RATE' | 'CLIENT_ORDER_DROPS'
 
 export interface SearchClientsRequest {
   tenant: string

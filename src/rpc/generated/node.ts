@@ -403,11 +403,7 @@ export interface Epoch {
 }
 
 export type RaftRole =
-  | 'RAFT_ROLE_UNSPECIFIED'
-  | 'RAFT_ROLE_LEADER'
-  | 'RAFT_ROLE_FOLLOWER'
-  | 'RAFT_ROLE_LEARNER'
-  | 'RAFT_ROLE_CANDIDATE'
+  'RAFT_ROLE_UNSPECIFIED' | 'RAFT_ROLE_LEADER' | 'RAFT_ROLE_FOLLOWER' | 'RAFT_ROLE_LEARNER' | 'RAFT_ROLE_CANDIDATE'
 
 /** A shard of one service's key space. Its description combines the reports of all nodes. */
 export interface Range {

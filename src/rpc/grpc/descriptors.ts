@@ -1,6 +1,6 @@
 import { relative, sep } from 'node:path'
 import protobuf from 'protobufjs'
-import descriptor from 'protobufjs/ext/descriptor/index.js'
+import descriptor from 'protobufjs/ext/descriptor.js'
 import { protoDirectory } from '../../base/io/package-root.ts'
 import { definitionsOf, parseProto } from '../services/schema.ts'
 

@@ -209,7 +209,7 @@ export class GrpcServer {
       count(session as ServerHttp2Session, 1)
       stream.on('close', () => count(session as ServerHttp2Session, -1))
       if (!router?.handles(headers[':path'] ?? '')) {
-        for (const handler of handlers) handler.call(http2, stream, headers, ...more)
+        for (const handler of handlers) Reflect.apply(handler, http2, [stream, headers, ...more])
         return
       }
       const peer = peerOf(session.socket)

@@ -1,3 +1,4 @@
+import type { EventEmitter } from 'node:events'
 import { once } from 'node:events'
 import type { Http2Server, Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import type { Server, ServerUnaryCall, ServerWritableStream, sendUnaryData } from '@grpc/grpc-js'
@@ -262,7 +263,8 @@ export class ServiceGateway implements StreamRouter {
 
   /** Decodes the request. grpc-js enforces the deadline, by cancelling the call. */
   async #prepare(method: Method, handler: Handler, call: IncomingCall, aborter: AbortController) {
-    call.on('cancelled', () => aborter.abort())
+    const events: EventEmitter = call
+    events.on('cancelled', () => aborter.abort())
     const codec = (await import('./message-codec.ts')).codecOf(method)
     const request = codec.decodeRequest(call.request)
     const caller = callerOf(call)

@@ -3,7 +3,7 @@ import { createServer, type Server } from 'node:tls'
 import { assert } from '../../base/assert.ts'
 import type { Logger } from '../../base/logging.ts'
 import { type Protection, type ProtectionSettings, protectionsOf } from '../protection.ts'
-import { describeTlsError, logTlsFailures } from '../tls/tls-failure.ts'
+import { describeTlsError, logTlsFailures, type TlsError } from '../tls/tls-failure.ts'
 import { HANDSHAKE_MS_MAX, listenerTls, type PreSharedKey, type TlsOptions } from './credentials.ts'
 import { needsRenewal, renewingCasIn } from './expired-peers.ts'
 
@@ -19,7 +19,7 @@ const HANDSHAKE_RECORD = 22
 const NO_KEY = /NO_SUITABLE_SIGNATURE_ALGORITHM|NO_SHARED_(CIPHER|SIGNATURE_ALGORITHMS)/
 
 /** Explains a failed handshake on a port without certificates. Nodes routinely abandon attempts around a restart. */
-function describeKeyFailure(error: NodeJS.ErrnoException): string | null {
+function describeKeyFailure(error: TlsError): string | null {
   if (error.code === 'ECONNRESET' || error.code === 'EPIPE') return null
   if (!NO_KEY.test(error.code ?? '')) return describeTlsError(error)
   return 'the client has another cluster.secret, or expects rpc.tls, which this node does not have'

@@ -3,7 +3,7 @@ import { tcpSocketOf } from '../../base/io/node-internals/sockets.ts'
 import type { Logger } from '../../base/logging.ts'
 
 /** An error from Node's TLS layer. `reason` is OpenSSL's text without its source location. */
-type TlsError = Error & { code?: string | undefined; reason?: string }
+export type TlsError = Error & { code?: string | undefined; reason?: string }
 
 interface TcpSocket {
   readonly remoteAddress?: string | undefined

@@ -81,7 +81,7 @@ export class BackupExport {
     // arbitrary setting and ignore its value.
     const query = { type: 'setting', section: TENANT_SECTION, name: 'backup' } as const
     const [{ revision }] = await Promise.all([metaRanges.query(ANY_KEY, query), records.sync()])
-    for (const untilMs = clock.monotonic() + CATCH_UP_MS_MAX; meta.state.revision < revision; ) {
+    for (const untilMs = clock.monotonic() + CATCH_UP_MS_MAX; meta.state.revision < revision;) {
       if (clock.monotonic() >= untilMs) {
         throw new BrokerError('UNAVAILABLE', "Cannot back up: this node's copy of the cluster metadata is out of date")
       }

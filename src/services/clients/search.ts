@@ -262,7 +262,7 @@ class Search {
     if (this.#query.filter.persistent === false) return null
     const beganMs = clock.monotonic()
     let after = start as InboxId | null
-    for (let scanned = 0; after !== null && scanned < SCAN_SESSIONS_MAX && this.scanMs < SCAN_MS_MAX; ) {
+    for (let scanned = 0; after !== null && scanned < SCAN_SESSIONS_MAX && this.scanMs < SCAN_MS_MAX;) {
       const { heads, next } = await inbox.list(this.#tenant, { after, limit: PAGE_MAX })
       this.scanMs = clock.monotonic() - beganMs
       for (const head of heads) if (this.#accepts(head) && !visit(head)) return head.inbox

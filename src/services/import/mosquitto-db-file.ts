@@ -156,7 +156,7 @@ export class MosquittoDb {
     this.#name = name
     this.#version = this.#readVersion()
     this.#checkCount()
-    for (let offset = FILE_HEADER_BYTES; offset < source.size; ) {
+    for (let offset = FILE_HEADER_BYTES; offset < source.size;) {
       const chunk = this.#chunkAt(offset)
       this.#index(chunk)
       offset += CHUNK_HEADER_BYTES + chunk.body.length

@@ -109,7 +109,7 @@ export class StopPermission {
 
   async #listRanges(): Promise<AllRanges> {
     const all: AllRanges = { ranges: [], nodes: [] }
-    for (let after: string | null = ''; after !== null; ) {
+    for (let after: string | null = ''; after !== null;) {
       const page: RangeList = await this.#options.collector.list({ service: null, id: null, after, limit: PAGE_MAX })
       all.ranges.push(...page.ranges)
       all.nodes = page.nodes

@@ -127,7 +127,7 @@ export class ChangeFilter {
     await Promise.resolve()
     while (queue.waiting.length > 0) {
       const messages: HeldMessage[] = []
-      for (let size = 0; size < ROUND_SIZE_MAX && queue.waiting.length > 0; ) {
+      for (let size = 0; size < ROUND_SIZE_MAX && queue.waiting.length > 0;) {
         const message = queue.waiting.shift()!
         messages.push(message)
         size += message.candidates.reduce((sum, { keys }) => sum + keys.length, 1 + message.held.outputs.length)

@@ -44,7 +44,7 @@ export function parseDay(text: string): number | null {
 
 /** Divides a span of time at each midnight. */
 export function* byDay(fromMs: number, toMs: number): Generator<[day: number, ms: number]> {
-  for (let atMs = fromMs; atMs < toMs; ) {
+  for (let atMs = fromMs; atMs < toMs;) {
     const endMs = Math.min(toMs, (dayOf(atMs) + 1) * DAY_MS)
     yield [dayOf(atMs), endMs - atMs]
     atMs = endMs

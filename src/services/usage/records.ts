@@ -63,7 +63,7 @@ export function* scan<Value>(
   { tenant, name: prefix }: Key<Value>,
   from = '',
 ): Generator<[rest: string, value: Value]> {
-  for (let after: RecordPosition | null = { tenant, name: prefix + from }; after !== null; ) {
+  for (let after: RecordPosition | null = { tenant, name: prefix + from }; after !== null;) {
     const page = records.scan({ table: 'usage', tenant, prefix, after, limit: PAGE })
     for (const { name, value } of page.records) yield [name.slice(prefix.length), decode<Value>(value)]
     after = page.next

@@ -292,7 +292,7 @@ export class UserAdmin {
     { counts, secrets }: ImportProgress,
   ): Promise<UserInput[]> {
     const conflicting: UserInput[] = []
-    for (let next = 0; next < inputs.length; ) {
+    for (let next = 0; next < inputs.length;) {
       const writes: (RecordWrite & { input: UserInput })[] = []
       for (let bytes = 0; next < inputs.length && bytes < BATCH_BYTES; next++) {
         const input = inputs[next]!

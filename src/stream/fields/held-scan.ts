@@ -208,7 +208,7 @@ export class HeldScan {
     const { topic } = record.message
     const states = this.#states
     let low = 0
-    for (let high = states.length; low < high; ) {
+    for (let high = states.length; low < high;) {
       const middle = (low + high) >> 1
       if (states[middle]!.topic < topic) low = middle + 1
       else high = middle

@@ -106,7 +106,7 @@ export class BlockScan {
   #scan(cursor: Cursor, blocks: Uint8Array, { start, end }: Span, visit: BlockVisitor): number {
     if (this.#reverse) {
       const last = withNumber(blocks, end)
-      for (let found = cursor.seek(last) || cursor.seekBefore(last); found; ) {
+      for (let found = cursor.seek(last) || cursor.seekBefore(last); found;) {
         const blockEnd = numberOf(cursor.key)
         if (blockEnd <= start) break
         if (this.isExhausted && blockEnd < end) return blockEnd

@@ -49,7 +49,7 @@ export function decodeBlock(bytes: Uint8Array, selects?: (source: Buffer, at: nu
   const source = asBuffer(bytes)
   const reader = openBlock(source)
   const block: Block = { timeMs: reader.varint(), offsets: [], messages: [] }
-  for (let offset = 0; !reader.done; ) {
+  for (let offset = 0; !reader.done;) {
     offset += reader.varint()
     const length = reader.varint()
     if (selects === undefined || selects(source, source.length - reader.left)) {

@@ -214,7 +214,7 @@ export class Partition {
 
   #add(offset: number, givenMs: number, message: Buffer): void {
     const head = this.#head
-    const timeMs = givenMs > head.lastMs ? givenMs : head.lastMs
+    const timeMs = Math.max(givenMs, head.lastMs)
     if (this.#block === null || this.#block.timeMs !== timeMs || message.length > this.#blockCapacity) {
       this.#storeBlock()
       this.#block = { timeMs, offsets: [], messages: [] }

@@ -48,7 +48,7 @@ export class SlotFinder {
     const probesMax = this.#probes + PROBES_MAX
     let slot = timeMs * perMs
     this.#segment = segment
-    for (let at = offset - 1; at >= lowest && this.#probes < probesMax; ) {
+    for (let at = offset - 1; at >= lowest && this.#probes < probesMax;) {
       if (at < this.#end) {
         slot = Math.max(slot, this.found.at(-1)! + offset - this.found.at(-2)!)
         break

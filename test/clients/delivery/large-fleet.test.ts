@@ -71,7 +71,7 @@ async function expectAll(clients: readonly RawClient[], payloads: readonly strin
 /** Returns the number of queued messages of each of the fleet's sessions. */
 async function queueLengths(): Promise<Map<string, number>> {
   const lengths = new Map<string, number>()
-  for (let after: string | null = ''; after !== null; ) {
+  for (let after: string | null = ''; after !== null;) {
     const path: string = `${TENANT}/sessions?limit=1000${after && `&after=${encodeURIComponent(after)}`}`
     const page = await repeatIfAllowed(() =>
       node.call<{ sessions: { client: string; queuedMessages: number }[]; next: string | null }>('GET', path),

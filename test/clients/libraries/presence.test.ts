@@ -207,7 +207,7 @@ test('the API and the command line list states by page, state and prefix', async
   }
   const pages = async (query: string) => {
     const found: string[][] = []
-    for (let after: string | null = ''; after !== null; ) {
+    for (let after: string | null = ''; after !== null;) {
       const page: Page = await api('GET', `/tenants/list/presence?${query}&after=${after}`)
       found.push(page.clients.map(({ clientId }) => clientId))
       after = page.next

@@ -246,7 +246,7 @@ export class ChaosWorkload {
       while (due.length > 0 && (getters.length === 0 || getters.some(({ got }) => got.has(due.at(-1)!.id)))) due.pop()
       return due.length === 0
     }
-    for (let seen = -1; seen < deliveries.length && !dues.every(hasAll); ) {
+    for (let seen = -1; seen < deliveries.length && !dues.every(hasAll);) {
       seen = deliveries.length
       await untilReal(() => dues.every(hasAll) || deliveries.length >= seen + PROGRESS, this.#silenceMs)
     }

@@ -167,7 +167,7 @@ test('operators see one queue, and its backup restores in order', { tags: 'long'
     expect(series).toEqual([expect.stringMatching(new RegExp(` ${messages}$`))])
   })
   const sequences: number[] = []
-  for (let after: string | null = '0'; after !== null; ) {
+  for (let after: string | null = '0'; after !== null;) {
     const page = await api('GET', `${path}/messages?limit=100&payload=false&after=${after}`)
     sequences.push(...page.messages.map(({ sequence }: { sequence: number }) => sequence))
     after = page.next

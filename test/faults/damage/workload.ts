@@ -124,7 +124,7 @@ export function sensorName(sensor: number): string {
 /** Returns the different messages of a paged list. A QoS 1 publish that was repeated may be stored twice. */
 async function list(node: NodeProcess, path: string): Promise<Set<string>> {
   const found = new Set<string>()
-  for (let after = ''; ; ) {
+  for (let after = ''; ;) {
     const { messages, next } = await node.call<Page>('GET', path + after)
     for (const item of messages) found.add(textOf('message' in item ? item.message : item))
     if (next === null) return found

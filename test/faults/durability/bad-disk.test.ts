@@ -332,7 +332,7 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     const payloads: string[] = []
     let id = 0
     // Trimming the write-ahead log ends the first refusals. The disk is full when they last.
-    for (let acceptedMs = performance.now(); performance.now() - acceptedMs < 4_000; ) {
+    for (let acceptedMs = performance.now(); performance.now() - acceptedMs < 4_000;) {
       const payload = randomBytes(75_000).toString('base64')
       if ((await publish(talker, ++id, payload)) === 0) {
         payloads.push(payload)

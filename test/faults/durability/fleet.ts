@@ -111,7 +111,7 @@ export class Fleet {
       return due.length === 0
     }
     // Keep waiting for as long as deliveries make progress, however slowly.
-    for (let seen = -1; seen < deliveries.length && !dues.every(hasAll); ) {
+    for (let seen = -1; seen < deliveries.length && !dues.every(hasAll);) {
       seen = deliveries.length
       await this.#until(() => dues.every(hasAll) || deliveries.length >= seen + PROGRESS, PROGRESS_MS)
     }

@@ -140,7 +140,7 @@ test('a large source is read in portions, yielding to the event loop between the
   const portion = (name: string): MetricSource => ({
     collect: () => {
       // This is longer than any background slice.
-      for (const until = performance.now() + 11; performance.now() < until; );
+      for (const until = performance.now() + 11; performance.now() < until;);
       read.push(name)
       setImmediate(() => read.push('another turn'))
     },

@@ -295,7 +295,7 @@ describe('dead letters', () => {
     group.open('w')
     group.fail('w', 'connection-lost', [2])
     const copy = new Group()
-    for (let at: ExportPosition | null = { from: key, inside: null }; at !== null; ) {
+    for (let at: ExportPosition | null = { from: key, inside: null }; at !== null;) {
       const { parts, next } = group.query({ type: 'export', kind: 'shared', to: inboxEnd(key), ...at }) as ExportResult
       const entries = parts[0]!.entries.map(([sequence, packetId, member, value]) => ({
         sequence,

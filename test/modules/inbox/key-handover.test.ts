@@ -78,7 +78,7 @@ describe('random histories', () => {
 
     // The result does not depend on how the commands are batched.
     const batched = new Lone()
-    for (const { log } = group; log.length > 0; ) {
+    for (const { log } = group; log.length > 0;) {
       batched.nowMs = log[0]!.nowMs
       const { length } = log.slice(0, 16).filter(({ nowMs }) => nowMs === batched.nowMs)
       batched.apply(...log.splice(0, length).map(({ command }) => command))

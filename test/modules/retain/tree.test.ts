@@ -22,7 +22,7 @@ async function rangesWith(topics: readonly string[], cleared: readonly string[] 
 
 async function listAll(tree: RetainedTree, parents: string[], stem: string, limit: number) {
   const all = []
-  for (let from: string | null = ''; from !== null; ) {
+  for (let from: string | null = ''; from !== null;) {
     const page = await tree.list(TENANT, parents, stem, from, limit)
     expect(page.levels.length).toBeLessThanOrEqual(limit)
     all.push(...page.levels.map((level) => [level.name, level.message !== null, level.hasChildren]))

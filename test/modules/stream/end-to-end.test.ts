@@ -253,7 +253,7 @@ test('readers are paged once each, whether connected or offline', async () => {
   }
   const list = async () => {
     const found: string[] = []
-    for (let after: string | null = ''; after !== null; ) {
+    for (let after: string | null = ''; after !== null;) {
       const page: Readers = await get('fleet', `s/readers?limit=3&after=${after}`)
       found.push(...page.readers.map((each) => `${each.client} ${each.subscription} ${each.node !== null}`))
       after = page.next

@@ -135,7 +135,7 @@ class Generator {
       if (chance(0.6)) steps.push(this.#subscribe(who, this.#has.crowd && chance(0.6) ? [crowd.topic] : undefined))
     }
     const length = steps.length + between(6, 36)
-    for (let who = 'a'; steps.length < length; ) {
+    for (let who = 'a'; steps.length < length;) {
       if (chance(0.55)) who = pick(...this.#clients)
       for (const step of [this.#step(who)].flat())
         steps.push({

@@ -9,7 +9,7 @@ export async function shrink<T>(
   fails: (value: T) => Promise<boolean>,
 ): Promise<T> {
   let best = value
-  for (let at = 0, misses = 0; misses < smaller(best).length; ) {
+  for (let at = 0, misses = 0; misses < smaller(best).length;) {
     const candidates = smaller(best)
     const candidate = candidates[at % candidates.length]!
     if (await fails(candidate)) [best, at, misses] = [candidate, at % candidates.length, 0]

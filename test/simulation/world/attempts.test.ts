@@ -364,7 +364,7 @@ describe('dead letters', () => {
     const { deadLetters } = await list()
     expect(deadLetters).toMatchObject(upTo(30).map(() => ({ attempts: 1, reason: 'rejected', client: 'w' })))
     const paged = []
-    for (let next: string | null = '0'; next !== null; ) {
+    for (let next: string | null = '0'; next !== null;) {
       const page = await list(Number(next), 7)
       paged.push(...page.deadLetters)
       next = page.next

@@ -66,7 +66,7 @@ export async function runStreams(seed: number, options: StreamRunOptions = {}): 
   }
   // Two clean checks in a row, so that a late repeat is found too.
   const endMs = world.elapsedMs + settleMsMax
-  for (let passed = 0; passed < 2; ) {
+  for (let passed = 0; passed < 2;) {
     await world.run(POLL_MS)
     const what = await problem()
     passed = what === null ? passed + 1 : 0

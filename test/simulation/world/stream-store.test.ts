@@ -16,7 +16,7 @@ function append(store: StreamStore, stream: Stream, partition: number, payload: 
 }
 
 async function countRecords(store: StreamStore, stream: Stream): Promise<number> {
-  for (let start = 0, count = 0; ; ) {
+  for (let start = 0, count = 0; ;) {
     const page = await store.read(stream, 0, { ...EVERYTHING, start })
     count += page.records.length
     start = page.next

@@ -51,7 +51,7 @@ createServer({ noDelay: true }, (socket) => {
   socket.on('close', () => {
     for (const peers of routes.values()) if (peers.includes(peer)) peers.splice(peers.indexOf(peer), 1)
   })
-  socket.on('data', (data) => {
+  socket.on('data', (data: Buffer) => {
     const bytes = rest ? Buffer.concat([rest, data]) : data
     const end = parse(peer, bytes)
     rest = end < bytes.length ? bytes.subarray(end) : null

@@ -153,7 +153,7 @@ export function handleOf(server: Server): ServerHandle | null | undefined {
 export function socketOf(handle: HandleOrSocket, onread?: OnReadOpts): Socket {
   if (handle instanceof Socket) return handle.pause()
   const options = { handle, pauseOnCreate: true, ...(onread && { onread }) }
-  return new Socket(options as ConstructorParameters<typeof Socket>[0])
+  return new Socket(options as unknown as ConstructorParameters<typeof Socket>[0])
 }
 
 /** Closes this process's descriptor of a connection that it does not serve. */

@@ -3,17 +3,7 @@ import type { Address, ClusterId, MemberRecord, MemberState } from './member.ts'
 
 /** The messages of the membership protocol. They are the same over UDP and TCP. */
 export type Message =
-  | Ping
-  | PingRequest
-  | Ack
-  | Nack
-  | Alive
-  | Accusation
-  | Left
-  | PushPull
-  | StateMessage
-  | Hello
-  | Payload
+  Ping | PingRequest | Ack | Nack | Alive | Accusation | Left | PushPull | StateMessage | Hello | Payload
 
 export interface Ping {
   type: 'ping'

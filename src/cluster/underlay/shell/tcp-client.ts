@@ -72,7 +72,7 @@ export class ExchangeClient {
       else socket.end(frameOf(bytes))
       if (graceMs > 0) onConnect?.()
     })
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       if (!answered || result !== null) return
       result = reader.push(chunk)
       if (result !== null) socket.destroy()

@@ -85,7 +85,7 @@ export class ExchangeServer {
     const { counters, frameBytesMax, onFrame } = this.#options
     const reader = new FrameReader(frameBytesMax)
     let request = 0
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       if (request !== 0) return
       const frame = reader.push(chunk)
       if (frame === null) {

@@ -186,7 +186,7 @@ function confirmCancelMatching(tenant: string, filter: string): void {
     typed: 'delete',
     run: async () => {
       let total = 0
-      for (let after: string | null = ''; after !== null; ) {
+      for (let after: string | null = ''; after !== null;) {
         const query: { filter: string; after: string; limit: number } = { filter, after, limit: CANCEL_PAGE_SIZE }
         const { cancelled, next } = await call('DELETE /tenants/{tenant}/delayed', { params: { tenant }, query })
         total += cancelled

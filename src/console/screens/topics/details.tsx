@@ -187,7 +187,7 @@ function Actions({ level, isBranch }: { level: Level; isBranch: boolean }): VNod
 /** Deletes the retained messages that match `filter`, one page per request. Returns the number of deleted messages. */
 async function clearMatching(params: { tenant: string }, filter: string): Promise<number> {
   let total = 0
-  for (let after: string | null = ''; after !== null; ) {
+  for (let after: string | null = ''; after !== null;) {
     const query: { filter: string; after: string; limit: number } = { filter, after, limit: CLEAR_PAGE_SIZE }
     const { cleared, next } = await call('DELETE /tenants/{tenant}/retained', { params, query })
     total += cleared

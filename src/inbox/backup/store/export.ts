@@ -87,7 +87,7 @@ class PageReader {
    * to read.
    */
   read({ kind, from, inside }: ExportQuery): ExportPosition | null {
-    for (let found = this.#cursor.next(); found; ) {
+    for (let found = this.#cursor.next(); found;) {
       const start = startOf(this.#cursor.key)
       if (start === null) {
         found = this.#seek(rangeMetadataEnd(undefined))

@@ -103,7 +103,7 @@ export function editDeadLetters(txn: InboxTxn, opened: GroupContext, command: De
   const end = deadLetterKey(opened, command.to + 1)
   let next = command.from
   let messages = 0
-  for (let bytes = 0; messages < STEP_ENTRIES_MAX && bytes < STEP_BYTES_MAX; ) {
+  for (let bytes = 0; messages < STEP_ENTRIES_MAX && bytes < STEP_BYTES_MAX;) {
     const rows = next > command.to ? [] : txn.scan({ start: deadLetterKey(opened, next), end }, SCAN_ENTRIES)
     if (rows.length === 0) return { type: 'dead-letters', messages, next: null }
     for (const { key, value } of rows) {

@@ -170,6 +170,6 @@ function encodeBlock(sizes: readonly number[]): Uint8Array {
 
 function decodeBlock(value: Uint8Array): number[] {
   const sizes = new Array<number>(BLOCK_ENTRIES).fill(0)
-  for (const reader = createRecordReader(value.subarray(1)); !reader.done; ) sizes[reader.u8()] = reader.varint()
+  for (const reader = createRecordReader(value.subarray(1)); !reader.done;) sizes[reader.u8()] = reader.varint()
   return sizes
 }

@@ -4,6 +4,7 @@
  */
 
 import { BY_PUBLISHER, orderingKey } from '../../../model/group-order.ts'
+import type { QoS } from '../../../model/message.ts'
 import type { FeedEntry } from '../../contract.ts'
 import { decodeEntry } from '../../queue/store/queue-entry-codec.ts'
 import type { QueueState } from '../../queue/store/queue-record.ts'
@@ -86,7 +87,7 @@ export function forMember(entry: FeedEntry, { options }: Pick<GroupMember, 'opti
   if (entry.released) return entry
   // A QoS 2 delivery that has begun is completed, even if the member has subscribed again with a lower QoS.
   if (entry.qos < 2 || entry.packetId === 0) {
-    entry.qos = entry.qos < options.qos ? entry.qos : options.qos
+    entry.qos = Math.min(entry.qos, options.qos) as QoS
   }
   entry.retain = entry.retain && options.retainAsPublished
   if (options.subscriptionId !== 0) entry.subscriptionIds = [options.subscriptionId]

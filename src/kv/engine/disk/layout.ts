@@ -51,7 +51,7 @@ export function viewOf(bytes: Uint8Array): DataView {
 
 export function* writesOf(bytes: Uint8Array, from: number, to: number): Generator<Write> {
   const view = viewOf(bytes)
-  for (let at = from; at < to; ) {
+  for (let at = from; at < to;) {
     const write = readWrite(bytes, view, at)
     at += WRITE_HEADER_BYTES + write.key.length + write.value.length
     yield write

@@ -53,7 +53,7 @@ export class WorkerWriter {
       for (const notice of reply.notices ?? []) setup.onNotice?.(notice)
       if (reply.type !== 'notices') this.#handleReply(reply)
     })
-    this.#worker.on('error', (error) => this.#fail(error))
+    this.#worker.on('error', (error: Error) => this.#fail(error))
     this.#worker.on('exit', () => this.#fail(new Error('the storage worker exited')))
   }
 

@@ -83,7 +83,7 @@ export class RangeDeleter {
   /** Deletes keys of a range. Returns the remaining part, or null if all are deleted. */
   #run({ family, start, end }: Deletion, mayStop: boolean): Deletion | null {
     const tree = this.#tree(family)
-    for (let from = start; compareBytes(from, end) < 0; ) {
+    for (let from = start; compareBytes(from, end) < 0;) {
       const { deleted, rest } = tree.deleteFirst({ start: from, end }, KEYS_PER_STEP)
       this.#keysLeft -= deleted
       if (rest === null) break
@@ -120,7 +120,7 @@ export function decodeDeletions(bytes: Uint8Array | undefined): Deletion[] {
   const deletions: Deletion[] = []
   if (bytes === undefined) return deletions
   const view = viewOf(bytes)
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const family = view.getUint8(at)
     const startAt = at + HEADER_BYTES
     const endAt = startAt + view.getUint32(at + 1, true)

@@ -40,7 +40,7 @@ export function inspect(
     const { number } = check(state)
     const survey = new Survey(file, state)
     const walk = survey.walk()
-    for (let pages = 0; pages < pagesMax && survey.problem === null && !walk.next().done; ) pages++
+    for (let pages = 0; pages < pagesMax && survey.problem === null && !walk.next().done;) pages++
     return { file, state, problem: survey.problem, number }
   } catch (error) {
     file.close()

@@ -22,7 +22,7 @@ export class PageFile implements PageReader {
 
   read(at: number, bytes: Buffer): Buffer {
     let filled = 0
-    for (let count = 1, repetitions = 0; count > 0 && filled < bytes.length; ) {
+    for (let count = 1, repetitions = 0; count > 0 && filled < bytes.length;) {
       try {
         count = readSync(this.descriptor, bytes, filled, bytes.length - filled, at + filled)
         filled += count

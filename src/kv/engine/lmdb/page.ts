@@ -177,7 +177,7 @@ export class Page {
     const { bytes } = this
     const at = node + NODE_HEADER_BYTES
     const length = this.#u16(node + 6)
-    const shared = length < key.length ? length : key.length
+    const shared = Math.min(length, key.length)
     for (let i = 0; i < shared; i++) {
       const difference = bytes[at + i]! - key[i]!
       if (difference !== 0) return difference
@@ -189,7 +189,7 @@ export class Page {
     const view = this.#view
     const aBytes = this.#u16(a + 6)
     const bBytes = this.#u16(b + 6)
-    const end = NODE_HEADER_BYTES + (aBytes < bBytes ? aBytes : bBytes)
+    const end = NODE_HEADER_BYTES + Math.min(aBytes, bBytes)
     let i = NODE_HEADER_BYTES
     while (i + 4 <= end && view.getInt32(a + i, true) === view.getInt32(b + i, true)) i += 4
     for (; i < end; i++) {

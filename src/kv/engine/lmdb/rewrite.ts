@@ -55,7 +55,7 @@ export function writeCopy(
     for (const [index, family] of FAMILIES.entries()) {
       const tree = new Tree(databases[index]!, null)
       const entries = snapshot.scan(family, {}, 1)
-      for (let entry = entries.next(); entry.done !== true; ) {
+      for (let entry = entries.next(); entry.done !== true;) {
         const isLate = performance.now() - startedMs > CLOSING_WAIT_MS
         if (isLate && Atomics.load(signals, SIGNAL.closing) === 1) throw new Error('the database is closing')
         commit(() => {

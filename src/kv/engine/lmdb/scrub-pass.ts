@@ -170,7 +170,7 @@ export class ScrubPass {
   #overwrite(content: Buffer, at: number): void {
     const { length } = content
     if (content.equals(ZEROS.subarray(0, length))) return
-    for (let done = 0; done < length; ) done += writeSync(this.#file.descriptor, ZEROS, 0, length - done, at + done)
+    for (let done = 0; done < length;) done += writeSync(this.#file.descriptor, ZEROS, 0, length - done, at + done)
     this.#bytesLeft -= WRITE_BYTES_MIN
     this.#hasWritten = true
   }

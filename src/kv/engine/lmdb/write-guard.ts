@@ -68,7 +68,7 @@ export class WriteGuard {
   list(start: Uint8Array, end: Uint8Array, count: number): void {
     let leaf = sound(this.#tree.leafAt(start))
     this.#checkGap(leaf, leaf.search(start))
-    for (let left = count; leaf.slot.high !== undefined && compareBytes(leaf.slot.high, end) <= 0; ) {
+    for (let left = count; leaf.slot.high !== undefined && compareBytes(leaf.slot.high, end) <= 0;) {
       if (left < 0) return
       leaf = sound(this.#tree.sibling(leaf, 1)!)
       left -= Math.max(0, leaf.items.length - leaf.removedItems)

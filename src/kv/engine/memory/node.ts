@@ -85,7 +85,7 @@ export class Leaf {
     const bytes = this.bytes
     const offset = this.slots[index * SLOT]!
     const length = this.slots[index * SLOT + 1]!
-    const shared = length < key.length ? length : key.length
+    const shared = Math.min(length, key.length)
     for (let i = 0; i < shared; i++) {
       const difference = bytes[offset + i]! - key[i]!
       if (difference !== 0) return difference

@@ -23,8 +23,8 @@ export function searchPacked(
     const middle = (low + high) >>> 1
     const offset = slots[middle * stride]!
     const length = slots[middle * stride + 1]!
-    const end = length < keyLength ? length : keyLength
-    let at = sharedLow < sharedHigh ? sharedLow : sharedHigh
+    const end = Math.min(length, keyLength)
+    let at = Math.min(sharedLow, sharedHigh)
     while (at < end && bytes[offset + at] === key[at]) at++
     let order: number
     if (at < end) order = bytes[offset + at]! - key[at]!

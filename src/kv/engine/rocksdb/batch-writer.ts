@@ -152,7 +152,7 @@ export class RocksBatchWriter implements BatchWriter {
   ): void {
     const view = viewOf(group)
     let range = 0
-    for (let at = from + BATCH_HEADER_BYTES; at < to; ) {
+    for (let at = from + BATCH_HEADER_BYTES; at < to;) {
       const { type, family, key, value } = readWrite(group, view, at)
       const column = this.#columnOf(family)
       if (type === PUT) binding.batch_put(this.#batch, key, value, column)

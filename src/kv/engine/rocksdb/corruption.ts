@@ -42,7 +42,7 @@ export function failingSpan(
 /** Finds the last key for which `holds` is true by bisecting each byte. It must be true for all earlier keys. */
 function lastKey(holds: (key: Uint8Array) => boolean, bytesMin: number): { key: Buffer; isExact: boolean } {
   let key: Buffer = Buffer.alloc(0)
-  for (let highBytes = 0; highBytes < HIGH_BYTES_MAX || key.length <= bytesMin; ) {
+  for (let highBytes = 0; highBytes < HIGH_BYTES_MAX || key.length <= bytesMin;) {
     const longer = keyAfter(key)
     if (!holds(longer)) return { key, isExact: true }
     for (let bit = 0x80; bit > 0; bit >>= 1) {

@@ -242,7 +242,7 @@ export class RocksCursor implements Cursor {
     this.#rows = []
     this.#carefulReads = ROWS_MAX
     this.#invalidate()
-    for (let start: Uint8Array | undefined = last ? keyAfter(last) : this.#from; start && !this.#isBeyond(start); ) {
+    for (let start: Uint8Array | undefined = last ? keyAfter(last) : this.#from; start && !this.#isBeyond(start);) {
       const error = this.#readAt(this.#iterator!, start) === null ? null : this.#renewAt(start)
       this.#isAstray = error !== null
       if (error === null) return

@@ -17,7 +17,7 @@ export class GroupPuts {
   *before({ family, key: start, value: end }: Write): Generator<Uint8Array> {
     const keys = this.#keysByFamily.get(family) ?? this.#sort(family)
     let low = 0
-    for (let high = keys.length; low < high; ) {
+    for (let high = keys.length; low < high;) {
       const middle = (low + high) >>> 1
       if (compareBytes(keys[middle]!, start) < 0) low = middle + 1
       else high = middle
@@ -32,7 +32,7 @@ export class GroupPuts {
     const group = this.#group
     const view = viewOf(group)
     const keys: Uint8Array[] = []
-    for (let at = 0; at < group.length; ) {
+    for (let at = 0; at < group.length;) {
       const end = at + view.getUint32(at, true)
       for (const write of writesOf(group, at + BATCH_HEADER_BYTES, end)) {
         if (write.type === PUT && write.family === family) keys.push(write.key)

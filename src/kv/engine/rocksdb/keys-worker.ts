@@ -30,7 +30,7 @@ async function listKeys({ directory, scratch, family, start, end }: KeysRequest,
     const options = { column: columns[family]!, values: false, ...(start && { gte: start }), ...(end && { lt: end }) }
     return withIterator({ binding, database }, options, (iterator) => {
       const keys: string[] = []
-      for (let bytes = 0; bytes <= KEY_BYTES_MAX; ) {
+      for (let bytes = 0; bytes <= KEY_BYTES_MAX;) {
         const { rows, finished } = binding.iterator_nextv_sync(iterator, 1_024)
         for (let at = 0; at < rows.length; at += 2) {
           keys.push(asBuffer(rows[at]!).toString('latin1'))

@@ -101,7 +101,7 @@ class LogParser {
       const state = isIntact(at) ? 'intact' : correct(at) ? 'corrected' : 'damaged'
       // Prefer the stated length to a search, which could take a part of a message's payload for a fragment.
       if (state !== 'damaged' || (fits(at) && (endOf(at) >= limit || isIntact(endOf(at))))) next = endOf(at)
-      else for (next = at + 1; next < limit && !isIntact(next); ) next++
+      else for (next = at + 1; next < limit && !isIntact(next);) next++
       const type = block[at + 6]
       const begins = type === FRAGMENT.full || type === FRAGMENT.first
       if (begins && this.#open !== null) yield* this.flush()

@@ -38,7 +38,7 @@ export function mendedDirectory(path: string): string {
 /** Builds the copy. If its own compactions meet another damaged table, it starts over without that one too. */
 export async function buildMended(path: string, table: number, source: MendSource): Promise<void> {
   const binding = await loadBinding()
-  for (const tables = [table]; ; ) {
+  for (const tables = [table]; ;) {
     try {
       const dropped = await linkWithout(join(path, 'rocksdb'), mendedDirectory(path), tables)
       if (dropped.length === 0) throw new Error('the damaged file is not a part of the database')

@@ -19,7 +19,7 @@ const columns = binding.db_open(database, {}, () => {}) as Columns
 function walk({ family, start, end, keysMax, bytesMax }: Request): void {
   const options = { column: columns[family]!, fillCache: true, highWaterMarkBytes: STEP_BYTES, gte: start, lt: end }
   withIterator({ binding, database }, options, (iterator) => {
-    for (let keys = 0, bytes = 0; ; ) {
+    for (let keys = 0, bytes = 0; ;) {
       const { rows, finished } = binding.iterator_nextv_sync(iterator, STEP_ROWS)
       if (finished || keys >= keysMax || bytes >= bytesMax) return
       keys += rows.length / 2

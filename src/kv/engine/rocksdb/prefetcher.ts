@@ -51,7 +51,7 @@ export class Prefetcher {
   #start(): Worker {
     const worker = startWorker(new URL('./prefetch-worker.js', import.meta.url), 'prefetch', { handle: this.#handle })
     worker.on('message', () => this.#waiting.shift()!())
-    worker.on('error', (error) =>
+    worker.on('error', (error: Error) =>
       process.emitWarning(
         `Storage prefetch thread failed, so session queues are read from disk without prefetching: ${error.message}`,
       ),

@@ -86,7 +86,7 @@ async function measure(name: ColumnName, bytesMax: number): Promise<number | nul
   let bytes = 0
   for (let from: Uint8Array | null = new Uint8Array(0); from !== null && bytes <= bytesMax; await pause(0)) {
     from = withIterator({ binding, database }, { ...options, gte: from }, (iterator): Uint8Array | null => {
-      for (const end = bytes + SLICE_BYTES; ; ) {
+      for (const end = bytes + SLICE_BYTES; ;) {
         const { rows, finished } = binding.iterator_nextv_sync(iterator, READ_ROWS)
         for (const part of rows) bytes += part.length
         if (finished || rows.length === 0) return null

@@ -212,7 +212,9 @@ export function runPassOnThread(request: PassRequest): Promise<PassResult | null
     let result: PassResult | null = null
     startWorker(new URL('./reclaim-worker.js', import.meta.url), 'reclaim', request)
       .on('message', (message: PassResult) => (result = message))
-      .on('error', (error) => process.emitWarning(`Cannot reclaim the disk space of deleted data: ${error.message}`))
+      .on('error', (error: Error) =>
+        process.emitWarning(`Cannot reclaim the disk space of deleted data: ${error.message}`),
+      )
       .on('exit', () => resolve(result))
   })
 }

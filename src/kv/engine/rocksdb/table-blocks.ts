@@ -75,7 +75,7 @@ export class BlockScanner {
   /** Yields the intact blocks, except for an uncompressed index. */
   *blocks(): Generator<Block> {
     if (this.#salt === null) return
-    for (let at = 0, expected = -1; at < this.#file.size; ) {
+    for (let at = 0, expected = -1; at < this.#file.size;) {
       const isIntact = (block: Block): boolean => this.#saltOf(block) === this.#salt
       const block =
         this.#shapesAt(at).find(isIntact) ?? (at === expected ? this.#filterAt(at).find(isIntact) : undefined)

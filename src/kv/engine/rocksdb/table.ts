@@ -162,7 +162,7 @@ function bodyOf(file: SourceFile, block: Block | null): Buffer {
 function* rowsIn(body: Buffer): Generator<Row<Buffer>> {
   const restarts = body.readUInt32LE(body.length - 4)
   const reader = new BinaryReader(body.subarray(0, -4 * (restarts + 1)), ROCKSDB_FORMAT)
-  for (let key = NOTHING; !reader.done; ) {
+  for (let key = NOTHING; !reader.done;) {
     const [shared, unshared, valueBytes] = [reader.varint(), reader.varint(), reader.varint()]
     key = Buffer.concat([key.subarray(0, shared), reader.raw(unshared)])
     yield { key, value: reader.raw(valueBytes) }
@@ -189,7 +189,7 @@ export function* mergeTables(sources: readonly { table: Table; listener: TableLi
     )
     heads.splice(at + 1, 0, { entry, rest })
   }
-  for (let previous: Buffer | null = null; heads.length + waiting.length > 0; ) {
+  for (let previous: Buffer | null = null; heads.length + waiting.length > 0;) {
     const next = waiting.at(-1)
     if (next !== undefined && (heads.length === 0 || next.table.lowerBound.compare(heads.at(-1)!.entry.key) <= 0)) {
       advance(waiting.pop()!.table.entries(next.listener))

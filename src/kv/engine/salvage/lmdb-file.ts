@@ -50,7 +50,7 @@ export function rowOf(source: PageSource, page: Page, node: number): Row<Buffer>
 
 /** Finds the records of a leaf whose header or node offsets are damaged. Its unused space may hold deleted ones. */
 export function* searchNodes(source: PageSource, page: Page): Generator<Row<Buffer>> {
-  for (let node = page.headerBytes; node + NODE_HEADER_BYTES < page.bytes.length; ) {
+  for (let node = page.headerBytes; node + NODE_HEADER_BYTES < page.bytes.length;) {
     const record = page.flagsOf(node) <= NODE_FLAG.overflow ? verified(rowOf(source, page, node)) : null
     if (record !== null) yield record
     node = record === null ? node + 2 : page.endOf(node)

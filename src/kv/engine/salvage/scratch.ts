@@ -55,7 +55,7 @@ export class Scratch {
 
   /** Yields copies of the rows, and flushes as needed, so the caller can write meanwhile. */
   async *rows(family: Family, { start, end }: Bounds = {}): AsyncGenerator<Row<Buffer>> {
-    for (let from = start; ; ) {
+    for (let from = start; ;) {
       await this.flush()
       const page: Row<Buffer>[] = []
       let bytes = 0

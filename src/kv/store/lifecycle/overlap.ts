@@ -31,7 +31,7 @@ export function absorbedBy<Local extends InitializedReplica>(
   })
   const proof = { into: by.id, version: by.epoch.version }
   // A replica that is kept still applies its log, so it may need its own right neighbour in turn.
-  for (let deleted = absorbed; ; ) {
+  for (let deleted = absorbed; ;) {
     const gone = [...deleted, ...replaced]
     const unneeded = deleted.filter(({ range }) => !isNeeded(all, range.latest, proof, gone))
     if (unneeded.length === deleted.length) return deleted

@@ -194,7 +194,7 @@ function changesOf(log: RangeLog, applied: number): Entry[] {
 
 function entriesAfter(log: RangeLog, after: number, selects: (entry: Entry) => boolean): Entry[] {
   const found: Entry[] = []
-  for (let index = Math.max(after + 1, log.firstIndex()); index <= log.lastIndex(); ) {
+  for (let index = Math.max(after + 1, log.firstIndex()); index <= log.lastIndex();) {
     const entries = log.entries(index, log.lastIndex() + 1, 2 ** 20)
     for (const entry of entries) if (selects(entry)) found.push(entry)
     index += entries.length

@@ -40,7 +40,7 @@ export class LogEraser {
     const { log } = this.#group
     const coprocessor = this.#coprocessor
     const end = Math.min(appliedIndex, log.lastIndex()) + 1
-    for (let next = log.firstIndex(); next < end; ) {
+    for (let next = log.firstIndex(); next < end;) {
       const entries = log.entries(next, end, READ_BYTES)
       if (entries.length === 0) return
       next += entries.length

@@ -108,13 +108,7 @@ export interface Terms {
 
 /** Why a handshake was refused. These strings are sent on the wire and must not change. */
 export type RefusalReason =
-  | 'version'
-  | 'wrong-cluster'
-  | 'wrong-node'
-  | 'not-authenticated'
-  | 'stale'
-  | 'busy'
-  | 'clock'
+  'version' | 'wrong-cluster' | 'wrong-node' | 'not-authenticated' | 'stale' | 'busy' | 'clock'
 
 export interface RefusalPacket {
   type: 'refusal'

@@ -73,7 +73,7 @@ function memorySpool(bytesMax: number, problems: string): Spool {
 /** Reads a file from its start. Each chunk is valid until the next one is requested. */
 export async function* chunksOf(handle: FileHandle): AsyncGenerator<Uint8Array> {
   const buffer = Buffer.allocUnsafe(BLOCK_BYTES)
-  for (let position = 0; ; ) {
+  for (let position = 0; ;) {
     const { bytesRead } = await handle.read(buffer, 0, buffer.length, position)
     if (bytesRead === 0) return
     position += bytesRead

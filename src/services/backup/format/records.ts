@@ -19,13 +19,7 @@ export type Typed<Name extends string, Fields, Narrowed = { tenant: TenantId }> 
 
 /** The groups of cluster-wide settings that a backup may contain. Each is a section of the cluster metadata. */
 type SettingSection =
-  | 'tenants-common'
-  | 'tenants'
-  | 'tenants-in-force'
-  | 'tenant-states'
-  | 'traffic'
-  | 'balancer'
-  | 'limits'
+  'tenants-common' | 'tenants' | 'tenants-in-force' | 'tenant-states' | 'traffic' | 'balancer' | 'limits'
 
 export type SettingRecord = Typed<'setting', proto.Setting, { section: SettingSection }>
 export type RowRecord = Typed<'row', proto.Row, { tenant: string; hasPasswordOfFile?: boolean }>

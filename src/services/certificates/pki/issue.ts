@@ -216,7 +216,7 @@ async function sign(signer: Signer, template: Template, days: number, nowMs = Da
     subject,
     issuer: ca.subjectName,
     notBefore,
-    notAfter: notAfter < ca.notAfter ? notAfter : ca.notAfter,
+    notAfter: new Date(Math.min(notAfter.getTime(), ca.notAfter.getTime())),
     publicKey,
     signingKey: signer.key,
     extensions: [...new Map(extensions.map((each) => [each.type, each])).values()],

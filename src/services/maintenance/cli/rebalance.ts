@@ -49,7 +49,7 @@ async function rebalance(flags: Flags): Promise<number> {
     return print(flags, await apiRequest(flags, 'GET /rebalance', { to: TO, query: { spreadPercent, perSecond } }))
   const begun = await apiRequest(flags, 'POST /rebalance', { to: TO, body: { spreadPercent, perSecond } })
   print(flags, begun)
-  for (let info = begun; info.nodes.some(({ moving }) => moving.left > 0); ) {
+  for (let info = begun; info.nodes.some(({ moving }) => moving.left > 0);) {
     await delay(POLL_MS)
     info = await nextProgress(flags, info)
     process.stdout.write(flags.json ? `${JSON.stringify(info)}\n` : `${progress(info)}\n`)

@@ -49,7 +49,7 @@ async function decommission(node: string, flags: Flags): Promise<number> {
     process.stdout.write(`Only the file of ${info.node} has these values. Copy them into the other files:\n${values}`)
   }
   let blockedPolls = 0
-  for (let printed = ''; ; ) {
+  for (let printed = ''; ;) {
     const now = flags.json ? JSON.stringify(info) : formatProgress(info)
     if (now !== printed) process.stdout.write(`${now}\n`)
     printed = now

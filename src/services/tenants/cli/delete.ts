@@ -52,7 +52,7 @@ async function deleteTenant(tenant: string, flags: DeleteFlags): Promise<number>
 async function follow(query: () => Promise<Deletion>): Promise<Deletion> {
   const line = new Progress()
   try {
-    for (let respondedMs = performance.now(); ; ) {
+    for (let respondedMs = performance.now(); ;) {
       await delay(POLL_MS)
       const deletion = await query().catch((error: unknown) => {
         if (performance.now() - respondedMs < FAILING_MS_MAX) return null

@@ -117,7 +117,7 @@ export class SecretsFile {
     const header = read(0).toString('latin1', 0, SECRETS_HEADER.length)
     if (!SECRETS_HEADER.startsWith(header)) throw foreign
     writeFileSync(fd, SECRETS_HEADER.slice(header.length))
-    for (let at = SECRETS_HEADER.length; ; ) {
+    for (let at = SECRETS_HEADER.length; ;) {
       const chunk = read(at)
       const end = chunk.lastIndexOf(LINE_FEED) + 1
       if (end === 0 && chunk.length < READ_BYTES) return ftruncateSync(fd, at)

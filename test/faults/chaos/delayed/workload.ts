@@ -100,7 +100,7 @@ export class DelayedWorkload {
     const { publishes, deliveries } = this.#history
     const hasAll = () =>
       publishes.every(({ id, outcome }) => outcome !== 'ok' || this.#subscribers.every(({ got }) => got.has(id)))
-    for (let seen = -1; seen < deliveries.length && !hasAll(); ) {
+    for (let seen = -1; seen < deliveries.length && !hasAll();) {
       seen = deliveries.length
       await untilReal(() => deliveries.length > seen, Math.max(...DELAYS_SECONDS) * 1_000 + silenceMs)
     }

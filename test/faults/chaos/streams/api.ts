@@ -26,7 +26,7 @@ export async function createStream(api: Api, definition: object): Promise<string
 
 export async function listRecords(api: Api, name: string, identify: Identify): Promise<Listed[]> {
   const listed: Listed[] = []
-  for (let after = ''; ; ) {
+  for (let after = ''; ;) {
     const response = await request(api, `${PATH}/${name}/messages?limit=1000${after}`)
     if (!response.ok) throw new Error(`Cannot query ${name}: ${response.status} ${await response.text()}`)
     const { messages, next } = (await response.json()) as Page

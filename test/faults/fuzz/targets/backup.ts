@@ -14,7 +14,7 @@ export const target: FuzzTarget = {
 
 function withValidBlockChecksums(input: Buffer): Buffer {
   const parts = [input.subarray(0, PREAMBLE_BYTES)]
-  for (let at = PREAMBLE_BYTES; at + BLOCK_HEAD_BYTES <= input.length; ) {
+  for (let at = PREAMBLE_BYTES; at + BLOCK_HEAD_BYTES <= input.length;) {
     const end = at + BLOCK_HEAD_BYTES + input.readUInt32BE(at + 1)
     parts.push(encodeBlock(input[at]!, input.subarray(at + BLOCK_HEAD_BYTES, end)))
     at = end

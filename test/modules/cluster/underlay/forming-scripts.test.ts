@@ -32,7 +32,7 @@ function interpreter(): (command: string) => string[] {
 
   /** Delivers all pending hellos. */
   const flush = () => {
-    for (let any = true; any; ) {
+    for (let any = true; any;) {
       any = false
       for (const host of hosts.values()) {
         for (const event of host.forming.events.splice(0)) {

@@ -22,7 +22,7 @@ async function simulate(count: number, topics: number, target: Target, seed = 1)
   const runner = startRunner({ ...parts, random: seededRandom(seed) }, connectorOf({ timeoutMs: 3_000 }), 0)
   const batches: number[][] = []
   let retryAtMs = 0
-  for (let nowMs = 0; nowMs < 3_600_000 && queues.acknowledged < count; ) {
+  for (let nowMs = 0; nowMs < 3_600_000 && queues.acknowledged < count;) {
     await settle()
     const batch = driver.pending.shift()
     const ids = batch?.messages.map(({ id }) => Number(id)) ?? []

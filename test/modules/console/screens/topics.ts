@@ -161,7 +161,7 @@ export function topicsTests(harness: Harness): void {
     await harness.checkAccessibility(page)
 
     const paged: string[] = []
-    for (let after: string | null = ''; after !== null; ) {
+    for (let after: string | null = ''; after !== null;) {
       const { subscriptions, next }: { subscriptions: { filter: string }[]; next: string | null } = await cluster.api(
         'GET',
         `/tenants/${tenant}/subscriptions?limit=1&after=${after}`,

@@ -15,7 +15,7 @@ function leaderOf(name: string, electedMs: number, heldMax?: number) {
 /** Delivers messages until there are none left, and returns the released acknowledgements. */
 function pass(replicas: Record<string, MatchReplica<string>>, nowMs: number) {
   const released: string[] = []
-  for (let busy = true; busy; ) {
+  for (let busy = true; busy;) {
     busy = false
     for (const [name, replica] of Object.entries(replicas)) {
       const ready = replica.ready()

@@ -3,11 +3,7 @@ import { type GroupOptions, type Member, type MemberHooks, SimulatedRaftGroup } 
 
 /** Planted bugs that the simulation must detect. */
 export type MatchLeaseBug =
-  | 'index-ignored'
-  | 'leader-waits-not'
-  | 'unconfirmed'
-  | 'holders-forgotten'
-  | 'sleep-unnoticed'
+  'index-ignored' | 'leader-waits-not' | 'unconfirmed' | 'holders-forgotten' | 'sleep-unnoticed'
 
 interface Process {
   replica: MatchReplica<number>

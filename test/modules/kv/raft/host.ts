@@ -196,7 +196,7 @@ export class RaftDriver {
   }
 
   drain(): void {
-    for (let more = true; more; ) {
+    for (let more = true; more;) {
       const ready = this.node.ready()
       this.#noteCommit()
       more = ready.more

@@ -186,7 +186,7 @@ test.each(seeds(60))('the disk always has the old state, the new state or a mark
   const { world } = move
   await move.fill()
   let before = dump(move.target)
-  for (let installed = false; !installed; ) {
+  for (let installed = false; !installed;) {
     expect(move.attempts).toBeLessThan(60)
     const after = expected(move)
     move.start()

@@ -57,7 +57,7 @@ function run(
   change = (message: SnapshotMessage): SnapshotMessage | null => message,
 ): SnapshotMessage[] {
   const sent: SnapshotMessage[] = []
-  for (let moved = true; moved; ) {
+  for (let moved = true; moved;) {
     moved = false
     for (let message = sender.next(0); message !== null; message = sender.next(0)) {
       moved = true

@@ -74,7 +74,7 @@ export class Fuzz {
     const limit = LIMITS[this.#below(LIMITS.length)]!
     const reader = new FrameReader(limit)
     let frames = 0
-    for (let at = 0; at < wire.length; ) {
+    for (let at = 0; at < wire.length;) {
       const size = Math.min(wire.length - at, 1 + this.#below(this.#below(2) === 0 ? 8 : 2048), this.#memory.length)
       wire.copy(this.#memory, 0, at, at + size)
       at += size

@@ -21,7 +21,7 @@ function brokenLink() {
   link.stateChanged('open')
   link.stateChanged('waiting')
   const retryFor = (ms: number) => {
-    for (const endMs = nowMs + ms; nowMs < endMs; ) {
+    for (const endMs = nowMs + ms; nowMs < endMs;) {
       nowMs += 500
       link.stateChanged('connecting')
       link.stateChanged('waiting')

@@ -93,7 +93,7 @@ test.each([
 
 test('pages through a search without repeating or skipping a session', async () => {
   const all: string[] = []
-  for (let after: string | null = ''; after !== null; ) {
+  for (let after: string | null = ''; after !== null;) {
     const page: SearchResult = await search(`search=pump&limit=2&after=${after}`)
     all.push(...page.sessions.map(({ client }) => client))
     after = page.next
@@ -144,7 +144,7 @@ test('shows queued payloads only to the role publish, and events only of the tok
 
 test('pages through the events of all nodes, newest first', async () => {
   const all: string[] = []
-  for (let after: string | null = ''; after !== null; ) {
+  for (let after: string | null = ''; after !== null;) {
     const page: HistoryPage = await fromAllNodes<HistoryPage>(`/events?type=client.disconnected&limit=1&after=${after}`)
     all.push(...page.events.map(({ clientId, node, detail }) => `${clientId} ${node} ${detail.reason}`))
     after = page.next

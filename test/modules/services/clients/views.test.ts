@@ -62,7 +62,7 @@ test.each([1, 2, 7, 50])(
     // Some clients are reported by both a node and a range.
     for (const client of stay) for (let i = 0; i < 2; i++) places[random.below(4)]!.add(client)
     const seen: string[] = []
-    for (let after = ''; ; ) {
+    for (let after = ''; ;) {
       places[random.below(4)]!.add(`x${random.below(100)}`)
       places[random.below(4)]!.delete(`x${random.below(100)}`)
       const pages = places.map((clients) => pageOf(clients, after, limit))

@@ -56,7 +56,7 @@ function fleetOf(count: number) {
   }
   const list = async (order: OfflineOrder, prefix: string) => {
     const found: PresenceState[] = []
-    for (let hasMore = true; hasMore; ) {
+    for (let hasMore = true; hasMore;) {
       const page = await resolve(scans.page({ ...WHOLE, prefix, order, after: found.at(-1) ?? null, limit: 500 }))
       found.push(...page.clients)
       hasMore = page.hasMore

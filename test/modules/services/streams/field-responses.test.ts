@@ -89,7 +89,7 @@ function request(path: string, as = ACME): Promise<IncomingMessage> {
 
 /** Waits until the store is no longer read. A running query reads in every turn of the event loop. */
 async function untilIdle(): Promise<void> {
-  for (let before = -1; before !== store.reads; ) {
+  for (let before = -1; before !== store.reads;) {
     before = store.reads
     for (let turn = 0; turn < 200; turn++) await nextTurn()
   }

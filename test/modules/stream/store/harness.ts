@@ -82,7 +82,7 @@ export class StoreHarness {
 
   async readAll(read: Partial<PartitionRead> = {}, partition = 0, stream = STREAM): Promise<StreamRecord[]> {
     const records: StreamRecord[] = []
-    for (let left = { ...EVERYTHING, ...read }; ; ) {
+    for (let left = { ...EVERYTHING, ...read }; ;) {
       const page = await this.store.read(stream, partition, left)
       expect(page.records.length).toBeLessThanOrEqual(left.messagesMax)
       records.push(...page.records)
