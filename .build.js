@@ -143,8 +143,8 @@ function startupChunks() {
 }
 
 /**
- * Replaces imports of node:http with reads of its properties. An import also evaluates the module's getters, and from
- * Node.js 22 on those load all of Undici, which takes a tenth of a command's CPU time.
+ * Replaces imports of node:http with reads of its properties. An import also evaluates the module's getters, and
+ * those load all of Undici, which takes a tenth of a command's CPU time.
  */
 function httpWithoutUndici() {
   const properties = Object.getOwnPropertyDescriptors(process.getBuiltinModule('node:http'))

@@ -67,7 +67,8 @@ export default defineConfig(({ mode }) => {
       projects: stages.map((stage) => projectOf(stage, files, skipsLong)),
       maxWorkers,
       // Without this cache, each stage and each run would transform the broker's sources again.
-      experimental: { fsModuleCache: true, fsModuleCachePath: 'build/dev/modules' },
+      fsModuleCache: true,
+      fsModuleCachePath: 'build/dev/modules',
       globalSetup: ['test/suite/await-tools.ts', 'test/support/worker-sources.js'],
       sequence: { sequencer: LongestFirst },
     },

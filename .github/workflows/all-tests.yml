@@ -18,7 +18,7 @@ jobs:
         shard: [1, 2, 3, 4, 5, 6]
     container:
       # .ci/install uses Debian's packages. Some tests mount small disks or cut networks, and all need their orphans reaped.
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v6
@@ -61,7 +61,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci && npm run model -- --from "$((GITHUB_RUN_NUMBER * 1000))" ${{ matrix.options }}
 
   # Fails unless every file has passed in some shard.
@@ -76,7 +76,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - uses: actions/download-artifact@v7
         with:
           pattern: results-*

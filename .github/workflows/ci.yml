@@ -25,7 +25,7 @@ jobs:
     timeout-minutes: ${{ github.event_name == 'workflow_dispatch' && 360 || 45 }}
     container:
       # .ci/install uses Debian's packages. Some tests mount small disks or cut networks, and all need their orphans reaped.
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v6

@@ -31,7 +31,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - uses: azure/setup-helm@v5
       - name: Install buildah, and the emulator that builds the arm64 image
         run: sudo apt-get update && sudo apt-get install -y buildah qemu-user-static

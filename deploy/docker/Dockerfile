@@ -1,5 +1,5 @@
 # Build from the root of the repository: docker build -t flockmq -f deploy/docker/Dockerfile .
-# CI also tests this version of Node.js. The image is Debian rather than Alpine, because RocksDB needs glibc 2.34.
+# The image is Debian rather than Alpine, because RocksDB needs glibc 2.34.
 ARG NODE_IMAGE=node:26-trixie-slim
 
 FROM ${NODE_IMAGE} AS build

@@ -11,9 +11,6 @@ const COMMAND_MS_MAX = 600_000
 export const INSTALL_MS_MAX = 2 * COMMAND_MS_MAX
 const VERSION: string = JSON.parse(readFileSync('package.json', 'utf8')).version
 
-/** Dependencies of the Kafka client that declare Node.js 22, and work on 20: see docs/platforms.md. */
-const DECLARE_NODE_22 = ['@platformatic/dynamic-buffer', '@platformatic/wasm-utils']
-
 /**
  * The working tree as a tarball and as a git repository, in a temporary directory with a private npm prefix and cache.
  * The source is a copy, because packing rebuilds build/, which other tests are using.
@@ -71,9 +68,7 @@ export class PackedRelease {
       const timedOut = error.killed ? `Stopped after ${COMMAND_MS_MAX} ms. ` : ''
       throw new Error(`${timedOut}${error.message}\n${error.stdout}`)
     })
-    const unsupported = [...stderr.matchAll(/EBADENGINE +package: '(.+)@/g)].map(([, name]) => name!)
-    expect(unsupported.filter((name) => !DECLARE_NODE_22.includes(name))).toEqual([])
-    expect(stderr).not.toMatch(/deprecated/)
+    expect(stderr).not.toMatch(/EBADENGINE|deprecated/)
     return stdout
   }
 

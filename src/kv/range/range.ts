@@ -434,7 +434,6 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
         responses.length === commands.length,
         `The coprocessor returned ${responses.length} responses for ${commands.length} commands`,
       )
-      // With a `for...of` loop here, Node.js 20 can deoptimize this method at every large entry.
       const isInside = mutation.writes.every((write) => writeWithin(write, this.#descriptor))
       assert(isInside, 'a write is outside the range boundary')
       outcome.writes = mutation.writes

@@ -214,10 +214,7 @@ function collectAuthFailures(sink: MetricSink, failures: number, labels: MetricL
   count(sink, 'flockmq_tenant_auth_failures_total', help, failures, labels)
 }
 
-/**
- * Reports a tenant's message counters to the metrics sink. The label objects are built without an object spread,
- * because Node 20 creates a hidden class for each spread object, about 1 MB per scrape.
- */
+/** Reports a tenant's message counters to the metrics sink. */
 function collectMessages(sink: MetricSink, traffic: TrafficCounters, labels: { tenant: string }): void {
   const { tenant } = labels
   for (let qos = 0; qos < 3; qos++) {

@@ -36,10 +36,7 @@ export function isLocked(path: string, mode: LockMode): boolean {
   }
 }
 
-/**
- * Locks the file with a native addon, which has binaries for Linux with glibc, macOS and Windows, on x64 and arm64.
- * Version 1.6.0 of the addon crashes Node 20 with a segmentation fault, so keep 1.5 while Node 20 is supported.
- */
+/** Locks the file with a native addon, which has binaries for Linux with glibc, macOS and Windows, on x64 and arm64. */
 function lockWithAddon(fd: number, mode: LockMode): LockResult {
   try {
     const addon: { tryLock(fd: number, options: { shared: boolean }): boolean } = require('fs-native-extensions')

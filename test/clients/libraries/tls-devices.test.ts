@@ -111,13 +111,11 @@ describe.skipIf(skipsMbedtls())('a device with mbedTLS', () => {
     expect(await device('usual', { alpn: 'x-amzn-mqtt-ca' })).toMatchObject({ error: null, alpn: 'x-amzn-mqtt-ca' })
   })
 
-  test('is admitted with a weak key or cipher by tls.ciphers, although Node.js 24 refuses both by default', async () => {
+  test('is admitted with a weak key or cipher by tls.ciphers, although Node.js refuses both by default', async () => {
     const cipher = 'TLS-ECDHE-ECDSA-WITH-AES-128-CCM-8'
     expect([(await device('old', weak)).error, (await device('ccm', { cipher })).error]).toEqual([null, null])
-    const major = Number.parseInt(process.versions.node, 10)
     const byDefault = [(await device('mutual', weak)).connack, (await device('usual', { cipher })).connack]
-    // Node.js 22 has changed its OpenSSL between minor versions.
-    if (major !== 22) expect(byDefault).toEqual(major < 22 ? [0, 0] : [-1, -1])
+    expect(byDefault).toEqual([-1, -1])
   })
 
   test('cannot evade the ban of its certificate by resuming', async () => {

@@ -2,7 +2,6 @@ import { spawnSync } from 'node:child_process'
 import { describe, expect, test } from 'vitest'
 import { markingFlags } from '../../../src/node/gc-pacing.ts'
 import { markingThreadFlags } from '../../../src/node/launch-settings.ts'
-import { NODE_MAJORS, nodeVersion } from '../../support/node-versions.ts'
 
 const GIB = 1024 ** 3
 
@@ -54,39 +53,37 @@ const BUFFERS = `
     await new Promise(setImmediate)
   }`
 
-const flagsOf = (major: number) => markingFlags(`${major}.0.0`, 2 * GIB, GIB)
+const FLAGS = markingFlags(process.versions.node, 2 * GIB, GIB)
 
-for (const { major, program, isSkipped } of NODE_MAJORS.filter((each) => flagsOf(each).length > 0).map(nodeVersion)) {
-  /** Sets the flags after the start, as a node does, and returns the script's output. */
-  function run(flags: readonly string[], script: string): string {
-    const startFlags = [...markingThreadFlags(2), '--expose-gc', '--max-semi-space-size=2']
-    const source = `for (const flag of ${JSON.stringify(flags)}) v8.setFlagsFromString(flag); (async () => {${script}})()`
-    const { status, stdout, stderr } = spawnSync(program, [...startFlags, '-e', source], {
-      encoding: 'utf8',
-      maxBuffer: GIB,
-    })
-    expect({ status, stderr }).toEqual({ status: 0, stderr: '' })
-    return stdout
-  }
-
-  describe.skipIf(isSkipped)(`with the flags, Node.js ${major}`, () => {
-    test('marks on a schedule that ignores the time, once the heap has grown by a fifth', () => {
-      const trace = run(flagsOf(major), OBJECTS)
-      // V8 then takes 1 ms as the elapsed time of every step.
-      expect(new Set(trace.match(/(?<=Schedule: .* elapsed: )[\d.]+/g))).toEqual(new Set(['1.0']))
-      // The live objects take about 69 MiB.
-      const [, limitMib] = /Start .* v8: \d+MB \/ \d+MB \/ (\d+)MB/.exec(trace)!
-      expect(Number(limitMib)).toBeLessThan(100)
-    })
-
-    test('no longer begins a collection for every 64 MiB of buffers', () => {
-      expect(run([], BUFFERS)).toContain('external memory pressure')
-      expect(run(flagsOf(major), BUFFERS)).not.toContain('external memory pressure')
-    })
-
-    test('still draws other random numbers in each process', () => {
-      const draw = () => run(flagsOf(major), `console.log(Math.random(), vm.runInNewContext('Math.random()'))`)
-      expect(new Set([draw(), draw()].flatMap((output) => output.trim().split(' ').map(Number))).size).toBe(4)
-    })
+/** Sets the flags after the start, as a node does, and returns the script's output. */
+function run(flags: readonly string[], script: string): string {
+  const startFlags = [...markingThreadFlags(2), '--expose-gc', '--max-semi-space-size=2']
+  const source = `for (const flag of ${JSON.stringify(flags)}) v8.setFlagsFromString(flag); (async () => {${script}})()`
+  const { status, stdout, stderr } = spawnSync(process.execPath, [...startFlags, '-e', source], {
+    encoding: 'utf8',
+    maxBuffer: GIB,
   })
+  expect({ status, stderr }).toEqual({ status: 0, stderr: '' })
+  return stdout
 }
+
+describe.runIf(FLAGS.length > 0)('with the flags, Node.js', () => {
+  test('marks on a schedule that ignores the time, once the heap has grown by a fifth', () => {
+    const trace = run(FLAGS, OBJECTS)
+    // V8 then takes 1 ms as the elapsed time of every step.
+    expect(new Set(trace.match(/(?<=Schedule: .* elapsed: )[\d.]+/g))).toEqual(new Set(['1.0']))
+    // The live objects take about 69 MiB.
+    const [, limitMib] = /Start .* v8: \d+MB \/ \d+MB \/ (\d+)MB/.exec(trace)!
+    expect(Number(limitMib)).toBeLessThan(100)
+  })
+
+  test('no longer begins a collection for every 64 MiB of buffers', () => {
+    expect(run([], BUFFERS)).toContain('external memory pressure')
+    expect(run(FLAGS, BUFFERS)).not.toContain('external memory pressure')
+  })
+
+  test('still draws other random numbers in each process', () => {
+    const draw = () => run(FLAGS, `console.log(Math.random(), vm.runInNewContext('Math.random()'))`)
+    expect(new Set([draw(), draw()].flatMap((output) => output.trim().split(' ').map(Number))).size).toBe(4)
+  })
+})

@@ -1,10 +1,9 @@
-/** Runs the broker and the library on each version of Node.js. V8's flags, the internals and the deprecations differ. */
+/** Checks what a new version of Node.js may change: V8's flags, the internals and the deprecations. */
 import { connectAsync } from 'mqtt'
 import { describe, expect, test } from 'vitest'
 import { markingThreadFlags } from '../../../src/node/launch-settings.ts'
 import { builtMain } from '../../support/build.ts'
 import { using } from '../../support/fleet.ts'
-import { NODE_MAJORS, nodeVersion } from '../../support/node-versions.ts'
 import { spawnCommand } from '../cli/run-cli.ts'
 
 /** Makes every deprecation fatal. Workers and threads inherit it. */
@@ -38,39 +37,41 @@ const HOST = `
   process.once('uncaughtException', ({ message }) => console.log(message))
   process.emitWarning('thrown in the host', 'DeprecationWarning')`
 
-for (const { major, program, isSkipped } of NODE_MAJORS.map(nodeVersion)) {
-  describe.skipIf(isSkipped)(`on Node.js ${major}, where deprecations throw`, () => {
-    /** CI runs all other real nodes and libraries on version 24. */
-    const options = major === 24 ? { tags: ['long'] } : {}
+describe('where deprecations throw', () => {
+  test('a node has all internals, and serves clients after major garbage collections', () =>
+    using(async (fleet) => {
+      const node = fleet.add([], {
+        engine: 'rocksdb',
+        // Workers use further internals.
+        workers: 2,
+        env: STRICT,
+        nodeFlags: [...markingThreadFlags(2), '--import', `data:text/javascript,${encodeURIComponent(ALLOCATOR)}`],
+      })
+      await node.start()
+      await node.runUntilOk('pub', '-t', 'a', '-m', 'kept', '-q', '1', '--retain')
+      process.kill(node.pid, 'SIGUSR2')
+      await node.logged(/collected on v/)
+      const client = await connectAsync(node.mqttUrl)
+      const message = new Promise((resolve) => client.once('message', (_, payload) => resolve(String(payload))))
+      await client.subscribeAsync('a')
+      expect(await message).toBe('kept')
+      await client.endAsync()
+      await node.stop()
+      expect(node.allOutput).not.toMatch(/Node.js internals are missing|Deprecation|unrecognized flag/)
+    }))
 
-    test('a node has all internals, and serves clients after major garbage collections', options, () =>
-      using(async (fleet) => {
-        const node = fleet.add([], {
-          engine: 'rocksdb',
-          // Workers use further internals, which the newest version is the most likely to have changed.
-          workers: major === NODE_MAJORS.at(-1) ? 2 : 1,
-          env: STRICT,
-          prefix: ['sh', '-c', 'shift; exec "$0" "$@"', program],
-          nodeFlags: [...markingThreadFlags(2), '--import', `data:text/javascript,${encodeURIComponent(ALLOCATOR)}`],
-        })
-        await node.start()
-        await node.runUntilOk('pub', '-t', 'a', '-m', 'kept', '-q', '1', '--retain')
-        process.kill(node.pid, 'SIGUSR2')
-        await node.logged(new RegExp(`collected on v${major}\\.`))
-        const client = await connectAsync(node.mqttUrl)
-        const message = new Promise((resolve) => client.once('message', (_, payload) => resolve(String(payload))))
-        await client.subscribeAsync('a')
-        expect(await message).toBe('kept')
-        await client.endAsync()
-        await node.stop()
-        expect(node.allOutput).not.toMatch(/Node.js internals are missing|Deprecation|unrecognized flag/)
-      }),
-    )
-
-    test("the library runs, and the host's own deprecations still throw", options, async () => {
-      await builtMain()
-      const host = spawnCommand([program, '--input-type=module', '-e', HOST], { env: STRICT })
-      expect(await host.finished).toEqual({ code: 0, stdout: 'kept\nthrown in the host\n', stderr: '' })
-    })
+  test("the library runs, and the host's own deprecations still throw", async () => {
+    await builtMain()
+    const host = spawnCommand([process.execPath, '--input-type=module', '-e', HOST], { env: STRICT })
+    expect(await host.finished).toEqual({ code: 0, stdout: 'kept\nthrown in the host\n', stderr: '' })
   })
-}
+})
+
+test('a command warns on an older version, and still runs', async () => {
+  const pretend = "data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '24.1.0' })"
+  const command = spawnCommand([process.execPath, '--import', pretend, await builtMain(), '--version'])
+  expect(await command.finished).toMatchObject({
+    code: 0,
+    stderr: 'Warning: FlockMQ needs Node.js 26 or later, and may fail on this version (24.1.0).\n',
+  })
+})

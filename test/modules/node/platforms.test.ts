@@ -110,7 +110,7 @@ test('free space is counted in fragments, not in the preferred I/O size', () => 
   const { type, blocks, bavail } = statfsSync(root)
   const virtiofs = { type, blocks, bavail, bsize: 1024 * 1024 }
   expect(diskSpace(root, { ...virtiofs, frsize: 512 })).toEqual({ freeBytes: bavail * 512, totalBytes: blocks * 512 })
-  // Without `frsize`, as in Node.js 20.
+  // Without `frsize`, as in Node.js 26.0.
   const frsize = Number(execFileSync('stat', ['-f', '-c', '%S', root], { encoding: 'utf8' }))
   expect(diskSpace(root, virtiofs)).toEqual({ freeBytes: bavail * frsize, totalBytes: blocks * frsize })
 })

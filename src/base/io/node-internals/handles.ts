@@ -1,7 +1,7 @@
 /**
  * Takes the libuv handle of an accepted connection before Node wraps it in a `net.Socket`.
  *
- * These internals are the same in Node 20 to 26. The handle's write methods differ and are not used. If an internal is
+ * The handle's write methods differ between versions of Node.js, and are not used. If an internal is
  * missing or forbidden (`--permission`), {@link checkServer} names it, and the listener uses the 'connection' event.
  */
 import { type OnReadOpts, type Server, Socket } from 'node:net'
