@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { BrokerError } from '../../../src/base/errors.ts'
 
 /** A reader of untrusted files or replies. Each module in `targets/` exports one as `target`. */
@@ -21,8 +21,8 @@ const TOKENS = [
 ]
 
 /** Returns the input of a seed: one of the samples with a few random edits. */
-export function mutate(samples: readonly Uint8Array[], seed: number): Buffer {
-  const numbers = fc.sample(fc.noBias(fc.nat()), { seed, numRuns: 2 + 5 * EDITS_MAX })
+export async function mutate(samples: readonly Uint8Array[], seed: number): Promise<Buffer> {
+  const numbers = await fc.sample(fc.noBias(fc.nat()), { seed, numRuns: 2 + 5 * EDITS_MAX })
   const below = (limit: number) => numbers.pop()! % Math.max(1, limit)
   let input: Buffer = Buffer.from(samples[below(samples.length)]!)
   for (let edits = 1 + below(EDITS_MAX); edits > 0; edits--) input = edit(input, below)
@@ -74,7 +74,7 @@ export async function fuzz(
   for (let seed = first; seed < first + seeds; seed++) {
     onSeed?.(seed)
     try {
-      await target.run(mutate(samples, seed))
+      await target.run(await mutate(samples, seed))
       counts.accepted++
     } catch (cause) {
       if (!(cause instanceof BrokerError)) throw new Error(`Seed ${seed} caused an unexpected error`, { cause })

@@ -1,7 +1,7 @@
 /**
  * Fuzzes every route of a running node with valid and slightly invalid requests, generated from its OpenAPI document.
  */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { REQUEST_SECONDS } from '../../../src/api/request-timeout.ts'
@@ -93,7 +93,7 @@ async function askAll(token: string, check: (answer: { status: number; text: str
   const mismatches: string[] = []
   for (const operation of operations) {
     const { method, streams } = operation
-    const property = fc.asyncProperty(requestsOf(operation, KNOWN), async (sent) => {
+    const property = fc.property(requestsOf(operation, KNOWN), async (sent) => {
       const waits = operation.path === REQUEST
       const answer = await ask(token, method, waits ? withShortTimeout(sent) : sent, streams)
       const busy = answer.status === 503 ? BUSY[`${method} ${operation.path}`] : undefined

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Acl, AclIndex, type ClientAcl } from '../../../src/auth/acl.ts'
 import type { AclSubject } from '../../../src/auth/acl-template.ts'
@@ -213,8 +213,8 @@ describe('random rules', () => {
       topics: rule.topics.map((text) => TopicTemplate.parse(text) as TopicTemplate),
     }))
 
-  test('an allowed subscription matches no denied topic', () => {
-    fc.assert(
+  test('an allowed subscription matches no denied topic', async () => {
+    await fc.assert(
       fc.property(
         rules,
         filters.filter((filter) => !filter.includes('%')),
@@ -232,8 +232,8 @@ describe('random rules', () => {
     )
   })
 
-  test('one topic is decided by the first rule that matches it', () => {
-    fc.assert(
+  test('one topic is decided by the first rule that matches it', async () => {
+    await fc.assert(
       fc.property(rules, topics, fc.boolean(), (given, topic, open) => {
         const { acl } = new AclIndex({ byDefault: open ? 'allow' : 'deny', rules: build(given) }).compile(ALICE)
         const plain = given.find(

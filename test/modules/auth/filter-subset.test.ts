@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { filterCovers, filtersOverlap } from '../../../src/auth/filter-subset.ts'
 import { isValidTopicFilter, topicMatches } from '../../../src/model/topic.ts'
@@ -30,8 +30,8 @@ function topicsOf(filter: string): Set<string> {
   return topics
 }
 
-test('one filter covers another exactly when it matches every topic of it', () => {
-  fc.assert(
+test('one filter covers another exactly when it matches every topic of it', async () => {
+  await fc.assert(
     fc.property(filters, filters, (outer, inner) => {
       const all = topicsOf(outer)
       expect(filterCovers(outer, inner)).toBe([...topicsOf(inner)].every((topic) => all.has(topic)))
@@ -40,8 +40,8 @@ test('one filter covers another exactly when it matches every topic of it', () =
   )
 })
 
-test('two filters overlap exactly when a topic matches both', () => {
-  fc.assert(
+test('two filters overlap exactly when a topic matches both', async () => {
+  await fc.assert(
     fc.property(filters, filters, (a, b) => {
       const all = topicsOf(a)
       expect(filtersOverlap(a, b)).toBe([...topicsOf(b)].some((topic) => all.has(topic)))

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { ClientAcl } from '../../../src/auth/acl.ts'
 import type { AclSubject } from '../../../src/auth/acl-template.ts'
@@ -111,7 +111,8 @@ describe.runIf(canRunMosquitto)('decisions equal those of mosquitto', () => {
   const seeds = Array.from({ length: Number(process.env.ACL_SEEDS ?? 6) }, (_, i) => i + 1)
 
   test.each(seeds)('for the random file of seed %i', async (seed) => {
-    const text = [...fc.sample(fc.noBias(line), { seed, numRuns: 30 }), 'user root', 'topic #', 'topic $x/#'].join('\n')
+    const lines = await fc.sample(fc.noBias(line), { seed, numRuns: 30 })
+    const text = [...lines, 'user root', 'topic #', 'topic $x/#'].join('\n')
     const directory = mkdtempSync(join(tmpdir(), 'flockmq-acl-'))
     onTestFinished(() => rmSync(directory, { recursive: true }))
     writeFileSync(join(directory, 'acl'), text)

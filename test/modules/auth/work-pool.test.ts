@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { WorkPool } from '../../../src/auth/work-pool.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
@@ -90,7 +90,7 @@ test('a failed job frees its slot', async () => {
 
 test('the limits hold for any sequence of jobs', async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fc.oneof(fc.constantFrom('a', 'b', 'c'), fc.constant(null)), { maxLength: 60 }),
       fc.integer({ min: 1, max: 3 }),
       fc.integer({ min: 1, max: 5 }),

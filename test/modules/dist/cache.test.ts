@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { MatchCache } from '../../../src/dist/match/cache.ts'
 import { CachedTopic } from '../../../src/dist/match/entry.ts'
@@ -31,11 +31,11 @@ class Cached {
 }
 
 describe('invalidation', () => {
-  test('invalidates exactly the topics that a filter matches', () => {
+  test('invalidates exactly the topics that a filter matches', async () => {
     const steps = fc.array(fc.tuple(fc.constantFrom(...TENANTS), fc.array(topics, { maxLength: 12 }), filters), {
       maxLength: 12,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (all) => {
         const cached = new Cached()
         const model = new Map<string, CachedTopic>()

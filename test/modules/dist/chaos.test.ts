@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Scheduler } from '../../../src/base/scheduling/scheduler.ts'
 import type { RouteChange, TopicEntry } from '../../../src/dist/index.ts'
@@ -32,8 +32,8 @@ class Scene {
   /** Number of changes in flight, by route. */
   readonly #pending = new Map<string, number>()
   readonly #entries = new Set<TopicEntry>()
-  readonly #changes: RouteChange[]
-  readonly #topics: string[]
+  #changes: RouteChange[] = []
+  #topics: string[] = []
 
   constructor(seed: number) {
     this.world = new World({ seed })
@@ -59,9 +59,13 @@ class Scene {
     const scheduler = new Scheduler(this.world)
     const barrier = new MatchBarrier({ leases, clock, scheduler, isLoaded: () => true, isCutOff: () => false })
     this.#dist = new DistStoreClient(this.chaos.client, this.table, barrier)
-    const sample = { seed, numRuns: 400 }
-    this.#changes = fc.sample(routes, sample).map((route) => ({ ...route, op: 'add', filter: this.#one(FILTERS) }))
-    this.#topics = fc.sample(topics, { seed, numRuns: 12 })
+  }
+
+  /** Draws the routes and the topics of the rounds. */
+  async draw(seed: number): Promise<void> {
+    const drawn = await fc.sample(routes, { seed, numRuns: 400 })
+    this.#changes = drawn.map((route) => ({ ...route, op: 'add', filter: this.#one(FILTERS) }))
+    this.#topics = await fc.sample(topics, { seed, numRuns: 12 })
   }
 
   async round(): Promise<void> {
@@ -159,6 +163,7 @@ function holds(entry: TopicEntry, { filter, receiver }: RouteChange): boolean {
 for (const seed of seeds(40, 8)) {
   test(`matches agree with the model after every acknowledged change, seed=${seed}`, async () => {
     const scene = new Scene(seed)
+    await scene.draw(seed)
     for (let i = 0; i < ROUNDS; i++) {
       await scene.round()
       expect(scene.chaos.health()).toEqual([])

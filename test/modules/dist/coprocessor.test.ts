@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { Route } from '../../../src/dist/index.ts'
@@ -76,8 +76,8 @@ describe('keys', () => {
     expect(text(ordered)).toEqual(['t1\0a/+\0\x05g\0\x02i', '013ff0000000000000'])
   })
 
-  test('round-trip, and lie within the key bounds of their tenant', () => {
-    fc.assert(
+  test('round-trip, and lie within the key bounds of their tenant', async () => {
+    await fc.assert(
       fc.property(routes, (route) => {
         const key = routeKey(route)
         expect(readRoute(key, routeValue(route))).toEqual(route)
@@ -98,8 +98,8 @@ describe('batches', () => {
     { maxLength: 20 },
   )
 
-  test('round-trip', () => {
-    fc.assert(
+  test('round-trip', async () => {
+    await fc.assert(
       fc.property(commands, (all) => {
         const plain = (list: readonly RouteCommand[]) =>
           list.map(({ op, route, key, value }) => ({ op, route, key: [...key], value: [...value] }))
@@ -113,7 +113,7 @@ describe('batches', () => {
     expect(encodeCommands(all).length / 100).toBeLessThan(24)
   })
 
-  test('corrupt bytes cause an error with a code', () => {
+  test('corrupt bytes cause an error with a code', async () => {
     const whole = encodeCommands([routeCommand('add', INBOX), routeCommand('remove', NODE)])
     for (let cut = 0; cut < whole.length; cut++) {
       expect(() => decodeCommands(whole.subarray(0, cut))).toThrow(BrokerError)
@@ -124,7 +124,7 @@ describe('batches', () => {
     expect(alike[secondShared]).toBe(7)
     alike[secondShared] = routeKey(NODE).length + 1
     expect(() => decodeCommands(alike)).toThrow('more bytes with the previous key than that key has')
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(whole.length - 1), fc.integer({ min: 1, max: 255 }), (at, change) => {
         const bytes = Buffer.from(whole)
         bytes[at] = bytes[at]! ^ change
@@ -196,7 +196,7 @@ describe('mutations', () => {
       maxLength: 12,
     })
     await fc.assert(
-      fc.asyncProperty(batches, async (all) => {
+      fc.property(batches, async (all) => {
         const range = new Range()
         const replica = new Range()
         const model = new ModelDist()

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { GroupMember, Receiver, Route, RouteChange, TopicEntry } from '../../../src/dist/index.ts'
 import type { InboxId, TenantId } from '../../../src/model/ids.ts'
 import { topicMatches } from '../../../src/model/topic.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Scheduler } from '../../../src/base/scheduling/scheduler.ts'
 import type { MatchedInbox, Route, RouteChange, SessionWalk, TopicEntry } from '../../../src/dist/index.ts'
@@ -127,13 +127,13 @@ function onInbox(filter: string, inbox: string, options: object = {}, incarnatio
 }
 
 describe('matches', () => {
-  test('every alive entry equals a fresh match, after any sequence of changes', () => {
+  test('every alive entry equals a fresh match, after any sequence of changes', async () => {
     const step = fc.oneof(
       { weight: 4, arbitrary: fc.record({ op: fc.constantFrom('add' as const, 'remove' as const), route: routes }) },
       { weight: 4, arbitrary: fc.record({ tenant: fc.constantFrom(...TENANTS), topic: topics }) },
       { weight: 1, arbitrary: fc.record({ tenant: fc.constantFrom(...TENANTS), filter: filters }) },
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), fc.constantFrom(2_500, 1_000_000), (steps, bytesMax) => {
         const fixture = new Fixture(bytesMax)
         fixture.open(ALL)
@@ -439,11 +439,11 @@ describe('sessions that are too many to list', () => {
     return fixture
   }
 
-  test('a walk, the counts and a lookup agree with the list, after any sequence of changes', () => {
+  test('a walk, the counts and a lookup agree with the list, after any sequence of changes', async () => {
     const change = fc.record({ op: fc.constantFrom('add' as const, 'add' as const, 'remove' as const), route: routes })
     const given = [fc.array(change, { minLength: 30, maxLength: 80 }), fc.array(topics), fc.integer({ min: 1, max: 4 })]
     let walks = 0
-    fc.assert(
+    await fc.assert(
       fc.property(...given, (changes, probes, limit) => {
         const fixture = new Fixture(undefined, 0)
         fixture.open(ALL)
@@ -494,7 +494,7 @@ describe('sessions that are too many to list', () => {
     expect(rest(walk, 1).map(({ inbox, qos }) => `${inbox}${qos}`)).toEqual(['b0', 'c0', 'e0', 'f0', 'g0'])
   })
 
-  test('overlapping walks each yield what a list would have held, whatever changes between their slices', () => {
+  test('overlapping walks each yield what a list would have held, whatever changes between their slices', async () => {
     const change = fc.record({
       op: fc.constantFrom('add' as const, 'remove' as const),
       filter: fc.constantFrom('all', '#', '+'),
@@ -504,7 +504,7 @@ describe('sessions that are too many to list', () => {
     })
     const slice = fc.record({ walk: fc.nat(), limit: fc.integer({ min: 1, max: 3 }) })
     const steps = fc.array(fc.oneof(change, change, slice, fc.constant('open' as const)), { minLength: 60 })
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (all) => {
         const fixture = new Fixture(undefined, 0)
         fixture.open(ALL)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { Receiver } from '../../../src/dist/index.ts'
@@ -55,9 +55,9 @@ describe('matching a topic', () => {
     expect(matcher.match(topic)).toEqual(expected.sort())
   })
 
-  test('agrees with topicMatches after any sequence of adds and removes', () => {
+  test('agrees with topicMatches after any sequence of adds and removes', async () => {
     const steps = fc.array(fc.tuple(fc.integer({ min: 0, max: 2 }), filters, topics), { maxLength: 60 })
-    fc.assert(
+    await fc.assert(
       fc.property(steps, (all) => {
         const matcher = new Matcher()
         const model = new Set<string>()
@@ -127,7 +127,7 @@ describe('trie storage', () => {
     expect(matcher.trie.bytes - bytes).toBeLessThan(64 * 1024)
   })
 
-  test('a route is found while its filter goes from one receiver to several and back', () => {
+  test('a route is found while its filter goes from one receiver to several and back', async () => {
     const change = fc.tuple(fc.boolean(), fc.constantFrom('a', 'b'), fc.constantFrom('n1', 'n2', 'n3'))
     const property = fc.property(fc.array(change, { minLength: 30, maxLength: 60 }), (changes) => {
       const { trie } = new Matcher()
@@ -141,7 +141,7 @@ describe('trie storage', () => {
       }
       expect(trie.routes.count).toBe(present.size)
     })
-    fc.assert(property, { numRuns: 30 })
+    await fc.assert(property, { numRuns: 30 })
   })
 
   test('a million routes on one filter can be added and removed one by one', () => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Assignments, lastAssigned } from '../../../src/inbox/groups/store/assignments.ts'
 import { SequenceTable } from '../../../src/inbox/store/sequence-table.ts'
@@ -30,7 +30,7 @@ test('the bytes of a block are frozen', () => {
 test('rows and blocks together behave like one map, across batches', async () => {
   const step = fc.tuple(fc.constantFrom(1, 2, 63, 64, 65, 200, 2 ** 40), fc.boolean())
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.array(step)), async (batches) => {
+    fc.property(fc.array(fc.array(step)), async (batches) => {
       const engine = new MemoryEngine()
       const model = new Map<number, number>()
       for (const batch of batches) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { toRanges } from '../../../src/inbox/feed/core/trims.ts'
 import { decodeEntry, EntryCache, encodeEntry } from '../../../src/inbox/queue/store/queue-entry-codec.ts'
@@ -136,8 +136,8 @@ const command = fc.oneof(
 )
 
 describe('a batch in the log', () => {
-  test('round-trips', () => {
-    fc.assert(
+  test('round-trips', async () => {
+    await fc.assert(
       fc.property(fc.array(command), (commands) => {
         const batch = commands as unknown as Command[]
         const decoded = decodeCommands(encodeCommands(batch))
@@ -205,8 +205,8 @@ describe('a batch in the log', () => {
   })
 })
 
-test('an entry round-trips, and identical targets share its bytes', () => {
-  fc.assert(
+test('an entry round-trips, and identical targets share its bytes', async () => {
+  await fc.assert(
     fc.property(messages, qos, bool, bool, fc.array(fc.nat(268_435_455)), (what, level, retain, standing, ids) => {
       const value = encodeEntry(what as Message, { qos: level as 1, retain, standing, subscriptionIds: ids })
       const entry = decodeEntry(9, 7, true, value)
@@ -249,8 +249,8 @@ describe('keys', () => {
     expect(parseGroupInbox(key)).toBeNull()
   })
 
-  test('the head of a time index is the first key of its range', () => {
-    fc.assert(
+  test('the head of a time index is the first key of its range', async () => {
+    await fc.assert(
       fc.property(name, name, fc.uint8Array({ minLength: 1, maxLength: 12 }), (tenant, inbox, rest) => {
         const start = inboxStart(tenant as never, inbox as never)
         for (const rangeStart of [undefined, start]) {

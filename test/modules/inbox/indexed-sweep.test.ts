@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
@@ -237,7 +237,7 @@ test('the right half of a split records a dead node and publishes its wills befo
   expect(store.wills).toEqual(['z'])
 })
 
-test('after any history, the index lists every holder, and no fenced node holds an inbox', () => {
+test('after any history, the index lists every holder, and no fenced node holds an inbox', async () => {
   const NAMES = ['a', 'b', 'y', 'z']
   const STEPS = ['attach', 'attach', 'clean', 'detach', 'remove', 'open', 'close', 'leave', 'fence', 'restart'] as const
   const STORE_STEPS = ['propose', 'propose', 'commit', 'commit', 'report', 'scan', 'split', 'reopen', 'gate'] as const
@@ -294,5 +294,5 @@ test('after any history, the index lists every holder, and no fenced node holds 
     store.work()
     expect(store.observer.holders.size).toBe(0)
   })
-  fc.assert(property, { numRuns: 150 })
+  await fc.assert(property, { numRuns: 150 })
 })

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { nameOf } from '../../../src/inbox/store/schema.ts'
 import { WrittenKeys } from '../../../src/inbox/store/written-keys.ts'
@@ -6,7 +6,7 @@ import { within } from '../../../src/kv/engine/bytes.ts'
 
 const key = fc.array(fc.constantFrom(0, 1), { maxLength: 12 }).map((bytes) => Buffer.from(bytes))
 
-test('a scan finds exactly the written keys within its bounds', () => {
+test('a scan finds exactly the written keys within its bounds', async () => {
   const writes = fc.array(fc.tuple(key, fc.boolean()), { minLength: 30, maxLength: 60 })
   const bounds = fc.record({ start: key, end: key }, { requiredKeys: [] })
   const property = fc.property(writes, bounds, (writes, bounds) => {
@@ -21,5 +21,5 @@ test('a scan finds exactly the written keys within its bounds', () => {
     const found = written.within(bounds).map((row) => nameOf(row.key))
     expect(found.sort()).toEqual([...expected].sort())
   })
-  fc.assert(property, { numRuns: 300 })
+  await fc.assert(property, { numRuns: 300 })
 })

@@ -1,5 +1,5 @@
 /** One table of payloads for everything that reads them: rules, history, the console and the PostgreSQL connector. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { JsonText } from '../../../src/connectors/postgres/json-text.ts'
 import { cellOf, type TypeGroup } from '../../../src/connectors/postgres/parameters.ts'
@@ -101,9 +101,9 @@ test.each<[TypeGroup, string, string]>([
   expect(String(cellOf(Buffer.from(payload), { group, timeType: null, zone: null }))).toBe(cell)
 })
 
-test('valid JSON is never changed, and no text hangs the reader', () => {
+test('valid JSON is never changed, and no text hangs the reader', async () => {
   const part = fc.constantFrom(...'{}[]:,"\\\0 1', 'nan', '-inf', '\ufeff')
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: part }), fc.jsonValue(), (text, value) => {
       const json = JSON.stringify([text, value])
       expect(readJson(json).text).toBe(json)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   hasWildcard,
@@ -85,7 +85,7 @@ describe('matching', () => {
     ['a', 'ab'],
   ])('%s does not match %s', (filter, topic) => expect(topicMatches(filter, topic)).toBe(false))
 
-  test('agrees with a level-by-level reference matcher', () => {
+  test('agrees with a level-by-level reference matcher', async () => {
     const level = fc.constantFrom('', 'a', 'b', 'ab', '$s', '+')
     const filters = fc
       .tuple(fc.array(level, { minLength: 1, maxLength: 4 }), fc.boolean())
@@ -95,7 +95,7 @@ describe('matching', () => {
       .array(fc.constantFrom('', 'a', 'b', 'ab', '$s'), { minLength: 1, maxLength: 4 })
       .map((levels) => levels.join('/'))
       .filter((topic) => topic !== '')
-    fc.assert(
+    await fc.assert(
       fc.property(filters, topics, (filter, topic) => topicMatches(filter, topic) === matchesByLevel(filter, topic)),
       { numRuns: 3000 },
     )

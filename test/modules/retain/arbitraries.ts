@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 /** A small vocabulary, so that topics share levels. It includes the bytes that are special in keys. */
 const WORDS = ['a', 'b', 'ab', '', '$', '$SYS', '%', ' ', '\x01', '\x02', '\x02\x02', 'ü', '😀', 'x']

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { engineReader } from '../../../src/kv/range/boundary.ts'
@@ -36,16 +36,16 @@ describe('a batch', () => {
     fc.constant({ type: 'rebuild' as const }),
   )
 
-  test('round-trips', () => {
-    fc.assert(
+  test('round-trips', async () => {
+    await fc.assert(
       fc.property(fc.array(command), (commands) => {
         expect(decodeCommands(encodeCommands(commands).slice())).toEqual(commands)
       }),
     )
   })
 
-  test('that is corrupt causes an error, never a wrong number of commands', () => {
-    fc.assert(
+  test('that is corrupt causes an error, never a wrong number of commands', async () => {
+    await fc.assert(
       fc.property(fc.array(command, { minLength: 1 }), fc.nat(), (commands, cut) => {
         const entry = encodeCommands(commands).slice()
         try {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { RetainExporter } from '../../../src/retain/export.ts'
@@ -13,7 +13,7 @@ const place = fc.tuple(
 test('the search for a first level finds exactly the tenants that use it, across splits and tombstones', async () => {
   const places = (maxLength: number) => fc.array(place, { maxLength, size: 'max' })
   await fc.assert(
-    fc.asyncProperty(places(16), places(4), places(8), async (stored, cleared, splits) => {
+    fc.property(places(16), places(4), places(8), async (stored, cleared, splits) => {
       const ranges = new LocalRanges()
       for (const [tenant, topic] of stored) await ranges.client.set(tenant, message(topic, 'x'), NO_LIMITS)
       for (const [tenant, topic] of cleared) await ranges.client.set(tenant, message(topic, ''), NO_LIMITS)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { compareBytes } from '../../../src/kv/engine/bytes.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
@@ -33,8 +33,8 @@ function walk(topics: readonly string[], filter: string): { found: string[]; mov
 }
 
 describe('keys', () => {
-  test('decode to their topic, and sort by level', () => {
-    fc.assert(
+  test('decode to their topic, and sort by level', async () => {
+    await fc.assert(
       fc.property(fc.uniqueArray(topicArbitrary, { maxLength: 20 }), (topics) => {
         const keys = topics.map((topic) => topicKey(TENANT, topic))
         expect(keys.map(topicOf)).toEqual(topics)
@@ -66,8 +66,8 @@ describe('keys', () => {
 })
 
 describe('matcher', () => {
-  test('agrees with topicMatches, in order, and visits no key twice', () => {
-    fc.assert(
+  test('agrees with topicMatches, in order, and visits no key twice', async () => {
+    await fc.assert(
       fc.property(fc.uniqueArray(topicArbitrary, { maxLength: 60 }), filterArbitrary, (topics, filter) => {
         const { found, moves } = walk(topics, filter)
         const expected = topics.filter((topic) => topicMatches(filter, topic))

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { compareBytes } from '../../../src/kv/engine/bytes.ts'
@@ -497,7 +497,7 @@ describe('against a model', () => {
 
   test('random sets, clears, expiry, splits and pages agree with a plain map', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 10, maxLength: 60 }), async (steps) => {
+      fc.property(fc.array(step, { minLength: 10, maxLength: 60 }), async (steps) => {
         const ranges = new LocalRanges([key('a'), key('b'), key('b/a')])
         const { client } = ranges
         const model = new Map<string, Message>()

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { compareUtf8 } from '../../../src/base/collections/top-k.ts'
 import type { RetainQuery } from '../../../src/retain/store/coprocessor.ts'
@@ -43,7 +43,7 @@ test('pages of a level agree with the stored topics, across splits and tombstone
   const few = fc.array(topic, { maxLength: 3 })
   const query = fc.tuple(fc.array(name, { maxLength: 2 }), fc.constantFrom('', '', 'a'), fc.integer({ min: 1, max: 4 }))
   await fc.assert(
-    fc.asyncProperty(topics, few, few, query, async (stored, cleared, splits, [parents, stem, limit]) => {
+    fc.property(topics, few, few, query, async (stored, cleared, splits, [parents, stem, limit]) => {
       const ranges = await rangesWith(stored, cleared)
       for (const near of splits) ranges.split(topicKey(TENANT, near))
       const live = stored.filter((each) => !cleared.includes(each))

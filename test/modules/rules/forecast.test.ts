@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { describeEffect } from '../../../src/model/rule-effects.ts'
 import { CONTEXT, EXAMPLE, messageOf, rulesOf } from './core.ts'
@@ -36,7 +36,7 @@ test('conditional moves cannot multiply the topics without a bound', () => {
   expect(rulesOf(...rules).forecast('a').destinations.length).toBeLessThanOrEqual(33)
 })
 
-test('a message reaches every unconditional destination, and none that is not listed', () => {
+test('a message reaches every unconditional destination, and none that is not listed', async () => {
   const condition = fc.constantFrom('topic == "a"', 'topic != "b"', 'payload.x > 0', 'payload.y > 0', 'qos == 1')
   const fields = fc.record({ topic: fc.constantFrom('a', 'b', 'c', '{topic}/d', '{topic[1]}') })
   const action = fc.oneof(
@@ -48,7 +48,7 @@ test('a message reaches every unconditional destination, and none that is not li
   const scope = fc.record({ filter: fc.constantFrom('#', 'a/#', 'b/#'), when: condition }, { requiredKeys: ['filter'] })
   const rule = fc.tuple(scope, action).map(([first, second]) => ({ ...first, ...second }))
   const payload = fc.constantFrom('{"x":1,"y":0}', '{"x":0,"y":1}', 'text')
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(rule, { maxLength: 5 }), payload, (rules, text) => {
       const set = rulesOf(...rules)
       const { verdict, message, outputs } = set.evaluate(messageOf('a', text), CONTEXT)

@@ -211,7 +211,7 @@ const OUTBOUND: readonly Mutation[] = [
   },
   {
     file: 'mqtt/session/outbound.ts',
-    before: 'const qos = publication.qos < target.qos ? publication.qos : target.qos',
+    before: 'const qos = Math.min(publication.qos, target.qos) as QoS',
     after: 'const qos = publication.qos',
     caughtBy: 'a message comes with the lower of its QoS and the granted one',
   },
@@ -277,7 +277,7 @@ const INBOUND: readonly Mutation[] = [
 const RETAINED: readonly Mutation[] = [
   {
     file: 'mqtt/outbound/retained-stream.ts',
-    before: 'const qos = message.qos < options.qos ? message.qos : options.qos',
+    before: 'const qos = Math.min(message.qos, options.qos) as QoS',
     after: 'const qos = message.qos',
     caughtBy: 'a retained message comes with the lower of its QoS and the granted one',
   },
@@ -347,7 +347,7 @@ const ROUTING: readonly Mutation[] = [
   },
   {
     file: 'inbox/groups/store/group-entries.ts',
-    before: 'entry.qos = entry.qos < options.qos ? entry.qos : options.qos',
+    before: 'entry.qos = Math.min(entry.qos, options.qos) as QoS',
     after: 'entry.qos = options.qos',
     caughtBy: 'a member gets no more than the QoS that it was granted',
   },

@@ -1,10 +1,10 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { DueHeap } from '../../../../src/base/collections/due-heap.ts'
 
-test('the due keys are those that a scan finds', () => {
+test('the due keys are those that a scan finds', async () => {
   const step = fc.tuple(fc.nat(30), fc.option(fc.nat(50), { nil: Infinity }), fc.nat(50))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 100, maxLength: 200 }), (steps) => {
       const [heap, model] = [new DueHeap<number>(), new Map<number, number>()]
       for (const [key, dueMs, nowMs] of steps) {

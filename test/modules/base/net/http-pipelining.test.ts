@@ -4,7 +4,7 @@ import { type AddressInfo, connect } from 'node:net'
 import { Duplex } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, onTestFinished, test } from 'vitest'
 import { PIPELINE_OPTIONS, pipelineOf, RequestPipeline } from '../../../../src/base/net/http-pipelining.ts'
 import { until } from '../../../support/wait.ts'
@@ -45,7 +45,7 @@ test('requests keep their order and bodies, however the input is split', async (
   const body = fc.array(fc.constantFrom('\r\n', '\n', 'x', GET), { minLength: 1 }).map((parts) => parts.join(''))
   const requests = fc.array(fc.tuple(fc.constantFrom(sized, chunked), body), { minLength: 1, maxLength: 5 })
   await fc.assert(
-    fc.asyncProperty(requests, fc.integer({ min: 1, max: 200 }), async (sent, size) => {
+    fc.property(requests, fc.integer({ min: 1, max: 200 }), async (sent, size) => {
       const { server, socket } = open()
       const bodies: string[] = []
       server.on('request', async (request, response) => response.end(String(bodies.push(await text(request)))))

@@ -1,11 +1,11 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { globMatches } from '../../../../src/base/text/glob.ts'
 
-test('a star matches any run of characters, like the equivalent regular expression', () => {
+test('a star matches any run of characters, like the equivalent regular expression', async () => {
   const texts = fc.string({ unit: fc.constantFrom('a', 'b', '.'), maxLength: 8 })
   const patterns = fc.string({ unit: fc.constantFrom('a', 'b', '.', '*', '*'), maxLength: 6 })
-  fc.assert(
+  await fc.assert(
     fc.property(patterns, texts, (pattern, text) => {
       const expression = new RegExp(`^${pattern.replaceAll('.', '\\.').replaceAll('*', '.*')}$`, 's')
       expect(globMatches(pattern, text)).toBe(expression.test(text))

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   asCivil,
@@ -93,7 +93,7 @@ test.each([
   expect(agreedOffset(offsetsMs, 0)).toBe(agreedMs)
 })
 
-test('whatever the wall clocks show, the conversion keeps order and can be inverted', () => {
+test('whatever the wall clocks show, the conversion keeps order and can be inverted', async () => {
   const anyReading = fc.record({
     afterMs: fc.oneof(fc.integer({ min: 1, max: 20_000 }), fc.constant(HOUR_MS)),
     offsetMs: fc.oneof(fc.integer({ min: -20_000, max: 20_000 }), fc.integer({ min: -YEAR_MS, max: YEAR_MS })),
@@ -116,7 +116,7 @@ test('whatever the wall clocks show, the conversion keeps order and can be inver
       expect(fromCivilMicros(clock, toCivilMicros(clock, timeMs) + micros)).toEqual({ timeMs, micros })
     }
   })
-  fc.assert(property, { numRuns: 500 })
+  await fc.assert(property, { numRuns: 500 })
 })
 
 test('the longest timeline fits into a metadata record', () => {

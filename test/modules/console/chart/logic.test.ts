@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parseTimeZone } from '../../../../src/base/time/time-zone.ts'
 import { parseRange } from '../../../../src/console/screens/streams/range.ts'
@@ -85,7 +85,7 @@ describe('intervals and ticks', () => {
     expect(times.slice(1).map((ms, i) => (ms - times[i]!) / HOUR_MS)).toEqual([24, 25, 24])
   })
 
-  test('a value axis encloses any finite values with a few rising ticks', () => {
+  test('a value axis encloses any finite values with a few rising ticks', async () => {
     const value = fc.double({ noNaN: true, noDefaultInfinity: true })
     const encloses = (a: number, b: number) => {
       const [min, max] = [Math.min(a, b), Math.max(a, b)]
@@ -97,8 +97,8 @@ describe('intervals and ticks', () => {
       expect(values[0]! - slack).toBeLessThanOrEqual(min)
       expect(values.at(-1)! + slack).toBeGreaterThanOrEqual(max)
     }
-    fc.assert(fc.property(value, value, encloses))
-    fc.assert(fc.property(value, (each) => encloses(each, each)))
+    await fc.assert(fc.property(value, value, encloses))
+    await fc.assert(fc.property(value, (each) => encloses(each, each)))
     expect(valueTicks(15.5, 38.5, 5)).toEqual([15, 20, 25, 30, 35, 40])
     expect([101_300.25, 0.1 + 0.2, 1e21, null].map((each) => formatValue(each))).toEqual([
       '101,300.25',
@@ -109,9 +109,9 @@ describe('intervals and ticks', () => {
   })
 })
 
-test('the text of a value identifies it', () => {
+test('the text of a value identifies it', async () => {
   const identifies = (value: number) => Number(formatValue(value).replaceAll(',', '')) === value
-  fc.assert(fc.property(fc.double({ noNaN: true, noDefaultInfinity: true }), identifies))
+  await fc.assert(fc.property(fc.double({ noNaN: true, noDefaultInfinity: true }), identifies))
   expect([52.5200081, 1_798_000_000_000_001].map(formatValue)).toEqual(['52.5200081', '1,798,000,000,000,001'])
 })
 
@@ -144,7 +144,7 @@ describe('gaps', () => {
   })
 })
 
-test('a snapshot that follows its tail equals one query, although messages become readable late', () => {
+test('a snapshot that follows its tail equals one query, although messages become readable late', async () => {
   const message = fc.record({ atMs: fc.nat(900_000), lateMs: fc.nat(29_000), value: fc.nat(99) })
   const pauses = fc.array(fc.integer({ min: 1, max: 120_000 }), { maxLength: 15 })
   const follows = fc.property(
@@ -182,7 +182,7 @@ test('a snapshot that follows its tail equals one query, although messages becom
       }
     },
   )
-  fc.assert(follows)
+  await fc.assert(follows)
 })
 
 describe('fields', () => {
@@ -199,7 +199,7 @@ describe('fields', () => {
     expect([...findFields(' -2.5\n')]).toEqual([['payload', 'value']])
   })
 
-  test('the node and the browser read a discovered name as the same path', () => {
+  test('the node and the browser read a discovered name as the same path', async () => {
     const special = fc.constantFrom(
       'topic',
       'payload',
@@ -223,7 +223,7 @@ describe('fields', () => {
       reader.load(payload)
       expect(reader.value(0)).toBe(7)
     })
-    fc.assert(agrees, { numRuns: 500 })
+    await fc.assert(agrees, { numRuns: 500 })
   })
 
   test('a live value that is missing or no number is counted, and is never zero', () => {

@@ -3,7 +3,7 @@
  * batch may be delayed, repeated or lost, and any command may be abandoned at any time.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { ProposalOrder } from '../../../../src/kv/client/core/proposal-order.ts'
 import { type Call, ProposalStream } from '../../../../src/kv/client/core/proposal-stream.ts'
@@ -255,9 +255,13 @@ describe("a key's commands are applied in call order and at most once, and each 
 describe('the property finds', () => {
   afterEach(() => vi.restoreAllMocks())
   const property = fc.property(histories(0), checkHistory)
-  const violation = () => String(fc.check(property, { numRuns: 20_000, endOnFailure: true }).errorInstance)
+  const violation = () =>
+    fc.assert(property, { numRuns: 20_000, endOnFailure: true }).then(
+      () => 'none',
+      (error) => String(error.cause),
+    )
 
-  test('a fence that counts as soon as it is queued', () => {
+  test('a fence that counts as soon as it is queued', async () => {
     const { takeOver } = ProposalStream.prototype
     const { get } = Object.getOwnPropertyDescriptor(ProposalStream.prototype, 'needsFence')!
     const fenced = new WeakSet<object>()
@@ -268,21 +272,21 @@ describe('the property finds', () => {
     vi.spyOn(ProposalStream.prototype, 'needsFence', 'get').mockImplementation(function (this: Stream) {
       return !fenced.has(this) && get!.call(this)
     })
-    expect(violation()).toContain('out of order')
+    expect(await violation()).toContain('out of order')
   })
 
-  test('a fence that is sent by the queue of another key', () => {
+  test('a fence that is sent by the queue of another key', async () => {
     const { abandon } = ProposalOrder.prototype
     vi.spyOn(ProposalOrder.prototype, 'abandon').mockImplementation(function (this: Model['order'], stream, ...rest) {
       const calls = abandon.call(this, stream, ...rest)
       stream.abandonedKeys.clear()
       return calls
     })
-    expect(violation()).toContain('out of order')
+    expect(await violation()).toContain('out of order')
   })
 
-  test('a sent command that gets a new number', () => {
+  test('a sent command that gets a new number', async () => {
     vi.spyOn(ProposalStream.prototype, 'hasSent').mockReturnValue(false)
-    expect(violation()).toContain('out of order or twice')
+    expect(await violation()).toContain('out of order or twice')
   })
 })

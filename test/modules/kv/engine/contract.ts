@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { compareBytes } from '../../../../src/kv/engine/bytes.ts'
 import type { Bounds, Cursor, Engine, Family, Write } from '../../../../src/kv/engine/engine.ts'
@@ -210,7 +210,7 @@ export function engineContract(name: string, open: () => Engine): void {
       )
       const steps = fc.array(fc.array(one, { maxLength: 40 }), { maxLength: 20 })
       await fc.assert(
-        fc.asyncProperty(steps, fc.array(key, { maxLength: 10 }), async (batches, probes) => {
+        fc.property(steps, fc.array(key, { maxLength: 10 }), async (batches, probes) => {
           const engine = open()
           const model = new ListModel()
           for (const batch of batches) {

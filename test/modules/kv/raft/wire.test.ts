@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import type { Entry, Message } from '../../../../src/kv/raft/index.ts'
@@ -251,17 +251,17 @@ describe('fuzz', () => {
       value instanceof Uint8Array ? Buffer.from(value).toString('hex') : sorted(value),
     )
 
-  test('messages round-trip', () => {
-    fc.assert(
+  test('messages round-trip', async () => {
+    await fc.assert(
       fc.property(messages, (list) => {
         expect(comparable(readFrame(frameOf(...list)))).toBe(comparable(list))
       }),
     )
   })
 
-  test('a corrupt frame is either decoded or rejected with a BrokerError', () => {
+  test('a corrupt frame is either decoded or rejected with a BrokerError', async () => {
     const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 })
-    fc.assert(
+    await fc.assert(
       fc.property(messages, damage, fc.nat(), (list, changes, cut) => {
         const frame = new Uint8Array(frameOf(...list))
         for (const [at, value] of changes) frame[at % frame.length] = value
@@ -271,8 +271,8 @@ describe('fuzz', () => {
     )
   })
 
-  test('random bytes are either decoded or rejected', () => {
-    fc.assert(
+  test('random bytes are either decoded or rejected', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (noise) => expectHarmless(new Uint8Array([1, ...noise]))),
       { numRuns: 2_000 },
     )

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { TokenBucket } from '../../../../src/base/scheduling/token-bucket.ts'
 import type { Cursor } from '../../../../src/kv/engine/engine.ts'
@@ -289,13 +289,13 @@ describe('the sender', () => {
   })
 })
 
-test('pairs can be cut at any byte and reassembled', () => {
+test('pairs can be cut at any byte and reassembled', async () => {
   const pair = fc.record({
     of: fc.constantFrom('data', 'record' as const),
     key: fc.uint8Array({ maxLength: 20 }),
     value: fc.uint8Array({ maxLength: 300 }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(pair, { maxLength: 8 }), fc.integer({ min: 1, max: 90 }), (pairs, chunkBytes) => {
       const left = pairs.slice() as Pair[]
       const packer = new Packer(() => left.shift() ?? null, chunkBytes)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import type { Marker, SnapshotMessage } from '../../../../src/kv/snapshot/index.ts'
@@ -78,9 +78,9 @@ describe('the decoder rejects', () => {
     expect(() => decodeMarker(new Uint8Array(Buffer.from(hex, 'hex')))).toThrow(why)
   })
 
-  test('a corrupt message is either decoded or rejected with a BrokerError', () => {
+  test('a corrupt message is either decoded or rejected with a BrokerError', async () => {
     const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(MESSAGES.length - 1), damage, fc.nat(), (which, changes, cut) => {
         const frame = new Uint8Array(encodeSnapshotMessage(MESSAGES[which]![1]))
         for (const [at, value] of changes) frame[at % frame.length] = value

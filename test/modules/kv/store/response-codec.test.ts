@@ -1,5 +1,5 @@
 import { serialize } from 'node:v8'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { RESPONSE_CODEC } from '../../../../src/kv/store/transport/response-codec.ts'
 
@@ -7,9 +7,9 @@ const again = (values: readonly unknown[]) => RESPONSE_CODEC.decode(RESPONSE_COD
 const V8 = 0xff
 
 describe('response codec', () => {
-  test('plain values round-trip in the custom format', () => {
+  test('plain values round-trip in the custom format', async () => {
     const plain = fc.anything({ withNullPrototype: false, withBigInt: false, withSparseArray: false, maxDepth: 3 })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(plain), (values) => {
         expect(again(values)).toEqual(values)
       }),

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { FIRST_KEY } from '../../../../src/kv/engine/bytes.ts'
 import { MemoryEngine } from '../../../../src/kv/engine/memory/engine.ts'
@@ -35,7 +35,7 @@ test('a segment that runs out of time equals one with that many records', () => 
   expect(cut).toEqual(digestOf(reader, spans, cut.records))
 })
 
-test('a missing or extra key that changes what a query reads also changes the digest of its recorded spans', () => {
+test('a missing or extra key that changes what a query reads also changes the digest of its recorded spans', async () => {
   const key = fc.nat(9)
   const moves = fc.array(fc.tuple(fc.constantFrom('get', 'seek', 'seekBefore', 'next'), key), {
     minLength: 1,
@@ -56,5 +56,5 @@ test('a missing or extra key that changes what a query reads also changes the di
     fc.pre(query(recording) !== query(good))
     expect(digestOf(bad, recording.spans())).not.toEqual(digestOf(good, recording.spans()))
   })
-  fc.assert(property, { numRuns: 300 })
+  await fc.assert(property, { numRuns: 300 })
 })

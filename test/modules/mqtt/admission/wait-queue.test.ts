@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Lanes } from '../../../../src/mqtt/admission/lanes.ts'
 import { Ticket } from '../../../../src/mqtt/admission/ticket.ts'
@@ -50,9 +50,9 @@ test('the oldest of the longest lane is refused first', () => {
   expect(queue.waitingSince(3, 2)).toHaveLength(2)
 })
 
-test('every connection leaves exactly once, and nothing is left behind', () => {
+test('every connection leaves exactly once, and nothing is left behind', async () => {
   const step = fc.tuple(fc.constantFrom('push', 'push', 'take', 'remove', 'finish'), fc.nat(200))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 400, size: 'max' }), (steps) => {
       const queue = queueOf()
       const waiting: Ticket[] = []

@@ -1,5 +1,5 @@
 import { deepEqual } from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, test } from 'vitest'
 import { encodePacket } from '../../../../src/mqtt/codec/index.ts'
 import { packets, SIDES } from './arbitraries.ts'
@@ -14,8 +14,8 @@ describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
     // `mqtt-packet` requires a topic even if an alias replaces it.
     .filter((packet) => packet.type !== 'publish' || packet.topic !== '')
 
-  test('mqtt-packet decodes what we encode', () => {
-    fc.assert(
+  test('mqtt-packet decodes what we encode', async () => {
+    await fc.assert(
       fc.property(comparable, (packet) => {
         const read = peerDecode(encodePacket(packet, version), version)
         deepEqual(read, withoutEmptyProperties(toPeer(packet, version)))
@@ -24,8 +24,8 @@ describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
     )
   })
 
-  test('we decode what mqtt-packet encodes', () => {
-    fc.assert(
+  test('we decode what mqtt-packet encodes', async () => {
+    await fc.assert(
       fc.property(comparable, (packet) => {
         const frame = peerEncode(packet, version)
         const read = decodeFrame(frame, version, direction)

@@ -1,5 +1,5 @@
 import { deepEqual } from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   ACK_BYTES_MAX,
@@ -39,9 +39,9 @@ function parse(view: PublishView, frame: Buffer, version: ProtocolVersion, fromS
 }
 
 describe('parsePublish', () => {
-  test.each(VERSIONS)('parses version %i packets correctly with one reused view', (version) => {
+  test.each(VERSIONS)('parses version %i packets correctly with one reused view', async (version) => {
     const view = new PublishView()
-    fc.assert(
+    await fc.assert(
       fc.property(publishes(version, 'from-client'), (packet) => {
         const frame = encodePacket(packet, version)
         expect(parse(view, frame, version)).toBe(0)
@@ -122,9 +122,9 @@ describe('checkTopicName', () => {
 })
 
 describe('writePublish', () => {
-  test.each(VERSIONS)('encodes version %i like the general encoder, with the predicted size', (version) => {
+  test.each(VERSIONS)('encodes version %i like the general encoder, with the predicted size', async (version) => {
     const out = new PublishOut()
-    fc.assert(
+    await fc.assert(
       fc.property(publishes(version, 'from-server'), fc.integer({ min: 0, max: 9 }), (packet, offset) => {
         const { properties } = packet
         out.version = version
@@ -170,9 +170,9 @@ describe('writePublish', () => {
 })
 
 describe('acks and pings', () => {
-  test.each(VERSIONS)('acks of version %i', (version) => {
+  test.each(VERSIONS)('acks of version %i', async (version) => {
     const view = new AckView()
-    fc.assert(
+    await fc.assert(
       fc.property(packets(version, 'from-client'), (packet: Packet) => {
         if (!('packetId' in packet) || !/^pub.../.test(packet.type) || packet.type === 'publish') return
         const frame = encodePacket(packet, version)

@@ -1,5 +1,5 @@
 import { deepEqual } from 'node:assert/strict'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   decodePacket,
@@ -13,8 +13,8 @@ import { packets, SIDES } from './arbitraries.ts'
 import { decodeFrame } from './bytes.ts'
 
 describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
-  test('decoding what was encoded gives the packet', () => {
-    fc.assert(
+  test('decoding what was encoded gives the packet', async () => {
+    await fc.assert(
       fc.property(packets(version, direction), (packet) => {
         deepEqual(decodeFrame(encodePacket(packet, version), version, direction), packet)
       }),
@@ -22,12 +22,12 @@ describe.each(SIDES)('MQTT level %i %s', (version, direction) => {
     )
   })
 
-  test('a stream gives the same packets however it is split into chunks', () => {
+  test('a stream gives the same packets however it is split into chunks', async () => {
     const streams = fc.array(packets(version, direction), { minLength: 1, maxLength: 6 })
     const steps = fc.array(fc.oneof(fc.integer({ min: 1, max: 9 }), fc.integer({ min: 10, max: 30_000 })), {
       minLength: 1,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(streams, steps, fc.boolean(), (stream, sizes, retain) => {
         const wire = Buffer.concat(stream.map((packet) => encodePacket(packet, version)))
         deepEqual(readInChunks(wire, sizes, retain), stream)

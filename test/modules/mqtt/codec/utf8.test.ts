@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { isStrictUtf8 } from '../../../../src/mqtt/codec/index.ts'
 import { decodeUtf8 } from '../../../../src/mqtt/codec/utf8.ts'
@@ -37,13 +37,13 @@ describe('UTF-8', () => {
     }
   })
 
-  test('strings inside other bytes', () => {
+  test('strings inside other bytes', async () => {
     const piece = fc.oneof(
       fc.string({ unit: 'binary' }).map((text) => Buffer.from(text)),
       fc.uint8Array({ maxLength: 4 }).map((bytes) => Buffer.from(bytes)),
       fc.constant(Buffer.from('plain ASCII')),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(piece, { maxLength: 4 }), (pieces) => {
         const content = Buffer.concat(pieces)
         const inside = Buffer.concat([Buffer.from([0xc3]), content, Buffer.from([0x80, 0x80])])

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, expect, test } from 'vitest'
 import { systemClock } from '../../../../src/base/time/clock.ts'
 import { toClientCertificate } from '../../../../src/mqtt/lifecycle/auth-request.ts'
@@ -81,7 +81,7 @@ test('an unusable file is an error that names it', async () => {
   await expect(load(cut)).rejects.toThrow('CRL 1 is truncated or damaged')
 })
 
-test('DER is accepted, and a changed byte gives a clear error or an invalid signature, or changes no entry', () => {
+test('DER is accepted, and a changed byte gives a clear error or an invalid signature, or changes no entry', async () => {
   const der = Buffer.from(readFileSync(branch.revoke([device]), 'latin1').replaceAll(/-----.*-----/g, ''), 'base64')
   const { publicKey } = new X509Certificate(readFileSync(branch.ca.cert))
   const outcomeOf = (file: Buffer) => {
@@ -97,5 +97,5 @@ test('DER is accepted, and a changed byte gives a clear error or an invalid sign
     const outcome = outcomeOf(Buffer.from(der).fill(byte, at, at + 1))
     expect(outcome).toMatch(/^(serials 2$|unsigned|CRL 1 is truncated|CRL 1 has an unsupported)/)
   })
-  fc.assert(changed, { numRuns: 500 })
+  await fc.assert(changed, { numRuns: 500 })
 })

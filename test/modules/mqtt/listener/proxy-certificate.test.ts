@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { RememberedLogins } from '../../../../src/auth/remembered-logins.ts'
 import { systemClock } from '../../../../src/base/time/clock.ts'
@@ -44,7 +44,7 @@ test.each<[string, ProxyTlv[], boolean, unknown]>([
   expect(readProxyCertificate(tlvs, hasFields)).toEqual(expected)
 })
 
-test('a changed or shortened SSL field is never accepted with an error code', () => {
+test('a changed or shortened SSL field is never accepted with an error code', async () => {
   const { length } = PUMP.value
   const changed = fc.property(fc.nat(length - 1), fc.nat(255), fc.nat(2 * length), (at, byte, end) => {
     const value = Buffer.from(PUMP.value)
@@ -53,7 +53,7 @@ test('a changed or shortened SSL field is never accepted with an error code', ()
     const result = readProxyCertificate([{ type: 0x20, value }], false)
     expect(result === null || 'problem' in result || value.readUInt32BE(1) === 0).toBe(true)
   })
-  fc.assert(changed, { numRuns: 500 })
+  await fc.assert(changed, { numRuns: 500 })
 })
 
 test('only a listener that opts in believes a proxy, and only a trusted one', async () => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { PROXY_HEADER_BYTES_MAX, parseProxyHeader } from '../../../../src/mqtt/listener/proxy-protocol.ts'
 
@@ -160,8 +160,8 @@ describe('any bytes', () => {
       return header
     })
 
-  test('never throws, and gives the same result however the input is split', () => {
-    fc.assert(
+  test('never throws, and gives the same result however the input is split', async () => {
+    await fc.assert(
       fc.property(fc.oneof(garbage, mutated), (input) => {
         const whole = parseProxyHeader(input)
         let settled = false
@@ -181,8 +181,8 @@ describe('any bytes', () => {
     )
   })
 
-  test('every version 1 header written is read', () => {
-    fc.assert(
+  test('every version 1 header written is read', async () => {
+    await fc.assert(
       fc.property(v1Header, (header) => {
         const [, , address, , port] = header.toString().trim().split(' ')
         expect(parseProxyHeader(header)).toMatchObject({

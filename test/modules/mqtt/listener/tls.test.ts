@@ -1,6 +1,8 @@
 import { X509Certificate } from 'node:crypto'
 import { copyFileSync, readFileSync, renameSync, utimesSync, writeFileSync } from 'node:fs'
+import { connect as connectTcp } from 'node:net'
 import { join } from 'node:path'
+import { Duplex, PassThrough } from 'node:stream'
 import { type ConnectionOptions, connect, Server, type TLSSocket } from 'node:tls'
 import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Clock, systemClock } from '../../../../src/base/time/clock.ts'
@@ -128,13 +130,25 @@ describe('tls', () => {
     [1024, {}, 1024],
   ])('with recordBytesMax: %s, a client with %j gets records of %i bytes', async (recordBytesMax, options, bytes) => {
     const { listener, seen } = await open({ type: 'tls', tls: { ...SERVER, recordBytesMax } })
-    const client = new TlsClient(listener.port, options)
-    const sizes: number[] = []
-    client.socket.on('data', ({ length }) => sizes.push(length))
+    // A TLS socket may join several records into one chunk, so this reads their headers on the wire.
+    const tcp = connectTcp({ host: '127.0.0.1', port: listener.port })
+    onTestFinished(() => void tcp.destroy())
+    const chunks: Buffer[] = []
+    const socket = Duplex.from({ readable: tcp.pipe(new PassThrough()), writable: tcp })
+    tcp.on('data', (chunk) => chunks.push(chunk))
+    const client = new TlsClient(listener.port, { ...options, socket })
     await until(() => seen.length === 1)
+    // The records of the handshake have no limit.
+    const handshakeBytes = Buffer.concat(chunks).length
     seen[0]!.transport.write(Buffer.alloc(20_000))
     await until(() => client.bytes === 20_000)
-    expect(Math.max(...sizes)).toBe(bytes)
+    const wire = Buffer.concat(chunks)
+    const sizes: number[] = []
+    for (let at = 0; at < wire.length; at += 5 + wire.readUInt16BE(at + 3)) {
+      if (at >= handshakeBytes) sizes.push(wire.readUInt16BE(at + 3))
+    }
+    // AES-GCM adds a tag of 16 bytes. TLS 1.3 also adds the content type, and TLS 1.2 a nonce of 8 bytes.
+    expect(Math.max(...sizes) - (client.socket.getProtocol() === 'TLSv1.3' ? 17 : 24)).toBe(bytes)
   })
 
   test('a large write is drained in order; pause and resume hold', async () => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
   type Evict,
@@ -47,7 +47,7 @@ test('all tokens of a tenant are one holder', () => {
   expect(holderOf({ name: 'x', role: 'read', tenant: tenant('a') }, 'a')).toEqual(a)
 })
 
-test('any sequence of calls keeps the capacity and the reserve, and leaks nothing', () => {
+test('any sequence of calls keeps the capacity and the reserve, and leaks nothing', async () => {
   const step = fc.record({
     holder: fc.constantFrom(operator, a, b, c),
     amount: fc.integer({ min: 1, max: 9 }),
@@ -74,5 +74,5 @@ test('any sequence of calls keeps the capacity and the reserve, and leaks nothin
       expect(sum(({ isOperator }) => !isOperator)).toBeLessThanOrEqual(24)
     }
   })
-  fc.assert(property)
+  await fc.assert(property)
 })

@@ -2,7 +2,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:f
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, onTestFinished, test } from 'vitest'
 import type { TenantId } from '../../../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../../../src/model/message.ts'
@@ -70,7 +70,7 @@ test('any valid records are read back unchanged, however the input is chunked', 
     ])
   const retained = message.map((each): BackupRecord[] => [{ type: 'retained', tenant: SESSION.tenant, message: each }])
   const backups = fc.array(fc.oneof(session, retained)).map((lists) => lists.flat())
-  const property = fc.asyncProperty(backups, fc.integer({ min: 1, max: 500 }), async (records, size) => {
+  const property = fc.property(backups, fc.integer({ min: 1, max: 500 }), async (records, size) => {
     const bytes = await bytesOf(records)
     const chunks = Array.from({ length: bytes.length / size + 1 }, (_, at) =>
       bytes.subarray(at * size, (at + 1) * size),

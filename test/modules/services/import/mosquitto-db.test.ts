@@ -1,7 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { DEFAULT_TENANT } from '../../../../src/model/ids.ts'
 import { decodeForwarded } from '../../../../src/mqtt/codec/index.ts'
@@ -125,7 +125,7 @@ test('a missing file and a directory are refused', async () => {
 
 test('any packet ids in flight give a valid backup, which keeps the order and every id that fits', async () => {
   const packetIds = fc.uniqueArray(fc.integer({ min: 1, max: 65_535 }), { maxLength: 20 })
-  const property = fc.asyncProperty(packetIds, async (ids) => {
+  const property = fc.property(packetIds, async (ids) => {
     const db = new MosquittoDb({ size: SAMPLE.length, read: (at, length) => SAMPLE.subarray(at, at + length) }, 'db')
     const meter = db.clients.get('meter')!
     meter.entries = ids.map((packetId) => ({ ...meter.entries[1]!, packetId }))

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { TopicTemplate } from '../../../../src/auth/acl-template.ts'
 import { parseStoredPassword, verifyPassword } from '../../../../src/auth/password.ts'
@@ -268,7 +268,7 @@ describe('dynamic security', () => {
     expect(convert).toThrow(/^\/old\/dynsec.json:2: dynamic security: the file is not valid JSON$/)
   })
 
-  test('for any roles, a user may publish and receive exactly what mosquitto allows', () => {
+  test('for any roles, a user may publish and receive exactly what mosquitto allows', async () => {
     const levels = (...choices: string[]) => fc.array(fc.constantFrom(...choices), { minLength: 1, maxLength: 2 })
     const filter = fc
       .tuple(levels('a', '%u', '+'), fc.constantFrom('', '/#'))
@@ -306,6 +306,6 @@ describe('dynamic security', () => {
         }
       },
     )
-    fc.assert(property, { numRuns: 300 })
+    await fc.assert(property, { numRuns: 300 })
   })
 })

@@ -1,6 +1,6 @@
 import { pbkdf2Sync } from 'node:crypto'
 import { parse } from 'csv-parse/sync'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { User } from '../../../../src/auth/builtin/records.ts'
 import { parseStoredPassword, verifyPassword } from '../../../../src/auth/password.ts'
@@ -52,7 +52,7 @@ const users = fc.array(
 )
 
 test.each(['csv', 'jsonl'] as const)('an export as %s is imported unchanged, in chunks of any size', async (format) => {
-  const property = fc.asyncProperty(users, fc.integer({ min: 1, max: 400 }), async (users, chunkBytes) => {
+  const property = fc.property(users, fc.integer({ min: 1, max: 400 }), async (users, chunkBytes) => {
     const found = await read(await write(users, format), {}, chunkBytes)
     expect(found.map((user) => ({ passwordHash: null, ...user, limits: user.limits ?? undefined }))).toEqual(users)
   })
@@ -60,7 +60,7 @@ test.each(['csv', 'jsonl'] as const)('an export as %s is imported unchanged, in 
 })
 
 test('a mosquitto export has each user either as an entry or as a comment', async () => {
-  const property = fc.asyncProperty(users, async (users) => {
+  const property = fc.property(users, async (users) => {
     const file = await write(users, 'mosquitto')
     const found = await read(file, { format: 'mosquitto' })
     for (const user of found) expect(users).toContainEqual(expect.objectContaining({ ...user, disabled: false }))
@@ -70,7 +70,7 @@ test('a mosquitto export has each user either as an entry or as a comment', asyn
 })
 
 test('no exported cell is a formula, whichever delimiter the spreadsheet assumes', async () => {
-  const property = fc.asyncProperty(users, async (users) => {
+  const property = fc.property(users, async (users) => {
     const file = await write(users, 'csv')
     const cells = [...parse(file, { bom: true }).flat(), ...String(file).split(/[;,\n]/)]
     for (const cell of cells) expect(cell).not.toMatch(/^[\s"]*[=+\-@＝]/)

@@ -1,6 +1,6 @@
 /** Field names, the values that they select, and their CSV. */
 import { parse } from 'csv-parse/sync'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseSource } from '../../../../src/connectors/postgres/sources.ts'
 import { ExactJson } from '../../../../src/model/payload/exact-json.ts'
@@ -125,14 +125,14 @@ test('truncation does not split a surrogate pair', () => {
   expect(read('payload', '😀'.repeat(VALUE_LENGTH_MAX)).values).toEqual([`${'😀'.repeat(VALUE_LENGTH_MAX / 2 - 1)}…`])
 })
 
-test('the exact text of every path parses to the value at that path', () => {
+test('the exact text of every path parses to the value at that path', async () => {
   const pathsOf = (value: unknown, path: string[]): [string[], unknown][] => [
     [path, value],
     ...Object.entries(typeof value === 'object' ? (value ?? {}) : {}).flatMap(([key, child]) =>
       pathsOf(child, [...path, key]),
     ),
   ]
-  fc.assert(
+  await fc.assert(
     fc.property(fc.jsonValue(), fc.constantFrom(0, 2), fc.integer({ min: 1, max: 3 }), (value, indent, stride) => {
       const wanted = pathsOf(value, []).filter((_, at) => at % stride === 0)
       const exact = new ExactJson(wanted.map(([path]) => path))

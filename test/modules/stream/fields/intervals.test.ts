@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseTimeZone } from '../../../../src/base/time/time-zone.ts'
 import { intervalAt, parseEvery } from '../../../../src/stream/fields/intervals.ts'
@@ -56,7 +56,7 @@ test.each([
   ['Australia/Lord_Howe', '2026-04-04T15:00Z'],
   ['Antarctica/Troll', '2026-10-25T01:00Z'],
   ['Pacific/Apia', '2011-12-30T10:00Z'],
-])('intervals tile the time around the change in %s at %s', (name, change) => {
+])('intervals tile the time around the change in %s at %s', async (name, change) => {
   const zone = parseTimeZone(name)
   const changeMs = Date.parse(change)
   expect(zone.offsetAt(changeMs - 1)).not.toBe(zone.offsetAt(changeMs))
@@ -64,7 +64,7 @@ test.each([
     .constantFrom('10ms', '7s', '7m', '20m', '1h', '90m', '2h', '5h', '23h', '1d', '3d', '1mo', '1y')
     .map(parseEvery)
   const minute = fc.oneof(fc.integer({ min: -150, max: 150 }), fc.integer({ min: -3_000, max: 3_000 }))
-  fc.assert(
+  await fc.assert(
     fc.property(every, minute, fc.constantFrom(-1, 0), (everyMs, minutes, ms) => {
       const atMs = changeMs + minutes * 60_000 + ms
       const interval = intervalAt(atMs, everyMs, zone)

@@ -1,5 +1,5 @@
 /** The scan and the aggregator, over the real store. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import type { TimeSource } from '../../../../src/base/time/civil-time.ts'
@@ -99,7 +99,7 @@ test('any partitions, selection and memory give the rows of a naive computation'
   })
   const entries = fc.array(entry, { maxLength: 120, size: 'max' })
   await fc.assert(
-    fc.asyncProperty(entries, query, async (given, { partitions, ...options }) => {
+    fc.property(entries, query, async (given, { partitions, ...options }) => {
       const { harness, append, open } = await setUp({ partitions })
       const samples: Sample[] = []
       for (const { afterMs, topic, v } of given) {

@@ -1,5 +1,5 @@
 /** Queries with steps, over the real store. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { UTC } from '../../../../src/base/time/time-zone.ts'
 import { aggregateSteps } from '../../../../src/console/screens/topics/chart/snapshot.ts'
@@ -75,7 +75,7 @@ function reference(samples: Sample[], from: number): object[] {
 test('the node and the browser give the rows of a naive computation, from any start', async () => {
   const v = fc.oneof(fc.nat(9), fc.nat(2000), fc.constantFrom('error' as const, undefined))
   const sample = fc.record({ second: fc.nat(100), topic: fc.constantFrom(...TOPICS), v })
-  const agrees = fc.asyncProperty(
+  const agrees = fc.property(
     fc.array(sample, { maxLength: 30, size: 'max' }),
     fc.option(fc.nat(95)),
     fc.boolean(),

@@ -44,7 +44,7 @@ function isReported({ bridged }: Fact, notes: readonly Note[], lines: readonly s
 describe.runIf(canRunMosquitto)('an imported broker accepts and delivers what mosquitto does', () => {
   test.for(SEEDS)('seed %i', { timeout: 240_000 }, async (seed, { annotate }) => {
     const [source, out] = [temporaryFolder(), temporaryFolder()]
-    const scenario = generate(seed, await freePorts(4), source)
+    const scenario = await generate(seed, await freePorts(4), source)
     const file = join(source, 'mosquitto.conf')
     const text = `${scenario.files['mosquitto.conf']}user ${userInfo().username}\nset_tcp_nodelay true\n`
     for (const [name, content] of Object.entries(scenario.files)) writeFileSync(join(source, name), content)

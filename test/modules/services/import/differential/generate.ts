@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 /** A small mosquitto installation, and the clients that use it. */
 export interface Scenario {
@@ -54,8 +54,8 @@ export const TOPICS = [
 const FILTERS = ['#', '#', 'a/#', 'a/+', 'a/b', 'a/+/c', 'a/b/+', 'b/#', '+/b', '+']
 
 /** Returns the scenario of a seed. `ports` has four free ports, and `directory` is where the files will be. */
-export function generate(seed: number, ports: readonly number[], directory: string): Scenario {
-  const numbers = fc.sample(fc.noBias(fc.nat(1_000_000)), { seed, numRuns: 1_000 })
+export async function generate(seed: number, ports: readonly number[], directory: string): Promise<Scenario> {
+  const numbers = await fc.sample(fc.noBias(fc.nat(1_000_000)), { seed, numRuns: 1_000 })
   const below = (count: number) => numbers.pop()! % count
   const pick = <Item>(items: readonly Item[]) => items[below(items.length)]!
   const some = <Item>(min: number, max: number, make: (index: number) => Item) =>
