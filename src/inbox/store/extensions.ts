@@ -5,7 +5,7 @@
 import type { BinaryWriter } from '../../base/bytes/binary.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type * as proto from '../../rpc/generated/inbox-store.ts'
-import { schemaOf } from '../../rpc/services/schema.ts'
+import { storedSchemaOf } from '../../rpc/services/schema.ts'
 import type { FilterProgress, RetainedProgress } from '../sessions/contract.ts'
 import { damaged, type RecordReader } from './wire.ts'
 
@@ -23,12 +23,12 @@ interface Extensions {
   SubscriptionExtension: SubscriptionExtension
 }
 
-type Type = ReturnType<ReturnType<typeof schemaOf>['lookupType']>
+type Type = ReturnType<ReturnType<typeof storedSchemaOf>['lookupType']>
 
 const types: Partial<Record<keyof Extensions, Type>> = {}
 
 function typeNamed(name: keyof Extensions): Type {
-  return (types[name] ??= schemaOf('flockmq/inbox/v1/inbox_store.proto').lookupType(`flockmq.inbox.v1.${name}`))
+  return (types[name] ??= storedSchemaOf('flockmq/inbox/v1/inbox_store.proto').lookupType(`flockmq.inbox.v1.${name}`))
 }
 
 /** Reads the schema in advance. A replica must not need a file, or a free file descriptor, to apply a command. */

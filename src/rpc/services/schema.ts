@@ -6,6 +6,16 @@ import { protoDirectory } from '../../base/io/package-root.ts'
 import type { Method } from './method.ts'
 
 const roots = new Map<string, Root>()
+const storedRoots = new Map<string, Root>()
+
+/**
+ * The rules of the stored formats where they differ from proto3, as features of Protobuf Editions:
+ * - A field that is set to its default value is written, and is present after decoding. Replicas of different releases
+ *   must store the same bytes for the same command.
+ * - Invalid UTF-8 is decoded as U+FFFD. protobufjs writes a lone surrogate as invalid UTF-8, and one such string must not
+ *   make a backup or a Raft entry unreadable.
+ */
+const STORED_FEATURES = { field_presence: 'EXPLICIT', utf8_validation: 'NONE' }
 
 /**
  * Returns the parsed schema of a .proto file in proto/, including its imports. The file is parsed on first use, so that
@@ -15,6 +25,18 @@ export function schemaOf(file: string): Root {
   let root = roots.get(file)
   if (root === undefined) roots.set(file, (root = parseProto(protoDirectory(), file)))
   return root
+}
+
+/** Like {@link schemaOf}, for messages that are stored on disk or in a backup. See {@link STORED_FEATURES}. */
+export function storedSchemaOf(file: string): Root {
+  return storedRoots.getOrInsertComputed(file, () => {
+    const parsed = parseProto(protoDirectory(), file)
+    for (const definition of definitionsOf(parsed)) definition.setOption('features', STORED_FEATURES)
+    // protobufjs resolves features once, on loading, so the new options take effect only in a copy.
+    const root = protobuf().Root.fromJSON(parsed.toJSON())
+    root.resolveAll()
+    return root
+  })
 }
 
 /** Parses a .proto file and its imports, whose paths are relative to `directory`. */

@@ -679,6 +679,10 @@ frozen<Command>(
       { type: 'member-timeout', ...member, extension: { staysConnected: true } },
       '010001 7f 02 1801 2b 057400633100 026332 027832',
     ],
+    'fields that are set to their default values': [
+      { type: 'member-timeout', ...member, extension: { staysConnected: false, ageMs: 0 } },
+      '010001 7f 04 1800 6800 2b 057400633100 026332 027832',
+    ],
   },
 )
 frozen<SharedGroupRecord>(
@@ -688,6 +692,10 @@ frozen<SharedGroupRecord>(
     counted: [
       { turn: 0, returned: 0, members: [], extension: { requireAcks: true, sentAtQos0: 300, qos0AtMs: 5 } },
       '01 00 00 00 40 07 0801 10ac02 1805',
+    ],
+    'a field that is set to its default value': [
+      { turn: 0, returned: 0, members: [], extension: { requireAcks: false } },
+      '01 00 00 00 40 02 0800',
     ],
     'with jobs that have stepped aside, behind the gate aside-jobs': [
       {

@@ -5,7 +5,7 @@ import { errorMessage } from '../../../base/errors.ts'
 import { protobuf } from '../../../base/io/libraries.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../../model/message.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
-import { schemaOf, withDefaults } from '../../../rpc/services/schema.ts'
+import { storedSchemaOf, withDefaults } from '../../../rpc/services/schema.ts'
 import { BLOCK_RECORDS_MAX } from './blocks.ts'
 import { BackupFormatError, damaged } from './errors.ts'
 import type { RecordFormat } from './record-format.ts'
@@ -16,7 +16,7 @@ const RECORD_TAG = 0x0a
 const LENGTH_DELIMITED = 2
 
 function typeNamed(name: string): Type {
-  return schemaOf('flockmq/backup/v1/backup.proto').lookupType(`flockmq.backup.v1.${name}`)
+  return storedSchemaOf('flockmq/backup/v1/backup.proto').lookupType(`flockmq.backup.v1.${name}`)
 }
 
 /** Returns the `schema` of a record type whose message is declared in backup.proto. */
@@ -51,18 +51,10 @@ function decodeMessage(name: string, body: Uint8Array): object {
   }
 }
 
-/** A protobufjs writer keeps an object per field, which takes 30 times the bytes of a small record. This bounds their number. */
-const PART_RECORDS = 256
-
-/**
- * Encodes backup records into the body of one block. Payloads may be copied as late as {@link finish}, so they must stay
- * unchanged until then.
- */
+/** Encodes backup records into the body of one block. */
 export class RecordEncoder {
   readonly #format: RecordFormat
-  #writer = protobuf().Writer.create()
-  readonly #parts: Buffer[] = []
-  #partsBytes = 0
+  readonly #writer = protobuf().Writer.create()
   count = 0
 
   constructor(format: RecordFormat) {
@@ -70,7 +62,7 @@ export class RecordEncoder {
   }
 
   get bytes(): number {
-    return this.#partsBytes + this.#writer.len
+    return this.#writer.pos
   }
 
   add(record: BackupRecord): void {
@@ -79,15 +71,11 @@ export class RecordEncoder {
     const writer = this.#writer.uint32(RECORD_TAG).fork()
     writer.uint32(type.field * 8 + LENGTH_DELIMITED).fork()
     type.schema().encode(fields, writer).ldelim().ldelim()
-    if (++this.count % PART_RECORDS > 0) return
-    this.#partsBytes = this.bytes
-    this.#parts.push(asBuffer(this.#writer.finish()))
-    this.#writer = protobuf().Writer.create()
+    this.count++
   }
 
   finish(): Buffer {
-    const last = asBuffer(this.#writer.finish())
-    return this.#parts.length === 0 ? last : Buffer.concat([...this.#parts, last])
+    return asBuffer(this.#writer.finish(true))
   }
 }
 

@@ -52,6 +52,17 @@ frozen<BackupRecord[]>(
   },
 )
 
+frozen<BackupRecord[]>(
+  'backup records with a string that is not valid UTF-8',
+  { encode: null, decode: (bytes) => decodeRecords(FORMAT, bytes) },
+  {
+    'a lone surrogate as the publisher': [
+      [{ ...STREAM_MESSAGE, message: { ...STREAM_MESSAGE.message, publisher: '\ufffd\ufffd\ufffd' } }],
+      '0a34 6232 0801110000000000001c401900008056febc7842221c0a017412030001ff180220002a00391c008056febc1843 4203eda0bd',
+    ],
+  },
+)
+
 frozen<StreamProgress>(
   'backup position in the streams',
   { encode: encodeProgress, decode: decodeProgress },
