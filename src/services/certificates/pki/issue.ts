@@ -12,8 +12,8 @@ import {
   BasicConstraintsExtension,
   ExtendedKeyUsage,
   ExtendedKeyUsageExtension,
-  type Extension,
-  type JsonGeneralName,
+  Extension,
+  GeneralName,
   KeyUsageFlags,
   KeyUsagesExtension,
   Name,
@@ -76,6 +76,7 @@ interface Template {
 
 const DAY_MS = 24 * 3600_000
 const HOSTS_MAX = 1_000
+const SUBJECT_ALT_NAME = '2.5.29.17'
 /** Maximum characters in a field of the subject (RFC 5280, appendix A.1). */
 const FIELD_LENGTH_MAX = 64
 const EC = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
@@ -155,7 +156,7 @@ export async function renew(
   if (!isIssuedBy(leaf.x509, signer.chain[0]!.x509)) throw invalid('The certificate was issued by another CA')
   const old = new X509Certificate(leaf.x509.raw)
   const extensions = [...old.extensions]
-  const names = old.getExtension(SubjectAlternativeNameExtension)?.names.toJSON()
+  const names = old.getExtension(SubjectAlternativeNameExtension)?.names.items
   if (addHosts.length > 0 || names?.some(isIpv6AsDns)) {
     if (names === undefined) throw invalid('Hosts can be added only to a certificate that names hosts already')
     extensions.push(alternativeNames(addHosts, names))
@@ -245,7 +246,7 @@ async function openAuthority({ cert, key }: KeyedCertificate): Promise<Signer> {
 }
 
 /** An IPv4 address is listed as a DNS name too, because mbedTLS 2.28 compares a host only with those. */
-function alternativeNames(hosts: readonly string[], existing: readonly JsonGeneralName[] = []): Extension {
+function alternativeNames(hosts: readonly string[], existing: readonly GeneralName[] = []): Extension {
   if (hosts.length + existing.length === 0 || hosts.length > HOSTS_MAX)
     throw invalid(`A certificate needs 1 to ${HOSTS_MAX} hosts`)
   const names = [...existing]
@@ -255,17 +256,28 @@ function alternativeNames(hosts: readonly string[], existing: readonly JsonGener
     if (host === null || (wildcard !== '' && isIP(host) !== 0)) {
       throw invalid(`"${text}" is not a DNS name or an IP address`)
     }
-    names.push({ type: 'dns', value: wildcard + host.replace(/\.$/, '') })
+    names.push(new GeneralName('dns', wildcard + host.replace(/\.$/, '')))
     // The URL parser writes an IPv6 address in its shortest form, without a dotted part.
     if (isIP(host) !== 0)
-      names.push({ type: 'ip', value: isIPv6(host) ? new URL(`http://[${host}]`).hostname.slice(1, -1) : host })
+      names.push(new GeneralName('ip', isIPv6(host) ? new URL(`http://[${host}]`).hostname.slice(1, -1) : host))
   }
   const valid = names.filter((each) => !isIpv6AsDns(each))
-  return new SubjectAlternativeNameExtension([...new Map(valid.map((each) => [each.type + each.value, each])).values()])
+  // The existing names are copied as DER, because the library refuses to encode a name that is not ASCII.
+  const unique = new Map(valid.map((each) => [each.type + each.value, Buffer.from(each.rawData)]))
+  return new Extension(SUBJECT_ALT_NAME, false, derSequence([...unique.values()]))
+}
+
+/** Encodes a SEQUENCE of values that are already in DER (X.690, sections 8.1.3 and 8.9). */
+function derSequence(values: readonly Buffer[]): Buffer<ArrayBuffer> {
+  const content = Buffer.concat(values)
+  const length: number[] = []
+  for (let rest = content.length; rest > 0; rest >>>= 8) length.unshift(rest & 0xff)
+  const header = content.length < 0x80 ? [content.length] : [0x80 | length.length, ...length]
+  return Buffer.concat([Buffer.of(0x30, ...header), content])
 }
 
 /** A colon is not allowed in a DNS name, and strict clients reject the whole certificate for it. */
-function isIpv6AsDns({ type, value }: JsonGeneralName): boolean {
+function isIpv6AsDns({ type, value }: GeneralName): boolean {
   return type === 'dns' && isIPv6(value)
 }
 

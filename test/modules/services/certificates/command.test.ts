@@ -103,6 +103,19 @@ describe('flockmq certs', () => {
     }
   })
 
+  test.each([1, 20, 200])('a renewal that adds %i hosts keeps the names that are not ASCII', async (count) => {
+    await ok('certs create-ca')
+    const request = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout a.key -out a.pem -subj /CN=a'
+    const extensions = '-addext basicConstraints=CA:false -addext subjectAltName=DNS:a,DNS:küche,URI:urn:küche'
+    execFileSync('openssl', `${request} -CA tls-ca.pem -CAkey tls-ca-key.pem ${extensions}`.split(' '), {
+      stdio: 'pipe',
+    })
+    const before = parse('a.pem').subjectAltName
+    const hosts = Array.from({ length: count }, (_, i) => `host${i}`)
+    await ok('certs renew a.pem --add-host a', ...hosts.flatMap((host) => ['--add-host', host]))
+    expect(parse('a.pem').subjectAltName).toBe([before, ...hosts.map((host) => `DNS:${host}`)].join(', '))
+  })
+
   test('bad input names its cause, and changes no file', async () => {
     for (const line of ['create-ca', 'create-ca --devices', 'issue-server a', 'issue-device d'])
       await ok(`certs ${line}`)
