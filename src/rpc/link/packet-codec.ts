@@ -114,17 +114,7 @@ function typeOf(name: keyof Messages): Type {
 }
 
 function encode(name: keyof Messages, message: object): Buffer {
-  return Buffer.from(typeOf(name).encode(withoutDefaults(message)).finish())
-}
-
-/** Removes the fields with a default value, which proto3 omits but protobufjs would write. */
-function withoutDefaults(message: object): object {
-  const fields = Object.entries(message).flatMap(([name, value]: [string, unknown]) => {
-    if (value instanceof Uint8Array) return value.length === 0 ? [] : [[name, value]]
-    if (!value) return []
-    return [[name, typeof value === 'object' ? withoutDefaults(value) : value]]
-  })
-  return Object.fromEntries(fields)
+  return Buffer.from(typeOf(name).encode(message).finish())
 }
 
 /** Decodes a message, or returns null if it is malformed. */
@@ -134,7 +124,7 @@ function decode<Name extends keyof Messages>(name: Name, bytes: Buffer): Message
     if (!isWellFormed(type, bytes)) return null
     return type.toObject(type.decode(bytes), { longs: Number, defaults: true }) as Messages[Name]
   } catch {
-    // protobufjs throws on truncated input.
+    // protobufjs throws on truncated input and on invalid UTF-8.
     return null
   }
 }
@@ -143,7 +133,6 @@ function decode<Name extends keyof Messages>(name: Name, bytes: Buffer): Message
  * Rejects malformed protobuf that protobufjs would accept:
  * - a field whose wire type does not match its declared type;
  * - a number that is too large, which it would round or wrap;
- * - a string that is cut off by the end of the input;
  * - the group wire types, and the field number 0.
  */
 function isWellFormed(type: Type, bytes: Uint8Array): boolean {
@@ -168,13 +157,8 @@ function isWellFormed(type: Type, bytes: Uint8Array): boolean {
   return true
 }
 
-/**
- * Reads a varint. protobufjs's `uint64()` does not always detect a truncated varint, so first find the varint's end
- * with `skip()`, which does.
- */
 function readVarint(reader: Reader): number {
-  const bytes = reader.buf.subarray(reader.pos, reader.skip().pos)
-  return toNumber(protobuf().Reader.create(bytes).uint64())
+  return toNumber(reader.uint64())
 }
 
 function toNumber(value: Long): number {

@@ -169,10 +169,9 @@ export class LmdbBatchWriter implements BatchWriter {
   }
 
   /**
-   * Whether there is enough free space for a write. It is checked in advance, because a failed write makes LMDB 3.5.6
-   * overflow its error message buffer, which can crash the process later. The check requires much more than `bytes`,
-   * because a small write may rewrite many pages. The space is measured each time, because another process can take
-   * all of it with one call.
+   * Whether there is enough free space for a write. It is checked in advance, so that a full disk does not fail a commit
+   * halfway. The check requires much more than `bytes`, because a small write may rewrite many pages. The space is
+   * measured each time, because another process can take all of it with one call.
    * @param bytes the total size of the batches to write
    */
   #hasSpace(bytes: number): boolean {

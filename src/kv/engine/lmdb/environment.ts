@@ -4,7 +4,7 @@ import { INTERNAL_FAMILY } from './layout.ts'
 /** Maximum number of concurrent LMDB read transactions. */
 const READERS_MAX = 4_096
 /**
- * Makes each transaction read its free pages from the file. By default, lmdb 3.5.6 keeps their list in memory and saves
+ * Makes each transaction read its free pages from the file. By default, lmdb 3.5 keeps their list in memory and saves
  * only the parts that it has marked as changed, but it misses the pages of a value that is deleted in the transaction
  * that wrote it. The stale records can fail a later commit, and the scrubber relies on them. Each commit also verifies
  * the whole list in memory, which takes tens of milliseconds after scattered deletions.
