@@ -211,6 +211,13 @@ function toApiRequest(request: FastifyRequest, { holder, grant, checkpoint, sign
  * text until its request's turn, because parsing takes time.
  */
 function readBodies(server: FastifyInstance): void {
+  // Remove the parameters of the content type. No route reads them, and Fastify refuses malformed ones that clients
+  // commonly send, as in `application/json; utf-8`.
+  server.addHook('onRequest', ({ raw: { headers } }, _reply, done) => {
+    const type = headers['content-type']
+    if (type?.includes(';')) headers['content-type'] = type.slice(0, type.indexOf(';'))
+    done()
+  })
   server.removeAllContentTypeParsers()
   // Accept an empty body, because many clients set the content type even when they send none.
   server.addContentTypeParser('application/json', { parseAs: 'string' }, (_request, body, done) =>

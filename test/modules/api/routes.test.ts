@@ -109,6 +109,19 @@ test('other content types and larger bodies are accepted only by routes that dec
   expect(await refused('/big', { method: 'POST', body: '{}', type: 'text/plain' })).toMatch(/^415 /)
 })
 
+test.each(['; utf-8', '; charset = utf-8', '; charset=', '; charset=utf-8, application/json'])(
+  'the malformed parameters "%s" of a content type are ignored',
+  async (parameters) => {
+    const bytes = echo({ method: 'POST', path: '/bytes', body: 'bytes' })
+    api = await openTestApi({ routes: [echo({ method: 'POST', body: { type: 'object' } }), bytes] })
+    const send = async (path: string, type: string) =>
+      (await ask(path, { method: 'POST', body: '{}', type: type + parameters })).status
+    expect(await send('/things', 'application/json')).toBe(200)
+    expect(await send('/bytes', 'text/plain')).toBe(200)
+    expect(await send('/things', 'text/plain')).toBe(415)
+  },
+)
+
 test('path parameters may be as long as a client id and contain special characters', async () => {
   api = await openTestApi({ routes: [echo({ path: '/things/:id/parts' })] })
   for (const id of ['a/b c%2F?&#', 'ü'.repeat(32_767), '%', '..%2F..']) {
