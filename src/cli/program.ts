@@ -84,6 +84,7 @@ export function createProgram(finish: Finish): Command {
     .commandsGroup('Configuration and help:')
     .helpCommand('help [command]', 'print help for a command')
     .showHelpAfterError('(run flockmq --help for usage)')
+    .configureOutput({ outputError: (text, write) => write(withoutExcessArguments(text)) })
     .exitOverride()
     .addHelpText('after', `${EXIT_CODES}\n${examples('flockmq start', 'flockmq start --help')}`)
   addNodeCommands(program, finish)
@@ -95,6 +96,11 @@ export function createProgram(finish: Finish): Command {
   checkTypedNames(program)
   sortTopCommands(program)
   return program
+}
+
+/** Commander lists all arguments if there are too many. One may be a password, as in `users add alice PASSWORD`. */
+function withoutExcessArguments(error: string): string {
+  return error.replace(/^(error: too many arguments.*? but got \d+): .*/s, '$1.\n')
 }
 
 function addVersion(program: Command): void {

@@ -28,6 +28,14 @@ async function api(method: string, path: string, body?: object): Promise<unknown
 }
 
 test.each([
+  [['users', 'add', 'alice', 'hunter2'], "'add'. Expected 1 argument but got 2."],
+  [['passwd', 'users.yml', 'alice', 'hunter2\nmore'], "'passwd'. Expected 2 arguments but got 3."],
+])('an excess argument is not repeated, because it may be a password: %j', async (args, text) => {
+  const stderr = `error: too many arguments for ${text}\n(run flockmq --help for usage)\n`
+  expect(await runCli(args)).toEqual({ code: 2, stdout: '', stderr })
+})
+
+test.each([
   ['Asia/Tokyo', '2020-12-29 10:00', '10:00:00 UTC (2020-12-29 19:00:00 in Asia/Tokyo)', '2020-12-29T10:00+09:00'],
   [
     'America/St_Johns',
