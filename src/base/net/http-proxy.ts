@@ -71,13 +71,15 @@ interface TunnelOptions {
 
 /**
  * Reaches HTTPS servers through a proxy's CONNECT tunnels. `HttpsProxyAgent` only pools them here: its own CONNECT has no
- * deadline, and buffers a response of any size. A proxy that never responds would occupy the pool permanently.
+ * deadline and cannot be cancelled. A proxy that never completes its response would occupy the pool permanently.
  */
 export function createTunnelAgent(proxy: URL, tunnel: TunnelOptions): Agent {
   const { clock, deadlineMs, checkServerIdentity, headers, ...options } = tunnel
   const pending = new Set<AbortController>()
   class TunnelAgent extends httpsProxyAgent().HttpsProxyAgent<string> {
-    override async connect(...[, target]: Parameters<HttpsProxyAgent<string>['connect']>): Promise<Socket> {
+    override async connect(...[request, target]: Parameters<HttpsProxyAgent<string>['connect']>): Promise<Socket> {
+      // After a failed tunnel, the agent opens one for the next queued request, even if that has ended meanwhile.
+      if (request.destroyed) throw new Error('the request has ended')
       const connecting = new AbortController()
       const cancel = clock.after(deadlineMs, () => connecting.abort())
       pending.add(connecting)

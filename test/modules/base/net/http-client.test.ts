@@ -196,6 +196,22 @@ describe('proxy variables', () => {
     server.on('connect', (_request, socket) => socket.end('HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n'))
     for (let i = 0; i < 2; i++) await expect(client.call('{}')).rejects.toThrow('the proxy refused with status 403')
   })
+
+  test('no tunnel is opened for a call that ended while it waited for a connection', async () => {
+    const { server, host } = await serve()
+    const client = clientOf('https://hooks.test', { HTTPS_PROXY: host })
+    const calls = Promise.allSettled([client.call('{}'), client.call('{}')])
+    const [, silent] = await once(server, 'connect')
+    const targets: string[] = []
+    server.on('connect', (request, socket) => {
+      targets.push(request.url!)
+      socket.end('HTTP/1.1 403 Forbidden\r\n\r\n')
+    })
+    client.close()
+    await Promise.all([calls, once(silent.resume(), 'end')])
+    await expect(clientOf('https://later.test', { HTTPS_PROXY: host }).call('{}')).rejects.toThrow('status 403')
+    expect(targets).toEqual(['later.test:443'])
+  })
 })
 
 test.each([
