@@ -1,15 +1,13 @@
 /**
  * Encodes and decodes a client's packets with mqtt-packet, to and from the packet types that the rest of FlockMQ uses.
  *
- * mqtt-packet cannot represent two things that MQTT 5 allows: a password without a user name, and the order of received
- * user properties. Only those go through the broker's codec.
+ * mqtt-packet cannot represent the order of received user properties, so those are read with the broker's codec.
  */
 import mqttPacket, { type IPublishPacket, type Packet as LibraryPacket, type Parser } from 'mqtt-packet'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { QoS } from '../model/message.ts'
 import { isValidTopicName } from '../model/topic.ts'
 import { decodePacket } from '../mqtt/codec/decode.ts'
-import { encodePacket } from '../mqtt/codec/encode.ts'
 import type {
   Ack,
   Connack,
@@ -48,9 +46,6 @@ mqttPacket.writeToStream.cacheNumbers = false
 /** Throws INVALID_ARGUMENT if MQTT cannot represent the packet, for example a topic of more than 65,535 bytes. */
 export function encode(packet: ClientPacket, version: ProtocolVersion): Buffer {
   try {
-    if (packet.type === 'connect' && version === 5 && packet.username === null && packet.password !== null) {
-      return encodePacket(packet, version)
-    }
     return mqttPacket.generate(toLibrary(packet), { protocolVersion: version })
   } catch (error) {
     const why = error instanceof RangeError ? 'a field is longer than 65,535 bytes' : errorMessage(error)
@@ -151,9 +146,19 @@ export class Decoder {
       const properties = whole?.type === 'puback' ? whole.properties : {}
       return { type: 'puback', packetId: buffer.readUInt16BE(body), reasonCode, properties }
     }
+    if ((first === PACKET.SUBACK << 4 || first === PACKET.UNSUBACK << 4) && this.#endsAfterPacketId(frame)) {
+      // mqtt-packet rejects a response without reason codes. It refuses nothing, so it need not end the connection.
+      const type = first === PACKET.SUBACK << 4 ? 'suback' : 'unsuback'
+      return { type, packetId: buffer.readUInt16BE(body), reasonCodes: [], properties: {} }
+    }
     this.#parsed = null
     this.#parser.parse(buffer)
     return this.#fromLibrary(this.#parsed, frame)
+  }
+
+  /** True if the packet has only a packet id, and in MQTT 5 perhaps an empty list of properties. */
+  #endsAfterPacketId({ bytes, body, size }: Frame): boolean {
+    return size - body === 2 || (this.#version === 5 && size - body === 3 && bytes[body + 2] === 0)
   }
 
   #decodeStrictly(frame: Frame): Publish | UnreadablePublish {

@@ -115,7 +115,14 @@ export async function startConnecting(
   }
   const { createWebSocketStream, WebSocket } = await import('ws')
   const address = `${url.protocol}//${url.hostname}:${port}${url.pathname === '/' ? '/mqtt' : url.pathname}${url.search}`
-  const socket = new WebSocket(address, 'mqtt', { ...tls, ...source, maxPayload, perMessageDeflate: false })
+  const socket = new WebSocket(address, 'mqtt', {
+    ...tls,
+    ...source,
+    maxPayload,
+    perMessageDeflate: false,
+    // ws would fail the handshake on an interim response, such as a proxy's 103, which HTTP clients must pass over.
+    finishRequest: (request) => request.removeAllListeners('information').end(),
+  })
   const stream = createWebSocketStream(socket)
   socket.once('open', () => stream.emit('open'))
   return { socket: stream, opened: 'open' }

@@ -132,6 +132,26 @@ test('MQTT 5 can send a password without a user name', async () => {
   expect(await script({ password }).accept()).toMatchObject({ username: null, password })
 })
 
+test.each([
+  ['in the format of MQTT 3.1.1', [0xb0, 2, 0, 1]],
+  ['without reason codes', [0xb0, 3, 0, 1, 0]],
+])('MQTT 5 accepts an UNSUBACK %s', async (_what, bytes) => {
+  const { client, reply, accept } = script()
+  await accept()
+  const unsubscribed = client.unsubscribe(['t']).catch((error) => error)
+  await reply(Buffer.from(bytes))
+  expect(await unsubscribed).toEqual([])
+})
+
+test('a SUBACK without reason codes is accepted', async () => {
+  const { client, reply, accept } = script()
+  await accept()
+  const options = { qos: 0, noLocal: false, retainAsPublished: false, retainHandling: 0 } as const
+  const subscribed = client.subscribe([{ filter: 't', ...options }]).catch((error) => error)
+  await reply(Buffer.from([0x90, 3, 0, 1, 0]))
+  expect(await subscribed).toEqual([])
+})
+
 test('a paused client reads nothing until it resumes', async () => {
   const { client, received, reply, accept } = script()
   await accept()

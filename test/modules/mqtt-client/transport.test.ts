@@ -1,6 +1,10 @@
-import { expect, test } from 'vitest'
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { expect, onTestFinished, test } from 'vitest'
+import { WebSocketServer } from 'ws'
 import { parseBrokerUrl } from '../../../src/cli/mqtt-connection.ts'
-import { formatAddress, hostAndPort, parseAddress } from '../../../src/mqtt-client/transport.ts'
+import { formatAddress, hostAndPort, openSocket, parseAddress } from '../../../src/mqtt-client/transport.ts'
 
 test.each([
   ['wss://127.0.0.1:443', 443],
@@ -20,4 +24,17 @@ test.each([
   // `bench` passes the URL to its child processes as text.
   const copies = [url, parseBrokerUrl(text), new URL(url.href), parseAddress(formatAddress(url))]
   expect(copies.map((each) => hostAndPort(each).port)).toEqual([port, port, port, port])
+})
+
+test('an interim HTTP response before the WebSocket upgrade is ignored', async () => {
+  const server = createServer().on('upgrade', (_request, socket) => socket.write('HTTP/1.1 103 Early Hints\r\n\r\n'))
+  new WebSocketServer({ server }).on('connection', (peer) => peer.send(Buffer.from('hello')))
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => void server.close())
+  const socket = await openSocket(parseAddress(`ws://127.0.0.1:${(server.address() as AddressInfo).port}`), {
+    tls: {},
+    caSetting: '--ca',
+  })
+  onTestFinished(() => void socket.destroy())
+  expect(String(await once(socket, 'data'))).toBe('hello')
 })
