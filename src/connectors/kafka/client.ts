@@ -2,10 +2,8 @@
  * A client for a Kafka cluster. Once closed, it cannot be used again.
  *
  * The library @platformatic/kafka provides the sockets, SASL, version negotiation and wire format. The library's
- * Producer and message stream are not used, because they fail a whole request for one bad topic or record. The stream
- * also delivers records of aborted transactions.
+ * Producer and message stream are not used, because they fail a whole request for one bad topic or record.
  */
-import { isIP } from 'node:net'
 import type { ConnectionOptions } from 'node:tls'
 import {
   Base,
@@ -13,12 +11,13 @@ import {
   type Connection,
   kGetApi,
   kGetConnection,
-  type metadataV12,
   NetworkError,
   ProtocolError,
+  protocolAPIsByName,
   protocolErrorsCodesById,
   ResponseError,
 } from '@platformatic/kafka'
+import type { metadataV12 } from '@platformatic/kafka/apis'
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { type BrokerAddress, type KafkaDefinition, parseBrokerAddress } from './definition.ts'
@@ -32,6 +31,19 @@ export const HOLD_MS_MAX = 15_000
 
 /** Maximum topics in one metadata request, which keeps the response within the limits on its size. */
 const METADATA_TOPICS_MAX = 32
+
+/** Refuses the older versions that the Kafka library would negotiate, but which this connector would misread. */
+const VERSION_CHECKS: NonNullable<BaseOptions['apiVersions']> = Object.fromEntries(
+  Object.entries({ Metadata: 9, FindCoordinator: 4, Fetch: 13 }).map(([name, versionMin]) => [
+    protocolAPIsByName[name],
+    ({ candidateVersion }: { candidateVersion: number }) => {
+      if (candidateVersion >= versionMin) return candidateVersion
+      throw new Error(
+        `Kafka 3.1 or later is required: the server supports ${name} only up to version ${candidateVersion}`,
+      )
+    },
+  ]),
+)
 
 /** The errors with which a Kafka broker refuses a request for a partition that it does not lead, or not yet. */
 export const STALE_METADATA_ERRORS = [
@@ -114,8 +126,8 @@ export class KafkaClient<Library extends Base = Base> {
       connectTimeout: definition.timeoutMs,
       requestTimeout: definition.timeoutMs + HOLD_MS_MAX,
       retries: 0,
-      // SNI must not carry an IP address.
-      ...(tls && { tls, tlsServerName: definition.tls.serverName ?? isIP(bootstrap.host) === 0 }),
+      apiVersions: VERSION_CHECKS,
+      ...(tls && { tls }),
       ...(mechanism && { sasl: { mechanism, username: username ?? '', password: password ?? '' } }),
     })
     this.library.connections.on('connecting', ({ connection }) => this.#watch(connection))

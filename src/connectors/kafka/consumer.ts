@@ -3,17 +3,8 @@
  * loops: fetch records, deliver them, commit their offsets. It therefore holds only one response per broker, and never
  * commits a record that FlockMQ has not acknowledged.
  */
-import {
-  Base,
-  type Callback,
-  type Connection,
-  Consumer,
-  type fetchV17,
-  kGetConnection,
-  type listOffsetsV9,
-  NetworkError,
-  type offsetCommitV9,
-} from '@platformatic/kafka'
+import { Base, type Callback, type Connection, Consumer, kGetConnection, NetworkError } from '@platformatic/kafka'
+import type { fetchV17, listOffsetsV9, offsetCommitV9 } from '@platformatic/kafka/apis'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -36,8 +27,8 @@ import type { FetchResponse } from './responses.ts'
 const SESSION_TIMEOUT_MS = 10_000
 const HEARTBEAT_INTERVAL_MS = 1000
 /**
- * How many times to retry finding the coordinator of the Kafka consumer group. A new Kafka cluster elects one only on
- * first use, which takes a moment.
+ * How many times to retry joining the Kafka consumer group, or finding its coordinator. A new Kafka cluster elects one
+ * only on first use, which takes a moment.
  */
 const COORDINATOR_RETRIES = 10
 const COORDINATOR_RETRY_MS = 200
@@ -112,8 +103,8 @@ interface FetchApi {
 /** The Kafka library's consumer. It is used only to take part in the consumer group, not to fetch records. */
 class GroupMember extends Consumer {
   /**
-   * The Kafka library calls this without a broker when the group coordinator has left the Kafka cluster. Report an
-   * error through the callback, because the library would otherwise throw from its heartbeat timer.
+   * The Kafka library calls this without a broker when the group coordinator has left the Kafka cluster. Fail
+   * immediately, because the library would otherwise spend all its retries on the same coordinator.
    */
   override [kGetConnection](broker: BrokerAddress | undefined, callback: Callback<Connection>): void {
     if (broker) super[kGetConnection](broker, callback)
@@ -382,7 +373,7 @@ export class KafkaConsumer {
   /**
    * Commits offsets to Kafka. Ends the membership if the consumer group has rebalanced. The next
    * owner of the partitions then reads the records again. The Kafka library's `commit` is not used: it would rejoin the
-   * group and overwrite the offsets of partitions that this consumer no longer owns.
+   * group and commit again, over the offsets that another consumer may have committed meanwhile.
    */
   async #commit(membership: Membership, positions: readonly Position[]): Promise<void> {
     const { generationId, memberId } = membership

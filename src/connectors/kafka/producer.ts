@@ -2,7 +2,8 @@
  * Writes records to Kafka with acknowledgements from all in-sync replicas. A Kafka partition has one batch in flight at
  * most, which keeps its records in order. Each record gets its own outcome, so a failing partition affects no other.
  */
-import type { MessageRecord, produceV9 } from '@platformatic/kafka'
+import type { MessageRecord } from '@platformatic/kafka'
+import type { produceV9 } from '@platformatic/kafka/apis'
 import { BrokerError } from '../../base/errors.ts'
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import type { Clock } from '../../base/time/clock.ts'

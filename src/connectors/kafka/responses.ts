@@ -1,21 +1,26 @@
 /**
  * Bounds and parses Kafka's responses. The Kafka library buffers a response of any size, allocates whatever its arrays
- * announce, and misreads tagged fields, which Kafka sends when the leader of a partition has moved.
+ * announce, and follows a negative length backwards.
  */
 import {
-  type apiVersionsV3,
   type Connection,
   type EntryReader,
-  type joinGroupV9,
-  type metadataV12,
+  protocolAPIsById,
   Reader,
   ResponseError,
-  type saslAuthenticateV2,
   saslScramSha,
-  type syncGroupV5,
 } from '@platformatic/kafka'
+import type {
+  apiVersionsV3,
+  joinGroupV9,
+  metadataV12,
+  produceV9,
+  saslAuthenticateV2,
+  syncGroupV5,
+} from '@platformatic/kafka/apis'
 import { BATCH_BYTES_MAX } from './batches.ts'
 
+const PRODUCE = 0
 const FETCH = 1
 const METADATA = 3
 const JOIN_GROUP = 11
@@ -41,8 +46,6 @@ const SASL_BYTES_MAX = 4096
 /** The library authenticates again before a session ends. Its timer fires immediately if the delay exceeds 31 bits. */
 const SESSION_MS_MIN = 1000n
 const SESSION_MS_MAX = 2n ** 31n - 1n
-/** The library repeats a refused join without a pause, and without end. */
-const JOINS_MAX = 100
 
 export interface FetchResponse {
   errorCode: number
@@ -70,8 +73,6 @@ export class ResponseGuard {
   #target: Buffer = this.#size
   #filled = 0
   #discardBytes = 0
-  /** The joins of a consumer group since the last one that was completed. */
-  #joins = 0
   /** Why a response could not be parsed. */
   #problem: unknown = null
 
@@ -86,16 +87,13 @@ export class ResponseGuard {
       }
       const parseBounded: typeof parse = (correlationId, _apiKey, _version, { buffer }) => {
         try {
-          if (apiKey === JOIN_GROUP && ++this.#joins > JOINS_MAX) {
-            throw new Error(`the consumer group was not joined in ${JOINS_MAX} attempts`)
-          }
           const reader = new BoundedReader(buffer)
           if (apiKey === FETCH) return parseFetch(reader) as never
           if (apiKey === METADATA && new BoundedReader(buffer).skip(4).readUnsignedVarInt() - 1 > BROKERS_MAX) {
             throw new Error(`it lists more than ${BROKERS_MAX} brokers`)
           }
-          const response = parse(correlationId, apiKey, version, reader)
-          if (apiKey === SYNC_GROUP) this.#joins = 0
+          const response =
+            (parseWithoutTags(apiKey, version, reader) as never) ?? parse(correlationId, apiKey, version, reader)
           CHECKS[apiKey]?.(response as never)
           return response
         } catch (error) {
@@ -149,10 +147,10 @@ export class ResponseGuard {
 }
 
 class BoundedReader extends Reader {
-  #entries = 0
+  entries = 0
 
   countEntry(): void {
-    if (++this.#entries > ENTRIES_MAX) throw tooManyEntries()
+    if (++this.entries > ENTRIES_MAX) throw tooManyEntries()
   }
 
   // A negative length would move the reader back, so that a few bytes could be decoded many times.
@@ -179,14 +177,6 @@ class BoundedReader extends Reader {
       return entry
     }
     return super.readNullableArray(readCounted, compact, hasTags)
-  }
-
-  /** Skips the tagged fields: a count, and then a tag, a size and the bytes of each. */
-  override readTaggedFields(): void {
-    for (let count = this.readUnsignedVarInt(); count > 0; count--) {
-      this.readUnsignedVarInt()
-      this.skip(this.readUnsignedVarInt())
-    }
   }
 }
 
@@ -221,6 +211,45 @@ function parseFetch(reader: BoundedReader): FetchResponse {
 }
 
 /**
+ * Parses the responses whose tagged fields the library would decode with a reader of its own, which has no limits. Nothing
+ * uses those fields. Returns null for any other response.
+ */
+function parseWithoutTags(apiKey: number, version: number, reader: BoundedReader): object | null {
+  if (apiKey === PRODUCE && version >= 10) return parseProduce(reader)
+  // The library reads only the error code of a refusal.
+  if (apiKey === API_VERSIONS && version >= 3 && reader.peekInt16() === 0) return parseApiVersions(reader)
+  return null
+}
+
+function parseProduce(reader: Reader): produceV9.ProduceResponse {
+  const readPartition = (): produceV9.ProduceResponsePartition => ({
+    index: reader.readInt32(),
+    errorCode: reader.readInt16(),
+    baseOffset: reader.readInt64(),
+    logAppendTimeMs: reader.readInt64(),
+    logStartOffset: reader.readInt64(),
+    recordErrors: reader.readArray((r) => ({
+      batchIndex: r.readInt32(),
+      batchIndexErrorMessage: r.readNullableString(),
+    })),
+    errorMessage: reader.readNullableString(),
+  })
+  return {
+    responses: reader.readArray((r) => ({ name: r.readString(), partitionResponses: r.readArray(readPartition) })),
+    throttleTimeMs: reader.readInt32(),
+  }
+}
+
+function parseApiVersions(reader: Reader): Pick<apiVersionsV3.ApiVersionsResponse, 'errorCode' | 'apiKeys'> {
+  const errorCode = reader.readInt16()
+  const apiKeys = reader.readArray((r) => {
+    const apiKey = r.readInt16()
+    return { apiKey, name: protocolAPIsById[apiKey]!, minVersion: r.readInt16(), maxVersion: r.readInt16() }
+  })
+  return { errorCode, apiKeys }
+}
+
+/**
  * True for a metadata response whose topics all exist. The library fails it if one partition has no leader, and its
  * consumer could then not join the group to read the other partitions.
  */
@@ -249,23 +278,32 @@ const CHECKS: Readonly<Record<number, (response: never) => void>> = {
 
   // The library decodes the next two without limits. They come from the group's other members, which may be any program.
   [JOIN_GROUP]({ members }: joinGroupV9.JoinGroupResponse): void {
-    let topics = 0
+    let entries = 0
     for (const { metadata } of members) {
-      const reader = new BoundedReader(Reader.from(metadata ?? Buffer.alloc(0)).buffer).skip(2)
-      topics += reader.readArray((r) => r.readString(false), false, false).length
-      if (topics > ENTRIES_MAX) throw tooManyEntries()
+      const reader = new BoundedReader(Reader.from(metadata ?? Buffer.alloc(0)).buffer)
+      const version = reader.readInt16()
+      reader.readArray((r) => r.readString(false), false, false) // the topics
+      reader.readBytes(false) // the user data
+      // Some clients announce version 1, but leave out its list of the partitions that they own.
+      if (version >= 1 && reader.remaining > 0) checkPartitionList(reader)
+      entries += reader.entries
+      if (entries > ENTRIES_MAX) throw tooManyEntries()
     }
   },
 
   [SYNC_GROUP]({ assignment }: syncGroupV5.SyncGroupResponse): void {
     const reader = new BoundedReader(Reader.from(assignment).buffer).skip(2)
-    const readPartition = (): number => {
-      reader.countEntry()
-      return reader.readInt32()
-    }
-    const readTopic = (): unknown => [reader.readString(false), reader.readArray(readPartition, false, false)]
-    if (reader.remaining >= 4) reader.readArray(readTopic, false, false)
+    if (reader.remaining >= 4) checkPartitionList(reader)
   },
+}
+
+/** Reads a list of topics with their partitions, as the members of a consumer group exchange it. */
+function checkPartitionList(reader: BoundedReader): void {
+  const readPartition = (): number => {
+    reader.countEntry()
+    return reader.readInt32()
+  }
+  reader.readArray(() => [reader.readString(false), reader.readArray(readPartition, false, false)], false, false)
 }
 
 function negativeLength(): Error {

@@ -53,9 +53,9 @@ export function fetchReply(batches: Buffer): Buffer {
   ).appendTaggedFields().buffer
 }
 
-export function joinReply(subscription: Buffer, errorCode = 0): Buffer {
+export function joinReply(subscription: Buffer, errorCode = 0, memberId = 'm'): Buffer {
   const writer = start().appendInt16(errorCode).appendInt32(1).appendString('consumer').appendString('roundrobin')
-  writer.appendString('m').appendBoolean(false).appendString('m')
+  writer.appendString('m').appendBoolean(false).appendString(memberId)
   return one(writer, (member) => member.appendString('m').appendString(null).appendBytes(subscription)).buffer
 }
 
@@ -68,16 +68,27 @@ export function saslReply(message: string, lifetimeMs = 0n): Buffer {
     .buffer
 }
 
+/** @param older the latest version of each API for which the server is older than the client */
+export function versionsReply(older: Partial<Record<Api, number>> = {}): Buffer {
+  const apis = NAMES.map((name) => [APIS[name][0], older[name] ?? APIS[name][1]] as const)
+  return Writer.create().appendInt16(0).appendArray(apis, writeVersions).appendInt32(0).buffer
+}
+
+function writeVersions(writer: Writer, [key, latest]: readonly [number, number]): void {
+  writer.appendInt16(key).appendInt16(0).appendInt16(latest)
+}
+
 function batch(compression: 'none' | 'gzip' | 'snappy' | 'lz4'): Buffer {
   const record = { topic: 't', key: Buffer.from('key'), value: Buffer.from('value'), timestamp: 1n }
   return createRecordsBatch([record, record], { compression }).buffer
 }
 
 const TOPIC_LIST = Writer.create().appendInt16(0).appendInt32(1).appendString('t', false).buffer
+export const PRODUCE_REPLY = ofPartition(Writer.create(), (partition) =>
+  partition.append(Buffer.alloc(26)).appendUnsignedVarInt(1).appendString(null),
+).appendInt32(0).buffer
 const VALID: Record<Api, Buffer> = {
-  produce: ofPartition(Writer.create(), (partition) =>
-    partition.append(Buffer.alloc(26)).appendUnsignedVarInt(1).appendString(null),
-  ).appendInt32(0).buffer,
+  produce: PRODUCE_REPLY,
   fetch: fetchReply(batch('none')),
   listOffsets: ofPartition(start(), (partition) => partition.append(Buffer.alloc(22))).buffer,
   // The server writes the brokers before this, so that no mutation can send the client to another address.
@@ -107,12 +118,15 @@ const VALID: Record<Api, Buffer> = {
   leaveGroup: start().appendInt16(0).appendUnsignedVarInt(1).buffer,
   syncGroup: syncReply(Buffer.concat([TOPIC_LIST, Buffer.of(0, 0, 0, 1), Buffer.alloc(8)])),
   saslHandshake: Writer.create().appendInt16(0).appendInt32(1).appendString('PLAIN', false).buffer,
-  apiVersions: Writer.create()
-    .appendInt16(0)
-    .appendArray(Object.values(APIS), (api, [key, version]) => api.appendInt16(key).appendInt16(0).appendInt16(version))
-    .appendInt32(0).buffer,
+  apiVersions: versionsReply(),
   saslAuthenticate: saslReply('', 3_600_000n),
 }
+
+/** The response to version 1 of ApiVersions, which the client sends before it authenticates. */
+const VERSIONS_BEFORE_SASL = Writer.create()
+  .appendInt16(0)
+  .appendArray(Object.values(APIS), writeVersions, false, false)
+  .appendInt32(0).buffer
 
 export interface Script {
   /** The bodies that replace the valid responses. */
@@ -128,7 +142,8 @@ export function kafkaServer({ replies = {}, advertisedPort, onRequest }: Script)
     const key = header.readInt16()
     const api = NAMES.find((name) => APIS[name][0] === key)!
     onRequest?.(api)
-    const response = Writer.create().appendInt32(header.skip(2).readInt32())
+    const version = header.readInt16()
+    const response = Writer.create().appendInt32(header.readInt32())
     if (api !== 'apiVersions' && api !== 'saslHandshake') response.appendTaggedFields()
     if (api === 'metadata') {
       const port = advertisedPort ?? socket.localPort!
@@ -137,7 +152,8 @@ export function kafkaServer({ replies = {}, advertisedPort, onRequest }: Script)
       )
     }
     const nonce = /,r=(.{22})/.exec(request.toString('latin1'))?.[1] ?? NONCE
-    response.append(Buffer.from((replies[api] ?? VALID[api]).toString('latin1').replace(NONCE, nonce), 'latin1'))
+    const body = api === 'apiVersions' && version === 1 ? VERSIONS_BEFORE_SASL : (replies[api] ?? VALID[api])
+    response.append(Buffer.from(body.toString('latin1').replace(NONCE, nonce), 'latin1'))
     socket.write(response.appendTaggedFields().prependLength().buffer)
   }
   return (socket) => {

@@ -1,5 +1,6 @@
 /** The Kafka connector in a running FlockMQ, against three real Kafka brokers whose leaders move and fail. */
-import { Admin, alterPartitionReassignmentsV0 } from '@platformatic/kafka'
+import { Admin } from '@platformatic/kafka'
+import { alterPartitionReassignmentsV0 } from '@platformatic/kafka/apis'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../../../src/base/time/clock.ts'
 import { KafkaClient } from '../../../../src/connectors/kafka/client.ts'
