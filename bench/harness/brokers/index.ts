@@ -69,7 +69,6 @@ export function unsupported(name: BrokerName, spec: Spec): string | null {
     return 'TLS needs FlockMQ or an external broker, and is not supported by start and restart'
   }
   if (name === 'aedes' && spec.scenario.endsWith('shared')) return 'aedes has no shared subscriptions'
-  if (name === 'aedes' && spec.version === 5) return 'aedes does not speak MQTT 5.0'
   if (
     name === 'ceiling' &&
     (spec.qos > 0 || !['pairs', 'fan-out', 'latency', 'connect', 'flood'].includes(spec.scenario))
