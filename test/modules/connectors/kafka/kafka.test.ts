@@ -286,7 +286,7 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
         const group = (await admin.describeGroups({ groups: ['pair'] })).get('pair')
         return [group?.state, group?.members.size]
       }
-      await until(async () => expect(await stateAndSize()).toEqual(['STABLE', 2]))
+      await until(async () => expect(await stateAndSize()).toEqual(['Stable', 2]))
       const offsets = async () => (await admin.listConsumerGroupOffsets({ groups: ['pair'] }))[0]?.topics[0]?.partitions
       await until(async () => expect(await offsets()).toHaveLength(2))
       const toBoth = (value: string) =>
