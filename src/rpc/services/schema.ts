@@ -29,14 +29,15 @@ export function schemaOf(file: string): Root {
 
 /** Like {@link schemaOf}, for messages that are stored on disk or in a backup. See {@link STORED_FEATURES}. */
 export function storedSchemaOf(file: string): Root {
-  return storedRoots.getOrInsertComputed(file, () => {
-    const parsed = parseProto(protoDirectory(), file)
-    for (const definition of definitionsOf(parsed)) definition.setOption('features', STORED_FEATURES)
-    // protobufjs resolves features once, on loading, so the new options take effect only in a copy.
-    const root = protobuf().Root.fromJSON(parsed.toJSON())
-    root.resolveAll()
-    return root
-  })
+  const known = storedRoots.get(file)
+  if (known !== undefined) return known
+  const parsed = parseProto(protoDirectory(), file)
+  for (const definition of definitionsOf(parsed)) definition.setOption('features', STORED_FEATURES)
+  // protobufjs resolves features once, on loading, so the new options take effect only in a copy.
+  const root = protobuf().Root.fromJSON(parsed.toJSON())
+  root.resolveAll()
+  storedRoots.set(file, root)
+  return root
 }
 
 /** Parses a .proto file and its imports, whose paths are relative to `directory`. */
