@@ -88,9 +88,9 @@ function batchOf(name: string): Map<string, Buffer> {
 }
 
 function subscribe(client: MqttClient, filter: string): Promise<unknown> {
-  // Without `resubscribe`, mqtt.js would answer a retry itself and send nothing.
-  const filters = Object.assign({ [filter]: { qos: 1 as const } }, { resubscribe: true })
-  return repeatIfAllowed(() => client.subscribeAsync(filters), ['DISCONNECTED'])
+  // With `resubscribe`, mqtt.js would answer a retry itself and send nothing.
+  client.options.resubscribe = false
+  return repeatIfAllowed(() => client.subscribeAsync(filter, { qos: 1 }), ['DISCONNECTED'])
 }
 
 async function publish(node: NodeProcess, name: string): Promise<void> {

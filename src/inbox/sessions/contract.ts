@@ -179,7 +179,7 @@ export interface DetachRequest {
   sentUpTo: number
   /** The same without the retained messages of a SUBSCRIBE, which can overtake others. */
   liveSentUpTo?: number
-  /** How long ago the connection was closed. The will's delay began then. */
+  /** How much of the will's delay has passed: the time from the close until now, or until the client returned. */
   ageMs?: number
   /** Why the connection ended. Set only if its presence is recorded. */
   reason?: OfflineReason

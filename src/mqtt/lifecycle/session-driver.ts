@@ -119,6 +119,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #abortOnClose: AbortController | null = null
   #released: Promise<void> | null = null
   #releasedAtMs: number | null = null
+  /** When the client's next connection first asked for the session. */
+  #replacedAtMs: number | null = null
   #onReleased: (() => void) | null = null
   /** Set from the close of an open session until its publishes have finished. */
   #closed: ClosedPublisher | null = null
@@ -485,6 +487,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   disconnect(reasonCode: number, reason: string, serverReference?: string): Promise<void> {
+    if (reasonCode === REASON.SESSION_TAKEN_OVER) this.#replacedAtMs ??= this.#services.clock.monotonic()
     const input = { type: 'end', reasonCode, reason } as const
     this.step(serverReference === undefined ? input : { serverReference, ...input })
     this.#discardIfExpelled(reasonCode)
@@ -791,13 +794,15 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     try {
       const discards = hasNoWill || this.#isExpectedBack(effect.reasonCode) || this.#isWillDenied()
       if (!discards && this.#willDelaySeconds !== null && this.#services.leavesWills()) return
+      // A client that has returned only waits for the broker, which must not use up the will's delay.
+      const awayMs = Math.max(0, (this.#replacedAtMs ?? clock.monotonic()) - closedAtMs)
       await inbox.detach({
         owner,
         expirySeconds,
         discardWill: discards,
         sentUpTo: this.#sender?.outbound.sentUpTo ?? 0,
         liveSentUpTo: this.#sender?.outbound.liveSentUpTo ?? 0,
-        ageMs: discards || !this.#willDelaySeconds ? 0 : Math.floor(clock.monotonic() - closedAtMs),
+        ageMs: discards || !this.#willDelaySeconds ? 0 : Math.floor(awayMs),
         ...(this.#hasPresence && { reason: offlineReason(effect, this.#services.stopping()) }),
       })
     } catch (error) {

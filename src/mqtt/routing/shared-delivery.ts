@@ -64,6 +64,8 @@ export class GroupDelivery {
   #pickedGroup: MatchedGroup | null = null
   /** Reused for every message. */
   readonly #pickOptions: PickOptions
+  /** Picks among the other nodes at random, regardless of their capacity. */
+  readonly #anyOtherNode: PickOptions
 
   constructor(parts: GroupDeliveryParts) {
     this.#parts = parts
@@ -74,6 +76,10 @@ export class GroupDelivery {
       localNode: parts.node,
       siblings: undefined,
       creditOf: (node) => (node === parts.node ? 0 : parts.others.groupCredit(node, this.#pickedGroup!)),
+    }
+    this.#anyOtherNode = {
+      ...this.#pickOptions,
+      creditOf: (node) => (node === parts.node || parts.others.isGone(node) ? 0 : 1),
     }
   }
 
@@ -242,10 +248,11 @@ export class GroupDelivery {
     siblings: ReadonlySet<string> | undefined,
   ): GroupOutcome {
     let member = this.#pick(group, publication.publisher, false, siblings)
-    if (member === null && deliverToLocalMember(local, publication, true)) return 'taken'
-    member ??= this.#pickByKey(group, publication.publisher, local)
-    if (member?.kind === 'inbox') return 'inbox'
-    if (member === null || member.node === this.#parts.node) return 'nobody'
+    // All members are full. As at QoS 1, one of this process comes first, unless they have all stopped acknowledging.
+    if (member === null && local && !isStalled(local) && deliverToLocalMember(local, publication, true)) return 'taken'
+    member ??= pickMember(group.members, this.#anyOtherNode)
+    if (member === null) return deliverToLocalMember(local, publication, true) ? 'taken' : 'nobody'
+    if (member.kind === 'inbox') return 'inbox'
     this.#route(member.node, tenant, publication.topic, group).send(publication)
     return 'taken'
   }

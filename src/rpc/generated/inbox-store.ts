@@ -16,7 +16,7 @@ export interface CommandExtension {
   keepsAssigned: boolean
   /**
    * In `begin-pause`: how long ago the failed delivery was sent.
-   * In `detach`: how long ago a connection with a delayed will was closed (feature gate `publisher-queues`).
+   * In `detach`: how much of the delay of a will has passed (feature gate `publisher-queues`).
    */
   ageMs: number
   /** In `member-fail`: a job that the pause keeps from becoming a dead letter steps aside (feature gate `aside-jobs`). */

@@ -6,14 +6,14 @@ import mqtt from 'mqtt'
 
 const PAUSE_MS = 100
 const session = { clean: false, protocolVersion: 5, properties: { sessionExpiryInterval: 3_600 } }
-const options = { ...session, username: 'alice', password: 'secret', reconnectOnConnackError: true }
+// With `resubscribe`, mqtt.js would answer a repeated SUBSCRIBE itself and send nothing.
+const options = { ...session, resubscribe: false, username: 'alice', password: 'secret', reconnectOnConnackError: true }
 const connect = (clientId) => mqtt.connect('mqtt://127.0.0.1:1883', { ...options, clientId }).on('error', () => {})
 
 const acknowledged = []
 const received = new Set()
 const subscriber = connect('subscriber').on('message', (_topic, payload) => received.add(Number(payload)))
-while (!(await subscriber.subscribeAsync({ load: { qos: 1 }, resubscribe: true }).catch(() => null)))
-  await delay(PAUSE_MS)
+while (!(await subscriber.subscribeAsync('load', { qos: 1 }).catch(() => null))) await delay(PAUSE_MS)
 const publisher = connect('publisher')
 let count = 0
 const timer = setInterval(() => {

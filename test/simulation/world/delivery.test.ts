@@ -134,6 +134,47 @@ test('a stalled node with clean subscribers delays one PUBACK, not all', async (
   await until(it, () => subscriber.got.length === 2)
 })
 
+test.each([
+  { hung: 'n1', slow: ['n2'] },
+  { hung: null, slow: ['n2', 'n3'] },
+])(
+  'the QoS 0 messages of a full group pass a hung member on $hung, and are spread over $slow',
+  async ({ hung, slow }) => {
+    const it = await cluster(4)
+    const memberOn = async (name: string) => {
+      const machine = it.machines.find((each) => each.name === name)!
+      const member = await connected(it, machine, {
+        id: name,
+        filters: ['$share/g/t'],
+        properties: { receiveMaximum: 1 },
+      })
+      member.acknowledges = false
+      return member
+    }
+    if (hung !== null) await memberOn(hung)
+    const members = []
+    for (const name of slow) {
+      const member = await memberOn(name)
+      member.onPublish = ({ qos, messageId }) => {
+        if (qos > 0) it.world.clock.after(100, () => member.send({ cmd: 'puback', messageId }))
+      }
+      members.push(member)
+    }
+    const publisher = await connected(it, it.machines[0]!, { id: 'pub' })
+    for (const payload of numbers(400)) publish(publisher, 't', payload, 1, false)
+    await it.world.run(4_000)
+    for (let left = 100; left > 0; left--) {
+      publish(publisher, 't', '1', 1, false)
+      publish(publisher, 't', 'fast', 0, false)
+      await it.world.run(5)
+    }
+    await it.world.run(60_000)
+    const counts = members.map(({ got }) => got.filter((payload) => payload === 'fast').length)
+    expect(counts.reduce((sum, count) => sum + count)).toBe(100)
+    expect(Math.min(...counts)).toBeGreaterThan(30)
+  },
+)
+
 describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (filter) => {
   const SENT = numbers(24)
   const sorted = (members: ScriptedClient[]) => members.flatMap(({ got }) => got).sort((a, b) => Number(a) - Number(b))

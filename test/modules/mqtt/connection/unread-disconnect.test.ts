@@ -1,12 +1,12 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { REASON } from '../../../../src/mqtt/codec/index.ts'
 import { willOf } from '../session/values.ts'
 import { type Client, Harness } from './harness.ts'
 
 /** Creates a client with a will whose reads are paused. */
-async function unread(version: 4 | 5 = 5) {
+async function unread(version: 4 | 5 = 5, fields = {}) {
   const harness = await new Harness({ settings: { publishesPerSecondMax: 1 } }).start()
-  const client = await harness.connect({ clientId: 'c', will: willOf(), version })
+  const client = await harness.connect({ clientId: 'c', will: willOf(), version, ...fields })
   client.send(...Array.from({ length: 200 }, () => client.publishOf('t', 'x')))
   await harness.until(() => client.transport.paused)
   return { harness, client }
@@ -52,4 +52,17 @@ test('the will is published if a paused client has sent no DISCONNECT', async ()
   const { harness } = await unread()
   await harness.connect({ clientId: 'c' })
   expect([harness.inbox.calls.includes('detach c'), harness.inbox.discarded]).toEqual([true, []])
+})
+test("the wait for a silent socket does not use up the will's delay of a client that has returned", async () => {
+  const will = willOf({ properties: { willDelayInterval: 1 } })
+  const { harness, client } = await unread(5, { will, properties: { sessionExpiryInterval: 60 } })
+  const detach = vi.spyOn(harness.inbox, 'detach')
+  // The peer never answers the FIN.
+  vi.spyOn(client.transport, 'end').mockImplementation(() => {})
+  const returned = harness.begin({ clientId: 'c' })
+  await harness.pass(500)
+  expect(detach).not.toHaveBeenCalled()
+  await harness.pass(2_000)
+  await returned.expect('connack')
+  expect(detach).toHaveBeenCalledExactlyOnceWith(expect.objectContaining({ discardWill: false, ageMs: 0 }))
 })
