@@ -62,7 +62,9 @@ test('closed connections are collected in the young generation', async () => {
   await comeAndGo(port, CONNECTS)
   const from = node.stdout.length
   await comeAndGo(port, CONNECTS)
-  const promoted = [...node.stdout.slice(from).matchAll(/ gc=s .* promoted=(\d+)/g)].map(([, bytes]) => Number(bytes))
+  const promoted = [...node.stdout.slice(from).matchAll(/"gc":"s".*"promoted":(\d+)/g)].map(([, bytes]) =>
+    Number(bytes),
+  )
   staying.destroy()
   expect(promoted.length).toBeGreaterThan(1)
   expect(promoted.reduce((sum, bytes) => sum + bytes) / CONNECTS).toBeLessThan(BYTES_EACH_MAX)
