@@ -3,7 +3,7 @@
 if (process.argv[2] === 'start' && !process.argv.includes('--daemon') && !process.stdout.isTTY)
   process.on('SIGHUP', () => {})
 
-// An older version may fail while it loads the program, with an error that does not name the cause.
+// An older Node.js may fail while it loads the program, with an error that does not name the cause.
 if (Number.parseInt(process.versions.node, 10) < 26)
   console.error(`Warning: FlockMQ needs Node.js 26 or later, and may fail on this version (${process.versions.node}).`)
 

@@ -222,7 +222,7 @@ export const FUNCTIONS: Table = {
   // biome-ignore-start lint/complexity/useMathMinMax: a number may be a bigint, for which Math.min throws
   min: [overload(['number', 'number'], 'number', (_, __, a, b) => (b < a ? b : a))],
   max: [overload(['number', 'number'], 'number', (_, __, a, b) => (b > a ? b : a))],
-  // biome-ignore-end lint/complexity/useMathMinMax: see above
+  // biome-ignore-end lint/complexity/useMathMinMax: only min and max take bigints
   merge: [
     overload(['map', 'map'], 'map', (work, _, base, fields) => {
       const merged = newMap()

@@ -65,7 +65,7 @@ interface TunnelOptions {
   headers: Record<string, string>
   maxSockets: number
   maxFreeSockets: number
-  /** Verifies the target's certificate. As an option of each request, it would stop Node.js 24 from pooling tunnels. */
+  /** Verifies the target's certificate. As an option of each request, it would stop Node.js from pooling tunnels. */
   checkServerIdentity: NonNullable<ConnectionOptions['checkServerIdentity']>
 }
 

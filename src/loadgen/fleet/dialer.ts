@@ -7,7 +7,7 @@ import { type Broker, KEEP_ALIVE_SECONDS } from './spec.ts'
 
 /** The read buffer that all TCP and TLS connections of this process share. */
 const input = Buffer.allocUnsafeSlow(64 * 1024)
-/** The key exchanges of devices. Node.js 24 would start with a post-quantum one, which few devices have. */
+/** The key exchanges of devices. Node.js would start with a post-quantum one, which few devices have. */
 const CURVES = 'X25519:P-256:P-384:P-521:X448'
 
 /** Receives the first `length` bytes of `bytes`, which are valid only during the call. */

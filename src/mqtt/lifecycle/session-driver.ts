@@ -794,7 +794,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     try {
       const discards = hasNoWill || this.#isExpectedBack(effect.reasonCode) || this.#isWillDenied()
       if (!discards && this.#willDelaySeconds !== null && this.#services.leavesWills()) return
-      // A client that has returned only waits for the broker, which must not use up the will's delay.
+      // The time in which a new connection waits for the session does not count towards the Will Delay Interval.
       const awayMs = Math.max(0, (this.#replacedAtMs ?? clock.monotonic()) - closedAtMs)
       await inbox.detach({
         owner,

@@ -248,7 +248,8 @@ export class GroupDelivery {
     siblings: ReadonlySet<string> | undefined,
   ): GroupOutcome {
     let member = this.#pick(group, publication.publisher, false, siblings)
-    // All members are full. As at QoS 1, one of this process comes first, unless they have all stopped acknowledging.
+    // If all members are full, a member of this process takes the message, as at QoS 1. If the members here have all
+    // stopped acknowledging, another node takes it.
     if (member === null && local && !isStalled(local) && deliverToLocalMember(local, publication, true)) return 'taken'
     member ??= pickMember(group.members, this.#anyOtherNode)
     if (member === null) return deliverToLocalMember(local, publication, true) ? 'taken' : 'nobody'
