@@ -212,7 +212,7 @@ function requireBuildTools() {
   const isGlobal = env.npm_config_global === 'true' || env.npm_config_location === 'global'
   const isTemporaryClone = env._PACOTE_NO_PREPARE_ !== undefined
   if (isGlobal && isTemporaryClone && env.npm_config_install_links !== 'true') {
-    fail('A global install from git needs --install-links: npm install --global --install-links git+URL')
+    fail('A global install from git needs --install-links. Better: run `npm pack git+URL`, and install that file')
   }
   if (existsSync('node_modules/rolldown')) return
   if (!isGlobal) fail('The build tools are not installed: run `npm ci` first, without --omit=dev')

@@ -191,14 +191,21 @@ describe('the other ways to install', { timeout: INSTALL_MS_MAX }, () => {
     expect(await run(directory('npx'), 'npx', '--yes', `file:${tarball}`, '--version')).toMatch(VERSION)
   })
 
-  test('a global install from git names --install-links, and works with it', async () => {
+  test('a global install from git works through npm pack and with --install-links, and otherwise names both', async () => {
     const prefix = directory('from-git')
-    const install = ['install', '--global', `--prefix=${prefix}`, repository]
-    await expect(run(scratch, 'npm', ...install)).rejects.toThrow('A global install from git needs --install-links')
-    await run(scratch, 'npm', ...install, '--install-links')
-    const flockmq = join(prefix, 'bin/flockmq')
-    expect(await run(scratch, flockmq, '--version')).toMatch(VERSION)
-    expect(existsSync(join(prefix, 'lib/node_modules/flockmq/node_modules/lmdb/package.json'))).toBe(true)
+    const install = (...args: string[]) => run(prefix, 'npm', 'install', '--global', `--prefix=${prefix}`, ...args)
+    const expectInstalled = async () => {
+      expect(await run(scratch, join(prefix, 'bin/flockmq'), '--version')).toMatch(VERSION)
+      expect(existsSync(join(prefix, 'lib/node_modules/flockmq/node_modules/lmdb/package.json'))).toBe(true)
+    }
+    await expect(install(repository)).rejects.toThrow(/A global install from git needs --install-links.*npm pack/)
+    await run(prefix, 'npm', 'pack', repository)
+    await install(`./flockmq-${manifest.version}.tgz`)
+    await expectInstalled()
+    // npm 11 builds the clone in a second global installation, which races with the first if that unpacks dependencies.
+    // Here they are already installed.
+    await install('--install-links', repository)
+    await expectInstalled()
   })
 
   test('a project with a git dependency type-checks and passes the example in docs/embedding.md', async () => {

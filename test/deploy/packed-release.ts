@@ -7,7 +7,7 @@ import { expect } from 'vitest'
 
 /** The timeout of one command. The slowest, a global install from git, needs up to two minutes of CPU time. */
 const COMMAND_MS_MAX = 600_000
-/** The timeout of a test or a hook, each of which installs at most twice. */
+/** The timeout of a test or a hook, each of which runs at most two slow installations. */
 export const INSTALL_MS_MAX = 2 * COMMAND_MS_MAX
 const VERSION: string = JSON.parse(readFileSync('package.json', 'utf8')).version
 
