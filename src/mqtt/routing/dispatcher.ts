@@ -131,7 +131,9 @@ export class Dispatcher {
       const bytes = this.#limitedBytes(tenant, storage, messages)
       if (bytes === 0) continue
       fits ??= {}
-      fits[storage!.quota] = totals[storage!.quota].fits(bytes)
+      const total = totals[storage!.quota]
+      fits[storage!.quota] = total.fits(bytes)
+      if (total === totals.persistentSessionBytes) fits.isOversized = bytes > total.limit
     }
     return fits
   }

@@ -97,6 +97,11 @@ export interface PublishContext extends ReadResult {
 /** The quotas on stored bytes that the publisher's node enforces. */
 export type StorageQuota = 'persistentSessionBytes' | 'streamBytes'
 
+export interface StorageFits extends Partial<Record<StorageQuota, boolean>> {
+  /** True if the copies alone exceed `persistentSessionBytesMax`, so that they would not fit into empty queues either. */
+  isOversized?: boolean
+}
+
 /**
  * Tracks the storage writes and deliveries that one publish waits for. If one fails, the client's later publishes must
  * fail too, to keep their order. The first failure is therefore reported immediately, before those publishes can be
@@ -115,7 +120,7 @@ export class PublishCompletion {
   /** The identity of the message that is being handed to the receivers: the publish, or one of its outputs. */
   dedup: DedupKey
   /** Whether the message and its outputs together fit each quota, where that is decided before they are delivered. */
-  fits: Partial<Record<StorageQuota, boolean>> | null = null
+  fits: StorageFits | null = null
   /** True if the publish is refused unless its retained messages fit the quotas. */
   mustRetain = false
   /** Set once those messages are admitted. */
@@ -223,7 +228,7 @@ export class PublishCompletion {
   slice(dedup: DedupKey, fits: boolean, done: Published): PublishCompletion {
     const context = { dedup, isBatchPart: this.context.isBatchPart === true }
     const slice = new PublishCompletion(this.#backlog, 'quorum-sync', done, context, this.hasPublisher)
-    slice.fits = { persistentSessionBytes: fits }
+    slice.fits = { persistentSessionBytes: fits, isOversized: false }
     return slice
   }
 

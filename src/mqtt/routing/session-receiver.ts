@@ -195,7 +195,7 @@ export class SessionReceiver implements Receiver {
     const fits = qos === 0 || (completion.fits?.persistentSessionBytes ?? total.fits(bytes))
     const settle = completion.holding(payloadBytes)
     completion.matched += unlisted.subscriptions
-    if (!fits && allowance !== 'reserve') {
+    if (!fits && !mayRetry(allowance, completion, bytes, total.limit)) {
       this.#parts.events.drop('quota', tenant, publisher, topic, qos)
       return void settle(queueQuotaError(tenant))
     }
@@ -314,7 +314,8 @@ export class SessionReceiver implements Receiver {
     const fits = publication.qos === 0 || completion.fits?.persistentSessionBytes
     const full = fits === undefined ? queueExcess(use, bytes) : fits ? null : queueQuotaError(tenant)
     if (full !== null) {
-      if (allowance === 'reserve') return this.#dropOrRetry(tenant, publication.message(), targets, dedup, full, settle)
+      if (mayRetry(allowance, completion, bytes, use.totals.persistentSessionBytes.limit))
+        return this.#dropOrRetry(tenant, publication.message(), targets, dedup, full, settle)
       this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
       settle(full)
       return
@@ -454,6 +455,19 @@ function allowanceOf({ qos }: Publication, { waits, early, hasPublisher }: Publi
   if (qos === 0) return undefined
   if (early || !waits) return 'any'
   return hasPublisher ? undefined : 'reserve'
+}
+
+/**
+ * Whether a message that does not fit the tenant's quota may wait for space. One that exceeds the whole quota would wait
+ * without end, and so would the tenant's later delayed messages.
+ */
+function mayRetry(
+  allowance: Allowance | undefined,
+  { fits }: PublishCompletion,
+  bytes: number,
+  limit: number,
+): boolean {
+  return allowance === 'reserve' && !(fits?.isOversized ?? bytes > limit)
 }
 
 function insertTargets(

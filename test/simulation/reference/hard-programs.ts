@@ -948,4 +948,27 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a leave
       a publish topic=t/b`,
   },
+  {
+    kind: 'missing delayed message',
+    cause: 'one whose copies exceed the whole storage quota is retried without end',
+    program: `
+      tenant queueDropPolicy=refuse persistentSessionBytesMax=2000
+      away crowd topic=t/a qos=1 count=4
+      s subscribe topic=t/b qos=1
+      a publish topic=t/a qos=1 delay=1 bytes=600
+      a sleep ms=1200
+      a publish topic=t/b qos=1 delay=1`,
+  },
+  {
+    kind: `missing delayed message${BROADCAST}`,
+    cause: 'the same, for a broadcast',
+    program: `
+      cluster broadcastSessionsMax=2
+      tenant queueDropPolicy=refuse persistentSessionBytesMax=2000
+      away crowd topic=t/a qos=1 count=4
+      s subscribe topic=t/b qos=1
+      a publish topic=t/a qos=1 delay=1 bytes=600
+      a sleep ms=1200
+      a publish topic=t/b qos=1 delay=1`,
+  },
 ]

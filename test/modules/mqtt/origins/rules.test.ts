@@ -324,6 +324,18 @@ describe.each(['streamBytesMax', 'persistentSessionBytesMax'])('outputs that exc
   )
 })
 
+test('under the policy refuse, outputs that exceed the whole storage quota hold up no later delayed message', async () => {
+  const split = { name: 'split', filter: 'in/#', forEach: '[1, 2, 3, 4]', publish: { topic: 'out/{item}' } }
+  const tenant = await tenantWith([split], { persistentSessionBytesMax: 100_000, queueDropPolicy: 'refuse' })
+  const reader = await connect(tenant, { ...PERSISTENT, clientId: 'reader' })
+  await reader.subscribe('out/#', 1)
+  const { send } = ORIGINS.find(({ kind }) => kind === 'delayed')!
+  await send(tenant, { topic: 'in/a', payload: 'x'.repeat(30_000) })
+  await tenant.untilReceived('out/4')
+  await send(tenant, { topic: 'in/b', payload: 'small' })
+  expect(String((await reader.receive()).payload)).toBe('small')
+})
+
 describe.each([{ retainTopicsMax: 6 }, { retainBytesMax: 7_000 }])(
   'retained outputs that exceed %o only together',
   (quota) => {
