@@ -91,6 +91,8 @@ interface Job {
   scan?: RetainedScan
   /** True once its place no longer waits for it. */
   isFinished?: boolean
+  /** True after an UNSUBSCRIBE. A later subscription to the same filter has its own job. */
+  isCancelled?: boolean
 }
 
 /** A retained message, as one subscription gets it. */
@@ -278,8 +280,11 @@ export class RetainedStream {
 
   /** Ends the wait for these filters. Returns a promise if their UNSUBACK must follow held messages. */
   unsubscribed(filters: readonly string[]): Promise<void> | null {
-    for (const job of [this.#current, ...filters.map((filter) => this.#jobs.get(filter))])
-      if (job && !this.#isWanted(job)) this.#finishJob(job)
+    for (const job of [this.#current, ...filters.map((filter) => this.#jobs.get(filter))]) {
+      if (!job || this.#isWanted(job)) continue
+      job.isCancelled = true
+      this.#finishJob(job)
+    }
     this.wake()
     return this.order.heldSent(null)
   }
@@ -322,7 +327,7 @@ export class RetainedStream {
   #start(job: Job): void {
     const replaced = this.#jobs.get(job.filter)
     this.#jobs.set(job.filter, job)
-    if (replaced !== undefined) {
+    if (replaced !== undefined && !replaced.isCancelled) {
       job.options = servingBoth(replaced.options, job.options)
       this.#finishJob(replaced)
     }
@@ -577,8 +582,8 @@ export class RetainedStream {
    * Whether the retained messages of a filter should still be sent. False once the connection has closed or the client
    * has unsubscribed [MQTT-3.10.4-2].
    */
-  #isWanted({ filter }: Job): boolean {
-    return !this.#stopped && this.#filters.has(filter)
+  #isWanted({ filter, isCancelled }: Job): boolean {
+    return !this.#stopped && !isCancelled && this.#filters.has(filter)
   }
 
   /**

@@ -971,4 +971,18 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a sleep ms=1200
       a publish topic=t/b qos=1 delay=1`,
   },
+  {
+    kind: `retained message after a later live one${BROADCAST}`,
+    cause: 'a new subscription revives the read of one that was unsubscribed',
+    program: `
+      cluster diskMs=40 clientMs=0.3 broadcastSessionsMax=0 delayedBatchBytesMax=64
+      b connect session=600
+      c publish topic=t/f retain delay=1 count=4
+      c publish topic=t/b retain
+      b subscribe topic=t/+
+      c sleep ms=1200
+      c subscribe topic=t/+
+      c unsubscribe topic=t/+
+      c subscribe topic=t/+ id=3`,
+  },
 ]
