@@ -5,7 +5,7 @@ import type { Arrival, Request } from './history.ts'
 import { mayBeDropped, mayNotBeRetained, mayWaitForQuota } from './limits.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { liveCopy } from './session.ts'
-import type { Change, Subscriber } from './subscriber.ts'
+import type { Change, State, Subscriber } from './subscriber.ts'
 
 /** The smallest window that the broker estimates for a client without a Receive Maximum. */
 const ESTIMATE_MIN = 4
@@ -103,9 +103,10 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause, second: D
     return isPostponed || hasLostPlace(subscriber, b.change!, second) ? null : 'retained message after a later live one'
   }
   if (a.way === b.way && a.way.startsWith('$oshare/') && a.message.publisher === b.message.publisher) {
+    const membershipOf = (state: State) => isMember(a.way)(state) && state.connection
+    // Many requests without a response make very many states, so this stops at the first one that differs.
     const isSteady = (each: Subscriber) =>
-      new Set(each.statesSince(b.message, Infinity).map((state) => isMember(a.way)(state) && state.connection)).size ===
-      1
+      each.statesSince(b.message, Infinity).every((state, _, all) => membershipOf(state) === membershipOf(all[0]!))
     if (a.message.sentTopic !== b.message.sentTopic || a.message.qos !== b.message.qos) return null
     if (comesFirst(b.message, a.message) && run.subscribers.every(isSteady)) return 'out of order in an ordered group'
   }
