@@ -85,11 +85,15 @@ export class SessionReceiver implements Receiver {
   #queuedBytes(tenant: TenantId, publication: Publication, entry: TopicEntry): number {
     if (publication.qos === 0) return 0
     const targets = this.#sharedTargets(tenant, publication, entry) ?? this.#ownTargets(tenant, publication, entry)
-    const { queueQos0 } = this.#parts.settings.of(tenant)
-    const isStored = ({ qos }: InsertTarget) => qos > 0 || queueQos0
-    const sessions = countCopies(targets.every(isStored) ? targets : targets.filter(isStored))
+    const sessions = this.#storedCopies(tenant, targets)
     const groups = entry.groups.filter(({ members }) => members.some(({ kind }) => kind === 'inbox'))
     return (sessions + this.#storing(tenant, entry.unlisted) + groups.length) * publication.payloadBytes
+  }
+
+  #storedCopies(tenant: TenantId, targets: readonly InsertTarget[]): number {
+    const { queueQos0 } = this.#parts.settings.of(tenant)
+    const isStored = ({ qos }: InsertTarget) => qos > 0 || queueQos0
+    return countCopies(targets.every(isStored) ? targets : targets.filter(isStored))
   }
 
   /** Counts the sessions that store a broadcast at QoS 1 or 2. */
@@ -311,10 +315,13 @@ export class SessionReceiver implements Receiver {
     const bytes = copies * publication.payloadBytes
     const use = this.#parts.table.quotas.of(tenant)
     if (!isSlice) use.charge(use.rates.persistentFanoutBytesPerSecond, bytes)
+    const total = use.totals.persistentSessionBytes
     const fits = publication.qos === 0 || completion.fits?.persistentSessionBytes
-    const full = fits === undefined ? queueExcess(use, bytes) : fits ? null : queueQuotaError(tenant)
+    const needed =
+      fits || total.limit === Infinity ? bytes : this.#storedCopies(tenant, targets) * publication.payloadBytes
+    const full = fits === undefined ? queueExcess(use, needed) : fits ? null : queueQuotaError(tenant)
     if (full !== null) {
-      if (mayRetry(allowance, completion, bytes, use.totals.persistentSessionBytes.limit))
+      if (mayRetry(allowance, completion, needed, total.limit))
         return this.#dropOrRetry(tenant, publication.message(), targets, dedup, full, settle)
       this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
       settle(full)
@@ -330,7 +337,7 @@ export class SessionReceiver implements Receiver {
     const isLogged =
       message.qos > 0 || this.#parts.settings.of(tenant).queueQos0 || (groups.length > 0 && targets.some(isDeclared))
     const reserved = message.qos > 0 ? bytes : 0
-    const mustPause = reserved > 0 && use.totals.persistentSessionBytes.reserve(reserved)
+    const mustPause = reserved > 0 && total.reserve(reserved)
     const stored = isLogged ? completion.storing(tenant, copies, message.payload.length, mustPause) : null
     const { receipts } = this.#parts
     // A QoS 0 copy for a persistent session is forwarded to the client's node, and the publisher's acknowledgement
@@ -367,7 +374,7 @@ export class SessionReceiver implements Receiver {
       },
       (error, results) => {
         delivered?.()
-        if (reserved > 0) use.totals.persistentSessionBytes.reserve(-reserved)
+        if (reserved > 0) total.reserve(-reserved)
         for (let i = 0; i < (results?.length ?? 0); i++) {
           const target = targets[i]!
           const result = results![i]

@@ -324,6 +324,20 @@ describe.each(['streamBytesMax', 'persistentSessionBytesMax'])('outputs that exc
   )
 })
 
+test.each(ORIGINS.filter(({ kind }) => kind === 'will' || kind === 'delayed'))(
+  'the copies at QoS 0 of $name do not count against the storage quota',
+  async ({ send }) => {
+    const tenant = await tenantWith([], { persistentSessionBytesMax: 100_000, queueDropPolicy: 'refuse' })
+    const readers = []
+    for (const [i, qos] of ([1, 0, 0, 0] as const).entries()) {
+      readers.push(await connect(tenant, { ...PERSISTENT, clientId: `reader${i}` }))
+      await readers[i]!.subscribe('in/#', qos)
+    }
+    await send(tenant, { topic: 'in/a', payload: 'x'.repeat(30_000) })
+    for (const reader of readers) expect((await reader.receive()).payload).toHaveLength(30_000)
+  },
+)
+
 test('under the policy refuse, outputs that exceed the whole storage quota hold up no later delayed message', async () => {
   const split = { name: 'split', filter: 'in/#', forEach: '[1, 2, 3, 4]', publish: { topic: 'out/{item}' } }
   const tenant = await tenantWith([split], { persistentSessionBytesMax: 100_000, queueDropPolicy: 'refuse' })
