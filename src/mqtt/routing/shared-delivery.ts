@@ -248,11 +248,11 @@ export class GroupDelivery {
     siblings: ReadonlySet<string> | undefined,
   ): GroupOutcome {
     let member = this.#pick(group, publication.publisher, false, siblings)
-    // If all members are full, a member of this process takes the message, as at QoS 1. If the members here have all
-    // stopped acknowledging, another node takes it.
-    if (member === null && local && !isStalled(local) && deliverToLocalMember(local, publication, true)) return 'taken'
+    // If all members are full, one of this process takes the message, even if it has stalled. A long job looks like a
+    // stall, and the members on other nodes may have stalled too.
+    if (member === null && deliverToLocalMember(local, publication, true)) return 'taken'
     member ??= pickMember(group.members, this.#anyOtherNode)
-    if (member === null) return deliverToLocalMember(local, publication, true) ? 'taken' : 'nobody'
+    if (member === null) return 'nobody'
     if (member.kind === 'inbox') return 'inbox'
     this.#route(member.node, tenant, publication.topic, group).send(publication)
     return 'taken'

@@ -134,29 +134,17 @@ test('a stalled node with clean subscribers delays one PUBACK, not all', async (
   await until(it, () => subscriber.got.length === 2)
 })
 
-test.each([
-  { hung: 'n1', slow: ['n2'] },
-  { hung: null, slow: ['n2', 'n3'] },
-])(
-  'the QoS 0 messages of a full group pass a hung member on $hung, and are spread over $slow',
-  async ({ hung, slow }) => {
+describe('the QoS 0 messages of a group whose members are all full', () => {
+  /** Publishes 100 on n1, and returns how many the member on each node got. `jobMs` is null for one that has hung. */
+  async function countsOf(jobsMs: Record<string, number | null>) {
     const it = await cluster(4)
-    const memberOn = async (name: string) => {
-      const machine = it.machines.find((each) => each.name === name)!
-      const member = await connected(it, machine, {
-        id: name,
-        filters: ['$share/g/t'],
-        properties: { receiveMaximum: 1 },
-      })
-      member.acknowledges = false
-      return member
-    }
-    if (hung !== null) await memberOn(hung)
     const members = []
-    for (const name of slow) {
-      const member = await memberOn(name)
+    for (const [id, jobMs] of Object.entries(jobsMs)) {
+      const machine = it.machines.find(({ name }) => name === id)!
+      const member = await connected(it, machine, { id, filters: ['$share/g/t'], properties: { receiveMaximum: 1 } })
+      member.acknowledges = false
       member.onPublish = ({ qos, messageId }) => {
-        if (qos > 0) it.world.clock.after(100, () => member.send({ cmd: 'puback', messageId }))
+        if (qos > 0 && jobMs !== null) it.world.clock.after(jobMs, () => member.send({ cmd: 'puback', messageId }))
       }
       members.push(member)
     }
@@ -171,9 +159,19 @@ test.each([
     await it.world.run(60_000)
     const counts = members.map(({ got }) => got.filter((payload) => payload === 'fast').length)
     expect(counts.reduce((sum, count) => sum + count)).toBe(100)
-    expect(Math.min(...counts)).toBeGreaterThan(30)
-  },
-)
+    return counts
+  }
+
+  // Another node counts as having capacity every 100 ms, until it has declined a message again.
+  test("mostly stay with a member on the publisher's node, also during a long job", async () => {
+    const [local] = await countsOf({ n1: 2_500, n2: null })
+    expect(local).toBeGreaterThan(60)
+  })
+
+  test('are otherwise spread over the other nodes', async () => {
+    expect(Math.min(...(await countsOf({ n2: 100, n3: 100 })))).toBeGreaterThan(30)
+  })
+})
 
 describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (filter) => {
   const SENT = numbers(24)
