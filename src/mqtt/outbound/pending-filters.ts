@@ -16,7 +16,7 @@ interface Pending {
   isDue: boolean
   /** The latest retained message that the session's queue has delivered. `false` after one has failed to enter it. */
   last?: { place: Place; topic: string } | false
-  /** The highest topic whose retained message any of the SUBSCRIBEs has sent at QoS 0. Null if that is unknown. */
+  /** The highest topic whose retained message the last of `reading` has sent at QoS 0. Null if that is unknown. */
   qos0UpTo: string | null
 }
 
@@ -44,7 +44,9 @@ export class PendingFilters {
 
   willRead(filter: string, place: Place): void {
     const known = this.#filters.get(filter)
-    if (known !== undefined) known.reading = [...known.reading.filter(({ isFinished }) => !isFinished), place]
+    if (known === undefined) return
+    known.reading = [...known.reading.filter(({ isFinished }) => !isFinished), place]
+    known.qos0UpTo = ''
   }
 
   sent(filter: string, place: Place, topic: string): void {
@@ -53,9 +55,9 @@ export class PendingFilters {
   }
 
   /** @param topic null for the retained messages of an earlier connection that has not stored its progress */
-  sentAtQos0(filter: string, topic: string | null): void {
+  sentAtQos0(filter: string, place: Place, topic: string | null): void {
     const known = this.#filters.get(filter)
-    if (known === undefined || known.qos0UpTo === null) return
+    if (known === undefined || known.qos0UpTo === null || place.serial < (known.reading.at(-1)?.serial ?? 0)) return
     if (topic === null || !isUpTo(topic, known.qos0UpTo)) known.qos0UpTo = topic
   }
 

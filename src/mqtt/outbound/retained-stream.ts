@@ -251,7 +251,7 @@ export class RetainedStream {
     place.sentUntilMs = sentUntilMs
     place.sentUpTo = sentUpTo
     place.qos0SentUpTo = qos0SentUpTo
-    this.pending.sentAtQos0(filter, qos0SentUpTo ?? null)
+    this.pending.sentAtQos0(filter, place, qos0SentUpTo ?? null)
     return place
   }
 
@@ -618,7 +618,7 @@ export class RetainedStream {
   #offer(copy: Copy): boolean {
     if (copy.qos === 0) {
       const isDone = this.#send(copy)
-      if (isDone) this.pending.sentAtQos0(copy.job.filter, copy.message.topic)
+      if (isDone) this.pending.sentAtQos0(copy.job.filter, copy.job.place, copy.message.topic)
       return isDone
     }
     if (this.#blocked.length === 0 && this.#send(copy)) return true

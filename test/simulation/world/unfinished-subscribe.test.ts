@@ -100,9 +100,8 @@ describe('a worker with a full window whose retained message has overtaken jobs'
   })
 })
 
-test('the next connection gets the QoS 0 retained messages that the last one has not sent, and no others', async () => {
-  // A small queue keeps the broker from reading far ahead of the client.
-  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
+/** Retains 600 topics, every tenth at QoS 0. Each payload is its topic. */
+async function retainStates(trial: ConsumerTrial) {
   const { it } = trial
   const backEnd = await connected(it, trial.leader, { id: 'back-end' })
   const topics = numbers(600).map((n) => `state/${n.padStart(3, '0')}`)
@@ -111,6 +110,14 @@ test('the next connection gets the QoS 0 retained messages that the last one has
   const others = topics.filter((topic) => !atQos0.includes(topic))
   await it.world.resolve(Promise.all(others.map((topic) => backEnd.publish(topic, topic, { retain: true }))))
   await trial.wait(500)
+  return { topics, atQos0 }
+}
+
+test('the next connection gets the QoS 0 retained messages that the last one has not sent, and no others', async () => {
+  // A small queue keeps the broker from reading far ahead of the client.
+  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
+  const { it } = trial
+  const { topics, atQos0 } = await retainStates(trial)
 
   const got: string[] = []
   for (const acks of [0, 100, Number.POSITIVE_INFINITY]) {
@@ -130,6 +137,36 @@ test('the next connection gets the QoS 0 retained messages that the last one has
   expect(got.filter((topic) => atQos0.includes(topic))).toEqual(atQos0)
   expect([...new Set(got)].sort()).toEqual(topics)
 })
+
+test.each([true, false])(
+  'a second SUBSCRIBE (after an UNSUBSCRIBE: %s) gets all QoS 0 retained messages despite a reconnect',
+  async (unsubscribes) => {
+    const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
+    const { it } = trial
+    const { atQos0 } = await retainStates(trial)
+    const resume = async (acks: number) => {
+      const client = new ScriptedClient(it, trial.follower)
+      client.onPublish = () => {
+        client.acknowledges = client.got.length < acks
+      }
+      const properties = { ...PERSISTENT_SESSION.properties, receiveMaximum: 2 }
+      await it.world.resolve(client.connect('c', { clean: false, properties }))
+      return client
+    }
+    const first = await resume(100)
+    await it.world.resolve(first.subscribe('state/#', 1))
+    await trial.wait(3_000)
+    if (unsubscribes) await it.world.resolve(first.unsubscribe('state/#'))
+    const before = first.got.length
+    await it.world.resolve(first.subscribe('state/#', 1))
+    await trial.wait(3_000)
+    first.leave('disconnect')
+    await trial.wait(500)
+    const second = await resume(Number.POSITIVE_INFINITY)
+    await trial.wait(10_000)
+    expect([...first.got.slice(before), ...second.got].filter((topic) => atQos0.includes(topic))).toEqual(atQos0)
+  },
+)
 
 test('a crash repeats no acknowledged retained message of a SUBSCRIBE that has sent them all', async () => {
   const trial = await ConsumerTrial.start()
