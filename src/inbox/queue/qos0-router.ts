@@ -87,6 +87,8 @@ interface WaitingMessage {
   bytes: number
   generation: Generation
   sentTo: Insert['sentTo']
+  /** True if the session's later writes must wait until the client's node has the message. They take another link. */
+  precedesWrites: boolean
   done: ResultCallback
   /** A write that the message's lookup must see. It is null once a lookup can begin. */
   earlier: PendingWrite | null
@@ -187,7 +189,8 @@ export class Qos0Router implements InsertLog {
     // copy of the payload, so divide its size among them.
     const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
     const command = toCommand(tenant, insert, target)
-    const waiting = { tenant, command, identity, hops: 0, bytes, sentTo: insert.sentTo, done, earlier }
+    const { sentTo, precedesQos0: precedesWrites = false } = insert
+    const waiting = { tenant, command, identity, hops: 0, bytes, sentTo, precedesWrites, done, earlier }
     return this.#enqueue(waiting) ? null : 'dropped'
   }
 
@@ -283,6 +286,7 @@ export class Qos0Router implements InsertLog {
       hops: follows ? hops + 1 : HOPS_MAX,
       bytes,
       sentTo: undefined,
+      precedesWrites: false,
       done,
       earlier: null,
     }
@@ -318,7 +322,7 @@ export class Qos0Router implements InsertLog {
    * the tenant's waiting messages exceed the memory limit.
    */
   #enqueue(waiting: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
-    const { tenant, command, identity, hops, bytes, sentTo, done, earlier } = waiting
+    const { tenant, command, identity, hops, bytes, sentTo, precedesWrites, done, earlier } = waiting
     const total = (this.#bytes.get(tenant) ?? 0) + bytes
     if (total > WAITING_BYTES_MAX) return false
     this.#bytes.set(tenant, total)
@@ -327,7 +331,19 @@ export class Qos0Router implements InsertLog {
     const name = nameOf(command.key)
     const inbox = this.#inboxes.get(name) ?? this.#addInbox(name, command)
     if (hops > 0) inbox.forwarded++
-    inbox.items.push({ type: 'message', tenant, command, identity, hops, bytes, generation, sentTo, done, earlier })
+    inbox.items.push({
+      type: 'message',
+      tenant,
+      command,
+      identity,
+      hops,
+      bytes,
+      generation,
+      sentTo,
+      precedesWrites,
+      done,
+      earlier,
+    })
     return true
   }
 
@@ -353,14 +369,22 @@ export class Qos0Router implements InsertLog {
     // `storing` counts the QoS 0 messages that are being written to the session's queue because they could not be
     // delivered directly. Later messages wait until those writes have committed, so that they do not overtake them.
     let storing = 1
+    let unconfirmed = 0
     const stored = () => {
-      if (--storing === 0) this.#continue(inbox)
+      if (--storing + unconfirmed === 0) this.#continue(inbox)
+    }
+    const expectReceipt = () => {
+      unconfirmed++
+      return () => {
+        if (--unconfirmed + storing === 0) this.#continue(inbox)
+      }
     }
     for (let item = inbox.items.peek(); item !== undefined && inbox.covered-- > 0; item = inbox.items.peek()) {
       if (item.type !== 'insert' && (incarnationOf(item) !== inbox.incarnation || this.#writing.has(inbox.name))) break
       if (item.type === 'message' && item.earlier !== null) break
       // This lookup did not see the messages that are being stored.
       if (item.type === 'turn' && storing > 1) break
+      if (item.type === 'insert' && unconfirmed > 0) break
       inbox.items.shift()
       if (item.type === 'turn') {
         item.located(location === null || location === 'absent' ? 0 : (location.receivers[0]?.after ?? 0))
@@ -371,7 +395,7 @@ export class Qos0Router implements InsertLog {
         continue
       }
       const message = item
-      const result = this.#deliver(inbox.name, message, location)
+      const result = this.#deliver(inbox.name, message, location, expectReceipt)
       if (result !== 'store') {
         this.#finish(inbox, message, null, result)
         continue
@@ -425,8 +449,13 @@ export class Qos0Router implements InsertLog {
     while (this.#generations.peek()?.waiting === 0) for (const done of this.#generations.shift()!.callbacks) done()
   }
 
-  #deliver(name: string, message: WaitingMessage, location: Location | null): InsertResult | 'store' {
-    const { command, identity, hops, sentTo } = message
+  #deliver(
+    name: string,
+    message: WaitingMessage,
+    location: Location | null,
+    expectReceipt: () => () => void,
+  ): InsertResult | 'store' {
+    const { command, identity, hops, sentTo, precedesWrites } = message
     const { forwarder, scheduler, isOpen } = this.#options
     if (location === 'absent') return location
     // The lookup of the session's location timed out. The QoS 0 message can still be delivered if the client is
@@ -455,7 +484,7 @@ export class Qos0Router implements InsertLog {
     if (position !== undefined && isOpen('qos0-order')) forwarded.position = position
     if (identity !== null) forwarded.identity = identity
     forwarder.send(receiver.node as NodeId, forwarded)
-    sentTo?.(receiver.node)
+    sentTo?.(receiver.node, precedesWrites ? expectReceipt() : undefined)
     return 'ok'
   }
 
