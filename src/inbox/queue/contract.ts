@@ -92,19 +92,16 @@ export interface Insert {
   received?: (() => void) | undefined
   /**
    * Called for each QoS 0 message that is forwarded to another node instead of queued, with that node's id. Always
-   * called before the completion callback. It must call `confirmed` when that node has the message, or is not awaited.
+   * called before the completion callback.
    */
-  sentTo?: ((node: string, confirmed?: () => void) => void) | undefined
+  sentTo?: ((node: string) => void) | undefined
   /** Set if no publisher can receive a refusal. It is ignored without {@link Inbox.acceptsQueueLimits}. */
   allowance?: Allowance | undefined
   /** Called as soon as a target responds `full`, so that the publisher's later messages can be stopped. */
   refused?: ((target: InsertTarget) => void) | undefined
   /** True if the commands may wait a few ms to share a write with others. */
   mayLinger?: boolean | undefined
-  /**
-   * True if no later QoS 0 message of this process may overtake the writes, and no later write may overtake the copies
-   * at QoS 0. It cannot be combined with `received`.
-   */
+  /** True if no later QoS 0 message of this process may overtake the writes. It cannot be combined with `received`. */
   precedesQos0?: boolean | undefined
   /**
    * Set for a message that has passed {@link QueueBackpressure.refusal}, or is exempt from it. A full queue then stores it

@@ -87,8 +87,6 @@ interface WaitingMessage {
   bytes: number
   generation: Generation
   sentTo: Insert['sentTo']
-  /** True if the session's later writes must wait until the client's node has the message. They take another link. */
-  precedesWrites: boolean
   done: ResultCallback
   /** A write that the message's lookup must see. It is null once a lookup can begin. */
   earlier: PendingWrite | null
@@ -189,8 +187,7 @@ export class Qos0Router implements InsertLog {
     // copy of the payload, so divide its size among them.
     const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
     const command = toCommand(tenant, insert, target)
-    const { sentTo, precedesQos0: precedesWrites = false } = insert
-    const waiting = { tenant, command, identity, hops: 0, bytes, sentTo, precedesWrites, done, earlier }
+    const waiting = { tenant, command, identity, hops: 0, bytes, sentTo: insert.sentTo, done, earlier }
     return this.#enqueue(waiting) ? null : 'dropped'
   }
 
@@ -286,7 +283,6 @@ export class Qos0Router implements InsertLog {
       hops: follows ? hops + 1 : HOPS_MAX,
       bytes,
       sentTo: undefined,
-      precedesWrites: false,
       done,
       earlier: null,
     }
@@ -322,7 +318,7 @@ export class Qos0Router implements InsertLog {
    * the tenant's waiting messages exceed the memory limit.
    */
   #enqueue(waiting: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
-    const { tenant, command, identity, hops, bytes, sentTo, precedesWrites, done, earlier } = waiting
+    const { tenant, command, identity, hops, bytes, sentTo, done, earlier } = waiting
     const total = (this.#bytes.get(tenant) ?? 0) + bytes
     if (total > WAITING_BYTES_MAX) return false
     this.#bytes.set(tenant, total)
@@ -331,19 +327,7 @@ export class Qos0Router implements InsertLog {
     const name = nameOf(command.key)
     const inbox = this.#inboxes.get(name) ?? this.#addInbox(name, command)
     if (hops > 0) inbox.forwarded++
-    inbox.items.push({
-      type: 'message',
-      tenant,
-      command,
-      identity,
-      hops,
-      bytes,
-      generation,
-      sentTo,
-      precedesWrites,
-      done,
-      earlier,
-    })
+    inbox.items.push({ type: 'message', tenant, command, identity, hops, bytes, generation, sentTo, done, earlier })
     return true
   }
 
@@ -369,22 +353,14 @@ export class Qos0Router implements InsertLog {
     // `storing` counts the QoS 0 messages that are being written to the session's queue because they could not be
     // delivered directly. Later messages wait until those writes have committed, so that they do not overtake them.
     let storing = 1
-    let unconfirmed = 0
     const stored = () => {
-      if (--storing + unconfirmed === 0) this.#continue(inbox)
-    }
-    const expectReceipt = () => {
-      unconfirmed++
-      return () => {
-        if (--unconfirmed + storing === 0) this.#continue(inbox)
-      }
+      if (--storing === 0) this.#continue(inbox)
     }
     for (let item = inbox.items.peek(); item !== undefined && inbox.covered-- > 0; item = inbox.items.peek()) {
       if (item.type !== 'insert' && (incarnationOf(item) !== inbox.incarnation || this.#writing.has(inbox.name))) break
       if (item.type === 'message' && item.earlier !== null) break
       // This lookup did not see the messages that are being stored.
       if (item.type === 'turn' && storing > 1) break
-      if (item.type === 'insert' && unconfirmed > 0) break
       inbox.items.shift()
       if (item.type === 'turn') {
         item.located(location === null || location === 'absent' ? 0 : (location.receivers[0]?.after ?? 0))
@@ -395,7 +371,7 @@ export class Qos0Router implements InsertLog {
         continue
       }
       const message = item
-      const result = this.#deliver(inbox.name, message, location, expectReceipt)
+      const result = this.#deliver(inbox.name, message, location)
       if (result !== 'store') {
         this.#finish(inbox, message, null, result)
         continue
@@ -449,13 +425,8 @@ export class Qos0Router implements InsertLog {
     while (this.#generations.peek()?.waiting === 0) for (const done of this.#generations.shift()!.callbacks) done()
   }
 
-  #deliver(
-    name: string,
-    message: WaitingMessage,
-    location: Location | null,
-    expectReceipt: () => () => void,
-  ): InsertResult | 'store' {
-    const { command, identity, hops, sentTo, precedesWrites } = message
+  #deliver(name: string, message: WaitingMessage, location: Location | null): InsertResult | 'store' {
+    const { command, identity, hops, sentTo } = message
     const { forwarder, scheduler, isOpen } = this.#options
     if (location === 'absent') return location
     // The lookup of the session's location timed out. The QoS 0 message can still be delivered if the client is
@@ -484,7 +455,7 @@ export class Qos0Router implements InsertLog {
     if (position !== undefined && isOpen('qos0-order')) forwarded.position = position
     if (identity !== null) forwarded.identity = identity
     forwarder.send(receiver.node as NodeId, forwarded)
-    sentTo?.(receiver.node, precedesWrites ? expectReceipt() : undefined)
+    sentTo?.(receiver.node)
     return 'ok'
   }
 

@@ -344,12 +344,7 @@ export class SessionReceiver implements Receiver {
     // waits for that node's confirmation. An `early` acknowledgement, sent before the message is on disk, does not
     // wait, because those nodes may not be known yet.
     const confirms = completion.waits && !completion.early
-    const sentTo = confirms
-      ? (node: string, confirmed?: () => void) => {
-          receipts.wait(node, completion.expect())
-          if (confirmed !== undefined) receipts.wait(node, confirmed)
-        }
-      : undefined
+    const sentTo = confirms ? (node: string) => receipts.wait(node, completion.expect()) : undefined
     const { mayLinger, isBatchPart } = completion.context
     const delivered = message.retain && inboxes.length > 0 && !isSlice ? this.#liveBarrier.begin(tenant) : null
     let watched = isSlice ? this.#parts.inbox.fullQueues.watched(tenant).length : 0

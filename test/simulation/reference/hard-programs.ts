@@ -985,14 +985,4 @@ export const HARD_PROGRAMS: HardProgram[] = [
       c unsubscribe topic=t/+
       c subscribe topic=t/+ id=3`,
   },
-  {
-    kind: 'batch out of order',
-    cause: "a part's write reaches a session before an earlier part that is forwarded at QoS 0",
-    program: `
-      cluster workers=2 diskMs=1
-      a connect session=600 at=1
-      a subscribe topic=t/a
-      a subscribe topic=t/b qos=1
-      http batch topic=t/a,t/b qos=1 count=20`,
-  },
 ]
