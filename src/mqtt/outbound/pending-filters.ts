@@ -16,7 +16,9 @@ interface Pending {
   isDue: boolean
   /** The latest retained message that the session's queue has delivered. `false` after one has failed to enter it. */
   last?: { place: Place; topic: string } | false
-  /** The highest topic whose retained message the last of `reading` has sent at QoS 0. Null if that is unknown. */
+  /** The serial number of the last SUBSCRIBE whose read has begun and would be resumed. */
+  qos0Since: number
+  /** The highest topic whose retained message that SUBSCRIBE or a later one has sent at QoS 0. Null if that is unknown. */
   qos0UpTo: string | null
 }
 
@@ -29,7 +31,8 @@ export class PendingFilters {
 
   add(filter: string, place: Place): void {
     const known = this.#filters.get(filter)
-    if (known === undefined) this.#filters.set(filter, { places: [place], reading: [], isDue: false, qos0UpTo: '' })
+    if (known === undefined)
+      this.#filters.set(filter, { places: [place], reading: [], isDue: false, qos0Since: 0, qos0UpTo: '' })
     else known.places.push(place)
   }
 
@@ -44,8 +47,14 @@ export class PendingFilters {
 
   willRead(filter: string, place: Place): void {
     const known = this.#filters.get(filter)
-    if (known === undefined) return
-    known.reading = [...known.reading.filter(({ isFinished }) => !isFinished), place]
+    if (known !== undefined) known.reading = [...known.reading.filter(({ isFinished }) => !isFinished), place]
+  }
+
+  /** Reports that a SUBSCRIBE does get retained messages, and so also those that earlier ones have sent at QoS 0. */
+  beginRead(filter: string, { serial }: Place): void {
+    const known = this.#filters.get(filter)
+    if (known === undefined || serial <= known.qos0Since) return
+    known.qos0Since = serial
     known.qos0UpTo = ''
   }
 
@@ -57,7 +66,7 @@ export class PendingFilters {
   /** @param topic null for the retained messages of an earlier connection that has not stored its progress */
   sentAtQos0(filter: string, place: Place, topic: string | null): void {
     const known = this.#filters.get(filter)
-    if (known === undefined || known.qos0UpTo === null || place.serial < (known.reading.at(-1)?.serial ?? 0)) return
+    if (known === undefined || known.qos0UpTo === null || place.serial < known.qos0Since) return
     if (topic === null || !isUpTo(topic, known.qos0UpTo)) known.qos0UpTo = topic
   }
 

@@ -251,6 +251,7 @@ export class RetainedStream {
     place.sentUntilMs = sentUntilMs
     place.sentUpTo = sentUpTo
     place.qos0SentUpTo = qos0SentUpTo
+    this.pending.beginRead(filter, place)
     this.pending.sentAtQos0(filter, place, qos0SentUpTo ?? null)
     return place
   }
@@ -304,7 +305,10 @@ export class RetainedStream {
 
   add(filter: string, options: SubscriptionOptions, place = this.#acknowledging!): void {
     if (this.#stopped) return
-    if (options.qos > 0) this.pending.confirmWhenFinished(filter)
+    if (options.qos > 0) {
+      this.pending.confirmWhenFinished(filter)
+      this.pending.beginRead(filter, place)
+    }
     const job = { filter, options, place }
     place.unfinished++
     const unpark = () => {

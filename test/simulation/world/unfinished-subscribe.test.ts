@@ -138,9 +138,14 @@ test('the next connection gets the QoS 0 retained messages that the last one has
   expect([...new Set(got)].sort()).toEqual(topics)
 })
 
-test.each([true, false])(
-  'a second SUBSCRIBE (after an UNSUBSCRIBE: %s) gets all QoS 0 retained messages despite a reconnect',
-  async (unsubscribes) => {
+test.each([
+  { unsubscribes: true, rh: 0 },
+  { unsubscribes: true, rh: 1 },
+  { unsubscribes: false, rh: 0 },
+  { unsubscribes: false, rh: 1 },
+])(
+  'a reconnect neither skips nor repeats QoS 0 retained messages after a second SUBSCRIBE: %o',
+  async ({ unsubscribes, rh }) => {
     const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
     const { it } = trial
     const { atQos0 } = await retainStates(trial)
@@ -157,8 +162,9 @@ test.each([true, false])(
     await it.world.resolve(first.subscribe('state/#', 1))
     await trial.wait(3_000)
     if (unsubscribes) await it.world.resolve(first.unsubscribe('state/#'))
-    const before = first.got.length
-    await it.world.resolve(first.subscribe('state/#', 1))
+    // With Retain Handling 1, an existing subscription only continues its first read.
+    const before = unsubscribes || rh === 0 ? first.got.length : 0
+    first.send({ cmd: 'subscribe', messageId: 1_000, subscriptions: [{ topic: 'state/#', qos: 1, rh }] })
     await trial.wait(3_000)
     first.leave('disconnect')
     await trial.wait(500)
