@@ -269,6 +269,13 @@ class Runner {
       const { size } = new Set(history.connections.flatMap(({ arrivals }) => arrivals).map(({ payload }) => payload))
       if (timing === null && size > delivered) untilMs = Math.max(untilMs, tick() + waitMsMax)
       delivered = size
+      // A delayed message that was accepted only as a retransmission may not be due yet.
+      if (timing !== null && tick() > untilMs && differences.some(mayPass)) {
+        const delayed = new Run(history).messages.filter(
+          ({ origin, happens }) => origin === 'delayed' && happens === 'surely',
+        )
+        untilMs = Math.max(untilMs, ...delayed.map(({ lastSentMs }) => lastSentMs + timing.patienceMs))
+      }
       if (tick() > untilMs || !differences.some(mayPass)) return differences
     }
   }
