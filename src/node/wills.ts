@@ -1,4 +1,4 @@
-import { evictOldest } from '../base/collections/bounded-map.ts'
+import { evictOldest, setBounded } from '../base/collections/bounded-map.ts'
 import { BrokerError } from '../base/errors.ts'
 import { TaskTracker } from '../base/scheduling/task-tracker.ts'
 import type { Clock } from '../base/time/clock.ts'
@@ -18,6 +18,8 @@ import type { NodeRouteGc } from './route-gc.ts'
 export const LATE_MS = 1_000
 /** The number of failed wills whose user names are kept for their retries. */
 const SENDERS_MAX = 65_536
+/** The number of clients for which the timestamp of a postponed will is kept. */
+const POSTPONED_MAX = 65_536
 
 /** Publishes wills and removes ended sessions' subscriptions from the routing table, on behalf of the session store. */
 export class Wills implements WillPublisher {
@@ -33,6 +35,11 @@ export class Wills implements WillPublisher {
   readonly #senders = new Map<string, string>()
   /** The wills that wait for the publishes of their closed connections. */
   readonly #held = new Set<string>()
+  /**
+   * By client, the last will that got a later timestamp because it had waited. The client's next will may have been due
+   * before that time, and must still replace what this one retains.
+   */
+  readonly #postponed = new Map<string, { number: number; timestamp: number }>()
   readonly nodeGone: WillPublisher['nodeGone']
   readonly renewed: WillPublisher['renewed']
 
@@ -76,8 +83,11 @@ export class Wills implements WillPublisher {
     // message with the newest timestamp wins, so a late will could otherwise overwrite one that the client has
     // published since.
     const timestamp = Math.min(this.#hlc.next(this.#clock.now()), will.timestamp + LATE_MS * 1_024)
-    const message = { ...will, timestamp }
-    const name = `${tenant}\0${client}\0${dedup.number}`
+    const key = `${tenant}\0${client}`
+    const earlier = this.#postponed.get(key)
+    const isNext = earlier === undefined || earlier.number < dedup.number
+    const message = { ...will, timestamp: earlier && isNext ? Math.max(timestamp, earlier.timestamp + 1) : timestamp }
+    const name = `${key}\0${dedup.number}`
     const senderName = owner.sender || (this.#senders.get(name) ?? '')
     this.#senders.delete(name)
     const followsHold = routed === undefined && !this.#held.has(name) && this.#router.calls.isHeld(tenant, client)
@@ -103,6 +113,8 @@ export class Wills implements WillPublisher {
     } finally {
       if (followsHold) this.#held.delete(name)
     }
+    if (isNext && message.timestamp > timestamp)
+      setBounded(this.#postponed, key, { number: dedup.number, timestamp: message.timestamp }, POSTPONED_MAX)
     this.#events.report('will.published', tenant, client, 0, { topic: will.topic, qos: will.qos })
   }
 

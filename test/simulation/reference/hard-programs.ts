@@ -985,4 +985,17 @@ export const HARD_PROGRAMS: HardProgram[] = [
       c unsubscribe topic=t/+
       c subscribe topic=t/+ id=3`,
   },
+  {
+    kind: 'retained message that was replaced or not requested',
+    cause: "a will that has waited for its connection's publishes gets a later timestamp than the client's next will",
+    program: `
+      tenant persistentFanoutBytesPerSecondMax=2000
+      away crowd topic=t/a qos=1 count=12
+      c connect will=t/b qos=1 retain
+      c publish topic=t/a qos=1 count=6 bytes=100 wait=no
+      c sleep ms=30
+      c ping
+      c connect will=t/b qos=1 retain
+      c leave how=close`,
+  },
 ]
