@@ -246,10 +246,11 @@ class Runner {
     // What does not have to wait for a stalled client should arrive now.
     if (isStalled && history.timing !== null) await target.sleep(3 * history.timing.patienceMs)
     for (const client of clients) client.resume()
-    const delaysMs = this.#program.steps.map(({ delay = 0 }) => delay * 1_000)
-    await target.sleep(Math.max(0, ...delaysMs))
+    const delayMs = Math.max(0, ...this.#program.steps.map(({ delay = 0 }) => delay * 1_000))
+    await target.sleep(delayMs)
     const { waitMsMax, isExpected, timing } = this.#conditions
-    let untilMs = Math.min(tick() + waitMsMax, settlesByMs(new Run(history), tick()))
+    const latestMs = tick() + waitMsMax
+    let untilMs = Math.min(latestMs, settlesByMs(new Run(history), tick()))
     let delivered = Number.POSITIVE_INFINITY
     const expectedMs = tick() + EXPECTED_WAIT_MS
     const mayPass = ({ kind, isPending, client }: Difference) =>
@@ -260,6 +261,9 @@ class Runner {
         ({ id, connection }) => connection === null && this.#options.get(id)?.sessionSeconds,
       )
       await inWaves(absent, (client) => this.#reconnect(client))
+      // A returning client may wait for its will, and may retransmit a delayed message.
+      if (timing !== null && absent.length > 0)
+        untilMs = Math.min(latestMs, settlesByMs(new Run(history), tick() + delayMs))
       await this.#quiet(absent.length > 0 ? QUIET_MS : 0)
       history.settledMs = tick()
       await this.#audit()
@@ -269,13 +273,6 @@ class Runner {
       const { size } = new Set(history.connections.flatMap(({ arrivals }) => arrivals).map(({ payload }) => payload))
       if (timing === null && size > delivered) untilMs = Math.max(untilMs, tick() + waitMsMax)
       delivered = size
-      // A delayed message that was accepted only as a retransmission may not be due yet.
-      if (timing !== null && tick() > untilMs && differences.some(mayPass)) {
-        const delayed = new Run(history).messages.filter(
-          ({ origin, happens }) => origin === 'delayed' && happens === 'surely',
-        )
-        untilMs = Math.max(untilMs, ...delayed.map(({ lastSentMs }) => lastSentMs + timing.patienceMs))
-      }
       if (tick() > untilMs || !differences.some(mayPass)) return differences
     }
   }

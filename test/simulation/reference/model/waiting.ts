@@ -118,7 +118,7 @@ export function respondedByMs(run: Run, type: string, sentMs: number, stalls: In
 
 /** Returns when everything must have arrived, if no client has been stalled or absent since `sinceMs`. */
 export const settlesByMs = (run: Run, sinceMs: number): number =>
-  finishesByMs(run, sinceMs, [{ fromMs: 0, untilMs: sinceMs }], allTasks(run))
+  finishesByMs(run, sinceMs, [{ fromMs: 0, untilMs: sinceMs }, ...willWaits(run)], allTasks(run))
 
 /** Returns the latest time from which the broker may count a message's expiry. */
 export function readByMs(run: Run, message: Published): number {
