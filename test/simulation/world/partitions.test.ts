@@ -16,6 +16,7 @@ import { run } from './run.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
 import { setRule, until } from './spread-cluster.ts'
+import { routeRetransmissionsAgain } from './unrecorded-routing.ts'
 import type { BrokerWorld } from './world.ts'
 
 let it: BrokerWorld
@@ -153,6 +154,7 @@ test('planted bug: members that read a child without waiting for its parent brea
 
 /** Returns how often a member gets 12 QoS 2 messages that are retransmitted after a division. */
 async function retransmitAfterDivision(): Promise<number> {
+  routeRetransmissionsAgain()
   const group = new Group('$share/g/j/#')
   await group.join('m', PERSISTENT_SESSION, 2)
   const packetOf = (i: number, dup: boolean): IPublishPacket => {

@@ -7,6 +7,7 @@ import { RulesStep } from '../../../src/services/rules/step.ts'
 import { StreamReceiver } from '../../../src/services/streams/receiver.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { type RuleRunOptions, runRules } from './rule-check.ts'
+import { routeRetransmissionsAgain } from './unrecorded-routing.ts'
 
 describe('under faults', () => {
   test.each(
@@ -30,6 +31,12 @@ describe('under faults', () => {
   })
 })
 
+test('an output arrives once although its input is routed again', { tags: 'long' }, async () => {
+  routeRetransmissionsAgain()
+  const counts = await runRules(1, { nodes: 3, durationMs: 2_000, repeatMs: 0, meanMs: {} })
+  expect(counts.rulesResentQos2).toBeGreaterThan(0)
+})
+
 describe('a planted bug is caught', { tags: 'long' }, () => {
   /** A missing will or delayed message would prove nothing, because these short runs do not wait for its retry. */
   const LOST_OUTPUT = /lost: rules\/out\/.*rules-(publish|api|connector)-/
@@ -51,12 +58,18 @@ describe('a planted bug is caught', { tags: 'long' }, () => {
     [
       'an output has no identity in sessions',
       /M15: doubled: rules\/out\/.* \((rules-all|alerted)\)/,
-      () => onOutput(SessionReceiver.prototype, withoutIdentity),
+      () => {
+        routeRetransmissionsAgain()
+        onOutput(SessionReceiver.prototype, withoutIdentity)
+      },
     ],
     [
       'an output has no identity in streams',
       /M15: doubled: rules\/out\/.* \(the stream\)/,
-      () => onOutput(StreamReceiver.prototype, withoutIdentity),
+      () => {
+        routeRetransmissionsAgain()
+        onOutput(StreamReceiver.prototype, withoutIdentity)
+      },
     ],
     [
       'an output has the identity of its input',

@@ -11,6 +11,7 @@ import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
 import { until } from './spread-cluster.ts'
 import { runStreams, type StreamRunOptions } from './stream-check.ts'
+import { routeRetransmissionsAgain } from './unrecorded-routing.ts'
 import { BrokerWorld } from './world.ts'
 
 describe('under faults', () => {
@@ -33,6 +34,12 @@ describe('under faults', () => {
     const counts = await runStreams(2, { nodes: 3, durationMs: 6_000, meanMs })
     expect(counts.streamRecords).toBeGreaterThan(20)
   })
+})
+
+test('a QoS 2 publish is recorded once although it is routed again', { tags: 'long' }, async () => {
+  routeRetransmissionsAgain()
+  const counts = await runStreams(1, { nodes: 3, durationMs: 3_000, meanMs: {} })
+  expect(counts.streamRecords).toBeGreaterThan(20)
 })
 
 describe('a planted bug is caught', { tags: 'long' }, () => {
@@ -100,6 +107,7 @@ describe('a planted bug is caught', { tags: 'long' }, () => {
       'a retransmitted QoS 2 publish is recorded again',
       /M14: doubled/,
       () => {
+        routeRetransmissionsAgain()
         vi.spyOn(StreamStoreClient.prototype, 'append').mockImplementation(function (
           this: StreamStoreClient,
           stream,
