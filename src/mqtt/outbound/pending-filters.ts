@@ -16,7 +16,7 @@ interface Pending {
   isDue: boolean
   /** The latest retained message that the session's queue has delivered. `false` after one has failed to enter it. */
   last?: { place: Place; topic: string } | false
-  /** The serial number of the last SUBSCRIBE whose read has begun and would be resumed. */
+  /** The serial number of the first SUBSCRIBE whose QoS 0 messages the next connection need not send again. */
   qos0Since: number
   /** The highest topic whose retained message that SUBSCRIBE or a later one has sent at QoS 0. Null if that is unknown. */
   qos0UpTo: string | null
@@ -50,11 +50,22 @@ export class PendingFilters {
     if (known !== undefined) known.reading = [...known.reading.filter(({ isFinished }) => !isFinished), place]
   }
 
-  /** Reports that a SUBSCRIBE does get retained messages, and so also those that earlier ones have sent at QoS 0. */
+  /**
+   * Reports that a SUBSCRIBE gets all retained messages, also those that earlier ones have sent at QoS 0. Call it before
+   * the SUBSCRIBE is stored, because the connection may end before the SUBACK.
+   */
   beginRead(filter: string, { serial }: Place): void {
     const known = this.#filters.get(filter)
     if (known === undefined || serial <= known.qos0Since) return
     known.qos0Since = serial
+    known.qos0UpTo = ''
+  }
+
+  /** Reports an UNSUBSCRIBE, after which a SUBSCRIBE with Retain Handling 1 gets all retained messages too. */
+  willUnsubscribe(filter: string): void {
+    const known = this.#filters.get(filter)
+    if (known === undefined) return
+    known.qos0Since = Math.max(known.qos0Since, known.places.at(-1)!.serial + 1)
     known.qos0UpTo = ''
   }
 

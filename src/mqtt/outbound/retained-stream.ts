@@ -305,10 +305,7 @@ export class RetainedStream {
 
   add(filter: string, options: SubscriptionOptions, place = this.#acknowledging!): void {
     if (this.#stopped) return
-    if (options.qos > 0) {
-      this.pending.confirmWhenFinished(filter)
-      this.pending.beginRead(filter, place)
-    }
+    if (options.qos > 0) this.pending.confirmWhenFinished(filter)
     const job = { filter, options, place }
     place.unfinished++
     const unpark = () => {

@@ -135,8 +135,10 @@ export class PersistentSubscriptions implements Subscriptions {
       request.refusal === 0 && getsRetained(request, true) && !(request.options.qos > 0 && this.#isRepeated(request))
     if (requests.some(needsPlace)) this.#locate(place)
     for (const request of place === undefined ? [] : requests) {
-      if (request.refusal === 0 && request.options.qos > 0 && getsRetained(request, true))
-        this.#sender.retained!.pending.willRead(request.filter, place!)
+      if (request.refusal !== 0 || request.options.qos === 0 || !getsRetained(request, true)) continue
+      const { pending } = this.#sender.retained!
+      pending.willRead(request.filter, place!)
+      if (getsRetained(request, false)) pending.beginRead(request.filter, place!)
     }
     this.#hasSubscribed = true
     if (!requests.some((request) => this.#isRepeated(request))) return this.#track(this.#subscribe(requests))
@@ -350,7 +352,10 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   async #unsubscribe(filters: readonly string[]): Promise<boolean[]> {
-    for (const filter of filters) this.#markChanged(filter)
+    for (const filter of filters) {
+      this.#markChanged(filter)
+      this.#sender.retained?.pending.willUnsubscribe(filter)
+    }
     const known = await this.#services.inbox.unsubscribe(this.#owner, filters)
     this.#client.traffic.unsubscribes[1]! += filters.length
     const gone = filters.filter((filter, i) => known[i] && this.#filters.has(filter))

@@ -143,9 +143,13 @@ test.each([
   { unsubscribes: true, rh: 1 },
   { unsubscribes: false, rh: 0 },
   { unsubscribes: false, rh: 1 },
+  { unsubscribes: true, rh: 0, isCut: true },
+  { unsubscribes: true, rh: 1, isCut: true },
+  { unsubscribes: false, rh: 0, isCut: true },
+  { unsubscribes: false, rh: 1, isCut: true },
 ])(
-  'a reconnect neither skips nor repeats QoS 0 retained messages after a second SUBSCRIBE: %o',
-  async ({ unsubscribes, rh }) => {
+  'a reconnect neither skips nor repeats QoS 0 retained messages after a second SUBSCRIBE: %j',
+  async ({ unsubscribes, rh, isCut = false }) => {
     const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
     const { it } = trial
     const { atQos0 } = await retainStates(trial)
@@ -161,11 +165,13 @@ test.each([
     const first = await resume(100)
     await it.world.resolve(first.subscribe('state/#', 1))
     await trial.wait(3_000)
-    if (unsubscribes) await it.world.resolve(first.unsubscribe('state/#'))
+    if (unsubscribes) first.send({ cmd: 'unsubscribe', messageId: 999, unsubscriptions: ['state/#'] })
+    if (!isCut) await trial.wait(500)
     // With Retain Handling 1, an existing subscription only continues its first read.
     const before = unsubscribes || rh === 0 ? first.got.length : 0
     first.send({ cmd: 'subscribe', messageId: 1_000, subscriptions: [{ topic: 'state/#', qos: 1, rh }] })
-    await trial.wait(3_000)
+    // Otherwise the connection ends before its SUBACK.
+    if (!isCut) await trial.wait(3_000)
     first.leave('disconnect')
     await trial.wait(500)
     const second = await resume(Number.POSITIVE_INFINITY)
