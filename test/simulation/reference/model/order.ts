@@ -50,8 +50,8 @@ export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Deliver
       const faults = first.causes.flatMap((a) => second.causes.map((b) => faultOf(run, subscriber, a, b, second)))
       const queued = { qos: second.qos, sentMs }
       if (faults.includes(null)) continue
-      // A retained message that a newer one has passed must be skipped.
-      const isPassable = faults.some((fault) => fault !== AFTER_NEWER)
+      // A retained message that a newer one has passed must be skipped, although MQTT does not demand that.
+      const isPassable = run.history.isAnyBroker || faults.some((fault) => fault !== AFTER_NEWER)
       if (isPassable && mayPass(run, subscriber, first, queued)) continue
       const isUnread = isPassable && mayPass(run, subscriber, first, queued, backlogFromMs(run, first))
       run.report(
