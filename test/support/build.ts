@@ -23,7 +23,7 @@ export function builtMain(): Promise<string> {
 
 /** Builds the type declarations that the package exports, if a source is newer. */
 export async function builtTypes(): Promise<void> {
-  await built(TYPES, [...compiler('tsconfig.json'), '--declaration', '--emitDeclarationOnly'], ['src'])
+  await built(TYPES, ['.build.js', '--types'], ['src'])
 }
 
 /** Builds and returns the path of the `bench/cluster/ranges` store process. */
