@@ -3,7 +3,7 @@
  * Libraries stay in node_modules, where `npm audit` and `overrides` reach them, except for those in `BUNDLED`.
  * The output is not minified, so stack traces keep their names. `node --enable-source-maps` shows the lines of src/.
  * With `--package`, as in `npm run build`, it starts from an empty build/ and adds the public type declarations.
- * With `--console`, it builds only the web console, and with `--types` only those declarations.
+ * With `--console`, it builds only the web console, and with `--types` only the public type declarations.
  */
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
