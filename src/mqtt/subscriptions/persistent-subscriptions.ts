@@ -233,8 +233,8 @@ export class PersistentSubscriptions implements Subscriptions {
    * messages: the subscription is then stored as pending, so that the next connection sends them if this one cannot.
    */
   async #repeat(request: FilterRequest, place: Place | undefined): Promise<FilterOutcome> {
-    const { filter, options, retainHandling } = request
-    const { clock, inbox } = this.#services
+    const { filter, options } = request
+    const { clock } = this.#services
     const beganMs = clock.monotonic()
     const outcome: FilterOutcome = { request, refusal: 0, fresh: false }
     if (options.qos > 0 && getsRetained(request, false)) {
@@ -246,8 +246,7 @@ export class PersistentSubscriptions implements Subscriptions {
       if (entry.state === 'checking') {
         entry.state = outcome.matchesNoRetained ? 'resumed' : 'changed'
         try {
-          if (entry.state === 'changed')
-            await inbox.subscribe(this.#owner, [{ filter, options, pending: true, retainHandling }])
+          if (entry.state === 'changed') await this.#storeRepeated(request)
         } catch (error) {
           outcome.refusal = failureReason(error)
         }
@@ -255,6 +254,13 @@ export class PersistentSubscriptions implements Subscriptions {
     }
     this.#client.traffic.subscribed('persistent', clock.monotonic() - beganMs)
     return outcome
+  }
+
+  #storeRepeated({ filter, options, retainHandling }: FilterRequest): Promise<unknown> {
+    const stored = this.#services.inbox.subscribe(this.#owner, [{ filter, options, pending: true, retainHandling }])
+    // The store has ignored the progress that `close` noted during the read, because the subscription was not pending.
+    if (this.#client.session.state === 'closed') this.noteProgress(this.#sender.retained!.pending.progress([filter]))
+    return stored
   }
 
   /**

@@ -180,6 +180,28 @@ test.each([
   },
 )
 
+test('a repeated SUBSCRIBE right before a DISCONNECT gets its QoS 0 retained messages on the next connection', async () => {
+  const trial = await ConsumerTrial.start()
+  const { it } = trial
+  const { topics } = await retainStates(trial)
+  const resume = async () => {
+    await trial.wait(500)
+    return connected(it, trial.follower, { id: 'c', ...PERSISTENT_SESSION })
+  }
+  const first = await resume()
+  await it.world.resolve(first.subscribe('state/#', 1))
+  await trial.wait(5_000)
+  first.leave('disconnect')
+
+  const second = await resume()
+  second.send({ cmd: 'subscribe', messageId: 1_000, subscriptions: [{ topic: 'state/#', qos: 1, rh: 0 }] })
+  second.leave('disconnect')
+  const third = await resume()
+  await trial.wait(5_000)
+  expect(second.got).toEqual([])
+  expect(third.got.toSorted()).toEqual(topics)
+})
+
 test('a crash repeats no acknowledged retained message of a SUBSCRIBE that has sent them all', async () => {
   const trial = await ConsumerTrial.start()
   const { it } = trial
