@@ -25,6 +25,8 @@ export interface MemoryPlan {
   initialHeapBytes: number
   /** Whether the process spends CPU time to return unused memory early, and does without RocksDB's prefetch thread. */
   isTight: boolean
+  /** Whether the C library returns large blocks to the kernel as soon as they are freed. */
+  isSmall: boolean
   /** The defaults of the configuration keys with these names. */
   cacheBytes: number
   memtableBytes: number
@@ -57,6 +59,7 @@ export function planMemory({ memoryBytes, cores }: { memoryBytes: number; cores:
     semiSpaceBytes: 2 ** Math.floor(Math.log2(between(2, SEMI_SPACE_MIB_MAX))) * MIB,
     initialHeapBytes: planned < AMPLE_BYTES ? 0 : 256 * MIB,
     isTight,
+    isSmall: planned < AMPLE_BYTES,
     cacheBytes: between(6, 64) * MIB,
     // From 32 MiB on, streams get two memtables of 64 MiB in addition.
     memtableBytes: (isTight ? 20 : between(32, 52)) * MIB,

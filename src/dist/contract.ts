@@ -55,6 +55,7 @@ export interface Dist {
    * after storing extra data in `entry.derived`.
    */
   addCacheCost(entry: TopicEntry, bytes: number): void
+  readonly routeMemory: RouteMemory
   /**
    * Returns one page of a tenant's subscription routes, read from the ranges that store them. The page ends once the
    * total size of its keys reaches `bytesMax`.
@@ -241,6 +242,14 @@ export interface NearMisses {
   readonly found: readonly NearMiss[]
   /** False if the search reached one of its limits. */
   readonly complete: boolean
+}
+
+/** The estimated memory of this process's copy of the routes. */
+export interface RouteMemory {
+  readonly bytes: number
+  /** The part of it that is on the JavaScript heap. */
+  readonly heapBytes: number
+  bytesOf(tenant: TenantId): number
 }
 
 export interface DistStats {

@@ -11,6 +11,7 @@ import type {
   Receiver,
   Route,
   RouteChange,
+  RouteMemory,
   RouteWatch,
   TopicEntry,
 } from './contract.ts'
@@ -107,6 +108,10 @@ export class DistStoreClient implements Dist {
 
   touch(tenant: TenantId, filter: string): void {
     this.#table.touch(tenant, filter)
+  }
+
+  get routeMemory(): RouteMemory {
+    return this.#table.routeMemory
   }
 
   addCacheCost(entry: TopicEntry, bytes: number): void {

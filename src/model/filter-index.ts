@@ -1,9 +1,14 @@
+import { hasWildcard } from './topic.ts'
+
 class Level<Item> {
   children: Map<string, Level<Item>> | null = null
   items: Set<Item> | null = null
 }
 
-/** Finds the items whose topic filter matches a topic, in a trie of filter levels. The null filter matches every topic. */
+/**
+ * Finds the items whose topic filter matches a topic. Only filters with a wildcard are in its trie of levels. The null
+ * filter matches every topic.
+ */
 export class FilterIndex<Item> {
   readonly #root = new Level<Item>()
   readonly #byFilter = new Map<string | null, Set<Item>>()
@@ -25,7 +30,7 @@ export class FilterIndex<Item> {
     let items = this.#byFilter.get(filter)
     if (items === undefined) {
       this.#byFilter.set(filter, (items = new Set()))
-      if (filter !== null) this.#path(filter.split('/')).at(-1)!.items = items
+      if (filter !== null && hasWildcard(filter)) this.#path(filter.split('/')).at(-1)!.items = items
     }
     items.add(item)
   }
@@ -34,7 +39,7 @@ export class FilterIndex<Item> {
     const items = this.#byFilter.get(filter)
     if (!items?.delete(item) || items.size > 0) return
     this.#byFilter.delete(filter)
-    if (filter === null) return
+    if (filter === null || !hasWildcard(filter)) return
     const names = filter.split('/')
     const path = this.#path(names)
     path.at(-1)!.items = null
@@ -50,6 +55,7 @@ export class FilterIndex<Item> {
     const found: Set<Item>[] = []
     const collect = (items: Set<Item> | null | undefined) => items && found.push(items)
     collect(this.#byFilter.get(null))
+    collect(this.#byFilter.get(topic))
     let levels = [this.#root]
     // A leading wildcard does not match a topic that begins with `$` [MQTT-4.7.2-1].
     let allowsWildcards = !topic.startsWith('$')

@@ -29,6 +29,10 @@ const DEFAULTS = {
    */
   heldPacketsMax: 1_000,
   heldBytesMax: 256 * 1024,
+  /** A packet of which more than this has arrived is charged in full, and waits for its turn while memory is short. */
+  largePacketBytes: 16 * 1024,
+  /** Caps the bytes above which the clients' memory is short, and their shares. By default, only the budget decides. */
+  memoryShortBytes: Number.MAX_SAFE_INTEGER,
   /** A SUBSCRIBE with more wildcard filters passes no publish, because each is compared with every held topic. */
   passingWildcardsMax: 32,
   /** A SUBSCRIBE or UNSUBSCRIBE with more filters is applied in slices of this size, which take turns with other work. */
@@ -92,6 +96,8 @@ const DEFAULTS = {
    * than persistent ones, because nothing is stored for them.
    */
   broadcastCleanSessionsMax: 10_000,
+  /** A message is a broadcast too if its copies for persistent sessions take more than this. A slice has an eighth. */
+  broadcastBytesMax: 16 * 1024 * 1024,
   /** Maximum receivers in one slice of a broadcast. */
   broadcastSlice: 128,
   /** The slices in flight of one broadcast. A second one is replicated while the first is applied. */
@@ -219,6 +225,8 @@ const DEFAULTS = {
    * read, for low latency, instead of once per turn.
    */
   quietReadsMax: 3,
+  /** A payload of at least this size is not copied into each subscriber's output. It takes a write of its own instead. */
+  sharedPayloadBytes: 32 * 1024,
 
   // Sessions, wills and delayed messages
 

@@ -5,6 +5,7 @@ import type { AddressObserver, Metadata } from './lifecycle/exclusions.ts'
 import type { UserConnections } from './lifecycle/user-connections.ts'
 import type { CertificatesInUse } from './listener/certificate-reloader.ts'
 import type { Handoff, ListenerOptions } from './listener/index.ts'
+import type { MemoryLimits } from './memory/controller.ts'
 import type { Barriers } from './routing/barriers.ts'
 import type { Services } from './services.ts'
 
@@ -60,7 +61,7 @@ export type MqttParts = Services<
   run?: string
 }
 
-export interface MqttOptions {
+export interface MqttOptions extends MemoryLimits {
   listeners: readonly ListenerOptions[]
   /** Maximum packet size that applies until the client's tenant, and so its own limit, is known. */
   packetBytesMax: number
@@ -72,17 +73,6 @@ export interface MqttOptions {
   handshakesMax: number
   /** Maximum bytes of unsent output per client. */
   outputBytesPerConnectionMax: number
-  /**
-   * New connections are refused while this process and its TLS child processes together use more unreclaimable memory
-   * than this.
-   */
-  processBytesMax: number
-  /** The size of V8's old-generation heap above which new connections are refused. Default: no limit. */
-  heapBytesMax?: number
-  /**
-   * Maximum bytes buffered for all clients together. Above it, the clients with the largest buffers are disconnected.
-   */
-  heldBytesMax: number
   flapping: FlappingOptions
   /** Maximum unacknowledged QoS 1 and 2 publishes from an MQTT 3.x client. At the limit, reads from it pause. */
   inFlight3Max: number

@@ -34,7 +34,7 @@ import {
   servesHttp,
   type Transport,
 } from './listener/index.ts'
-import { MemoryGuard } from './memory-guard.ts'
+import { MemoryController } from './memory/controller.ts'
 import { ClientEvents } from './metrics/client-events.ts'
 import { Counters } from './metrics/counters.ts'
 import type { MqttServices } from './services.ts'
@@ -46,8 +46,6 @@ import { AclRevocation } from './subscriptions/acl-revocation.ts'
 const TICK_MS = 250
 /** Number of timer ticks between retries of removing subscriptions from the routing table after that has failed. */
 const ROUTE_RETRY_TICKS = 20
-/** Load shedding skips connections that buffer fewer bytes than this, because closing them frees too little. */
-const SHED_BYTES_MIN = 16_384
 /** Default time in ms that stopping the MQTT server waits for persistent sessions to be marked offline. */
 const STOP_MS_MAX = 10_000
 /** The fraction of that time during which admission control paces the closing of connections. */
@@ -83,18 +81,10 @@ export class MqttServer implements MetricSource {
   readonly #ticks: BackgroundTask
   #stopping = false
   #leavesWills = false
-  /** Bytes buffered for all clients, as measured at the server's last timer tick. */
-  #heldBytes = 0
-  /**
-   * The number of timer ticks so far. It is used to restart each tenant's memory total at every tick, and to schedule
-   * retries of failed routing table updates.
-   */
   readonly #sessionMemory = new SessionMemory()
+  /** The number of timer ticks so far. It schedules the retries of failed routing table updates. */
   #round = 0
-  readonly #memory: MemoryGuard
-  /** Why new connections are being refused, or null if they are accepted. */
-  #overload: string | null = null
-  #shed = 0
+  readonly #memory: MemoryController
   #nextConnection = 0
   /** The tenants whose settings have changed and must be applied to their open connections at the next timer tick. */
   #changed = new Set<TenantId>()
@@ -106,7 +96,8 @@ export class MqttServer implements MetricSource {
     this.#options = options
     this.#ticks = new BackgroundTask(parts.clock, (dueMs) => void this.#tick(dueMs))
     this.#admission = new Admission(options.connectionsMax)
-    this.#memory = new MemoryGuard(options.heapBytesMax ?? Number.POSITIVE_INFINITY, parts.clock)
+    const holders = () => [...this.#connections].filter((each) => each.session.state !== 'closed' || each.isFinishing)
+    this.#memory = new MemoryController({ ...parts, subscriptions: parts.table.memory, holders }, options)
     this.redirector = new Redirector(this.#connections, parts, (tenant) => parts.balancer.places?.(tenant) === true)
     this.#services = this.#createServices()
     parts.table.quotas.useClients((tenant, id) => this.#localClients.get(tenant, id)?.session.identity?.user ?? null)
@@ -197,6 +188,7 @@ export class MqttServer implements MetricSource {
   setLimits(options: MqttOptions): void {
     this.#options = options
     this.#limitConnections()
+    this.#memory.setLimits(options)
     Object.assign(this.#services.limits, connectionLimitsOf(options))
     for (const { name, connectionsMax } of options.listeners) {
       const listener = this.#listeners.find((each) => each.name === name)
@@ -239,7 +231,7 @@ export class MqttServer implements MetricSource {
 
   /** Why all new connections are refused for lack of memory, or null if they are not. */
   get memoryRefusal(): string | null {
-    return this.#overload
+    return this.#memory.overload
   }
 
   collect(sink: MetricSink): void {
@@ -247,13 +239,7 @@ export class MqttServer implements MetricSource {
     this.#services.counters.collect(sink)
     this.#listenerMetrics?.collect(sink)
     this.#http?.collect(sink)
-    const help = 'Bytes buffered for clients: unprocessed input and unsent output'
-    sink.gauge('flockmq_mqtt_held_bytes', help, this.#heldBytes)
-    sink.counter(
-      'flockmq_mqtt_shed_total',
-      'Connections closed because client buffers exceeded the memory budget',
-      this.#shed,
-    )
+    this.#memory.collect(sink)
     sink.counter(
       'flockmq_mqtt_moved_total',
       'Connections redirected to other nodes for rebalancing or draining',
@@ -285,24 +271,12 @@ export class MqttServer implements MetricSource {
     this.#renewSettings()
     this.#aclRevocation.check()
     if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.retryDeferred()
-    new ConnectionSweep(this.#connections, this.#services, this.#sessionMemory, readUntilMs).run((heldBytes) => {
+    new ConnectionSweep(this.#connections, this.#services, this.#sessionMemory, readUntilMs).run(() => {
       if (this.#ticks.isStopped) return
-      this.#onSweepDone(heldBytes)
+      this.#parts.traffic.endTick()
+      this.#memory.tick()
       this.#ticks.wake({ atMs: nextMs })
     })
-  }
-
-  #onSweepDone(heldBytes: number): void {
-    this.#parts.traffic.endTick()
-    this.#heldBytes = heldBytes
-    const { processBytesMax, heldBytesMax, heapBytesMax = Number.POSITIVE_INFINITY } = this.#options
-    this.#overload = this.#memory.check(processBytesMax)
-    // Allow less memory for buffered client messages while the JavaScript heap is full. Those messages occupy the heap
-    // too, but the normal limit is sized for the total memory, which can be much larger.
-    const budget = this.#memory.heapFull ? Math.min(heldBytesMax, heapBytesMax / 4) : heldBytesMax
-    if (heldBytes <= budget) return
-    this.#overload ??= 'its buffers for clients are above mqtt.limits.heldBytesMax'
-    this.#shedLoad(heldBytes, budget)
   }
 
   /**
@@ -329,29 +303,6 @@ export class MqttServer implements MetricSource {
     })
   }
 
-  /**
-   * Frees memory when the buffers of all clients together exceed `budget` bytes. Closes the connections with the
-   * largest buffers until the total is down to 80 % of `budget`.
-   */
-  #shedLoad(heldBytes: number, budget: number): void {
-    const heavy = [...this.#connections].filter(
-      (each) => each.heldBytes >= SHED_BYTES_MIN && (each.session.state !== 'closed' || each.isFinishing),
-    )
-    heavy.sort((a, b) => b.heldBytes - a.heldBytes)
-    let excess = heldBytes - budget * 0.8
-    for (const connection of heavy) {
-      if (excess <= 0) return
-      excess -= connection.heldBytes
-      this.#shed++
-      connection.step({
-        type: 'end',
-        reasonCode: REASON.QUOTA_EXCEEDED,
-        reason: 'The server is low on memory and is disconnecting slow clients',
-      })
-      connection.discardPublishes()
-    }
-  }
-
   /** Returns why this process takes no HTTP request of any tenant, or null if it does. */
   #unavailability(): Refusal | null {
     if (this.#stopping) return SHUTDOWN
@@ -360,8 +311,9 @@ export class MqttServer implements MetricSource {
   }
 
   #overloadRefusal(): Refusal | null {
-    if (this.#overload === null) return null
-    return { reasonCode: REASON.SERVER_BUSY, reason: `The server is overloaded: ${this.#overload}` }
+    const { overload } = this.#memory
+    if (overload === null) return null
+    return { reasonCode: REASON.SERVER_BUSY, reason: `The server is overloaded: ${overload}` }
   }
 
   #checkAdmission(flapping: FlapGuard, tenant: TenantId, clientId: string, isTakeover: boolean): Refusal | null {
@@ -378,7 +330,7 @@ export class MqttServer implements MetricSource {
     // A takeover needs no further memory, unless the client's closed connections still have publishes waiting.
     const freesMemory = !this.#parts.router.calls.isHeld(tenant, clientId)
     if (isHere && freesMemory) return null
-    if (this.#overload !== null) return this.#overloadRefusal()
+    if (this.#memory.overload !== null) return this.#overloadRefusal()
     if (isTakeover && freesMemory) return null
     const { connections, sessionMemoryBytes } = this.#parts.table.quotas.of(tenant).totals
     if (!isHere && !isTakeover && !connections.fits())
@@ -422,6 +374,7 @@ export class MqttServer implements MetricSource {
       admission,
       counters,
       flushQueue: new FlushQueue(defer),
+      memory: this.#memory.budget,
       defer,
       limits: connectionLimitsOf(options),
       assignClientId: () => `flockmq-${randomBytes(12).toString('base64url')}`,

@@ -16,6 +16,7 @@ import type { ClusterClients } from './client-registry/index.ts'
 import type { FlushQueue } from './connection/flush-queue.ts'
 import type { Exclusions } from './lifecycle/exclusions.ts'
 import type { Listener } from './listener/contract.ts'
+import type { MemoryBudget } from './memory/budget.ts'
 import type { Counters } from './metrics/counters.ts'
 import type { TenantTraffic } from './metrics/tenant-metrics.ts'
 import type { LocalTable } from './routing/local-table.ts'
@@ -61,6 +62,7 @@ export interface MqttServices {
   hlc: HybridClock
   admission: AdmissionControl
   flushQueue: FlushQueue
+  memory: MemoryBudget
   scheduler: Scheduler
   log: Logger
   node: string

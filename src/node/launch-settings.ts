@@ -8,6 +8,7 @@ const MIB = 1024 * 1024
  * the kernel once it has seen a few. Other C libraries ignore these variables.
  */
 const TIGHT_MALLOC = { MALLOC_ARENA_MAX: 2, MALLOC_MMAP_THRESHOLD_: 32 * 1024 }
+const SMALL_MALLOC = { ...TIGHT_MALLOC, MALLOC_MMAP_THRESHOLD_: 256 * 1024 }
 /** These let the old generation grow less between collections, and enable base/io/buffer-collector.ts. */
 const TIGHT_FLAGS = ['--heap-growing-percent=10', '--expose-gc']
 
@@ -27,7 +28,7 @@ export function markingThreadFlags(cores: number): string[] {
 
 /** Returns the shell commands that the launcher in .build.js evaluates. Variables that are set keep their values. */
 export function launchScript(plan: MemoryPlan, nodeOptions: string, cores = Number.POSITIVE_INFINITY): string {
-  const variables = Object.entries(plan.isTight ? TIGHT_MALLOC : {})
+  const variables = Object.entries(plan.isTight ? TIGHT_MALLOC : plan.isSmall ? SMALL_MALLOC : {})
   return [
     ...variables.map(([name, value]) => `export ${name}="\${${name}:-${value}}"`),
     `heap_flags='${[...heapFlags(plan, nodeOptions), ...markingThreadFlags(cores)].join(' ')}'`,

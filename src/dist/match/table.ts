@@ -6,7 +6,7 @@ import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../../kv/r
 import { type BroadcastSizes, currentBroadcastSizes } from '../../model/broadcast.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { thresholds } from '../../model/thresholds.ts'
-import type { DistStats, NearMisses, Receiver, Route, RouteChange, TopicEntry } from '../contract.ts'
+import type { DistStats, NearMisses, Receiver, Route, RouteChange, RouteMemory, TopicEntry } from '../contract.ts'
 import { RouteWatches } from '../route-watch.ts'
 import { LAST_KEY, readRoute, routeKey } from '../store/schema.ts'
 import { MatchCache } from './cache.ts'
@@ -133,6 +133,10 @@ export class RouteTable implements RangeObserver<RouteChange> {
     }
     search.addTenants(trie.tenants(), (other) => filtersOf(other, this.#buffer))
     return search
+  }
+
+  get routeMemory(): RouteMemory {
+    return this.#trie.memory
   }
 
   addCacheCost(entry: TopicEntry, bytes: number): void {

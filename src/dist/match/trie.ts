@@ -2,6 +2,7 @@ import type { TenantId } from '../../model/ids.ts'
 import type { Receiver } from '../contract.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { type Interner, LevelBuffer } from './interner.ts'
+import { RouteMeter } from './route-meter.ts'
 import { RouteLists } from './routes.ts'
 
 const PARENT = 0
@@ -43,6 +44,7 @@ const PLUS_SIGN = 0x2b
  */
 export class RouteTrie {
   readonly routes: RouteLists
+  readonly memory = new RouteMeter()
   readonly #levels: Interner
   readonly #nodes = new Records(STRIDE)
   readonly #index = new HashIndex(this.#nodes, CHAIN, (id) =>
@@ -95,6 +97,7 @@ export class RouteTrie {
     const id = this.routes.add(list, head, receiver)
     this.#setHead(list, this.routes.headAfter(id, head))
     this.routes.update(id, receiver, incarnation, stamp)
+    this.memory.countRoute(tenant, this.routes.name(id), 1)
     return true
   }
 
@@ -114,12 +117,14 @@ export class RouteTrie {
 
   removeRoute(id: number): void {
     const list = this.routes.list(id)
+    const tenant = this.tenantOf(list)
+    this.memory.countRoute(tenant, this.routes.name(id), -1)
     const head = this.routes.remove(id, this.head(list))
     this.#setHead(list, head)
     if (head !== 0) return
     this.#filters--
     this.#last.list = 0
-    this.#prune(list >>> 1)
+    this.#prune(tenant, list >>> 1)
   }
 
   /** Returns the id of the first route in a filter's route list, or 0 if the list is empty. */
@@ -224,12 +229,12 @@ export class RouteTrie {
       const code = end - start === 1 ? filter.charCodeAt(start) : 0
       if (code === HASH) return node * 2 + 1
       if (code === PLUS_SIGN) {
-        node = this.#nodes.get(node, PLUS) || this.#addPlus(node)
+        node = this.#nodes.get(node, PLUS) || this.#addPlus(tenant, node)
         continue
       }
       const level = levels.ids[i]!
       const child = level === 0 ? 0 : this.#child(node, level)
-      node = child !== 0 ? child : this.#addChild(node, this.#levels.acquire(filter, start, end))
+      node = child !== 0 ? child : this.#addChild(tenant, node, this.#levels.acquire(filter, start, end))
     }
     return node * 2
   }
@@ -264,7 +269,8 @@ export class RouteTrie {
     return root
   }
 
-  #addPlus(parent: number): number {
+  #addPlus(tenant: TenantId, parent: number): number {
+    this.memory.countLevel(tenant, null, 1)
     const node = this.#nodes.alloc()
     this.#nodes.set(node, PARENT, parent)
     this.#nodes.set(parent, PLUS, node)
@@ -275,7 +281,8 @@ export class RouteTrie {
    * Adds a trie node for a topic level. The new node takes over the caller's reference to the interned string `level`,
    * so the caller must not release it.
    */
-  #addChild(parent: number, level: number): number {
+  #addChild(tenant: TenantId, parent: number, level: number): number {
+    this.memory.countLevel(tenant, this.#levels.text(level), 1)
     const node = this.#nodes.alloc()
     this.#nodes.set(node, PARENT, parent)
     this.#nodes.set(node, LEVEL, level)
@@ -285,7 +292,7 @@ export class RouteTrie {
   }
 
   /** Frees a trie node, and then each of its ancestors, as long as they have no routes and no children. */
-  #prune(from: number): void {
+  #prune(tenant: TenantId, from: number): void {
     const nodes = this.#nodes
     let node = from
     while (
@@ -302,6 +309,7 @@ export class RouteTrie {
         nodes.free(node)
         return
       }
+      this.memory.countLevel(tenant, level === 0 ? null : this.#levels.text(level), -1)
       if (level === 0) nodes.set(parent, PLUS, 0)
       else {
         this.#index.remove(mix(parent, level), node)

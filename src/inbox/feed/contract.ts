@@ -104,11 +104,19 @@ export interface FeedEntry {
   failure?: Failure | undefined
 }
 
+export interface FeedMemory {
+  readonly shareBytes: number
+  keep(message: Message): void
+  drop(message: Message): void
+}
+
 export interface FeedOptions {
   /** Maximum number of queue entries that are sent to the client and not yet acknowledged. At most 32,767. */
   credit: number
   /** Maximum bytes of unacknowledged messages. The last message pushed may exceed the limit. */
   bytesMax: number
+  /** The client's account. Its share lowers `bytesMax` while memory is short, and it keeps the QoS 0 messages that wait. */
+  memory?: FeedMemory | undefined
   /** True for an MQTT client. Unless its window is stated, it gets only as many entries as its speed calls for. */
   isClient?: boolean
   /** True if the client or its user has stated `credit`, which is otherwise only a ceiling. */

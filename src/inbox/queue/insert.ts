@@ -6,7 +6,7 @@
 import { unpooled } from '../../base/bytes/unpooled.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
+import { type Message, messageBytes } from '../../model/message.ts'
 import type { Insert, InsertResult, InsertTarget } from '../contract.ts'
 import { inboxStart } from '../store/schema.ts'
 import type { Response } from '../store/tables.ts'
@@ -47,6 +47,12 @@ export interface UpkeptInsert extends Insert {
 /** A target's response, which `insert-feedback.ts` turns into its result. */
 export type InsertResponse = InsertResult | InsertedResponse
 
+/**
+ * A batch carries a message once, but applying it writes a copy for each queue. Each copy therefore counts a quarter of
+ * its size, so that a batch of 1 MiB writes at most 4 MiB.
+ */
+const COPY_WEIGHT_BITS = 2
+
 const LINGERING: WriteOptions = { mayLinger: true }
 const PRECEDING: WriteOptions = { precedesQos0: true }
 
@@ -70,7 +76,8 @@ export function insertAll(
     ranges.mutateWith(command.key, command, onResponse, received ? { received } : plain)
     return
   }
-  const options = received ? whenAllReceived(targets, received) : plain
+  const weight = messageBytes(insert.message) >> COPY_WEIGHT_BITS
+  const options = { ...(received ? whenAllReceived(targets, received) : plain), weight }
   const refused = (at: number) => onRefused(ranges, tenant, insert, at)
   const open = new PendingInsert(targets.length, refused, (error, results) => {
     done(error, results)

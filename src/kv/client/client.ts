@@ -79,6 +79,8 @@ export interface MutateOptions extends CallOptions {
   signal?: AbortSignal | undefined
   /** True if the command may wait up to {@link LINGER_MS} for others, to share their log entry and sync. */
   mayLinger?: boolean | undefined
+  /** The least that the command counts against the limits in bytes of a batch, and of what is in flight. */
+  weight?: number
 }
 
 export interface QueryOptions extends CallOptions {

@@ -161,6 +161,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       done,
       tag,
       bytes,
+      weight: Math.max(bytes, options?.weight ?? 0),
       deadlineMs,
       independent,
       number: 0,

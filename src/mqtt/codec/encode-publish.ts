@@ -80,11 +80,19 @@ export function publishSize(out: PublishOut): number {
  * left.
  */
 export function writePublish(target: Buffer, offset: number, out: PublishOut): number {
+  let at = writePublishHead(target, offset, out)
+  const forwardedBytes = out.version < 5 ? 0 : out.forwardedEnd - out.forwardedStart
+  assert(at + forwardedBytes + out.payloadEnd - out.payloadStart <= target.length, 'A PUBLISH must fit into its buffer')
+  if (forwardedBytes > 0) at = copyBytes(out.forwarded, out.forwardedStart, out.forwardedEnd, target, at)
+  return copyBytes(out.payload, out.payloadStart, out.payloadEnd, target, at)
+}
+
+/** Like {@link writePublish}, but without the end of the packet: the forwarded properties of MQTT 5, and the payload. */
+export function writePublishHead(target: Buffer, offset: number, out: PublishOut): number {
   const properties = out.version < 5 ? 0 : propertyLength(out)
   const length = remainingLength(out, properties)
   target[offset] = (PACKET.PUBLISH << 4) | (out.dup ? 8 : 0) | (out.qos << 1) | (out.retain ? 1 : 0)
   let at = writeVarint(target, offset + 1, length)
-  assert(at + length <= target.length, 'A PUBLISH must fit into its buffer')
   const topicBytes = out.sendTopic ? out.topicEnd - out.topicStart : 0
   target[at] = topicBytes >> 8
   target[at + 1] = topicBytes & 0xff
@@ -96,8 +104,7 @@ export function writePublish(target: Buffer, offset: number, out: PublishOut): n
     target[at + 1] = out.packetId & 0xff
     at += 2
   }
-  if (out.version === 5) at = writeProperties(target, at, out, properties)
-  return copyBytes(out.payload, out.payloadStart, out.payloadEnd, target, at)
+  return out.version === 5 ? writeOwnProperties(target, at, out, properties) : at
 }
 
 function remainingLength(out: PublishOut, properties: number): number {
@@ -118,7 +125,7 @@ function propertyLength(out: PublishOut): number {
   return length
 }
 
-function writeProperties(target: Buffer, offset: number, out: PublishOut, length: number): number {
+function writeOwnProperties(target: Buffer, offset: number, out: PublishOut, length: number): number {
   let at = writeVarint(target, offset, length)
   if (length === 0) return at
   if (out.topicAlias !== 0) {
@@ -139,5 +146,5 @@ function writeProperties(target: Buffer, offset: number, out: PublishOut, length
     target[at] = PROPERTY.SUBSCRIPTION_IDENTIFIER
     at = writeVarint(target, at + 1, out.subscriptionIds[i]!)
   }
-  return copyBytes(out.forwarded, out.forwardedStart, out.forwardedEnd, target, at)
+  return at
 }

@@ -38,7 +38,7 @@ export class FrameReader {
   body = 0
   /** Offset in `buffer` just past the frame's last byte. */
   end = 0
-  /** Valid after {@link FRAME_TOO_LARGE}: the size that the frame announced, fixed header included. */
+  /** The size that a too large or incomplete frame has announced, fixed header included. */
   announcedBytes = 0
 
   #packetBytesMax: number
@@ -72,6 +72,11 @@ export class FrameReader {
    */
   get incompleteFirst(): number {
     return this.#carried > 0 ? this.#carry[0]! : -1
+  }
+
+  /** The bytes received of the packet that has only partly arrived. */
+  get incompleteBytes(): number {
+    return this.#carried
   }
 
   /** Bytes of memory held: the copy of an incomplete frame, plus pushed bytes that are not consumed yet. */
@@ -187,6 +192,7 @@ export class FrameReader {
    */
   #take(count: number, frameBytes: number): void {
     const needed = this.#carried + count
+    this.announcedBytes = frameBytes
     if (needed > this.#carry.length) {
       const wanted = Math.min(frameBytes, Math.max(CARRY_BYTES_MIN, needed * 2))
       // Not from the pool, because the rest of the frame may take long.

@@ -2,7 +2,7 @@ export { ACK_BYTES_MAX, AckView, isPingreq, parseAck, writeAck, writePingresp } 
 export { BurstCopier } from './burst-copier.ts'
 export { checkFirstByte, decodePacket } from './decode.ts'
 export { encodePacket, encodeWithin } from './encode.ts'
-export { PublishOut, publishSize, writePublish } from './encode-publish.ts'
+export { PublishOut, publishSize, writePublish, writePublishHead } from './encode-publish.ts'
 export {
   FRAME_MALFORMED,
   FRAME_MORE,

@@ -7,7 +7,7 @@
  */
 
 import type { Step } from '../../base/scheduling/scheduler.ts'
-import { crossed, thresholds } from '../../model/thresholds.ts'
+import { crossed, exceeds, thresholds } from '../../model/thresholds.ts'
 import type { DecodeError, Packet } from '../codec/index.ts'
 import {
   ACK_BYTES_MAX,
@@ -29,10 +29,13 @@ import {
 } from '../codec/index.ts'
 import type { ClientQueue, QueueLink } from '../inbound/client-queue.ts'
 import type { Transport } from '../listener/index.ts'
+import { MemoryAccount } from '../memory/account.ts'
+import { decodedBytes, REQUEST_BYTES } from '../memory/input-memory.ts'
 import type { Services } from '../services.ts'
 import { Backpressure, type BackpressureControl, type BackpressureReason, type HoldScope } from './backpressure.ts'
 import type { Client } from './client-info.ts'
 import { type ForeignProtocol, foreignProtocolOf } from './foreign-protocol.ts'
+import { LargePackets, type Stoppable } from './large-packets.ts'
 import { ClientRateLimiter } from './rate-limiter.ts'
 import { ReadAhead } from './read-ahead.ts'
 import type { ReadControl, RequestLimit } from './read-control.ts'
@@ -61,7 +64,7 @@ const READ_AHEAD_BYTES_MIN = 16 * 1024
 const ackView = new AckView()
 
 export type ConnectionServices = Services<
-  'clock' | 'counters' | 'defer' | 'events' | 'flushQueue' | 'inbox' | 'limits' | 'router' | 'scheduler'
+  'clock' | 'counters' | 'defer' | 'events' | 'flushQueue' | 'inbox' | 'limits' | 'memory' | 'router' | 'scheduler'
 >
 
 /**
@@ -71,6 +74,8 @@ export type ConnectionServices = Services<
 export interface SessionHandler extends Client {
   /** True if admission control has already scheduled this new connection. */
   readonly isAdmitted: boolean
+  /** Charges a decoded CONNECT, before {@link onPacket}. */
+  chargeConnect(bytes: number): void
   onPacket(packet: Packet): void
   onDecodeError(error: DecodeError): void
   onForeignProtocol(protocol: ForeignProtocol): void
@@ -83,6 +88,8 @@ export interface SessionHandler extends Client {
 /** Handles the PUBLISH and PUBREL packets that a client sends. */
 export interface PublishHandler {
   readonly queue: ClientQueue | null
+  /** The memory of its topic aliases, packet ids and refusals, beyond what any connection may have. */
+  readonly stateBytes: number
   ensureQueue(): ClientQueue
   onPublish(reader: FrameReader): void
   onPubrel(packetId: number): boolean
@@ -100,8 +107,10 @@ export interface DeliveryHandler {
   readonly inFlight: number
 }
 
-export class Connection implements ReadControl, BackpressureControl, RequestLimit, QueueLink, Step {
+export class Connection implements ReadControl, BackpressureControl, RequestLimit, QueueLink, Step, Stoppable {
   readonly output: WriteBuffer
+  /** The account of the client's input, until it has taken effect. */
+  readonly memory: MemoryAccount
   /** Allocated by a hold, and dropped by the periodic check after the last release. */
   backpressure: Backpressure | null = null
   /** When reads were paused, or null while they are not. */
@@ -140,6 +149,10 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #hasViolation = false
   #onFinished: (() => void) | null = null
   #pendingRequests = 0
+  #large: LargePackets | null = null
+  /** What {@link #chargeInput} has charged for unhandled input, and for the state of the publish handler. */
+  #inputBytes = 0
+  #stateBytes = 0
   /** Enforces the tenant's per-client limits on publishes and bytes read. Null if neither limit is set. */
   #rateLimiter: ClientRateLimiter | null = null
   #overRate = false
@@ -156,7 +169,10 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#transport = transport
     this.#client = client
     this.#services = services
-    this.output = new WriteBuffer(transport, services.flushQueue, client.traffic)
+    this.memory = new MemoryAccount(services.memory, 'input')
+    const outputMemory = new MemoryAccount(services.memory, 'output')
+    this.output = new WriteBuffer(transport, services.flushQueue, client.traffic, outputMemory)
+    this.output.isEncrypted = client.socket.type === 'tls' || client.socket.type === 'wss'
     this.#reader = new FrameReader(services.limits.packetBytesMax)
     // Use `bind`, not arrow functions. V8 allocates an arrow function that is assigned to a property in the old
     // generation, where it would keep a closed connection in memory for minutes.
@@ -174,9 +190,25 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     return this.#readBytes
   }
 
-  /** Bytes buffered for this client: unprocessed input and unsent output. */
-  get heldBytes(): number {
-    return this.#reader.bufferedBytes + (this.#ahead?.bytes ?? 0) + this.output.waitingBytes
+  /** Charges the input that is not handled yet. Called after each read, and periodically. */
+  #chargeInput(): void {
+    const unreadBytes = this.#pauses > 0 && this.#open ? (this.#transport.unreadBytes ?? 0) : 0
+    const readerBytes = Math.max(this.#reader.bufferedBytes, this.#large?.reservedBytes ?? 0, unreadBytes)
+    const inputBytes = readerBytes + (this.#ahead?.bytes ?? 0)
+    const stateBytes = this.#inbound?.stateBytes ?? 0
+    if (inputBytes !== this.#inputBytes || stateBytes !== this.#stateBytes)
+      this.memory.charge(stateBytes - this.#stateBytes, inputBytes - this.#inputBytes)
+    this.#inputBytes = inputBytes
+    this.#stateBytes = stateBytes
+  }
+
+  stopForMemory(): () => void {
+    if (!this.takesPublishes) {
+      this.pause()
+      return this.resume.bind(this)
+    }
+    this.hold('memory')
+    return () => this.release('memory')
   }
 
   /** Called when the client's session has opened. From now on, publishes and acknowledgements go to these handlers. */
@@ -200,6 +232,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    */
   checkOutput(): void {
     if (this.backpressure?.isHeld === false) this.backpressure = null
+    this.#chargeInput()
     if (this.output.unsentBytes > 0) this.#drained()
     const { unsentBytes } = this.output
     if (unsentBytes === 0) this.#slow = false
@@ -236,11 +269,12 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     const { inbox } = this.#services
     const ahead = this.#ensureAhead()
     ahead.take(this.#reader)
+    this.#chargeInput()
     const mayWrite = output.writtenBytes > 0 && output.unsentBytes === 0
     if (ahead.pings > 0 && mayWrite && (!output.suspended || inbox.lease.answersPings))
       output.writeAhead(this.#pingResponses(ahead))
     const bytes = ahead.bytes + 2 * ahead.pings + this.#reader.bufferedBytes
-    this.#wantsMoreAhead = !ahead.hasEnded && bytes < this.#readAheadBytesMax
+    this.#wantsMoreAhead = !ahead.hasEnded && bytes < Math.min(this.#readAheadBytesMax, this.memory.shareBytes)
     if (this.#wantsMoreAhead) this.#transport.resume()
     else this.#transport.pause()
   }
@@ -267,7 +301,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   /** Writes all buffered output to the socket, ignoring the rate limit. This is the first step of closing. */
   flushAll(): void {
-    this.output.flushAll()
+    this.output.handOver()
     this.#throttledWriter?.release()
   }
 
@@ -322,6 +356,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
         ahead.uncharged += chunk.length
         this.#reader.push(chunk)
         ahead.take(this.#reader)
+        this.#chargeInput()
         if (ahead.hasEnded) done()
       }
       transport.onClose = done
@@ -381,6 +416,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#isInputOver = true
     this.#ahead?.discard()
     this.#ahead = null
+    this.#large = null
     this.#pauses = Number.POSITIVE_INFINITY
     if (!this.#open) this.#finishIfDone()
   }
@@ -511,9 +547,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   /** Registers a pending SUBSCRIBE or UNSUBSCRIBE. The client's later publishes wait for it. */
-  subscribeBegan(filters: number): void {
+  subscribeBegan(size: number): void {
     this.#inbound!.ensureQueue().barrier.began()
-    this.requestBegan(filters)
+    this.requestBegan(size)
   }
 
   /** Identifies the request that began last to {@link subscribeEnded}. */
@@ -521,25 +557,31 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     return this.#inbound!.queue?.barrier.lastTicket ?? 0
   }
 
-  subscribeEnded(ticket: number, filters: number): void {
+  subscribeEnded(ticket: number, size: number): void {
     const { queue } = this.#inbound!
     queue?.barrier.ended(ticket)
     queue?.wake()
-    this.requestEnded(filters)
+    this.requestEnded(size)
   }
 
   requestBegan(size: number): void {
     this.#pendingRequests += size
-    if (this.#pendingRequests < thresholds.clientRequestsMax || this.backpressure?.has('client-writes')) return
+    this.memory.charge(size * REQUEST_BYTES)
+    if (this.#pendingRequests < this.#requestsMax || this.backpressure?.has('client-writes')) return
     if (!this.#open) return
-    crossed('clientRequestsMax')
+    if (this.#pendingRequests >= thresholds.clientRequestsMax) crossed('clientRequestsMax')
     this.hold('client-writes')
   }
 
   requestEnded(size: number): void {
     this.#pendingRequests -= size
-    if (this.#pendingRequests <= thresholds.clientRequestsMax / 2 && this.backpressure?.has('client-writes'))
+    this.memory.charge(-size * REQUEST_BYTES)
+    if (this.backpressure?.has('client-writes') && this.#pendingRequests <= this.#requestsMax / 2)
       this.release('client-writes')
+  }
+
+  get #requestsMax(): number {
+    return Math.min(thresholds.clientRequestsMax, Math.max(1, this.memory.shareBytes / REQUEST_BYTES))
   }
 
   /** True while the broker has paused reading from the client. */
@@ -553,6 +595,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   #onData(chunk: Buffer): void {
+    this.#transport.readsLittle = this.memory.budget.isShort
     this.#readBytes += chunk.length
     this.#client.traffic.read(chunk.length)
     const nowMs = this.#services.clock.monotonic()
@@ -567,7 +610,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (this.#pauses > 0) {
       if (this.#readsAhead) return this.#readAhead()
       if (this.#open) this.#transport.pause()
-      return this.#reader.retain()
+      return this.#retainInput()
     }
     const { scheduler } = this.#services
     scheduler.begin()
@@ -577,11 +620,16 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     const isAcknowledging = this.#isAcknowledging(chunk)
     const isCongested = scheduler.congested && !isAcknowledging
     if (this.#open ? isCongested : !this.#client.isAdmitted && scheduler.mustDeferArrival(nowMs)) {
-      this.#reader.retain()
-      return this.#yield()
+      this.#yield()
+      return this.#retainInput()
     }
     this.#parse(!isAcknowledging)
     this.#services.flushQueue.readEnded()
+  }
+
+  #retainInput(): void {
+    this.#reader.retain()
+    this.#chargeInput()
   }
 
   /**
@@ -635,6 +683,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       if (this.#pauses > 0) break
       const reader = this.#ahead === null ? this.#nextFrame() : this.#nextFrameAhead(this.#ahead)
       if (reader === null) break
+      if (this.#large !== null) this.#large.reservedBytes = 0
       if (reader.first >> 4 === PACKET.PUBLISH && this.takesPublishes) {
         if ((this.#overRate || this.#client.quota.slowed) && this.#mustWait(reader)) break
         this.#inbound!.onPublish(reader)
@@ -652,6 +701,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#parsing = false
     this.#inbound?.endRun()
     if (this.#pauses > 0) this.#reader.retain()
+    else if (LargePackets.isArriving(this.#reader))
+      (this.#large ??= new LargePackets(this.memory, this)).reserve(this.#reader)
+    this.#chargeInput()
     this.#services.flushQueue.flushIfFull()
     if (!this.#closeIsDeferred || this.paused || !this.#open) return
     this.#closeIsDeferred = false
@@ -758,8 +810,12 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     }
     if (!this.#open && this.takesPublishes) return
     const { buffer, first, start, body, end } = reader
+    const isLarge = exceeds('largePacketBytes', end - start)
+    if (isLarge && (this.#large ??= new LargePackets(this.memory, this)).delaysDecoding(end - start))
+      return reader.unread()
     const packet = decodePacket(buffer, first, body, end, this.#client.version, 'from-client')
     if (packet.type === 'error') return this.endAtViolation(() => this.#client.onDecodeError(packet))
+    if (packet.type === 'connect') this.#client.chargeConnect(decodedBytes(packet, end - start))
     if (packet.type === 'disconnect') {
       this.#endInput(() => this.#client.onPacket(packet))
       return this.#services.scheduler.checkOverrun()
@@ -769,7 +825,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (!isRequest || !queue || queue.entries.isEmpty || (packet.type === 'subscribe' && queue.mayPass(packet)))
       this.#client.onPacket(packet)
     else if (queue.holdsBack(end - start)) reader.unread()
-    else queue.pushRequest(end - start, true, () => this.#client.onPacket(packet))
+    else queue.pushRequest(end - start, true, () => this.#client.onPacket(packet), decodedBytes(packet, end - start))
   }
 
   /**

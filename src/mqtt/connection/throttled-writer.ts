@@ -1,7 +1,7 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { Sink } from './write-buffer.ts'
+import type { Sink } from './payload-writer.ts'
 
 /**
  * Limits the bytes written to a transport per second. Excess output is buffered here and counts as unsent, so the

@@ -3,19 +3,16 @@
  *
  * Hot path: one write per message costs 29 times as much as one write per turn, and a new buffer per message causes a
  * garbage collection every few milliseconds (bench: `pairs`, `fan-out`). Bytes are therefore appended to pooled slabs,
- * and a slab returns to the pool if the kernel accepted it synchronously.
+ * and a slab returns to the pool if the kernel accepted it synchronously. A large payload is not copied.
  */
 
+import { crossed, thresholds } from '../../model/thresholds.ts'
+import { MemoryAccount } from '../memory/account.ts'
+import { MemoryBudget } from '../memory/budget.ts'
+import { isShared } from '../memory/kept-messages.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import type { FlushQueue } from './flush-queue.ts'
-
-/** The part of a transport that the write buffer needs. */
-export interface Sink {
-  /** Writes bytes. The caller must not modify them until `writableBytes` is 0. */
-  write(buffer: Buffer): boolean
-  /** Bytes that were written to the socket but that the kernel has not accepted yet. */
-  readonly writableBytes: number
-}
+import { PayloadWriter, type Piece, type Sink } from './payload-writer.ts'
 
 const SMALL_BYTES = 4096
 const LARGE_BYTES = 65536
@@ -72,13 +69,22 @@ export class WriteBuffer {
   idleClient: { idleUntilMs: number } | null = null
   /** Where output is written: the client's transport, or a rate limiter that wraps it. */
   sink: Sink
+  /** The account of all that waits to be sent to the client. */
+  readonly memory: MemoryAccount
+  /** True if the transport copies what it is given. */
+  isEncrypted = false
   readonly #queue: FlushQueue
   /** True while this write buffer is waiting in the flush queue. Only the flush queue sets it. */
   queued = false
   /** True once the socket has closed. The session may stay open for longer, until admission control lets it depart. */
   isLost = false
   #length = 0
-  #full: Buffer[] | null = null
+  /** The pending output that precedes {@link buffer}. */
+  #full: Piece[] | null = null
+  /** The pending bytes that are shared payloads. */
+  #sharedBytes = 0
+  #payloads: PayloadWriter | null = null
+  #chargedBytes = 0
   #closed = false
   /** While true, output is buffered and nothing is written to the socket. */
   #suspended = false
@@ -88,7 +94,13 @@ export class WriteBuffer {
   /** True if the last write did not complete synchronously, which is always the case with TLS. */
   #waited = false
 
-  constructor(sink: Sink, queue: FlushQueue, traffic: Pick<TrafficCounters, 'wrote'> = { wrote: () => {} }) {
+  constructor(
+    sink: Sink,
+    queue: FlushQueue,
+    traffic: Pick<TrafficCounters, 'wrote'> = { wrote: () => {} },
+    memory = new MemoryAccount(new MemoryBudget(), 'output'),
+  ) {
+    this.memory = memory
     this.traffic = traffic
     this.sink = sink
     this.#queue = queue
@@ -100,10 +112,12 @@ export class WriteBuffer {
   }
 
   /**
-   * True if `size` more bytes would exceed the client's output limit `max`. Only bytes that the socket could not send
-   * should count, so buffered output is flushed before deciding. An empty buffer accepts one packet of any size.
+   * True if `size` more bytes would exceed the client's output limit, or its share of the memory. Only bytes that the
+   * socket could not send should count, so buffered output is flushed before deciding. An empty buffer accepts one packet
+   * of any size.
    */
-  isFull(size: number, max: number): boolean {
+  isFull(size: number, limit: number): boolean {
+    const max = this.memory.budget.isShort ? Math.min(limit, this.memory.shareBytes) : limit
     if (this.unsentBytes + this.pendingBytes + size <= max) return false
     if (this.#closed) return true
     if (this.#suspended) return this.waitingBytes > 0
@@ -121,6 +135,25 @@ export class WriteBuffer {
       const target = this.buffer!
       for (let i = 0; i < size; i++) target[at + i] = source[start + i]!
     } else source.copy(this.buffer!, at, start, end)
+  }
+
+  /** Appends the payload or the properties of the message with this timestamp. They must never be overwritten. */
+  appendKept(bytes: Uint8Array, timestamp: number): void {
+    if (bytes.length === 0 || this.#closed) return
+    if (!isShared(bytes.length)) {
+      const at = this.reserve(bytes.length)
+      return this.buffer!.set(bytes, at)
+    }
+    crossed('sharedPayloadBytes')
+    const shared = this.memory.keepBytes(bytes, timestamp)
+    this.#full ??= []
+    if (this.buffer !== null) {
+      this.#full.push({ bytes: copyOf(this.buffer.subarray(0, this.#length)), shared: null })
+      this.#releaseSlab()
+    }
+    this.#full.push({ bytes: Buffer.from(shared.buffer, shared.byteOffset, shared.length), shared })
+    this.#sharedBytes += shared.length
+    this.#addPending(shared.length)
   }
 
   /**
@@ -147,7 +180,13 @@ export class WriteBuffer {
    */
   flush(): void {
     if (this.#corks > 0 && this.pendingBytes < LARGE_BYTES) return
-    if (this.unsentBytes === 0 || !this.#shouldCoalesce()) this.flushAll()
+    if (this.#suspended) this.#charge()
+    else if (this.unsentBytes === 0 || !this.#shouldCoalesce()) this.flushAll()
+  }
+
+  /** Called between the subscribers of a message, so that its copies do not all wait for the end of the turn. */
+  flushIfQueueIsFull(): void {
+    if (this.#queue.pendingBytes > thresholds.bufferedBytesMax) this.flush()
   }
 
   /** Holds the connection's output back until the matching {@link uncork}, or until 64 KiB have accumulated. */
@@ -174,6 +213,12 @@ export class WriteBuffer {
     this.traffic.wrote(bytes)
     this.#write()
     if (this.onRoom !== null) this.onRoom()
+  }
+
+  /** Gives the transport all output, because the connection is closing. */
+  handOver(): void {
+    this.flushAll()
+    this.#payloads?.write(this.sink, Number.POSITIVE_INFINITY)
   }
 
   /** Called when the transport has sent buffered bytes. */
@@ -235,6 +280,9 @@ export class WriteBuffer {
     this.#queue.pendingBytes -= this.pendingBytes
     this.pendingBytes = 0
     this.#drop()
+    this.#payloads?.close()
+    this.#payloads = null
+    this.memory.close()
   }
 
   /**
@@ -248,23 +296,40 @@ export class WriteBuffer {
   }
 
   #readUnsent(): void {
-    this.unsentBytes = this.sink.writableBytes
+    this.#payloads?.write(this.sink)
+    if (this.#payloads?.isEmpty) this.#payloads = null
+    this.unsentBytes = this.sink.writableBytes + (this.#payloads?.waitingBytes ?? 0)
     if (this.unsentBytes === 0) this.#writesWaiting = 0
+    if (this.unsentBytes > 0 || this.#chargedBytes > 0) this.#charge()
+  }
+
+  #charge(): void {
+    const unsentBytes = this.#payloads?.ownBytes(this.sink) ?? this.unsentBytes
+    const bytes = unsentBytes + (this.#suspended ? this.pendingBytes - this.#sharedBytes : 0)
+    if (bytes !== this.#chargedBytes) this.memory.charge(0, bytes - this.#chargedBytes)
+    this.#chargedBytes = bytes
   }
 
   #write(): void {
-    const sink = this.sink
     if (this.#full !== null) {
-      for (const slab of this.#full) sink.write(slab)
+      if (this.#sharedBytes > 0) this.#payloads ??= new PayloadWriter(this.memory, this.isEncrypted)
+      for (const piece of this.#full) {
+        if (this.#payloads === null) this.sink.write(piece.bytes)
+        else this.#payloads.push(piece)
+      }
       this.#full = null
+      this.#sharedBytes = 0
     }
-    const slab = this.buffer!
+    const slab = this.buffer
+    if (slab === null) return this.#readUnsent()
     const bytes = this.#length === slab.length ? slab : slab.subarray(0, this.#length)
     // If the socket is likely to queue this write, pass it a copy of the bytes. Otherwise a small queued packet would
     // keep our whole pooled buffer in memory, which can be a hundred times larger.
     const copied = (this.unsentBytes > 0 || this.#waited) && bytes.length <= slab.length / 2
-    sink.write(copied ? copyOf(bytes) : bytes)
-    this.unsentBytes = sink.writableBytes
+    const own = copied ? copyOf(bytes) : bytes
+    if (this.#payloads === null) this.sink.write(own)
+    else this.#payloads.push({ bytes: own, shared: null })
+    this.#readUnsent()
     this.#waited = this.unsentBytes > 0
     this.buffer = null
     this.#length = 0
@@ -293,16 +358,22 @@ export class WriteBuffer {
       small.give(old)
       return
     }
-    if (this.#length > 0) (this.#full ??= []).push(old.subarray(0, this.#length))
+    if (this.#length > 0) (this.#full ??= []).push({ bytes: old.subarray(0, this.#length), shared: null })
     this.buffer = pick(Math.max(size, SMALL_BYTES + 1))
     this.#length = 0
   }
 
   #drop(): void {
+    this.#releaseSlab()
+    for (const { shared } of this.#full ?? []) if (shared !== null) this.memory.dropBytes(shared)
+    this.#full = null
+    this.#sharedBytes = 0
+  }
+
+  #releaseSlab(): void {
     if (this.buffer !== null) release(this.buffer)
     this.buffer = null
     this.#length = 0
-    this.#full = null
   }
 }
 

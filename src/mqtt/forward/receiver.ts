@@ -16,6 +16,7 @@ import { NO_BYTES, NO_EXPIRY, type QoS } from '../../model/message.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { checkTopicName, FRAME_READY, FrameReader, PACKET, PublishView, parsePublish } from '../codec/index.ts'
+import { isShared } from '../memory/kept-messages.ts'
 import { deliverLocal, mayFanOut, sendQos0 } from '../routing/deliver.ts'
 import { Fanout } from '../routing/fanout.ts'
 import type { LocalTable } from '../routing/local-table.ts'
@@ -314,7 +315,12 @@ export class Receiver {
     const { fanout } = topic
     const plain = version === 5 ? fanout.plain5 : fanout.plain3
     this.delivered += count * fanout.localCount
-    if (plain.length < fanout.localCount || largest > fanout.packetBytesMax || fanout.watch.messages) {
+    if (
+      plain.length < fanout.localCount ||
+      largest > fanout.packetBytesMax ||
+      isShared(largest) ||
+      fanout.watch.messages
+    ) {
       this.#oneByOne(packets, topic, publisher)
       return true
     }

@@ -34,10 +34,6 @@ export class BlockedPublishes {
     return this.entries.isEmpty
   }
 
-  get bytes(): number {
-    return this.entries.bytes
-  }
-
   /** What the first publish does if its receiver is still full. */
   get whenFull(): WhenFull {
     return this.#blocksItself ? 'overfill' : 'wait'

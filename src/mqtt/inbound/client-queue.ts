@@ -3,6 +3,7 @@ import type { Subscribe } from '../codec/index.ts'
 import type { BackpressureReason, HoldScope } from '../connection/backpressure.ts'
 import type { ReadControl } from '../connection/read-control.ts'
 import { SubscribeBarrier } from '../connection/subscribe-barrier.ts'
+import { PUBLISH_BYTES } from '../memory/input-memory.ts'
 import type { Source } from '../routing/publish-completion.ts'
 import { type Entry, PublisherQueue, type QueueObserver } from '../routing/publisher-queue.ts'
 import { Wait } from '../routing/wait.ts'
@@ -71,7 +72,7 @@ export class ClientQueue implements QueueObserver, ReadControl {
   readonly entries: LinkedQueue
   readonly barrier = new SubscribeBarrier()
   /** The publishes that wait for space in a receiver. Null until one does. */
-  blocked: { readonly isEmpty: boolean; readonly bytes: number; discard(): void } | null = null
+  blocked: { readonly isEmpty: boolean; discard(): void } | null = null
   readonly #link: QueueLink
   readonly #onIdle: () => void
   /** The SUBSCRIBEs and UNSUBSCRIBEs among the entries. */
@@ -81,6 +82,8 @@ export class ClientQueue implements QueueObserver, ReadControl {
   /** The entries that the in-flight limits do not bound. */
   #packets = 0
   #packetBytes = 0
+  /** The memory of those entries. */
+  #chargedBytes = 0
   #isFull = false
   /** While above 0, publishes wait for the client's earlier connection or its will. */
   #pauses = 0
@@ -93,10 +96,6 @@ export class ClientQueue implements QueueObserver, ReadControl {
     this.#link = link
     this.#onIdle = onIdle
     this.entries = new LinkedQueue(link, 'reads', this)
-  }
-
-  get bytes(): number {
-    return this.entries.bytes + (this.blocked?.bytes ?? 0)
   }
 
   get isEmpty(): boolean {
@@ -117,16 +116,19 @@ export class ClientQueue implements QueueObserver, ReadControl {
   /** Pauses reads, and returns true, if there is no space for a QoS 0 publish or a request of this size. */
   holdsBack(bytes: number): boolean {
     if (this.#packets === 0) return false
-    if (!reaches('heldPacketsMax', this.#packets) && !exceeds('heldBytesMax', this.#packetBytes + bytes)) return false
+    const isAtBound = reaches('heldPacketsMax', this.#packets) || exceeds('heldBytesMax', this.#packetBytes + bytes)
+    if (!isAtBound && this.#chargedBytes + bytes <= this.#link.memory.shareBytes) return false
     if (!this.#isFull) this.#link.stopInput()
     this.#isFull = true
     return true
   }
 
-  /** Counts an entry towards the bound of {@link holdsBack}. */
-  count(bytes: number, change: 1 | -1): void {
+  /** Counts an entry towards the bound of {@link holdsBack}, and charges it. */
+  count(bytes: number, change: 1 | -1, decodedBytes = bytes): void {
     this.#packets += change
     this.#packetBytes += change * bytes
+    this.#chargedBytes += change * (PUBLISH_BYTES + decodedBytes)
+    this.#link.memory.charge(change * (PUBLISH_BYTES + decodedBytes))
   }
 
   /** Whether a SUBSCRIBE can be handled before everything that waits. */
@@ -137,13 +139,12 @@ export class ClientQueue implements QueueObserver, ReadControl {
   }
 
   /** Queues a packet other than PUBLISH. `changesSubscriptions` is false for a PUBREL. */
-  pushRequest(bytes: number, changesSubscriptions: boolean, handle: () => void): void {
+  pushRequest(bytes: number, changesSubscriptions: boolean, handle: () => void, decodedBytes = bytes): void {
     const count = (change: 1 | -1) => {
-      this.count(bytes, change)
+      this.count(bytes, change, decodedBytes)
       if (changesSubscriptions) this.#requests += change
     }
     const request: Entry = {
-      bytes,
       attempt: () => {
         if (changesSubscriptions && !this.#isClosed && this.#link.keepsOrder) return this.#ownState(null)
         count(-1)
@@ -207,7 +208,7 @@ export class ClientQueue implements QueueObserver, ReadControl {
 
   advanced(): void {
     const hasSpace = this.#packets <= thresholds.heldPacketsMax / 2 && this.#packetBytes <= thresholds.heldBytesMax / 2
-    if (this.#isFull && hasSpace) {
+    if (this.#isFull && hasSpace && this.#chargedBytes <= this.#link.memory.shareBytes / 2) {
       this.#isFull = false
       this.#link.continueInput()
     }

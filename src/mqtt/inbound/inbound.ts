@@ -106,8 +106,13 @@ export class Inbound implements PublishHandler, PublishHome {
     return this.#hasForwarded
   }
 
-  get waitingBytes(): number {
-    return this.queue?.bytes ?? 0
+  get stateBytes(): number {
+    return (this.#resolver?.bytes ?? 0) + (this.#acksOrNull?.stateBytes ?? 0)
+  }
+
+  /** Called periodically, because the client's share of the memory may have grown. */
+  checkLimits(): void {
+    this.#acksOrNull?.resumeIfBelowLimits()
   }
 
   get hasPendingPublishes(): boolean {
@@ -267,7 +272,9 @@ export class Inbound implements PublishHandler, PublishHome {
     if (fanout.mayForward || !isPlain) this.#hasForwarded = true
     const mayLinger = qos > 0 && this.acks.mayLinger()
     const done =
-      qos === 0 ? reportOnly(this.services, client, topic, bytes) : this.acks.expect(qos, packetId, topic, bytes)
+      qos === 0
+        ? reportOnly(this.services, client, topic, bytes)
+        : this.acks.expect(qos, packetId, topic, bytes, publication.properties.length)
     const link = this.link
     const context: PublishContext = { source: link, user: client.session.identity!.user, mayLinger }
     const deferral =
@@ -300,13 +307,13 @@ export class Inbound implements PublishHandler, PublishHome {
   #enqueue(held: HeldPublish, isPlain: boolean, hasWaited = false): void {
     const { client, services } = this
     const { packetId } = held
-    const { topic, qos, payload } = held.message
+    const { topic, qos, payload, properties } = held.message
     // A duplicate of a clean session's QoS 2 publish is only acknowledged [MQTT-4.3.3-10].
     if (qos === 2 && !client.persistent && !this.acks.receiveOnce(packetId)) return this.acks.ready(qos, packetId, 0)
     const done =
       qos === 0
         ? reportOnly(services, client, topic, payload.length)
-        : this.acks.expect(qos, packetId, topic, payload.length)
+        : this.acks.expect(qos, packetId, topic, payload.length, properties.length)
     if (qos === 2 && client.persistent && this.#isHandedOver) return done(closedError(), 0)
     const identity = client.session.identity!
     const context = { sender: () => senderOf(services.auth, identity, client.socket), user: identity.user }

@@ -8,6 +8,8 @@ import type { BackpressureControl } from '../connection/backpressure.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { ReadControl, RequestLimit } from '../connection/read-control.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
+import type { MemoryAccount } from '../memory/account.ts'
+import { PUBLISH_BYTES } from '../memory/input-memory.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { Published } from '../routing/publish-completion.ts'
 import { Wait } from '../routing/wait.ts'
@@ -52,7 +54,12 @@ export type AckServices = Services<'clock' | 'counters' | 'events' | 'inbox' | '
 /** The part of a connection that acknowledgements need: flow control, and its output. */
 export interface AckLink extends ReadControl, BackpressureControl, RequestLimit, AckWriter {
   readonly output: Pick<WriteBuffer, 'append'>
+  readonly memory: MemoryAccount
 }
+
+/** The memory of a QoS 2 packet id in a set. Up to the default Receive Maximum, they are part of a connection's fixed cost. */
+const ID_BYTES = 30
+const ORDINARY_ID_BYTES = 2 * 128 * ID_BYTES
 
 /** A publish is sporadic if its client has paused for this many ms before it. Lingering adds a tenth of that at most. */
 const SPORADIC_MS = 10 * LINGER_MS
@@ -88,6 +95,8 @@ export class PublishAcks {
   /** Called when the last pending publish of a closed connection has succeeded or failed. */
   #onSettled: (() => void) | null = null
   #pendingBytes = 0
+  /** The memory of the pending publishes. */
+  #chargedBytes = 0
   /** The monotonic time at which a publish last had its outcome. The first publish does not count as sporadic. */
   #settledMs = Number.POSITIVE_INFINITY
   /** Set once a full queue has refused an MQTT 3.x client. Its further QoS 1 and 2 publishes are ignored. */
@@ -125,6 +134,12 @@ export class PublishAcks {
       : this.#inFlightMax
   }
 
+  /** The memory of its packet ids and refusals. */
+  get stateBytes(): number {
+    const idBytes = (this.#received.size + this.#recorded.size) * ID_BYTES
+    return Math.max(0, idBytes - ORDINARY_ID_BYTES) + (this.refusals?.bytes ?? 0)
+  }
+
   get hasPendingPublishes(): boolean {
     return this.#pendingPublishes > 0
   }
@@ -145,10 +160,11 @@ export class PublishAcks {
   }
 
   /**
-   * True once the client's unacknowledged publishes have fallen to half their count and byte limits, so that paused
-   * reads may resume.
+   * True once the client's unacknowledged publishes have fallen to half their count and byte limits, and to half
+   * their share of the memory, so that paused reads may resume.
    */
   #mayResumeReads(): boolean {
+    if (this.#chargedBytes > this.#link.memory.shareBytes / 2) return false
     return this.#acks.waiting < this.#countMax / 2 && this.#pendingBytes <= this.#pendingBytesMax() / 2
   }
 
@@ -178,7 +194,9 @@ export class PublishAcks {
     }
     const inFlight = this.#acks.waiting + this.#recorded.size
     const bytes = this.#pendingBytes + view.end - view.payloadStart
-    const heavy = this.#pendingBytes > 0 && bytes > this.#pendingBytesMax()
+    const isOverShare =
+      this.#chargedBytes > 0 && this.#chargedBytes + view.end - view.frameStart > this.#link.memory.shareBytes
+    const heavy = isOverShare || (this.#pendingBytes > 0 && bytes > this.#pendingBytesMax())
     if (!heavy && (inFlight < this.#countMax || this.#recorded.has(view.packetId))) return false
     if (this.#acks.waiting > 0) {
       // Pause reads instead of disconnecting a client with too many unacknowledged publishes: MQTT 3.x has no Receive
@@ -251,9 +269,10 @@ export class PublishAcks {
 
   /**
    * Reserves a place for the acknowledgement of a QoS 1 or 2 publish. Returns a callback that must be called once with
-   * the outcome.
+   * the outcome. The publish is charged until then.
+   * @param bytes the size of its payload
    */
-  expect(qos: number, packetId: number, topic: string, bytes: number): Published {
+  expect(qos: number, packetId: number, topic: string, bytes: number, propertyBytes: number): Published {
     const ticket = this.#acks.open(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId)
     const { session, traffic } = this.#client
     const readAtMs = session.lastInputAtMs
@@ -264,7 +283,12 @@ export class PublishAcks {
     this.#pendingPublishes++
     this.#pendingBytes += bytes
     this.#services.counters.pendingPublishBytes += bytes
+    const contentBytes = topic.length + bytes + propertyBytes
+    this.#chargedBytes += PUBLISH_BYTES + contentBytes
+    this.#link.memory.charge(PUBLISH_BYTES, contentBytes)
     return (error, matched) => {
+      this.#chargedBytes -= PUBLISH_BYTES + contentBytes
+      this.#link.memory.charge(-PUBLISH_BYTES, -contentBytes)
       this.#pendingPublishes--
       this.#pendingBytes -= bytes
       this.#services.counters.pendingPublishBytes -= bytes

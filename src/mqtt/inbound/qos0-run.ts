@@ -4,6 +4,7 @@
  */
 import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
+import { isShared } from '../memory/kept-messages.ts'
 import { mayFanOut, sendQos0 } from '../routing/deliver.ts'
 import type { Fanout } from '../routing/fanout.ts'
 import type { Publication, PublicationSource } from '../routing/publication.ts'
@@ -36,8 +37,8 @@ export class Qos0Run implements PublicationSource {
   add(slot: TopicSlot, fanout: Fanout): boolean {
     if (fanout.special.length > 0 || fanout.watch.messages || this.#services.userProperties) return false
     const otherVersion = this.#client.version === 5 ? fanout.plain3 : fanout.plain5
-    if (otherVersion.length > 0 || view.topicAlias !== 0 || view.end - view.frameStart > fanout.packetBytesMax)
-      return false
+    const size = view.end - view.frameStart
+    if (otherVersion.length > 0 || view.topicAlias !== 0 || size > fanout.packetBytesMax || isShared(size)) return false
     const remote = fanout.remotes.length > 0
     // An expiry interval must be reduced by the time that the message waits to be sent to another node.
     if (remote && view.messageExpirySeconds >= 0) return false

@@ -47,7 +47,12 @@ interface Refusal {
   written: boolean
 }
 
+/** The memory of a refusal with its error, without its topic. */
+const REFUSAL_BYTES = 500
+
 export class RefusedPublishes {
+  /** The memory of the refusals. */
+  bytes = 0
   readonly #store: RefusalStore | null
   readonly #receiveMaximum: number
   /**
@@ -146,6 +151,7 @@ export class RefusedPublishes {
     const earlier = this.#all.get(packetId)
     if (earlier !== undefined) this.#forget(earlier)
     this.#all.set(packetId, refusal)
+    this.bytes += REFUSAL_BYTES + topic.length
     if (!written) this.#blocking.set(topic, (this.#blocking.get(topic) ?? new Set()).add(refusal))
   }
 
@@ -182,7 +188,7 @@ export class RefusedPublishes {
   }
 
   #forget(refusal: Refusal): void {
-    this.#all.delete(refusal.packetId)
+    if (this.#all.delete(refusal.packetId)) this.bytes -= REFUSAL_BYTES + refusal.topic.length
     this.#unblock(refusal)
     if (refusal.written) this.#remove(refusal.packetId)
   }

@@ -3,8 +3,15 @@ import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import { equalBytes, type TopicSlot } from '../routing/topic-cache.ts'
 import type { Topics } from '../routing/topics.ts'
-import { InboundAliases } from '../session/topic-alias.ts'
+import { InboundAliases, ORDINARY_ALIAS_BYTES } from '../session/topic-alias.ts'
 import { view } from './packet-loader.ts'
+
+/** The memory of a topic slot and its match, besides the topic as bytes and as text. */
+const SLOT_BYTES = 500
+
+function bytesOf(slot: TopicSlot | null | undefined): number {
+  return slot ? SLOT_BYTES + 2 * slot.bytes.length : 0
+}
 
 /** Why a well-formed PUBLISH is unacceptable. */
 export class Violation {
@@ -24,10 +31,16 @@ export class TopicResolver {
   #last: TopicSlot | null = null
   /** The topic aliases that the client has set, allocated on first use. An alias maps to null if its name was refused. */
   #aliases: InboundAliases<TopicSlot | null> | null = null
+  #aliasBytes = 0
 
   constructor(client: ClientInfo, topics: Topics) {
     this.#client = client
     this.#topics = topics
+  }
+
+  /** The memory of the topics that it keeps, beyond what any connection may have. */
+  get bytes(): number {
+    return Math.max(0, this.#aliasBytes + bytesOf(this.#last) - ORDINARY_ALIAS_BYTES)
   }
 
   /** @param isQueued see {@link Topics.find} */
@@ -52,7 +65,10 @@ export class TopicResolver {
       const slot = found instanceof Violation ? null : found
       // Update the topic alias even if the topic name was refused, so that the alias no longer maps to its old topic
       // (MQTT 5.0 3.3.2.3.4).
-      if (this.#aliases?.set(view.topicAlias, slot) || slot === null) return found
+      const replaced = this.#aliases?.get(view.topicAlias)
+      const isSet = this.#aliases?.set(view.topicAlias, slot)
+      if (isSet) this.#aliasBytes += bytesOf(slot) - bytesOf(replaced)
+      if (isSet || slot === null) return found
     } else {
       const known = this.#aliases?.get(view.topicAlias)
       if (known === null)

@@ -19,7 +19,7 @@ export interface SweptClient extends Pick<ClientInfo, 'traffic' | 'quota'> {
 export type SweepServices = Services<'clock' | 'scheduler'>
 
 /**
- * Checks the deadlines of all connections and adds up their buffered bytes. It runs as background work,
+ * Checks the deadlines of all connections and adds up what each tenant's hold. It runs as background work,
  * because 15,000 clients would otherwise delay all messages by 5 ms (bench: `isolation`).
  *
  * A check reads a dozen objects that are not in the CPU cache, so idle connections are skipped until their deadline.
@@ -31,7 +31,6 @@ export class ConnectionSweep {
   readonly #beganMs: number
   /** Counts down from the initial number of connections, so that new ones cannot keep the sweep from ending. */
   #left: number
-  #heldBytes = 0
 
   /** @param atMs the time against which deadlines are checked */
   constructor(
@@ -49,10 +48,9 @@ export class ConnectionSweep {
 
   /**
    * Checks the keep-alive of some connections now, and schedules the rest for later event loop turns.
-   * @param done receives the total of bytes buffered for all clients; called synchronously if no connections are left
-   * for later
+   * @param done called synchronously if no connections are left for later
    */
-  run(done: (heldBytes: number) => void): void {
+  run(done: () => void): void {
     const { clock, scheduler } = this.#services
     const untilMs = clock.monotonic() + scheduler.backgroundMs
     while (this.#left-- > 0) {
@@ -63,14 +61,13 @@ export class ConnectionSweep {
         return scheduler.add('background', { tenant: '\0sweep', resume: () => this.run(done) })
     }
     this.#memory.endSweep()
-    done(this.#heldBytes)
+    done()
   }
 
   #check(connection: SweptClient): void {
     if (this.#beganMs < connection.idleUntilMs) return
     connection.checkOutput()
     const { heldBytes, traffic, inFlight, quota } = connection
-    this.#heldBytes += heldBytes
     traffic.countHeld(heldBytes, inFlight)
     this.#memory.add(quota, heldBytes)
     if (connection.deadlineMs <= this.#beganMs) connection.onDeadline()

@@ -25,6 +25,8 @@ import { describeForeignProtocol, type ForeignProtocol } from '../connection/for
 import { pauseUntil } from '../connection/read-control.ts'
 import { Inbound, type InboundServices } from '../inbound/inbound.ts'
 import { type ConnectionInfo, postponementMs, type Transport } from '../listener/index.ts'
+import type { MemoryAccount } from '../memory/account.ts'
+import type { Holder } from '../memory/shedding.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import { ClientSender, type SenderServices } from '../outbound/client-sender.ts'
@@ -49,6 +51,8 @@ export { SETTLE_MS } from './handover.ts'
 const NO_SUBSCRIPTIONS: readonly InboxSubscription[] = []
 /** The memory of a closed connection whose publishes outlast its session. No limit on connections counts it any more. */
 const HANDED_OVER_BYTES = 16 * 1024
+/** Up to this size, what remains of a CONNECT is part of the fixed cost of a connection. */
+const ORDINARY_CONNECT_BYTES = 2_048
 
 type Close = Extract<Effect, { type: 'close' }>
 
@@ -77,7 +81,7 @@ export type DriverServices = Services<
  * The handlers for publishes, deliveries and subscriptions see this class only as a `Client`. They call its getters for
  * every packet.
  */
-export class SessionDriver implements SessionHandler, AttachingClient, Arriving, Departing {
+export class SessionDriver implements SessionHandler, AttachingClient, Arriving, Departing, Holder {
   readonly socket: ConnectionInfo
   token: ClaimedConnection['token'] = null
   idleUntilMs = 0
@@ -114,6 +118,9 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #exchange: object | null = null
   #authRequest: AuthRequest | null = null
   #openedAtMs = 0
+  /** The memory of the CONNECT packet, or of what remains of it. */
+  #connectBytes = 0
+  #ownBytes = 0
   /** The pending call that binds this connection to the client's session. Null once its outcome has been handled. */
   #attaching: ReturnType<typeof attach> | null = null
   #abortOnClose: AbortController | null = null
@@ -229,12 +236,41 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     return owner === this.clientId || this.#subscriptionHandler?.subscriptions.has(owner) === true
   }
 
-  /** Bytes buffered for this client: unprocessed input, unsent output and messages queued in memory. */
+  get memory(): MemoryAccount {
+    return this.#connection.memory
+  }
+
+  /** The memory that this client holds, without its subscriptions. It includes the messages that others keep too. */
   get heldBytes(): number {
-    const sender = this.#sender
-    const queuedBytes = (sender?.outbound.queuedBytes ?? 0) + (sender?.retained?.order.bytes ?? 0)
-    const ownBytes = this.#hasLastingBacklog ? HANDED_OVER_BYTES : 0
-    return this.#connection.heldBytes + queuedBytes + (this.#inbound?.waitingBytes ?? 0) + ownBytes
+    return this.#connection.memory.bytes + this.#connection.output.memory.bytes
+  }
+
+  chargeConnect(bytes: number): void {
+    this.#connectBytes = bytes
+    this.#chargeOwn()
+  }
+
+  /** Charges what the driver itself keeps. */
+  #chargeOwn(): void {
+    const bytes =
+      this.#connectBytes + (this.#sender?.outbound.idBytes ?? 0) + (this.#hasLastingBacklog ? HANDED_OVER_BYTES : 0)
+    if (bytes !== this.#ownBytes) this.memory.charge(bytes - this.#ownBytes)
+    this.#ownBytes = bytes
+  }
+
+  /** The texts of its CONNECT that an open session keeps, unless they have an ordinary size. */
+  get #lastingConnectBytes(): number {
+    const { connect, identity } = this.#session
+    const texts = [this.#will?.topic, identity!.user, connect!.properties.authenticationMethod]
+    const bytes =
+      this.#authRequest === null ? texts.reduce((sum, text) => sum + (text?.length ?? 0), 0) : this.#connectBytes
+    return bytes > ORDINARY_CONNECT_BYTES ? bytes : 0
+  }
+
+  shed(): void {
+    const reason = 'The server is low on memory and is disconnecting the clients that hold most'
+    this.step({ type: 'end', reasonCode: REASON.QUOTA_EXCEEDED, reason })
+    this.discardPublishes()
   }
 
   /** True if backpressure holds its publishes long after its release. In a storm of takeovers, many wait briefly. */
@@ -419,6 +455,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   checkOutput(): void {
     this.#connection.checkOutput()
     this.#connection.answerPings()
+    this.#inbound?.checkLimits()
+    this.#chargeOwn()
   }
 
   enforceAcl(): void {
@@ -635,6 +673,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#tenant = this.#session.identity!.tenant
     this.#traffic = this.#connection.output.traffic = this.#services.traffic.of(this.#tenant)
     this.#quota = this.#services.table.quotas.of(this.#tenant)
+    this.#connection.memory.moveTo(this.#tenant)
+    this.#connection.output.memory.moveTo(this.#tenant)
   }
 
   /**
@@ -682,6 +722,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     connection.opened(this.#inbound, this.#sender)
     this.#subscriptionHandler = new SubscriptionHandler(this, connection, this.#sender, services, this.#resumed)
     this.#resumed = NO_SUBSCRIPTIONS
+    this.chargeConnect(this.#lastingConnectBytes)
     services.clientEvents.opened(this, attachment)
     this.#arrival!.opened()
   }
@@ -771,8 +812,13 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (this.#session.agreement !== null) localClients.release(this.#tenant, this.#clientId, this)
     clients.release(this)
     this.#releasedAtMs = clock.monotonic()
-    if (this.#closed?.finished) void this.#closed.finished.then(this.#onReleased)
-    else this.#onReleased?.()
+    if (this.#closed?.finished) void this.#closed.finished.then(() => this.#end())
+    else this.#end()
+  }
+
+  #end(): void {
+    this.memory.close()
+    this.#onReleased?.()
   }
 
   /**

@@ -31,6 +31,10 @@ export interface Transport {
   write(buffer: Buffer): boolean
   /** Bytes not yet handed to the kernel. At 0 the caller may reuse its buffers. */
   readonly writableBytes: number
+  /** What a paused transport has read ahead, or what its next read may bring if that is large. */
+  readonly unreadBytes?: number
+  /** Set during {@link onData} to make the next read small, so that the rest of the input waits in the kernel. */
+  readsLittle?: boolean
   /**
    * Stops {@link onData} until {@link resume}. A peer that disconnects is not noticed while the transport is paused.
    * The exception is a failed write: the remaining input may then be delivered just before {@link onClose}.
@@ -279,3 +283,6 @@ export interface CertificateCounters {
 
 /** `ticket` is set if admission control has already admitted the connection. The handler must end it. */
 export type ConnectionHandler = (transport: Transport, info: ConnectionInfo, ticket: Ticket | null) => void
+
+/** What a TLS socket buffers before it stops reading, and before a write asks for {@link Transport.onDrain}. */
+export const TLS_HIGH_WATER_BYTES = 16 * 1024

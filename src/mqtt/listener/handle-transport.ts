@@ -31,6 +31,11 @@ const FINAL_READS_MAX = 128
 /** The libuv status for the end of a stream. It is the same on every platform. */
 const UV_EOF = -4095
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES)
+/**
+ * The first read of a burst fills only this part of the buffer, as do all while memory is short. A connection that pauses
+ * must keep what it has read, and a whole fleet can send at the same moment.
+ */
+const smallReadBuffer = readBuffer.subarray(0, 4 * 1024)
 
 /**
  * A libuv socket handle with a reference to the transport that owns it. The I/O callbacks find their connection through
@@ -47,6 +52,7 @@ export class HandleTransport extends SocketTransport {
   #hasSocket = false
   readonly #fd: number
   #reading = false
+  #lastReadBytes = 0
   readonly #released: () => void
   readonly #scheduler: Scheduler
 
@@ -62,7 +68,7 @@ export class HandleTransport extends SocketTransport {
     this.#fd = handle.fd
     this.#released = released
     this.#scheduler = scheduler
-    readInto(handle, readBuffer, onRead)
+    readInto(handle, smallReadBuffer, onRead)
   }
 
   /**
@@ -107,6 +113,14 @@ export class HandleTransport extends SocketTransport {
     return this.#hasSocket ? super.writableBytes : 0
   }
 
+  override get unreadBytes(): number {
+    return this.nextBuffer === readBuffer ? READ_BYTES : 0
+  }
+
+  get nextBuffer(): Buffer {
+    return this.#lastReadBytes < smallReadBuffer.length || this.readsLittle ? smallReadBuffer : readBuffer
+  }
+
   override destroy(): void {
     if (this.#hasSocket) super.destroy()
     else this.#close(null)
@@ -122,6 +136,7 @@ export class HandleTransport extends SocketTransport {
    * @param length the number of bytes read into the buffer that all connections share, or a negative libuv error code
    */
   handleRead(length: number): void {
+    this.#lastReadBytes = length
     if (length > 0) this.onData(length === READ_BYTES ? readBuffer : readBuffer.subarray(0, length))
     else if (length < 0) this.#close(errorOf(length), true)
   }
@@ -182,9 +197,10 @@ function readAvailable(fd: number): number {
   }
 }
 
-function onRead(this: Handle): undefined {
+function onRead(this: Handle): Buffer {
   const { transport } = this as OwnedHandle
   transport.handleRead(lastRead())
+  return transport.nextBuffer
 }
 
 function onClosed(this: Handle): void {

@@ -22,6 +22,7 @@ export class SocketTransport implements Transport {
   onData: (buffer: Buffer) => void = ignoreData
   onClose: (error: Error | null) => void = ignoreClose
   onDrain: () => void = ignoreDrain
+  readsLittle = false
   /** True once the transport accepts no more writes. */
   protected ended = false
   protected error: Error | null = null
@@ -55,6 +56,10 @@ export class SocketTransport implements Transport {
 
   get writableBytes(): number {
     return this.#socket!.writableLength
+  }
+
+  get unreadBytes(): number {
+    return this.#socket?.readableLength ?? 0
   }
 
   pause(): void {

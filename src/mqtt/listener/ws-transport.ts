@@ -25,6 +25,7 @@ export class WsTransport implements Transport {
   onData: (buffer: Buffer) => void = ignoreData
   onClose: (error: Error | null) => void = ignoreClose
   onDrain: () => void = ignoreDrain
+  readsLittle = false
   readonly #ws: WebSocket
   readonly #socket: Socket
   readonly #frames: WsFrames
@@ -72,6 +73,10 @@ export class WsTransport implements Transport {
 
   get writableBytes(): number {
     return this.#ws.bufferedAmount
+  }
+
+  get unreadBytes(): number {
+    return this.#socket.readableLength
   }
 
   pause(): void {

@@ -8,7 +8,7 @@
 
 import { describeWithheld } from '../../auth/index.ts'
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
-import { type Message, messageBytes, type QoS, remainingExpirySeconds } from '../../model/message.ts'
+import { type Message, type QoS, remainingExpirySeconds } from '../../model/message.ts'
 import { type AckView, PACKET, type ProtocolVersion, packetName, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { Connection, DeliveryHandler } from '../connection/connection.ts'
@@ -93,6 +93,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       waitingBytesMax: this.outputBytesMax,
       queueBytesMax: settings!.queueBytesMax,
       target: output,
+      memory: output.memory,
       tenant: client.tenant,
       traffic: this.traffic,
       repeats: services.table.repeats,
@@ -172,6 +173,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     // A shared subscription has no retained messages, and no order against the client's other subscriptions.
     if (this.#retained === null || target.group !== null) this.#send(publication, target)
     else this.#deliverInOrder(this.#retained, publication, target)
+    this.output.flushIfQueueIsFull()
   }
 
   #deliverInOrder(retained: RetainedStream, publication: Publication, target: LocalTarget): void {
@@ -183,9 +185,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       sequence: UNQUEUED,
       subscriptionIds: target.subscriptionIds,
     }
-    if (retained.passes(live)) return this.#send(publication, target)
+    const isDropped = Math.min(publication.qos, target.qos) === 0 && this.#isStalled(publication.payloadBytes)
+    if (retained.passes(live, isDropped)) return this.#send(publication, target)
     const message = publication.message()
-    retained.hold(live, messageBytes(message), () => {
+    retained.hold(live, message, () => {
       if (this.mayReceive(topic)) this.#deliverHeld(message, target)
       else this.reportWithheld(topic, message.qos)
     })
@@ -193,13 +196,20 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
 
   deliverPackets(packets: Buffer, count: number, topic: string, timestamp: number, publisher: string): 0 | 1 {
     const live = { topic, timestamp, publisher, sequence: UNQUEUED, subscriptionIds: [] }
-    if (this.#retained!.passes(live)) return sendQos0(this, packets, 0, packets.length, count, topic)
+    if (this.#retained!.passes(live, this.#isStalled(packets.length)))
+      return sendQos0(this, packets, 0, packets.length, count, topic)
     const copy = Buffer.from(packets)
     this.#retained!.hold(live, copy.length, () => {
       if (this.mayReceive(topic)) sendQos0(this, copy, 0, copy.length, count, topic)
       else this.reportWithheld(topic, 0)
     })
     return 1
+  }
+
+  /** Whether QoS 0 messages of this size would be dropped now. */
+  #isStalled(size: number): boolean {
+    const { unsentBytes, waitingBytes, memory } = this.output
+    return unsentBytes > 0 && waitingBytes + size > Math.min(this.outputBytesMax, memory.shareBytes)
   }
 
   #deliverHeld(message: Message, target: LocalTarget): void {

@@ -52,14 +52,14 @@ export class LiveBarrier {
   readonly #clock: Pick<Clock, 'now'>
   readonly #toSessions: PendingWrites
   readonly #cluster: LiveBarrierCluster | undefined
-  readonly #isBroadcast: (tenant: TenantId, topic: string) => boolean
+  readonly #isBroadcast: (tenant: TenantId, message: Message) => boolean
   readonly #remote: RemoteBarrier | undefined
 
   /** @param cluster absent if there are no other nodes */
   constructor(
     clock: Pick<Clock, 'after' | 'monotonic' | 'now'>,
     cluster?: LiveBarrierCluster,
-    isBroadcast: (tenant: TenantId, topic: string) => boolean = () => false,
+    isBroadcast: (tenant: TenantId, message: Message) => boolean = () => false,
   ) {
     this.#isBroadcast = isBroadcast
     this.#clock = clock
@@ -86,7 +86,7 @@ export class LiveBarrier {
     const recent = retained.filter(({ timestamp }) => hlcToMs(timestamp) > sinceMs)
     if (recent.length === 0) return null
     const keys = [`${kind}/${tenant}`]
-    if (kind === 'persistent' && recent.some(({ topic }) => this.#isBroadcast(tenant, topic)))
+    if (kind === 'persistent' && recent.some((message) => this.#isBroadcast(tenant, message)))
       keys.push(`broadcast/${tenant}`)
     const remote = this.#cluster?.isOpen('retained-order') ? this.#remote : undefined
     const waits = keys.flatMap((key) =>

@@ -10,7 +10,7 @@ import type { Step } from '../../base/scheduling/scheduler.ts'
 import { type CivilMs, toCivilMicros, whenCivilSettled } from '../../base/time/civil-time.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../model/message.ts'
+import { NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../model/message.ts'
 import { withCurrentTopic } from '../../model/presence.ts'
 import { type StreamReader, type StreamRecord, stampOf, type TakenRecord } from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -140,8 +140,7 @@ export class ReplaySender implements Step {
       isAllowed && expirySeconds !== 0 && !(options.noLocal && message.publisher === this.#client.clientId)
     if (isWanted && !this.#takeRate(message.payload.length)) return false
     const taken = replay.reader.take()
-    if (isWanted && this.#load(replay.topicPrefix, message, expirySeconds, qos)) {
-      if (this.#client.version === 5) scratch.properties = this.#propertiesOf(record)
+    if (isWanted && this.#load(replay.topicPrefix, record, expirySeconds, qos)) {
       const sent = qos === 0 ? null : new SentRecord(this, replay, taken)
       const retain = message.retain && options.retainAsPublished
       if (outbound.sendRecord(scratch, retain, replay.subscriptionIds, sent)) {
@@ -154,9 +153,10 @@ export class ReplaySender implements Step {
   }
 
   /** Loads a message into `scratch`. Returns false, and counts a drop, if MQTT cannot encode its prefixed topic. */
-  #load(prefix: string, recorded: Message, expirySeconds: number, qos: QoS): boolean {
-    const message = withCurrentTopic(recorded)
-    scratch.fromMessage(prefix === '' ? message : { ...message, topic: prefix + message.topic }, expirySeconds)
+  #load(prefix: string, record: StreamRecord, expirySeconds: number, qos: QoS): boolean {
+    const message = withCurrentTopic(record.message)
+    const properties = this.#client.version === 5 ? this.#propertiesOf(record) : message.properties
+    scratch.fromMessage({ ...message, topic: prefix + message.topic, properties }, expirySeconds)
     if (scratch.topicEnd <= TOPIC_BYTES_MAX) return true
     this.#target.dropped(1, 'too-large', message.topic, qos)
     return false

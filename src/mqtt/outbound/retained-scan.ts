@@ -1,6 +1,8 @@
 import type { Message } from '../../model/message.ts'
 import { crossed, exceeds, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
+import type { MemoryAccount } from '../memory/account.ts'
+import { KeptPages, PAGE_MESSAGE_BYTES } from './kept-pages.ts'
 
 /** Pages double from the first size to the largest, which is small enough that a read does not delay other clients. */
 export const FIRST_PAGE = {
@@ -10,22 +12,29 @@ export const FIRST_PAGE = {
 const LARGEST_PAGE = { messagesMax: 500, bytesMax: 512 * 1024 }
 
 export interface ScanSource {
-  read(request: RetainPageRequest): Promise<RetainPage>
+  /** Keeps the page in `pages` as soon as it has arrived. */
+  read(request: RetainPageRequest, pages: KeptPages): Promise<RetainPage>
   /** Returns a function that reports whether a page that is read now is still recent enough to be sent. */
   watch(): () => boolean
 }
 
-/** Reads the retained messages of one filter page by page, with at most one page of read-ahead. */
+/** Reads the retained messages of one filter page by page, with at most one page of read-ahead. Memory
+ * that is short makes the pages smaller. */
 export class RetainedScan {
   /** False once the last page has been returned. */
   hasMore = true
   readonly #source: ScanSource
+  readonly #memory: MemoryAccount
+  readonly #pages: KeptPages
+  #current: readonly Message[] = []
   #left: number
   #size = { messagesMax: thresholds.retainedPageMessages, bytesMax: thresholds.retainedPageBytes }
   #after: Uint8Array | null = null
   #ahead: { page: Promise<RetainPage | null>; isRecent(): boolean } | null = null
 
-  constructor(source: ScanSource, matchesMax: number) {
+  constructor(source: ScanSource, matchesMax: number, memory: MemoryAccount) {
+    this.#memory = memory
+    this.#pages = new KeptPages(memory)
     this.#source = source
     this.#left = matchesMax
   }
@@ -37,27 +46,40 @@ export class RetainedScan {
 
   /** Starts to read the next page, unless that has been done. */
   readAhead(): void {
-    if (this.#ahead !== null || !this.hasMore) return
+    if (this.#ahead !== null || !this.hasMore || this.#memory.bytes > this.#memory.shareBytes) return
     const isPreview = this.#after === null
     if (!isPreview) this.#grow()
     // A page has at least one message of any size, and many filters may wait. A large preview is therefore read again.
     const page = this.#read(isPreview ? thresholds.retainedPreviewBytes : this.#size.bytesMax).then((read) =>
-      isPreview && exceeds('retainedPreviewBytes', read.messages[0]?.payload.length ?? 0) ? null : read,
+      isPreview && exceeds('retainedPreviewBytes', read.messages[0]?.payload.length ?? 0) ? this.#discard(read) : read,
     )
     // `next` reports a failure, unless the subscription ends first.
-    page.catch(() => {})
+    page.catch(ignore)
     this.#ahead = { page, isRecent: this.#source.watch() }
   }
 
   async next(): Promise<readonly Message[]> {
-    const ahead = this.#ahead?.isRecent() ? await this.#ahead.page : null
+    this.#pages.release(this.#current)
+    const isRecent = this.#ahead?.isRecent()
+    if (isRecent === false) this.#ahead!.page.then((page) => page && this.#discard(page), ignore)
+    const ahead = isRecent ? await this.#ahead!.page : null
     this.#ahead = null
     const { messages, next } = ahead ?? (await this.#read(this.#size.bytesMax))
+    this.#current = messages
     this.#after = next
     this.#left -= messages.length
     this.hasMore = next !== null && this.#left > 0
     if (this.hasMore && messages.length >= thresholds.retainedPageMessages) crossed('retainedPageMessages')
     return messages
+  }
+
+  close(): void {
+    this.#pages.close()
+  }
+
+  #discard({ messages }: RetainPage): null {
+    this.#pages.release(messages)
+    return null
   }
 
   #grow(): void {
@@ -68,10 +90,14 @@ export class RetainedScan {
   }
 
   #read(bytesMax: number): Promise<RetainPage> {
-    return this.#source.read({
+    const shareBytes = Math.max(PAGE_MESSAGE_BYTES, this.#memory.shareBytes)
+    const request = {
       after: this.#after,
-      messagesMax: Math.min(this.#size.messagesMax, this.#left),
-      bytesMax,
-    })
+      messagesMax: Math.min(this.#size.messagesMax, this.#left, Math.floor(shareBytes / PAGE_MESSAGE_BYTES)),
+      bytesMax: Math.min(bytesMax, Math.floor(shareBytes)),
+    }
+    return this.#source.read(request, this.#pages)
   }
 }
+
+function ignore(): void {}

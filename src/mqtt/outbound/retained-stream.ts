@@ -24,6 +24,7 @@ import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { Services } from '../services.ts'
 import type { Outbound } from '../session/outbound.ts'
 import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
+import type { KeptPages } from './kept-pages.ts'
 import { LiveTopics } from './live-topics.ts'
 import { ALL_TOPICS, isUpTo, PendingFilters } from './pending-filters.ts'
 import { QueuedRetained } from './queued-retained.ts'
@@ -50,6 +51,13 @@ const FIRST_MESSAGE: RetainPageRequest = {
 /** Maximum retained messages that wait for acknowledgements, while those at QoS 0 pass them. */
 const BLOCKED_MAX = { messages: 128, bytes: FIRST_PAGE.bytesMax }
 
+/** The memory of a tracked topic without its name, and of a subscription that waits for its retained messages. */
+const LIVE_TOPIC_BYTES = 240
+const JOB_BYTES = 500
+/** A retained message that enters a session's queue counts as one surplus write for each of this many bytes. */
+const WRITE_BYTES = 2_048
+const NO_IDS: readonly number[] = []
+
 /** A read can finish without any I/O, so the stream yields after this many filters. */
 const FILTERS_PER_TURN = 64
 
@@ -58,7 +66,7 @@ export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' |
 /** The sending side of a client's connection, to which retained messages are written. */
 export interface RetainedTarget {
   readonly outbound: Pick<Outbound, 'sendMessage' | 'hasUnsentRetained'>
-  readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued'>>
+  readonly output: Readonly<Pick<WriteBuffer, 'waitingBytes' | 'queued' | 'memory'>>
   readonly outputBytesMax: number
   /**
    * Called when the stream has nothing left to send, and can be dropped. Until then, every message of the client's own
@@ -117,8 +125,9 @@ interface Sent {
   readonly position: number
   readonly serial: number
   readonly sequence: number
-  /** Two processes can give their messages the same timestamp. */
-  readonly publishers: readonly string[]
+  readonly publisher: string
+  /** The record that it has replaced, if that has the same timestamp. Two processes can give their messages the same one. */
+  readonly same: Sent | undefined
   /** Only with `copy-each`. */
   readonly ids: readonly number[]
 }
@@ -158,6 +167,9 @@ export class RetainedStream {
   #liveUpdates = 0
   /** Has the same topics as {@link #live}. */
   readonly #sent = new Map<string, Sent>()
+  #liveBytes = 0
+  /** The scans of the unfinished jobs. */
+  readonly #scans = new Set<RetainedScan>()
   readonly #blocked = new Fifo<Copy>()
   #blockedBytes = 0
   readonly #waiting = new QueuedRetained()
@@ -178,6 +190,7 @@ export class RetainedStream {
   #parked = 0
   /** Number of retained messages whose write to the session's queue failed and waits for a retry. */
   #retrying = 0
+  #isWaitingToWrite = false
   #running = false
   #current: Job | null = null
   #stopped = false
@@ -190,7 +203,7 @@ export class RetainedStream {
     this.#services = services
     // The held messages are delivered in one turn, so they must fit into the output buffer and into the queue.
     const bytesMax = Math.min(target.outputBytesMax, client.session.settings!.queueBytesMax) / 2
-    this.order = new SendOrder(services.clock, bytesMax)
+    this.order = new SendOrder(services.clock, bytesMax, target.output.memory)
   }
 
   /** Call this before a filter of a SUBSCRIBE is stored or can match a message. */
@@ -308,6 +321,7 @@ export class RetainedStream {
     if (options.qos > 0) this.pending.confirmWhenFinished(filter)
     const job = { filter, options, place }
     place.unfinished++
+    this.#target.output.memory.charge(JOB_BYTES + filter.length)
     const unpark = () => {
       this.#parked--
       this.#start(job)
@@ -338,20 +352,26 @@ export class RetainedStream {
   #finishJob(job: Job): void {
     if (job.isFinished) return
     job.isFinished = true
+    this.#target.output.memory.charge(-JOB_BYTES - job.filter.length)
+    job.scan?.close()
+    this.#scans.delete(job.scan!)
     this.finish(job.place)
   }
 
-  /** Returns true if a live message may be sent now. Otherwise the caller must {@link hold} it. */
-  passes(live: Live): boolean {
+  /**
+   * Returns true if a live message may be sent now. Otherwise the caller must {@link hold} it.
+   * @param isDropped true if it would then be dropped. It displaces no retained message, and is not tracked.
+   */
+  passes(live: Live, isDropped = false): boolean {
     const position = this.order.position(live)
     if (this.order.isClosed(position)) return false
-    this.#noteLive(live, position)
+    if (!isDropped) this.#noteLive(live, position)
     return true
   }
 
-  hold(live: Live, bytes: number, send: () => void): void {
+  hold(live: Live, content: Message | number, send: () => void): void {
     const position = this.order.position(live)
-    this.order.hold(live, position, bytes, () => {
+    this.order.hold(live, position, content, () => {
       this.#noteLive(live, position)
       send()
     })
@@ -361,14 +381,26 @@ export class RetainedStream {
     const known = this.#live.get(topic) ?? 0
     if (timestamp < known) return
     const same = timestamp === known ? this.#sent.get(topic) : undefined
-    const earlierIds = same?.ids ?? []
-    const publishers = same?.publishers.includes(publisher) ? same.publishers : [...(same?.publishers ?? []), publisher]
+    const earlierIds = same?.ids ?? NO_IDS
     const ids = this.#copiesEach ? earlierIds.concat(subscriptionIds) : earlierIds
-    this.#sent.set(topic, { position, serial: dup ? 0 : this.order.lastSerial, sequence, publishers, ids })
+    this.#sent.set(topic, {
+      position,
+      serial: dup ? 0 : this.order.lastSerial,
+      sequence,
+      publisher,
+      same: same?.publisher === publisher ? same.same : same,
+      ids,
+    })
     if (timestamp === known) return
     this.#liveUpdates++
     const evicted = this.#live.note(topic, timestamp)
     if (evicted !== null) this.#sent.delete(evicted)
+    this.#chargeLive((known === 0 ? liveBytes(topic) : 0) - (evicted === null ? 0 : liveBytes(evicted)))
+  }
+
+  #chargeLive(bytes: number): void {
+    this.#liveBytes += bytes
+    if (bytes !== 0) this.#target.output.memory.charge(bytes)
   }
 
   /** Calls `send` when it is the turn of an entry of the session's own feed, or skips the entry. */
@@ -432,7 +464,7 @@ export class RetainedStream {
       this.#noteQueued(place, entry)
       if (!this.#afterOlder(message, place, send) && !this.order.afterHeld(place, send)) send()
     } else if (this.passes(live)) send()
-    else this.hold(live, messageBytes(message), send)
+    else this.hold(live, message, send)
     this.wake()
   }
 
@@ -449,6 +481,7 @@ export class RetainedStream {
   stop(): void {
     this.#stopped = true
     this.order.close()
+    for (const scan of this.#scans) scan.close()
     this.wake()
   }
 
@@ -484,7 +517,7 @@ export class RetainedStream {
 
   #scanOf(job: Job): RetainedScan {
     if (job.scan !== undefined) return job.scan
-    const read = (request: RetainPageRequest) => this.#readPage(job, request)
+    const read = (request: RetainPageRequest, pages: KeptPages) => this.#readPage(job, request, pages)
     // A page may be sent only while all live messages that have followed its read are still tracked.
     const watch = () => {
       const updatesMax = this.#liveUpdates + thresholds.liveTopicsMax / 2
@@ -493,7 +526,9 @@ export class RetainedStream {
     job.scan = new RetainedScan(
       { read, watch },
       this.#client.session.settings!.retainMatchMax || Number.POSITIVE_INFINITY,
+      this.#target.output.memory,
     )
+    if (!job.isFinished) this.#scans.add(job.scan)
     return job.scan
   }
 
@@ -513,13 +548,14 @@ export class RetainedStream {
     this.#services.events.report('retain.failed', tenant, clientId, 0, { reason: 'match', topic: filter, message })
   }
 
-  async #readPage(job: Job, request: RetainPageRequest): Promise<RetainPage> {
+  async #readPage(job: Job, request: RetainPageRequest, pages: KeptPages): Promise<RetainPage> {
     const { tenant } = this.#client
     const { clock, retain } = this.#services
     for (let failures = 1; this.#isWanted(job); failures++) {
       try {
         const beganMs = clock.monotonic()
         const page = await retain.match(tenant, job.filter, request)
+        if (this.#isWanted(job)) pages.keep(page.messages)
         this.hasFound ||= page.messages.length > 0
         await this.#live.keepDuring(page.messages, this.#earlierMessages(page.messages, job))
         this.#target.catchUp()
@@ -631,6 +667,7 @@ export class RetainedStream {
   #block(copy: Copy): void {
     this.#blocked.push(copy)
     this.#blockedBytes += messageBytes(copy.message)
+    this.#target.output.memory.keep(copy.message)
     copy.job.place.unfinished++
     if (this.#blocked.length === 1) void this.#sendBlocked()
   }
@@ -640,6 +677,7 @@ export class RetainedStream {
       while (this.#isWanted(copy.job) && !this.#send(copy)) await this.#waitForCapacity()
       this.#blocked.shift()
       this.#blockedBytes -= messageBytes(copy.message)
+      this.#target.output.memory.drop(copy.message)
       this.finish(copy.job.place)
       this.wake()
     }
@@ -659,10 +697,11 @@ export class RetainedStream {
     }
     if (qos > 0 && persistent) {
       if (this.#retrying > 0 || !this.#waiting.accepts(message, this.#windowSize, session.settings!)) return false
+      if (writesOf(message) > 0 && this.#awaitsWriteTurn()) return false
       this.#enqueue(copy)
       return true
     }
-    if (output.waitingBytes > outputBytesMax / 4) return false
+    if (output.waitingBytes > Math.min(outputBytesMax / 4, output.memory.shareBytes)) return false
     const isSent = outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set
     if (isSent) this.#countSent()
     return isSent
@@ -689,18 +728,34 @@ export class RetainedStream {
     this.acknowledged()
   }
 
+  /** Returns true if a large message must wait, because the tenant's sessions could otherwise fill their range's queue. */
+  #awaitsWriteTurn(): boolean {
+    const { heavy } = this.#services.router
+    if (!heavy.isFull(this.#client.tenant)) return false
+    if (!this.#isWaitingToWrite) {
+      heavy.wait(this.#client.tenant, () => {
+        this.#isWaitingToWrite = false
+        this.wake()
+      })
+    }
+    return (this.#isWaitingToWrite = true)
+  }
+
   #enqueue(write: Copy): void {
     const { message, qos, ids, job } = write
     const queued = this.#waiting.add(message, job)
     job.place.unfinished++
-    const { clock } = this.#services
+    const { clock, router } = this.#services
     const beganMs = clock.monotonic()
     // For a persistent session, write a retained message of QoS 1 or 2 to the session's stored queue instead of sending
     // it directly. The queue assigns the packet id.
     const { tenant, inbox, incarnation } = this.#client.owner!
     const target = { inbox, incarnation, qos, retain: true, standing: true, subscriptionIds: ids }
     const allowance = 'reserve'
+    const writes = writesOf(message)
+    if (writes > 0) router.heavy.add(tenant, writes)
     this.#services.inbox.insert(tenant, { message, targets: [target], dedup: null, allowance }, (error, results) => {
+      if (writes > 0) router.heavy.remove(tenant, writes)
       this.#window.committed(clock.monotonic() - beganMs)
       const isMissing = results?.[0] !== 'ok' && this.#waiting.remove(queued)
       if (error !== null) this.#enqueueFailed(write, error)
@@ -749,10 +804,11 @@ export class RetainedStream {
   #isOld({ topic, timestamp, qos, publisher }: Message, subscriptionId: number, place: Place): boolean {
     const live = this.#live.get(topic)
     if (live === undefined) return false
-    const { position, serial, sequence, publishers, ids } = this.#sent.get(topic)!
+    const sent = this.#sent.get(topic)!
+    const { position, serial, sequence, ids } = sent
     // A resumed subscription has matched that message, and so it has every newer one too, unless it missed that at QoS 0.
     if (place.isResumed) return sequence > place.earlierUpTo! && (qos > 0 || live >= timestamp)
-    const isSame = live === timestamp && publishers.includes(publisher)
+    const isSame = live === timestamp && hasPublisher(sent, publisher)
     if (!isSame) return live >= timestamp && place.number > 0 && position >= place.number
     // The client has this very message, but perhaps only under the identifier of an earlier subscription.
     return serial >= place.serial && (subscriptionId === 0 || !this.#copiesEach || ids.includes(subscriptionId))
@@ -771,8 +827,23 @@ export class RetainedStream {
     // The queue may still hold retained messages of the earlier connection, which are outdated.
     const isEarlier = this.#resumed.length > 0 && this.#lastSequence < (this.#client.owner!.tailAtAttach ?? 0)
     if (isEarlier && this.#filters.hasBacklog) return
-    if (this.#blocked.length + this.#waiting.length + this.#retrying === 0) this.#target.retainedEnded(this)
+    if (this.#blocked.length + this.#waiting.length + this.#retrying > 0) return
+    this.#chargeLive(-this.#liveBytes)
+    this.#target.retainedEnded(this)
   }
+}
+
+function writesOf({ payload, properties }: Message): number {
+  return Math.floor((payload.length + properties.length) / WRITE_BYTES)
+}
+
+function liveBytes(topic: string): number {
+  return LIVE_TOPIC_BYTES + topic.length
+}
+
+function hasPublisher(sent: Sent | undefined, publisher: string): boolean {
+  for (let each = sent; each !== undefined; each = each.same) if (each.publisher === publisher) return true
+  return false
 }
 
 function retryDelayMs(failures: number): number {

@@ -10,14 +10,18 @@
 
 import type { Clock } from '../../base/time/clock.ts'
 import { FilterIndex } from '../../model/filter-index.ts'
+import { type Message, messageBytes } from '../../model/message.ts'
 import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
+import type { MemoryAccount } from '../memory/account.ts'
 
 /** A held message waits for this long, plus 1 ms for each retained message that is sent meanwhile, up to the total. */
 export const HOLD_MS_MAX = THRESHOLD_DEFAULTS.retainedHoldMsMax
 export const HOLD_TOTAL_MS_MAX = 5_000
 
-/** Estimated memory of a held message, besides its content. */
+/** What a held message counts against the bound on bytes, besides its content. */
 const OVERHEAD_BYTES = 200
+/** The memory of a held message's record and closures. */
+const HELD_BYTES = 600
 
 /** The sequence number of a message that does not come from the session's queue. */
 export const UNQUEUED = Number.POSITIVE_INFINITY
@@ -75,6 +79,8 @@ interface Held extends Ordered {
   /** The number of the last place before it. */
   readonly follows: number
   readonly bytes: number
+  /** A message, or the size of the packets that were copied for this client. */
+  readonly content: Message | number
   readonly sinceMs: number
   /** {@link SendOrder.retainedSent} at that time. */
   readonly sentBefore: number
@@ -91,6 +97,7 @@ export class SendOrder {
   retainedSent = 0
   readonly #clock: Pick<Clock, 'after' | 'monotonic' | 'now'>
   readonly #bytesMax: number
+  readonly #memory: MemoryAccount
   #lastNumber = 0
   /** The number of places that are not finished, including those beyond the bound. */
   #unfinished = 0
@@ -107,7 +114,8 @@ export class SendOrder {
   #cancelTimer: (() => void) | null = null
   #isReleasing = false
 
-  constructor(clock: Pick<Clock, 'after' | 'monotonic' | 'now'>, bytesMax: number) {
+  constructor(clock: Pick<Clock, 'after' | 'monotonic' | 'now'>, bytesMax: number, memory: MemoryAccount) {
+    this.#memory = memory
     this.#clock = clock
     this.#bytesMax = bytesMax
   }
@@ -168,9 +176,9 @@ export class SendOrder {
     return this.#isReleasing || this.#firstTaken <= position
   }
 
-  hold(message: Ordered, follows: number, contentBytes: number, send: () => void): void {
+  hold(message: Ordered, follows: number, content: Message | number, send: () => void): void {
     const { topic, timestamp, sequence, publisher, awaitsAck } = message
-    const bytes = contentBytes + OVERHEAD_BYTES
+    const bytes = (typeof content === 'number' ? content : messageBytes(content)) + OVERHEAD_BYTES
     const sinceMs = this.#clock.monotonic()
     const sentBefore = this.retainedSent
     const held = {
@@ -181,6 +189,7 @@ export class SendOrder {
       awaitsAck,
       follows,
       bytes,
+      content,
       sinceMs,
       sentBefore,
       actions: [send],
@@ -238,8 +247,7 @@ export class SendOrder {
     this.#unindexed.clear()
     this.#taken.clear()
     this.#byTopic.clear()
-    this.#held = []
-    this.bytes = this.entries = 0
+    for (const held of this.#held.splice(0)) this.#count(held, -1)
     for (const end of this.#waiters) end()
   }
 
@@ -280,7 +288,12 @@ export class SendOrder {
     return this.#byFilter
   }
 
-  #count({ bytes, awaitsAck }: Held, change: 1 | -1): void {
+  #count({ bytes, awaitsAck, content }: Held, change: 1 | -1): void {
+    this.#memory.charge(change * HELD_BYTES, typeof content === 'number' ? change * content : 0)
+    if (typeof content !== 'number') {
+      if (change > 0) this.#memory.keep(content)
+      else this.#memory.drop(content)
+    }
     this.bytes += change * bytes
     if (awaitsAck) this.entries += change
   }

@@ -8,6 +8,8 @@ export interface BroadcastMessage {
   /** True for QoS 1 and 2, whose sessions may be read only from current routes. */
   readonly needsLease: boolean
   readonly isStored: boolean
+  /** The size of its payload and properties. */
+  readonly bytes: number
   /** Delivers the message to one slice. `done` is called once, possibly before this returns. */
   send(sessions: readonly MatchedInbox[], done: (error: Error | null) => void): void
   /** Called once, when no slice is in flight any more. */
@@ -25,6 +27,8 @@ export class Broadcast {
   /** The number of stored messages, and of their copies. */
   stored = 0
   copies = 0
+  /** The size of the stored messages. */
+  bytes = 0
   inFlight = 0
   /** True while it waits for its turn or for the match lease. */
   isWaiting = false

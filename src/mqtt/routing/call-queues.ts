@@ -8,6 +8,7 @@ const WAITING_MAX = 100_000
 const WAITING_BYTES_MAX = 256 * 1024 * 1024
 
 export interface Call extends Entry {
+  readonly bytes: number
   discard(error: Error): void
 }
 
@@ -32,7 +33,6 @@ export class CallQueues {
       return call.discard(new BrokerError('OVERLOADED', 'Cannot publish: too many messages are waiting; retry later'))
     this.#count(call, 1)
     const entry: Entry = {
-      bytes: call.bytes,
       mayJoin: (broadcast) => call.mayJoin?.(broadcast) === true,
       readAhead: () => call.readAhead?.(),
       attempt: (queue) => {
@@ -52,7 +52,7 @@ export class CallQueues {
     const key = keyOf(tenant, clientId)
     let isHeld = true
     this.#holds.set(key, (this.#holds.get(key) ?? 0) + 1)
-    this.#queueOf(key).push({ bytes: 0, attempt: () => (isHeld ? released : null) })
+    this.#queueOf(key).push({ attempt: () => (isHeld ? released : null) })
     return () => {
       if (!isHeld) return
       isHeld = false
@@ -76,7 +76,7 @@ export class CallQueues {
         resolve()
         return null
       }
-      queue.push({ bytes: 0, attempt })
+      queue.push({ attempt })
     })
   }
 

@@ -22,7 +22,7 @@ export function deliverLocal(publication: Publication, fanout: Fanout, publisher
   if (fanout.watch.messages)
     for (const subscriber of fanout.withheld) subscriber.reportWithheld?.(publication.topic, publication.qos)
   if (!mayFanOut(fanout, publication.payloadBytes, 1, publication.topic, publication.qos)) return
-  if (publication.qos !== 0 || publication.retain || fanout.watch.messages) {
+  if (publication.qos !== 0 || publication.retain || fanout.watch.messages || publication.isShared) {
     const targets = fanout.targets
     for (let i = 0; i < targets.length; i++) deliverTo(publication, targets[i]!)
     return
@@ -109,5 +109,6 @@ export function sendQos0(
   }
   output.append(buffer, start, start + size)
   output.plainMessages += count
+  output.flushIfQueueIsFull()
   return 1
 }

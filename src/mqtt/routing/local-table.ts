@@ -7,6 +7,7 @@ import type { QoS } from '../../model/message.ts'
 import { reaches } from '../../model/thresholds.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
 import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.ts'
+import { SubscriptionMemory } from '../memory/subscription-memory.ts'
 import { type CleanBroadcastParts, CleanBroadcasts } from './clean-broadcasts.ts'
 import { type KeptRouteParts, KeptRoutes } from './kept-routes.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
@@ -130,6 +131,8 @@ export class LocalTable {
   subscriptions = 0
   readonly watch: MessageWatch
   readonly quotas: QuotaIndex
+  /** The memory of all subscriptions, also of persistent sessions. */
+  readonly memory: SubscriptionMemory
   readonly repeats: RepeatFilter
   readonly broadcasts: CleanBroadcasts | null
   readonly keptRoutes: KeptRoutes | undefined
@@ -156,6 +159,7 @@ export class LocalTable {
       new KeptRoutes(keptRoutes, (tenant, filter) => this.#updateInBackground({ tenant, filter, kind: 'node' }))
     this.watch = events
     this.quotas = quotas
+    this.memory = new SubscriptionMemory(dist)
     this.repeats = repeats
     this.#dist = dist
     this.#node = node

@@ -19,6 +19,7 @@ import {
   publishSize,
   writePublish,
 } from '../codec/index.ts'
+import { isShared } from '../memory/kept-messages.ts'
 
 /** An encoded PUBLISH that is shared by subscribers. The flags and the packet id are patched in for each of them. */
 export class Template {
@@ -179,6 +180,15 @@ export class Publication implements PublicationSource {
 
   get payloadBytes(): number {
     return this.payloadEnd - this.payloadStart
+  }
+
+  get contentBytes(): number {
+    return this.payloadEnd - this.payloadStart + this.properties.length
+  }
+
+  /** Whether subscribers share its payload or its properties, instead of each getting a copy of a {@link template}. */
+  get isShared(): boolean {
+    return isShared(this.payloadEnd - this.payloadStart) || isShared(this.properties.length)
   }
 
   /** Loads the message into the reused PUBLISH encoder. The caller then sets the fields that differ per subscriber. */

@@ -3,7 +3,6 @@ import type { Broadcast } from './broadcast.ts'
 import { Wait } from './wait.ts'
 
 export interface Entry {
-  readonly bytes: number
   /** Set by the queue if the entry was not handled as it arrived. */
   hasWaited?: boolean
   /** Handles the entry and returns null, or returns what it must wait for. */
@@ -31,7 +30,6 @@ export interface QueueObserver {
  * The queue has no clock and does no I/O. Its owner bounds it.
  */
 export class PublisherQueue {
-  bytes = 0
   /** The broadcast that an earlier entry has begun, until it ends. */
   broadcast: Broadcast | null = null
   /** The latest wait that timed out. The entries behind it fail at once, instead of waiting as long in turn. */
@@ -65,7 +63,6 @@ export class PublisherQueue {
   /** Handles the entry now if it is the first and need not wait, and otherwise later. */
   push(entry: Entry): void {
     this.#entries.push(entry)
-    this.bytes += entry.bytes
     this.#run()
     entry.hasWaited = true
   }
@@ -106,10 +103,7 @@ export class PublisherQueue {
       else this.#entries.push(entry)
     }
     this.#pauses++
-    for (const entry of discarded) {
-      this.bytes -= entry.bytes
-      entry.discard?.(error)
-    }
+    for (const entry of discarded) entry.discard?.(error)
     this.#pauses--
     if (this.#entries.peek() === first) this.#run()
     else this.retry()
@@ -138,7 +132,7 @@ export class PublisherQueue {
     this.#attempted = first
     const wait = first.attempt(this)
     this.#attempted = null
-    if (wait === null) this.bytes -= this.#entries.shift()!.bytes
+    if (wait === null) this.#entries.shift()
     else this.#await(wait)
     if (wait?.reason === 'storage-quota') for (const entry of this.#entries) if (entry !== first) entry.readAhead?.()
     return wait === null

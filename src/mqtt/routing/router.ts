@@ -37,6 +37,7 @@ import { Dispatcher, type DispatcherParts, type MessageTap } from './dispatcher.
 import type { Fanout } from './fanout.ts'
 import { Handovers } from './handovers.ts'
 import { SURPLUS_LIMIT } from './heavy-publishes.ts'
+import { isLargeFanout } from './listed-sessions.ts'
 import { ORIGINS, type Origin, type OriginName } from './origins.ts'
 import { asOrdinary, ownerOf } from './owned-prefixes.ts'
 import { Publication, type PublicationSource, packetBytes } from './publication.ts'
@@ -94,6 +95,8 @@ export class Router {
   readonly limits: CurrentLimits
   readonly liveBarrier: LiveBarrier
   readonly broadcasts: SessionBroadcasts
+  /** Each tenant's surplus writes in flight: see `heavy-publishes.ts`. */
+  readonly heavy: WriteWindow
   readonly calls = new CallQueues()
   readonly handovers: Handovers
   readonly queueStage: QueueStage
@@ -103,7 +106,6 @@ export class Router {
   readonly #rules: RuleRunner
   /** By tenant and publisher: the latest write of a storing prefix that no acknowledgement waits for. */
   readonly #storing = new Map<string, Promise<void>>()
-  readonly #heavy: WriteWindow
   readonly #dispatcher: Dispatcher
   readonly #rulings: RulingRouter
   /** The name of the queue of the batch that is being admitted. It is empty before the batch's first message. */
@@ -114,20 +116,21 @@ export class Router {
     this.topics = new Topics(parts)
     this.limits = new CurrentLimits(parts)
     this.#rules = new RuleRunner(parts, this.topics)
-    this.#heavy = new WriteWindow(parts.clock, parts.scheduler, {
+    this.heavy = new WriteWindow(parts.clock, parts.scheduler, {
       ...SURPLUS_LIMIT,
       writesMax: thresholds.surplusWritesMax,
     })
     this.checkRuled = this.#rules.check
     this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
-    this.liveBarrier = new LiveBarrier(parts.clock, parts.cluster, (tenant, topic) =>
-      Boolean(parts.dist.match(tenant, topic).unlisted),
-    )
+    this.liveBarrier = new LiveBarrier(parts.clock, parts.cluster, (tenant, { topic, payload, properties }) => {
+      const entry = parts.dist.match(tenant, topic)
+      return Boolean(entry.unlisted) || isLargeFanout(entry, payload.length + properties.length)
+    })
     this.broadcasts = new SessionBroadcasts(parts)
     const { clock, hlc, events, table } = parts
     this.handovers = new Handovers(clock, parts.cluster, (tenant, clientId) => this.calls.hold(tenant, clientId))
     this.queueStage = { router: this, clock, hlc, events, quotas: table.quotas, arrivals: 0, isStopping: false }
-    this.#dispatcher = new Dispatcher(parts, this, this.#heavy)
+    this.#dispatcher = new Dispatcher(parts, this, this.heavy)
     this.#rulings = new RulingRouter(this.#rules, this.#dispatcher, this)
   }
 
@@ -248,20 +251,20 @@ export class Router {
     const { scheduler } = this.#parts
     scheduler.begin()
     const isExhausted = scheduler.exhausted()
-    if ((isExhausted || this.#heavy.isFull(tenant) || this.#heavy.hasWaiting(tenant)) && this.#isHeavy(tenant, topic))
-      return new Wait('heavy-publish', (resume) => this.#heavy.wait(tenant, resume))
+    if ((isExhausted || this.heavy.isFull(tenant) || this.heavy.hasWaiting(tenant)) && this.#isHeavy(tenant, topic))
+      return new Wait('heavy-publish', (resume) => this.heavy.wait(tenant, resume))
     return isExhausted && takesTime ? new Wait(null, (resume) => scheduler.add('live', { tenant, resume })) : null
   }
 
   /** Calls `run` in the message's turn, and after the tenant's messages that wait for theirs. */
   #inTurn(tenant: TenantId, { topic }: Message, run: () => void): void {
-    if (this.#heavy.hasWaiting(tenant) || this.turn(tenant, topic) !== null) this.#heavy.wait(tenant, run)
+    if (this.heavy.hasWaiting(tenant) || this.turn(tenant, topic) !== null) this.heavy.wait(tenant, run)
     else run()
   }
 
   /** Whether {@link holdsBack} has to match a topic to decide. */
   mayHoldBack(tenant: TenantId): boolean {
-    return this.#heavy.isFull(tenant)
+    return this.heavy.isFull(tenant)
   }
 
   /** Holds a publisher, and returns true, if its next message is heavy and must wait for earlier writes. */
@@ -269,7 +272,7 @@ export class Router {
     if (!this.mayHoldBack(tenant) || !this.#isHeavy(tenant, topic)) return false
     crossed('surplusWritesMax')
     source.hold('heavy-publish')
-    this.#heavy.wait(tenant, () => source.release('heavy-publish'))
+    this.heavy.wait(tenant, () => source.release('heavy-publish'))
     return true
   }
 

@@ -26,6 +26,8 @@ import type { Wait } from './wait.ts'
 const WINDOW = 'broadcasts'
 /** A slice has this many times its size in writes at most. With more stored messages, it has fewer sessions. */
 const STORED_PER_SLICE = 4
+/** The least number of slices of a message that is a broadcast because of its size. */
+const SLICES_PER_LARGE = 8
 
 export interface BroadcastParts {
   clock: Clock
@@ -75,6 +77,7 @@ export class SessionBroadcasts {
     broadcast.messages.push({ message, part: broadcast.walk.add(message.sessions), error: null })
     if (message.isStored) {
       broadcast.stored++
+      broadcast.bytes += message.bytes
       broadcast.copies += message.sessions.subscriptions
     }
     // An output that a rule has held back cannot wait for its topic in a queue, so its broadcast waits instead.
@@ -145,7 +148,8 @@ export class SessionBroadcasts {
     job.hasBegun = true
     job.inFlight++
     this.#window.add(WINDOW, 1)
-    job.walk.advance(Math.ceil(this.#slice / Math.max(1, job.stored / STORED_PER_SLICE)))
+    const byCount = this.#slice / Math.max(1, job.stored / STORED_PER_SLICE)
+    job.walk.advance(Math.ceil(Math.min(byCount, thresholds.broadcastBytesMax / SLICES_PER_LARGE / job.bytes)))
     if (!job.walk.isDone) crossed('broadcastSlice')
     let unfinished = job.messages.length
     for (const each of job.messages) {

@@ -18,6 +18,7 @@ import { addCopyTargets, countCopies } from './copies.ts'
 import type { CurrentLimits } from './current-limits.ts'
 import { hasOverlap } from './fanout.ts'
 import { queueExcess, queueQuotaError } from './fanout-limits.ts'
+import { isLargeFanout, ListedSessions } from './listed-sessions.ts'
 import { Publication } from './publication.ts'
 import type { DedupKey, PublishCompletion } from './publish-completion.ts'
 import type { DeliveryReceipts } from './remote-route.ts'
@@ -165,9 +166,10 @@ export class SessionReceiver implements Receiver {
   }
 
   deliver(tenant: TenantId, publication: Publication, entry: TopicEntry, completion: PublishCompletion): void {
-    let targets = this.#sharedTargets(tenant, publication, entry)
+    const isLarge = isLargeFanout(entry, publication.contentBytes) && this.#isStored(tenant, publication)
+    let targets = isLarge ? null : this.#sharedTargets(tenant, publication, entry)
     if (targets === null) {
-      const own = this.#ownTargets(tenant, publication, entry)
+      const own = isLarge ? [] : this.#ownTargets(tenant, publication, entry)
       for (const group of entry.groups) {
         const outcome = this.#groups.deliver(tenant, publication, group, () => completion.expect())
         if (outcome === 'taken') completion.matched++
@@ -179,7 +181,12 @@ export class SessionReceiver implements Receiver {
     if (publication.isForQueuesOnly) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0)
       this.#insert(tenant, publication, targets, entry, completion, allowanceOf(publication, completion))
-    if (entry.unlisted) this.#broadcast(tenant, publication, entry.unlisted, completion)
+    const sessions = isLarge ? new ListedSessions(entry.inboxes) : entry.unlisted
+    if (sessions) this.#broadcast(tenant, publication, sessions, completion)
+  }
+
+  #isStored(tenant: TenantId, { qos }: Publication): boolean {
+    return qos > 0 || this.#parts.settings.of(tenant).queueQos0
   }
 
   /** Starts a broadcast. It is charged in full and reserves its storage now, and each slice takes over its part of that. */
@@ -219,7 +226,8 @@ export class SessionReceiver implements Receiver {
       topic,
       sessions: unlisted,
       needsLease: qos > 0,
-      isStored: qos > 0 || this.#parts.settings.of(tenant).queueQos0,
+      isStored: this.#isStored(tenant, publication),
+      bytes: publication.contentBytes,
       send: (inboxes, done) => {
         const deletion = this.#topics.deletion(tenant)
         if (deletion !== null) return done(deletion)

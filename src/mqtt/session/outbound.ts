@@ -15,14 +15,24 @@ import { Fifo } from '../../base/collections/fifo.ts'
 import type { Feed, FeedEntry, GroupKey, RepeatFilter, SentStates } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { QoS } from '../../model/message.ts'
-import { isWithdrawn, type Message, NO_EXPIRY, remainingExpirySeconds, unpoolMessage } from '../../model/message.ts'
+import { isWithdrawn, type Message, NO_BYTES, NO_EXPIRY, remainingExpirySeconds } from '../../model/message.ts'
 import { isPresenceTopic, withCurrentTopic } from '../../model/presence.ts'
-import { BurstCopier, PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
+import {
+  BurstCopier,
+  PACKET,
+  type ProtocolVersion,
+  type PublishOut,
+  publishSize,
+  writeAck,
+  writePublish,
+  writePublishHead,
+} from '../codec/index.ts'
+import type { MemoryAccount } from '../memory/account.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import { Publication } from '../routing/publication.ts'
 import type { LocalTarget } from '../routing/subscriber.ts'
 import { AWAITS_PUBACK, AWAITS_PUBCOMP, AWAITS_PUBREC, AWAITS_TRIM, PacketIds, RESERVED } from './packet-ids.ts'
-import { keptBytes, SharedInFlight, type UnackedSharedMessage } from './shared-inflight.ts'
+import { queuedBytes, SharedInFlight, type UnackedSharedMessage } from './shared-inflight.ts'
 import { OutboundAliases } from './topic-alias.ts'
 import { UnsentRetained } from './unsent-retained.ts'
 
@@ -30,6 +40,8 @@ import { UnsentRetained } from './unsent-retained.ts'
 export interface PacketTarget {
   readonly buffer: Buffer | null
   reserve(size: number): number
+  /** Appends a part of the message with this timestamp, without a copy if it is large. */
+  appendKept(bytes: Uint8Array, timestamp: number): void
   /**
    * Whether the write buffer is too full for `size` more bytes: it would exceed `max` bytes, and the client has not
    * read the earlier output.
@@ -78,6 +90,7 @@ export interface OutboundOptions {
   /** Maximum bytes of QoS 1 and 2 messages queued in memory for a clean session. */
   queueBytesMax: number
   target: PacketTarget
+  memory: MemoryAccount
   tenant: TenantId
   /** The counters of the client's tenant. */
   traffic: TrafficCounters
@@ -111,6 +124,11 @@ const ALIAS_BYTES_MAX = 5
  * larger instead of smaller.
  */
 const ALIASED_CHARACTERS_MIN = 5
+
+/** The memory of a message's place in a queue of the connection. */
+const PLACE_BYTES = 100
+/** The memory of an unacknowledged entry of a stored queue, here and in its feed. */
+const OUTSTANDING_BYTES = 200
 
 interface Queued {
   message: Message
@@ -178,7 +196,7 @@ export class Outbound {
   /** The packet id that was allocated last. */
   #lastId = 0
   #window: DeliveryWindow | undefined
-  readonly #held = new Fifo<{ feed: Feed; entry: FeedEntry }>()
+  readonly #held = new Fifo<{ feed: Feed; entry: FeedEntry; message: Message | null }>()
   /** Null if there are none. */
   #unsentRetained: UnsentRetained | null = null
   /** Counts of QoS 1 and 2 messages: those in flight, and those fully acknowledged. */
@@ -212,7 +230,8 @@ export class Outbound {
     this.#options = options
     this.#mayAckEarlierConnection = options.resumed === true
     this.#ids = new PacketIds(options.persistent ? OTHER_IDS : 1, 65_535)
-    this.#aliases = options.clientTopicAliasMax > 0 ? new OutboundAliases(options.clientTopicAliasMax) : null
+    this.#aliases =
+      options.clientTopicAliasMax > 0 ? new OutboundAliases(options.clientTopicAliasMax, options.memory) : null
   }
 
   /**
@@ -226,12 +245,14 @@ export class Outbound {
     }
   }
 
-  /**
-   * Total bytes of the messages held in memory for this client. They either wait to be sent, or are unacknowledged
-   * shared subscription messages that may have to go to another subscriber.
-   */
+  /** The size of the messages that wait in memory, and of the unacknowledged ones that may go to another group member. */
   get queuedBytes(): number {
     return this.#queueBytes + (this.#sharedInFlight?.bytes ?? 0)
+  }
+
+  /** The memory of the packet ids, which is not charged as it grows. */
+  get idBytes(): number {
+    return this.#ids.bytes
   }
 
   /** Number of messages that wait for flow control. */
@@ -268,7 +289,7 @@ export class Outbound {
     if (this.#isSuperseded(publication)) return
     const group = qos > 0 ? target.group : null
     if (group !== null) this.#lastId = 0
-    if (retain || target.subscriptionIds.length > 0 || this.#aliases !== null) {
+    if (retain || target.subscriptionIds.length > 0 || this.#aliases !== null || publication.isShared) {
       this.#sendIndividual(publication, qos, retain, false, 0, target.subscriptionIds)
     } else this.#sendTemplate(publication, qos)
     if (group === null) return
@@ -290,9 +311,11 @@ export class Outbound {
       if (of !== null && (group === null || !of(group))) this.#queue.push(next)
       else {
         this.#queueBytes -= bytes
+        this.#leavePlace(message)
         if (group !== null) unfinished.push({ group, message })
       }
     }
+    while (of === null && this.#held.length > 0) this.#leavePlace(this.#held.shift()!.message)
     return unfinished
   }
 
@@ -327,12 +350,14 @@ export class Outbound {
       if (this.#mustWait(next.entry)) break
       this.#held.shift()
       this.#sendEntry(next.feed, next.entry)
+      this.#leavePlace(next.message)
     }
     const max = this.#options.clientReceiveMaximum
     for (let next = this.#queue.peek(); next !== undefined && this.inFlight < max; next = this.#queue.peek()) {
       if (this.#isFull(next.message.payload.length) || this.#isSharedInFlightFull()) break
       this.#queue.shift()
       this.#sendQueued(next)
+      this.#leavePlace(next.message)
     }
     this.#resuming = false
     if (this.#held.length === 0 && this.#queue.length === 0) this.#options.target.onRoom = null
@@ -373,7 +398,7 @@ export class Outbound {
     if (sent === null || bytes === 0) return false
     this.#countInWindow()
     if (this.#entries === NO_ENTRIES) this.#entries = new Map()
-    this.#entries.set(this.#lastId, { feed: sent, sequence: 0, state: AWAITS_PUBACK, taken: true, received: false })
+    this.#await(this.#lastId, { feed: sent, sequence: 0, state: AWAITS_PUBACK, taken: true, received: false })
     return true
   }
 
@@ -490,7 +515,7 @@ export class Outbound {
   }
 
   #finish(id: number, entry: Outstanding, isRejected = false): void {
-    this.#entries.delete(id)
+    if (this.#entries.delete(id)) this.#options.memory.charge(-OUTSTANDING_BYTES)
     this.#window?.acknowledged(id)
     this.inFlight--
     this.acknowledged++
@@ -519,9 +544,24 @@ export class Outbound {
     // This queued message cannot be sent yet, but it already has a packet id. Reserve that id, because the client may
     // have received the message under it on an earlier connection.
     if (entry.packetId >= OTHER_IDS) this.#ids.reserve(entry.packetId, RESERVED)
-    if (entry.message !== null) unpoolMessage(entry.message)
-    this.#held.push({ feed, entry })
+    this.#takePlace(entry.message)
+    this.#held.push({ feed, entry, message: entry.message })
     this.#resumeOnRoom()
+  }
+
+  #takePlace(message: Message | null): void {
+    this.#options.memory.charge(PLACE_BYTES)
+    if (message !== null) this.#options.memory.keep(message)
+  }
+
+  #leavePlace(message: Message | null): void {
+    this.#options.memory.charge(-PLACE_BYTES)
+    if (message !== null) this.#options.memory.drop(message)
+  }
+
+  #await(id: number, outstanding: Outstanding): void {
+    if (!this.#entries.has(id)) this.#options.memory.charge(OUTSTANDING_BYTES)
+    this.#entries.set(id, outstanding)
   }
 
   #sendEntry(feed: Feed, entry: FeedEntry): void {
@@ -554,7 +594,7 @@ export class Outbound {
       }
       this.inFlight++
       const state = entry.qos === 1 ? AWAITS_PUBACK : AWAITS_PUBREC
-      this.#entries.set(id, { feed, sequence: entry.sequence, state, taken, received: false })
+      this.#await(id, { feed, sequence: entry.sequence, state, taken, received: false })
     }
     const bytes = this.#sendIndividual(scratch, entry.qos, entry.retain, entry.dup, id, entry.subscriptionIds)
     if (bytes === 0 && entry.qos > 0) return this.#finish(id, this.#entries.get(id)!)
@@ -575,7 +615,7 @@ export class Outbound {
     if (packetId >= OTHER_IDS && this.#options.persistent) this.#ids.reserve(packetId, RESERVED)
     const state = released ? AWAITS_PUBCOMP : AWAITS_PUBREC
     const outstanding: Outstanding = { feed, sequence, state, taken: false, received: false }
-    this.#entries.set(packetId, outstanding)
+    this.#await(packetId, outstanding)
     this.inFlight++
     this.#onEntryPubrec(packetId, outstanding, false)
   }
@@ -655,9 +695,7 @@ export class Outbound {
       out.packetId = this.#lastId = this.#ids.take(qos === 1 ? AWAITS_PUBACK : AWAITS_PUBREC)
       this.inFlight++
     }
-    const output = options.target
-    const at = output.reserve(size)
-    writePublish(output.buffer!, at, out)
+    this.#write(publication, out, size)
     if (qos > 0 && this.#timedId === 0) this.#time(out.packetId)
     options.traffic.send(options.tenant, qos, 1, size)
     this.sentMessages++
@@ -666,6 +704,20 @@ export class Outbound {
       options.sent?.({ topic: publication.topic, qos, packetId, bytes: size, retained: retain, again: dup })
     }
     return size
+  }
+
+  #write(publication: Publication, out: PublishOut, size: number): void {
+    const output = this.#options.target
+    if (!publication.isShared) {
+      const at = output.reserve(size)
+      return void writePublish(output.buffer!, at, out)
+    }
+    const { payload, timestamp, properties } = publication.message()
+    const forwarded = out.version < 5 ? NO_BYTES : properties
+    const at = output.reserve(size - forwarded.length - payload.length)
+    writePublishHead(output.buffer!, at, out)
+    output.appendKept(forwarded, timestamp)
+    output.appendKept(payload, timestamp)
   }
 
   /** True for a presence state that is older than one that this client was sent. Call it right before sending. */
@@ -712,16 +764,17 @@ export class Outbound {
    */
   #keep(group: GroupKey, message: Message): void {
     if (this.#lastId === 0) return
-    this.#sharedInFlight ??= new SharedInFlight()
-    this.#sharedInFlight.add(this.#lastId, group, unpoolMessage(message))
+    this.#sharedInFlight ??= new SharedInFlight(this.#options.memory)
+    this.#sharedInFlight.add(this.#lastId, group, message)
   }
 
   #enqueue(message: Message, qos: number, retain: boolean, { subscriptionIds, group }: LocalTarget): void {
-    const bytes = keptBytes(message)
+    const bytes = queuedBytes(message)
     if (this.#queueBytes + bytes > this.#options.queueBytesMax) {
       return this.#options.dropped(1, 'queue-full', message.topic, qos)
     }
-    this.#queue.push({ message: unpoolMessage(message), qos, retain, subscriptionIds, bytes, group })
+    this.#takePlace(message)
+    this.#queue.push({ message, qos, retain, subscriptionIds, bytes, group })
     this.#queueBytes += bytes
     this.#resumeOnRoom()
   }

@@ -16,6 +16,8 @@ export const AWAITS_TRIM = 4
 export const RESERVED = 5
 
 const FIRST_SIZE = 32
+/** Up to this size, the table is part of the fixed cost of a connection. */
+const ORDINARY_SIZE = 1_024
 const NO_STATES = new Uint8Array(0)
 
 /**
@@ -35,6 +37,11 @@ export class PacketIds {
     assert(first >= 1 && last <= 65_535 && last - first >= FIRST_SIZE, 'Packet ids are 1 to 65,535')
     this.#first = first
     this.#sizeMax = last - first + 1
+  }
+
+  /** The memory beyond what every connection has. */
+  get bytes(): number {
+    return this.#states.length > ORDINARY_SIZE ? this.#states.length : 0
   }
 
   /** True if every packet id is in use. */

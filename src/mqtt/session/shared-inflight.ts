@@ -1,6 +1,7 @@
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import type { Message } from '../../model/message.ts'
+import type { MemoryAccount } from '../memory/account.ts'
 
 /** A shared-subscription message that was assigned to a member of the group and that the member did not acknowledge. */
 export interface UnackedSharedMessage {
@@ -22,12 +23,12 @@ export function mayRepeat(error: Error, qos: number): boolean {
   return retry === 'always' || (retry === 'idempotent' && qos === 1)
 }
 
-/**
- * Estimated memory overhead of a message that is kept for redelivery, in addition to its topic, payload and properties.
- */
+/** What a message counts against a clean session's limits, in addition to its topic, payload and properties. */
 const MESSAGE_BYTES = 200
+/** The memory of a record in {@link SharedInFlight}. */
+const RECORD_BYTES = 100
 
-export function keptBytes({ payload, topic, properties }: Message): number {
+export function queuedBytes({ payload, topic, properties }: Message): number {
   return MESSAGE_BYTES + payload.length + topic.length + properties.length
 }
 
@@ -39,17 +40,26 @@ export function keptBytes({ payload, topic, properties }: Message): number {
 export class SharedInFlight {
   bytes = 0
   readonly #sent = new Map<number, UnackedSharedMessage>()
+  readonly #memory: MemoryAccount
+
+  constructor(memory: MemoryAccount) {
+    this.#memory = memory
+  }
 
   add(packetId: number, group: GroupKey, message: Message): void {
     this.#sent.set(packetId, { group, message })
-    this.bytes += keptBytes(message)
+    this.bytes += queuedBytes(message)
+    this.#memory.charge(RECORD_BYTES)
+    this.#memory.keep(message)
   }
 
   done(packetId: number): void {
     const unfinished = this.#sent.get(packetId)
     if (unfinished === undefined) return
     this.#sent.delete(packetId)
-    this.bytes -= keptBytes(unfinished.message)
+    this.bytes -= queuedBytes(unfinished.message)
+    this.#memory.charge(-RECORD_BYTES)
+    this.#memory.drop(unfinished.message)
   }
 
   /**

@@ -13,6 +13,7 @@ export const FEED_CREDIT_MAX = 32_766
 export class ClientFeedOptions implements FeedOptions {
   readonly credit: number
   readonly bytesMax: number
+  readonly memory: FeedOptions['memory']
   readonly isClient = true
   readonly isWindowStated: boolean
   readonly keepAliveSeconds: number
@@ -24,6 +25,7 @@ export class ClientFeedOptions implements FeedOptions {
     this.isWindowStated = client.session.agreement!.isWindowStated
     this.keepAliveSeconds = client.session.agreement!.keepAliveSeconds
     this.bytesMax = sender.outputBytesMax
+    this.memory = sender.output.memory
     this.#client = client
     this.#sender = sender
   }

@@ -1,27 +1,49 @@
+import type { TenantId } from '../../model/ids.ts'
+import { type SubscriptionMemory, subscriptionBytes } from '../memory/subscription-memory.ts'
+
 /**
- * A map whose keys are topic filters, and which tracks their total size in bytes so that a quota can limit it. The
- * limit is needed because one filter can be 64 KiB, and every node that routes publishes keeps the filters in memory.
+ * The subscriptions of one connection, by topic filter. It charges them to the process's memory, and tracks the size of
+ * their filters for the session's quota.
  */
 export class FilterMap<Value> extends Map<string, Value> {
   #bytes = 0
+  /** Null once the connection has closed. */
+  #memory: SubscriptionMemory | null
+  readonly #tenant: TenantId
+
+  constructor(memory: SubscriptionMemory, tenant: TenantId) {
+    super()
+    this.#memory = memory
+    this.#tenant = tenant
+  }
 
   get bytes(): number {
     return this.#bytes
   }
 
   override set(filter: string, value: Value): this {
-    if (!this.has(filter)) this.#bytes += Buffer.byteLength(filter)
+    if (!this.has(filter)) this.#count(filter, 1)
     return super.set(filter, value)
   }
 
   override delete(filter: string): boolean {
     const known = super.delete(filter)
-    if (known) this.#bytes -= Buffer.byteLength(filter)
+    if (known) this.#count(filter, -1)
     return known
   }
 
+  /** Releases the charge. Requests that are still in progress may go on using the map. */
+  release(): void {
+    for (const filter of this.keys()) this.#memory?.charge(this.#tenant, -subscriptionBytes(filter))
+    this.#memory = null
+  }
+
   override clear(): void {
-    super.clear()
-    this.#bytes = 0
+    for (const filter of this.keys()) this.delete(filter)
+  }
+
+  #count(filter: string, change: 1 | -1): void {
+    this.#bytes += change * Buffer.byteLength(filter)
+    this.#memory?.charge(this.#tenant, change * subscriptionBytes(filter))
   }
 }

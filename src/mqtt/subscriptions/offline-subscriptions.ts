@@ -7,6 +7,7 @@ import {
 } from '../../inbox/index.ts'
 import type { QuotaIndex, SettingsSource } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
+import type { SubscriptionMemory } from '../memory/subscription-memory.ts'
 import type { FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { type AdminSubscription, checkAdminSubscription } from '../session/subscriptions.ts'
@@ -33,6 +34,7 @@ export class StoredSubscriptions {
   readonly #routes: SessionRoutes
   readonly #settings: SettingsSource
   readonly #quotas: QuotaIndex
+  readonly #memory: SubscriptionMemory
 
   constructor(
     parts: StreamRequestServices & {
@@ -40,6 +42,7 @@ export class StoredSubscriptions {
       routes: SessionRoutes
       settings: SettingsSource
       quotas: QuotaIndex
+      memory: SubscriptionMemory
     },
   ) {
     this.#streamServices = parts
@@ -47,6 +50,7 @@ export class StoredSubscriptions {
     this.#routes = parts.routes
     this.#settings = parts.settings
     this.#quotas = parts.quotas
+    this.#memory = parts.memory
   }
 
   /**
@@ -107,7 +111,8 @@ export class StoredSubscriptions {
    */
   #reserveQuota(head: StoredSession, filter: string, stored: readonly InboxSubscription[]): boolean {
     const bytes = stored.reduce((sum, known) => sum + Buffer.byteLength(known.filter), Buffer.byteLength(filter))
-    const fits = bytes <= this.#settings.of(head.tenant).filterBytesPerSessionMax
+    const fits =
+      bytes <= this.#settings.of(head.tenant).filterBytesPerSessionMax && this.#memory.admits(head.tenant, bytes)
     return fits && claimPersistent(this.#quotas.of(head.tenant), filter)
   }
 

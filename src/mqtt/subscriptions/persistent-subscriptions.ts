@@ -14,6 +14,7 @@ import {
 import { isShared, parseSharedFilter } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client, ClientCloser } from '../connection/client-info.ts'
+import { NO_MEMORY } from '../memory/subscription-memory.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import { ALL_TOPICS } from '../outbound/pending-filters.ts'
 import type { Place } from '../outbound/send-order.ts'
@@ -52,7 +53,7 @@ interface Lookup {
   earlierUpTo: number | null
 }
 
-export type PersistentServices = Services<'clock' | 'events' | 'inbox' | 'log' | 'routes'>
+export type PersistentServices = Services<'clock' | 'events' | 'inbox' | 'log' | 'routes' | 'table'>
 
 /**
  * The subscriptions of a persistent session. Each is saved in the session store and added to the routing table. This
@@ -64,7 +65,7 @@ export class PersistentSubscriptions implements Subscriptions {
   readonly #services: PersistentServices
   readonly #owner: SessionHandle
   /** The session's subscription options by topic filter. They are needed to remove a filter from the routing table. */
-  readonly #filters = new FilterMap<Entry>()
+  readonly #filters: FilterMap<Entry>
   /**
    * Bytes of the topic filters that are being written to the stored session. They already count against the session's
    * limit on filter bytes.
@@ -99,6 +100,7 @@ export class PersistentSubscriptions implements Subscriptions {
     this.#sender = sender
     this.#services = services
     this.#owner = client.owner!
+    this.#filters = new FilterMap(services.table.memory, client.tenant)
     this.#hasSubscribed = subscriptions.length > 0
     this.#feed = this.#services.inbox.open(this.#owner, new ClientFeedOptions(client, sender), {
       entries: (entries) => this.#deliver(this.#feed, entries),
@@ -201,6 +203,7 @@ export class PersistentSubscriptions implements Subscriptions {
   close(): void {
     const { retained } = this.#sender
     if (retained !== null) this.noteProgress(retained.pending.progress())
+    this.#filters.release()
     this.#feed.close()
     for (const feed of this.#groups?.values() ?? []) feed.close()
   }
@@ -334,9 +337,7 @@ export class PersistentSubscriptions implements Subscriptions {
    */
   #store(subscriptions: readonly InboxSubscription[], claimedBytes: number) {
     const stored = this.#services.inbox.subscribe(this.#owner, subscriptions)
-    const release = () => {
-      this.#claimedBytes -= claimedBytes
-    }
+    const release = () => this.#claim(-claimedBytes)
     stored.then(release, release)
     return stored
   }
@@ -349,12 +350,21 @@ export class PersistentSubscriptions implements Subscriptions {
     if (request.refusal !== 0 || this.#filters.has(request.filter)) return request
     const { filterBytesPerSessionMax } = this.#client.session.settings!
     const bytes = Buffer.byteLength(request.filter)
-    const fits = this.#filters.bytes + this.#claimedBytes + bytes <= filterBytesPerSessionMax
+    const totalBytes = this.#filters.bytes + this.#claimedBytes + bytes
+    const fits = totalBytes <= filterBytesPerSessionMax
+    if (fits && !this.#services.table.memory.admits(this.#client.tenant, totalBytes))
+      return { ...request, refusal: REASON.QUOTA_EXCEEDED, reason: NO_MEMORY }
     if (!fits || !claimPersistent(this.#client.quota, request.filter)) {
       return { ...request, refusal: REASON.QUOTA_EXCEEDED }
     }
-    this.#claimedBytes += bytes
+    this.#claim(bytes)
     return request
+  }
+
+  /** Counts filters that are being stored. Each will be in the routing table too. */
+  #claim(bytes: number): void {
+    this.#claimedBytes += bytes
+    this.#services.table.memory.charge(this.#client.tenant, 2 * bytes)
   }
 
   async #unsubscribe(filters: readonly string[]): Promise<boolean[]> {

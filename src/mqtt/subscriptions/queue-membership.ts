@@ -169,6 +169,7 @@ export class QueueMembership {
       isWindowStated: session.agreement!.isWindowStated,
       keepAliveSeconds: session.agreement!.keepAliveSeconds,
       bytesMax: outputBytesMax,
+      memory: this.#sender.output.memory,
       packetIds: outbound.groupIds,
       subscription: () => this.#options,
       packetLimit: packetLimitOf(this.#sender, () => this.#options),

@@ -8,6 +8,7 @@ import type { RateQuota } from '../../tenant/index.ts'
 import { REASON, type Subscribe } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import { pauseUntil, type ReadControl, type RequestLimit } from '../connection/read-control.ts'
+import { requestUnits } from '../memory/input-memory.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import type { RetainedStream } from '../outbound/retained-stream.ts'
@@ -51,9 +52,9 @@ interface SubscribingClient extends Client {
  */
 interface SubscribeFlowControl extends ReadControl, RequestLimit {
   readonly paused: boolean
-  subscribeBegan(filters: number): void
+  subscribeBegan(size: number): void
   readonly subscribeTicket: number
-  subscribeEnded(ticket: number, filters: number): void
+  subscribeEnded(ticket: number, size: number): void
 }
 
 /**
@@ -104,7 +105,7 @@ export class SubscriptionHandler {
    */
   authorize(packet: Subscribe): void {
     const client = this.#client
-    this.#reads.subscribeBegan(packet.subscriptions.length)
+    this.#reads.subscribeBegan(sizeOf(packet.subscriptions))
     this.#startFilteringIfNeeded()
     const { permissions } = client.session.identity!
     const decided = (allowed: SubscribeDecision[]) => client.step({ type: 'subscribe', packet, allowed })
@@ -135,7 +136,7 @@ export class SubscriptionHandler {
     const finish = (outcomes: readonly FilterOutcome[]) => {
       this.#acknowledge(place, packetId, outcomes)
       clientEvents.subscribed(this.#client, outcomes)
-      this.#reads.subscribeEnded(ticket, outcomes.length)
+      this.#reads.subscribeEnded(ticket, sizeOf(filters))
       this.enforceAclSince(generation)
     }
     this.#subscribeWithinRate(filters, place)
@@ -419,11 +420,12 @@ export class SubscriptionHandler {
     this.#forgetRevoked(filters)
     const { persistentUnsubscribesPerSecond, transientUnsubscribesPerSecond } = this.#client.quota.rates
     const rate = this.#client.persistent ? persistentUnsubscribesPerSecond : transientUnsubscribesPerSecond
-    this.#reads.requestBegan(filters.length)
+    const size = filters.reduce((sum, filter) => sum + requestUnits(filter), 0)
+    this.#reads.requestBegan(size)
     return new Promise((resolve, reject) =>
       this.#whenAllowed(rate, filters.length, Number.POSITIVE_INFINITY, () => {
         const done = this.#inSlices(filters, (slice) => this.#subscriptions.unsubscribe(slice)).then(resolve, reject)
-        void done.then(() => this.#reads.requestEnded(filters.length))
+        void done.then(() => this.#reads.requestEnded(size))
       }),
     )
   }
@@ -444,6 +446,11 @@ export class SubscriptionHandler {
     paused = true
     this.#reads.pause()
   }
+}
+
+/** What a SUBSCRIBE counts among its client's pending requests. */
+function sizeOf(filters: readonly { filter: string }[]): number {
+  return filters.reduce((sum, { filter }) => sum + requestUnits(filter), 0)
 }
 
 function hasPosition({ position }: InboxSubscription): boolean {

@@ -5,6 +5,7 @@ import { FilterIndex } from '../../model/filter-index.ts'
 import { isShared } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
+import { NO_MEMORY } from '../memory/subscription-memory.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import { type AckTimeoutServices, SharedAckTimeout, silenceMsOf } from '../outbound/shared-ack-timeout.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
@@ -25,7 +26,7 @@ export class TransientSubscriptions implements Subscriptions {
   readonly #reads: { readonly paused: boolean }
   readonly #sender: ClientSender
   readonly #services: TransientServices
-  readonly #filters = new FilterMap<true>()
+  readonly #filters: FilterMap<true>
   /**
    * Detects when the client stops acknowledging messages. Created when the client first joins a shared
    * subscription that has a timeout.
@@ -47,6 +48,7 @@ export class TransientSubscriptions implements Subscriptions {
     this.#reads = reads
     this.#sender = sender
     this.#services = services
+    this.#filters = new FilterMap(services.table.memory, client.tenant)
   }
 
   get size(): number {
@@ -103,6 +105,7 @@ export class TransientSubscriptions implements Subscriptions {
     this.#ackTimeout?.close()
     for (const filter of this.#filters.keys()) this.#remove(filter)
     this.#filters.clear()
+    this.#filters.release()
   }
 
   /**
@@ -113,9 +116,11 @@ export class TransientSubscriptions implements Subscriptions {
 
   async #subscribe(request: FilterRequest): Promise<FilterOutcome> {
     const fresh = !this.#filters.has(request.filter)
-    const { traffic } = this.#client
+    const { tenant, traffic } = this.#client
     const refusal = request.refusal !== 0 ? request.refusal : fresh ? this.#overQuota(request.filter) : 0
     if (refusal !== 0) return { request, refusal, fresh }
+    if (fresh && !this.#services.table.memory.admits(tenant, this.#filters.bytes + request.filter.length))
+      return { request, refusal: REASON.QUOTA_EXCEEDED, fresh, reason: NO_MEMORY }
     if (fresh) traffic.addSubscriptions(1)
     this.#filters.set(request.filter, true)
     const beganMs = this.#services.clock.monotonic()

@@ -34,7 +34,13 @@ export function startDist({ config, cluster, services }: NodeParts): DistClient 
 export function startInbox({ config, cluster, services, plugins, clock }: NodeParts): InboxClient {
   const { roles } = config.node
   const { inbox, table } = services.parts
-  const editor = new StoredSubscriptions({ ...services.parts, clock, settings: plugins.settings, quotas: table.quotas })
+  const editor = new StoredSubscriptions({
+    ...services.parts,
+    clock,
+    settings: plugins.settings,
+    quotas: table.quotas,
+    memory: table.memory,
+  })
   const legacy = legacyInbox(cluster.control, () => server)
   const server: InboxServer = new InboxServer({
     inbox,

@@ -19,6 +19,7 @@ import { toTarget } from '../../../src/mqtt/routing/subscriber.ts'
 import { Outbound } from '../../../src/mqtt/session/outbound.ts'
 import { backingBytes, pooled } from '../../support/backing-bytes.ts'
 import { bytes } from './codec/bytes.ts'
+import { unlimitedAccount } from './memory/accounts.ts'
 import { FakeTarget } from './session/fake-target.ts'
 import { messageOf } from './session/values.ts'
 
@@ -28,6 +29,7 @@ const GROUP = { tenant: DEFAULT_TENANT, group: 'g', filter: '#', ordered: false 
 
 function outboundOf(clientReceiveMaximum: number): Outbound {
   return new Outbound({
+    memory: unlimitedAccount(),
     repeats: new RepeatFilter(),
     tenant: DEFAULT_TENANT,
     traffic: new TrafficCounters(),

@@ -12,6 +12,8 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   readAheadAfterChecks: [1, 2],
   heldPacketsMax: [1, 3],
   heldBytesMax: [64, 700],
+  largePacketBytes: [8, 200],
+  memoryShortBytes: [0, 3_000, 20_000],
   passingWildcardsMax: [0, 1],
   filtersPerTurn: [1, 2],
   burstPublishes: [1, 2, 5],
@@ -28,6 +30,7 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   uncheckedQuotaPart: [1e-9, 0.001],
   broadcastSessionsMax: [0, 2, 10],
   broadcastCleanSessionsMax: [0, 1, 2],
+  broadcastBytesMax: [16, 1_000],
   broadcastSlice: [1, 1, 2, 7],
   ownSlicesMax: [1, 2],
   allSlicesMax: [1, 2],
@@ -64,6 +67,7 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   trimMs: [5, 20],
   bufferedBytesMax: [64, 1_024],
   quietReadsMax: [0, 1],
+  sharedPayloadBytes: [1, 200],
   sessionLookupsMax: [1, 2],
   detachesInFlightMax: [1, 2],
   willsInFlightMax: [1, 2],
@@ -101,6 +105,7 @@ export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>>
   // "An acknowledgement counts when the broker has read it."
   heldPacketsMax: PAUSED_READS,
   heldBytesMax: PAUSED_READS,
+  memoryShortBytes: PAUSED_READS,
   clientRequestsMax: PAUSED_READS,
   surplusWritesMax: PAUSED_READS,
 }

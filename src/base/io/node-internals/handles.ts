@@ -20,8 +20,9 @@ export interface Handle {
   readonly fd: number
   /**
    * Called after each read from the socket. To get the number of bytes read, or the error, it calls {@link lastRead}.
+   * It may return the buffer for the next read.
    */
-  onread: (this: Handle) => undefined
+  onread: (this: Handle) => Buffer | undefined
   /** Makes all reads from the socket use the given buffer instead of allocating one each. */
   useUserBuffer(buffer: Buffer): void
   readStart(): number

@@ -143,7 +143,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.#consumer = consumer
     this.#demand = new Demand(environment, options, consumer, this.#assigned)
     this.#reports = new FailureReports(this.outbox, key, parent === null ? null : parent.#reports)
-    this.#batch = new MemberBatch(this.outbox, options.bytesMax)
+    this.#batch = new MemberBatch(this.outbox, options.bytesMax, options.memory)
   }
 
   get state(): State {

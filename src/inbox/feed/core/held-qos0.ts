@@ -1,5 +1,7 @@
 import { Fifo } from '../../../base/collections/fifo.ts'
+import type { Message } from '../../../model/message.ts'
 import type { FeedEntry } from '../../contract.ts'
+import type { FeedMemory } from '../contract.ts'
 
 /** Approximate bytes of memory of a waiting QoS 0 message, without its payload. */
 const ENTRY_BYTES = 300
@@ -9,8 +11,9 @@ const ENTRY_BYTES = 300
  * released in arrival order.
  */
 export class HeldQos0 {
-  readonly #held = new Fifo<{ entry: FeedEntry; after: number }>()
+  readonly #held = new Fifo<{ entry: FeedEntry; after: number; message: Message | null }>()
   readonly #bytesMax: number
+  readonly #memory: FeedMemory | undefined
   #bytes = 0
 
   /**
@@ -18,7 +21,8 @@ export class HeldQos0 {
    * @param bytesMax the buffer's memory limit. Above it, the oldest messages are sent early: out of order, but not
    * lost.
    */
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, memory?: FeedMemory) {
+    this.#memory = memory
     this.#bytesMax = bytesMax
   }
 
@@ -36,7 +40,9 @@ export class HeldQos0 {
    * until the queue entry with the sequence number `after` has been sent to the client.
    */
   add(entry: FeedEntry, after: number): void {
-    this.#held.push({ entry, after })
+    const { message } = entry
+    if (message !== null) this.#memory?.keep(message)
+    this.#held.push({ entry, after, message })
     this.#bytes += bytesOf(entry)
   }
 
@@ -50,6 +56,7 @@ export class HeldQos0 {
       if (first.after > pushedUpTo && !isOverLimit) return
       this.#held.shift()
       this.#bytes -= bytesOf(first.entry)
+      if (first.message !== null) this.#memory?.drop(first.message)
       batch.push(first.entry)
     }
   }

@@ -1,5 +1,6 @@
 import { thresholds } from '../../../model/thresholds.ts'
 import type { FeedEntry } from '../../contract.ts'
+import type { FeedMemory } from '../contract.ts'
 import type { Outbox } from './effects.ts'
 import { HeldQos0 } from './held-qos0.ts'
 
@@ -10,9 +11,9 @@ export class MemberBatch {
   readonly #outbox: Outbox<unknown>
   #takenUpTo = 0
 
-  constructor(outbox: Outbox<unknown>, bytesMax: number) {
+  constructor(outbox: Outbox<unknown>, bytesMax: number, memory?: FeedMemory) {
     this.#outbox = outbox
-    this.qos0 = new HeldQos0(bytesMax)
+    this.qos0 = new HeldQos0(bytesMax, memory)
   }
 
   /** Records that a queue entry no longer delays QoS 0 messages. */

@@ -1,5 +1,6 @@
 import { Fifo } from '../../../base/collections/fifo.ts'
 import type { FeedEntry } from '../../contract.ts'
+import type { FeedMemory } from '../contract.ts'
 import { HeldQos0 } from './held-qos0.ts'
 
 /**
@@ -12,8 +13,8 @@ export class PostponedEntries {
   readonly #unqueued: HeldQos0
   #taken = 0
 
-  constructor(bytesMax: number) {
-    this.#unqueued = new HeldQos0(bytesMax)
+  constructor(bytesMax: number, memory?: FeedMemory) {
+    this.#unqueued = new HeldQos0(bytesMax, memory)
   }
 
   get isEmpty(): boolean {

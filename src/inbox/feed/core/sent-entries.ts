@@ -28,7 +28,8 @@ export class SentEntries {
   }
 
   get freeBytes(): number {
-    return this.#options.bytesMax - this.#bytes + this.#exemptBytes
+    const { bytesMax, memory } = this.#options
+    return Math.min(bytesMax, Math.floor(memory?.shareBytes ?? bytesMax) + 1) - this.#bytes + this.#exemptBytes
   }
 
   assertInvariants(): void {

@@ -312,7 +312,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     if (this.#state === 'open' && isFirst) this.#batch.push(entry)
     else {
       if (entry.message !== null) unpoolMessage(entry.message)
-      this.#held ??= new HeldQos0(this.#options.bytesMax)
+      this.#held ??= new HeldQos0(this.#options.bytesMax, this.#options.memory)
       this.#held.add(entry, last)
     }
     this.outbox.wantsRun = true
@@ -340,7 +340,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
       return false
     if (entry.message !== null) unpoolMessage(entry.message)
     if (entry.qos > 0) this.#sent.consumer.postpone(entry.sequence)
-    this.#postponed ??= new PostponedEntries(this.#options.bytesMax)
+    this.#postponed ??= new PostponedEntries(this.#options.bytesMax, this.#options.memory)
     this.#postponed.add(entry)
     this.outbox.wantsRun = true
     return true
@@ -546,6 +546,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   #end(): void {
     this.#become('closed')
     this.outbox.push({ type: 'closed', undelivered: this.#held?.messages ?? 0 })
+    this.#held?.release(Number.POSITIVE_INFINITY, [])
+    this.#postponed?.take(0, true)
     this.#batch = []
     this.#held = this.#postponed = null
     this.#cursor.clear()

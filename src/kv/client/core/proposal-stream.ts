@@ -12,7 +12,10 @@ export interface Call<Command, Response> {
   readonly done: Done<Response>
   /** An id that the caller chose for the command. It is passed back to the {@link Done} callback. */
   readonly tag: number
+  /** What it takes while it waits. */
   readonly bytes: number
+  /** What it counts in a batch and in flight. That is more than `bytes` if applying it writes much more than it carries. */
+  readonly weight: number
   /** The command's deadline in monotonic time, rounded to whole ms so that V8 stores it without a heap allocation. */
   readonly deadlineMs: number
   /** Null if the command's timeout also fails the other commands: see `MutateOptions.independent`. */
@@ -260,7 +263,7 @@ export class ProposalStream<Command, Response> {
   nextBatch(limits: ProposalStreamLimits): OutgoingBatch<Command> | null {
     const calls = this.#calls
     let at = this.#head + this.#sent
-    for (; at < calls.length && calls[at]!.answered; at++) this.#sentBytes += calls[at]!.bytes
+    for (; at < calls.length && calls[at]!.answered; at++) this.#sentBytes += calls[at]!.weight
     this.#sent = at - this.#head
     if (at === calls.length || this.#sentBytes >= limits.windowBytesMax) return null
     const first = calls[at]!.number
@@ -275,10 +278,10 @@ export class ProposalStream<Command, Response> {
     for (; at < calls.length && batch.commands.length < limits.batchCommandsMax; at++) {
       const call = calls[at]!
       if (call.number !== first + batch.commands.length || call.answered) break
-      if (batch.bytes > 0 && batch.bytes + call.bytes > limits.batchBytesMax) break
+      if (batch.bytes > 0 && batch.bytes + call.weight > limits.batchBytesMax) break
       batch.keys.push(call.key)
       batch.commands.push(call.command)
-      batch.bytes += call.bytes
+      batch.bytes += call.weight
       if (call.received !== null) batch.early = true
     }
     batch.run.count = batch.commands.length
@@ -347,7 +350,7 @@ export class ProposalStream<Command, Response> {
     this.#calls[this.#head++] = null
     if (this.#sent > 0) {
       this.#sent--
-      this.#sentBytes -= call.bytes
+      this.#sentBytes -= call.weight
     }
     this.bytes -= call.bytes
     this.#shares?.count(call, -1)
@@ -386,7 +389,7 @@ export class ProposalStream<Command, Response> {
       this.bytes -= call.bytes
       if (at >= this.#head + this.#sent) continue
       sent--
-      this.#sentBytes -= call.bytes
+      this.#sentBytes -= call.weight
     }
     if (taken.length === 0) return taken
     this.#shares = null

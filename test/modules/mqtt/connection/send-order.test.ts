@@ -5,6 +5,7 @@ import { DEFAULT_TENANT } from '../../../../src/model/ids.ts'
 import { thresholds } from '../../../../src/model/thresholds.ts'
 import type { Unsubscribe } from '../../../../src/mqtt/codec/index.ts'
 import { HOLD_MS_MAX, HOLD_TOTAL_MS_MAX, SendOrder, UNQUEUED } from '../../../../src/mqtt/outbound/send-order.ts'
+import { unlimitedAccount } from '../memory/accounts.ts'
 import { Harness, type HarnessOptions } from './harness.ts'
 import { holdRoutes, subscribeOf } from './held-routes.ts'
 
@@ -232,7 +233,7 @@ test.each([
   [1_000_000, HOLD_TOTAL_MS_MAX],
 ])('%i retained messages that are sent meanwhile extend the wait to %i ms', async (count, ms) => {
   const { harness } = await start()
-  const order = new SendOrder(harness.clock, 1_000)
+  const order = new SendOrder(harness.clock, 1_000, unlimitedAccount())
   const place = order.begin(false)
   order.locate(place, 0)
   order.acknowledge(place)
@@ -247,7 +248,7 @@ test.each([
 
 test('a SUBSCRIBE that finishes before its lookup still stands between the earlier and the later entries', async () => {
   const { harness } = await start()
-  const order = new SendOrder(harness.clock, 1_000)
+  const order = new SendOrder(harness.clock, 1_000, unlimitedAccount())
   const place = order.begin(false)
   order.addFilter(place, 'a')
   order.acknowledge(place)

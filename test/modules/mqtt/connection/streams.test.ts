@@ -424,7 +424,15 @@ describe('a persistent session', () => {
     expect(await payloads(client)).toBe('0')
     await leave(client)
     const routes = new SessionRoutes({ dist, inbox, settings, clock, log: silentLogger })
-    const offline = new StoredSubscriptions({ inbox, routes, settings, quotas, clock, streams })
+    const offline = new StoredSubscriptions({
+      inbox,
+      routes,
+      settings,
+      quotas,
+      clock,
+      streams,
+      memory: harness.table.memory,
+    })
     const head = { tenant: TENANT, inbox: 'p' as InboxId, incarnation: 1 }
     expect(await offline.subscribe(head, request('$stream/none'))).toBe(0x8f)
     expect(await offline.subscribe(head, request(`${ALL}/b`))).toBe(1)

@@ -12,6 +12,7 @@ import { Publication } from '../../../../src/mqtt/routing/publication.ts'
 import { toTarget } from '../../../../src/mqtt/routing/subscriber.ts'
 import { Outbound } from '../../../../src/mqtt/session/outbound.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
+import { unlimitedAccount } from '../memory/accounts.ts'
 import { FakeTarget } from './fake-target.ts'
 import { messageOf } from './values.ts'
 
@@ -35,6 +36,7 @@ function setup(fields: { clientReceiveMaximum?: number; clientPacketBytesMax?: n
   const target = new FakeTarget(5)
   const drops: string[] = []
   const outbound = new Outbound({
+    memory: unlimitedAccount(),
     repeats: new RepeatFilter(),
     tenant: DEFAULT_TENANT,
     traffic: new TrafficCounters(),

@@ -11,6 +11,7 @@ import { Publication } from '../../../../src/mqtt/routing/publication.ts'
 import type { LocalTarget } from '../../../../src/mqtt/routing/subscriber.ts'
 import { Outbound, type OutboundOptions } from '../../../../src/mqtt/session/outbound.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
+import { unlimitedAccount } from '../memory/accounts.ts'
 import { FakeTarget } from './fake-target.ts'
 import { messageOf } from './values.ts'
 
@@ -20,6 +21,7 @@ function setup(fields: Setup = {}) {
   const target = new FakeTarget(fields.version ?? 5)
   const drops: string[] = []
   const outbound = new Outbound({
+    memory: unlimitedAccount(),
     repeats: new RepeatFilter(),
     tenant: DEFAULT_TENANT,
     traffic: new TrafficCounters(),

@@ -1,8 +1,8 @@
 import { statfsSync } from 'node:fs'
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { trackMappedDatabase, unreclaimableBytes } from '../../../src/base/io/process-memory.ts'
-import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
-import { MemoryGuard } from '../../../src/mqtt/memory-guard.ts'
+import { trackMappedDatabase, unreclaimableBytes } from '../../../../src/base/io/process-memory.ts'
+import { openEnvironment } from '../../../../src/kv/engine/lmdb/environment.ts'
+import { MemoryGuard } from '../../../../src/mqtt/memory/guard.ts'
 import { newDirectory } from '../kv/engine/disk-engine.ts'
 
 const MIB = 1024 * 1024

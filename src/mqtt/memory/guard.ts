@@ -1,7 +1,7 @@
 import { getHeapSpaceStatistics } from 'node:v8'
 import { measureMemory } from 'node:vm'
-import { unreclaimableBytes } from '../base/io/process-memory.ts'
-import type { Clock } from '../base/time/clock.ts'
+import { unreclaimableBytes } from '../../base/io/process-memory.ts'
+import type { Clock } from '../../base/time/clock.ts'
 
 /** Minimum time between two garbage collections that are requested because the heap is over its limit. */
 const COLLECT_INTERVAL_MS = 10_000

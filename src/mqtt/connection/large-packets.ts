@@ -1,0 +1,56 @@
+import { exceeds } from '../../model/thresholds.ts'
+import type { FrameReader } from '../codec/index.ts'
+import type { MemoryAccount } from '../memory/account.ts'
+
+/** The most that a byte of a SUBSCRIBE takes until the SUBACK, with filters of a usual length. */
+const REQUEST_BYTES_PER_BYTE = 64
+
+/** Stops a connection's reads, and returns the function that continues them. */
+export interface Stoppable {
+  stopForMemory(): () => void
+}
+
+/**
+ * Lets a client's large packets take turns while memory is short. It exists from the first such packet on.
+ *
+ * Pausing a half-read packet frees nothing, so a packet that may continue is charged in full, and is never paused again.
+ */
+export class LargePackets {
+  /** The size of the incomplete packet that may continue, or 0. */
+  reservedBytes = 0
+  readonly #memory: MemoryAccount
+  readonly #reads: Stoppable
+  #mayDecode = false
+
+  constructor(memory: MemoryAccount, reads: Stoppable) {
+    this.#memory = memory
+    this.#reads = reads
+  }
+
+  static isArriving(reader: FrameReader): boolean {
+    return reader.incompleteBytes > 0 && exceeds('largePacketBytes', reader.incompleteBytes)
+  }
+
+  /** Reserves the rest of the reader's incomplete packet, now or in its turn. */
+  reserve({ announcedBytes }: FrameReader): void {
+    if (this.reservedBytes > 0) return
+    if (announcedBytes <= this.#memory.shareBytes) this.reservedBytes = announcedBytes
+    else this.#awaitTurn(() => (this.reservedBytes = announcedBytes))
+  }
+
+  /** Returns true if a large packet other than PUBLISH must wait before it is decoded, because it then grows manifold. */
+  delaysDecoding(size: number): boolean {
+    const mustWait = !this.#mayDecode && size * REQUEST_BYTES_PER_BYTE > this.#memory.shareBytes
+    this.#mayDecode = false
+    if (mustWait) this.#awaitTurn(() => (this.#mayDecode = true))
+    return mustWait
+  }
+
+  #awaitTurn(allow: () => void): void {
+    const resume = this.#reads.stopForMemory()
+    this.#memory.budget.turns.wait(this.#memory, () => {
+      allow()
+      resume()
+    })
+  }
+}
