@@ -198,8 +198,10 @@ function bulkRoutes(services: UserServices) {
         const { params, query, body: file } = request
         const warnings: string[] = []
         const { readUpload } = await import('./files/upload.ts')
+        const importOptions = importOf(services, request)
         const options = {
           ...query,
+          count: await users.importCounter(params.tenant, importOptions),
           ignoreUnknown: query.ignoreUnknown === true,
           exact: query.exact === true,
           tenantFromUser: users.tenantFromUser,
@@ -214,7 +216,7 @@ function bulkRoutes(services: UserServices) {
           const inputs = await readUpload(file, params.tenant, options, checkpoint)
           // An import that has begun to write is not evicted, because it would be left half done.
           share.pin()
-          return withWarnings(await users.import(params.tenant, inputs, importOf(services, request)), warnings)
+          return withWarnings(await users.import(params.tenant, inputs, importOptions), warnings)
         } finally {
           share.release()
         }

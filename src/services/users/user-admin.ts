@@ -33,9 +33,10 @@ import {
 import { type NetworkWarnings, userWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type Ceiling, withinCeiling } from './ceiling.ts'
 import type { ConflictPolicy } from './files/formats.ts'
+import { type ImportCounter, requestCounter } from './import-limits.ts'
 import { type NameQuery, scanOf } from './role-admin.ts'
 import type { COMPARISON, IMPORTED, USERS } from './schemas.ts'
-import { getsSecret, lacksPassword, loginOf, SECRETS_MAX } from './secrets.ts'
+import { getsSecret, loginOf } from './secrets.ts'
 import { hasLimits, type LimitsGate, type UserInput, validateUserInput } from './user-input.ts'
 
 /** A user as the API shows it, without the password hash. */
@@ -92,10 +93,6 @@ export interface UserAdminOptions {
 }
 
 const USERS_MAX = 5_000_000
-/**
- * Maximum number of plaintext passwords in one API request that writes users, because each takes about 100 ms to hash.
- */
-const PASSWORDS_MAX = 100
 /** Maximum attempts to write a user. A write is retried if another request changed the same user at the same time. */
 const ATTEMPTS_MAX = 5
 const EXPORT_PAGE = 500
@@ -206,25 +203,24 @@ export class UserAdmin {
     await this.#records.write([{ table: 'users', tenant, name, value: null }])
   }
 
+  /** Returns a counter with which the reader of a file stops as soon as {@link import} is certain to refuse it. */
+  async importCounter(tenant: string, { onConflict, generate }: ImportOptions): Promise<ImportCounter> {
+    const countForRequest = requestCounter(onConflict, generate)
+    await this.#records.sync()
+    const stored = this.#records.count('users', tenant)
+    // A file may list all stored users, even if the limit has been lowered below their number.
+    const listedMax = Math.max(stored, this.#limitOf(tenant))
+    let listed = 0
+    return (input) => {
+      countForRequest(input)
+      if (++listed > listedMax) throw this.#overLimit(tenant, `${listed - stored} or more`)
+    }
+  }
+
   /** Validates all users, and then writes them in batches. Repeating an interrupted import is safe. */
   async import(tenant: string, inputs: readonly UserInput[], options: ImportOptions): Promise<ImportResult> {
-    const passwords = inputs.filter(({ password }) => password !== undefined).length
-    if (passwords > PASSWORDS_MAX) {
-      throw new BrokerError(
-        'INVALID_ARGUMENT',
-        `A request may contain at most ${PASSWORDS_MAX} plaintext passwords, not ${passwords}: send hashes, or use \`flockmq users import\``,
-      )
-    }
-    const { checkpoint = yieldToEventLoop, ceiling, generate } = options
-    if (options.onConflict === 'rotate' && !generate) {
-      throw new BrokerError('INVALID_ARGUMENT', 'onConflict=rotate requires generate=true')
-    }
-    if (generate && inputs.filter(lacksPassword).length > SECRETS_MAX) {
-      throw new BrokerError(
-        'INVALID_ARGUMENT',
-        `A request may generate at most ${SECRETS_MAX} secrets: split the file, or use \`flockmq users import --generate\``,
-      )
-    }
+    const { checkpoint = yieldToEventLoop, ceiling, onConflict, generate } = options
+    inputs.forEach(requestCounter(onConflict, generate))
     await this.#validate(tenant, inputs, true, { checkpoint, ceiling })
     const counts = { created: 0, updated: 0, skipped: 0 }
     const secrets = new Map<string, DeviceSecret>()
@@ -373,7 +369,7 @@ export class UserAdmin {
     return Math.min(this.#usersMax, countQuotaOf(this.#quotas, tenant, 'usersMax'))
   }
 
-  #overLimit(tenant: string, added: number): BrokerError {
+  #overLimit(tenant: string, added: number | string): BrokerError {
     const count = this.#records.count('users', tenant)
     const max = this.#limitOf(tenant)
     const limit = `the limit is ${max} (${max < this.#usersMax ? 'usersMax' : 'api.usersPerTenantMax'})`

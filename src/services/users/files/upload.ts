@@ -1,4 +1,5 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises'
+import type { ImportCounter } from '../import-limits.ts'
 import type { UserInput } from '../user-input.ts'
 import { refuse } from './fields.ts'
 import { readUsers } from './read.ts'
@@ -14,7 +15,7 @@ const STEP_BYTES = 1024
 export async function readUpload(
   file: Uint8Array,
   tenant: string,
-  options: ReviewOptions & { onWarning?(warning: string): void },
+  options: ReviewOptions & { count?: ImportCounter; onWarning?(warning: string): void },
   checkpoint: () => Promise<void> = yieldToEventLoop,
 ): Promise<UserInput[]> {
   async function* steps(): AsyncGenerator<Uint8Array> {
@@ -30,6 +31,7 @@ export async function readUpload(
       const { tenant: own, user } = review.add(row)
       if (own !== tenant)
         refuse(`${row.place}: the user "${user.name}" belongs to tenant "${own}", not "${tenant}": import it there`)
+      options.count?.(user)
       users.push(user)
     }
     await checkpoint()

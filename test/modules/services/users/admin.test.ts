@@ -23,6 +23,15 @@ test('concurrent changes of different fields of a user are both kept', async () 
   expect(users.show('t', 'a')).toMatchObject({ disabled: true, clientId: 'c' })
 })
 
+test('a file may list all stored users, although the limit is now lower', async () => {
+  const { users, records, clock } = setUp()
+  const inputs = [{ name: 'a' }, { name: 'b' }]
+  await users.import('t', inputs, SKIP)
+  const count = await new UserAdmin({ records, clock, active: true, usersMax: 1 }).importCounter('t', SKIP)
+  inputs.forEach(count)
+  expect(() => count({ name: 'c' })).toThrow('Cannot add 1 or more to the 2 users')
+})
+
 test('an import spans batches, is repeatable, and updates only the fields that it has', async () => {
   const { users } = setUp()
   await users.create('t', { name: 'u0', disabled: true })
