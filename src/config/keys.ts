@@ -147,8 +147,9 @@ function syntaxHint(table: OptionTable, word: string): string | null {
 
 function nearestKey(root: GroupOption, table: OptionTable, place: Path, word: string | undefined): string | null {
   if (word === undefined) return null
+  const normal = ENVIRONMENT.normal(word)
   // When suggesting a key, prefer the same name in another section to a similar name in this section.
-  const named = (paths: Path[]) => paths.filter((path) => ENVIRONMENT.normal(path.at(-1)!) === ENVIRONMENT.normal(word))
+  const named = (paths: Path[]) => paths.filter((path) => ENVIRONMENT.normal(path.at(-1)!) === normal)
   const below = named(listKeys(table, place))
   const own = below.find((path) => path.length === place.length + 1)
   if (own !== undefined || below.length === 1) return join(own ?? below[0]!)

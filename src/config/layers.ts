@@ -41,6 +41,9 @@ interface Origin {
 export const EMPTY_LIMIT =
   'an empty value means the default, which may be lower than intended: write a value, or remove the key'
 
+/** Only this many unknown keys get a suggestion and the list of valid keys, because each searches the whole schema. */
+const EXPLAINED_KEYS_MAX = 100
+
 interface Given extends Origin {
   /**
    * The configuration key as the user wrote it: for example `api.tokenFile` for an `api.token` that is read from a
@@ -85,6 +88,7 @@ export class Layers {
   /** The limits on stored data whose key is in the file without a value. The default may be lower than what was meant. */
   readonly #emptyLimits = new Set<string>()
   readonly #problems: string[] = []
+  #unknownKeys = 0
   /** For each "unknown key" error from the environment, the name of the variable that caused it. */
   readonly #unknownVariables = new Map<string, string>()
   /** The environment variables that configuration values refer to with `${...}`. */
@@ -169,7 +173,7 @@ export class Layers {
     const key = text.slice(0, equals)
     const words = key.split('.')
     const found = findOption(this.#root.options, words, DOTTED, this.#known)
-    if (!found) this.#problems.push(`${withoutValue(key)} (--set): ${describeUnknown(this.#root, words, this.#known)}`)
+    if (!found) this.#problems.push(`${withoutValue(key)} (--set): ${this.#describeUnknown(words)}`)
     else this.#assign(found.path, found.spec, text.slice(equals + 1), { source: '--set', place: '--set' })
   }
 
@@ -191,7 +195,7 @@ export class Layers {
         for (const problem of this.#problems.slice(known)) this.#unknownVariables.set(problem, prefix + name)
     } else {
       const dotted = words.map((word) => word.toLowerCase())
-      const problem = `${join(dotted)} (${place}): ${describeUnknown(this.#root, dotted, this.#known)}`
+      const problem = `${join(dotted)} (${place}): ${this.#describeUnknown(dotted)}`
       this.#problems.push(problem)
       this.#unknownVariables.set(problem, prefix + name)
     }
@@ -213,6 +217,10 @@ export class Layers {
     return built
   }
 
+  #describeUnknown(path: Path): string {
+    return ++this.#unknownKeys > EXPLAINED_KEYS_MAX ? 'unknown key' : describeUnknown(this.#root, path, this.#known)
+  }
+
   #walkGroup(group: GroupOption, content: unknown, path: Path, file: ConfigFile): void {
     if (content === null || content === undefined) return
     if (!isMapping(content)) {
@@ -230,7 +238,7 @@ export class Layers {
       if (spec) this.#walkOption(spec, value, own, file)
       else {
         const shown = join([...path, withoutValue(name)])
-        this.#problems.push(`${shown} (${file.where(own)}): ${describeUnknown(this.#root, own, this.#known)}`)
+        this.#problems.push(`${shown} (${file.where(own)}): ${this.#describeUnknown(own)}`)
       }
     }
   }

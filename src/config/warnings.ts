@@ -26,8 +26,10 @@ export function findWarnings(config: Config, changed: ReadonlySet<string>): stri
     ...unusedOfSinks(config),
     ...(servesClients ? unusedOfListeners(config, listeners) : []),
   ]
-  const changedKeys = [...changed]
-  const isChanged = (key: string) => changed.has(key) || changedKeys.some((other) => other.startsWith(`${key}.`))
+  const changedWithSections = new Set(
+    [...changed].flatMap((key) => key.split('.').map((_, last, words) => words.slice(0, last + 1).join('.'))),
+  )
+  const isChanged = (key: string) => changedWithSections.has(key)
   return [
     ...unused.flatMap(([keys, reason]) => keys.filter(isChanged).map((key) => `${key}: has no effect ${reason}`)),
     ...(servesClients ? checkListeners(listeners) : []),

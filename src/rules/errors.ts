@@ -15,7 +15,7 @@ export class Mistake extends Error {
 
 /** Returns the hint for an unknown name: the known one that it resembles, or else all of them. */
 export function suggest(name: string, known: readonly string[]): string {
-  const meant = name.length > 64 ? null : nearest(name, known)
+  const meant = nearest(name, known)
   return meant === null ? `use one of ${known.join(', ')}` : `did you mean ${meant}?`
 }
 
