@@ -61,10 +61,13 @@ export function parseSettings(overrides: Readonly<Record<string, unknown>>): {
 } {
   const errors: string[] = []
   const settings: Record<string, unknown> = {}
+  let unknown = 0
   for (const [name, raw] of Object.entries(overrides)) {
     if (raw === undefined) continue
     if (!Object.hasOwn(SETTINGS, name)) {
-      errors.push(`Unknown setting ${JSON.stringify(name)}: expected one of ${NAMES.join(', ')}`)
+      // The list of names has 2 KB, so only the first unknown name gets it.
+      const advice = unknown++ === 0 ? `: expected one of ${NAMES.join(', ')}` : ''
+      errors.push(`Unknown setting ${JSON.stringify(name)}${advice}`)
       continue
     }
     const option = SETTINGS[name as keyof TenantSettings]

@@ -64,6 +64,12 @@ describe('validation', () => {
     expect(parseSettings(overrides).errors).toEqual([expect.stringContaining(problem)])
   })
 
+  test('lists the known settings once, however many names are unknown', () => {
+    const [first, second] = parseSettings({ a: 1, b: 1 }).errors
+    expect(first).toContain('Unknown setting "a": expected one of ')
+    expect(second).toBe('Unknown setting "b"')
+  })
+
   test('parses units and strings, and keeps the valid values', () => {
     const given = { packetBytesMax: '2MiB', sessionExpirySecondsMax: '1d', maximumQos: '1', retainEnabled: 'no way' }
     const { settings, errors } = parseSettings({ ...given, queueQos0: undefined })
