@@ -1,5 +1,6 @@
 import { fromJSON, type PackageDefinition, type ServiceDefinition } from '@grpc/proto-loader'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { checkFieldCount } from '../services/field-count.ts'
 import type { Method } from '../services/method.ts'
 import { schemaOf, typesOf, withDefaults } from '../services/schema.ts'
 
@@ -11,6 +12,9 @@ export interface MessageCodec {
   encodeResponse(response: object): Buffer
   decodeResponse(bytes: Buffer): object
 }
+
+/** Ten times the longest list that a method accepts, so that a list which is a little too long gets the method's own error. */
+const REQUEST_FIELDS_MAX = 10_000
 
 const packages = new Map<string, PackageDefinition>()
 
@@ -27,6 +31,7 @@ export function codecOf(method: Method): MessageCodec {
     encodeRequest: definition.requestSerialize,
     decodeRequest(bytes) {
       try {
+        checkFieldCount(bytes, REQUEST_FIELDS_MAX)
         return withDefaults(types.request, definition.requestDeserialize(bytes))
       } catch (cause) {
         throw new BrokerError('INVALID_ARGUMENT', `Invalid ${types.request.name}: ${errorMessage(cause)}`, { cause })

@@ -5,6 +5,7 @@ import { errorMessage } from '../../../base/errors.ts'
 import { protobuf } from '../../../base/io/libraries.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../../model/message.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
+import { checkFieldCount } from '../../../rpc/services/field-count.ts'
 import { storedSchemaOf, withDefaults } from '../../../rpc/services/schema.ts'
 import { BLOCK_RECORDS_MAX } from './blocks.ts'
 import { BackupFormatError, damaged } from './errors.ts'
@@ -103,6 +104,9 @@ export function decodeRecords(format: RecordFormat, body: Uint8Array): BackupRec
   return records
 }
 
+/** The longest list in a valid record holds a session's 65,535 packet ids. */
+const RECORD_FIELDS_MAX = 100_000
+
 /** Reads one `Record`. Its fields come from the format, not from backup.proto. As in any oneof, the last one counts. */
 function readRecord(format: RecordFormat, block: Reader): BackupRecord {
   let type: RecordType | undefined
@@ -114,7 +118,11 @@ function readRecord(format: RecordFormat, block: Reader): BackupRecord {
       const tag = reader.uint32()
       const known = format.typeAt(tag >>> 3)
       if (known === undefined) reader.skipType(tag & 7)
-      else fields = known.schema().decode(reader, reader.uint32())
+      else {
+        const bytes = reader.bytes()
+        checkFieldCount(bytes, RECORD_FIELDS_MAX)
+        fields = known.schema().decode(bytes)
+      }
       type = known ?? type
     }
   } catch (error) {

@@ -1,0 +1,38 @@
+/** Each list ends with a truncated field, which would be reported instead of the limit if the list were decoded. */
+import { expect, test } from 'vitest'
+import { protobuf } from '../../../src/base/io/libraries.ts'
+import { MQTT_PROTO } from '../../../src/rpc/generated/mqtt.ts'
+import { codecOf } from '../../../src/rpc/grpc/message-codec.ts'
+import type { Method } from '../../../src/rpc/services/method.ts'
+import { decodeRecords } from '../../../src/services/backup/format/index.ts'
+import { FORMAT } from '../services/backup/sample.ts'
+
+function field(number: number, bytes: Uint8Array = Buffer.alloc(0)): Buffer {
+  const writer = protobuf().Writer.create()
+  return Buffer.from(
+    writer
+      .uint32((number << 3) | 2)
+      .bytes(bytes)
+      .finish(),
+  )
+}
+
+function list(number: number, entries: number): Buffer {
+  return Buffer.alloc(2 * entries, field(number))
+}
+
+const TRUNCATED = Buffer.of(0x0a, 0x7f)
+
+test('a gRPC request with too long a list is refused before it is decoded', () => {
+  const codec = codecOf({ file: MQTT_PROTO.file, service: MQTT_PROTO.name, name: 'PublishBatch' } as Method)
+  expect(() => codec.decodeRequest(Buffer.concat([list(2, 10_001), TRUNCATED]))).toThrow(
+    'Invalid PublishBatchRequest: it has more than 10000 fields and list entries',
+  )
+  const largest = Buffer.concat([list(2, 9_999), field(1, Buffer.from('acme'))])
+  expect(codec.decodeRequest(largest)).toMatchObject({ tenant: 'acme' })
+})
+
+test('a backup record with too long a list is refused before it is decoded', () => {
+  const stream = Buffer.concat([list(4, 100_001), TRUNCATED])
+  expect(() => decodeRecords(FORMAT, field(1, field(11, stream)))).toThrow('more than 100000 fields and list entries')
+})
