@@ -7,7 +7,7 @@ if (process.argv[2] === 'start' && !process.argv.includes('--daemon') && !proces
 if (Number.parseInt(process.versions.node, 10) < 26)
   console.error(`Warning: FlockMQ needs Node.js 26 or later, and may fail on this version (${process.versions.node}).`)
 
-const { EXIT, run } = await import('./cli/index.ts')
+const { EXIT, exitAfterOutput, run } = await import('./cli/index.ts')
 
 // The `flockmq` command starts through /bin/sh, which may drop environment variables with `-` or `.` in their names. To
 // preserve them, the launcher script (see .build.js) encodes them into a single variable. Restore them from it.
@@ -21,14 +21,14 @@ delete process.env.LAUNCHER_FLOCKMQ_VARIABLES
 
 // A broken pipe is not an error: a reader such as `head` may exit early.
 process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-  if (error.code === 'EPIPE') process.exit(0)
-  throw error
+  if (error.code !== 'EPIPE') throw error
+  exitAfterOutput(EXIT.ok)
 })
+// A failure of standard error cannot be reported, and must not change the exit code.
+process.stderr.on('error', () => {})
 
 let exitCode = await run(process.argv.slice(2))
 // For compatibility with release 0.1, `npm run cluster` exits with code 1 on an invalid command line.
 if (exitCode === EXIT.usage && process.env.npm_lifecycle_event === 'cluster') exitCode = EXIT.failed
-// A pipe buffers only 64 KiB. Wait for the reader to take the rest, or exiting would truncate the output.
-if (process.stdout.writableLength > 0) await new Promise((resolve) => process.stdout.write('', resolve))
 // Exit explicitly: after a shutdown timeout, open handles would keep the event loop running.
-process.exit(exitCode)
+exitAfterOutput(exitCode)

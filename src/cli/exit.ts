@@ -25,6 +25,23 @@ export class CommandError extends Error {
   }
 }
 
+/**
+ * Calls `exit` once the output so far has left the process, and immediately if none is pending. A pipe takes only 64 KiB,
+ * and Node.js drops the rest when the process exits.
+ */
+export function afterOutput(exit: () => void): void {
+  const flush = (stream: NodeJS.WriteStream, next: () => void): void => {
+    if (stream.writableLength === 0) next()
+    else stream.write('', () => next())
+  }
+  flush(process.stdout, () => flush(process.stderr, exit))
+}
+
+/** Ends a command without losing its output. Commands call this instead of `process.exit`. */
+export function exitAfterOutput(code: number): void {
+  afterOutput(() => process.exit(code))
+}
+
 export function usageError(message: string): CommandError {
   return new CommandError(EXIT.usage, message)
 }

@@ -1,12 +1,12 @@
 import { CommanderError } from './commander.ts'
 import { notifyParent } from './daemon.ts'
-import { EXIT } from './exit.ts'
+import { EXIT, exitAfterOutput } from './exit.ts'
 import { resolveHelpFlags } from './help-flags.ts'
 import { createProgram } from './program.ts'
 import { describeFailure, printFailure } from './report-error.ts'
 import { refuseUnknownCommand } from './unknown-command.ts'
 
-export { EXIT }
+export { EXIT, exitAfterOutput }
 
 /** Runs one command line; resolves with the exit code. */
 export async function run(args: readonly string[]): Promise<number> {

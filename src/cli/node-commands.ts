@@ -79,7 +79,7 @@ function addStart(program: Command, finish: Finish): void {
       if (flags.join !== undefined)
         flags.config = await (await import('./invite/join.ts')).acceptInvitation(flags.join, flags)
       if (flags.daemon) finish(await startDaemon(flags))
-      // Exit without flushing standard output, so that a blocked log pipe cannot delay the shutdown.
+      // A blocked log pipe must not hold up the shutdown. The logger itself waits for the pipe, with a time limit.
       else process.exit(await start(flags))
     })
 }

@@ -19,6 +19,8 @@ export interface LogOptions {
 
 /** Maximum characters buffered while standard output is blocked. Further lines are dropped. */
 const WAITING_MAX = 1024 * 1024
+/** How long an exiting process waits for a slow reader to take those characters. */
+const EXIT_WAIT_MS = 2_000
 
 /**
  * Creates a logger on standard output. It writes synchronously, so that the last lines before a crash are not lost. If
@@ -26,8 +28,7 @@ const WAITING_MAX = 1024 * 1024
  * @param fields added to every line
  */
 export function createLogger(options: LogOptions, fields: object | null = null): LeveledLogger {
-  const lines = destination({ fd: 1, sync: true, maxLength: WAITING_MAX, retryEAGAIN: () => false })
-  lines.on('error', () => {})
+  const lines = openOutput()
   const format = options.format === 'json' ? escapeJson : (line: string) => formatPretty(JSON.parse(line))
   const recent = new RecentLog()
   const write = (json: string) => {
@@ -45,6 +46,22 @@ export function createLogger(options: LogOptions, fields: object | null = null):
     { write },
   )
   return Object.assign(log, { recent })
+}
+
+/** Opens standard output for writes that wait for the reader only while the process exits. */
+function openOutput(): ReturnType<typeof destination> {
+  let retryUntilMs: number | null = null
+  const flush = (): void => {
+    retryUntilMs = performance.now() + EXIT_WAIT_MS
+    lines.write('')
+  }
+  const retryEAGAIN = (): boolean => {
+    if (retryUntilMs === null) process.once('exit', flush)
+    retryUntilMs ??= 0
+    return performance.now() < retryUntilMs
+  }
+  const lines = destination({ fd: 1, sync: true, maxLength: WAITING_MAX, retryEAGAIN })
+  return lines.on('error', () => {})
 }
 
 function serializeError(error: Error): unknown {

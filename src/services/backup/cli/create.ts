@@ -7,7 +7,7 @@ import { describeFileError } from '../../../base/io/text-file.ts'
 import { escapeLines } from '../../../base/text/escape.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
 import type { FlagsOf } from '../../../cli/commander.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
+import { CommandError, EXIT, exitAfterOutput } from '../../../cli/exit.ts'
 import { Progress } from '../../../cli/progress.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import { formatJson } from '../../../cli/table.ts'
@@ -194,7 +194,7 @@ async function writeToStdout(chunks: AsyncIterable<Uint8Array>): Promise<void> {
   // then incomplete.
   process.stdout.prependListener('error', (error) => {
     printFailure(`Cannot write the backup to standard output: ${describeFileError(error)}`)
-    process.exit(EXIT.failed)
+    exitAfterOutput(EXIT.failed)
   })
   makeStdoutPrivate()
   await pipeline(chunks, process.stdout, { end: false })

@@ -1,6 +1,6 @@
 import type { Problem } from '../../../api/problems.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
-import { EXIT } from '../../../cli/exit.ts'
+import { EXIT, exitAfterOutput } from '../../../cli/exit.ts'
 import { type ShowFlags, show } from '../../../cli/output.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import { type Target, targetOf } from '../../../cli/target.ts'
@@ -47,7 +47,7 @@ export class RestorePhases {
     const interrupted = async (signal: keyof typeof SIGNALS) => {
       await this.#abandon()
       if (this.leavesBarrier) printFailure(`Interrupted. ${BARRIER_ADVICE}`)
-      process.exit(SIGNALS[signal])
+      exitAfterOutput(SIGNALS[signal])
     }
     for (const signal of Object.keys(SIGNALS)) process.once(signal, interrupted)
     const renewals = setInterval(() => this.#renew(), RESTORE_LEASE_MS / 4)

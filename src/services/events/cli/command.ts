@@ -4,7 +4,7 @@ import { evictOldest } from '../../../base/collections/bounded-map.ts'
 import { apiRequest, type CliApiRequest } from '../../../cli/api-client.ts'
 import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
 import { examples, integerBetween, withNode } from '../../../cli/common-options.ts'
-import { EXIT } from '../../../cli/exit.ts'
+import { EXIT, exitAfterOutput } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
 import { apiPages } from '../../../cli/pages.ts'
 import { formatJson, formatUnreachableNodes } from '../../../cli/table.ts'
@@ -66,7 +66,7 @@ function formatPage({ events, next, silent }: EventPage): string {
 
 /** Nodes' clocks differ, so an event is recognized by its id instead of its time. */
 async function follow(flags: EventFlags): Promise<never> {
-  process.once('SIGINT', () => process.exit(EXIT.ok))
+  process.once('SIGINT', () => exitAfterOutput(EXIT.ok))
   const seen = new Set<string>()
   const missing = new Set<string>()
   const print = (events: readonly RecentEvent[]) => {

@@ -1,7 +1,7 @@
 import { hashPassword } from '../../../auth/password.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
+import { afterOutput, CommandError, EXIT } from '../../../cli/exit.ts'
 import { show } from '../../../cli/output.ts'
 import { Progress } from '../../../cli/progress.ts'
 import { printFailure } from '../../../cli/report-error.ts'
@@ -48,10 +48,12 @@ export async function importUsers(file: string, given: Flags<'import'>): Promise
     progress.end()
     const text = advice()
     if (text !== null) printFailure(text)
-    secrets?.close()
-    process.kill(process.pid, 'SIGINT')
-    // The first process of a container ignores that signal.
-    process.exit(EXIT.failed)
+    afterOutput(() => {
+      secrets?.close()
+      process.kill(process.pid, 'SIGINT')
+      // The first process of a container ignores that signal.
+      process.exit(EXIT.failed)
+    })
   }
   process.once('SIGINT', onInterrupt)
   try {
