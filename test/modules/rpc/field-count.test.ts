@@ -1,4 +1,4 @@
-/** Each list ends with a truncated field, which would be reported instead of the limit if the list were decoded. */
+/** Each list ends with a malformed field, which would be reported instead of the limit if the list were decoded. */
 import { expect, test } from 'vitest'
 import { protobuf } from '../../../src/base/io/libraries.ts'
 import { MQTT_PROTO } from '../../../src/rpc/generated/mqtt.ts'
@@ -21,11 +21,11 @@ function list(number: number, entries: number): Buffer {
   return Buffer.alloc(2 * entries, field(number))
 }
 
-const TRUNCATED = Buffer.of(0x0a, 0x7f)
+const MALFORMED = Buffer.of(0xff, 0xff)
 
 test('a gRPC request with too long a list is refused before it is decoded', () => {
   const codec = codecOf({ file: MQTT_PROTO.file, service: MQTT_PROTO.name, name: 'PublishBatch' } as Method)
-  expect(() => codec.decodeRequest(Buffer.concat([list(2, 10_001), TRUNCATED]))).toThrow(
+  expect(() => codec.decodeRequest(Buffer.concat([list(2, 10_001), MALFORMED]))).toThrow(
     'Invalid PublishBatchRequest: it has more than 10000 fields and list entries',
   )
   const largest = Buffer.concat([list(2, 9_999), field(1, Buffer.from('acme'))])
@@ -33,6 +33,6 @@ test('a gRPC request with too long a list is refused before it is decoded', () =
 })
 
 test('a backup record with too long a list is refused before it is decoded', () => {
-  const stream = Buffer.concat([list(4, 100_001), TRUNCATED])
+  const stream = Buffer.concat([list(4, 100_001), MALFORMED])
   expect(() => decodeRecords(FORMAT, field(1, field(11, stream)))).toThrow('more than 100000 fields and list entries')
 })
