@@ -55,9 +55,15 @@ export class WsStage {
       this.#recordFailure(request.socket, 'the HTTP request is not a WebSocket upgrade')
       response.writeHead(426, { Connection: 'close', Upgrade: 'websocket' }).end()
     })
-    this.#server.on('upgrade', (request, socket, head) =>
-      this.#onUpgrade(request, socket, Buffer.concat([head, pipelineOf(socket)!.detach()])),
-    )
+    this.#server.on('upgrade', (request, stream, head) => {
+      const { socket } = request
+      if (stream === socket)
+        return this.#onUpgrade(request, socket, Buffer.concat([head, pipelineOf(socket)!.detach()]))
+      // Node.js wraps the socket while the request's body is pending. The wrapper repeats the socket's errors.
+      stream.on('error', () => {})
+      this.#readForwardedFor(request)
+      this.#refuse(socket, BAD_REQUEST, 'the upgrade request has a body')
+    })
     this.#server.on('clientError', (error, socket) => this.#onClientError(error, socket))
   }
 
