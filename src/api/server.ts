@@ -4,6 +4,7 @@ import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest }
 import { InvariantError } from '../base/assert.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
+import { coverServer } from '../base/net/fault-boundary.ts'
 import { PIPELINE_OPTIONS } from '../base/net/http-pipelining.ts'
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import type { Clock } from '../base/time/clock.ts'
@@ -78,6 +79,7 @@ export function createServer(
     clientErrorHandler: rejectMalformedRequest,
     frameworkErrors: (error, _request, reply) => void sendProblem(reply, problemOfError(error)!),
   }) as FastifyInstance
+  coverServer(server.server, log, { listener: 'api' })
   server.decorateRequest('caller', null)
   server.decorateRequest('admitted', null)
   const connections = new Connections(server.server, filesMax)

@@ -109,14 +109,20 @@ export function createPeers(
 /** Opens the RPC port. The gRPC modules are imported lazily here, so that CLI commands do not load them. */
 export async function startRpc(options: RpcOptions): Promise<Rpc> {
   const grpc = await import('./grpc/index.ts')
-  const { secrets, tls, encryption, clock } = options
+  const { secrets, tls, encryption, clock, log } = options
   const dialer = new grpc.Dialer(options)
   const authenticator = secrets.length > 0 ? secretAuthenticator(secrets) : openAuthenticator
   const peers = createPeers(options, authenticator, new grpc.GrpcTransport(dialer))
   const { host, port, cluster, node, tokens = [], requestBytesMax = REQUEST_BYTES_MAX } = options
   const identity = { cluster, node, authenticator }
   const callers = new grpc.CallAuthenticator({ ...options, identity, tokens })
-  const gateway = new grpc.ServiceGateway({ callers, clock, requestBytesMax, validateTenant: options.validateTenant })
+  const gateway = new grpc.ServiceGateway({
+    callers,
+    clock,
+    log,
+    requestBytesMax,
+    validateTenant: options.validateTenant,
+  })
   const connections = new grpc.ServiceConnections(identity, dialer, clock)
   const served = new Map(BASE_SERVICES)
   const health = new grpc.HealthService(() => [...served.keys()])
@@ -126,6 +132,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     tls,
     secrets,
     encryption,
+    log,
     handshakeLog: options.handshakeLog,
     accept: (wire) => peers.accept(wire),
     methods: new Map([

@@ -6,6 +6,7 @@
  * Hot path: the frame loop runs for every packet (bench: `pairs`).
  */
 
+import { containBug } from '../../base/net/fault-boundary.ts'
 import type { Step } from '../../base/scheduling/scheduler.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { DecodeError, Packet } from '../codec/index.ts'
@@ -61,7 +62,7 @@ const READ_AHEAD_BYTES_MIN = 16 * 1024
 const ackView = new AckView()
 
 export type ConnectionServices = Services<
-  'clock' | 'counters' | 'defer' | 'events' | 'flushQueue' | 'inbox' | 'limits' | 'router' | 'scheduler'
+  'clock' | 'counters' | 'defer' | 'events' | 'flushQueue' | 'inbox' | 'limits' | 'log' | 'router' | 'scheduler'
 >
 
 /**
@@ -182,11 +183,21 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   /** Called when the client's session has opened. From now on, publishes and acknowledgements go to these handlers. */
   opened(inbound: PublishHandler, deliveries: DeliveryHandler): void {
     this.#reader.setPacketBytesMax(this.#client.session.agreement!.packetBytesMax)
+    this.#transport.boundary?.lift()
     this.#inbound = inbound
     this.#deliveries = deliveries
     this.#open = this.takesPublishes = true
     this.#stopWatching()
     this.applyRateLimits()
+  }
+
+  /** Closes the connection after an exception. If it has had a session, shared state may be half changed, so this throws. */
+  contain(error: unknown): void {
+    if (this.#inbound !== null) throw error
+    const { listener, remoteAddress: address } = this.#client.socket
+    containBug(this.#services.log, { listener, address }, error)
+    this.dropInput()
+    this.#transport.destroy()
   }
 
   #drained(): void {
@@ -484,7 +495,11 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       this.pausedSinceMs = null
       if (!this.#transportClosed) this.#transport.resume()
     } else if (this.#open) return
-    if (!this.#parsing) this.#parse()
+    try {
+      if (!this.#parsing) this.#parse()
+    } catch (error) {
+      this.contain(error)
+    }
   }
 
   noteActivity(): void {
@@ -553,6 +568,14 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   #onData(chunk: Buffer): void {
+    try {
+      this.#receive(chunk)
+    } catch (error) {
+      this.contain(error)
+    }
+  }
+
+  #receive(chunk: Buffer): void {
     this.#readBytes += chunk.length
     this.#client.traffic.read(chunk.length)
     const nowMs = this.#services.clock.monotonic()

@@ -1,4 +1,6 @@
 import { STATUS_CODES } from 'node:http'
+import type { Logger } from '../../base/logging.ts'
+import { FaultBoundary } from '../../base/net/fault-boundary.ts'
 import { RequestPipeline } from '../../base/net/http-pipelining.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { PUBLISH_CALL_MS_MAX } from '../../model/broadcast.ts'
@@ -45,6 +47,7 @@ export interface RequestHandler {
 export class HttpConnection {
   readonly stream: TransportStream
   readonly #handler: RequestHandler
+  readonly #boundary: FaultBoundary
   readonly #clock: Clock
   readonly #connectTimeoutMs: number
   readonly #pipeline: RequestPipeline
@@ -58,15 +61,17 @@ export class HttpConnection {
   constructor(
     transport: Transport,
     handler: RequestHandler,
-    { clock, connectTimeoutMs }: { clock: Clock; connectTimeoutMs: number },
+    { clock, log, connectTimeoutMs }: { clock: Clock; log: Logger; connectTimeoutMs: number },
     parse: (stream: TransportStream) => void,
   ) {
     this.#handler = handler
     this.#clock = clock
     this.#connectTimeoutMs = connectTimeoutMs
+    this.#boundary = new FaultBoundary(log, {}, () => this.stream.destroy())
     // The parser reports progress in ticks, which run before microtasks.
-    const flow = () => queueMicrotask(() => this.#flow())
+    const flow = () => queueMicrotask(() => this.#boundary.run(() => this.#flow()))
     this.stream = new TransportStream(transport, flow)
+    this.#boundary.cover(this.stream)
     parse(this.stream)
     this.#pipeline = new RequestPipeline(this.stream)
     this.stream.on('data', flow)
@@ -79,7 +84,13 @@ export class HttpConnection {
   }
 
   serve(exchange: Exchange): void {
-    if (this.#acceptsRequests) void this.#serve(exchange)
+    if (!this.#acceptsRequests) return
+    this.#boundary.cover(exchange.request)
+    this.#boundary.cover(exchange.response)
+    this.#serve(exchange).catch((error: unknown) => {
+      this.#boundary.contain(error)
+      exchange.release()
+    })
   }
 
   /** Accepts no further request. Resolves when the one that has begun is answered. */
@@ -187,6 +198,6 @@ export class HttpConnection {
 
   #setDeadline(ms: number, expired: () => void): void {
     this.#cancelDeadline()
-    this.#cancelDeadline = this.#clock.after(ms, expired)
+    this.#cancelDeadline = this.#clock.after(ms, () => this.#boundary.run(expired))
   }
 }

@@ -93,7 +93,7 @@ export class HttpDeviceServer implements MetricSource {
     }
     // The request takes the same link as the handshake, however slow that was.
     const connectTimeoutMs = this.#services.limits.connectTimeoutMs + (socket.handshakeMs ?? 0)
-    const timing = { clock: wallClock(this.#services.clock), connectTimeoutMs }
+    const timing = { clock: wallClock(this.#services.clock), log: this.#services.log, connectTimeoutMs }
     const connection = new HttpConnection(transport, handler, timing, (stream) =>
       this.#parser.emit('connection', stream),
     )

@@ -41,6 +41,8 @@ export interface ArrivalReads extends ReadControl {
   readonly readBytes: number
   /** Makes a paused connection notice that its client closes it. */
   watchForClose(): void
+  /** Closes the connection after an exception. */
+  contain(error: unknown): void
 }
 
 /**
@@ -127,10 +129,14 @@ export class Arrival implements Applicant {
     const decided = (granted: boolean) => {
       const resume = () => {
         if (client.session.state === 'closed') return
-        if (!granted) client.step(TOO_FAST)
-        else if (this.#ticket === null) this.#enter(lane, proceed)
-        else proceed()
-        this.#reads.resume()
+        try {
+          if (!granted) client.step(TOO_FAST)
+          else if (this.#ticket === null) this.#enter(lane, proceed)
+          else proceed()
+          this.#reads.resume()
+        } catch (error) {
+          this.#reads.contain(error)
+        }
       }
       isDecided = true
       if (waited) scheduler.add('arrival', { tenant, continuesAsync: true, resume })

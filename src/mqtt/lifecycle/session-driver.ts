@@ -380,6 +380,14 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   /** Feeds one input to the session and performs the resulting effects. */
   step(input: Input): void {
+    try {
+      this.#step(input)
+    } catch (error) {
+      this.#connection.contain(error)
+    }
+  }
+
+  #step(input: Input): void {
     // A takeover or a kick does not wait for the turn of a lost connection, and does not change why it ended.
     if (input.type === 'end' || input.type === 'tick') this.#connection.endNow()
     if (this.#departure !== null && input.type === 'end') void this.depart()
@@ -697,7 +705,12 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (lingers) connection.linger()
     else connection.end()
     const unreadDisconnect = connection.readRest(input === 'routed', this.#willDelaySeconds !== null)
-    if (this.#arrival?.isWaiting !== true) this.#reportClose(effect)
+    try {
+      if (this.#arrival?.isWaiting !== true) this.#reportClose(effect)
+    } catch (error) {
+      // The steps below must still release the connection.
+      connection.contain(error)
+    }
     this.#arrival?.end()
     if (this.#departure !== null) this.#departure.item = null
     this.#sender?.closing(effect)

@@ -2,7 +2,9 @@ import type { X509Certificate } from 'node:crypto'
 import type { CertificateField } from '../../auth/identity.ts'
 import type { RevokedKeys } from '../../auth/index.ts'
 import type { HandleOrSocket } from '../../base/io/node-internals/handles.ts'
+import type { Logger } from '../../base/logging.ts'
 import type { MetricSource } from '../../base/metrics.ts'
+import type { FaultBoundary } from '../../base/net/fault-boundary.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { TlsSettings } from '../../rpc/tls/tls-policy.ts'
@@ -14,6 +16,8 @@ import type { ListenerType } from './types.ts'
  * assigned synchronously on receiving the transport, because reading starts right afterwards.
  */
 export interface Transport {
+  /** Covers the sockets of a connection that had handshakes. The handler lifts it when a session opens. */
+  boundary?: FaultBoundary | undefined
   /**
    * Receives input. The buffer is shared by all connections and valid only during the call, so copy what must be kept.
    */
@@ -197,6 +201,11 @@ export interface TlsOptions extends TlsSettings {
 /** The clock and limits for the PROXY, TLS and WebSocket handshakes of new connections. */
 export interface StageContext {
   clock: Clock
+  /**
+   * The logger for refused connections and failed handshakes. Each one logs a warning, so the logger must be rate
+   * limited.
+   */
+  logger: Logger
   scheduler: Scheduler
   /** Total time allowed from accept to the end of the PROXY, TLS and WebSocket handshakes. A slow TLS client gets more. */
   handshakeTimeoutMs: number

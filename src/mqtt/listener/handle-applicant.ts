@@ -26,6 +26,8 @@ export interface HandleAcceptor {
   begin(connection: BareConnection, ticket: Ticket): void
   /** Closes a connection on which no work was started. */
   discard(handle: Handle): void
+  /** Logs an exception that the connection's input has caused, or throws it if the process must end. */
+  onBug(error: unknown): void
 }
 
 /**
@@ -62,7 +64,7 @@ export class HandleApplicant implements Applicant {
   applyByTenant(listener: string): boolean {
     const connection = this.#connection
     this.#append(readOnce(connection.handle))
-    const connect = connection.received && peekConnect(connection.received)
+    const connect = this.#peek(peekConnect)
     if (connect === null) return false
     this.#isVersion5 = connect.version === 5
     this.claim = { clientId: connect.clientId, address: this.#address() }
@@ -74,8 +76,7 @@ export class HandleApplicant implements Applicant {
     const connection = this.#connection
     if (!this.#expectsConnect || connection.received !== null) return
     this.#append(readOnce(connection.handle))
-    const { received } = this.#connection
-    const connect = received && peekConnect(received)
+    const connect = this.#peek(peekConnect)
     if (connect !== null) this.claim = { clientId: connect.clientId, address: this.claim!.address }
   }
 
@@ -84,7 +85,7 @@ export class HandleApplicant implements Applicant {
     const { bytes, isClosed } = readAll(connection.handle)
     this.#append(bytes)
     // A client may send CONNECT, PUBLISH and DISCONNECT and close without reading. It has not given up.
-    if (isClosed && (connection.received === null || !isPipelined(connection.received))) {
+    if (isClosed && !this.#peek(isPipelined)) {
       this.#admission.end(this.#ticket!)
       this.#acceptor.discard(connection.handle)
       return false
@@ -103,6 +104,17 @@ export class HandleApplicant implements Applicant {
     const connection = this.#connection
     const ticket = (this.#ticket = this.#admission.enter(this, lane, connection.received?.length ?? 0))
     if (ticket.phase !== 'waiting') this.#acceptor.begin(connection, ticket)
+  }
+
+  /** Inspects the input so far. Returns null if there is none, or after a bug, which leaves the client unidentified. */
+  #peek<Result>(inspect: (received: Buffer) => Result): Result | null {
+    const { received } = this.#connection
+    try {
+      return received && inspect(received)
+    } catch (error) {
+      this.#acceptor.onBug(error)
+      return null
+    }
   }
 
   #address(): string {

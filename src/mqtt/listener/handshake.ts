@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net'
+import type { FaultBoundary } from '../../base/net/fault-boundary.ts'
 import { shortened } from '../../base/text/phrases.ts'
 import type { CertificateInfo, RejectedCertificate, Transport } from './contract.ts'
 import type { SocketTransport } from './socket-transport.ts'
@@ -37,6 +38,8 @@ export interface Handshake extends Origin {
   /** The MQTT transport over the raw socket. Null if MQTT will run over TLS or WebSocket instead. */
   readonly transport: SocketTransport | null
   readonly outcome: Outcome
+  /** Covers the events of both sockets. A step that any other callback starts must run in it. */
+  readonly boundary: FaultBoundary
   /**
    * The first reason why the handshake failed, or null. It is added to the listener's counters when the socket closes.
    */

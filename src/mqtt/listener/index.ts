@@ -10,6 +10,8 @@
  * - Every accepted socket is counted once: it becomes a transport, or its failure is counted with a reason.
  * - Every refusal and failed handshake is logged as a warning with listener, address and reason. A TCP health check,
  *   which closes after sending nothing or only a PROXY header, is counted as aborted and not logged.
+ * - An exception in a handshake, in the handler or in a socket's event closes only that connection, until the handler
+ *   lifts the transport's `boundary`. It is logged as a bug, and an unfinished handshake is counted as aborted.
  * - Handshakes are bounded: one timeout from accept to the last stage, 4 KiB of PROXY header, 8 KiB of HTTP header,
  *   and `handshakesMax` concurrent TLS handshakes. A silent client holds a TLS slot for at most one second.
  *   Only a complete ClientHello extends the timeout.

@@ -17,7 +17,8 @@ import {
   socketOf,
 } from '../../base/io/node-internals/handles.ts'
 import { logMissing, type MissingInternals } from '../../base/io/node-internals/missing.ts'
-import { type Logger, silentLogger } from '../../base/logging.ts'
+import { silentLogger } from '../../base/logging.ts'
+import { containBug } from '../../base/net/fault-boundary.ts'
 import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import type { EventBus, EventDetail } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -79,11 +80,6 @@ export class Admission {
 }
 
 export interface ListenerContext extends StageContext {
-  /**
-   * The logger for refused connections and failed handshakes. Each one logs a warning, so the logger must be rate
-   * limited.
-   */
-  logger: Logger
   events?: Pick<EventBus, 'report'>
   /** The limit on open connections, which all listeners of the process share. */
   admission: Admission
@@ -147,9 +143,9 @@ export class OpenListener implements Listener {
   #reserved = 0
   readonly #onSocketClosed = () => this.#release()
   readonly #outcome: Outcome = { opened: this.#opened.bind(this), failed: this.#failed.bind(this) }
-  readonly #forHandshake: HandleAcceptor = { begin: this.#handshake.bind(this), discard: this.#discard.bind(this) }
-  readonly #forSession: HandleAcceptor = { begin: this.#serveHandle.bind(this), discard: this.#discard.bind(this) }
-  readonly #forHandoff: HandleAcceptor = { begin: this.#handOff.bind(this), discard: this.#discard.bind(this) }
+  readonly #forHandshake = this.#acceptor(this.#handshake)
+  readonly #forSession = this.#acceptor(this.#serveHandle)
+  readonly #forHandoff = this.#acceptor(this.#handOff)
 
   constructor(options: ListenerOptions, handler: ConnectionHandler, context: ListenerContext) {
     this.name = options.name
@@ -583,7 +579,21 @@ export class OpenListener implements Listener {
       handshakeMs: this.#credentials === null ? 0 : Math.round(this.#context.clock.monotonic() - acceptedAtMs),
     }
     if (origin.ignoresForwardedFor) Object.assign(info, { ignoresForwardedFor: true })
-    this.#handler(transport, claims === null ? info : Object.assign(info, claims), ticket)
+    try {
+      this.#handler(transport, claims === null ? info : Object.assign(info, claims), ticket)
+    } catch (error) {
+      this.#onBug(error)
+      transport.destroy()
+      if (ticket !== null) this.#context.admissionControl!.end(ticket)
+    }
+  }
+
+  #acceptor(begin: HandleAcceptor['begin']): HandleAcceptor {
+    return { begin: begin.bind(this), discard: this.#discard.bind(this), onBug: this.#onBug.bind(this) }
+  }
+
+  #onBug(error: unknown): void {
+    containBug(this.#context.logger, { listener: this.name }, error)
   }
 
   #discard(handle: HandleOrSocket): void {

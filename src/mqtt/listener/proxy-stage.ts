@@ -74,7 +74,9 @@ function readProxyHeader(
   }
 
   if (transport !== null) {
-    transport.onData = onData
+    // A bare handle delivers its input without an event of the socket.
+    const covered = (chunk: Buffer) => handshake.boundary.run(() => onData(chunk))
+    transport.onData = covered
     transport.start()
     return
   }

@@ -21,7 +21,7 @@ const DAY_MS = 86_400_000
 const PART_BYTES = 16
 /** Initialization vectors are generated in batches, because each request for random bytes has a fixed cost. */
 const IV_BATCH = 256
-const [KEY_UNKNOWN, KEY_FOUND] = [0, 1]
+const [KEY_FAILED, KEY_UNKNOWN, KEY_FOUND] = [-1, 0, 1]
 
 interface TicketKey {
   name: Buffer
@@ -55,8 +55,16 @@ export class TicketKeys {
    * Makes the server's current secure context use these keys. The documented `setTicketKeys` takes only one key, so
    * each rotation would end all tickets. Without the callback or a secret, the context keeps its own random key.
    */
-  install(server: Server): void {
-    if (this.#secrets.length > 0) selectTicketKeys(server, (name, encrypts) => this.#select(name, encrypts))
+  install(server: Server, onBug: (error: unknown) => void): void {
+    if (this.#secrets.length === 0) return
+    selectTicketKeys(server, (name, encrypts) => {
+      try {
+        return this.#select(name, encrypts)
+      } catch (error) {
+        onBug(error)
+        return [KEY_FAILED, Buffer.alloc(PART_BYTES), Buffer.alloc(PART_BYTES)]
+      }
+    })
   }
 
   #select(name: Buffer, encrypts: boolean): KeySelection {

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net'
 import { wrapCloseSteps } from '../../base/io/node-internals/sockets.ts'
+import { FaultBoundary } from '../../base/net/fault-boundary.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import { CLOSED_DURING_TLS } from '../../rpc/tls/tls-failure.ts'
 import type { Credentials } from './certificates.ts'
@@ -27,6 +28,7 @@ const nothing = () => {}
 export class Stages {
   readonly #proxy: (handshake: Handshake) => void
   readonly #context: StageContext
+  readonly #listener: string
   readonly #tls: TlsStage | null
   readonly #ws: WsStage | null
   readonly #handshakes = new Set<Handshake>()
@@ -37,6 +39,7 @@ export class Stages {
   constructor(options: ListenerOptions, context: StageContext, credentials: Credentials | null) {
     this.#proxy = proxyStage(options, (handshake) => this.#afterProxy(handshake))
     this.#context = context
+    this.#listener = options.name
     this.#tls =
       credentials &&
       new TlsStage(options, context, credentials, (handshake, socket) => this.#afterTls(handshake, socket))
@@ -54,8 +57,12 @@ export class Stages {
    * calling exactly one method of `outcome`. The handshake timeout counts from when the socket was accepted.
    */
   begin(accepted: Origin & Pick<Handshake, 'socket' | 'transport'>, outcome: Outcome): void {
+    const fields = { listener: this.#listener, address: accepted.remoteAddress }
+    const boundary = new FaultBoundary(this.#context.logger, fields, () => fail(handshake, 'handshakeAborted', null))
+    boundary.cover(accepted.socket)
     const handshake: Handshake = {
       outcome,
+      boundary,
       ...accepted,
       secureSocket: null,
       failure: null,
@@ -76,7 +83,7 @@ export class Stages {
       recordFailure(handshake, 'handshakeAborted', describeClose(handshake))
       outcome.failed(handshake.failure!, handshake.remoteAddress, handshake.reason)
     })
-    this.#proxy(handshake)
+    boundary.run(() => this.#proxy(handshake))
   }
 
   /** Uses new TLS credentials for all later handshakes. */
@@ -92,7 +99,9 @@ export class Stages {
   #setDeadline(handshake: Handshake, allowedMs: number): void {
     const { clock } = this.#context
     const leftMs = Math.max(0, Math.ceil(handshake.acceptedAtMs + allowedMs - clock.monotonic()))
-    handshake.cancelTimeout = clock.after(leftMs, () => this.#onDeadline(handshake, allowedMs))
+    handshake.cancelTimeout = clock.after(leftMs, () =>
+      handshake.boundary.run(() => this.#onDeadline(handshake, allowedMs)),
+    )
   }
 
   /** Gives a slow TLS client more time, and closes any other. A timely handshake thus needs only one timer. */
@@ -130,8 +139,10 @@ export class Stages {
   }
 
   #complete(handshake: Handshake, transport: Transport): void {
-    this.#finish(handshake)
+    transport.boundary = handshake.boundary
     handshake.outcome.opened(transport, handshake)
+    // If that call throws, the handshake is still unfinished, so the socket's close reports its failure.
+    this.#finish(handshake)
   }
 
   #finish(handshake: Handshake): void {

@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls'
 import { Fifo } from '../../base/collections/fifo.ts'
 import { setRequestCert, tcpSocketOf } from '../../base/io/node-internals/sockets.ts'
+import { containBug } from '../../base/net/fault-boundary.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { describeTlsError } from '../../rpc/tls/tls-failure.ts'
@@ -43,6 +44,8 @@ export class TlsStage {
   readonly #handshakesMax: number
   readonly #requireClientCert: boolean
   readonly #next: Next
+  /** Handles an exception in a callback of OpenSSL, which then fails the handshake. */
+  readonly #onBug: (error: unknown) => void
   /**
    * The TLS handshakes in progress, keyed by local and remote address. When `tls.Server` reports a finished handshake,
    * those addresses are the only way to find its entry.
@@ -67,10 +70,17 @@ export class TlsStage {
     this.#handshakesMax = context.handshakesMax
     this.#requireClientCert = options.tls.requireClientCert
     this.#next = next
+    this.#onBug = (error) => containBug(context.logger, { listener: options.name }, error)
     this.#issuers = issuersOf(credentials)
     this.#server = createServer({
       ...secureOptions(credentials, options.tls),
-      ALPNCallback: options.type === 'tls' ? selectMqttProtocol : selectHttpProtocol,
+      ALPNCallback: (offer) => {
+        try {
+          return options.type === 'tls' ? selectMqttProtocol(offer) : selectHttpProtocol(offer)
+        } catch (error) {
+          return void this.#onBug(error)
+        }
+      },
       // Leave `rejectUnauthorized` off, because it would drop a client with a bad certificate without reporting why.
       // Node.js still verifies the certificate, and #onSecure acts on the result.
       requestCert: credentials.ca !== null,
@@ -100,7 +110,7 @@ export class TlsStage {
   }
 
   #installTicketKeys({ ca }: Credentials): void {
-    new TicketKeys(this.#ticketSecrets, this.#options, ca, this.#clock).install(this.#server)
+    new TicketKeys(this.#ticketSecrets, this.#options, ca, this.#clock).install(this.#server, this.#onBug)
   }
 
   #pump(): void {
@@ -136,12 +146,13 @@ export class TlsStage {
 
   #begin(handshake: Handshake): void {
     this.#ready--
-    if (!handshake.socket.destroyed) {
+    handshake.boundary.run(() => {
+      if (handshake.socket.destroyed) return
       reportStart(handshake)
       if (this.#issuers !== null) this.#issuersAtStart.set(handshake, this.#issuers)
       handshake.isOpenssl = resemblesOpenssl(handshake.socket)
       this.#server.emit('connection', handshake.socket)
-    }
+    })
     this.#pump()
   }
 
@@ -163,6 +174,11 @@ export class TlsStage {
       return
     }
     socket.on('error', () => {})
+    handshake.boundary.cover(socket)
+    handshake.boundary.run(() => this.#finish(key, handshake, socket))
+  }
+
+  #finish(key: string, handshake: Handshake, socket: TLSSocket): void {
     limitRecords(socket, handshake.isOpenssl, this.#options.tls.recordBytesMax)
     this.#release(key, handshake)
     const issuers = this.#issuersAtStart.get(handshake)
@@ -174,7 +190,7 @@ export class TlsStage {
   #onError(error: NodeJS.ErrnoException, socket: TLSSocket): void {
     const handshake = this.#running.get(keyOf(socket))
     const failure = error.code === 'ECONNRESET' ? 'handshakeAborted' : 'tlsFailed'
-    if (handshake !== undefined) fail(handshake, failure, describeTlsError(error) + (HINTS[error.code ?? ''] ?? ''))
+    handshake?.boundary.run(() => fail(handshake, failure, describeTlsError(error) + (HINTS[error.code ?? ''] ?? '')))
     socket.destroy()
   }
 }

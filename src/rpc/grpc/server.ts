@@ -1,3 +1,4 @@
+import type { EventEmitter } from 'node:events'
 import type { Http2Server, IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream, Settings } from 'node:http2'
 import { type AddressInfo, createServer, type Server as Listener, type Socket } from 'node:net'
 import type {
@@ -10,6 +11,7 @@ import type {
 } from '@grpc/grpc-js'
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { coverServer, FaultBoundary } from '../../base/net/fault-boundary.ts'
 import type { AcceptWire } from '../link/transport.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { type PreSharedKey, preSharedKeyOf, type TlsOptions } from './credentials.ts'
@@ -46,6 +48,9 @@ export interface StreamRouter {
   handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean
 }
 
+type Call = EventEmitter & { getPeer(): string }
+
+const LOG_FIELDS = { listener: 'rpc' }
 const STREAMS_MAX = 64
 const SERVER_OPTIONS: ChannelOptions = {
   ...CHANNEL_OPTIONS,
@@ -105,6 +110,7 @@ export class GrpcServer {
     this.#listener = listener
     this.#tls = new TlsAcceptor(options, keys, (socket) => this.#inject(socket))
     this.#unauthenticated = new UnauthenticatedConnections(unauthenticatedMax)
+    coverServer(listener, options.log, LOG_FIELDS)
     listener.maxConnections = connectionsMax
     listener.on('connection', (socket: Socket) => {
       const peer = peerOf(socket)
@@ -170,18 +176,34 @@ export class GrpcServer {
   #createServer(): { server: Server; injector: ConnectionInjector } {
     const { accept, methods, router } = this.#options
     const server = new (grpc().Server)(SERVER_OPTIONS)
-    server.addService(
-      { Connect: CONNECT },
-      { Connect: (call: ServerDuplexStream<Buffer, Buffer>) => this.#acceptLink(call, accept) },
-    )
-    for (const [service, implementation] of methods) server.addService(service, implementation)
+    const connect = (call: ServerDuplexStream<Buffer, Buffer>) => {
+      const boundary = this.#cover(call)
+      boundary.run(() => this.#acceptLink(call, accept, boundary))
+    }
+    server.addService({ Connect: CONNECT }, { Connect: connect })
+    for (const [service, implementation] of methods) {
+      const covered = Object.entries(implementation).map(([name, handle]) => [
+        name,
+        (...args: [call: Call]) => this.#cover(args[0]).run(() => Reflect.apply(handle, implementation, args)),
+      ])
+      server.addService(service, Object.fromEntries(covered))
+    }
     const { injector, http2 } = openInjector(server)
     this.#tune(http2, router)
     return { server, injector }
   }
 
+  /** A call needs its own boundary, because grpc-js delivers its messages from promises, and not in its stream's events. */
+  #cover(call: Call): FaultBoundary {
+    const peer = call.getPeer()
+    const boundary = new FaultBoundary(this.#options.log, LOG_FIELDS, () => this.#sessions.get(peer)?.destroy())
+    boundary.cover(call)
+    return boundary
+  }
+
   /** Configures the HTTP/2 behaviour that grpc-js has no options for. */
   #tune(http2: Http2Server, router: StreamRouter | undefined): void {
+    coverServer(http2, this.#options.log, LOG_FIELDS)
     http2.updateSettings(SETTINGS)
     const streams = new WeakMap<ServerHttp2Session, number>()
     const count = (session: ServerHttp2Session, change: number) =>
@@ -217,7 +239,7 @@ export class GrpcServer {
     })
   }
 
-  #acceptLink(call: ServerDuplexStream<Buffer, Buffer>, accept: AcceptWire): void {
+  #acceptLink(call: ServerDuplexStream<Buffer, Buffer>, accept: AcceptWire, boundary: FaultBoundary): void {
     let open = true
     const peer = call.getPeer()
     const session = this.#sessions.get(peer)
@@ -241,7 +263,11 @@ export class GrpcServer {
       close: () => {
         if (open) end()
       },
-      proven: () => this.#unauthenticated.remove(peer),
+      proven: () => {
+        // From here on, the packets go to Raft and the other shared state.
+        boundary.lift()
+        this.#unauthenticated.remove(peer)
+      },
     })
     const closed = (reason: string) => {
       if (!open) return

@@ -3,12 +3,14 @@ import { once } from 'node:events'
 import type { Http2Server, Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import type { Server, ServerUnaryCall, ServerWritableStream, sendUnaryData } from '@grpc/grpc-js'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
+import type { Logger } from '../../base/logging.ts'
+import { containBug, logBug } from '../../base/net/fault-boundary.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { type ApiCaller, checkRole, type TenantCheck } from '../access/api-access.ts'
 import type { AuditSink } from '../access/audit.ts'
 import { FairPool, holderOf } from '../access/fair-pool.ts'
-import { type Invocation, invokeStream, invokeUnary } from '../services/invoke.ts'
+import { HandlerBug, type Invocation, invokeStream, invokeUnary } from '../services/invoke.ts'
 import type { Handler, Method } from '../services/method.ts'
 import { describeCall, isAudited, type OperatorCall } from './call-audit.ts'
 import type { CallAuthenticator } from './call-authenticator.ts'
@@ -21,6 +23,7 @@ import { openInjector, type StreamRouter } from './server.ts'
 export interface GatewayOptions {
   callers: CallAuthenticator
   clock: Clock
+  log: Logger
   requestBytesMax: number
   /** Throws INVALID_ARGUMENT if the tenant in an operator's request is not a valid name. */
   validateTenant: ((tenant: string) => void) | undefined
@@ -103,17 +106,27 @@ export class ServiceGateway implements StreamRouter {
   #register(server: Server, method: Method, handler: Handler): void {
     const { path, kind } = method
     const bytes = (value: Buffer) => value
+    const fail = (error: unknown) => {
+      this.#logIfBug(error, path)
+      return statusOf(error)
+    }
+    // A call that cannot even be failed ends at its deadline, or when its caller cancels it.
+    const contain = (error: unknown) => containBug(this.#options.log, { listener: 'rpc', path }, error)
     const unary = (call: ServerUnaryCall<Buffer, Buffer>, respond: sendUnaryData<Buffer>) => {
-      this.#unary(method, handler, call).then(
-        (response) => respond(null, response),
-        (error: unknown) => respond(statusOf(error)),
-      )
+      this.#unary(method, handler, call)
+        .then(
+          (response) => respond(null, response),
+          (error: unknown) => respond(fail(error)),
+        )
+        .catch(contain)
     }
     const stream = (call: ServerWritableStream<Buffer, Buffer>) => {
-      this.#stream(method, handler, call).then(
-        () => call.end(),
-        (error: unknown) => call.emit('error', statusOf(error)),
-      )
+      this.#stream(method, handler, call)
+        .then(
+          () => call.end(),
+          (error: unknown) => call.emit('error', fail(error)),
+        )
+        .catch(contain)
     }
     if (kind === 'unary') server.register(path, unary, bytes, bytes, 'unary')
     else server.register(path, stream, bytes, bytes, 'serverStream')
@@ -155,6 +168,7 @@ export class ServiceGateway implements StreamRouter {
       mayStay = true
       this.#admit(stream, headers, caller)
     } catch (error) {
+      this.#logIfBug(error, headers[':path']!)
       const method = this.#methods.get(headers[':path']!)
       if (method !== undefined && headers[NODE_AUTH.node] === undefined) {
         const address = stream.session?.socket.remoteAddress ?? ''
@@ -163,6 +177,12 @@ export class ServiceGateway implements StreamRouter {
       refuse(stream, error)
     }
     return mayStay
+  }
+
+  #logIfBug(error: unknown, path: string): void {
+    const thrown = error instanceof HandlerBug ? error.cause : error
+    if (thrown instanceof BrokerError || thrown instanceof Refusal) return
+    logBug(this.#options.log, { listener: 'rpc', path: this.#methods.get(path)?.path }, thrown)
   }
 
   #chargeConnection(session: Http2Session, caller: ApiCaller): void {

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net'
 import { createServer, type Server } from 'node:tls'
 import { assert } from '../../base/assert.ts'
 import type { Logger } from '../../base/logging.ts'
+import { coverServer } from '../../base/net/fault-boundary.ts'
 import { type Protection, type ProtectionSettings, protectionsOf } from '../protection.ts'
 import { describeTlsError, logTlsFailures, type TlsError } from '../tls/tls-failure.ts'
 import { HANDSHAKE_MS_MAX, listenerTls, type PreSharedKey, type TlsOptions } from './credentials.ts'
@@ -9,6 +10,7 @@ import { needsRenewal, renewingCasIn } from './expired-peers.ts'
 
 export interface TlsAcceptorOptions extends ProtectionSettings {
   tls: TlsOptions | null
+  log: Logger
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
   handshakeLog?: Logger | undefined
 }
@@ -77,6 +79,7 @@ export class TlsAcceptor {
       if (options.rejectUnauthorized || socket.authorized || needsRenewal(socket, cas)) this.#serve(socket)
       else server.emit('tlsClientError', new Error('the client has no valid certificate'), socket)
     })
+    coverServer(server, this.#options.log, { listener: 'rpc' })
     if (handshakeLog) logTlsFailures(server, 'rpc', handshakeLog, tls === null ? describeKeyFailure : describeTlsError)
     // Node.js reports a handshake that has timed out, but leaves its connection open.
     return server.on('tlsClientError', (_error, socket) => socket.destroy())

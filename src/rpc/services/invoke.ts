@@ -15,6 +15,9 @@ export interface Invocation extends CallLimits {
   clock: Clock
 }
 
+/** The failure of a method that has thrown anything but a BrokerError. That is its `cause`. */
+export class HandlerBug extends BrokerError {}
+
 /** Runs a unary method. It fails at the deadline or on cancellation, even if the method is still running. */
 export async function invokeUnary(invocation: Invocation): Promise<object> {
   const call = new RunningCall(invocation)
@@ -80,7 +83,7 @@ export class RunningCall {
       })
     } catch (cause) {
       if (cause instanceof BrokerError) throw cause
-      throw new BrokerError('UNAVAILABLE', `Cannot handle ${this.#name}: ${errorMessage(cause)}`, { cause })
+      throw new HandlerBug('UNAVAILABLE', `Cannot handle ${this.#name}: ${errorMessage(cause)}`, { cause })
     }
   }
 

@@ -87,6 +87,7 @@ export async function startNode(name: string, options: TestNodeOptions = {}): Pr
     sessionsMax: 256,
   })
   const server = await GrpcServer.listen({
+    log: silentLogger,
     host: options.host ?? '127.0.0.1',
     port: options.port ?? 0,
     tls: options.tls ?? null,

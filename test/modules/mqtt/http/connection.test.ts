@@ -2,6 +2,7 @@
 import { createServer } from 'node:http'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
+import { silentLogger } from '../../../../src/base/logging.ts'
 import { PIPELINE_OPTIONS } from '../../../../src/base/net/http-pipelining.ts'
 import type { Clock } from '../../../../src/base/time/clock.ts'
 import { HttpConnection } from '../../../../src/mqtt/http/connection.ts'
@@ -72,7 +73,7 @@ function open({
       responded: () => {},
       closed: () => void (seen.isClosed = true),
     },
-    { clock: { after } as Clock, connectTimeoutMs: 10_000 },
+    { clock: { after } as Clock, log: silentLogger, connectTimeoutMs: 10_000 },
     (stream) => parser.emit('connection', stream),
   )
   const step = async (action: () => void) => {

@@ -3,6 +3,7 @@ import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { gzipSync } from 'node:zlib'
 import { afterEach, expect, test } from 'vitest'
+import { silentLogger } from '../../../../src/base/logging.ts'
 import type { NodeId } from '../../../../src/model/ids.ts'
 import { CONNECT, WINDOW_BYTES } from '../../../../src/rpc/grpc/connect.ts'
 import { Dialer } from '../../../../src/rpc/grpc/dialer.ts'
@@ -26,6 +27,7 @@ async function listen(connectionsMax = 64): Promise<{ server: GrpcServer; packet
     closed: (reason) => void ends.push(reason),
   }
   const server = await GrpcServer.listen({
+    log: silentLogger,
     host: '127.0.0.1',
     port: 0,
     tls: null,
