@@ -158,6 +158,8 @@ export class WsStage {
     }
     socket.on('error', () => {})
     socket.end(`HTTP/1.1 ${status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`, () => socket.destroy())
+    // A TLS socket may never finish that write if its peer has gone.
+    setTimeout(() => socket.destroy(), LINGER_MS).unref()
   }
 
   #recordFailure(socket: Duplex, reason: string): void {
