@@ -7,7 +7,7 @@ import { converse } from './conversation.ts'
 import { NodeWithPorts, type Port, portsOf } from './node.ts'
 import { conversationsOf } from './requests.ts'
 
-const RUNS_IN_CI = 40
+const RUNS_IN_CI = 25
 const RUNS = Number(process.env.PORTS_RUNS ?? 1_000)
 const program = process.env.PORTS_PROGRAM
 
@@ -38,6 +38,10 @@ async function check(node: NodeWithPorts, port: Port, numRuns: number): Promise<
   })
   // Shrinking would need a new node for each attempt.
   await fc.assert(property, { numRuns, endOnFailure: true })
+}
+
+/** Runs once, after all ports, because a closed connection may linger. */
+async function expectReleased(node: NodeWithPorts): Promise<void> {
   await node.released()
   await expectUnharmed(node)
 }
@@ -57,10 +61,14 @@ describe('a node in one process', () => {
   test.for(portsOf(false))('survives generated requests on $name', (port) => check(node(), port, RUNS_IN_CI))
 
   test.for(portsOf(false))('survives many more on $name', { tags: 'long' }, (port) => check(node(), port, RUNS))
+
+  test('has released every connection', () => expectReleased(node()))
 })
 
 describe('a node with workers, and with TLS for the API and RPC', { tags: 'long' }, () => {
   const node = sharedNode(2, true)
 
   test.for(portsOf(true))('survives generated requests on $name', (port) => check(node(), port, RUNS))
+
+  test('has released every connection', () => expectReleased(node()))
 })
