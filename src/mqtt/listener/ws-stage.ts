@@ -55,9 +55,15 @@ export class WsStage {
       this.#recordFailure(request.socket, 'the HTTP request is not a WebSocket upgrade')
       response.writeHead(426, { Connection: 'close', Upgrade: 'websocket' }).end()
     })
-    this.#server.on('upgrade', (request, socket, head) =>
-      this.#onUpgrade(request, socket, Buffer.concat([head, pipelineOf(socket)!.detach()])),
-    )
+    this.#server.on('upgrade', (request, stream, head) => {
+      const { socket } = request
+      if (stream === socket)
+        return this.#onUpgrade(request, socket, Buffer.concat([head, pipelineOf(socket)!.detach()]))
+      // Node.js wraps the socket while the request's body is pending. The wrapper repeats the socket's errors.
+      stream.on('error', () => {})
+      this.#readForwardedFor(request)
+      this.#refuse(socket, BAD_REQUEST, 'the upgrade request has a body')
+    })
     this.#server.on('clientError', (error, socket) => this.#onClientError(error, socket))
   }
 
@@ -152,6 +158,8 @@ export class WsStage {
     }
     socket.on('error', () => {})
     socket.end(`HTTP/1.1 ${status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`, () => socket.destroy())
+    // A TLS socket may never finish that write if its peer has gone.
+    setTimeout(() => socket.destroy(), LINGER_MS).unref()
   }
 
   #recordFailure(socket: Duplex, reason: string): void {

@@ -86,6 +86,7 @@ describe("a persistent session's subscriptions", () => {
     await harness.settle()
     const stored = new StoredSubscriptions({
       quotas: harness.quotas,
+      memory: harness.table.memory,
       inbox,
       settings,
       routes: new SessionRoutes({ dist, inbox, settings, clock: harness.clock, log: silentLogger }),
