@@ -150,6 +150,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #hasViolation = false
   #onFinished: (() => void) | null = null
   #pendingRequests = 0
+  #requestBytes = 0
   #large: LargePackets | null = null
   /** What {@link #chargeInput} has charged for unhandled input, and for the state of the publish handler. */
   #inputBytes = 0
@@ -562,9 +563,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   /** Registers a pending SUBSCRIBE or UNSUBSCRIBE. The client's later publishes wait for it. */
-  subscribeBegan(size: number): void {
+  subscribeBegan(filters: number, bytes: number): void {
     this.#inbound!.ensureQueue().barrier.began()
-    this.requestBegan(size)
+    this.requestBegan(filters, bytes)
   }
 
   /** Identifies the request that began last to {@link subscribeEnded}. */
@@ -572,31 +573,30 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     return this.#inbound!.queue?.barrier.lastTicket ?? 0
   }
 
-  subscribeEnded(ticket: number, size: number): void {
+  subscribeEnded(ticket: number, filters: number, bytes: number): void {
     const { queue } = this.#inbound!
     queue?.barrier.ended(ticket)
     queue?.wake()
-    this.requestEnded(size)
+    this.requestEnded(filters, bytes)
   }
 
-  requestBegan(size: number): void {
+  requestBegan(size: number, bytes = size * REQUEST_BYTES): void {
     this.#pendingRequests += size
-    this.memory.charge(size * REQUEST_BYTES)
-    if (this.#pendingRequests < this.#requestsMax || this.backpressure?.has('client-writes')) return
-    if (!this.#open) return
-    if (this.#pendingRequests >= thresholds.clientRequestsMax) crossed('clientRequestsMax')
+    this.#requestBytes += bytes
+    this.memory.charge(bytes)
+    const isAtLimit = this.#pendingRequests >= thresholds.clientRequestsMax
+    if (!isAtLimit && this.#requestBytes <= this.memory.shareBytes) return
+    if (!this.#open || this.backpressure?.has('client-writes')) return
+    if (isAtLimit) crossed('clientRequestsMax')
     this.hold('client-writes')
   }
 
-  requestEnded(size: number): void {
+  requestEnded(size: number, bytes = size * REQUEST_BYTES): void {
     this.#pendingRequests -= size
-    this.memory.charge(-size * REQUEST_BYTES)
-    if (this.backpressure?.has('client-writes') && this.#pendingRequests <= this.#requestsMax / 2)
-      this.release('client-writes')
-  }
-
-  get #requestsMax(): number {
-    return Math.min(thresholds.clientRequestsMax, Math.max(1, this.memory.shareBytes / REQUEST_BYTES))
+    this.#requestBytes -= bytes
+    this.memory.charge(-bytes)
+    if (!this.backpressure?.has('client-writes') || this.#requestBytes > this.memory.shareBytes / 2) return
+    if (this.#pendingRequests <= thresholds.clientRequestsMax / 2) this.release('client-writes')
   }
 
   /** True while the broker has paused reading from the client. */

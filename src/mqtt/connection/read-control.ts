@@ -11,8 +11,9 @@ export interface ReadControl {
 
 /** Counts one client's pending storage requests. Reads from the client pause while there are too many. */
 export interface RequestLimit {
-  requestBegan(size: number): void
-  requestEnded(size: number): void
+  /** @param bytes the memory of the request, unless that follows from its size */
+  requestBegan(size: number, bytes?: number): void
+  requestEnded(size: number, bytes?: number): void
 }
 
 /**

@@ -6,11 +6,11 @@ import type { Topics } from '../routing/topics.ts'
 import { InboundAliases, ORDINARY_ALIAS_BYTES } from '../session/topic-alias.ts'
 import { view } from './packet-loader.ts'
 
-/** The memory of a topic slot and its match, besides the topic as bytes and as text. */
+/** The memory of a topic slot and its match, besides the copies of the topic. */
 const SLOT_BYTES = 500
 
 function bytesOf(slot: TopicSlot | null | undefined): number {
-  return slot ? SLOT_BYTES + 2 * slot.bytes.length : 0
+  return slot ? SLOT_BYTES + 3 * slot.bytes.length : 0
 }
 
 /** Why a well-formed PUBLISH is unacceptable. */

@@ -12,7 +12,9 @@ const SMALL_SESSIONS_SHARE = 1 / 16
 const SMALL_SESSION_BYTES = 4_096
 
 /** What a connected client's subscription takes besides its filter and its route. */
-const SUBSCRIPTION_BYTES = 350
+const SUBSCRIPTION_BYTES = 200
+/** What a filter or a group takes in the table of clean sessions, however many subscribers it has. */
+export const LOCAL_FILTER_BYTES = 400
 
 export const NO_MEMORY = 'The server has no memory for further subscriptions'
 

@@ -7,7 +7,7 @@ import type { QoS } from '../../model/message.ts'
 import { reaches } from '../../model/thresholds.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
 import { NO_QUOTAS, type QuotaIndex, type RateQuota } from '../../tenant/index.ts'
-import { SubscriptionMemory } from '../memory/subscription-memory.ts'
+import { LOCAL_FILTER_BYTES, SubscriptionMemory } from '../memory/subscription-memory.ts'
 import { type CleanBroadcastParts, CleanBroadcasts } from './clean-broadcasts.ts'
 import { type KeptRouteParts, KeptRoutes } from './kept-routes.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
@@ -205,6 +205,7 @@ export class LocalTable {
     if (known === undefined) {
       known = { subscribers: new Map(), route: new RouteState(), aclGeneration: null }
       table.filters.set(filter, known)
+      this.memory.charge(tenant, LOCAL_FILTER_BYTES)
       if (!this.keptRoutes?.take(tenant, filter)) {
         table.pendingFilters.add(filter, filter)
         known.route.begin()
@@ -230,6 +231,7 @@ export class LocalTable {
     this.#dist.touch(tenant, filter)
     if (known.subscribers.size > 0) return
     table.filters.delete(filter)
+    this.memory.charge(tenant, -LOCAL_FILTER_BYTES)
     table.pendingFilters.delete(filter, filter)
     const isKept = known.route.isPresent && this.keptRoutes?.keep(tenant, filter)
     if (!isKept) this.#updateInBackground({ tenant, filter, kind: 'node' })
@@ -273,6 +275,7 @@ export class LocalTable {
         repeats: this.repeats,
       }
       table.groups.set(name, known)
+      this.memory.charge(key.tenant, LOCAL_FILTER_BYTES)
     }
     const member = known.members.findIndex((candidate) => candidate.subscriber === client)
     if (member >= 0) known.members[member] = toTarget(client, options, key)
@@ -293,7 +296,10 @@ export class LocalTable {
     known.members.splice(index, 1)
     known.suspended.delete(client)
     this.#count(key.tenant, table, -1, -1)
-    if (known.members.length === 0) table.groups.delete(name)
+    if (known.members.length === 0) {
+      table.groups.delete(name)
+      this.memory.charge(key.tenant, -LOCAL_FILTER_BYTES)
+    }
     this.#updateInBackground(groupRoute(key))
     if (table.subscriptions === 0) this.#tenants.delete(key.tenant)
   }

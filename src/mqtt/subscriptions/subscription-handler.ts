@@ -8,7 +8,7 @@ import type { RateQuota } from '../../tenant/index.ts'
 import { REASON, type Subscribe } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import { pauseUntil, type ReadControl, type RequestLimit } from '../connection/read-control.ts'
-import { requestUnits } from '../memory/input-memory.ts'
+import { changeBytes } from '../memory/input-memory.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import type { RetainedStream } from '../outbound/retained-stream.ts'
@@ -52,9 +52,9 @@ interface SubscribingClient extends Client {
  */
 interface SubscribeFlowControl extends ReadControl, RequestLimit {
   readonly paused: boolean
-  subscribeBegan(size: number): void
+  subscribeBegan(filters: number, bytes: number): void
   readonly subscribeTicket: number
-  subscribeEnded(ticket: number, size: number): void
+  subscribeEnded(ticket: number, filters: number, bytes: number): void
 }
 
 /**
@@ -105,7 +105,7 @@ export class SubscriptionHandler {
    */
   authorize(packet: Subscribe): void {
     const client = this.#client
-    this.#reads.subscribeBegan(sizeOf(packet.subscriptions))
+    this.#reads.subscribeBegan(packet.subscriptions.length, changeBytes(packet.subscriptions))
     this.#startFilteringIfNeeded()
     const { permissions } = client.session.identity!
     const decided = (allowed: SubscribeDecision[]) => client.step({ type: 'subscribe', packet, allowed })
@@ -136,7 +136,7 @@ export class SubscriptionHandler {
     const finish = (outcomes: readonly FilterOutcome[]) => {
       this.#acknowledge(place, packetId, outcomes)
       clientEvents.subscribed(this.#client, outcomes)
-      this.#reads.subscribeEnded(ticket, sizeOf(filters))
+      this.#reads.subscribeEnded(ticket, outcomes.length, changeBytes(filters))
       this.enforceAclSince(generation)
     }
     this.#subscribeWithinRate(filters, place)
@@ -152,7 +152,7 @@ export class SubscriptionHandler {
   unsubscribe(packetId: number, filters: readonly string[]): void {
     const client = this.#client
     const { permissions } = client.session.identity!
-    this.#reads.subscribeBegan(0)
+    this.#reads.subscribeBegan(0, changeBytes(filters))
     if (permissions.unsubscribe === undefined || permissions.all)
       return this.#unsubscribeExcept(packetId, filters, null)
     pauseUntil(this.#reads, client, deniedUnsubscribes(client, this.#services.clock, filters), (denied) => {
@@ -399,7 +399,7 @@ export class SubscriptionHandler {
         const held = this.#sender.retained?.unsubscribed(allowed)
         // Only the UNSUBACK waits for held messages, and not the client's later publishes.
         if (held) {
-          this.#reads.subscribeEnded(ticket, 0)
+          this.#reads.subscribeEnded(ticket, 0, changeBytes(filters))
           await held
         }
         let next = 0
@@ -407,7 +407,7 @@ export class SubscriptionHandler {
         this.#client.step({ type: 'unsubscribed', packetId, existed })
         const removed = allowed.filter((_, i) => known[i])
         this.#services.clientEvents.unsubscribed(this.#client, removed)
-        if (!held) this.#reads.subscribeEnded(ticket, 0)
+        if (!held) this.#reads.subscribeEnded(ticket, 0, changeBytes(filters))
       })
       .catch((error: unknown) => this.#client.closeOnError(error))
   }
@@ -420,12 +420,11 @@ export class SubscriptionHandler {
     this.#forgetRevoked(filters)
     const { persistentUnsubscribesPerSecond, transientUnsubscribesPerSecond } = this.#client.quota.rates
     const rate = this.#client.persistent ? persistentUnsubscribesPerSecond : transientUnsubscribesPerSecond
-    const size = filters.reduce((sum, filter) => sum + requestUnits(filter), 0)
-    this.#reads.requestBegan(size)
+    this.#reads.requestBegan(filters.length, 0)
     return new Promise((resolve, reject) =>
       this.#whenAllowed(rate, filters.length, Number.POSITIVE_INFINITY, () => {
         const done = this.#inSlices(filters, (slice) => this.#subscriptions.unsubscribe(slice)).then(resolve, reject)
-        void done.then(() => this.#reads.requestEnded(size))
+        void done.then(() => this.#reads.requestEnded(filters.length, 0))
       }),
     )
   }
@@ -446,11 +445,6 @@ export class SubscriptionHandler {
     paused = true
     this.#reads.pause()
   }
-}
-
-/** What a SUBSCRIBE counts among its client's pending requests. */
-function sizeOf(filters: readonly { filter: string }[]): number {
-  return filters.reduce((sum, { filter }) => sum + requestUnits(filter), 0)
 }
 
 function hasPosition({ position }: InboxSubscription): boolean {

@@ -3,14 +3,14 @@
  * of its heap and buffers. `src/mqtt/memory/README.md` has the same list.
  */
 import { randomBytes } from 'node:crypto'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import * as wire from '../../clients/conformance/wire.ts'
-import { Fleet } from '../../support/fleet.ts'
-import { liveBytes, MEMORY_PROBE } from '../../support/live-memory.ts'
+import { liveBytes } from '../../support/live-memory.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
 import { SlowDisk, skipsSlowDisk } from '../../support/slow-disk.ts'
 import { until } from '../../support/wait.ts'
 import { Peer, publishAll, subscribeAll, untilSum, upTo } from './peer.ts'
+import { startSmall } from './small-node.ts'
 
 const MB = 1_000_000
 const PERSISTENT = { clean: false, properties: { sessionExpiry: 3_600 } } as const
@@ -28,13 +28,10 @@ interface Row {
   fill(peers: Peer[], publisher: Peer): unknown
   /** What the node must charge before the second measurement. */
   megabytes: number
-  /** True if the memory outlasts the connections. */
-  isStored?: boolean
 }
 
 let node: NodeProcess
 let disk: SlowDisk
-let fleet: Fleet
 
 const readings = (count: number, fields: wire.PublishFields = {}) =>
   upTo(count).map(() => ({ topic: 'readings', payload: 'r'.repeat(20), ...fields }))
@@ -118,7 +115,6 @@ const ROWS: Record<string, Row> = {
     stalls: true,
     fill: (peers) => peers.map((peer, i) => upTo(400).map((n) => peer.subscribe([`site/${i}/device-${n}`]))),
     megabytes: 12,
-    isStored: true,
   },
   'pending filters of many levels': {
     clients: 4,
@@ -130,9 +126,9 @@ const ROWS: Record<string, Row> = {
     clients: 0,
     stalls: true,
     fill: () => {
-      const userProperties = upTo(10_000).map((n) => ['k', `${n}`])
+      const user = upTo(10_000).map((n) => ['k', `${n}`])
       for (const i of upTo(12))
-        new Peer(node).send(wire.connect({ clientId: `w${i}`, properties: { sessionExpiry: 1, userProperties } }))
+        new Peer(node).send(wire.connect({ clientId: `w${i}`, properties: { sessionExpiry: 1, user } }))
     },
     megabytes: 12,
   },
@@ -204,6 +200,24 @@ const ROWS: Record<string, Row> = {
     fill: (peers) => subscribeMany(peers, 30, (i, n) => `${i}-${n}-${'f'.repeat(30_000)}`),
     megabytes: 18,
   },
+  'shared subscriptions of clean sessions': {
+    clients: 10,
+    fill: (peers) => subscribeMany(peers, 500, (i, n) => `$share/g/site/${i}/device-${n}`),
+    megabytes: 5,
+  },
+  'shared subscriptions of persistent sessions': {
+    clients: 10,
+    fields: PERSISTENT,
+    fill: (peers) => subscribeMany(peers, 300, (i, n) => `$share/g/site/${i}/device-${n}`),
+    megabytes: 5,
+  },
+  'unacknowledged messages of persistent sessions': {
+    clients: 10,
+    fields: { clean: false, properties: { sessionExpiry: 3_600, receiveMaximum: 10_000 } },
+    prepare: (peers) => subscribeOwn(peers).then(() => withholdAcks(peers)),
+    fill: (peers, publisher) => toEach(peers, publisher, 9_000, {}),
+    megabytes: 17,
+  },
   'one filter of many sessions': {
     clients: 200,
     fill: (peers) => subscribeMany(peers, 200, (_, n) => `site/device-${n}/state`),
@@ -214,7 +228,6 @@ const ROWS: Record<string, Row> = {
     fields: PERSISTENT,
     fill: (peers) => subscribeMany(peers, 3_000, (i, n) => `site/${i}/device-${n}/state`),
     megabytes: 10,
-    isStored: true,
   },
 }
 /** CI runs this many rows. */
@@ -226,21 +239,16 @@ async function chargedBytes(): Promise<number> {
 }
 
 describe.skipIf(skipsSlowDisk())('what is charged agrees with what is held', () => {
-  beforeAll(async () => {
-    disk = new SlowDisk()
-    // With the sizes of a small node, the caches that a row fills on its way stay small.
-    const env = { NODE_OPTIONS: `--max-old-space-size=400 ${MEMORY_PROBE}` }
-    fleet = new Fleet({ engine: 'auto', env, prefix: disk.prefix })
-    ;[node] = await fleet.star(1)
-    await fleet.ready()
-    await fleet.gatesOpen()
+  beforeAll(() => void (disk = new SlowDisk()))
+  afterAll(() => disk.end())
+  beforeEach(async () => {
+    node = await startSmall('no limit', { prefix: disk.prefix })
   })
-  afterAll(() => fleet.end().then(() => disk.end()))
 
   for (const [index, [name, row]] of Object.entries(ROWS).entries()) {
     test(name, index < ROWS_IN_CI ? {} : { tags: 'long' }, async () => {
-      const username = `t${index}/app`
-      if (row.settings) await node.call('PUT', `/tenants/t${index}/settings`, { settings: row.settings })
+      const username = 'acme/app'
+      if (row.settings) await node.call('PUT', '/tenants/acme/settings', { settings: row.settings })
       const publisher = await Peer.connect(node, { clientId: 'publisher', username, ...PERSISTENT })
       const peers = await Peer.crowd(node, row.clients, (i) => ({ clientId: `c${i}`, username, ...row.fields }))
       await row.prepare?.(peers, publisher)
@@ -264,8 +272,9 @@ describe.skipIf(skipsSlowDisk())('what is charged agrees with what is held', () 
       } finally {
         disk.setDelay(0)
         for (const { socket } of [publisher, ...peers]) socket.resetAndDestroy()
-        for (const i of peers.keys()) await node.fetch('POST', `/tenants/t${index}/sessions/c${i}/kick`)
+        await node.call('DELETE', '/tenants/acme')
       }
+      await until('all of it is released', async () => (await chargedBytes()) === 0)
     })
   }
 })

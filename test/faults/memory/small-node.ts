@@ -13,14 +13,13 @@ export const MIB = 1024 * 1024
 export type Limit = 'a cgroup of 512 MiB' | 'a heap of 128 MiB' | 'no limit'
 
 /** `PROGRAM` names the `main.js` of another build. */
-export async function startSmall(limit: Limit, { tls = false } = {}): Promise<NodeProcess> {
+export async function startSmall(limit: Limit, { tls = false, prefix = [] as readonly string[] } = {}): Promise<NodeProcess> {
   const group = limit === 'a cgroup of 512 MiB' ? new MemoryCgroup(512 * MIB) : null
   const heap = limit === 'a heap of 128 MiB' ? '--max-old-space-size=128' : ''
   const fleet = new Fleet({
     engine: 'auto',
-    nodeFlags: process.env.FLAGS?.split(' ') ?? [],
     env: { NODE_OPTIONS: `${heap} ${MEMORY_PROBE}` },
-    ...(group && { prefix: group.launcher }),
+    prefix: group?.launcher ?? prefix,
     ...(process.env.PROGRAM && { program: process.env.PROGRAM }),
   })
   onTestFinished(async () => {
