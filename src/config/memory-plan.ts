@@ -1,7 +1,9 @@
 /**
  * Divides a node's memory limit among its parts. Each part grows geometrically with the limit, from its least size to its
- * full one. The results are defaults, which explicit settings override.
+ * full one. What lives on the JavaScript heap is planned for at most twice the heap limit, because V8 by default gives the
+ * heap half of the memory. The results are defaults, which explicit settings override.
  */
+import type { CapacityShares } from '../base/collections/capacity.ts'
 import { SEMI_SPACE_MIB_MAX } from '../base/io/heap-limits.ts'
 import { READ_MIB_MAX } from '../kv/flow/read-budget.ts'
 
@@ -43,13 +45,23 @@ export interface MemoryPlan {
   pendingBytesMax: number
   /** The writes that a range defers. */
   deferredBytesMax: number
+  /** The sizes of all other caches and queues. */
+  shares: CapacityShares
+}
+
+interface Resources {
+  memoryBytes: number
+  cores: number
+  /** The limit of the JavaScript heap. Default: V8's for this memory. */
+  heapBytes?: number
 }
 
 /** @param workers the number of processes that serve clients */
-export function planMemory({ memoryBytes, cores }: { memoryBytes: number; cores: number }, workers = 1): MemoryPlan {
+export function planMemory({ memoryBytes, cores, heapBytes = memoryBytes / 2 }: Resources, workers = 1): MemoryPlan {
   const planned = Math.max(MEMORY_BYTES_MIN, memoryBytes)
-  const growth = Math.min(1, (planned - MEMORY_BYTES_MIN) / (AMPLE_BYTES - MEMORY_BYTES_MIN))
-  const between = (least: number, full: number): number => Math.round(least * (full / least) ** growth)
+  const heapPlanned = Math.min(memoryBytes, 2 * heapBytes)
+  const between = (least: number, full: number): number => Math.round(sizeAt(memoryBytes, least, full))
+  const onHeap = (least: number, full: number): number => Math.round(sizeAt(heapPlanned, least, full))
   const isTight = planned < TIGHT_BYTES
   const hashes = Math.min(64, cores - 1, planned / HASH_BYTES)
   return {
@@ -65,12 +77,18 @@ export function planMemory({ memoryBytes, cores }: { memoryBytes: number; cores:
     heldBytesMax: Math.floor(planned * 0.25),
     passwordHashesMax: Math.max(isTight ? 1 : 2, Math.floor(hashes / workers)),
     workers: Math.max(1, Math.min(cores, Math.floor(planned / WORKER_BYTES))),
-    readCacheBytes: between(2, 32) * MIB,
-    matchCacheBytes: between(4, 128) * MIB,
-    readBytesMax: between(8, READ_MIB_MAX) * MIB,
-    pendingBytesMax: between(2, 32) * MIB,
-    deferredBytesMax: between(2, 16) * MIB,
+    readCacheBytes: onHeap(2, 32) * MIB,
+    matchCacheBytes: onHeap(4, 128) * MIB,
+    readBytesMax: onHeap(8, READ_MIB_MAX) * MIB,
+    pendingBytesMax: onHeap(2, 32) * MIB,
+    deferredBytesMax: onHeap(2, 16) * MIB,
+    shares: { heap: sizeAt(heapPlanned, 1 / 16, 1), buffers: sizeAt(memoryBytes, 1 / 4, 1) },
   }
+}
+
+function sizeAt(memoryBytes: number, least: number, full: number): number {
+  const growth = (memoryBytes - MEMORY_BYTES_MIN) / (AMPLE_BYTES - MEMORY_BYTES_MIN)
+  return least * (full / least) ** Math.max(0, Math.min(1, growth))
 }
 
 /** The plan in which every cache and buffer has its full size. */

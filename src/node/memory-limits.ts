@@ -17,8 +17,7 @@ const SEMI_SPACE_DEFAULT_MAX = 64 * MIB
 
 /** Returns the heap usage in bytes above which this process refuses new connections. */
 export function heapBytesMax(): number {
-  const flags = `${process.env.NODE_OPTIONS ?? ''} ${process.execArgv.join(' ')}`
-  return HEAP_SHARE_MAX * oldGenerationBytesMax(getHeapStatistics().heap_size_limit, flags)
+  return HEAP_SHARE_MAX * oldGenerationBytesMax(getHeapStatistics().heap_size_limit, nodeFlags())
 }
 
 /**
@@ -27,12 +26,18 @@ export function heapBytesMax(): number {
  * @param flags Node's command-line flags; a later one overrides an earlier one
  */
 export function oldGenerationBytesMax(heapLimit: number, flags: string): number {
-  const flagBytes = (name: string) => {
-    const matches = [...flags.replaceAll('_', '-').matchAll(new RegExp(`--${name}[= ](\\d+)`, 'g'))]
-    return Number(matches.at(-1)?.[1] ?? 0) * MIB
-  }
-  const semiSpaceBytes = flagBytes('max-semi-space-size') || Math.min(SEMI_SPACE_DEFAULT_MAX, heapLimit / 16)
-  return Math.min(heapLimit, flagBytes('max-old-space-size') || heapLimit - 3 * semiSpaceBytes)
+  const semiSpaceBytes = flagBytes(flags, 'max-semi-space-size') || Math.min(SEMI_SPACE_DEFAULT_MAX, heapLimit / 16)
+  return Math.min(heapLimit, flagBytes(flags, 'max-old-space-size') || heapLimit - 3 * semiSpaceBytes)
+}
+
+function nodeFlags(): string {
+  return `${process.env.NODE_OPTIONS ?? ''} ${process.execArgv.join(' ')}`
+}
+
+/** Returns the size that a flag sets, or 0 if it is absent. */
+function flagBytes(flags: string, name: string): number {
+  const matches = [...flags.replaceAll('_', '-').matchAll(new RegExp(`--${name}[= ](\\d+)`, 'g'))]
+  return Number(matches.at(-1)?.[1] ?? 0) * MIB
 }
 
 /** The memory that this process may use: that of the machine, or less if a control group limits it. */
@@ -42,7 +47,9 @@ export function memoryBytes(): number {
 }
 
 export function memoryPlan(): MemoryPlan {
-  return planMemory({ memoryBytes: memoryBytes(), cores: cores() })
+  // `oldGenerationBytesMax` errs low without the flag, which would shrink the caches of a node with the default heap.
+  const heapBytes = flagBytes(nodeFlags(), 'max-old-space-size') || getHeapStatistics().heap_size_limit
+  return planMemory({ memoryBytes: memoryBytes(), cores: cores(), heapBytes })
 }
 
 /** The lowest memory limit of this process's control group and its ancestors. */

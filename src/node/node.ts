@@ -1,3 +1,4 @@
+import { setCapacityShares } from '../base/collections/capacity.ts'
 import { logMissing } from '../base/io/node-internals/missing.ts'
 import { checkSocketInternals } from '../base/io/node-internals/sockets.ts'
 import { systemClock, systemRandom } from '../base/time/clock.ts'
@@ -38,6 +39,8 @@ export async function serveNode(setup: ProcessSetup): Promise<ServedNode> {
   const { config, context, served, repair, stops } = setup
   const { dataPath, log, worker, certificatesInUse } = context
   if (worker === undefined) for (const missing of checkSocketInternals()) logMissing(log, missing)
+  const memory = memoryPlan()
+  setCapacityShares(memory.shares)
   const disk = await openDisk(setup)
   const clockFile = new ClockFile(dataPath, context.clock ?? systemClock, log, (name) => repair.reportFile(name))
   stops.push(() => clockFile.close())
@@ -53,7 +56,7 @@ export async function serveNode(setup: ProcessSetup): Promise<ServedNode> {
     disk,
     resources: {
       ...processLimits(),
-      memory: memoryPlan(),
+      memory,
       cores: () => cgroupCoresMax(readOrEmpty),
       busyMs: busyTime(),
       cpuMs: cpuTimeMs,

@@ -65,6 +65,21 @@ test.each([
     readBytesMax: 96 * MIB,
     pendingBytesMax: 32 * MIB,
     deferredBytesMax: 16 * MIB,
+    shares: { heap: 1, buffers: 1 },
+  })
+})
+
+test.each([
+  [64, 256],
+  [128, 256],
+  [256, 512],
+  [480, 960],
+])('a heap of %i MiB on a large host has the caches of %i MiB, and the buffers of that host', (heap, mebibytes) => {
+  const { readCacheBytes, matchCacheBytes, readBytesMax, pendingBytesMax, deferredBytesMax, shares } = planOf(mebibytes)
+  expect(planMemory({ memoryBytes: 24_576 * MIB, cores: 64, heapBytes: heap * MIB })).toEqual({
+    ...planOf(24_576),
+    ...{ readCacheBytes, matchCacheBytes, readBytesMax, pendingBytesMax, deferredBytesMax },
+    shares: { heap: shares.heap, buffers: 1 },
   })
 })
 
