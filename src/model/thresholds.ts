@@ -113,8 +113,8 @@ const DEFAULTS = {
   /** A node that takes longer than this to confirm receipt of a batch of forwarded messages counts as lagging. */
   receiptMsMax: 500,
   /**
-   * Maximum memory in bytes of the subscriber lists that are cached for forwarded topics. Above it, the cache is
-   * cleared.
+   * Maximum memory in bytes of the forwarded topics that are cached with their subscribers, on a large host. Above it,
+   * the cache is cleared.
    */
   forwardCacheBytesMax: 64 * 1024 * 1024,
   /** Maximum number of sessions whose location is looked up in one query: about 2 ms of reads on the range leader. */

@@ -6,6 +6,9 @@ import type { CachedTopic } from './entry.ts'
 import type { Interner, LevelBuffer } from './interner.ts'
 import { TopicTrie } from './topic-trie.ts'
 
+/** The memory of each further tenant with cached topics: mostly its quotas, which their fan-outs keep alive. */
+const TENANT_BYTES = 4_000
+
 interface TenantTopics {
   readonly entries: Map<string, CachedTopic>
   /** The tenant's root node in the trie of topics whose subscribers are cached. */
@@ -57,7 +60,7 @@ export class MatchCache {
   }
 
   get bytes(): number {
-    return this.#bytes
+    return this.#bytes + this.#trie.bytes
   }
 
   find(tenant: TenantId, topic: string): CachedTopic | undefined {
@@ -155,7 +158,7 @@ export class MatchCache {
   }
 
   #evict(kept: CachedTopic): void {
-    while (this.#bytes > this.#bytesMax) {
+    while (this.bytes + (this.#tenants.size - 1) * TENANT_BYTES > this.#bytesMax && this.#count > 1) {
       if (this.#hand >= this.#ring.length) this.#hand = 0
       const entry = this.#ring[this.#hand++]
       if (entry === null || entry === undefined || entry === kept) continue

@@ -1,3 +1,4 @@
+import { textBytes } from '../../base/collections/capacity.ts'
 import { isConnectorInbox, partitionOf, queuesTopic } from '../../model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import { isStreamInbox, parseStreamInbox } from '../../model/stream-inbox.ts'
@@ -17,11 +18,8 @@ import { KIND_GROUP_INBOX, KIND_GROUP_NODE, KIND_INBOX, KIND_NODE, type RouteLis
 import type { RouteTrie } from './trie.ts'
 import { FilterSessions, type OpenWalk } from './unlisted-sessions.ts'
 
-/**
- * Bytes of memory of a cached topic without subscribers, including the cache's bookkeeping. Measured with
- * bench/micro/match.ts.
- */
-const ENTRY_BYTES = 450
+/** Bytes of memory of a cached topic without subscribers. The topic trie counts its levels. */
+const ENTRY_BYTES = 240
 const NODE_BYTES = 120
 const FILTER_BYTES = 40
 const INBOX_BYTES = 330
@@ -65,7 +63,7 @@ export class CachedTopic implements TopicEntry {
   constructor(tenant: TenantId, topic: string) {
     this.tenant = tenant
     this.topic = topic
-    this.bytes = ENTRY_BYTES + topic.length
+    this.bytes = ENTRY_BYTES + textBytes(topic)
   }
 
   /**
@@ -173,7 +171,7 @@ class RouteMerger {
      * further members to the same group.
      */
     let byGroup: Map<number, MergedGroup> | null = null
-    this.bytes += filter.length + FILTER_BYTES
+    this.bytes += textBytes(filter) + FILTER_BYTES
     const routes = this.#routes
     for (let id = head; listsSessions && routes.isSession(id); id = routes.next(id)) this.#addInbox(id, filter)
     for (let id = routes.firstOther(head); id !== 0; id = routes.nextOther(id, head)) {

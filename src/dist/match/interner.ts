@@ -1,4 +1,5 @@
 import { fnvStep, hashText } from '../../base/bytes/hash.ts'
+import { detached } from '../../base/text/detached.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 
 const HASH = 0
@@ -7,8 +8,6 @@ const CHAIN = 2
 const TEXT_CHUNK_BITS = 12
 const TEXT_CHUNK_MASK = (1 << TEXT_CHUNK_BITS) - 1
 const SLASH = 0x2f
-/** V8 copies a shorter substring, and represents one of this length or more as a slice of its source. */
-const SLICED_LENGTH_MIN = 13
 /** Estimated memory that each interned string uses beyond its characters: object header, pointer and alignment. */
 const TEXT_OVERHEAD_BYTES = 32
 
@@ -66,7 +65,7 @@ export class Interner {
     this.#records.set(id, HASH, hash)
     this.#records.set(id, REFS, 1)
     this.#index.insert(hash, id)
-    const text = copyOf(source.slice(from, to))
+    const text = detached(source.slice(from, to))
     const chunk = id >>> TEXT_CHUNK_BITS
     while (chunk >= this.#texts.length) this.#texts.push([])
     this.#texts[chunk]![id & TEXT_CHUNK_MASK] = text
@@ -147,9 +146,4 @@ export class LevelBuffer {
     this.ids = new Int32Array(length * 2)
     this.starts = new Int32Array(length * 2 + 1)
   }
-}
-
-/** Copies a string, because a V8 sliced string would keep the whole topic in memory. Joining two parts makes a copy. */
-function copyOf(text: string): string {
-  return text.length < SLICED_LENGTH_MIN ? text : [text.slice(0, 1), text.slice(1)].join('')
 }

@@ -1,3 +1,4 @@
+import { textBytes } from '../../base/collections/capacity.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { type Interner, LevelBuffer } from './interner.ts'
@@ -46,6 +47,11 @@ const NOWHERE = -1
 /** A search may visit this many trie nodes for each topic that it finds, besides `thresholds.invalidationVisitsMax`. */
 const VISITS_PER_FOUND = 16
 
+/** The memory of a node with its place in the index. */
+const NODE_BYTES = 48
+/** The memory of a peer list, and of its level in the interner without the characters. */
+const PEERS_BYTES = 90
+
 const DOLLAR = 0x24
 const HASH = 0x23
 const PLUS = 0x2b
@@ -81,6 +87,7 @@ export class TopicTrie {
   readonly #rarest: number[] = []
   /** Number of trie nodes visited by the current search. */
   #visited = 0
+  #textBytes = 0
 
   /**
    * @param levels maps the text of each topic level to an integer id. The trie of subscription routes uses the same
@@ -90,8 +97,9 @@ export class TopicTrie {
     this.#levels = levels
   }
 
+  /** The estimated memory in use. A level's text counts once for each tenant and depth at which it occurs. */
   get bytes(): number {
-    return this.#nodes.bytes + this.#index.bytes + this.#peers.bytes + this.#peerIndex.bytes
+    return this.#nodes.count * NODE_BYTES + this.#peers.count * PEERS_BYTES + this.#textBytes
   }
 
   addRoot(): number {
@@ -320,6 +328,7 @@ export class TopicTrie {
       peers.set(id, PEERS_DEPTH, depth)
       peers.set(id, PEERS_LEVEL, level)
       this.#peerIndex.insert(peersHash(root, depth, level), id)
+      if (level !== END) this.#textBytes += textBytes(this.#levels.text(level))
     }
     const head = peers.get(id, PEERS_HEAD)
     this.#nodes.set(node, PEERS, id)
@@ -343,6 +352,7 @@ export class TopicTrie {
     if (count > 0) return
     const [root, depth, level] = [peers.get(id, PEERS_ROOT), peers.get(id, PEERS_DEPTH), peers.get(id, PEERS_LEVEL)]
     this.#peerIndex.remove(peersHash(root, depth, level), id)
+    if (level !== END) this.#textBytes -= textBytes(this.#levels.text(level))
     peers.free(id)
   }
 }

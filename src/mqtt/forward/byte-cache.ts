@@ -42,16 +42,17 @@ export class ByteCache<Value> {
 
   /**
    * Caches `value` under a copy of the key bytes. The cache is set-associative, so this evicts another entry if the
-   * key's set is full.
+   * key's set is full. Returns false if the key is too long to be cached.
    */
-  keep(source: Uint8Array, start: number, end: number, value: Value): void {
-    if (end - start > KEY_BYTES_MAX) return
+  keep(source: Uint8Array, start: number, end: number, value: Value): boolean {
+    if (end - start > KEY_BYTES_MAX) return false
     const hash = hashBytes(source, start, end)
     const set = hash & this.#mask
     let at = set + (this.#turn++ & (WAYS - 1))
     for (let i = set; i < set + WAYS; i++) if (this.#slots[i] === undefined) at = i
     this.#hashes[at] = hash
     this.#slots[at] = { key: new Uint8Array(source.subarray(start, end)), value }
+    return true
   }
 
   clear(): void {

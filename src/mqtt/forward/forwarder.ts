@@ -1,4 +1,5 @@
 import { asBuffer } from '../../base/bytes/binary.ts'
+import { bufferCapacity } from '../../base/collections/capacity.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import type { MatchedGroup } from '../../dist/index.ts'
@@ -91,7 +92,7 @@ export class Forwarder implements OtherNodes, MetricSource {
 
   constructor(options: ForwarderOptions) {
     this.#options = options
-    this.#limits = { ...NODE_LIMITS, ...options.limits }
+    this.#limits = { ...NODE_LIMITS, waitingBytesMax: bufferCapacity(NODE_LIMITS.waitingBytesMax), ...options.limits }
     const { peers, table, settings, matchOf, clock } = options
     const dropped = (reason: DropReason, tenant: TenantId, topic: string, qos: QoS, count: number) =>
       this.#drop(reason, tenant, topic, qos, count)

@@ -6,6 +6,7 @@
  */
 
 import { unpooled } from '../../base/bytes/unpooled.ts'
+import { slotCapacity, weigh } from '../../base/collections/capacity.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { TopicEntry } from '../../dist/index.ts'
@@ -31,6 +32,9 @@ import { ByteCache } from './byte-cache.ts'
 /** Sizes of the caches for the topics and publishers decoded from forwarded messages. Both must be powers of two. */
 const TOPICS = 1 << 15
 const PUBLISHERS = 1 << 12
+/** The memory of a cached topic without subscribers. Its name also exists as the key, as bytes and in two strings. */
+const TOPIC_BYTES = 800
+const NAME_COPIES = 4
 /** The size in bytes of the largest packet that MQTT can encode. */
 const PACKET_BYTES_MAX = 268_435_460
 
@@ -134,7 +138,7 @@ export class Receiver {
   readonly #parts: ReceiverParts
   readonly #topics = new ByteCache<ReceivedTopic>(TOPICS)
   #cacheBytes = 0
-  readonly #publishers = new ByteCache<string>(PUBLISHERS)
+  readonly #publishers = new ByteCache<string>(slotCapacity(PUBLISHERS))
   /**
    * The highest incarnation number seen from each node that forwards messages here. A batch with a lower number was
    * sent before that node restarted, and is ignored.
@@ -198,11 +202,11 @@ export class Receiver {
   }
 
   /**
-   * Adds the size of a newly cached subscriber list to the total, and clears the cache if the total exceeds its limit.
+   * Adds the size of a newly cached topic or subscriber list to the total, and clears the cache if the total exceeds its limit.
    * One list counts for at most a quarter of the limit, so that a huge list does not clear the cache every time.
    */
   readonly #found = (bytes: number): void => {
-    this.#cacheBytes += Math.min(bytes, thresholds.forwardCacheBytesMax / 4)
+    this.#cacheBytes += Math.min(weigh(bytes, 0), thresholds.forwardCacheBytesMax / 4)
     if (this.#cacheBytes <= thresholds.forwardCacheBytesMax) return
     crossed('forwardCacheBytesMax')
     this.#cacheBytes = 0
@@ -222,7 +226,7 @@ export class Receiver {
     if (names === null) return null
     const topic = new ReceivedTopic(names, this.#parts, this.#found)
     if (checkTopicName(topic.topicBytes, 0, topic.topicBytes.length) !== 0) return null
-    this.#topics.keep(batch, start, end, topic)
+    if (this.#topics.keep(batch, start, end, topic)) this.#found(TOPIC_BYTES + NAME_COPIES * (end - start))
     return topic
   }
 

@@ -7,16 +7,16 @@
  */
 
 import { hashBytes } from '../../base/bytes/hash.ts'
+import { slotCapacity } from '../../base/collections/capacity.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import { hasControlCharacters } from '../codec/index.ts'
 import type { Move, TopicPrefix } from './rows.ts'
 
-/** Capacity of the topic cache in entries, a power of two. With topics of 256 bytes the cache takes about 20 MB. */
+/** Full capacity of the topic cache in entries, a power of two. With a topic of 256 bytes, an entry takes about 1 KB. */
 const SLOTS = 1 << 15
 const WAYS = 4
-const SET_MASK = (SLOTS - 1) & ~(WAYS - 1)
 export const TOPIC_BYTES_MAX = THRESHOLD_DEFAULTS.cachedTopicBytesMax
 
 export interface CachedMove extends Move {
@@ -43,19 +43,20 @@ export interface TopicSlot {
 }
 
 export class TopicCache {
-  readonly #slots: (TopicSlot | undefined)[] = new Array(SLOTS)
+  readonly #slots: (TopicSlot | undefined)[] = new Array(slotCapacity(SLOTS))
   /**
    * The topic hash of each cache entry. The hashes are in a separate typed array, so that a miss touches one CPU cache
    * line and no object.
    */
-  readonly #hashes = new Int32Array(SLOTS)
+  readonly #hashes = new Int32Array(this.#slots.length)
+  readonly #setMask = (this.#slots.length - 1) & ~(WAYS - 1)
   hits = 0
   misses = 0
 
   /** Returns the cached routes of a topic, or null if the topic is not cached or its routes have changed since. */
   find(tenant: TenantId, buffer: Uint8Array, start: number, end: number): TopicSlot | null {
     const hash = hashBytes(buffer, start, end)
-    const set = hash & SET_MASK
+    const set = hash & this.#setMask
     for (let i = set; i < set + WAYS; i++) {
       if (this.#hashes[i] !== hash) continue
       const slot = this.#slots[i]
@@ -97,7 +98,7 @@ export class TopicCache {
       return slot
     }
     const hash = hashBytes(buffer, start, end)
-    const set = hash & SET_MASK
+    const set = hash & this.#setMask
     let at = set + (this.misses & (WAYS - 1))
     for (let i = set; i < set + WAYS; i++) if (!this.#slots[i]?.entry.alive) at = i
     this.#hashes[at] = hash
