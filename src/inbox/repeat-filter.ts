@@ -5,6 +5,7 @@
  * Only numbered messages and presence states come here. An ordinary QoS 0 or 1 message costs nothing.
  */
 
+import { heapCapacity, textBytes } from '../base/collections/capacity.ts'
 import { Fifo } from '../base/collections/fifo.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
@@ -65,7 +66,7 @@ export class RepeatFilter {
   readonly #recent = new Fifo<Entry>()
   readonly #unfinished = new Fifo<Entry>()
 
-  constructor(bytesMax = BYTES_MAX) {
+  constructor(bytesMax = heapCapacity(BYTES_MAX)) {
     this.#bytesMax = bytesMax
   }
 
@@ -84,14 +85,14 @@ export class RepeatFilter {
     let table = this.#publishers.get(name)
     if (table === undefined) {
       this.#publishers.set(name, (table = new Table(name)))
-      this.bytes += BYTES.table + name.length
+      this.bytes += BYTES.table + textBytes(name)
     }
     table.floor = Math.max(table.floor, floor)
     const entry = table.entries.get(number) ?? this.#add(table, number, 0, 0)
     if (includes(entry, receiver)) return false
     if (entry.receiver === null) entry.receiver = receiver
     else (entry.others ??= new Set()).add(receiver)
-    this.#charge(entry, receiver === CLEAN_SESSIONS ? 0 : BYTES.receiver + receiver.length)
+    this.#charge(entry, receiver === CLEAN_SESSIONS ? 0 : BYTES.receiver + textBytes(receiver))
     return true
   }
 
@@ -118,7 +119,7 @@ export class RepeatFilter {
     if (last !== undefined && version < last.version && nowMs - last.sentMs <= STATE_MS) return false
     // An entry can outlive its subscriber, and then keeps the table alive.
     const tableBytes = sent.entries.size === 0 ? BYTES.table : 0
-    this.#charge(this.#add(sent, topic, version, nowMs), topic.length + tableBytes)
+    this.#charge(this.#add(sent, topic, version, nowMs), textBytes(topic) + tableBytes)
     return true
   }
 
@@ -145,7 +146,8 @@ export class RepeatFilter {
     const { table, key } = entry
     this.bytes -= entry.bytes
     if (table.entries.get(key) === entry) table.entries.delete(key)
-    if (table.entries.size === 0 && this.#publishers.delete(table.name)) this.bytes -= BYTES.table + table.name.length
+    if (table.entries.size === 0 && this.#publishers.delete(table.name))
+      this.bytes -= BYTES.table + textBytes(table.name)
   }
 }
 

@@ -4,6 +4,7 @@
  */
 
 import { unpooled } from '../../base/bytes/unpooled.ts'
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
@@ -112,21 +113,27 @@ function whenAllReceived(targets: readonly InsertTarget[], received: () => void)
 
 /** Cache of the encoded storage keys of recently used session queues, by tenant and queue name. */
 const keys = new Map<TenantId, Map<InboxId, Buffer>>()
-const KEYS_MAX = 65_536
-let keysCount = 0
+const KEYS_BYTES_MAX = 24 * 1024 * 1024
+/** The memory of a cached key or of a tenant's map, without the name. */
+const KEY_BYTES = 250
+let keysBytes = 0
 
 function keyOf(tenant: TenantId, inbox: InboxId): Buffer {
   let own = keys.get(tenant)
   const known = own?.get(inbox)
   if (known !== undefined) return known
-  if (own === undefined || keysCount >= KEYS_MAX) {
-    if (keysCount >= KEYS_MAX) keys.clear()
-    if (keys.size === 0) keysCount = 0
+  if (keysBytes >= heapCapacity(KEYS_BYTES_MAX)) {
+    keys.clear()
+    keysBytes = 0
+    own = undefined
+  }
+  if (own === undefined) {
     keys.set(tenant, (own = new Map()))
+    keysBytes += KEY_BYTES
   }
   const key = unpooled(inboxStart(tenant, inbox))
   own.set(inbox, key)
-  keysCount++
+  keysBytes += KEY_BYTES + 2 * key.length
   return key
 }
 

@@ -1,3 +1,4 @@
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import type { InboxKey, LimitsProvider, OfflineQueue } from '../contract.ts'
 import type { InboxRanges } from '../ranges.ts'
 import { inboxStart } from '../store/schema.ts'
@@ -27,7 +28,7 @@ export class LimitReviews {
 
   request(key: InboxKey, queue: OfflineQueue, provider: LimitsProvider): void {
     const name = `${key.tenant}\0${key.inbox}`
-    if (this.#inFlight.has(name) || this.#waiting.has(name) || this.#waiting.size >= WAITING_MAX) return
+    if (this.#inFlight.has(name) || this.#waiting.has(name) || this.#waiting.size >= heapCapacity(WAITING_MAX)) return
     this.#waiting.set(name, { key, queue, provider })
     if (this.#inFlight.size < IN_FLIGHT_MAX) void this.#run()
   }

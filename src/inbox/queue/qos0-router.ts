@@ -14,6 +14,7 @@
  * reader (bench: `persistent`).
  */
 
+import { weigh } from '../../base/collections/capacity.ts'
 import { Fifo } from '../../base/collections/fifo.ts'
 import type { Done } from '../../kv/client/client.ts'
 import { BY_PUBLISHER, orderingKey } from '../../model/group-order.ts'
@@ -58,14 +59,13 @@ export interface Qos0RouterOptions extends OpenGates {
 const HOPS_MAX = 2
 /**
  * A QoS 0 message waits while this node looks up where its target session is connected. This limits the bytes of such
- * waiting messages per tenant. Further messages are dropped.
+ * waiting messages per tenant, and those of all tenants. Further messages are dropped.
  */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
-/**
- * A QoS 0 message waits in memory while its target session is looked up. This is its approximate size in bytes for each
- * target session, without the payload.
- */
-const MESSAGE_BYTES = 250
+const ALL_WAITING_BYTES_MAX = 2 * WAITING_BYTES_MAX
+/** The memory of a waiting message with its callbacks but without its contents, and of its entry for each target session. */
+const MESSAGE_BYTES = 600
+const TARGET_BYTES = 350
 
 type ResultCallback = (error: Error | null, result: InsertResult | null) => void
 
@@ -134,6 +134,7 @@ export class Qos0Router implements InsertLog {
   readonly #locator: Locator
   readonly #inboxes = new Map<string, WaitingInbox>()
   readonly #bytes = new Map<TenantId, number>()
+  #allBytes = 0
   /** The number of writes in flight with {@link Insert.precedesQos0}, by session. Its next lookup waits for them. */
   readonly #writing = new Map<string, { count: number; waiting: WaitingInbox | null }>()
   /**
@@ -183,9 +184,7 @@ export class Qos0Router implements InsertLog {
         return 'ok'
       }
     }
-    // Waiting messages count towards the tenant's memory limit, once for each target session. All targets share one
-    // copy of the payload, so divide its size among them.
-    const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
+    const bytes = weightOf(insert.message, insert.targets.length)
     const command = toCommand(tenant, insert, target)
     const waiting = { tenant, command, identity, hops: 0, bytes, sentTo: insert.sentTo, done, earlier }
     return this.#enqueue(waiting) ? null : 'dropped'
@@ -275,7 +274,7 @@ export class Qos0Router implements InsertLog {
     const done: ResultCallback = (error, result) => {
       if (error !== null || result !== 'ok') this.#options.dropped(key)
     }
-    const bytes = MESSAGE_BYTES + message.payload.length
+    const bytes = weightOf(message, 1)
     const waiting = {
       tenant: key.tenant,
       command,
@@ -315,13 +314,15 @@ export class Qos0Router implements InsertLog {
 
   /**
    * Queues a QoS 0 message until the node to which its target session is connected has been looked up. Returns false if
-   * the tenant's waiting messages exceed the memory limit.
+   * too many messages wait.
    */
   #enqueue(waiting: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
     const { tenant, command, identity, hops, bytes, sentTo, done, earlier } = waiting
-    const total = (this.#bytes.get(tenant) ?? 0) + bytes
-    if (total > WAITING_BYTES_MAX) return false
-    this.#bytes.set(tenant, total)
+    const own = this.#bytes.get(tenant) ?? 0
+    // A tenant's first message may wait, because on a small node it can be larger than the limit.
+    if ((own > 0 && own + bytes > WAITING_BYTES_MAX) || this.#allBytes >= ALL_WAITING_BYTES_MAX) return false
+    this.#bytes.set(tenant, own + bytes)
+    this.#allBytes += bytes
     const generation = this.#generation
     generation.waiting++
     const name = nameOf(command.key)
@@ -416,6 +417,7 @@ export class Qos0Router implements InsertLog {
     const left = this.#bytes.get(tenant)! - bytes
     if (left === 0) this.#bytes.delete(tenant)
     else this.#bytes.set(tenant, left)
+    this.#allBytes -= bytes
     generation.waiting--
     done(error, result)
   }
@@ -552,4 +554,9 @@ function incarnationOf(item: WaitingMessage | WaitingTurn): number {
 
 function publisherKey(tenant: TenantId, { publisher }: Message): string {
   return `${tenant}\0${publisher}`
+}
+
+/** Returns what a waiting message counts for one of its target sessions, which all share its contents. */
+function weightOf({ topic, properties, payload }: Message, targets: number): number {
+  return weigh(TARGET_BYTES + (MESSAGE_BYTES + topic.length) / targets, (properties.length + payload.length) / targets)
 }

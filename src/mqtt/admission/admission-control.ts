@@ -9,6 +9,7 @@
  * queue that they share with arrivals to a short delay.
  */
 
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import type { Slot } from '../../base/collections/slot-list.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
@@ -259,13 +260,13 @@ export class AdmissionControl implements MetricSource {
   /** Waiting connections leave the last file descriptors free, so that another tenant's clients can still be accepted. */
   #isFull(): boolean {
     const { waiting, waitingBytes } = this.#queue
-    if (waiting > WAITING_MAX || waitingBytes > WAITING_BYTES_MAX) return true
+    if (waiting > WAITING_MAX || waitingBytes > heapCapacity(WAITING_BYTES_MAX)) return true
     return waiting > WAITING_MIN && this.#options.freeConnections(waiting) < WAITING_MIN / 4
   }
 
   #evict(): void {
     if (this.#isFull()) this.#refuse(this.#queue.victim())
-    while (this.#queue.waitingBytes > WAITING_BYTES_MAX) this.#refuse(this.#queue.victim())
+    while (this.#queue.waitingBytes > heapCapacity(WAITING_BYTES_MAX)) this.#refuse(this.#queue.victim())
   }
 
   #refuse(ticket: Ticket): void {

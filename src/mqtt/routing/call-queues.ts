@@ -1,3 +1,4 @@
+import { bufferCapacity, heapCapacity } from '../../base/collections/capacity.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Entry, PublisherQueue } from './publisher-queue.ts'
@@ -28,7 +29,8 @@ export class CallQueues {
 
   push(tenant: TenantId, name: string, call: Call): void {
     const key = keyOf(tenant, name)
-    if (this.#queues.has(key) && (this.#waiting >= WAITING_MAX || this.#waitingBytes >= WAITING_BYTES_MAX))
+    const isFull = this.#waiting >= heapCapacity(WAITING_MAX) || this.#waitingBytes >= bufferCapacity(WAITING_BYTES_MAX)
+    if (isFull && this.#queues.has(key))
       return call.discard(new BrokerError('OVERLOADED', 'Cannot publish: too many messages are waiting; retry later'))
     this.#count(call, 1)
     const entry: Entry = {

@@ -12,6 +12,8 @@ const SHARED_MAX = 1_024
  * Each command counts as 1, plus its payload size in KiB. This takes a few seconds at full speed.
  */
 const ALONE_AFTER = 262_144
+/** The limit of each tenant while all tenants together have more than twice what one may have alone. */
+const CROWDED_MAX = 32
 
 /**
  * Tracks each tenant's pending writes of queued and retained messages, so that a busy tenant's publishers can be
@@ -26,6 +28,7 @@ export class TenantBackpressure {
    */
   readonly #aloneMax: number
   readonly #sizes = new Map<TenantId, number>()
+  #all = 0
   #last: TenantId | null = null
   /**
    * How much the most recent tenant has written since any other tenant last wrote, as the number of commands plus their
@@ -48,11 +51,14 @@ export class TenantBackpressure {
     this.#last = tenant
     const total = (this.#sizes.get(tenant) ?? 0) + size
     this.#sizes.set(tenant, total)
+    this.#all += size
+    if (this.#all > 2 * this.#aloneMax) return total > CROWDED_MAX
     return total > (this.#run < ALONE_AFTER ? SHARED_MAX : this.#aloneMax)
   }
 
   /** Removes a finished or failed storage write from its tenant's backlog. */
   remove(tenant: TenantId, size: number): void {
+    this.#all -= size
     const left = this.#sizes.get(tenant)! - size
     if (left === 0) this.#sizes.delete(tenant)
     else this.#sizes.set(tenant, left)
