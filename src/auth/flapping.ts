@@ -1,5 +1,6 @@
 import { setBounded } from '../base/collections/bounded-map.ts'
 import type { OptionTable, OptionValues } from '../base/options/option.ts'
+import { nameDigest } from './passwords/guess-limit.ts'
 
 /**
  * Flapping detection is off by default, because a device with poor radio coverage looks the same as a misbehaving one.
@@ -47,6 +48,9 @@ export const FLAPPING_OPTIONS = {
 
 export type FlappingOptions = OptionValues<typeof FLAPPING_OPTIONS>
 
+/** A longer client id is remembered by its digest, so that `clientsMax` also bounds the memory. */
+const CLIENT_ID_LENGTH_MAX = 64
+
 interface DisconnectRecord {
   disconnects: number
   windowEndMs: number
@@ -76,7 +80,7 @@ export class FlapGuard {
   /** Records an abnormal disconnect. Returns true if it triggers a ban. */
   disconnected(tenant: string, clientId: string, nowMs: number): boolean {
     if (!this.#options.enabled) return false
-    const key = `${tenant}\0${clientId}`
+    const key = keyOf(tenant, clientId)
     const record = this.#counted(this.#records.get(key), nowMs)
     const banned = record.disconnects >= this.#options.disconnectsMax && record.bannedUntilMs <= nowMs
     if (banned) {
@@ -90,7 +94,7 @@ export class FlapGuard {
   /** Returns the time at which the client's ban ends, or 0 if it is not banned. */
   bannedUntilMs(tenant: string, clientId: string, nowMs: number): number {
     if (this.#records.size === 0) return 0
-    const record = this.#records.get(`${tenant}\0${clientId}`)
+    const record = this.#records.get(keyOf(tenant, clientId))
     return record !== undefined && record.bannedUntilMs > nowMs ? record.bannedUntilMs : 0
   }
 
@@ -109,4 +113,8 @@ export class FlapGuard {
     }
     return known
   }
+}
+
+function keyOf(tenant: string, clientId: string): string {
+  return `${tenant}\0${clientId.length > CLIENT_ID_LENGTH_MAX ? `\0${nameDigest(clientId)}` : clientId}`
 }

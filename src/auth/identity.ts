@@ -1,4 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
+import { detached } from '../base/text/detached.ts'
 import { DEFAULT_TENANT, isTenantName, type TenantId } from '../model/ids.ts'
 import type { AuthRequest, AuthResult, ClientCertificate, LoginDiagnosis } from '../plugin/contract.ts'
 
@@ -65,7 +66,8 @@ export function userNameReader(tenantFromUser = true): UserNameReader {
  */
 export function splitLogin(username: string): { tenant: string; user: string } {
   const named = splitUserName(username)
-  return isTenantName(named.tenant) ? named : wholeUserName(username)
+  // The tenant's name outlives the connection in many maps, and the user name can have 64 KiB.
+  return isTenantName(named.tenant) ? { tenant: detached(named.tenant), user: named.user } : wholeUserName(username)
 }
 
 /** Like {@link userNameReader}, for the user name that a client sends. */

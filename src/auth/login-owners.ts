@@ -1,8 +1,10 @@
-import { setBounded } from '../base/collections/bounded-map.ts'
+import { SizedMap } from '../base/collections/bounded-map.ts'
+import { heapCapacity } from '../base/collections/capacity.ts'
 import type { AuthRequest, AuthResult, ExtendedAuthResult } from '../plugin/contract.ts'
 import { splitLogin } from './identity.ts'
 
-const USERS_MAX = 100_000
+/** About 100,000 users. */
+const BYTES_MAX = 20 * 1024 * 1024
 const NAME_LENGTH_MAX = 256
 
 type Login = Pick<AuthRequest, 'username' | 'clientId'>
@@ -12,7 +14,7 @@ type Login = Pick<AuthRequest, 'username' | 'clientId'>
  * That is the tenant of the user's last login, or else the one in its name. It grants nothing, so it need not be proven.
  */
 export class LoginOwners {
-  readonly #tenants = new Map<string, string>()
+  readonly #tenants = new SizedMap<string>(heapCapacity(BYTES_MAX))
 
   of(login: Login): string {
     return this.#tenants.get(nameOf(login)) ?? claimOf(login)
@@ -22,7 +24,7 @@ export class LoginOwners {
     const name = nameOf(login)
     if (result.result !== 'accepted' || name.length > NAME_LENGTH_MAX) return
     if (result.identity.tenant === claimOf(login)) this.#tenants.delete(name)
-    else setBounded(this.#tenants, name, result.identity.tenant, USERS_MAX)
+    else this.#tenants.set(name, result.identity.tenant)
   }
 }
 

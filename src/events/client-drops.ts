@@ -1,3 +1,4 @@
+import { heapCapacity } from '../base/collections/capacity.ts'
 import type { DropReason } from './catalogue.ts'
 
 /** Maximum clients, across all tenants. When it is reached, the counts of the tenants that have the most are discarded. */
@@ -57,7 +58,7 @@ export class ClientDrops {
   }
 
   #addClient(tenant: string, clientId: string): Reasons {
-    if (this.#size >= CLIENTS_MAX) this.#evict()
+    if (this.#size >= heapCapacity(CLIENTS_MAX)) this.#evict()
     if (!this.#tenants.has(tenant)) this.#tenants.set(tenant, new Map())
     const reasons: Reasons = {}
     this.#tenants.get(tenant)!.set(clientId, reasons)
@@ -67,7 +68,7 @@ export class ClientDrops {
 
   #evict(): void {
     for (const [tenant] of [...this.#tenants].sort((a, b) => b[1].size - a[1].size)) {
-      if (this.#size <= CLIENTS_KEPT_MAX) return
+      if (this.#size <= heapCapacity(CLIENTS_KEPT_MAX)) return
       this.forget(tenant)
     }
   }

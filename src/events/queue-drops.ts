@@ -1,3 +1,5 @@
+import { heapCapacity } from '../base/collections/capacity.ts'
+
 /** Maximum number of sessions, across all tenants, for which dropped messages are counted. */
 const SESSIONS_MAX = 10_000
 /** Dropped messages are not counted for client ids longer than this, which limits the memory of the counters. */
@@ -15,7 +17,7 @@ export class QueueDrops {
     const before = this.#tenants.get(tenant)?.get(clientId)
     if (before === undefined) {
       if (clientId.length > CLIENT_ID_LENGTH_MAX) return
-      if (this.#size >= SESSIONS_MAX) this.#evict()
+      if (this.#size >= heapCapacity(SESSIONS_MAX)) this.#evict()
       if (!this.#tenants.has(tenant)) this.#tenants.set(tenant, new Map())
       this.#size++
     }

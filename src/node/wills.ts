@@ -1,4 +1,5 @@
-import { evictOldest, setBounded } from '../base/collections/bounded-map.ts'
+import { SizedMap } from '../base/collections/bounded-map.ts'
+import { heapCapacity } from '../base/collections/capacity.ts'
 import { BrokerError } from '../base/errors.ts'
 import { TaskTracker } from '../base/scheduling/task-tracker.ts'
 import type { Clock } from '../base/time/clock.ts'
@@ -16,10 +17,8 @@ import type { NodeRouteGc } from './route-gc.ts'
  * could overwrite a message that the client has published since.
  */
 export const LATE_MS = 1_000
-/** The number of failed wills whose user names are kept for their retries. */
-const SENDERS_MAX = 65_536
-/** The number of clients for which the timestamp of a postponed will is kept. */
-const POSTPONED_MAX = 65_536
+/** The memory for the user names of failed wills, and likewise for the timestamps of postponed ones: about 70,000 each. */
+const REMEMBERED_BYTES_MAX = 16 * 1024 * 1024
 
 /** Publishes wills and removes ended sessions' subscriptions from the routing table, on behalf of the session store. */
 export class Wills implements WillPublisher {
@@ -32,14 +31,14 @@ export class Wills implements WillPublisher {
   /** Tracks the in-flight removals of subscription routes that belonged to ended sessions. */
   readonly #removals = new TaskTracker()
   /** The user names of failed wills, for rules. A will from before the feature gate `will-sender` has none stored. */
-  readonly #senders = new Map<string, string>()
+  readonly #senders = new SizedMap<string>(heapCapacity(REMEMBERED_BYTES_MAX))
   /** The wills that wait for the publishes of their closed connections. */
   readonly #held = new Set<string>()
   /**
    * By client, the last will that got a later timestamp because it had waited. The client's next will may have been due
    * before that time, and must still replace what this one retains.
    */
-  readonly #postponed = new Map<string, { number: number; timestamp: number }>()
+  readonly #postponed = new SizedMap<{ number: number; timestamp: number }>(heapCapacity(REMEMBERED_BYTES_MAX))
   readonly nodeGone: WillPublisher['nodeGone']
   readonly renewed: WillPublisher['renewed']
 
@@ -108,13 +107,12 @@ export class Wills implements WillPublisher {
       // A will that was rejected by a tenant quota is not retried, because a retry would exceed the quota again.
       if (isOverQuota(error)) return
       this.#senders.set(name, senderName)
-      evictOldest(this.#senders, SENDERS_MAX)
       throw error
     } finally {
       if (followsHold) this.#held.delete(name)
     }
     if (isNext && message.timestamp > timestamp)
-      setBounded(this.#postponed, key, { number: dedup.number, timestamp: message.timestamp }, POSTPONED_MAX)
+      this.#postponed.set(key, { number: dedup.number, timestamp: message.timestamp })
     this.#events.report('will.published', tenant, client, 0, { topic: will.topic, qos: will.qos })
   }
 

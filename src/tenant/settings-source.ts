@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { evictOldest } from '../base/collections/bounded-map.ts'
+import { heapCapacity } from '../base/collections/capacity.ts'
 import { firstKeys, SortedMap } from '../base/collections/sorted-map.ts'
 import { errorMessage } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
@@ -55,7 +56,7 @@ export type SettingLayers = { readonly [Source in SettingSource]?: Partial<Tenan
 /** Called when the settings of a tenant change. */
 export type SettingsListener = (tenant: TenantId, settings: TenantSettings, before: TenantSettings) => void
 
-/** This exceeds the number of tenants that can have stored settings. */
+/** On a large host, this exceeds the number of tenants that can have stored settings. */
 const TENANTS_MAX = 250_000
 const INHERITED_BY_GROUPS = Object.values(GROUP_FALLBACKS)
 const OVERRIDING = SETTING_SOURCES.filter((source) => source !== 'default')
@@ -101,7 +102,7 @@ export class SettingsSource {
   constructor(options: SettingsSourceOptions) {
     this.#options = options
     this.hasPlugin = options.plugin !== null
-    this.#tenantsMax = options.tenantsMax ?? TENANTS_MAX
+    this.#tenantsMax = options.tenantsMax ?? heapCapacity(TENANTS_MAX)
     this.#configured = sorted(options.configured)
     this.#base = this.#common()
   }

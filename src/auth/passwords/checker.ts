@@ -1,4 +1,5 @@
 import { setBounded } from '../../base/collections/bounded-map.ts'
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink } from '../../base/metrics.ts'
 import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
@@ -280,7 +281,7 @@ export class PasswordChecker {
     if (attempt.stored !== null) this.#outdated.record(attempt, isRight)
     if (isRight) return true
     if (!isRepeat) this.#guessesTotal++
-    setBounded(this.#wrong, attempt.credential.digest, true, REMEMBERED_MAX)
+    setBounded(this.#wrong, attempt.credential.digest, true, heapCapacity(REMEMBERED_MAX))
     return false
   }
 

@@ -1,4 +1,5 @@
 import type { ClientAuth } from '../../auth/index.ts'
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Inbox, InboxKey, InboxLimits, LimitsProvider, OfflineQueue } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -41,7 +42,7 @@ export class CurrentLimits implements LimitsProvider {
     const users = this.#parts.auth?.offlineLimits?.revision(tenant) ?? 0
     const seen = this.#seen.get(tenant)
     if (seen?.settings === settings && seen.users === users) return seen.atMs
-    if (this.#seen.size >= TENANTS_MAX) this.#seen.clear()
+    if (this.#seen.size >= heapCapacity(TENANTS_MAX)) this.#seen.clear()
     const atMs = Math.max(Math.ceil(this.#parts.clock.now()), (seen?.atMs ?? 0) + 1)
     this.#seen.set(tenant, { settings, users, atMs })
     return atMs

@@ -1,3 +1,4 @@
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import { type Inbox, type InsertTarget, NO_CONNECTION } from '../../inbox/index.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
@@ -26,7 +27,7 @@ export class GroupLimitUpdates {
     settings: TenantSettings,
   ): void {
     if (this.#applied.get(tenant)?.get(inbox) === settings || !this.#inbox.acceptsQueueLimits) return
-    if (++this.#updates % GROUPS_MAX === 0) this.#applied.clear()
+    if (++this.#updates % heapCapacity(GROUPS_MAX) === 0) this.#applied.clear()
     const groups = this.#applied.get(tenant) ?? new Map<InboxId, TenantSettings>()
     this.#applied.set(tenant, groups.set(inbox, settings))
     this.#inbox

@@ -1,4 +1,5 @@
 import { setBounded } from '../../base/collections/bounded-map.ts'
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import { type BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -206,7 +207,7 @@ export class RetainAdmission {
         writes: Promise.resolve(),
         deletions: 0,
       }
-      setBounded(this.#ledgers, tenant, ledger, TENANTS_MAX)
+      setBounded(this.#ledgers, tenant, ledger, heapCapacity(TENANTS_MAX))
     }
     return ledger
   }

@@ -1,3 +1,4 @@
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { EVENTS, type EventBus, type EventType } from '../../events/index.ts'
 import type { BrokerEvent } from '../../plugin/index.ts'
@@ -85,6 +86,7 @@ export class RecentEvents {
   readonly #clock: Clock
   #events: RecentEvent[] = []
   #bytes = 0
+  readonly #bytesMax = heapCapacity(BYTES_MAX)
   /**
    * The sequence number of the last recorded event. It starts at the current time in µs, so that numbers keep
    * increasing across a restart.
@@ -178,7 +180,7 @@ export class RecentEvents {
     const event = { sequence: ++this.#sequence, type, tenant, clientId, timeMs: Math.floor(timeMs), reasonCode, detail }
     this.#events.push(event)
     this.#bytes += bytesOf(event)
-    if (this.#events.length > EVENTS_MAX || this.#bytes > BYTES_MAX) this.#evict()
+    if (this.#events.length > EVENTS_MAX || this.#bytes > this.#bytesMax) this.#evict()
   }
 
   /**
@@ -203,7 +205,7 @@ export class RecentEvents {
     this.#events = []
     this.#bytes = 0
     for (const { event, bytes } of candidates.sort((a, b) => a.newerBytes - b.newerBytes)) {
-      if (this.#events.length >= EVENTS_MAX / 2 || this.#bytes >= BYTES_MAX / 2) break
+      if (this.#events.length >= EVENTS_MAX / 2 || this.#bytes >= this.#bytesMax / 2) break
       this.#events.push(event)
       this.#bytes += bytes
     }

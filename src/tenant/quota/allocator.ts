@@ -1,3 +1,4 @@
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import { nextMultiple } from '../../base/time/next-multiple.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { ReceivedReports } from './received-reports.ts'
@@ -53,6 +54,8 @@ const REPORT_THRESHOLD_DIVISOR = 40
 const OVERBOOKED = 1.02
 /** A tenant's quota state is discarded when it has been idle and held nothing for this long. */
 const UNUSED_MS = 10_000
+/** Above this many unused tenants, the oldest are discarded early. Each takes about 4 KB. */
+const UNUSED_MAX = 10_000
 
 /**
  * Tracks the usage of all tenants on this node, and computes this node's share of each quota. A pure state machine.
@@ -293,7 +296,7 @@ export class QuotaAllocator implements QuotaNode {
 
   #discardUnused(nowMs: number): void {
     for (const [use, sinceMs] of this.#unused) {
-      if (nowMs - sinceMs < UNUSED_MS) return
+      if (nowMs - sinceMs < UNUSED_MS && this.#unused.size <= heapCapacity(UNUSED_MAX)) return
       this.#unused.delete(use)
       if (use.isUnused && !this.#changed.has(use)) this.#uses.delete(use.tenant)
     }
