@@ -5,7 +5,8 @@
  * Only numbered messages and presence states come here. An ordinary QoS 0 or 1 message costs nothing.
  */
 
-import { heapCapacity, textBytes } from '../base/collections/capacity.ts'
+import { heapCapacity } from '../base/collections/capacity.ts'
+import { textBytes } from '../base/text/text-bytes.ts'
 import { Fifo } from '../base/collections/fifo.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'

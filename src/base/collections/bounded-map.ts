@@ -1,6 +1,6 @@
 /** Bounds for a `Map` or `Set`. Both keep their keys in the order of insertion, so the first key is the oldest. */
 
-import { textBytes } from './capacity.ts'
+import { textBytes } from '../text/text-bytes.ts'
 
 /** Sets `key` as the newest entry of `map`, and deletes the oldest entry if the map then has more than `sizeMax`. */
 export function setBounded<Key, Value>(map: Map<Key, Value>, key: Key, value: Value, sizeMax: number): void {

@@ -36,10 +36,3 @@ export function slotCapacity(full: number): number {
 export function weigh(heapBytes: number, bufferBytes: number): number {
   return Math.ceil(heapBytes / shares.heap + bufferBytes / shares.buffers)
 }
-
-const BEYOND_LATIN1 = /[\u0100-\uffff]/
-
-/** Returns the memory of a string's characters. V8 uses two bytes for each if any of them is outside Latin-1. */
-export function textBytes(text: string): number {
-  return BEYOND_LATIN1.test(text) ? 2 * text.length : text.length
-}

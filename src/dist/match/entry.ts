@@ -1,4 +1,4 @@
-import { textBytes } from '../../base/collections/capacity.ts'
+import { textBytes } from '../../base/text/text-bytes.ts'
 import { isConnectorInbox, partitionOf, queuesTopic } from '../../model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import { isStreamInbox, parseStreamInbox } from '../../model/stream-inbox.ts'

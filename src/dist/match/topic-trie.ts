@@ -1,4 +1,4 @@
-import { textBytes } from '../../base/collections/capacity.ts'
+import { textBytes } from '../../base/text/text-bytes.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { type Interner, LevelBuffer } from './interner.ts'

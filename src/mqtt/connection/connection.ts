@@ -194,8 +194,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   /** Charges the input that is not handled yet. Called after each read, and periodically. */
   #chargeInput(): void {
-    const unreadBytes = this.#pauses > 0 && this.#open ? (this.#transport.unreadBytes ?? 0) : 0
-    const readerBytes = Math.max(this.#reader.bufferedBytes, this.#large?.reservedBytes ?? 0, unreadBytes)
+    const nextInputBytes = this.#pauses > 0 && this.#open ? (this.#transport.nextInputBytes ?? 0) : 0
+    const readerBytes = Math.max(this.#reader.bufferedBytes, this.#large?.reservedBytes ?? 0, nextInputBytes)
     const inputBytes = readerBytes + (this.#ahead?.bytes ?? 0)
     const stateBytes = this.#inbound?.stateBytes ?? 0
     if (inputBytes !== this.#inputBytes || stateBytes !== this.#stateBytes)

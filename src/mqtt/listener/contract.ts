@@ -36,7 +36,7 @@ export interface Transport {
   /** Bytes not yet handed to the kernel. At 0 the caller may reuse its buffers. */
   readonly writableBytes: number
   /** What a paused transport has read ahead, or what its next read may bring if that is large. */
-  readonly unreadBytes?: number
+  readonly nextInputBytes?: number
   /** Set during {@link onData} to make the next read small, so that the rest of the input waits in the kernel. */
   readsLittle?: boolean
   /**

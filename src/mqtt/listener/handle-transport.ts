@@ -113,7 +113,7 @@ export class HandleTransport extends SocketTransport {
     return this.#hasSocket ? super.writableBytes : 0
   }
 
-  override get unreadBytes(): number {
+  override get nextInputBytes(): number {
     return this.nextBuffer === readBuffer ? READ_BYTES : 0
   }
 

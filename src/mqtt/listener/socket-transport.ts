@@ -58,7 +58,7 @@ export class SocketTransport implements Transport {
     return this.#socket!.writableLength
   }
 
-  get unreadBytes(): number {
+  get nextInputBytes(): number {
     return this.#socket?.readableLength ?? 0
   }
 

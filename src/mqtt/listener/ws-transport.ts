@@ -75,7 +75,7 @@ export class WsTransport implements Transport {
     return this.#ws.bufferedAmount
   }
 
-  get unreadBytes(): number {
+  get nextInputBytes(): number {
     return this.#socket.readableLength
   }
 

@@ -1,4 +1,4 @@
-/** Estimates of what a client's input takes once it is decoded. `test/faults/memory` compares them with the heap. */
+/** Estimates of what a client's input takes once it is decoded. Tests compare them with the heap. */
 
 import { thresholds } from '../../model/thresholds.ts'
 import { hasWildcard } from '../../model/topic.ts'

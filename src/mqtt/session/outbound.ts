@@ -398,7 +398,7 @@ export class Outbound {
     if (sent === null || bytes === 0) return false
     this.#countInWindow()
     if (this.#entries === NO_ENTRIES) this.#entries = new Map()
-    this.#await(this.#lastId, { feed: sent, sequence: 0, state: AWAITS_PUBACK, taken: true, received: false })
+    this.#awaitAck(this.#lastId, { feed: sent, sequence: 0, state: AWAITS_PUBACK, taken: true, received: false })
     return true
   }
 
@@ -559,7 +559,7 @@ export class Outbound {
     if (message !== null) this.#options.memory.drop(message)
   }
 
-  #await(id: number, outstanding: Outstanding): void {
+  #awaitAck(id: number, outstanding: Outstanding): void {
     if (!this.#entries.has(id)) this.#options.memory.charge(OUTSTANDING_BYTES)
     this.#entries.set(id, outstanding)
   }
@@ -594,7 +594,7 @@ export class Outbound {
       }
       this.inFlight++
       const state = entry.qos === 1 ? AWAITS_PUBACK : AWAITS_PUBREC
-      this.#await(id, { feed, sequence: entry.sequence, state, taken, received: false })
+      this.#awaitAck(id, { feed, sequence: entry.sequence, state, taken, received: false })
     }
     const bytes = this.#sendIndividual(scratch, entry.qos, entry.retain, entry.dup, id, entry.subscriptionIds)
     if (bytes === 0 && entry.qos > 0) return this.#finish(id, this.#entries.get(id)!)
@@ -615,7 +615,7 @@ export class Outbound {
     if (packetId >= OTHER_IDS && this.#options.persistent) this.#ids.reserve(packetId, RESERVED)
     const state = released ? AWAITS_PUBCOMP : AWAITS_PUBREC
     const outstanding: Outstanding = { feed, sequence, state, taken: false, received: false }
-    this.#await(packetId, outstanding)
+    this.#awaitAck(packetId, outstanding)
     this.inFlight++
     this.#onEntryPubrec(packetId, outstanding, false)
   }

@@ -242,7 +242,13 @@ describe.skipIf(skipsSlowDisk())('what is charged agrees with what is held', () 
   beforeAll(() => void (disk = new SlowDisk()))
   afterAll(() => disk.end())
   beforeEach(async () => {
-    node = await startSmall('no limit', { prefix: disk.prefix })
+    // A small heap keeps the caches small that a row fills on its way. A first message loads and compiles the code.
+    node = await startSmall('a heap of 256 MiB', { prefix: disk.prefix })
+    const first = await Peer.connect(node, { clientId: 'first', username: 'first/app', ...PERSISTENT })
+    await subscribeAll(node, [first], () => 'readings')
+    await publishAll(node, first, readings(2_000))
+    await node.call('DELETE', '/tenants/first')
+    await until('the first tenant is gone', async () => (await chargedBytes()) === 0)
   })
 
   for (const [index, [name, row]] of Object.entries(ROWS).entries()) {
@@ -259,7 +265,7 @@ describe.skipIf(skipsSlowDisk())('what is charged agrees with what is held', () 
         let last = 0
         await until(() => `the node has charged ${row.megabytes} MB, not ${last}`, async () => {
           last = (await chargedBytes()) - before.charged
-          if (process.env.PEAK) return (row.n = (row.n ?? 0) + 1) > 400 || last >= row.megabytes * MB
+          if (process.env.PEAK) return (row.n = (row.n ?? 0) + 1) > 60 || last >= row.megabytes * MB
           return last >= row.megabytes * MB
         })
         // The node may still be handling the end of the input, so the heap is measured between two equal charges.

@@ -10,12 +10,12 @@ import { Peer, publishAll, subscribeAll, untilSum } from './peer.ts'
 
 export const MIB = 1024 * 1024
 
-export type Limit = 'a cgroup of 512 MiB' | 'a heap of 128 MiB' | 'no limit'
+export type Limit = 'a cgroup of 512 MiB' | `a heap of ${number} MiB`
 
 /** `PROGRAM` names the `main.js` of another build. */
 export async function startSmall(limit: Limit, { tls = false, prefix = [] as readonly string[] } = {}): Promise<NodeProcess> {
   const group = limit === 'a cgroup of 512 MiB' ? new MemoryCgroup(512 * MIB) : null
-  const heap = limit === 'a heap of 128 MiB' ? '--max-old-space-size=128' : ''
+  const heap = group ? '' : `--max-old-space-size=${/\d+/.exec(limit)}`
   const fleet = new Fleet({
     engine: 'auto',
     env: { NODE_OPTIONS: `${heap} ${MEMORY_PROBE}` },

@@ -54,6 +54,7 @@ test.each([
     semiSpaceBytes: 32 * MIB,
     initialHeapBytes: 256 * MIB,
     isTight: false,
+    isSmall: false,
     cacheBytes: 64 * MIB,
     memtableBytes: 52 * MIB,
     processBytesMax: 0.75 * mebibytes * MIB,

@@ -1,7 +1,6 @@
 import { Fifo } from '../../../base/collections/fifo.ts'
 import type { Message } from '../../../model/message.ts'
-import type { FeedEntry } from '../../contract.ts'
-import type { FeedMemory } from '../contract.ts'
+import type { FeedEntry, FeedMemory } from '../../contract.ts'
 
 /** Approximate bytes of memory of a waiting QoS 0 message, without its payload. */
 const ENTRY_BYTES = 300

@@ -1,6 +1,5 @@
 import { thresholds } from '../../../model/thresholds.ts'
-import type { FeedEntry } from '../../contract.ts'
-import type { FeedMemory } from '../contract.ts'
+import type { FeedEntry, FeedMemory } from '../../contract.ts'
 import type { Outbox } from './effects.ts'
 import { HeldQos0 } from './held-qos0.ts'
 

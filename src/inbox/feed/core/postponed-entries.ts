@@ -1,6 +1,5 @@
 import { Fifo } from '../../../base/collections/fifo.ts'
-import type { FeedEntry } from '../../contract.ts'
-import type { FeedMemory } from '../contract.ts'
+import type { FeedEntry, FeedMemory } from '../../contract.ts'
 import { HeldQos0 } from './held-qos0.ts'
 
 /**

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { QueueFull } from '../../../../src/model/refusals.ts'
+import { encodePacket } from '../../../../src/mqtt/codec/index.ts'
 import { BACKPRESSURE_REASONS, type BackpressureReason } from '../../../../src/mqtt/connection/backpressure.ts'
 import { useThresholds } from '../../../simulation/reference/thresholds.ts'
 import { identityOf } from '../session/values.ts'
@@ -81,6 +82,22 @@ const CASES: Record<BackpressureReason, Case> = {
   broadcast: { count: 3, sessions: 3, sessionsMax: 2, cause: stallStorage },
   'storage-quota': { count: 3, bytes: 60_000, settings: { persistentSessionBytesMax: 1 << 20 }, cause: stallStorage },
   'heavy-publish': { count: 1_030, sessions: 12, cause: stallStorage },
+  // Two other clients' incomplete packets use up the memory, and a third has the turn.
+  memory: {
+    count: 2,
+    bytes: 200 * 1024,
+    options: { heldBytesMax: 1024 * 1024 },
+    async cause(broker, publisher) {
+      const others = [await broker.connect(), await broker.connect(), await broker.connect()]
+      for (const other of others) {
+        other.transport.send(encodePacket(other.publishOf('large', Buffer.alloc(280 * 1024)), 5).subarray(0, 20_000))
+        await broker.settle()
+      }
+      const send = publisher.transport.send.bind(publisher.transport)
+      publisher.transport.send = (bytes) => [bytes.subarray(0, 20_000), bytes.subarray(20_000)].forEach(send)
+      return () => others.forEach(({ transport }) => transport.close())
+    },
+  },
   'tenant-writes': { count: 20, router: { pendingBytesMax: 8 * 1024 }, cause: stallStorage },
   'client-writes': { count: 12, bytes: 100 * 1024, settings: { durability: 'none' }, cause: stallStorage },
   burst: {

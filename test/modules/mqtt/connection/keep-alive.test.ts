@@ -35,7 +35,7 @@ function sweep(count: number, liveMs: number, between = (_add: () => void, _remo
   const services = { clock, scheduler: new Scheduler({ clock, defer: loop.defer }) } as unknown as SweepServices
   const told: number[] = []
   const memory = new SessionMemory()
-  new ConnectionSweep(connections, services, memory).run((heldBytes) => told.push(heldBytes))
+  new ConnectionSweep(connections, services, memory).run(() => told.push(connection.quota.totals.sessionMemoryBytes.own))
   while (told.length === 0) {
     between(() => connections.add(connection), removes)
     perTurn.push(0)

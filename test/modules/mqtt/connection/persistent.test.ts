@@ -144,6 +144,7 @@ describe('feeds', () => {
     expect(harness.inbox.feedOptions.get('p')).toEqual({
       credit: 7,
       bytesMax: 1 << 20,
+      memory: expect.objectContaining({ shareBytes: Infinity }),
       isClient: true,
       isWindowStated: true,
       keepAliveSeconds: 60,

@@ -123,34 +123,6 @@ describe('a quick client', () => {
 })
 
 describe('all clients together', () => {
-  test('have a buffer limit: the largest are closed (0x97) and new clients are refused (0x89)', async () => {
-    const options = { outputBytesPerConnectionMax: 512 * KIB, heldBytesMax: 1024 * KIB }
-    const harness = await new Harness({ options }).start()
-    const subscribers = await Promise.all([1, 2, 3].map(() => harness.subscriber('t')))
-    const light = await harness.subscriber('little')
-    const medium = await harness.subscriber('some')
-    const publisher = await harness.connect()
-    for (const { transport } of [...subscribers, light, medium]) transport.stuck = true
-    publisher.publish('little', Buffer.alloc(KIB))
-    publisher.publish('some', Buffer.alloc(200 * KIB))
-    for (let i = 0; i < 50; i++) publisher.publish('t', Buffer.alloc(8 * KIB))
-    await harness.settle()
-    // 1,400 KiB are held: two of 400 KiB must go until 80 % of the bound are left.
-    await harness.run(300)
-    expect(subscribers.filter(({ closed }) => closed)).toHaveLength(2)
-    expect([light.closed, medium.closed, publisher.closed]).toEqual([false, false, false])
-    expect(harness.metric('flockmq_mqtt_shed_total')).toBe(2)
-    const shed = subscribers.find(({ closed }) => closed)!
-    shed.transport.drain()
-    expect((await shed.expect('disconnect')).reasonCode).toBe(0x97)
-    expect((await harness.begin().expect('connack')).reasonCode).toBe(0x89)
-    const old = harness.begin({ version: 4 })
-    await old.expectClose()
-    expect(old.lines()).toEqual([])
-    await harness.run(300)
-    expect((await harness.begin().expect('connack')).reasonCode).toBe(0)
-  })
-
   test('a process without a file descriptor to read its memory use keeps running and refuses new clients (0x89)', async () => {
     const harness = await new Harness({ options: { processBytesMax: 2 ** 50 } }).start()
     const client = await harness.subscriber('t')

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { trackMappedDatabase, unreclaimableBytes } from '../../../../src/base/io/process-memory.ts'
 import { openEnvironment } from '../../../../src/kv/engine/lmdb/environment.ts'
 import { MemoryGuard } from '../../../../src/mqtt/memory/guard.ts'
-import { newDirectory } from '../kv/engine/disk-engine.ts'
+import { newDirectory } from '../../kv/engine/disk-engine.ts'
 
 const MIB = 1024 * 1024
 const TMPFS = 0x01021994

@@ -11,7 +11,6 @@ function setUp() {
   const log: string[] = []
   const queue = new PublisherQueue({})
   const entry = (name: string, fields: Partial<Entry> = {}) => ({
-    bytes: 10,
     attempt: () => {
       log.push(name)
       return null
@@ -36,11 +35,11 @@ test('only the first entry waits, and the others follow it in order', () => {
   const { log, queue, entry, gated } = setUp()
   const [b, d] = [gated('b'), gated('d')]
   for (const each of [entry('a'), b.entry, entry('c'), d.entry]) queue.push(each)
-  expect([log, queue.bytes, queue.waitsFor]).toEqual([['a'], 30, 'tenant-rate'])
+  expect([log, queue.length, queue.waitsFor]).toEqual([['a'], 3, 'tenant-rate'])
   b.open()
   expect(log).toEqual(['a', 'b', 'c'])
   d.open()
-  expect([log.at(-1), queue.bytes, queue.isEmpty]).toEqual(['d', 0, true])
+  expect([log.at(-1), queue.length, queue.isEmpty]).toEqual(['d', 0, true])
 })
 
 test('discarding the first entry cancels its wait, and the next goes on', () => {

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { InboundAliases, OutboundAliases } from '../../../../src/mqtt/session/topic-alias.ts'
+import { unlimitedAccount } from '../memory/accounts.ts'
 
 test('the client sets, replaces and uses aliases up to the announced maximum', () => {
   const aliases = new InboundAliases<string>(3)
@@ -12,7 +13,7 @@ test('the client sets, replaces and uses aliases up to the announced maximum', (
 })
 
 test('the first topics get one alias each, from 1 up to the maximum, and keep it', () => {
-  const aliases = new OutboundAliases(2)
+  const aliases = new OutboundAliases(2, unlimitedAccount())
   expect(aliases.known('a')).toBe(0)
   expect(aliases.assign('a')).toBe(1)
   expect(aliases.assign('b')).toBe(2)
