@@ -3,7 +3,9 @@ import { BrokerError } from '../base/errors.ts'
 import type { Scheduler, WorkClass } from '../base/scheduling/scheduler.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Grant } from '../rpc/access/api-access.ts'
+import type { CallerMemory, Charge } from '../rpc/access/caller-memory.ts'
 import { FairPool, type Holder, type Share } from '../rpc/access/fair-pool.ts'
+import { headBytesOf } from '../rpc/access/input-meter.ts'
 import { HttpError } from './problems.ts'
 
 const REQUESTS_MAX = 4_096
@@ -16,13 +18,21 @@ const SMALL_BODY_BYTES = 512
  * use of everything that handlers call, such as RPCs to other nodes.
  */
 const TENANT_RUNNING_MAX = 16
+/**
+ * What a running request may read before its response is charged, such as a page of retained messages. With little
+ * memory, a tenant runs only as many requests as fit into a quarter of it, and an operator as many as fit into all.
+ */
+const WORKING_BYTES = 1024 * 1024
+/** The memory of a request, its response and its pending handler, besides the headers and the body. */
+const REQUEST_BYTES = 8 * 1024
 /** After its token is revoked, a client has this long to read a response that is already complete. */
 const LINGER_MS = 5_000
 
-/** Admission control for authenticated requests: divides request slots, body bytes and processing time. */
+/** Admission control for authenticated requests: divides request slots, body bytes, memory and processing time. */
 export class Admission {
   readonly clock: Clock
   readonly scheduler: Scheduler
+  readonly memory: CallerMemory
   readonly #requests = new FairPool({
     capacity: REQUESTS_MAX,
     reserve: REQUESTS_MAX / 4,
@@ -33,10 +43,11 @@ export class Admission {
     reserve: BODIES_BYTES_MAX / 4,
     refusal: 'Too many large requests are in progress: retry later',
   })
-  /** By tenant: the number of running requests, and the callbacks that start the waiting ones, oldest first. */
+  /** By holder: the number of running requests, and the callbacks that start the waiting ones, oldest first. */
   readonly #lanes = new Map<string, { running: number; waiting: Set<() => void> }>()
 
-  constructor(clock: Clock, scheduler: Scheduler) {
+  constructor(clock: Clock, scheduler: Scheduler, memory: CallerMemory) {
+    this.memory = memory
     this.clock = clock
     this.scheduler = scheduler
   }
@@ -46,14 +57,16 @@ export class Admission {
     const request = new AdmittedRequest(this, response, holder, grant)
     request.take(this.#requests, 1)
     if (bodyBytes > SMALL_BODY_BYTES) request.take(this.#bodies, bodyBytes)
+    request.charge.add(REQUEST_BYTES + headBytesOf(response.req) + bodyBytes)
     return request
   }
 
-  /** Calls `start` once the tenant may run another request. Returns a function that frees the place, or stops waiting. */
-  enterLane(tenant: string, start: () => void): () => void {
-    const lane = this.#lanes.get(tenant) ?? { running: 0, waiting: new Set<() => void>() }
-    this.#lanes.set(tenant, lane)
-    if (lane.running < TENANT_RUNNING_MAX) {
+  /** Calls `start` once the holder may run another request. Returns a function that frees the place, or stops waiting. */
+  enterLane({ key, isOperator }: Holder, start: () => void): () => void {
+    const fitting = this.memory.bytesMax / WORKING_BYTES
+    const lane = this.#lanes.get(key) ?? { running: 0, waiting: new Set<() => void>() }
+    this.#lanes.set(key, lane)
+    if (lane.running < (isOperator ? fitting : Math.min(TENANT_RUNNING_MAX, fitting / 4))) {
       lane.running++
       start()
     } else lane.waiting.add(start)
@@ -63,7 +76,7 @@ export class Admission {
       if (next !== undefined) {
         lane.waiting.delete(next)
         next()
-      } else if (--lane.running === 0) this.#lanes.delete(tenant)
+      } else if (--lane.running === 0) this.#lanes.delete(key)
     }
   }
 }
@@ -75,6 +88,8 @@ export class Admission {
 export class AdmittedRequest {
   readonly holder: Holder
   readonly grant: Grant
+  /** It can be evicted until the handler starts. */
+  readonly charge: Charge
   readonly #admission: Admission
   readonly #response: ServerResponse
   readonly #shares: Share[] = []
@@ -91,6 +106,7 @@ export class AdmittedRequest {
   constructor(admission: Admission, response: ServerResponse, holder: Holder, grant: Grant) {
     this.holder = holder
     this.grant = grant
+    this.charge = admission.memory.open(holder, (error) => this.#fail(error))
     this.#admission = admission
     this.#response = response
     this.#cleanups.push(grant.watch((cause) => this.#onRevoked(cause)))
@@ -110,25 +126,36 @@ export class AdmittedRequest {
 
   /**
    * Runs the request's handler in its holder's turn, if its token is still valid.
-   * @param usesLane whether the request counts towards its tenant's running requests
+   * @param usesLane whether the request counts towards its holder's running requests
    */
   async run<Result>(usesLane: boolean, handler: () => Promise<Result>): Promise<Result> {
     if (this.#isClosed) throw disconnected()
     this.#isHandling = true
     try {
-      if (usesLane && !this.holder.isOperator && this.#failure === null) {
+      if (usesLane && this.#failure === null) {
         await new Promise<void>((resolve) => {
           this.#stopWaiting = resolve
-          this.#cleanups.push(this.#admission.enterLane(this.holder.key, resolve))
+          this.#cleanups.push(this.#admission.enterLane(this.holder, resolve))
         })
       }
       await this.#takeTurn(this.holder.isOperator ? null : 'live')
       for (const share of this.#shares) share.pin()
+      this.charge.pin()
       return await handler()
     } finally {
       this.#isHandling = false
       this.#releaseIfDone()
     }
+  }
+
+  /**
+   * Charges a response until its client has read it. A read that is refused throws OVERLOADED. The result of a change is
+   * sent in any case.
+   */
+  chargeResponse(bytes: number): void {
+    if (bytes <= SMALL_BODY_BYTES || this.#isClosed) return
+    if (this.#isRead && this.#response.statusCode < 400) this.charge.add(bytes)
+    else this.charge.tryAdd(bytes)
   }
 
   /** See `ApiRequest.checkpoint`. */
@@ -180,6 +207,7 @@ export class AdmittedRequest {
   #releaseIfDone(): void {
     if (this.#isHandling || !this.#isClosed) return
     for (const share of this.#shares) share.release()
+    this.charge.release()
     for (const cleanup of this.#cleanups.splice(0)) cleanup()
   }
 }

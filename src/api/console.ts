@@ -46,6 +46,14 @@ const HEADERS = {
   vary: 'accept-encoding',
 }
 
+interface ConsoleFile {
+  body: Buffer
+  etag: string
+}
+
+/** By file name. All responses share one buffer, so clients that do not read theirs hold no memory. */
+const loaded = new Map<string, Promise<ConsoleFile>>()
+
 export function addConsole(server: FastifyInstance, routes: readonly ApiRoute[]): void {
   // Redirect to the console with a relative URL, so that the redirect also works when a proxy serves the API under a
   // sub-path.
@@ -67,6 +75,11 @@ function accessTable(routes: readonly ApiRoute[]): Record<string, Access> {
   )
 }
 
+async function loadFile(file: string): Promise<ConsoleFile> {
+  const body = await readFile(join(packageRoot(), 'build', 'console', file))
+  return { body, etag: `"${createHash('sha256').update(body).digest('base64url').slice(0, 16)}"` }
+}
+
 async function sendFile(
   name: string,
   type: string,
@@ -74,15 +87,15 @@ async function sendFile(
   reply: FastifyReply,
 ): Promise<FastifyReply> {
   const isGzipped = /\bgzip\b(?!;\s*q=0(\.0*)?\s*(,|$))/.test(request.headers['accept-encoding'] ?? '')
-  const path = join(packageRoot(), 'build', 'console', isGzipped ? `${name}.gz` : name)
-  const body = await readFile(path).catch((cause) => {
+  const file = isGzipped ? `${name}.gz` : name
+  const { body, etag } = await loaded.getOrInsertComputed(file, loadFile).catch((cause) => {
+    loaded.delete(file)
     if (cause.code !== 'ENOENT') throw cause
     throw new BrokerError(
       'NOT_FOUND',
       `The console's file ${name} is missing: run \`npm run build\`, or reinstall FlockMQ`,
     )
   })
-  const etag = `"${createHash('sha256').update(body).digest('base64url').slice(0, 16)}"`
   reply.headers({ ...HEADERS, etag })
   if (request.headers['if-none-match']?.includes(etag)) return reply.code(304).send()
   if (isGzipped) reply.header('content-encoding', 'gzip')

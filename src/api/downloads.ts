@@ -2,11 +2,13 @@ import { Readable } from 'node:stream'
 import type { FastifyReply } from 'fastify'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
-import { FairPool, type Holder } from '../rpc/access/fair-pool.ts'
-import type { Download } from './routes.ts'
+import { FairPool } from '../rpc/access/fair-pool.ts'
+import type { ApiRequest, Download } from './routes.ts'
 
-/** Maximum binary responses in progress on one node. Each holds a few chunks in memory. */
+/** Maximum binary responses in progress on one node. */
 const DOWNLOADS_MAX = 8
+/** The memory of a download: a page of a backup that is being sent, and the next one. */
+const DOWNLOAD_BYTES = 3 * 1024 * 1024
 /**
  * A download is aborted after this many ms without progress. Concurrent downloads are limited, so a stalled client
  * would otherwise block others.
@@ -31,16 +33,19 @@ export class Downloads {
    * Streams a download to the HTTP client. An error before the first chunk is thrown, and becomes an HTTP error
    * response. A later error closes the connection without the final chunk, so that the client cannot mistake the
    * download for a complete one.
-   * @param holder is charged a download slot. Null if the route has a limit of its own.
+   * @param request is charged a download's slot and memory. Null if the route has a limit of its own.
    */
   async serve(
     reply: FastifyReply,
-    holder: Holder | null,
+    request: Pick<ApiRequest, 'holder' | 'charge'> | null,
     checkpoint: () => Promise<void>,
     start: () => Download | Promise<Download>,
   ): Promise<FastifyReply> {
     if (reply.raw.destroyed) throw new BrokerError('CANCELLED', 'Download cancelled: the client disconnected')
-    if (holder !== null) reply.raw.once('close', this.#pool.take(holder, 1, () => reply.raw.destroy()).release)
+    if (request !== null) {
+      request.charge.add(DOWNLOAD_BYTES)
+      reply.raw.once('close', this.#pool.take(request.holder, 1, () => reply.raw.destroy()).release)
+    }
     const { body, filename, headers = {}, type = 'application/octet-stream', close } = await start()
     if (reply.raw.closed) close?.()
     else if (close !== undefined) reply.raw.once('close', close)

@@ -12,6 +12,7 @@ import type { CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts
 import type { CertificateState } from '../mqtt/listener/contract.ts'
 import type { StoredTokens, TenantCheck } from '../rpc/access/api-access.ts'
 import type { AuditSink } from '../rpc/access/audit.ts'
+import type { CallerMemory } from '../rpc/access/caller-memory.ts'
 import { EventLoopDelay } from '../telemetry/event-loop-delay.ts'
 import { MetricReader } from '../telemetry/metric-reader.ts'
 import { Exposition } from '../telemetry/prometheus.ts'
@@ -50,6 +51,8 @@ export interface ApiOptions {
   probesOnly?: boolean
   /** The process's open file limit, which bounds the server's connections. Default: unlimited. */
   filesMax?: number
+  /** Default: unlimited. */
+  memory?: CallerMemory
   clock: Clock
   scheduler: Scheduler
   log: Logger
@@ -92,7 +95,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   const { clock, log, tokens, host, port } = options
   warnOfExposure(options)
   const delay = new EventLoopDelay()
-  const streams = new Streams(clock)
+  const streams = new Streams(clock, options.memory)
   const tls = await openTls(options)
   const authenticator = new ApiAuthenticator(tokens, clock, log, options.storedTokens)
   let configured = tokens

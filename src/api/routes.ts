@@ -1,6 +1,7 @@
 import type { GateRequirement } from '../cluster/feature-gates.ts'
 import type { ApiCaller, Grant } from '../rpc/access/api-access.ts'
 import type { Access } from '../rpc/access/api-roles.ts'
+import type { Charge } from '../rpc/access/caller-memory.ts'
 import type { Holder } from '../rpc/access/fair-pool.ts'
 import type { EventSink } from './sse.ts'
 
@@ -15,6 +16,8 @@ export interface ApiRequest<Params = Readonly<Record<string, string>>, Query = u
   caller: ApiCaller
   /** The party to charge for what the request takes from a `FairPool`. */
   holder: Holder
+  /** A handler adds what it holds besides the body and the response. All is released when the request ends. */
+  charge: Pick<Charge, 'add' | 'tryAdd'>
   /** For work that outlives the request, and must end with its token. */
   grant: Grant
   /**

@@ -9,6 +9,7 @@ import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { TenantCheck } from '../rpc/access/api-access.ts'
 import type { AuditSink } from '../rpc/access/audit.ts'
+import { CallerMemory, type Charge } from '../rpc/access/caller-memory.ts'
 import { holderOf } from '../rpc/access/fair-pool.ts'
 import { Admission, type AdmittedRequest } from './admission.ts'
 import { auditHooks } from './audit.ts'
@@ -26,6 +27,8 @@ import { Validation } from './validation.ts'
 const PARAM_CHARS_MAX = 3 * 65_535
 const HEADER_BYTES_MAX = PARAM_CHARS_MAX + 16_384
 const BODY_BYTES_MAX = 65_536
+/** A longer response is sent as a buffer. */
+const TEXT_CHARS_MAX = 16_384
 /** The time for a request's headers to arrive, and for the whole request. */
 const HEADERS_MS_MAX = 10_000
 const REQUEST_MS_MAX = 60_000
@@ -58,7 +61,15 @@ export function createServer(
     log,
     filesMax = Infinity,
     tenants,
-  }: { clock: Clock; scheduler: Scheduler; log: Logger; filesMax?: number; tenants?: TenantCheck },
+    memory = new CallerMemory(),
+  }: {
+    clock: Clock
+    scheduler: Scheduler
+    log: Logger
+    filesMax?: number
+    tenants?: TenantCheck
+    memory?: CallerMemory
+  },
 ): FastifyInstance {
   const http = {
     maxHeaderSize: HEADER_BYTES_MAX,
@@ -80,8 +91,8 @@ export function createServer(
   }) as FastifyInstance
   server.decorateRequest('caller', null)
   server.decorateRequest('admitted', null)
-  const connections = new Connections(server.server, filesMax)
-  const admission = new Admission(clock, scheduler)
+  const connections = new Connections(server.server, filesMax, memory)
+  const admission = new Admission(clock, scheduler, memory)
   server.addHook('onRequest', async (request, reply) => {
     if (connections.isFlooding(request.socket)) reply.header('connection', 'close')
     checkConnected(request)
@@ -104,6 +115,17 @@ export function createServer(
       grant = checkTenantState(tenants, caller, changed, grant)
     }
     request.setDecorator('admitted', admission.admit(reply.raw, holder, grant, bodyBytesOf(request)))
+    connections.inputOf(request.socket)?.handOver()
+  })
+  server.addHook('onSend', async (request, _reply, payload) => {
+    const admitted = request.getDecorator<AdmittedRequest | null>('admitted')
+    // A socket keeps a large string and a copy of it until it is sent, but a buffer only once.
+    const sent = typeof payload === 'string' && payload.length > TEXT_CHARS_MAX ? Buffer.from(payload) : payload
+    const bytes = typeof sent === 'string' || sent instanceof Uint8Array ? sent.length : 0
+    if (admitted !== null) admitted.chargeResponse(bytes)
+    // The buffers of the routes without a token are shared by all responses.
+    else if (typeof payload === 'string') connections.inputOf(request.socket)?.responds(bytes)
+    return sent
   })
   server.addHook('onSend', async (_request, reply) => void reply.header('x-content-type-options', 'nosniff'))
   server.setErrorHandler((error, request, reply) => {
@@ -159,15 +181,15 @@ function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads
     exposeHeadRoute: 'handle' in route,
     handler: (request, reply) => {
       const admitted = request.getDecorator<AdmittedRequest>('admitted')
-      const { holder, checkpoint } = admitted
+      const { holder, charge, checkpoint } = admitted
       // The response to a change can contain a new secret or token.
       if (route.method !== 'GET') reply.header('cache-control', 'no-store')
       return admitted.run('handle' in route && !route.concurrent, async () => {
-        if (typeof request.body === 'string') request.body = await parseJson(request, request.body)
+        if (typeof request.body === 'string') request.body = await parseJson(request, request.body, charge)
         const apiRequest = await validation.check(toApiRequest(request, admitted))
         if ('handle' in route) return await route.handle(apiRequest)
         if ('download' in route)
-          return await downloads.serve(reply, route.concurrent ? null : holder, checkpoint, () =>
+          return await downloads.serve(reply, route.concurrent ? null : admitted, checkpoint, () =>
             route.download(apiRequest),
           )
         await streams.serve(reply.raw, holder, (sink) => route.stream(apiRequest, sink))
@@ -193,13 +215,17 @@ function takeParamsFromQuery(request: FastifyRequest): void {
   }
 }
 
-function toApiRequest(request: FastifyRequest, { holder, grant, checkpoint, signal }: AdmittedRequest): ApiRequest {
+function toApiRequest(
+  request: FastifyRequest,
+  { holder, charge, grant, checkpoint, signal }: AdmittedRequest,
+): ApiRequest {
   return {
     params: request.params as ApiRequest['params'],
     query: request.query,
     body: request.body ?? null,
     caller: request.getDecorator<ApiCaller>('caller'),
     holder,
+    charge,
     grant,
     checkpoint,
     signal,
@@ -225,11 +251,14 @@ function readBodies(server: FastifyInstance): void {
   )
 }
 
-function jsonParserOf(server: FastifyInstance): (request: FastifyRequest, text: string) => Promise<unknown> {
+function jsonParserOf(
+  server: FastifyInstance,
+): (request: FastifyRequest, text: string, charge: Charge) => Promise<unknown> {
   const parse = server.getDefaultJsonParser('error', 'error')
-  return (request, text) =>
+  return (request, text, charge) =>
     new Promise((resolve, reject) => {
-      checkJsonShape(text)
+      // A chunked body was charged as the largest that its route accepts.
+      charge.add(checkJsonShape(text) + Buffer.byteLength(text) - bodyBytesOf(request))
       void parse(request, text, (error, body) => (error === null ? resolve(body) : reject(error)))
     })
 }

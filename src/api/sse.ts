@@ -2,13 +2,14 @@ import type { ServerResponse } from 'node:http'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
+import { CallerMemory, type Charge } from '../rpc/access/caller-memory.ts'
 import { FairPool, type Holder } from '../rpc/access/fair-pool.ts'
 
 /** Sends server-sent events to one HTTP client. */
 export interface EventSink<Events = Record<string, object>> {
   /**
-   * Sends one event with `data` as JSON. Returns false if the event was dropped because the client is slow. The next
-   * event that gets through is preceded by a `dropped` event with the `count`.
+   * Sends one event with `data` as JSON. Returns false if the event was dropped because the client is slow, or its
+   * caller has no memory left. The next event that gets through is preceded by a `dropped` event with the `count`.
    */
   send<Event extends keyof Events & string>(event: Event, data: Events[Event]): boolean
   /** Resolves when the send buffer has drained or the client has disconnected. */
@@ -27,6 +28,8 @@ type Begin = (sink: EventSink) => (() => void) | Promise<() => void>
 const STREAMS_MAX = 256
 /** Maximum bytes of server-sent events that are buffered for one slow HTTP client. */
 const WAITING_BYTES_MAX = 1_048_576
+/** The memory of a buffered event, besides its text. It waits as four writes, because it is an HTTP chunk. */
+const EVENT_BYTES = 384
 /**
  * The interval of heartbeats on an event stream. They keep it alive through proxies, which typically close idle
  * connections after 60 s.
@@ -57,9 +60,11 @@ export class Streams implements MetricSource {
     refusal: `Cannot open an event stream: this node already has ${STREAMS_MAX} open or reserved; close one or use another node`,
   })
   readonly #heartbeats: BackgroundTask
+  readonly #memory: CallerMemory
   #dropped = 0
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, memory = new CallerMemory()) {
+    this.#memory = memory
     this.#heartbeats = new BackgroundTask(clock, () => {
       for (const stream of this.#open) stream.beat()
       return this.#open.size > 0 ? HEARTBEAT_MS : null
@@ -72,12 +77,14 @@ export class Streams implements MetricSource {
    */
   async serve(response: ServerResponse, holder: Holder, begin: Begin): Promise<void> {
     if (response.closed) return
-    const stream = new Stream(response, () => this.#dropped++)
+    const charge = this.#memory.openBuffer(holder, () => stream.cut())
+    const stream = new Stream(response, charge, () => this.#dropped++)
     const share = this.#pool.take(holder, 1, () => stream.cut())
     this.#heartbeats.wake(HEARTBEAT_MS)
     this.#open.add(stream)
     const remove = () => {
       share.release()
+      charge.release()
       if (this.#open.delete(stream) && this.#open.size === 0) this.#heartbeats.cancel()
     }
     response.once('close', remove)
@@ -108,11 +115,14 @@ export class Streams implements MetricSource {
 
 class Stream implements EventSink {
   readonly #response: ServerResponse
+  /** The events that the client has not read. */
+  readonly #charge: Charge
   readonly #onDrop: () => void
   #dropped = 0
   #unread = 0
 
-  constructor(response: ServerResponse, onDrop: () => void) {
+  constructor(response: ServerResponse, charge: Charge, onDrop: () => void) {
+    this.#charge = charge
     this.#response = response
     this.#onDrop = onDrop
   }
@@ -135,7 +145,9 @@ class Stream implements EventSink {
   send(event: string, data: object): boolean {
     const response = this.#response
     if (response.closed || response.writableEnded) return false
-    if (response.writableLength > WAITING_BYTES_MAX) {
+    const text = response.writableLength > WAITING_BYTES_MAX ? null : format(event, data)
+    const bytes = EVENT_BYTES + Buffer.byteLength(text ?? '')
+    if (text === null || !this.#charge.tryAdd(bytes)) {
       this.#dropped++
       this.#onDrop()
       return false
@@ -143,7 +155,7 @@ class Stream implements EventSink {
     this.#open()
     if (this.#dropped > 0) response.write(format('dropped', { count: this.#dropped }))
     this.#dropped = 0
-    response.write(format(event, data))
+    response.write(text, () => this.#charge.add(-bytes))
     return true
   }
 

@@ -20,6 +20,7 @@ export type MqttParts = Services<
   | 'clients'
   | 'auth'
   | 'balancer'
+  | 'callerMemory'
   | 'userProperties'
   | 'settings'
   | 'events'

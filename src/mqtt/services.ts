@@ -9,6 +9,7 @@ import type { Inbox } from '../inbox/index.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { BalancerPlugin, UserPropertiesPlugin } from '../plugin/index.ts'
 import type { Retain } from '../retain/index.ts'
+import type { CallerMemory } from '../rpc/access/caller-memory.ts'
 import type { StreamCatalog, StreamReaders } from '../stream/index.ts'
 import type { PresenceClients, SettingsSource } from '../tenant/index.ts'
 import type { AdmissionControl } from './admission/index.ts'
@@ -48,6 +49,8 @@ export interface MqttServices {
   balancer: BalancerPlugin
   /** Plugin that rewrites user properties. If absent, messages are forwarded unchanged. */
   userProperties?: UserPropertiesPlugin | null
+  /** The memory of API callers and of devices over HTTP. If absent, it is unlimited. */
+  callerMemory?: CallerMemory
   flapping: FlapGuard
   exclusions: Exclusions
   presenceClients: PresenceClients

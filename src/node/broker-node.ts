@@ -281,6 +281,7 @@ export class BrokerNode implements NodeParts {
       node: context.hostId,
       log: this.clientsLog,
       balancer: this.traffic.balancer,
+      callerMemory: this.cluster.callerMemory,
       metadata: mqttMetadata(this.ranges),
       addresses: new HiddenAddresses(this),
       connectionsFitting: () => connectionsBeside(storeFiles(), resources.filesMax, config.node.workers),

@@ -23,6 +23,7 @@ import { addressOf, isWildcard, parseEndpoint } from '../cluster/underlay/shell/
 import { describeForeignNode, STORAGE_DOWN, STORAGE_LOST } from '../cluster/underlay/shell/event-log.ts'
 import type { Config } from '../config/index.ts'
 import type { NodeId } from '../model/ids.ts'
+import { CallerMemory } from '../rpc/access/caller-memory.ts'
 import type { EncryptionStatus } from '../rpc/generated/node.ts'
 import type { ProbeResult } from '../rpc/grpc/probe.ts'
 import { describeClockSkew, describeRefusedClock, type Peers } from '../rpc/index.ts'
@@ -81,6 +82,8 @@ export class ClusterNode {
   readonly underlay: Gossip
   readonly overlay: Overlay
   readonly rpc: NodeRpc
+  /** The memory of API callers and of devices over HTTP. It is created here, because the RPC port opens first. */
+  readonly callerMemory: CallerMemory
   /** The number that identifies this run of the node. It is higher than that of any earlier run. */
   readonly incarnation: number
   readonly peers: Peers
@@ -94,7 +97,7 @@ export class ClusterNode {
   #isLeaving = false
 
   private constructor(
-    parts: { underlay: Gossip; rpc: NodeRpc; incarnation: number; waiting: () => Waiting | null },
+    parts: { underlay: Gossip; rpc: NodeRpc; memory: CallerMemory; incarnation: number; waiting: () => Waiting | null },
     setup: ClusterSetup,
   ) {
     const { config, ports } = setup
@@ -104,6 +107,7 @@ export class ClusterNode {
     this.#waiting = waiting
     this.underlay = underlay
     this.rpc = rpc
+    this.callerMemory = parts.memory
     this.peers = rpc.peers
     this.#setup = setup
     this.control = new LegacyControl(rpc.peers)
@@ -188,6 +192,7 @@ export class ClusterNode {
       if (notice.type === 'waiting') waiting = notice
       if (notice.type === 'adopted' && worker === undefined) disk.succession.save({ twins: [], requested: null })
     })
+    const memory = new CallerMemory(config.mqtt.limits.heldBytesMax)
     let opened: { rpc: NodeRpc; incarnation: number } | undefined
     try {
       // Open the RPC port before gossip announces this node. The callback receives the incarnation number, which
@@ -201,6 +206,7 @@ export class ClusterNode {
           clusterClock,
           random,
           log,
+          memory,
           certificatesInUse: context.certificatesInUse,
           hasStopped: (peer) => hasStopped(underlay, peer),
           announcedBy: (peer) => announcedBy(underlay, peer),
@@ -210,7 +216,7 @@ export class ClusterNode {
         return metadataOf({ protections: rpc.protections, ...identity, rpc: advertisedRpcAddress(config, rpc.port) })
       })
       if (cluster.seeds.length === 0 && foundersExpected(config) <= 1) await waitWhileListening(underlay, clock)
-      started = new ClusterNode({ underlay, ...opened!, waiting: () => waiting }, setup)
+      started = new ClusterNode({ underlay, ...opened!, memory, waiting: () => waiting }, setup)
       return started
     } catch (error) {
       opened?.rpc.close()

@@ -101,7 +101,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
 
   #metricSources(): MetricSource[] {
     const { context, cluster, services, plugins, connectors, mqtt, workers } = this.#node
-    const traffic = [...(mqtt === null ? [] : [mqtt]), services, plugins]
+    const traffic = [...(mqtt === null ? [] : [mqtt]), services, plugins, cluster.callerMemory]
     return [
       ...(workers === null ? traffic : [new NodeMetrics(traffic, workers)]),
       ...cluster.sources,
@@ -124,6 +124,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
       probesOnly: !config.node.roles.includes('api'),
       certificatesInUse: context.certificatesInUse,
       filesMax: ports.resources.filesMax,
+      memory: cluster.callerMemory,
       storedTokens: new Tokens(ranges.records, civilClock(clock)),
       tenants: services.parts.states,
       clock: clock.system,

@@ -4,6 +4,7 @@ import { sleep } from '../base/time/clock.ts'
 import type { NodeId } from '../model/ids.ts'
 import type { ApiToken, StoredTokens, TenantCheck } from './access/api-access.ts'
 import type { AuditSink } from './access/audit.ts'
+import { CallerMemory } from './access/caller-memory.ts'
 import type { Peers } from './contract.ts'
 import { openAuthenticator, secretAuthenticator } from './grpc/authenticator.ts'
 import type { TlsOptions } from './grpc/credentials.ts'
@@ -37,6 +38,8 @@ export interface RpcOptions
   tokens?: readonly ApiToken[]
   /** Maximum size of a request to one of the gRPC services defined in proto/. Default: 4 MiB. */
   requestBytesMax?: number
+  /** Is charged for all callers but the cluster's nodes. Default: unlimited. */
+  memory?: CallerMemory
   /** Throws INVALID_ARGUMENT if the tenant in an operator's request is not a valid name. */
   validateTenant?: (tenant: string) => void
 }
@@ -114,9 +117,10 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
   const authenticator = secrets.length > 0 ? secretAuthenticator(secrets) : openAuthenticator
   const peers = createPeers(options, authenticator, new grpc.GrpcTransport(dialer))
   const { host, port, cluster, node, tokens = [], requestBytesMax = REQUEST_BYTES_MAX } = options
+  const { memory = new CallerMemory(), validateTenant } = options
   const identity = { cluster, node, authenticator }
   const callers = new grpc.CallAuthenticator({ ...options, identity, tokens })
-  const gateway = new grpc.ServiceGateway({ callers, clock, requestBytesMax, validateTenant: options.validateTenant })
+  const gateway = new grpc.ServiceGateway({ callers, clock, requestBytesMax, memory, validateTenant })
   const connections = new grpc.ServiceConnections(identity, dialer, clock)
   const served = new Map(BASE_SERVICES)
   const health = new grpc.HealthService(() => [...served.keys()])
@@ -133,6 +137,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
       [grpc.REFLECTION, grpc.reflectionMethods(() => served)],
     ]),
     router: gateway,
+    memory,
     connectionsMax: 2_048,
     unauthenticatedMax: 1_024,
   }).catch((error: unknown) => {

@@ -77,8 +77,9 @@ function openShared(node: NodeParts): Shared {
   const { config, cluster, ranges, services, plugins, clock } = node
   const { router, hlc } = services.parts
   const { packetBytesMax } = config.mqtt.limits
+  const memory = cluster.callerMemory
   return {
-    publisher: new ApiPublisher({ router, settings: plugins.settings, hlc, clock, packetBytesMax }),
+    publisher: new ApiPublisher({ router, settings: plugins.settings, hlc, clock, packetBytesMax, memory }),
     mqttClient: new MqttServiceClient(cluster.services, cluster.control, () => ranges.isEvicted()),
     inboxClient: startInbox(node),
     diagnostics: startDiagnostics(node),

@@ -3,6 +3,7 @@ import { RequestPipeline } from '../../base/net/http-pipelining.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { PUBLISH_CALL_MS_MAX } from '../../model/broadcast.ts'
 import { NO_BYTES } from '../../model/message.ts'
+import { InputMeter } from '../../rpc/access/input-meter.ts'
 import type { Transport } from '../listener/index.ts'
 import { LINGER_MS_MAX } from '../listener/socket-transport.ts'
 import type { Exchange } from './exchange.ts'
@@ -48,6 +49,7 @@ export class HttpConnection {
   readonly #clock: Clock
   readonly #connectTimeoutMs: number
   readonly #pipeline: RequestPipeline
+  #input: InputMeter | null = null
   #current: Exchange | null = null
   #anonymousRequests = 0
   #acceptsRequests = true
@@ -78,7 +80,14 @@ export class HttpConnection {
     this.#awaitRequest()
   }
 
+  /** Reports the bytes of input that no tenant is charged for. */
+  meterInput(report: (bytes: number) => void): void {
+    this.#input = new InputMeter(this.stream, this.#pipeline, report)
+  }
+
   serve(exchange: Exchange): void {
+    this.#input?.began(exchange.request, exchange.response)
+    exchange.onCharged = () => this.#input?.handOver()
     if (this.#acceptsRequests) void this.#serve(exchange)
   }
 

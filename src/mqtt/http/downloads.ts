@@ -1,6 +1,7 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { FairPool, type Share, tenantHolder } from '../../rpc/access/fair-pool.ts'
+import { CallerMemory } from '../../rpc/access/caller-memory.ts'
+import { FairPool, tenantHolder } from '../../rpc/access/fair-pool.ts'
 import { RequestRefused } from './responses.ts'
 
 /** Estimated memory for the output that a reader's socket buffers. */
@@ -19,21 +20,23 @@ export interface Reader {
 
 interface SharedPayload {
   readonly bytes: Uint8Array
-  readonly share: Share
+  readonly release: () => void
   readonly readers: Set<Reader>
 }
 
-/** Bounds the memory for retained messages that clients read. It is separate from the memory for publishes. */
+/** Bounds the memory for retained messages that clients read. Its limit is separate from that of publishes. */
 export class Downloads {
   readonly #clock: Pick<Clock, 'monotonic'>
-  readonly #memory: FairPool
+  readonly #pool: FairPool
+  readonly #memory: CallerMemory
   readonly #payloads = new Map<string, SharedPayload>()
   /** A connection has one request at a time, so the connection limit bounds `waiting`. */
   readonly #reads = new Map<string, { count: number; waiting: Fifo<() => void> }>()
 
-  constructor(bytesMax: number, clock: Pick<Clock, 'monotonic'>) {
+  constructor(bytesMax: number, clock: Pick<Clock, 'monotonic'>, memory = new CallerMemory()) {
+    this.#memory = memory
     this.#clock = clock
-    this.#memory = new FairPool({ capacity: bytesMax, reserve: 0, preemptible: true, refusal: 'Too many downloads' })
+    this.#pool = new FairPool({ capacity: bytesMax, reserve: 0, preemptible: true, refusal: 'Too many downloads' })
   }
 
   /** Runs a read from the store when it is the caller's turn. */
@@ -59,24 +62,33 @@ export class Downloads {
     reader.onRelease(() => {
       payload.readers.delete(reader)
       if (payload.readers.size > 0) return
-      payload.share.release()
+      payload.release()
       if (this.#payloads.get(key) === payload) this.#payloads.delete(key)
     })
-    reader.onRelease(this.#take(tenant, Math.min(bytes.length, READER_BYTES), () => reader.abort()).release)
+    reader.onRelease(this.#take(tenant, Math.min(bytes.length, READER_BYTES), () => reader.abort()))
     return payload.bytes
   }
 
   #add(tenant: string, key: string, bytes: Uint8Array): SharedPayload {
     // The pool evicts the newest shares first, so it has aborted all readers before it reaches their payload.
-    const share = this.#take(tenant, bytes.length, () => void this.#payloads.delete(key))
-    const payload = { bytes, share, readers: new Set<Reader>() }
+    const release = this.#take(tenant, bytes.length, () => void this.#payloads.delete(key))
+    const payload = { bytes, release, readers: new Set<Reader>() }
     this.#payloads.set(key, payload)
     return payload
   }
 
-  #take(tenant: string, bytes: number, evict: () => void): Share {
-    const share = this.#memory.tryTake(tenantHolder(tenant), bytes, evict)
-    if (share === null) throw new RequestRefused(503, 'The memory for downloads is full: retry later')
-    return share
+  /** Returns a function that releases the bytes. */
+  #take(tenant: string, bytes: number, evict: () => void): () => void {
+    const holder = tenantHolder(tenant)
+    const share = this.#pool.tryTake(holder, bytes, evict)
+    const charge = this.#memory.open(holder, evict)
+    if (share === null || !charge.tryAdd(bytes)) {
+      share?.release()
+      throw new RequestRefused(503, 'The memory for downloads is full: retry later')
+    }
+    return () => {
+      share.release()
+      charge.release()
+    }
   }
 }

@@ -1,13 +1,17 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { CallerMemory, type Charge } from '../../rpc/access/caller-memory.ts'
 import { type FairPool, type Share, tenantHolder } from '../../rpc/access/fair-pool.ts'
+import { headBytesOf } from '../../rpc/access/input-meter.ts'
 import { REASON } from '../codec/index.ts'
 import type { Device } from './login.ts'
 import { RequestRefused } from './responses.ts'
 
 /** The first buffer for a body. It doubles as bytes arrive, so a declared length alone reserves little. */
 const FIRST_BUFFER_BYTES = 4096
-/** Estimated memory of a pending request, besides its payload. */
-const REQUEST_BYTES = 2048
+/** The memory of a pending request, besides its headers and its payload. */
+const REQUEST_BYTES = 8 * 1024
+/** What a publish counts as among the pending payloads, besides its own. */
+const PUBLISH_BYTES = 2048
 
 /** One request and its response, with the payload memory that they hold. */
 export class Exchange {
@@ -15,15 +19,27 @@ export class Exchange {
   readonly response: ServerResponse
   /** The sender, once the request has logged in. */
   device: Device | null = null
+  /** Called when the sender's tenant is charged for the request. */
+  onCharged: () => void = () => {}
   readonly #expectsContinue: boolean
-  readonly #memory: FairPool
+  readonly #payloads: FairPool
+  readonly #memory: CallerMemory
+  #charge: Charge | null = null
+  #onEvicted: (error: Error) => void = () => this.abort()
   readonly #shares: Share[] = []
   readonly #onRelease: (() => void)[] = []
 
-  constructor(request: IncomingMessage, response: ServerResponse, expectsContinue: boolean, memory: FairPool) {
+  constructor(
+    request: IncomingMessage,
+    response: ServerResponse,
+    expectsContinue: boolean,
+    payloads: FairPool,
+    memory = new CallerMemory(),
+  ) {
     this.request = request
     this.response = response
     this.#expectsContinue = expectsContinue
+    this.#payloads = payloads
     this.#memory = memory
   }
 
@@ -31,6 +47,14 @@ export class Exchange {
   get declaredBytes(): number | null {
     const { headers } = this.request
     return headers['transfer-encoding'] === undefined ? Number(headers['content-length'] ?? 0) : null
+  }
+
+  /** Charges the request to the tenant of its sender, or throws OVERLOADED. */
+  admit(device: Device): void {
+    this.device = device
+    const bytes = REQUEST_BYTES + headBytesOf(this.request)
+    this.#charge = this.#memory.take(tenantHolder(device.tenant), bytes, (error) => this.#onEvicted(error))
+    this.onCharged()
   }
 
   /** Reads the body. Rejects if it is too large or incomplete, or if the tenant's share of the memory is used up. */
@@ -52,7 +76,8 @@ export class Exchange {
         if (needed > buffer.length) {
           const size = Math.min(Math.max(needed, 2 * buffer.length, FIRST_BUFFER_BYTES), declaredBytes ?? bytesMax)
           try {
-            this.#shares.push(this.#memory.take(holder, size - buffer.length, fail))
+            this.#shares.push(this.#payloads.take(holder, size - buffer.length, fail))
+            this.#charge?.add(size - buffer.length)
           } catch (error) {
             return fail(error)
           }
@@ -63,7 +88,8 @@ export class Exchange {
       const incomplete = () => fail(new RequestRefused(400, 'The connection closed before the end of the body'))
       if ((declaredBytes ?? 0) > bytesMax) throw tooLarge()
       if (request.destroyed) return incomplete()
-      this.#shares.push(this.#memory.take(holder, REQUEST_BYTES, fail))
+      this.#shares.push(this.#payloads.take(holder, PUBLISH_BYTES, fail))
+      this.#onEvicted = fail
       if (this.#expectsContinue) this.response.writeContinue()
       request.on('data', append)
       request.once('close', () => request.readableEnded || incomplete())
@@ -71,6 +97,7 @@ export class Exchange {
         // The client has already been told that its request failed.
         if (request.socket.writableEnded) return incomplete()
         for (const share of this.#shares) share.pin()
+        this.#charge?.pin()
         resolve(buffer.subarray(0, length))
       })
     })
@@ -78,7 +105,8 @@ export class Exchange {
 
   /** Reserves memory for a publish without a body. Throws OVERLOADED if the tenant has none left. */
   reserve(tenant: string, bytes: number): void {
-    this.#shares.push(this.#memory.take(tenantHolder(tenant), REQUEST_BYTES + bytes))
+    this.#shares.push(this.#payloads.take(tenantHolder(tenant), PUBLISH_BYTES + bytes))
+    this.#charge?.pin()
   }
 
   abort(): void {
@@ -90,6 +118,7 @@ export class Exchange {
   }
 
   release(): void {
+    this.#charge?.release()
     for (const share of this.#shares.splice(0)) share.release()
     for (const callback of this.#onRelease.splice(0)) callback()
   }

@@ -99,7 +99,7 @@ export class DeviceHandler {
     }
     const credentials = credentialsOf(request, query, peer)
     const device = await peer.login.authenticate(clientOf(exchange, peer), credentials, readClientId(query))
-    exchange.device = device
+    exchange.admit(device)
     const { scheduler } = this.#services
     scheduler.begin()
     if (scheduler.exhausted()) await scheduler.turn('live', device.tenant)

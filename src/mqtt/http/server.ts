@@ -7,15 +7,18 @@
  *
  * A connection has no session, so it takes over no MQTT client, and has no will or presence.
  */
+
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { PIPELINE_OPTIONS } from '../../base/net/http-pipelining.ts'
 import { wallClock } from '../../base/time/clock.ts'
+import { CallerMemory } from '../../rpc/access/caller-memory.ts'
 import { FairPool } from '../../rpc/access/fair-pool.ts'
 import type { Ticket } from '../admission/index.ts'
 import type { ConnectionInfo, ListenerOptions, Transport } from '../listener/index.ts'
 import { TrustedProxies } from '../listener/trusted-proxies.ts'
+import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'
 import { HttpConnection, type RequestHandler } from './connection.ts'
 import { Downloads } from './downloads.ts'
@@ -42,7 +45,8 @@ export class HttpDeviceServer implements MetricSource {
   readonly #parser: Server
   readonly #listeners = new Map<string, HttpListener>()
   readonly #connections = new Map<Duplex, HttpConnection>()
-  readonly #memory: FairPool
+  readonly #payloads: FairPool
+  readonly #memory: CallerMemory
 
   /**
    * @param heldBytesMax the process's budget for the buffers of clients, from which that for payloads is derived
@@ -50,14 +54,15 @@ export class HttpDeviceServer implements MetricSource {
    */
   constructor(
     listeners: readonly ListenerOptions[],
-    services: HandlerServices & LoginServices,
+    services: HandlerServices & LoginServices & Services<'callerMemory'>,
     heldBytesMax: number,
     unavailability: () => Refusal | null,
   ) {
     this.#services = services
     const capacity = Math.min(PAYLOAD_BYTES_MAX, Math.max(heldBytesMax / 2, 4 * services.limits.packetBytesMax))
-    this.#memory = new FairPool({ capacity, reserve: 0, refusal: 'Too many HTTP payloads are pending on this node' })
-    this.#handler = new DeviceHandler(services, new Downloads(capacity, services.clock), unavailability)
+    this.#memory = services.callerMemory ?? new CallerMemory()
+    this.#payloads = new FairPool({ capacity, reserve: 0, refusal: 'Too many HTTP payloads are pending on this node' })
+    this.#handler = new DeviceHandler(services, new Downloads(capacity, services.clock, this.#memory), unavailability)
     for (const { name, origins = [], publishByGet = false, trustedProxies = [] } of listeners) {
       const proxies = new TrustedProxies(name, trustedProxies)
       this.#listeners.set(name, { origins, publishByGet, proxies, responses: new Map([[200, 0]]) })
@@ -97,6 +102,7 @@ export class HttpDeviceServer implements MetricSource {
     const connection = new HttpConnection(transport, handler, timing, (stream) =>
       this.#parser.emit('connection', stream),
     )
+    connection.meterInput(this.#memory.unauthenticated(socket.remoteAddress, connection.stream))
     this.#connections.set(connection.stream, connection)
   }
 
@@ -117,7 +123,9 @@ export class HttpDeviceServer implements MetricSource {
   }
 
   #serve(request: IncomingMessage, response: ServerResponse, expectsContinue: boolean): void {
-    this.#connections.get(request.socket)?.serve(new Exchange(request, response, expectsContinue, this.#memory))
+    this.#connections
+      .get(request.socket)
+      ?.serve(new Exchange(request, response, expectsContinue, this.#payloads, this.#memory))
   }
 }
 

@@ -70,6 +70,7 @@ async function apply(
     cluster.rpc.setTokens(tokens)
   }
   if (context.worker === undefined) new AuthenticationFile(context).record({ ...keys, config }, context.log)
+  cluster.callerMemory.setBudget(config.mqtt.limits.heldBytesMax)
   mqtt?.setLimits(mqttOptions(config, parts.ports.resources))
   await reloadSettings(parts, { ...keys, config })
 

@@ -9,7 +9,7 @@ import type { WorkerProcess } from './worker-process.ts'
 
 /** The metrics that are summed over a node's processes. */
 const SUMMED =
-  /^flockmq_(auth|clients|deliver|dist_(cache|publishes)|event_(sink|plugin)|inbox_feeds_watching|listener|messages|mqtt|node_(lease_closed|held_for_gone)|plugin|quota|stream_(failed|reader|recorded)|sub_broker|tenant)/
+  /^flockmq_(api_held|auth|clients|deliver|dist_(cache|publishes)|event_(sink|plugin)|inbox_feeds_watching|listener|messages|mqtt|node_(lease_closed|held_for_gone)|plugin|quota|stream_(failed|reader|recorded)|sub_broker|tenant)/
 /**
  * Metrics that must not be added up across a node's processes, because every process reports the same value. These are
  * exceptions to {@link SUMMED}.

@@ -48,6 +48,8 @@ export type Evict = (error: BrokerError) => void
 export interface Share {
   /** Protects the share from eviction, because its work can no longer be ended. */
   pin(): void
+  /** Changes the share's positive amount. A larger one is judged like a new share, and returns false if refused. */
+  tryResize(amount: number): boolean
   /** Returns the share to the pool. Further calls do nothing. */
   release(): void
 }
@@ -62,8 +64,8 @@ interface Account extends Holder {
  * Divides a number of slots or bytes between tenants and operators, by three rules:
  *
  * 1. Tenants together never hold the reserve.
- * 2. Unless the pool is preemptible, a tenant gets more only while it holds less than remains free. One tenant thus
- *    leaves half for the others, two leave a third, and so on.
+ * 2. Unless the pool is preemptible, a tenant gets more only if it leaves free as much as it held before. One tenant thus
+ *    leaves about half for the others, two leave a third, and so on.
  * 3. A holder that would be refused evicts the newest shares of the largest holder, as long as that one has more than it
  *    would have itself.
  */
@@ -91,25 +93,39 @@ export class FairPool {
   tryTake(holder: Holder, amount = 1, evict: Evict | null = null): Share | null {
     const { key, isOperator } = holder
     const account = this.#accounts.get(key) ?? { key, isOperator, held: 0, evictable: new Map<Share, Evict>() }
-    while (!this.#admits(account, amount)) {
-      const victim = this.#chooseVictim(account, amount)
-      if (victim === null) return null
-      const [evicted, end] = [...victim.evictable].at(this.#options.evictsOldest ? 0 : -1)!
-      evicted.release()
-      end(this.#overloaded())
-    }
-    let isHeld = true
+    if (!this.#makeSpace(account, amount, 0)) return null
+    let held = amount
     const share: Share = {
       pin: () => void account.evictable.delete(share),
+      tryResize: (next) => {
+        if (held === 0 || (next > held && !this.#makeSpace(account, next, held))) return false
+        // An eviction can end the work that has this share too.
+        if (held === 0) return false
+        this.#charge(account, next - held)
+        held = next
+        return true
+      },
       release: () => {
-        if (isHeld) this.#charge(account, -amount)
-        isHeld = false
+        if (held > 0) this.#charge(account, -held)
+        held = 0
         account.evictable.delete(share)
       },
     }
     if (evict !== null) account.evictable.set(share, evict)
     this.#charge(account, amount)
     return share
+  }
+
+  /** Evicts shares until the account may have one of `amount` in place of one of `replaced`. */
+  #makeSpace(account: Account, amount: number, replaced: number): boolean {
+    while (!this.#admits(account, amount, replaced)) {
+      const victim = this.#chooseVictim(account, amount - replaced)
+      if (victim === null) return false
+      const [evicted, end] = [...victim.evictable].at(this.#options.evictsOldest ? 0 : -1)!
+      evicted.release()
+      end(this.#overloaded())
+    }
+    return true
   }
 
   #overloaded(): BrokerError {
@@ -123,11 +139,12 @@ export class FairPool {
     else this.#accounts.set(account.key, account)
   }
 
-  #admits({ isOperator, held }: Account, amount: number): boolean {
+  #admits({ isOperator, held }: Account, amount: number, replaced: number): boolean {
     const { capacity, reserve, preemptible = false, limitsOperators = false } = this.#options
-    if (isOperator) return this.used + amount <= capacity && (!limitsOperators || held < capacity - this.used)
-    const free = capacity - Math.max(reserve, this.#used.operators) - this.#used.tenants
-    return amount <= free && (preemptible || held < free)
+    const { operators, tenants } = this.#used
+    const free = capacity - (isOperator ? operators : Math.max(reserve, operators)) - tenants + replaced
+    const isLimited = isOperator ? limitsOperators : !preemptible
+    return amount + (isLimited ? held - replaced : 0) <= free
   }
 
   #chooseVictim(requester: Account, amount: number): Account | null {

@@ -1,5 +1,7 @@
 import { fromJSON, type PackageDefinition, type ServiceDefinition } from '@grpc/proto-loader'
+import type { Reader, Type } from 'protobufjs'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { protobuf } from '../../base/io/libraries.ts'
 import type { Method } from '../services/method.ts'
 import { schemaOf, typesOf, withDefaults } from '../services/schema.ts'
 
@@ -8,9 +10,16 @@ export interface MessageCodec {
   encodeRequest(request: object): Buffer
   /** Throws INVALID_ARGUMENT if the bytes are not a valid request. */
   decodeRequest(bytes: Buffer): object
+  /** Returns the memory that the decoded request will need, without decoding it. */
+  decodedBytes(bytes: Buffer): number
   encodeResponse(response: object): Buffer
   decodeResponse(bytes: Buffer): object
 }
+
+/** The memory of a decoded message and of each of its fields. An empty message has two bytes on the wire. */
+const OBJECT_BYTES = 32
+const FIELD_BYTES = 24
+const LENGTH_DELIMITED = 2
 
 const packages = new Map<string, PackageDefinition>()
 
@@ -32,7 +41,37 @@ export function codecOf(method: Method): MessageCodec {
         throw new BrokerError('INVALID_ARGUMENT', `Invalid ${types.request.name}: ${errorMessage(cause)}`, { cause })
       }
     },
+    decodedBytes(bytes) {
+      const total = { bytes: 0 }
+      try {
+        measure(types.request, protobuf().Reader.create(bytes), bytes.length, total)
+      } catch {
+        // The decoder gets no further, and reports the error.
+      }
+      return total.bytes
+    },
     encodeResponse: definition.responseSerialize,
     decodeResponse: (bytes) => withDefaults(types.response, definition.responseDeserialize(bytes), 'default'),
+  }
+}
+
+/** Adds the memory of the message that ends at `end` to `total`. Bytes fields are views of the request, and cost none. */
+function measure(type: Type, reader: Reader, end: number, total: { bytes: number }): void {
+  total.bytes += OBJECT_BYTES + FIELD_BYTES * type.fieldsArray.length
+  while (reader.pos < end) {
+    const tag = reader.uint32()
+    const field = type.fieldsById[tag >>> 3]
+    if (field === undefined || field.repeated || field.map) total.bytes += FIELD_BYTES
+    if (field === undefined || (tag & 7) !== LENGTH_DELIMITED) {
+      reader.skipType(tag & 7)
+      continue
+    }
+    const length = reader.uint32()
+    if (field.resolvedType instanceof protobuf().Type && !field.map) {
+      measure(field.resolvedType, reader, reader.pos + length, total)
+      continue
+    }
+    reader.skip(length)
+    if (!field.bytes) total.bytes += length
   }
 }

@@ -10,13 +10,16 @@ import type {
 } from '@grpc/grpc-js'
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { CallerMemory } from '../access/caller-memory.ts'
+import { onReceived } from '../access/input-meter.ts'
+import { UnauthenticatedConnections } from '../access/unauthenticated-connections.ts'
 import type { AcceptWire } from '../link/transport.ts'
+import { CONNECTION_BYTES, streamBytesOf } from './call-memory.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { type PreSharedKey, preSharedKeyOf, type TlsOptions } from './credentials.ts'
 import { mayCall } from './expired-peers.ts'
 import { grpc } from './library.ts'
 import { TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.ts'
-import { UnauthenticatedConnections } from './unauthenticated-connections.ts'
 
 export interface GrpcServerOptions extends TlsAcceptorOptions {
   host: string
@@ -34,6 +37,8 @@ export interface GrpcServerOptions extends TlsAcceptorOptions {
   connectionsMax: number
   /** Maximum unauthenticated RPC connections. Above it, an old one is closed. */
   unauthenticatedMax: number
+  /** Is charged for unauthenticated connections and calls. Default: unlimited. */
+  memory?: CallerMemory
 }
 
 /**
@@ -91,6 +96,9 @@ export class GrpcServer {
   #grpc: { server: Server; injector: ConnectionInjector } | null = null
   readonly #sockets = new Set<Socket>()
   readonly #unauthenticated: UnauthenticatedConnections
+  readonly #memory: CallerMemory
+  /** By peer: the functions that end the charges of its connection and of its links, once it has authenticated. */
+  readonly #arrivals = new Map<string, Set<() => void>>()
   /** HTTP/2 sessions by remote `address:port`, the form that `call.getPeer()` returns. */
   readonly #sessions = new Map<string, ServerHttp2Session>()
   /**
@@ -103,18 +111,23 @@ export class GrpcServer {
     const { connectionsMax, unauthenticatedMax } = options
     this.#options = options
     this.#listener = listener
+    this.#memory = options.memory ?? new CallerMemory()
     this.#tls = new TlsAcceptor(options, keys, (socket) => this.#inject(socket))
     this.#unauthenticated = new UnauthenticatedConnections(unauthenticatedMax)
     listener.maxConnections = connectionsMax
     listener.on('connection', (socket: Socket) => {
       const peer = peerOf(socket)
+      const hold = this.#memory.unauthenticated(socket.remoteAddress ?? '', socket)
+      this.#arrivals.set(peer, new Set([() => hold(0)]))
       this.#sockets.add(socket)
       socket.on('close', () => {
         this.#sockets.delete(socket)
-        this.#unauthenticated.remove(peer)
+        hold(0)
+        this.#endArrival(peer)
       })
       socket.on('error', () => {})
       this.#unauthenticated.add(peer, socket)
+      hold(CONNECTION_BYTES)
       this.#tls.accept(socket)
     })
     listener.on('error', () => {})
@@ -210,11 +223,38 @@ export class GrpcServer {
       stream.on('close', () => count(session as ServerHttp2Session, -1))
       if (!router?.handles(headers[':path'] ?? '')) {
         for (const handler of handlers) Reflect.apply(handler, http2, [stream, headers, ...more])
-        return
+        return this.#chargeUnauthenticated(stream, headers)
       }
       const peer = peerOf(session.socket)
-      if (router.handle(stream, headers)) this.#unauthenticated.remove(peer)
+      if (router.handle(stream, headers)) this.#endArrival(peer)
+      // A refused call stays open until its caller ends it.
+      if (stream.headersSent) this.#chargeUnauthenticated(stream, headers)
     })
+  }
+
+  /** Charges a call that no token pays for with all that it receives. A link is charged until its peer has authenticated. */
+  #chargeUnauthenticated(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+    const socket = stream.session?.socket
+    if (socket === undefined || stream.destroyed) return
+    const hold = this.#memory.unauthenticated(socket.remoteAddress ?? '', stream)
+    const arrival = headers[':path'] === CONNECT.path ? this.#arrivals.getOrInsert(peerOf(socket), new Set()) : null
+    let bytes = streamBytesOf(headers)
+    const stopCounting = onReceived(stream, ({ length }) => hold((bytes += length)))
+    const end = (): void => {
+      stopCounting()
+      hold(0)
+      arrival?.delete(end)
+    }
+    arrival?.add(end)
+    stream.once('close', end)
+    hold(bytes)
+  }
+
+  /** Stops counting a connection as unauthenticated. */
+  #endArrival(peer: string): void {
+    this.#unauthenticated.remove(peer)
+    for (const end of this.#arrivals.get(peer) ?? []) end()
+    this.#arrivals.delete(peer)
   }
 
   #acceptLink(call: ServerDuplexStream<Buffer, Buffer>, accept: AcceptWire): void {
@@ -241,7 +281,7 @@ export class GrpcServer {
       close: () => {
         if (open) end()
       },
-      proven: () => this.#unauthenticated.remove(peer),
+      proven: () => this.#endArrival(peer),
     })
     const closed = (reason: string) => {
       if (!open) return

@@ -7,11 +7,14 @@ import type { Clock } from '../../base/time/clock.ts'
 import type { NodeId } from '../../model/ids.ts'
 import { type ApiCaller, checkRole, type TenantCheck } from '../access/api-access.ts'
 import type { AuditSink } from '../access/audit.ts'
+import type { CallerMemory, Charge } from '../access/caller-memory.ts'
 import { FairPool, holderOf } from '../access/fair-pool.ts'
+import { onReceived } from '../access/input-meter.ts'
 import { type Invocation, invokeStream, invokeUnary } from '../services/invoke.ts'
 import type { Handler, Method } from '../services/method.ts'
 import { describeCall, isAudited, type OperatorCall } from './call-audit.ts'
 import type { CallAuthenticator } from './call-authenticator.ts'
+import { CONNECTION_BYTES, streamBytesOf } from './call-memory.ts'
 import { detailsOf, REFUSED, RESPONSE_BYTES_MAX, Refusal, statusOf } from './call-status.ts'
 import { CONNECT } from './connect.ts'
 import { grpc, status } from './library.ts'
@@ -22,6 +25,7 @@ export interface GatewayOptions {
   callers: CallAuthenticator
   clock: Clock
   requestBytesMax: number
+  memory: CallerMemory
   /** Throws INVALID_ARGUMENT if the tenant in an operator's request is not a valid name. */
   validateTenant: ((tenant: string) => void) | undefined
 }
@@ -43,9 +47,20 @@ const DEADLINE_MS = 30_000
  * that the peer sent in this header is overwritten.
  */
 const CALLER = 'flockmq-caller'
+/** Like {@link CALLER}, for the id of an operator's call. */
+const CALL_ID = 'flockmq-call'
 /** The HTTP/2 error code that ends a call that was evicted, or whose token was revoked. The caller sees CANCELLED. */
 const CANCEL = 0x8
+/** Ends a call whose request does not fit into its caller's memory. The caller sees RESOURCE_EXHAUSTED. */
+const ENHANCE_YOUR_CALM = 0xb
 const STOPPING = 'the node is stopping'
+
+/** An operator's call keeps its charge until its stream has closed and its handler has returned. */
+interface ChargedCall {
+  readonly charge: Charge
+  receivedBytes: number
+  isHandling: boolean
+}
 
 type IncomingCall = ServerUnaryCall<Buffer, Buffer> | ServerWritableStream<Buffer, Buffer>
 
@@ -74,8 +89,11 @@ export class ServiceGateway implements StreamRouter {
     preemptible: true,
     refusal: `tenants already have ${TENANT_CONNECTIONS_MAX} connections to this node: reuse or close some`,
   })
-  /** The connections that are charged to a tenant. */
+  /** The connections that are charged to a caller. */
   readonly #charged = new WeakSet<Http2Session>()
+  /** The operators' calls whose streams are open, by id. */
+  readonly #calls = new Map<string, ChargedCall>()
+  #nextCallId = 0
   /** The response streams that are open, which are ended when the node stops. */
   readonly #streams = new Set<AbortController>()
   #state: 'starting' | 'serving' | 'stopping' = 'starting'
@@ -104,13 +122,13 @@ export class ServiceGateway implements StreamRouter {
     const { path, kind } = method
     const bytes = (value: Buffer) => value
     const unary = (call: ServerUnaryCall<Buffer, Buffer>, respond: sendUnaryData<Buffer>) => {
-      this.#unary(method, handler, call).then(
+      this.#whileCharged(call, () => this.#unary(method, handler, call)).then(
         (response) => respond(null, response),
         (error: unknown) => respond(statusOf(error)),
       )
     }
     const stream = (call: ServerWritableStream<Buffer, Buffer>) => {
-      this.#stream(method, handler, call).then(
+      this.#whileCharged(call, () => this.#stream(method, handler, call)).then(
         () => call.end(),
         (error: unknown) => call.emit('error', statusOf(error)),
       )
@@ -151,7 +169,7 @@ export class ServiceGateway implements StreamRouter {
     let mayStay = false
     try {
       caller = this.#options.callers.identify(stream.session!, headers)
-      if (caller?.tenant) this.#chargeConnection(stream.session!, caller)
+      if (caller !== null) this.#chargeConnection(stream.session!, caller)
       mayStay = true
       this.#admit(stream, headers, caller)
     } catch (error) {
@@ -167,7 +185,16 @@ export class ServiceGateway implements StreamRouter {
 
   #chargeConnection(session: Http2Session, caller: ApiCaller): void {
     if (this.#charged.has(session)) return
-    session.once('close', this.#tenantConnections.take(holderOf(caller), 1, () => session.destroy()).release)
+    const destroy = (): void => session.destroy()
+    const charge = this.#options.memory.take(holderOf(caller), CONNECTION_BYTES, destroy)
+    try {
+      if (caller.tenant !== null)
+        session.once('close', this.#tenantConnections.take(holderOf(caller), 1, destroy).release)
+    } catch (error) {
+      charge.release()
+      throw error
+    }
+    session.once('close', () => charge.release())
     this.#charged.add(session)
   }
 
@@ -180,6 +207,7 @@ export class ServiceGateway implements StreamRouter {
       if (this.#state === 'starting') throw new Refusal(status.UNAVAILABLE, 'the node is starting')
       throw new Refusal(status.UNIMPLEMENTED, `${path.slice(1)} is not served here: check the node's roles and version`)
     }
+    delete headers[CALL_ID]
     if (caller === null) this.#admitNode(stream)
     else this.#admitOperator(stream, headers, caller, method)
     if (method.kind === 'unary') headers['grpc-timeout'] ??= `${Math.max(DEADLINE_MS, method.deadlineMs)}m`
@@ -201,12 +229,40 @@ export class ServiceGateway implements StreamRouter {
     const cancel = () => stream.close(CANCEL)
     const share = this.#operatorCalls.take(holderOf(caller), 1, cancel)
     const unwatch = this.#options.callers.watch(headers, cancel)
+    const id = String(this.#nextCallId++)
+    const charge = this.#options.memory.open(holderOf(caller), cancel)
+    const charged: ChargedCall = { charge, receivedBytes: 0, isHandling: false }
+    headers[CALL_ID] = id
+    this.#calls.set(id, charged)
     stream.once('close', () => {
       share.release()
       unwatch?.()
+      this.#calls.delete(id)
+      if (!charged.isHandling) charge.release()
+    })
+    charge.add(streamBytesOf(headers))
+    onReceived(stream, ({ length }) => {
+      charged.receivedBytes += length
+      if (!charge.tryAdd(length)) stream.close(ENHANCE_YOUR_CALM)
     })
     // A unary call is not evicted once its request has arrived, because its outcome would be unknown.
-    if (method.kind === 'unary') stream.once('end', share.pin)
+    if (method.kind === 'unary') stream.once('end', share.pin).once('end', () => charge.pin())
+  }
+
+  #chargedOf(call: IncomingCall): ChargedCall | undefined {
+    return this.#calls.get(String(call.metadata.get(CALL_ID)[0]))
+  }
+
+  async #whileCharged<Result>(call: IncomingCall, handle: () => Promise<Result>): Promise<Result> {
+    const charged = this.#chargedOf(call)
+    if (charged === undefined) return await handle()
+    charged.isHandling = true
+    try {
+      return await handle()
+    } finally {
+      charged.isHandling = false
+      if (this.#chargedOf(call) === undefined) charged.charge.release()
+    }
   }
 
   async #unary(method: Method, handler: Handler, call: IncomingCall): Promise<Buffer> {
@@ -222,6 +278,8 @@ export class ServiceGateway implements StreamRouter {
       if (audited !== null) audited.request = invocation.request
       this.#checkTenant(invocation)
       const response = encode(await invokeUnary(invocation))
+      // grpc-js copies a response. The result of a change is sent in any case.
+      if (method.idempotent && !isAudited(method)) this.#chargedOf(call)?.charge.add(2 * response.length)
       this.#audit(audited, null)
       return response
     } catch (error) {
@@ -265,9 +323,14 @@ export class ServiceGateway implements StreamRouter {
   async #prepare(method: Method, handler: Handler, call: IncomingCall, aborter: AbortController) {
     const events: EventEmitter = call
     events.on('cancelled', () => aborter.abort())
-    const codec = (await import('./message-codec.ts')).codecOf(method)
-    const request = codec.decodeRequest(call.request)
+    const charged = this.#chargedOf(call)
     const caller = callerOf(call)
+    if (caller !== null && charged === undefined)
+      throw new BrokerError('CANCELLED', 'Call cancelled: the caller has left')
+    const codec = (await import('./message-codec.ts')).codecOf(method)
+    // A compressed request is larger than what was received.
+    charged?.charge.add(call.request.length - charged.receivedBytes + codec.decodedBytes(call.request))
+    const request = codec.decodeRequest(call.request)
     if (caller !== null && method.tenantField !== undefined) await this.tenants?.catchUp()
     const authorization = call.metadata.get('authorization')[0]?.toString()
     if (caller !== null && !this.#options.callers.stillIdentifies(authorization, caller)) {

@@ -22,6 +22,7 @@ export function openAudit({ config, cluster, ranges, services, clock, log, stops
   const writer = new AuditWriter({
     records,
     isDeleting,
+    memory: cluster.callerMemory,
     node: config.node.name,
     clock,
     log: rateLimitedLogger(log, clock),

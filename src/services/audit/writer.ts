@@ -7,7 +7,8 @@ import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordAppend, recordBytes } from '../../kv/records/index.ts'
 import { ANONYMOUS } from '../../rpc/access/api-access.ts'
 import type { AuditedCall } from '../../rpc/access/audit.ts'
-import { FairPool, holderOf, type Share } from '../../rpc/access/fair-pool.ts'
+import { CallerMemory, type Charge } from '../../rpc/access/caller-memory.ts'
+import { FairPool, type Holder, holderOf, type Share } from '../../rpc/access/fair-pool.ts'
 import { entryOf, logsOf, OPERATORS_LOG, OTHERS_LOG } from './entries.ts'
 
 export const AUDIT_LIMITS = {
@@ -33,6 +34,10 @@ const RETRY_MS = 1_000
  */
 const CONTINUATION_MS = 60_000
 const DOWNLOADS_MAX = 1_000
+/** The memory of a pending entry, besides its text. */
+const ENTRY_BYTES = 512
+/** The log is charged as an operator, so that no tenant keeps its calls out of it by using up its own memory. */
+const HOLDER: Holder = { key: '\0\0audit', isOperator: true }
 
 export interface AuditWriterOptions {
   records: Pick<RecordStore, 'writable' | 'append'>
@@ -42,14 +47,16 @@ export interface AuditWriterOptions {
   clock: Clock
   /** A rate-limited logger. */
   log: Logger
+  /** Default: unlimited. */
+  memory?: CallerMemory
 }
 
 interface Queue {
   kept: number
   entries: RecordAppend[]
   pool: FairPool
-  /** The share of `pool` for each of `entries`. */
-  shares: Share[]
+  /** The share of `pool` and the memory of each of `entries`. */
+  shares: [Share, Charge][]
 }
 
 const QUEUE_FULL = 'Cannot store an audit entry: too many are pending, or the node is stopping'
@@ -79,9 +86,11 @@ export class AuditWriter {
   /** The pending entries of tenants that have been deleted since. */
   readonly #withdrawn = new WeakSet<RecordAppend>()
   readonly #flushes: BackgroundTask
+  readonly #memory: CallerMemory
 
   constructor(options: AuditWriterOptions) {
     this.#options = options
+    this.#memory = options.memory ?? new CallerMemory()
     this.#flushes = new BackgroundTask(
       options.clock,
       () => this.#appendAll().then(() => (this.#hasPending ? RETRY_MS : null)),
@@ -104,9 +113,12 @@ export class AuditWriter {
       if (this.#options.isDeleting?.(tenant)) continue
       const queue = tenant === OPERATORS_LOG ? this.#operators : tenant === OTHERS_LOG ? this.#others : this.#tenants
       const share = this.#flushes.isStopped ? null : queue.pool.tryTake(holder)
-      if (share === null) log.warn({ entry }, QUEUE_FULL)
-      else {
-        queue.shares.push(share)
+      const charge = this.#memory.open(HOLDER)
+      if (share === null || !charge.tryAdd(ENTRY_BYTES + value.length)) {
+        share?.release()
+        log.warn({ entry }, QUEUE_FULL)
+      } else {
+        queue.shares.push([share, charge])
         queue.entries.push({ table: 'audit', tenant, value })
       }
     }
@@ -161,7 +173,7 @@ export class AuditWriter {
         const wanted = batch.filter((entry) => !this.#withdrawn.has(entry))
         if (wanted.length > 0) await records.append(wanted, kept)
         entries.splice(0, batch.length)
-        for (const share of shares.splice(0, batch.length)) share.release()
+        for (const share of shares.splice(0, batch.length).flat()) share.release()
       }
     }
   }

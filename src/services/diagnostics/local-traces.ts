@@ -4,6 +4,7 @@ import type { EventBus } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { OpenSessions } from '../../mqtt/index.ts'
 import type { BrokerEvent } from '../../plugin/index.ts'
+import type { CallerMemory } from '../../rpc/access/caller-memory.ts'
 import { FairPool, remoteHolder } from '../../rpc/access/fair-pool.ts'
 import type { ReadTraceResponse, TraceDefinition } from '../../rpc/generated/diagnostics.ts'
 import { CLIENTS_MAX, Trace, type TracedEvent } from './trace.ts'
@@ -13,6 +14,8 @@ export interface LocalTracesOptions {
   sessions: OpenSessions | null
   events: EventBus
   clock: Clock
+  /** Default: unlimited. */
+  memory?: CallerMemory
 }
 
 interface Running {
@@ -64,13 +67,16 @@ export class LocalTraces {
    * a trace with that id, or has deleted it.
    */
   begin(owner: TenantId, info: TraceDefinition, byTenantToken = false): boolean {
-    const { sessions, events, clock } = this.#options
+    const { sessions, events, clock, memory } = this.#options
     const { id, client, topic, address, until } = info
     if (this.#running.has(id) || this.#deleted.has(id)) return false
-    const share = this.#pool.take(remoteHolder(owner, byTenantToken), 1, () => this.#remove(owner, id))
+    const holder = remoteHolder(owner, byTenantToken)
+    const evict = (): void => void this.#remove(owner, id)
+    const share = this.#pool.take(holder, 1, evict)
+    const charge = memory?.openBuffer(holder, evict) ?? null
     const leftMs = Math.min(Date.parse(until) - clock.now(), TRACE_SECONDS_MAX * 1_000)
     const clients = address === null ? [] : (sessions?.at(owner, address, CLIENTS_MAX) ?? [])
-    const trace = new Trace(owner, { client, topic, address }, { clients, beganMs: clock.now() })
+    const trace = new Trace(owner, { client, topic, address }, { clients, beganMs: clock.now(), charge })
     const report = (event: BrokerEvent) => trace.report({ ...event, timeMs: clock.now() })
     const unlisten = events.add({ name: trace.name, types: trace.types, report })
     let cancel = clock.after(leftMs, () => {
@@ -81,6 +87,7 @@ export class LocalTraces {
       unlisten()
       cancel()
       share.release()
+      charge?.release()
     }
     this.#running.set(id, { tenant: owner, info, trace, stop })
     return true

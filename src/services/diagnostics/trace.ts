@@ -1,6 +1,7 @@
 import type { TenantId } from '../../model/ids.ts'
 import { topicMatches } from '../../model/topic.ts'
 import type { BrokerEvent, EventPlugin } from '../../plugin/index.ts'
+import type { Charge } from '../../rpc/access/caller-memory.ts'
 import type { TraceDefinition, TraceEvent } from '../../rpc/generated/diagnostics.ts'
 
 /** Selects the events to trace. An event must match every field that is not null. */
@@ -23,6 +24,14 @@ export const CLIENTS_MAX = 1_000
 /** Estimated memory in bytes per trace event, excluding its strings. */
 const EVENT_BYTES = 200
 
+interface TraceOptions {
+  beganMs?: number
+  /** If the filter selects an IP address, the clients that are already connected from it. */
+  clients?: readonly string[]
+  /** Is charged for the events. If it refuses one, the buffer counts as full. */
+  charge?: Pick<Charge, 'tryAdd'> | null
+}
+
 /**
  * Records a diagnostic trace on one node: it keeps the most recent events that match the trace's filter in a bounded
  * buffer.
@@ -35,14 +44,15 @@ export class Trace implements EventPlugin {
   readonly #clients: Set<string>
   #events: TracedEvent[] = []
   #bytes = 0
+  readonly #charge: Pick<Charge, 'tryAdd'> | null
   readonly #beganMs: number
   #sequence: number
 
   /**
    * Starts recording the events on this node that match a diagnostic trace's filter.
-   * @param clients if the filter selects an IP address, the clients that are already connected from it
    */
-  constructor(tenant: TenantId, filter: TraceFilter, { beganMs = 0, clients = [] as readonly string[] } = {}) {
+  constructor(tenant: TenantId, filter: TraceFilter, { beganMs = 0, clients = [], charge = null }: TraceOptions = {}) {
+    this.#charge = charge
     this.#beganMs = beganMs
     this.#sequence = beganMs
     this.#tenant = tenant
@@ -54,12 +64,15 @@ export class Trace implements EventPlugin {
     // A client that has not logged in belongs to the tenant that it claims, as in the recent events.
     if ((tenant || event.detail.claimedTenant) !== this.#tenant || !this.#matches(event)) return
     this.#events.push({ sequence: ++this.#sequence, ...event })
-    this.#bytes += bytesOf(event)
+    const bytes = bytesOf(event)
+    const isCharged = this.#charge?.tryAdd(bytes) !== false
+    if (isCharged) this.#bytes += bytes
     // When the trace buffer is full, drop its older half, because shifting the array for every event would cost more
     // than recording it.
-    if (this.#events.length <= EVENTS_MAX && this.#bytes <= BYTES_MAX) return
+    if (isCharged && this.#events.length <= EVENTS_MAX && this.#bytes <= BYTES_MAX) return
     this.#events = this.#events.slice(Math.ceil(this.#events.length / 2))
-    this.#bytes = this.#events.reduce((sum, each) => sum + bytesOf(each), 0)
+    const keptBytes = this.#events.reduce((sum, each) => sum + bytesOf(each), 0)
+    if (this.#charge?.tryAdd(keptBytes - this.#bytes) !== false) this.#bytes = keptBytes
   }
 
   /** Returns the events after sequence number `after`. `lost` counts those that were evicted before they were read. */

@@ -37,7 +37,7 @@ export function startDiagnostics({ cluster, mqtt, services, plugins, clock }: No
   const { settings, events } = plugins
   const self = cluster.underlay.self.id
   const sessions = mqtt?.sessions ?? null
-  const traces = new LocalTraces({ sessions, events, clock: civilClock(clock) })
+  const traces = new LocalTraces({ sessions, events, clock: civilClock(clock), memory: cluster.callerMemory })
   const recentEvents = new RecentEvents(events, clock)
   services.parts.states.onDeleted((tenant) => {
     recentEvents.forget(tenant)

@@ -7,7 +7,8 @@ import { type Message, setWithdrawal } from '../../model/message.ts'
 import { decodeForwarded, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import { packetBytes, type Router } from '../../mqtt/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
-import { FairPool, remoteHolder } from '../../rpc/access/fair-pool.ts'
+import { CallerMemory, type Charge } from '../../rpc/access/caller-memory.ts'
+import { FairPool, type Holder, remoteHolder } from '../../rpc/access/fair-pool.ts'
 import type { Message as PublishedMessage } from '../../rpc/generated/message.ts'
 import type { PublishResponse } from '../../rpc/generated/mqtt.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
@@ -17,8 +18,20 @@ import { quote, toMessage } from './dto.ts'
 const WAITING_BYTES_MAX = 128 * 1024 * 1024
 /** Estimated memory overhead per pending message. */
 const MESSAGE_BYTES = 256
+/** The memory of a pending message besides its content, with the promises and storage commands that wait for it. */
+const PENDING_BYTES = 2048
+const REFUSAL = 'Cannot publish: too many messages are waiting to be persisted on this node; retry later'
 
 type Caller = 'api' | 'connector'
+
+/** One message or batch. */
+interface PublishCall {
+  tenant: TenantId
+  holder: Holder
+  charge: Charge
+  /** True if no other call was pending. It then needs no memory, which its own large request may have used up. */
+  isAlone: boolean
+}
 
 export interface PublisherParts {
   router: Router
@@ -27,6 +40,8 @@ export interface PublisherParts {
   clock: Clock
   /** The node's packet size limit. The tenant's limit also applies. */
   packetBytesMax: number
+  /** Default: unlimited. */
+  memory?: CallerMemory
 }
 
 /**
@@ -35,41 +50,57 @@ export interface PublisherParts {
  */
 export class ApiPublisher {
   readonly #parts: PublisherParts
+  readonly #memory: CallerMemory
   readonly #waiting = new FairPool({
     capacity: WAITING_BYTES_MAX,
     reserve: WAITING_BYTES_MAX / 4,
     limitsOperators: true,
-    refusal: 'Cannot publish: too many messages are waiting to be persisted on this node; retry later',
+    refusal: REFUSAL,
   })
 
   constructor(parts: PublisherParts) {
     this.#parts = parts
+    this.#memory = parts.memory ?? new CallerMemory()
   }
 
   /**
    * @param byTenantToken whether the caller's token is restricted to the tenant, which excludes it from the reserve
    * @param withdrawEarlyMs see {@link Message.withdrawEarlyMs}
    */
-  async publish(
+  publish(
     tenant: TenantId,
     given: PublishedMessage,
     byTenantToken = false,
     withdrawEarlyMs = 0,
   ): Promise<PublishResponse> {
-    const message = setWithdrawal(this.accept(tenant, given), withdrawEarlyMs)
-    const bytes = message.payload.length + message.properties.length + MESSAGE_BYTES
-    const share = this.#waiting.take(remoteHolder(tenant, byTenantToken), bytes)
-    try {
-      const matched = await this.#parts.router.publish('api', tenant, message)
-      return matched === 0 ? NO_SUBSCRIBERS : SUCCESS
-    } finally {
-      share.release()
-    }
+    return this.#publish(this.#beginCall(tenant, byTenantToken), given, withdrawEarlyMs)
   }
 
   /** Publishes messages in order, as one batch under the tenant's rate quotas. Each has its own outcome. */
   publishAll(tenant: TenantId, given: readonly PublishedMessage[], byTenantToken: boolean): Promise<PublishResponse>[] {
-    return this.#parts.router.asBatch(tenant, () => given.map((each) => this.publish(tenant, each, byTenantToken)))
+    const call = this.#beginCall(tenant, byTenantToken)
+    return this.#parts.router.asBatch(tenant, () => given.map((each) => this.#publish(call, each, 0)))
+  }
+
+  #beginCall(tenant: TenantId, byTenantToken: boolean): PublishCall {
+    const holder = remoteHolder(tenant, byTenantToken)
+    return { tenant, holder, charge: this.#memory.open(holder), isAlone: this.#waiting.used === 0 }
+  }
+
+  async #publish(call: PublishCall, given: PublishedMessage, withdrawEarlyMs: number): Promise<PublishResponse> {
+    const { tenant, holder, charge, isAlone } = call
+    const message = setWithdrawal(this.accept(tenant, given), withdrawEarlyMs)
+    const bytes = message.payload.length + message.properties.length
+    const share = this.#waiting.take(holder, bytes + MESSAGE_BYTES)
+    const isCharged = charge.tryAdd(bytes + PENDING_BYTES)
+    try {
+      if (!isCharged && !isAlone) throw new BrokerError('OVERLOADED', REFUSAL)
+      const matched = await this.#parts.router.publish('api', tenant, message)
+      return matched === 0 ? NO_SUBSCRIBERS : SUCCESS
+    } finally {
+      share.release()
+      if (isCharged) charge.add(-bytes - PENDING_BYTES)
+    }
   }
 
   /**

@@ -7,6 +7,9 @@ import { object, optional, refine } from '../../api/schema.ts'
 import { quote } from './dto.ts'
 import type { RequestRouter } from './request-router.ts'
 
+/** The memory of a waiting request's subscription and timer. The request also keeps its decoded payload. */
+const WAITING_BYTES = 8 * 1024
+
 const { retain: _retain, ...FIELDS } = MESSAGE.properties
 
 const COMMAND = object({
@@ -35,7 +38,8 @@ export function requestRoutes(requests: Pick<RequestRouter, 'request'>, bodyByte
       body: COMMAND,
       bodyBytesMax,
       result: MESSAGE_OUTPUT,
-      handle: async ({ params: { tenant }, body, holder, signal }) => {
+      handle: async ({ params: { tenant }, body, holder, charge, signal }) => {
+        charge.add(WAITING_BYTES + (body.payload ?? body.payloadBase64 ?? '').length)
         const { replyTopic = null, timeoutSeconds = REQUEST_SECONDS.default, ...command } = body
         const timeoutMs = Math.round(timeoutSeconds * 1_000)
         const outcome = await requests.request({ tenant, holder, command, replyTopic, timeoutMs }, signal())

@@ -65,8 +65,8 @@ export function publishRoutes(
       },
       requiredQuery: ['filter'],
       result: LIVE_EVENTS,
-      stream: ({ params, query: { filter = [], retained = false }, holder, checkpoint }, sink) =>
-        live.open(params.tenant, { filters: [filter].flat(), retained, holder, checkpoint }, sink),
+      stream: ({ params, query: { filter = [], retained = false }, holder, charge, checkpoint }, sink) =>
+        live.open(params.tenant, { filters: [filter].flat(), retained, holder, charge, checkpoint }, sink),
     }),
   ]
 }

@@ -11,6 +11,7 @@ import { isShared, isValidTopicFilter, topicMatches } from '../../model/topic.ts
 import type { Router, TrafficMeter } from '../../mqtt/index.ts'
 import { InternalSubscriber, LiveTopics, type LocalTable } from '../../mqtt/index.ts'
 import type { Retain, RetainPage } from '../../retain/index.ts'
+import type { Charge } from '../../rpc/access/caller-memory.ts'
 import { type Holder, tenantHolder } from '../../rpc/access/fair-pool.ts'
 import { STREAM_PREFIX } from '../../stream/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
@@ -63,6 +64,8 @@ export interface LiveRequest {
   retained: boolean
   /** Default: the tenant. */
   holder?: Holder
+  /** Is charged for the subscriptions, and for a page of retained messages while they are read. */
+  charge?: Pick<Charge, 'add'>
   /** Awaited before each page of retained messages. */
   checkpoint?: () => Promise<void>
 }
@@ -84,7 +87,7 @@ export class LiveMessages {
   /** Resolves once the subscriptions are active on all nodes, with a function that unsubscribes. */
   async open(
     tenant: TenantId,
-    { filters, retained, holder = tenantHolder(tenant), checkpoint }: LiveRequest,
+    { filters, retained, holder = tenantHolder(tenant), charge, checkpoint }: LiveRequest,
     sink: LiveSink,
   ): Promise<() => void> {
     const distinct = [...new Set(filters)]
@@ -99,6 +102,8 @@ export class LiveMessages {
       const others = names.length === 0 ? 'a node with the role "mqtt"' : names.slice(0, 5).join(' or ')
       throw new BrokerError('UNAVAILABLE', `Cannot stream messages: this node serves no MQTT clients; use ${others}`)
     }
+    const pageBytes = retained ? 2 * PAGE.bytesMax : 0
+    charge?.add(distinct.reduce((sum, filter) => sum + filterBytesOf(filter), pageBytes))
     const shared = this.#holders.get(holder.key) ?? { allowance: new Allowance(HOLDER_PER_SECOND_MAX), readers: 0 }
     this.#holders.set(holder.key, shared)
     shared.readers++
@@ -116,7 +121,8 @@ export class LiveMessages {
       unsubscribe()
       throw error
     }
-    if (retained) void this.#sendRetained(tenant, distinct, reader, sink, checkpoint)
+    if (retained)
+      void this.#sendRetained(tenant, distinct, reader, sink, checkpoint).finally(() => charge?.add(-pageBytes))
     return unsubscribe
   }
 
@@ -257,6 +263,11 @@ class Reader {
     if (!this.gone) this.#sink.send('dropped', { count: this.#dropped })
     this.#dropped = 0
   }
+}
+
+/** The memory of a subscription in the local table and among the routes. */
+function filterBytesOf(filter: string): number {
+  return 1024 + 3 * filter.length + 256 * filter.split('/').length
 }
 
 function checkFilters(filters: readonly string[]): void {

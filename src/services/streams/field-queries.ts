@@ -25,6 +25,8 @@ import { parseSelection } from './selection.ts'
 
 const QUERIES_MAX = 32
 const MIB = 1024 * 1024
+/** The memory of the records that a query has read ahead. */
+const READ_BYTES = 2 * MIB
 /** Every query has this much memory for the topics of an interval. It borrows more in units of the same size. */
 const OWN_BYTES = 8 * MIB
 /** The memory that all queries together can borrow, unless a quarter of the heap limit is less. One can borrow half. */
@@ -66,13 +68,15 @@ export class FieldQueries {
   async open(
     stream: Stream,
     selection: FieldSelection,
-    { holder, checkpoint }: Pick<ApiRequest, 'holder' | 'checkpoint'>,
+    { holder, charge, checkpoint }: Pick<ApiRequest, 'holder' | 'checkpoint'> & Partial<Pick<ApiRequest, 'charge'>>,
   ): Promise<FieldQuery> {
     const clock = this.#clock
     const { fields, every, steps, converts, limit, reverse } = parseShape(selection)
     const { records, zone, from, to } = await parseSelection(selection, clock)
     const filters = narrow(records.filter, selection.topic)
 
+    charge?.add(READ_BYTES)
+    let chargedBytes = 0
     let failure: BrokerError | null = null
     const slot = this.#slots.take(holder, 1, (error) => {
       failure = error
@@ -84,6 +88,9 @@ export class FieldQueries {
         if (loan === null) return false
         loans.push(loan)
       }
+      if (bytes <= chargedBytes) return true
+      if (charge?.tryAdd(bytes - chargedBytes) === false) return false
+      chargedBytes = bytes
       return true
     }
     const close = () => {

@@ -9,6 +9,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../../model/topic.ts'
+import { SAMPLE_MESSAGES_MAX, SAMPLE_PAYLOAD_BYTES } from '../../mqtt/sampling/reservoir.ts'
 import { quote } from '../messages/dto.ts'
 import type { SharedGroups } from './groups.ts'
 import type { MessageSample, MessageSamples } from './samples.ts'
@@ -87,12 +88,10 @@ export function topicRoutes({ tree, samples, groups, clock }: TopicRouteParts) {
       query: { filter: field('string', 'Topic filter.') },
       requiredQuery: ['filter'],
       result: { sample: SAMPLE },
-      stream: (request, sink) =>
-        streamSamples(
-          samples.open(request.params.tenant, filterOf(request.query.filter), !request.holder.isOperator),
-          sink,
-          clock,
-        ),
+      stream: ({ params, query, holder, charge }, sink) => {
+        charge.add(SAMPLE_MESSAGES_MAX * SAMPLE_PAYLOAD_BYTES)
+        return streamSamples(samples.open(params.tenant, filterOf(query.filter), !holder.isOperator), sink, clock)
+      },
     }),
     route('GET /tenants/{tenant}/groups', {
       role: 'read',

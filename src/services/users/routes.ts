@@ -45,6 +45,8 @@ export interface UserServices {
 const UPLOAD_BYTES_MAX = 4 * 1024 * 1024
 /** Maximum total size of the files being imported. A parsed file of short names takes about 30 times its size. */
 const IMPORTS_BYTES_MAX = 3 * UPLOAD_BYTES_MAX
+/** The memory of a user of an import, until all are written. */
+const PARSED_USER_BYTES = 400
 const FORMAT = choice(USER_FORMATS, { type: 'string' })
 const IMPORT_QUERY = {
   onConflict: choice(CONFLICT_POLICIES, {
@@ -204,6 +206,7 @@ function bulkRoutes(services: UserServices) {
           exact: query.exact === true,
           tenantFromUser: users.tenantFromUser,
           onWarning: (warning: string) => void warnings.push(warning),
+          onUser: () => request.charge.add(PARSED_USER_BYTES),
         }
         let evicted: BrokerError | null = null
         const share = imports.take(request.holder, file.length || 1, (error) => {

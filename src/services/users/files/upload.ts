@@ -14,7 +14,7 @@ const STEP_BYTES = 1024
 export async function readUpload(
   file: Uint8Array,
   tenant: string,
-  options: ReviewOptions & { onWarning?(warning: string): void },
+  options: ReviewOptions & { onWarning?(warning: string): void; onUser?(): void },
   checkpoint: () => Promise<void> = yieldToEventLoop,
 ): Promise<UserInput[]> {
   async function* steps(): AsyncGenerator<Uint8Array> {
@@ -30,6 +30,7 @@ export async function readUpload(
       const { tenant: own, user } = review.add(row)
       if (own !== tenant)
         refuse(`${row.place}: the user "${user.name}" belongs to tenant "${own}", not "${tenant}": import it there`)
+      options.onUser?.()
       users.push(user)
     }
     await checkpoint()

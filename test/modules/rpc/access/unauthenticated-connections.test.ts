@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { UnauthenticatedConnections } from '../../../../src/rpc/grpc/unauthenticated-connections.ts'
+import { UnauthenticatedConnections } from '../../../../src/rpc/access/unauthenticated-connections.ts'
 
 function setup(max: number) {
   const connections = new UnauthenticatedConnections(max)
