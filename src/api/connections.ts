@@ -12,7 +12,7 @@ const CONNECTIONS_MAX = 8_192
 /** Maximum consecutive pipelined requests of a connection that has not authenticated. */
 const ANONYMOUS_PIPELINED_MAX = 128
 /** The memory of an idle connection with its parser. With TLS, OpenSSL holds the second amount outside the heap. */
-const CONNECTION_BYTES = 5 * 1024
+const CONNECTION_BYTES = 6 * 1024
 const TLS_BYTES = 24 * 1024
 
 interface Connection {

@@ -30,7 +30,7 @@ export class Downloads {
   }
 
   /**
-   * Streams a download to the HTTP client. An error before the first chunk is thrown, and becomes an HTTP error
+   * Starts to stream a download to the HTTP client. An error before the first chunk is thrown, and becomes an HTTP error
    * response. A later error closes the connection without the final chunk, so that the client cannot mistake the
    * download for a complete one.
    * @param request is charged a download's slot and memory. Null if the route has a limit of its own.
@@ -40,7 +40,7 @@ export class Downloads {
     request: Pick<ApiRequest, 'holder' | 'charge'> | null,
     checkpoint: () => Promise<void>,
     start: () => Download | Promise<Download>,
-  ): Promise<FastifyReply> {
+  ): Promise<void> {
     if (reply.raw.destroyed) throw new BrokerError('CANCELLED', 'Download cancelled: the client disconnected')
     if (request !== null) {
       request.charge.add(DOWNLOAD_BYTES)
@@ -58,7 +58,7 @@ export class Downloads {
     if (filename !== undefined) {
       reply.header('content-disposition', `attachment; filename="${filename.replaceAll(/[^\w.-]/g, '_')}"`)
     }
-    return reply.send(payload)
+    void reply.send(payload)
   }
 
   /**

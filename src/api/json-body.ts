@@ -4,7 +4,7 @@ const DEPTH_MAX = 32
 /** Maximum object members and array items in one body. A batch of 1,000 messages can have 100 for each. */
 const VALUES_MAX = 100_000
 /** The memory of a parsed value, besides its text. */
-const VALUE_BYTES = 40
+const VALUE_BYTES = 56
 
 /**
  * Throws INVALID_ARGUMENT if a JSON text is too deep or has too many values. The time and memory that parsing and

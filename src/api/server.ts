@@ -179,12 +179,12 @@ function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads
     ...(audit && auditHooks(route, audit)),
     ...(route.bodyBytesMax === undefined ? {} : { bodyLimit: route.bodyBytesMax }),
     exposeHeadRoute: 'handle' in route,
-    handler: (request, reply) => {
+    handler: async (request, reply) => {
       const admitted = request.getDecorator<AdmittedRequest>('admitted')
       const { holder, charge, checkpoint } = admitted
       // The response to a change can contain a new secret or token.
       if (route.method !== 'GET') reply.header('cache-control', 'no-store')
-      return admitted.run('handle' in route && !route.concurrent, async () => {
+      const result = await admitted.run('handle' in route && !route.concurrent, async () => {
         if (typeof request.body === 'string') request.body = await parseJson(request, request.body, charge)
         const apiRequest = await validation.check(toApiRequest(request, admitted))
         if ('handle' in route) return await route.handle(apiRequest)
@@ -195,6 +195,8 @@ function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads
         await streams.serve(reply.raw, holder, (sink) => route.stream(apiRequest, sink))
         return reply.hijack()
       })
+      // The request must not wait for the reply, whose promise never settles if the client leaves during a download.
+      return 'download' in route ? reply : result
     },
   })
 }

@@ -278,8 +278,8 @@ export class ServiceGateway implements StreamRouter {
       if (audited !== null) audited.request = invocation.request
       this.#checkTenant(invocation)
       const response = encode(await invokeUnary(invocation))
-      // grpc-js copies a response. The result of a change is sent in any case.
-      if (method.idempotent && !isAudited(method)) this.#chargedOf(call)?.charge.add(2 * response.length)
+      // The result of a change is sent in any case.
+      if (method.idempotent && !isAudited(method)) this.#chargedOf(call)?.charge.add(response.length)
       this.#audit(audited, null)
       return response
     } catch (error) {

@@ -19,7 +19,7 @@ const WAITING_BYTES_MAX = 128 * 1024 * 1024
 /** Estimated memory overhead per pending message. */
 const MESSAGE_BYTES = 256
 /** The memory of a pending message besides its content, with the promises and storage commands that wait for it. */
-const PENDING_BYTES = 2048
+const PENDING_BYTES = 4096
 const REFUSAL = 'Cannot publish: too many messages are waiting to be persisted on this node; retry later'
 
 type Caller = 'api' | 'connector'

@@ -267,7 +267,7 @@ class Reader {
 
 /** The memory of a subscription in the local table and among the routes. */
 function filterBytesOf(filter: string): number {
-  return 1024 + 3 * filter.length + 256 * filter.split('/').length
+  return 2048 + 4 * filter.length
 }
 
 function checkFilters(filters: readonly string[]): void {
