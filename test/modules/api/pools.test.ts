@@ -1,4 +1,5 @@
 /** The pools that single routes charge. Each test holds work in progress behind a barrier, and then counts refusals. */
+
 import { expect, test, vi } from 'vitest'
 import type { ApiRequest, ApiRoute } from '../../../src/api/index.ts'
 import type { BrokerError } from '../../../src/base/errors.ts'
@@ -6,6 +7,7 @@ import type { Member } from '../../../src/cluster/member-list.ts'
 import type { Message } from '../../../src/model/message.ts'
 import { MQTT_SERVICE, MqttServiceClient, type MqttServiceParts, MqttServiceServer } from '../../../src/mqtt/index.ts'
 import { fromMessageJson } from '../../../src/mqtt/message-json.ts'
+import { CallerMemory } from '../../../src/rpc/access/caller-memory.ts'
 import { holderOf } from '../../../src/rpc/access/fair-pool.ts'
 import type { CallContext } from '../../../src/rpc/index.ts'
 import type { LegacyControl } from '../../../src/rpc/legacy-control.ts'
@@ -30,7 +32,9 @@ async function call(routes: ApiRoute[], path: string, tenant: string, by: 'tenan
   const route = routes.find((each) => each.path === `/tenants/:tenant/${path}`)!
   if (!('handle' in route)) throw new Error(`${path} has no handler`)
   const caller = { name: by, role: 'admin', tenant: by === 'tenant' ? tenant : null } as const
-  const request = { params: { tenant }, query: {}, caller, holder: holderOf(caller, tenant), ...rest } as ApiRequest
+  const holder = holderOf(caller, tenant)
+  const charge: ApiRequest['charge'] = new CallerMemory().open(holder)
+  const request = { params: { tenant }, query: {}, caller, holder, charge, ...rest } as ApiRequest
   try {
     const { outcomes } = (await route.handle(request)) as { outcomes?: { code?: string }[] }
     return outcomes?.[0]?.code ?? 'ok'

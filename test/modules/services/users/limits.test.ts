@@ -1,8 +1,10 @@
 /** What a tenant's own tokens can do to the limits of its users and roles, through the API's routes. */
+
 import { expect, test } from 'vitest'
 import type { ApiRequest, ApiRoute } from '../../../../src/api/routes.ts'
 import { decodeUser, encodeUser } from '../../../../src/auth/builtin/records.ts'
 import type { TenantId } from '../../../../src/model/ids.ts'
+import { CallerMemory } from '../../../../src/rpc/access/caller-memory.ts'
 import { holderOf } from '../../../../src/rpc/access/fair-pool.ts'
 import { RoleAdmin } from '../../../../src/services/users/role-admin.ts'
 import { userRoutes } from '../../../../src/services/users/routes.ts'
@@ -34,6 +36,7 @@ function setUp(publishesPerSecondMax: number) {
         body,
         caller,
         holder: holderOf(caller, 't'),
+        charge: new CallerMemory().open(holderOf(caller, 't')),
         checkpoint: async () => {},
       }
       return 'handle' in route && (await route.handle(request as unknown as ApiRequest))
