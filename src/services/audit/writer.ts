@@ -34,8 +34,8 @@ const RETRY_MS = 1_000
  */
 const CONTINUATION_MS = 60_000
 const DOWNLOADS_MAX = 1_000
-/** The memory of a pending entry, besides its text. */
-const ENTRY_BYTES = 512
+/** The memory of a pending entry with its share and its charge, besides its text. */
+const ENTRY_BYTES = 1280
 /** The log is charged as an operator, so that no tenant keeps its calls out of it by using up its own memory. */
 const HOLDER: Holder = { key: '\0\0audit', isOperator: true }
 
