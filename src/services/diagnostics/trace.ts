@@ -23,8 +23,6 @@ const BYTES_MAX = 2 * 1024 * 1024
 export const CLIENTS_MAX = 1_000
 /** Estimated memory in bytes per trace event, excluding its strings. */
 const EVENT_BYTES = 200
-/** A trace holds about twice what {@link bytesOf} counts, because it copies each event and may share no string. */
-const MEMORY_FACTOR = 2
 
 interface TraceOptions {
   beganMs?: number
@@ -67,14 +65,14 @@ export class Trace implements EventPlugin {
     if ((tenant || event.detail.claimedTenant) !== this.#tenant || !this.#matches(event)) return
     this.#events.push({ sequence: ++this.#sequence, ...event })
     const bytes = bytesOf(event)
-    const isCharged = this.#charge?.tryAdd(MEMORY_FACTOR * bytes) !== false
+    const isCharged = this.#charge?.tryAdd(bytes) !== false
     if (isCharged) this.#bytes += bytes
     // When the trace buffer is full, drop its older half, because shifting the array for every event would cost more
     // than recording it.
     if (isCharged && this.#events.length <= EVENTS_MAX && this.#bytes <= BYTES_MAX) return
     this.#events = this.#events.slice(Math.ceil(this.#events.length / 2))
     const keptBytes = this.#events.reduce((sum, each) => sum + bytesOf(each), 0)
-    if (this.#charge?.tryAdd(MEMORY_FACTOR * (keptBytes - this.#bytes)) !== false) this.#bytes = keptBytes
+    if (this.#charge?.tryAdd(keptBytes - this.#bytes) !== false) this.#bytes = keptBytes
   }
 
   /** Returns the events after sequence number `after`. `lost` counts those that were evicted before they were read. */

@@ -362,8 +362,8 @@ async function expectAgreement(caller: Caller, { count, fill, empty, isBound }: 
     if (!isBound) expect(grown).toBeGreaterThan(charged / 2)
   } finally {
     caller.close()
+    await untilReleased(caller, empty)
   }
-  await untilReleased(caller, empty)
 }
 
 /** Waits until the node has taken what it accepts, and then uses it as another tenant. */
