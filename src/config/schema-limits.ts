@@ -102,7 +102,7 @@ export const LIMIT_OPTIONS = {
     max: 1024 * 1024 * MIB,
     unit: 'bytes',
     sentence:
-      'Maximum bytes in the input and output buffers of all connections. Above it, the connections with the largest buffers are closed.',
+      'The memory that clients and API callers may hold: input, output, pending publishes and subscriptions. On the JavaScript heap they get at most 3/8 of --max-old-space-size. Near the limit, the largest holders are slowed and new subscriptions are refused. Above it, the largest connections are closed.',
   },
   inFlight3Max: {
     type: 'integer',

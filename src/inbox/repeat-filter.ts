@@ -6,8 +6,8 @@
  */
 
 import { heapCapacity } from '../base/collections/capacity.ts'
-import { textBytes } from '../base/text/text-bytes.ts'
 import { Fifo } from '../base/collections/fifo.ts'
+import { textBytes } from '../base/text/text-bytes.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
 import { isPresenceState } from '../model/presence.ts'

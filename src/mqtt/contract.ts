@@ -21,6 +21,7 @@ export type MqttParts = Services<
   | 'clients'
   | 'auth'
   | 'balancer'
+  | 'callerMemory'
   | 'userProperties'
   | 'settings'
   | 'events'

@@ -2,6 +2,8 @@ import { getHeapStatistics } from 'node:v8'
 
 /** The full size of each of the three semi-spaces in V8's young generation. */
 export const SEMI_SPACE_MIB_MAX = 32
+/** What clients may hold on the heap, as a part of the size above which new connections are refused. */
+export const CLIENTS_HEAP_SHARE = 1 / 2
 
 /**
  * Limits on a file that is parsed as a whole, such as a users file. They follow the size of the heap, so that a large

@@ -65,7 +65,17 @@ const READ_AHEAD_BYTES_MIN = 16 * 1024
 const ackView = new AckView()
 
 export type ConnectionServices = Services<
-  'clock' | 'counters' | 'defer' | 'events' | 'flushQueue' | 'inbox' | 'limits' | 'log' | 'memory' | 'router' | 'scheduler'
+  | 'clock'
+  | 'counters'
+  | 'defer'
+  | 'events'
+  | 'flushQueue'
+  | 'inbox'
+  | 'limits'
+  | 'log'
+  | 'memory'
+  | 'router'
+  | 'scheduler'
 >
 
 /**

@@ -1,14 +1,16 @@
+import { CLIENTS_HEAP_SHARE } from '../../base/io/heap-limits.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { MemoryBudget } from './budget.ts'
+import { MemoryBudget, type MemorySize } from './budget.ts'
 import { MemoryGuard } from './guard.ts'
 import { type Holder, shedLoad } from './shedding.ts'
 import type { SubscriptionMemory } from './subscription-memory.ts'
 
-/** The part of `heapBytesMax` that clients may take, and the part while the heap is full, mostly of connections. */
-const HEAP_SHARE = 1 / 2
+/** The part of `heapBytesMax` that connections may hold while the heap is full of other things. */
 const FULL_HEAP_SHARE = 1 / 4
+/** The connections always get this part of the budget, even if stored routes exceed theirs. */
+const CONNECTIONS_SHARE_MIN = 1 / 4
 const WARNING_INTERVAL_MS = 60_000
 
 export interface MemoryLimits {
@@ -24,6 +26,8 @@ interface MemoryParts {
   clock: Pick<Clock, 'monotonic'>
   log: Logger
   subscriptions: SubscriptionMemory
+  /** What API callers hold. They keep within a part of the budget themselves. */
+  callerMemory?: { readonly heldBytes: number }
   /** The connections that can be closed to free memory. */
   holders(): Iterable<Holder>
 }
@@ -76,14 +80,16 @@ export class MemoryController implements MetricSource {
     sink.counter('flockmq_mqtt_shed_total', 'Connections closed because clients exceeded the memory budget', this.#shed)
   }
 
-  /** Gives the connections what the subscriptions leave. */
+  /** Gives the connections what the subscriptions and the API's callers leave. */
   #divide(): void {
     const { heldBytesMax, heapBytesMax = Number.POSITIVE_INFINITY } = this.#limits
-    const { subscriptions } = this.#parts
-    subscriptions.budget = { bytes: heldBytesMax, heapBytes: heapBytesMax * HEAP_SHARE }
-    const { bytes, heapBytes } = subscriptions.remaining
-    const heapLeft = this.#guard.heapFull ? Math.min(heapBytes, heapBytesMax * FULL_HEAP_SHARE) : heapBytes
-    this.budget.setLimit({ bytes, heapBytes: heapLeft })
+    const { subscriptions, callerMemory } = this.#parts
+    const whole = { bytes: heldBytesMax, heapBytes: heapBytesMax * CLIENTS_HEAP_SHARE }
+    const left = (key: keyof MemorySize): number =>
+      Math.max(whole[key] - subscriptions[key] - (callerMemory?.heldBytes ?? 0), whole[key] * CONNECTIONS_SHARE_MIN)
+    const heapBytes = Math.min(left('heapBytes'), heapBytesMax * (this.#guard.heapFull ? FULL_HEAP_SHARE : 1))
+    subscriptions.budget = whole
+    this.budget.setLimit({ bytes: left('bytes'), heapBytes })
   }
 
   #shedSoon(): void {

@@ -1,6 +1,7 @@
 import { textBytes } from '../../base/text/text-bytes.ts'
 import type { RouteMemory } from '../../dist/index.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { isShared } from '../../model/topic.ts'
 import type { MemorySize } from './budget.ts'
 
 /** The part of the budget that subscriptions may take. The rest stays free for messages. */
@@ -13,13 +14,15 @@ const SMALL_SESSION_BYTES = 4_096
 
 /** What a connected client's subscription takes besides its filter and its route. */
 const SUBSCRIPTION_BYTES = 200
+/** What a shared subscription takes in addition, for the member's feed or its wait for a queue. */
+const MEMBER_BYTES = 3_000
 /** What a filter or a group takes in the table of clean sessions, however many subscribers it has. */
 export const LOCAL_FILTER_BYTES = 400
 
 export const NO_MEMORY = 'The server has no memory for further subscriptions'
 
 export function subscriptionBytes(filter: string): number {
-  return SUBSCRIPTION_BYTES + textBytes(filter)
+  return SUBSCRIPTION_BYTES + textBytes(filter) + (isShared(filter) ? MEMBER_BYTES + 2 * textBytes(filter) : 0)
 }
 
 /**
@@ -48,13 +51,6 @@ export class SubscriptionMemory implements MemorySize {
 
   get heapBytes(): number {
     return this.#ownBytes + this.#dist.routeMemory.heapBytes
-  }
-
-  /** What the subscriptions leave of the budget. Stored routes may exceed their part, but never take that of messages. */
-  get remaining(): MemorySize {
-    const left = (key: keyof MemorySize): number =>
-      Math.max(this.budget[key] - this[key], this.budget[key] * (1 - BUDGET_SHARE))
-    return { bytes: left('bytes'), heapBytes: left('heapBytes') }
   }
 
   /** Charges the filters of a connected client. A negative amount releases them. */

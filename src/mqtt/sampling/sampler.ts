@@ -1,3 +1,4 @@
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import type { TenantId } from '../../model/ids.ts'
@@ -73,7 +74,7 @@ export class MessageSampler implements MessageTap {
    */
   tree(tenant: TenantId): LiveTree {
     return this.#renew(this.#trees, tenant, tenant, TREE_LEASE_MS, () => {
-      if (this.#trees.length >= TREES_MAX) this.#trees.sort((a, b) => b.untilMs - a.untilMs).pop()
+      if (this.#trees.length >= heapCapacity(TREES_MAX)) this.#trees.sort((a, b) => b.untilMs - a.untilMs).pop()
       return { value: new LiveTree(this.#clock.monotonic()), share: null }
     })
   }

@@ -6,7 +6,7 @@ import type { BrokerNode } from '../broker-node.ts'
 import { checkReloadedFiles } from '../check-files.ts'
 import type { ConfigSource } from '../contract.ts'
 import { AuthenticationFile } from '../data-dir/authentication-file.ts'
-import { apiTokens, maskConfiguredSecrets, mqttOptions } from '../options.ts'
+import { apiTokens, callerBudget, maskConfiguredSecrets, mqttOptions } from '../options.ts'
 import { CONFIGURED_MS_MAX } from '../pending-definitions.ts'
 import { ConfigReloader } from '../reloader.ts'
 import { reloadSettings } from './configuration.ts'
@@ -70,6 +70,7 @@ async function apply(
     cluster.rpc.setTokens(tokens)
   }
   if (context.worker === undefined) new AuthenticationFile(context).record({ ...keys, config }, context.log)
+  cluster.callerMemory.setBudget(callerBudget(config))
   mqtt?.setLimits(mqttOptions(config, parts.ports.resources))
   await reloadSettings(parts, { ...keys, config })
 

@@ -92,7 +92,7 @@ const ROWS: Record<string, Row> = {
     prepare: (_, publisher) => offlineBackEnd(publisher, 'readings'),
     stalls: true,
     fill: (peers) => peers.map((peer) => peer.publish(readings(100))),
-    megabytes: 15,
+    megabytes: 6,
   },
   'QoS 0 publishes that wait for a SUBSCRIBE': {
     clients: 20,
@@ -136,7 +136,9 @@ const ROWS: Record<string, Row> = {
     clients: 10,
     fill: (peers) =>
       peers.map((peer, i) =>
-        peer.publish(upTo(16).map((n) => ({ topic: `${i}-${n}${'t'.repeat(60_000)}`, properties: { topicAlias: n + 1 } }))),
+        peer.publish(
+          upTo(16).map((n) => ({ topic: `${i}-${n}${'t'.repeat(60_000)}`, properties: { topicAlias: n + 1 } })),
+        ),
       ),
     megabytes: 19,
   },
@@ -145,7 +147,11 @@ const ROWS: Record<string, Row> = {
     fields: { properties: { topicAliasMaximum: 16 } },
     prepare: (peers) => subscribeAll(node, peers, (i) => `own/${i}/+`, 0),
     fill: (peers, publisher) =>
-      publishAll(node, publisher, peers.flatMap((_, i) => upTo(16).map((n) => ({ topic: `own/${i}/${n}${'t'.repeat(60_000)}` })))),
+      publishAll(
+        node,
+        publisher,
+        peers.flatMap((_, i) => upTo(16).map((n) => ({ topic: `own/${i}/${n}${'t'.repeat(60_000)}` }))),
+      ),
     megabytes: 15,
   },
   'packet ids of QoS 2 publishes without a PUBREL': {
@@ -163,7 +169,12 @@ const ROWS: Record<string, Row> = {
   'large payloads that many subscribers wait for': {
     clients: 20,
     prepare: (peers) => subscribeAll(node, peers, () => 'image').then(() => stopReading(peers)),
-    fill: (_, publisher) => publishAll(node, publisher, upTo(30).map(() => ({ topic: 'image', payload: randomBytes(MB) }))),
+    fill: (_, publisher) =>
+      publishAll(
+        node,
+        publisher,
+        upTo(30).map(() => ({ topic: 'image', payload: randomBytes(MB) })),
+      ),
     megabytes: 15,
   },
   'small messages that many subscribers wait for': {
@@ -244,11 +255,10 @@ describe.skipIf(skipsSlowDisk())('what is charged agrees with what is held', () 
   beforeEach(async () => {
     // A small heap keeps the caches small that a row fills on its way. A first message loads and compiles the code.
     node = await startSmall('a heap of 256 MiB', { prefix: disk.prefix })
-    const first = await Peer.connect(node, { clientId: 'first', username: 'first/app', ...PERSISTENT })
-    await subscribeAll(node, [first], () => 'readings')
-    await publishAll(node, first, readings(2_000))
-    await node.call('DELETE', '/tenants/first')
-    await until('the first tenant is gone', async () => (await chargedBytes()) === 0)
+    const first = await Peer.connect(node, { clientId: 'first', username: 'acme/app', ...PERSISTENT })
+    await subscribeAll(node, [first], () => 'first')
+    await publishAll(node, first, readings(2_000, { topic: 'first' }))
+    await untilSum(node, [first], 2_000, ({ payloads }) => payloads.length)
   })
 
   for (const [index, [name, row]] of Object.entries(ROWS).entries()) {
@@ -263,11 +273,14 @@ describe.skipIf(skipsSlowDisk())('what is charged agrees with what is held', () 
       try {
         await row.fill(peers, publisher)
         let last = 0
-        await until(() => `the node has charged ${row.megabytes} MB, not ${last}`, async () => {
-          last = (await chargedBytes()) - before.charged
-          if (process.env.PEAK) return (row.n = (row.n ?? 0) + 1) > 60 || last >= row.megabytes * MB
-          return last >= row.megabytes * MB
-        })
+        await until(
+          () => `the node has charged ${row.megabytes} MB, not ${last}`,
+          async () => {
+            last = (await chargedBytes()) - before.charged
+            if (process.env.PEAK) return (row.n = (row.n ?? 0) + 1) > 60 || last >= row.megabytes * MB
+            return last >= row.megabytes * MB
+          },
+        )
         // The node may still be handling the end of the input, so the heap is measured between two equal charges.
         const { live, charged } = await until('the charge is steady', async () => {
           const [first, live, charged] = [await chargedBytes(), await liveBytes(node), await chargedBytes()]

@@ -13,7 +13,10 @@ export const MIB = 1024 * 1024
 export type Limit = 'a cgroup of 512 MiB' | `a heap of ${number} MiB`
 
 /** `PROGRAM` names the `main.js` of another build. */
-export async function startSmall(limit: Limit, { tls = false, prefix = [] as readonly string[] } = {}): Promise<NodeProcess> {
+export async function startSmall(
+  limit: Limit,
+  { tls = false, prefix = [] as readonly string[] } = {},
+): Promise<NodeProcess> {
   const group = limit === 'a cgroup of 512 MiB' ? new MemoryCgroup(512 * MIB) : null
   const heap = group ? '' : `--max-old-space-size=${/\d+/.exec(limit)}`
   const fleet = new Fleet({

@@ -15,7 +15,7 @@ const STEP_BYTES = 1024
 export async function readUpload(
   file: Uint8Array,
   tenant: string,
-  options: ReviewOptions & { count?: ImportCounter; onWarning?(warning: string): void },
+  options: ReviewOptions & { count?: ImportCounter; onWarning?(warning: string): void; onUser?(): void },
   checkpoint: () => Promise<void> = yieldToEventLoop,
 ): Promise<UserInput[]> {
   async function* steps(): AsyncGenerator<Uint8Array> {
@@ -32,6 +32,7 @@ export async function readUpload(
       if (own !== tenant)
         refuse(`${row.place}: the user "${user.name}" belongs to tenant "${own}", not "${tenant}": import it there`)
       options.count?.(user)
+      options.onUser?.()
       users.push(user)
     }
     await checkpoint()

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import { encodePacket } from '../../../../src/mqtt/codec/index.ts'
 import { type Client, Harness } from '../connection/harness.ts'
-import { identityOf } from '../session/values.ts'
+import { identityOf, subscriptionOf } from '../session/values.ts'
 
 const KIB = 1024
 const MIB = 1024 * KIB
@@ -10,7 +10,10 @@ const upTo = (count: number) => Array.from({ length: count }, (_, i) => i)
 
 /** A client's user name is its tenant. */
 function start(heldBytesMax: number, options = {}): Promise<Harness> {
-  const authenticate = ({ username }) => ({ result: 'accepted', identity: { ...identityOf(), tenant: username || 'default' } })
+  const authenticate = ({ username }) => ({
+    result: 'accepted',
+    identity: { ...identityOf(), tenant: username || 'default' },
+  })
   return new Harness({ options: { heldBytesMax, ...options }, auth: { authenticate } }).start()
 }
 
@@ -30,20 +33,24 @@ async function publishMany(harness: Harness, publisher: Client, topic: string, c
 }
 
 describe('a large payload', () => {
-  test.each([0, 1] as const)('exists once while 20 subscribers wait for it at QoS %i, and reaches each whole', async (qos) => {
-    const harness = await start(64 * MIB)
-    const subscribers = await Promise.all(upTo(20).map((i) => stuck(harness, 't', qos, { version: i % 2 ? 4 : 5 })))
-    const publisher = await harness.connect()
-    const payloads = ['a'.repeat(200 * KIB), 'small', 'b'.repeat(200 * KIB)]
-    for (const payload of payloads) publisher.publish('t', payload, { qos })
-    await harness.settle()
-    expect(held(harness)).toBeGreaterThan(400 * KIB)
-    expect(held(harness)).toBeLessThan(450 * KIB)
-    for (const { transport } of subscribers) transport.drain()
-    await harness.run(300)
-    for (const subscriber of subscribers) expect(subscriber.payloads()).toEqual(payloads)
-    expect(held(harness)).toBe(0)
-  })
+  test.each([0, 1] as const)(
+    'exists once while 20 subscribers wait for it at QoS %i, and reaches each whole',
+    async (qos) => {
+      const harness = await start(64 * MIB)
+      const subscribers = []
+      for (const i of upTo(20)) subscribers.push(await stuck(harness, 't', qos, { version: i % 2 ? 4 : 5 }))
+      const publisher = await harness.connect()
+      const payloads = ['a'.repeat(200 * KIB), 'small', 'b'.repeat(200 * KIB)]
+      for (const payload of payloads) publisher.publish('t', payload, { qos })
+      await harness.settle()
+      expect(held(harness)).toBeGreaterThan(400 * KIB)
+      expect(held(harness)).toBeLessThan(450 * KIB)
+      for (const { transport } of subscribers) transport.drain()
+      await harness.run(300)
+      for (const subscriber of subscribers) expect(subscriber.payloads()).toEqual(payloads)
+      expect(held(harness)).toBe(0)
+    },
+  )
 
   test('precedes the DISCONNECT, and is released when its subscriber is closed', async () => {
     const harness = await start(64 * MIB)
@@ -74,7 +81,8 @@ describe('while memory is short', () => {
   test("a publisher is read only within its share, and another tenant's share is larger", async () => {
     const harness = await start(MIB)
     const tenants = ['fleet', 'other']
-    for (const username of tenants) await harness.subscriber('t', 1, { username, clientId: 's', version: 4, cleanStart: false })
+    for (const username of tenants)
+      await harness.subscriber('t', 1, { username, clientId: 's', version: 4, cleanStart: false })
     const devices = await Promise.all(upTo(10).map(() => harness.connect({ username: 'fleet', version: 4 })))
     const other = await harness.connect({ username: 'other', version: 4 })
     const send = async (client: Client, count: number) => {
@@ -156,12 +164,13 @@ describe.each([
   test('are refused beyond their part of the budget: first those of large sessions, and last those of small tenants', async () => {
     const harness = await start(MIB)
     const connect = (username: string, clientId: string) => harness.connect({ username, clientId, ...fields })
-    const subscribe = async (client: Client, filter: string) => (await client.subscribe(filter, 1)).reasonCodes[0]
+    const subscribe = async (client: Client, filter: string) => await client.subscribe(filter, 1)
     const large = await connect('greedy', 'large')
     const long = (n: number) => `${n}${'f'.repeat(3_000)}`
     let count = 0
     while ((await subscribe(large, long(count))) === 1) count++
-    expect(await large.subscribe(long(count), 1)).toMatchObject({
+    large.send({ type: 'subscribe', packetId: 999, subscriptions: [subscriptionOf(long(count))], properties: {} })
+    expect(await large.expect('suback')).toMatchObject({
       reasonCodes: [0x97],
       properties: { reasonString: 'The server has no memory for further subscriptions' },
     })
