@@ -3,7 +3,7 @@ import type { Subscribe } from '../codec/index.ts'
 import type { BackpressureReason, HoldScope } from '../connection/backpressure.ts'
 import type { ReadControl } from '../connection/read-control.ts'
 import { SubscribeBarrier } from '../connection/subscribe-barrier.ts'
-import { PUBLISH_BYTES } from '../memory/input-memory.ts'
+import { QUEUED_BYTES } from '../memory/input-memory.ts'
 import type { Source } from '../routing/publish-completion.ts'
 import { type Entry, PublisherQueue, type QueueObserver } from '../routing/publisher-queue.ts'
 import { Wait } from '../routing/wait.ts'
@@ -127,8 +127,8 @@ export class ClientQueue implements QueueObserver, ReadControl {
   count(bytes: number, change: 1 | -1, decodedBytes = bytes): void {
     this.#packets += change
     this.#packetBytes += change * bytes
-    this.#chargedBytes += change * (PUBLISH_BYTES + decodedBytes)
-    this.#link.memory.charge(change * (PUBLISH_BYTES + decodedBytes))
+    this.#chargedBytes += change * (QUEUED_BYTES + decodedBytes)
+    this.#link.memory.charge(change * (QUEUED_BYTES + decodedBytes))
   }
 
   /** Whether a SUBSCRIBE can be handled before everything that waits. */

@@ -5,7 +5,9 @@ import { hasWildcard } from '../../model/topic.ts'
 import type { Packet } from '../codec/index.ts'
 
 /** A QoS 1 or 2 publish from its arrival to its outcome, without its content: its closures, and its write or its wait. */
-export const PUBLISH_BYTES = 1_200
+export const PUBLISH_BYTES = 1_500
+/** A QoS 0 publish or a request in its client's queue, without its content. */
+export const QUEUED_BYTES = 900
 /** One unit of a client's pending requests: a command, or 1 KiB of what it carries. */
 export const REQUEST_BYTES = 1_500
 /** A decoded filter or user property, without its text. */

@@ -14,15 +14,16 @@ const SMALL_SESSION_BYTES = 4_096
 
 /** What a connected client's subscription takes besides its filter and its route. */
 const SUBSCRIPTION_BYTES = 200
-/** What a shared subscription takes in addition, for the member's feed or its wait for a queue. */
-const MEMBER_BYTES = 3_000
+/** What a shared subscription takes in addition. A persistent session's has a feed, and its group a queue. */
+const MEMBER_BYTES = { clean: 2_000, persistent: 8_000 }
 /** What a filter or a group takes in the table of clean sessions, however many subscribers it has. */
 export const LOCAL_FILTER_BYTES = 400
 
 export const NO_MEMORY = 'The server has no memory for further subscriptions'
 
-export function subscriptionBytes(filter: string): number {
-  return SUBSCRIPTION_BYTES + textBytes(filter) + (isShared(filter) ? MEMBER_BYTES + 2 * textBytes(filter) : 0)
+export function subscriptionBytes(filter: string, isPersistent: boolean): number {
+  const memberBytes = MEMBER_BYTES[isPersistent ? 'persistent' : 'clean']
+  return SUBSCRIPTION_BYTES + textBytes(filter) + (isShared(filter) ? memberBytes + 2 * textBytes(filter) : 0)
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { TenantId } from '../../model/ids.ts'
+import type { ClientInfo } from '../connection/client-info.ts'
 import { type SubscriptionMemory, subscriptionBytes } from '../memory/subscription-memory.ts'
 
 /**
@@ -9,12 +9,12 @@ export class FilterMap<Value> extends Map<string, Value> {
   #bytes = 0
   /** Null once the connection has closed. */
   #memory: SubscriptionMemory | null
-  readonly #tenant: TenantId
+  readonly #client: Pick<ClientInfo, 'tenant' | 'persistent'>
 
-  constructor(memory: SubscriptionMemory, tenant: TenantId) {
+  constructor(memory: SubscriptionMemory, client: Pick<ClientInfo, 'tenant' | 'persistent'>) {
     super()
     this.#memory = memory
-    this.#tenant = tenant
+    this.#client = client
   }
 
   get bytes(): number {
@@ -34,7 +34,8 @@ export class FilterMap<Value> extends Map<string, Value> {
 
   /** Releases the charge. Requests that are still in progress may go on using the map. */
   release(): void {
-    for (const filter of this.keys()) this.#memory?.charge(this.#tenant, -subscriptionBytes(filter))
+    const { tenant, persistent } = this.#client
+    for (const filter of this.keys()) this.#memory?.charge(tenant, -subscriptionBytes(filter, persistent))
     this.#memory = null
   }
 
@@ -43,7 +44,8 @@ export class FilterMap<Value> extends Map<string, Value> {
   }
 
   #count(filter: string, change: 1 | -1): void {
+    const { tenant, persistent } = this.#client
     this.#bytes += change * Buffer.byteLength(filter)
-    this.#memory?.charge(this.#tenant, change * subscriptionBytes(filter))
+    this.#memory?.charge(tenant, change * subscriptionBytes(filter, persistent))
   }
 }

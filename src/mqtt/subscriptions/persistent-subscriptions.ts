@@ -100,7 +100,7 @@ export class PersistentSubscriptions implements Subscriptions {
     this.#sender = sender
     this.#services = services
     this.#owner = client.owner!
-    this.#filters = new FilterMap(services.table.memory, client.tenant)
+    this.#filters = new FilterMap(services.table.memory, client)
     this.#hasSubscribed = subscriptions.length > 0
     this.#feed = this.#services.inbox.open(this.#owner, new ClientFeedOptions(client, sender), {
       entries: (entries) => this.#deliver(this.#feed, entries),

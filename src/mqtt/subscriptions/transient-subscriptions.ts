@@ -48,7 +48,7 @@ export class TransientSubscriptions implements Subscriptions {
     this.#reads = reads
     this.#sender = sender
     this.#services = services
-    this.#filters = new FilterMap(services.table.memory, client.tenant)
+    this.#filters = new FilterMap(services.table.memory, client)
   }
 
   get size(): number {

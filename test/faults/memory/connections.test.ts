@@ -92,7 +92,7 @@ const ROWS: Record<string, Row> = {
     prepare: (_, publisher) => offlineBackEnd(publisher, 'readings'),
     stalls: true,
     fill: (peers) => peers.map((peer) => peer.publish(readings(100))),
-    megabytes: 6,
+    megabytes: 7,
   },
   'QoS 0 publishes that wait for a SUBSCRIBE': {
     clients: 20,

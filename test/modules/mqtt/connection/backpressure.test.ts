@@ -95,7 +95,7 @@ const CASES: Record<BackpressureReason, Case> = {
       }
       const send = publisher.transport.send.bind(publisher.transport)
       publisher.transport.send = (bytes) => [bytes.subarray(0, 20_000), bytes.subarray(20_000)].forEach(send)
-      return () => others.forEach(({ transport }) => transport.close())
+      return () => others.map(({ transport }) => transport.close())
     },
   },
   'tenant-writes': { count: 20, router: { pendingBytesMax: 8 * 1024 }, cause: stallStorage },

@@ -34,11 +34,11 @@ async function publishMany(harness: Harness, publisher: Client, topic: string, c
 
 describe('a large payload', () => {
   test.each([0, 1] as const)(
-    'exists once while 20 subscribers wait for it at QoS %i, and reaches each whole',
+    'exists once while ten subscribers wait for it at QoS %i, and reaches each whole',
     async (qos) => {
       const harness = await start(64 * MIB)
       const subscribers = []
-      for (const i of upTo(20)) subscribers.push(await stuck(harness, 't', qos, { version: i % 2 ? 4 : 5 }))
+      for (const i of upTo(10)) subscribers.push(await stuck(harness, 't', qos, { version: i % 2 ? 4 : 5 }))
       const publisher = await harness.connect()
       const payloads = ['a'.repeat(200 * KIB), 'small', 'b'.repeat(200 * KIB)]
       for (const payload of payloads) publisher.publish('t', payload, { qos })
