@@ -138,7 +138,7 @@ describe('the source tree', () => {
   })
 
   test('the top level has only the allowed files and folders', () => {
-    const allowed = ['LICENSE', 'README.md', 'package.json', 'package-lock.json', 'tsconfig.json']
+    const allowed = ['LICENSE', 'README.md', 'CHANGELOG.md', 'package.json', 'package-lock.json', 'tsconfig.json']
     const folders = ['proto', 'src', 'conf', 'deploy', 'test', 'bench', 'docs']
     // `start --instance` creates the data directories n1 to n8.
     const local = ['build', 'node_modules', 'data', 'n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7', 'n8']

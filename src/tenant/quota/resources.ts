@@ -95,7 +95,7 @@ function quota(unit: OptionUnit, max: number, sentence: string): QuotaOption {
 /** Quotas on all clients of a tenant across all nodes. They are unlimited by default. */
 export const QUOTA_SETTINGS: { readonly [Name in keyof QuotaSettings]: QuotaOption } = {
   sessionMemoryBytesMax: bytes(
-    'Maximum memory that the connections of the tenant use for unsent output and unprocessed input',
+    'Maximum memory that the connections of the tenant use for unsent output, unprocessed input and pending publishes',
   ),
   persistentSessionsMax: count('Maximum persistent sessions'),
   persistentSessionBytesMax: bytes("Maximum bytes of messages queued for all of the tenant's persistent sessions"),
