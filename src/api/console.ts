@@ -88,7 +88,8 @@ async function sendFile(
 ): Promise<FastifyReply> {
   const isGzipped = /\bgzip\b(?!;\s*q=0(\.0*)?\s*(,|$))/.test(request.headers['accept-encoding'] ?? '')
   const file = isGzipped ? `${name}.gz` : name
-  const { body, etag } = await loaded.getOrInsertComputed(file, loadFile).catch((cause) => {
+  if (!loaded.has(file)) loaded.set(file, loadFile(file))
+  const { body, etag } = await loaded.get(file)!.catch((cause) => {
     loaded.delete(file)
     if (cause.code !== 'ENOENT') throw cause
     throw new BrokerError(

@@ -74,8 +74,8 @@ export class MemoryBudget implements MemorySize {
 
   /** Returns the record of a tenant for a new account, which must {@link leave} it. */
   join(name: TenantId): TenantMemory {
-    const tenant = this.#tenants.getOrInsertComputed(name, () => new TenantMemory(name))
-    tenant.accounts++
+    const tenant = this.#tenants.get(name) ?? new TenantMemory(name)
+    if (tenant.accounts++ === 0) this.#tenants.set(name, tenant)
     return tenant
   }
 

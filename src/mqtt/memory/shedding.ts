@@ -19,17 +19,15 @@ export interface Holder {
  */
 export function shedLoad(budget: Pick<MemoryBudget, 'bytes' | 'load'>, holders: Iterable<Holder>): number {
   const heavy = [...holders].filter(({ heldBytes }) => heldBytes >= SHED_BYTES_MIN)
-  const byTenant = Map.groupBy(
-    heavy.sort((a, b) => a.heldBytes - b.heldBytes),
-    ({ memory }) => memory.tenant,
-  )
+  const byTenant = new Map(heavy.map(({ memory }): [TenantMemory, Holder[]] => [memory.tenant, []]))
+  for (const holder of heavy.sort((a, b) => a.heldBytes - b.heldBytes)) byTenant.get(holder.memory.tenant)!.push(holder)
   // A closed connection releases its writes in flight only when they end.
   const ending = new Map<TenantMemory, number>()
   const remaining = (tenant: TenantMemory): number => tenant.bytes - (ending.get(tenant) ?? 0)
   let endingBytes = 0
   let count = 0
   while (byTenant.size > 0 && budget.load * (1 - endingBytes / budget.bytes) > LOAD_AFTER) {
-    const [tenant, candidates] = byTenant.entries().reduce((a, b) => (remaining(b[0]) > remaining(a[0]) ? b : a))
+    const [tenant, candidates] = [...byTenant].reduce((a, b) => (remaining(b[0]) > remaining(a[0]) ? b : a))
     const largest = candidates.pop()!
     if (candidates.length === 0) byTenant.delete(tenant)
     largest.shed()

@@ -39,11 +39,8 @@ export class Turns {
 
   /** Calls `start` in the client's turn, or when memory is no longer short. It never does so synchronously. */
   wait(account: Account, start: () => void): void {
-    const line = this.#lines.getOrInsertComputed(account.tenant, () => ({
-      waiting: new Fifo(),
-      current: null,
-      untilMs: 0,
-    }))
+    const line = this.#lines.get(account.tenant) ?? { waiting: new Fifo<Waiter>(), current: null, untilMs: 0 }
+    this.#lines.set(account.tenant, line)
     line.waiting.push({ account, start })
     this.released()
   }

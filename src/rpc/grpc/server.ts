@@ -259,7 +259,8 @@ export class GrpcServer {
     const socket = stream.session?.socket
     if (socket === undefined || stream.destroyed) return
     const hold = this.#memory.unauthenticated(socket.remoteAddress ?? '', stream)
-    const arrival = headers[':path'] === CONNECT.path ? this.#arrivals.getOrInsert(peerOf(socket), new Set()) : null
+    const arrival = headers[':path'] === CONNECT.path ? (this.#arrivals.get(peerOf(socket)) ?? new Set()) : null
+    if (arrival !== null) this.#arrivals.set(peerOf(socket), arrival)
     let bytes = streamBytesOf(headers)
     const stopCounting = onReceived(stream, ({ length }) => hold((bytes += length)))
     const end = (): void => {

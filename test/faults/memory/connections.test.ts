@@ -277,7 +277,6 @@ describe.skipIf(skipsSlowDisk())('what is charged agrees with what is held', () 
           () => `the node has charged ${row.megabytes} MB, not ${last}`,
           async () => {
             last = (await chargedBytes()) - before.charged
-            if (process.env.PEAK) return (row.n = (row.n ?? 0) + 1) > 60 || last >= row.megabytes * MB
             return last >= row.megabytes * MB
           },
         )
@@ -286,7 +285,6 @@ describe.skipIf(skipsSlowDisk())('what is charged agrees with what is held', () 
           const [first, live, charged] = [await chargedBytes(), await liveBytes(node), await chargedBytes()]
           return Math.abs(charged - first) < MB / 10 && { live: live - before.live, charged: charged - before.charged }
         })
-        if (process.env.PEAK) console.log('#', name, charged, live, (charged / live).toFixed(2))
         expect(charged / live, `${charged} bytes are charged, and ${live} are held`).toSatisfy((x) => x > 0.5 && x < 2)
       } finally {
         disk.setDelay(0)

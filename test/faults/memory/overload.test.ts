@@ -99,8 +99,6 @@ test('30 dashboards subscribe to 20,000 retained messages on a busy tree, and st
     await untilSum(node, dashboards, 30, ({ payloads }) => Number(payloads.includes(crc32('first'))))
     await publishAll(node, publisher, [...tree({ qos: 0 }), { topic: 'end' }])
     expect(await node.metric('flockmq_mqtt_held_bytes')).toBeGreaterThan(10_000_000)
-    if (process.env.PEAK)
-      console.log('closed', dashboards.filter((p) => p.isClosed).length, await node.metric('flockmq_mqtt_held_bytes'))
   })
 })
 

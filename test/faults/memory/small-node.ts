@@ -26,7 +26,6 @@ export async function startSmall(
     ...(process.env.PROGRAM && { program: process.env.PROGRAM }),
   })
   onTestFinished(async () => {
-    if (process.env.PEAK) console.log('peak', group?.takePeakBytes() / MIB)
     await fleet.end()
     await group?.remove()
   })

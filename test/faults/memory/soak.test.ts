@@ -1,6 +1,6 @@
 /**
  * Runs a mixed load in which every client id, topic and filter is new, and checks that the node's memory and disk level
- * off. `SOAK_MINUTES=30` makes it longer than its six minutes.
+ * off. `SOAK_MINUTES=30` makes it longer than its six minutes, and `SOAK_MIB=512` limits the node's memory.
  */
 import { randomBytes } from 'node:crypto'
 import { readdirSync, readFileSync, statSync } from 'node:fs'
@@ -10,6 +10,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import * as wire from '../../clients/conformance/wire.ts'
 import { Fleet } from '../../support/fleet.ts'
 import { liveBytes, MEMORY_PROBE } from '../../support/live-memory.ts'
+import { MemoryCgroup } from '../../support/memory-cgroup.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
 import { Peer, subscribeAll, upTo } from './peer.ts'
 import { MIB } from './small-node.ts'
@@ -17,7 +18,7 @@ import { MIB } from './small-node.ts'
 const MINUTES = Number(process.env.SOAK_MINUTES ?? 6)
 const CLIENTS = 4_000
 /** A round lasts a second, unless the machine is slow. */
-const PER_ROUND = { replaced: 20, publishes: 200, resubscribed: 10 }
+const PER_ROUND = { replaced: 20, publishes: 200, resubscribed: 10, unheard: 2_000 }
 /** Sessions and retained messages expire after this time, so that the stored data is bounded. */
 const EXPIRY_SECONDS = 20
 const IMAGE = randomBytes(200_000)
@@ -41,7 +42,7 @@ function publish(peer: Peer, id: number, serial: number): void {
   // The receiver is in the same tenant. It may be offline or gone.
   const topic = serial % 7 === 0 ? `jobs/${serial}` : `devices/${Math.max(0, id - 8 * (serial % 100))}/${serial}`
   const retain = peer.version === 5 && serial % 10 === 0
-  const payload = serial % 499 === 0 ? IMAGE : IMAGE.subarray(serial % 1_000, (serial % 1_000) + 200)
+  const payload = serial % 61 === 0 ? IMAGE : IMAGE.subarray(serial % 1_000, (serial % 1_000) + 200)
   const properties = { messageExpiry: EXPIRY_SECONDS }
   peer.send(
     wire.publish({ version: peer.version, topic, qos, retain, payload, properties, packetId: 1 + (serial % 65_535) }),
@@ -60,8 +61,9 @@ async function measure(node: NodeProcess) {
 }
 
 test('memory and disk level off under churn', { tags: 'long', timeout: (3 * MINUTES + 10) * 60_000 }, async () => {
-  const fleet = new Fleet({ engine: 'auto', env: { NODE_OPTIONS: MEMORY_PROBE }, prefix: LAUNCHER })
-  onTestFinished(() => fleet.end())
+  const group = process.env.SOAK_MIB ? new MemoryCgroup(Number(process.env.SOAK_MIB) * MIB) : null
+  const fleet = new Fleet({ engine: 'auto', env: { NODE_OPTIONS: MEMORY_PROBE }, prefix: group?.launcher ?? LAUNCHER })
+  onTestFinished(() => fleet.end().then(() => group?.remove()))
   const [node] = await fleet.star(1)
   await fleet.ready()
   const samples = [await measure(node)]
@@ -88,6 +90,9 @@ test('memory and disk level off under churn', { tags: 'long', timeout: (3 * MINU
       peer.subscribe([`calls/${serial}/${i}/+`])
       peer.send(wire.unsubscribe({ version: peer.version, filters: [`calls/${serial}/${i}/+`] }))
     }
+    // Topics without a subscriber fill the caches within minutes.
+    const unheard = upTo(PER_ROUND.unheard).map((i) => ({ topic: `unheard/${round}/${i}`, qos: 0 }))
+    clients.at(-1).publish(unheard)
     await node.call('POST', '/tenants/tenant-0/publish', { topic: `api/${serial}`, payload: 'on', qos: 1 })
     await paced
     if (round % 60 !== 0) continue
