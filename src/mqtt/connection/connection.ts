@@ -35,6 +35,7 @@ import { decodedBytes, REQUEST_BYTES } from '../memory/input-memory.ts'
 import type { Services } from '../services.ts'
 import { Backpressure, type BackpressureControl, type BackpressureReason, type HoldScope } from './backpressure.ts'
 import type { Client } from './client-info.ts'
+import { endInSlices } from './end-in-slices.ts'
 import { type ForeignProtocol, foreignProtocolOf } from './foreign-protocol.ts'
 import { LargePackets, type Stoppable } from './large-packets.ts'
 import { ClientRateLimiter } from './rate-limiter.ts'
@@ -170,6 +171,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #overRate = false
   #metered = false
   #throttledWriter: ThrottledWriter | null = null
+  /** The output that TLS has yet to get, from {@link flushAll} until {@link end}. */
+  #unwritten: Buffer[] | null = null
   /** True once the first byte has arrived from the client. */
   #hasInput = false
   #slow = false
@@ -323,8 +326,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   /** Writes all buffered output to the socket, ignoring the rate limit. This is the first step of closing. */
   flushAll(): void {
-    this.output.handOver()
     this.#throttledWriter?.release()
+    this.output.sink = this.#transport
+    this.#unwritten = this.output.handOver()
   }
 
   /**
@@ -337,7 +341,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   /** Closes the socket once its pending writes are done. */
   end(): void {
-    this.#transport.end()
+    if (this.#unwritten === null) this.#transport.end()
+    else endInSlices(this.#transport, this.#unwritten, this.#services.clock)
+    this.#unwritten = null
   }
 
   /**
@@ -716,7 +722,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       if (this.#pauses > 0) break
       const reader = this.#ahead === null ? this.#nextFrame() : this.#nextFrameAhead(this.#ahead)
       if (reader === null) break
-      if (this.#large !== null) this.#large.reservedBytes = 0
+      this.#large?.arrived()
       if (reader.first >> 4 === PACKET.PUBLISH && this.takesPublishes) {
         if ((this.#overRate || this.#client.quota.slowed) && this.#mustWait(reader)) break
         this.#inbound!.onPublish(reader)
@@ -735,7 +741,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#inbound?.endRun()
     if (this.#pauses > 0) this.#reader.retain()
     else if (LargePackets.isArriving(this.#reader))
-      (this.#large ??= new LargePackets(this.memory, this)).reserve(this.#reader)
+      (this.#large ??= new LargePackets(this.memory, this)).admit(this.#reader)
     this.#chargeInput()
     this.#services.flushQueue.flushIfFull()
     if (!this.#closeIsDeferred || this.paused || !this.#open) return

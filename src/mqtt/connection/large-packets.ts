@@ -13,13 +13,15 @@ export interface Stoppable {
 /**
  * Lets a client's large packets take turns while memory is short. It exists from the first such packet on.
  *
- * Pausing a half-read packet frees nothing, so a packet that may continue is charged in full, and is never paused again.
+ * Pausing a half-read packet frees nothing, so one that has waited for its turn is charged in full, and never waits again.
  */
 export class LargePackets {
   /** The size of the incomplete packet that may continue, or 0. */
   reservedBytes = 0
   readonly #memory: MemoryAccount
   readonly #reads: Stoppable
+  /** True if the packet that is arriving has had its turn, and the same for the one that has arrived. */
+  #hasTurn = false
   #mayDecode = false
 
   constructor(memory: MemoryAccount, reads: Stoppable) {
@@ -31,18 +33,26 @@ export class LargePackets {
     return reader.incompleteBytes > 0 && exceeds('largePacketBytes', reader.incompleteBytes)
   }
 
-  /** Reserves the rest of the reader's incomplete packet, now or in its turn. */
-  reserve({ announcedBytes }: FrameReader): void {
-    if (this.reservedBytes > 0) return
-    if (announcedBytes <= this.#memory.shareBytes) this.reservedBytes = announcedBytes
-    else this.#awaitTurn(() => (this.reservedBytes = announcedBytes))
+  /** Lets the reader's incomplete packet continue, now or in its turn. */
+  admit({ announcedBytes }: FrameReader): void {
+    if (this.reservedBytes > 0 || announcedBytes <= this.#memory.shareBytes) return
+    this.#awaitTurn(() => {
+      this.reservedBytes = announcedBytes
+      this.#hasTurn = this.#memory.budget.isShort
+    })
+  }
+
+  /** Called for each complete packet. */
+  arrived(): void {
+    this.reservedBytes = 0
+    this.#mayDecode = this.#hasTurn
+    this.#hasTurn = false
   }
 
   /** Returns true if a large packet other than PUBLISH must wait before it is decoded, because it then grows manifold. */
   delaysDecoding(size: number): boolean {
     const mustWait = !this.#mayDecode && size * REQUEST_BYTES_PER_BYTE > this.#memory.shareBytes
-    this.#mayDecode = false
-    if (mustWait) this.#awaitTurn(() => (this.#mayDecode = true))
+    if (mustWait) this.#awaitTurn(() => (this.#hasTurn = true))
     return mustWait
   }
 

@@ -60,8 +60,9 @@ export class PayloadWriter {
     if (piece.shared === null) this.#ownBytes += piece.bytes.length
   }
 
-  /** Writes until the transport has `aheadBytes` that it has not sent, and drops the payloads that it has sent. */
-  write(sink: Sink, aheadBytes = this.#aheadBytes): void {
+  /** Writes until the transport has enough to send, and drops the payloads that it has sent. */
+  write(sink: Sink): void {
+    const aheadBytes = this.#aheadBytes
     while (this.#waiting.length > 0 && sink.writableBytes < aheadBytes) {
       const { bytes, shared } = this.#waiting.peek()!
       const slice = this.#isEncrypted ? bytes.subarray(this.#offset, this.#offset + aheadBytes) : bytes
@@ -75,15 +76,18 @@ export class PayloadWriter {
     this.#dropUpTo(this.#writtenBytes - sink.writableBytes)
   }
 
-  /** Drops all payloads. */
-  close(): void {
-    while (this.#waiting.length > 0) this.#finishFirst()
+  /** Drops all payloads, and returns the output that the transport has not been given. */
+  takeRest(): Buffer[] {
+    const rest: Buffer[] = []
+    for (; this.#waiting.length > 0; this.#finishFirst()) rest.push(this.#waiting.peek()!.bytes.subarray(this.#offset))
+    this.waitingBytes = this.#ownBytes = 0
     this.#dropUpTo(Number.POSITIVE_INFINITY)
+    return rest
   }
 
   get #aheadBytes(): number {
     if (!this.#isEncrypted) return PLAIN_BYTES
-    return Math.max(TLS_HIGH_WATER_BYTES, Math.min(ENCRYPTED_BYTES_MAX, Math.floor(this.#memory.shareBytes)))
+    return this.#memory.budget.isShort ? TLS_HIGH_WATER_BYTES : ENCRYPTED_BYTES_MAX
   }
 
   #finishFirst(): void {

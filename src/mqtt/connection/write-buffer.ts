@@ -112,12 +112,12 @@ export class WriteBuffer {
   }
 
   /**
-   * True if `size` more bytes would exceed the client's output limit, or its share of the memory. Only bytes that the
-   * socket could not send should count, so buffered output is flushed before deciding. An empty buffer accepts one packet
-   * of any size.
+   * True if `size` more bytes would exceed the client's output limit, or its share of the memory. The share can cost QoS 0
+   * messages, so it spares tenants that hold little. Only bytes that the socket could not send should count, so buffered
+   * output is flushed before deciding. An empty buffer accepts one packet of any size.
    */
   isFull(size: number, limit: number): boolean {
-    const max = this.memory.budget.isShort ? Math.min(limit, this.memory.shareBytes) : limit
+    const max = this.memory.isCrowded ? Math.min(limit, this.memory.shareBytes) : limit
     if (this.unsentBytes + this.pendingBytes + size <= max) return false
     if (this.#closed) return true
     if (this.#suspended) return this.waitingBytes > 0
@@ -215,10 +215,15 @@ export class WriteBuffer {
     if (this.onRoom !== null) this.onRoom()
   }
 
-  /** Gives the transport all output, because the connection is closing. */
-  handOver(): void {
+  /** Writes all output, because the connection is closing. Returns the rest that TLS must get in slices, if any. */
+  handOver(): Buffer[] | null {
     this.flushAll()
-    this.#payloads?.write(this.sink, Number.POSITIVE_INFINITY)
+    if (this.#payloads === null) return null
+    const rest = this.#payloads.takeRest()
+    if (!this.isEncrypted) for (const bytes of rest.splice(0)) this.sink.write(bytes)
+    if (rest.length === 0) return null
+    this.#closed = true
+    return rest
   }
 
   /** Called when the transport has sent buffered bytes. */
@@ -280,7 +285,7 @@ export class WriteBuffer {
     this.#queue.pendingBytes -= this.pendingBytes
     this.pendingBytes = 0
     this.#drop()
-    this.#payloads?.close()
+    this.#payloads?.takeRest()
     this.#payloads = null
     this.memory.close()
   }

@@ -295,3 +295,8 @@ export type ConnectionHandler = (transport: Transport, info: ConnectionInfo, tic
 
 /** What a TLS socket buffers before it stops reading, and before a write asks for {@link Transport.onDrain}. */
 export const TLS_HIGH_WATER_BYTES = 16 * 1024
+
+/**
+ * Time in ms that the peer gets to read the last bytes and close its side, after this side has ended the connection.
+ */
+export const LINGER_MS = 2_000

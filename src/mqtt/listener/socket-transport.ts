@@ -5,13 +5,9 @@
  * (bench: `pairs`, `fan-out`).
  */
 import type { Socket } from 'node:net'
-import type { Transport } from './contract.ts'
+import { LINGER_MS, type Transport } from './contract.ts'
 
-/**
- * Time in ms that the peer gets to read the last bytes and close its side, after this side has ended the connection.
- */
-export const LINGER_MS = 2_000
-/** The longest such time that a caller may request. */
+/** The longest time to linger that a caller may request. */
 export const LINGER_MS_MAX = 300_000
 
 const ignoreData = (_buffer: Buffer) => {}

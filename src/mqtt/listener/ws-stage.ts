@@ -5,9 +5,8 @@ import type { ServerOptions, WebSocket, WebSocketServer } from 'ws'
 import { errorMessage } from '../../base/errors.ts'
 import { ws } from '../../base/io/libraries.ts'
 import { PIPELINE_OPTIONS, pipelineOf, RequestPipeline } from '../../base/net/http-pipelining.ts'
-import type { ListenerOptions } from './contract.ts'
+import { LINGER_MS, type ListenerOptions } from './contract.ts'
 import { type Handshake, listsOrigin, quoted, recordFailure } from './handshake.ts'
-import { LINGER_MS } from './socket-transport.ts'
 import { TrustedProxies } from './trusted-proxies.ts'
 
 const HEADER_BYTES_MAX = 8 * 1024

@@ -1,7 +1,6 @@
 import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
-import type { Transport } from './contract.ts'
-import { LINGER_MS } from './socket-transport.ts'
+import { LINGER_MS, type Transport } from './contract.ts'
 import { WsFrames } from './ws-frames.ts'
 
 /**

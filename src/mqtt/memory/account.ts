@@ -30,6 +30,11 @@ export class MemoryAccount {
     return this.budget.isShort ? this.budget.shareOf(this.tenant, this.#direction) : Number.POSITIVE_INFINITY
   }
 
+  /** True while memory is short and the client's tenant holds more than its part. */
+  get isCrowded(): boolean {
+    return this.budget.isShort && this.tenant.bytes > this.budget.partOfTenant(this.#direction)
+  }
+
   /** Charges objects on the heap and buffers. Negative amounts release them. */
   charge(heapBytes: number, bufferBytes = 0): void {
     if (this.#isClosed) return

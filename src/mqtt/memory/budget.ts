@@ -101,8 +101,12 @@ export class MemoryBudget implements MemorySize {
 
   /** The share of each of the tenant's clients while memory is short. Tenants get equal parts, and so do their clients. */
   shareOf(tenant: TenantMemory, direction: Direction): number {
+    return this.partOfTenant(direction) / (tenant.holders[direction] || 1)
+  }
+
+  partOfTenant(direction: Direction): number {
     const divided = Math.min(DIVIDED_SHARE * Math.min(this.#bytesMax, this.#heapBytesMax), thresholds.memoryShortBytes)
-    return divided / (this.#holdingTenants[direction] || 1) / (tenant.holders[direction] || 1)
+    return divided / (this.#holdingTenants[direction] || 1)
   }
 
   #changed(): void {

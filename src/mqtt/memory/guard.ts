@@ -1,3 +1,4 @@
+import { constants, PerformanceObserver } from 'node:perf_hooks'
 import { getHeapSpaceStatistics } from 'node:v8'
 import { measureMemory } from 'node:vm'
 import { unreclaimableBytes } from '../../base/io/process-memory.ts'
@@ -15,7 +16,7 @@ export class MemoryGuard {
   readonly #heapBytesMax: number
   readonly #clock: Pick<Clock, 'monotonic'>
   #collectAtMs = 0
-  /** Whether the heap was over its limit at the last {@link check}. */
+  /** Whether the heap was over its limit at the last {@link check}, and after the last full garbage collection too. */
   heapFull = false
 
   constructor(heapBytesMax: number, clock: Pick<Clock, 'monotonic'>) {
@@ -28,11 +29,10 @@ export class MemoryGuard {
    * Infinity, the memory use is not measured at all, so that simulation tests stay deterministic.
    */
   check(processBytesMax: number): string | null {
-    this.heapFull = Number.isFinite(this.#heapBytesMax) && oldGenerationBytes() > this.#heapBytesMax
-    if (this.heapFull) {
-      this.#collectGarbage()
-      return 'its JavaScript heap is almost full (--max-old-space-size)'
-    }
+    const isOverLimit = Number.isFinite(this.#heapBytesMax) && oldGenerationBytes() > this.#heapBytesMax
+    if (isOverLimit) this.#collectGarbage()
+    this.heapFull = isOverLimit && survivingBytes() > this.#heapBytesMax
+    if (this.heapFull) return 'its JavaScript heap is almost full (--max-old-space-size)'
     if (!Number.isFinite(processBytesMax)) return null
     try {
       // The resident set size is an upper bound that is cheaper to read.
@@ -45,9 +45,9 @@ export class MemoryGuard {
   }
 
   /**
-   * Requests a garbage collection while the heap is over its limit. The node then refuses connections and allocates too
-   * little to trigger one, so it would never free the memory of disconnected clients. `measureMemory` in eager mode is
-   * used because only it starts an incremental collection; `gc()` would stall the process.
+   * Requests a garbage collection while the heap is over its limit. That shows whether it is garbage. A node that refuses
+   * connections also allocates too little to trigger one, so it would never free the memory of disconnected clients.
+   * Only `measureMemory` in eager mode starts an incremental collection, and `gc()` would stall the process.
    */
   #collectGarbage(): void {
     const nowMs = this.#clock.monotonic()
@@ -55,6 +55,19 @@ export class MemoryGuard {
     this.#collectAtMs = nowMs + COLLECT_INTERVAL_MS
     measureMemory({ execution: 'eager' }).catch(() => {})
   }
+}
+
+let surviving: { bytes: number } | null = null
+
+/** Returns the size of the old generation after the last full collection. Collections are observed from the first call on. */
+function survivingBytes(): number {
+  if (surviving !== null) return surviving.bytes
+  const last = (surviving = { bytes: 0 })
+  new PerformanceObserver((list) => {
+    const kinds = list.getEntries().map((entry) => entry.toJSON().detail.kind as number)
+    if (kinds.includes(constants.NODE_PERFORMANCE_GC_MAJOR)) last.bytes = oldGenerationBytes()
+  }).observe({ type: 'gc' })
+  return 0
 }
 
 function oldGenerationBytes(): number {

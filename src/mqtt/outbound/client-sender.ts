@@ -121,7 +121,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
 
   get window(): WindowedDeliveries {
     const { isWindowStated } = this.#client.session.agreement!
-    return (this.load ??= new WindowedDeliveries(this.#services.clock, isWindowStated, () => this.onDrained()))
+    this.load ??= new WindowedDeliveries(this.#services.clock, this.output.memory, isWindowStated, () =>
+      this.onDrained(),
+    )
+    return this.load
   }
 
   get worker(): GroupWorker {

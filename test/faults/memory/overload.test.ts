@@ -56,6 +56,28 @@ describe.runIf(canLimitMemory())('a message of 1 MB goes to 600 subscribers that
   }
 })
 
+test.runIf(canLimitMemory())(
+  '200 TLS subscribers are taken over while 8 MB wait for each, and read on',
+  LONG,
+  async () => {
+    const node = await startSmall(CGROUP, { tls: true })
+    const subscribers = await Peer.crowd(node, 200, (i) => ({ clientId: `s${i}` }))
+    for (const peer of subscribers) peer.onSuback = () => peer.socket.pause()
+    await subscribeAll(node, subscribers, () => 'image', 0)
+    const images = upTo(8).map(() => ({ topic: 'image', payload: randomBytes(1_000_000) }))
+    await publishAll(node, await Peer.connect(node, { clientId: 'publisher' }), images)
+    await whileServingAnother(node, async () => {
+      await Promise.all(
+        subscribers.map(async ({ socket }, i) => {
+          await Peer.connect(node, { clientId: `s${i}` })
+          socket.resume()
+        }),
+      )
+      await until('all are closed', () => subscribers.every(({ isClosed }) => isClosed))
+    })
+  },
+)
+
 describe('MQTT 3.1.1 devices reconnect, subscribe, and send 1,000 buffered readings to a persistent back end', () => {
   const cases = [
     [HEAP, 300, {}],

@@ -32,6 +32,29 @@ async function publishMany(harness: Harness, publisher: Client, topic: string, c
   }
 }
 
+/** Fills half of the budget with the output of one tenant's stalled subscribers. */
+async function makeShort(harness: Harness): Promise<void> {
+  const username = 'stalled'
+  await Promise.all(upTo(4).map(() => stuck(harness, 't', 0, { username })))
+  await publishMany(harness, await harness.connect({ username }), 't', 80)
+}
+
+/** Clients send the first 20 KiB of a PUBLISH. Returns a function for each, which sends the rest and returns the client. */
+async function beginUploads(harness: Harness, count: number, bytes: number): Promise<(() => Client)[]> {
+  const finishers = []
+  for (const _ of upTo(count)) {
+    const client = await harness.connect()
+    const packet = encodePacket(client.publishOf('upload', Buffer.alloc(bytes), { qos: 1 }), 5)
+    client.transport.send(packet.subarray(0, 20 * KIB))
+    await harness.settle()
+    finishers.push(() => {
+      client.transport.send(packet.subarray(20 * KIB))
+      return client
+    })
+  }
+  return finishers
+}
+
 describe('a large payload', () => {
   test.each([0, 1] as const)(
     'exists once while ten subscribers wait for it at QoS %i, and reaches each whole',
@@ -52,14 +75,18 @@ describe('a large payload', () => {
     },
   )
 
-  test('precedes the DISCONNECT, and is released when its subscriber is closed', async () => {
+  test.each(['tcp', 'tls'] as const)('precedes the DISCONNECT over %s, and is released at the close', async (type) => {
     const harness = await start(64 * MIB)
-    const subscriber = await stuck(harness, 't', 0, { clientId: 's' })
+    const subscriber = harness.begin({ clientId: 's' }, { type })
+    await subscriber.expect('connack')
+    await subscriber.subscribe('t', 0)
+    subscriber.transport.stuck = true
     const publisher = await harness.connect()
-    for (const fill of 'ab') publisher.publish('t', fill.repeat(200 * KIB))
+    for (const fill of 'ab') publisher.publish('t', fill.repeat(400 * KIB))
     await harness.settle()
     await harness.server.sessions.end(identityOf().tenant, 's', null)
     expect(held(harness)).toBe(0)
+    if (type === 'tls') expect(subscriber.transport.writableBytes).toBeLessThan(300 * KIB)
     subscriber.transport.drain()
     expect(subscriber.arrived().map(({ type }) => type)).toEqual(['publish', 'publish', 'disconnect'])
   })
@@ -101,22 +128,51 @@ describe('while memory is short', () => {
     expect(held(harness)).toBe(0)
   })
 
+  test("a tenant that holds little loses no QoS 0 message for another tenant's sake", async () => {
+    const harness = await start(4 * MIB)
+    await makeShort(harness)
+    const username = 'other'
+    const subscribers = await Promise.all(upTo(8).map(() => stuck(harness, 't', 0, { username })))
+    const publisher = await harness.connect({ username })
+    for (const fill of 'abc') publisher.publish('t', fill.repeat(40 * KIB))
+    await harness.settle()
+    for (const { transport } of subscribers) transport.drain()
+    await harness.run(300)
+    expect(subscribers.map((subscriber) => subscriber.payloads().length)).toEqual(Array(8).fill(3))
+  })
+
   test('a client that stalls in a large packet delays the next one by a second', async () => {
     const harness = await start(4 * MIB)
-    const clients = await Promise.all(upTo(7).map(() => harness.connect()))
-    const packets = clients.map((client) => encodePacket(client.publishOf('t', Buffer.alloc(450 * KIB), { qos: 1 }), 5))
-    for (const [i, { transport }] of clients.entries()) {
-      transport.send(packets[i].subarray(0, 20 * KIB))
-      await harness.settle()
-    }
-    const last = clients.at(-1)
-    last.transport.send(packets.at(-1).subarray(20 * KIB))
+    await makeShort(harness)
+    const [, finish] = await beginUploads(harness, 2, 600 * KIB)
+    const client = finish()
     await harness.pass(750)
-    expect(last.arrived()).toEqual([])
+    expect(client.arrived()).toEqual([])
     await harness.pass(500)
-    await last.expect('puback')
-    expect(clients.filter(({ closed }) => closed)).toEqual([])
+    await client.expect('puback')
   })
+
+  test('a large request needs one turn to be read and decoded', async () => {
+    const harness = await start(2 * MIB)
+    await makeShort(harness)
+    const clients = await Promise.all(upTo(8).map(() => harness.connect()))
+    const filters = upTo(3).map((i) => `${i}`.repeat(20 * KIB))
+    const packet = encodePacket({ type: 'unsubscribe', packetId: 1, filters, properties: {} }, 5)
+    for (const { transport } of clients) transport.send(packet.subarray(0, 20 * KIB))
+    await harness.settle()
+    for (const { transport } of clients) transport.send(packet.subarray(20 * KIB))
+    await harness.pass(750)
+    expect(clients.map((client) => client.arrived().length)).toEqual(Array(8).fill(1))
+  })
+})
+
+test('slow uploads are charged as they arrive, so they do not delay a fast one', async () => {
+  const harness = await start(4 * MIB)
+  const finishers = await beginUploads(harness, 10, 600 * KIB)
+  expect(held(harness)).toBeLessThan(MIB)
+  const client = finishers.at(-1)()
+  await harness.settle()
+  expect(client.arrived()).toMatchObject([{ type: 'puback' }])
 })
 
 test('beyond the budget, the largest clients of the tenant that holds most are closed with 0x97', async () => {
