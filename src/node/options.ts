@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url'
 import type { ApiToken } from '../api/index.ts'
-import { CLIENTS_HEAP_SHARE } from '../base/io/heap-limits.ts'
+import { clientsHeapBytes } from '../base/io/heap-limits.ts'
 import type { Config } from '../config/index.ts'
 import { splitSecrets } from '../config/secret-list.ts'
 import type { TenantId } from '../model/ids.ts'
@@ -25,7 +25,7 @@ export function processLimits(): ProcessLimits {
 
 /** The budget for clients as it applies to API callers, which may hold all of their part on the heap. */
 export function callerBudget(config: Config): number {
-  return Math.min(config.mqtt.limits.heldBytesMax, heapBytesMax() * CLIENTS_HEAP_SHARE)
+  return Math.min(config.mqtt.limits.heldBytesMax, clientsHeapBytes(heapBytesMax()))
 }
 
 /** Derives the options of the MQTT server from the configuration. */

@@ -2,8 +2,16 @@ import { getHeapStatistics } from 'node:v8'
 
 /** The full size of each of the three semi-spaces in V8's young generation. */
 export const SEMI_SPACE_MIB_MAX = 32
-/** What clients may hold on the heap, as a part of the size above which new connections are refused. */
-export const CLIENTS_HEAP_SHARE = 1 / 2
+/** What a small node needs on the heap for its code and its caches. */
+const OWN_HEAP_BYTES = 64 * 2 ** 20
+
+/**
+ * Returns what clients may hold on the heap. On a very small heap it is less than half, so that they cannot fill it.
+ * @param heapBytesMax the size above which new connections are refused
+ */
+export function clientsHeapBytes(heapBytesMax: number): number {
+  return Math.max(heapBytesMax / 4, Math.min(heapBytesMax / 2, heapBytesMax - OWN_HEAP_BYTES))
+}
 
 /**
  * Limits on a file that is parsed as a whole, such as a users file. They follow the size of the heap, so that a large

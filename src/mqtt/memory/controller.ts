@@ -1,4 +1,4 @@
-import { CLIENTS_HEAP_SHARE } from '../../base/io/heap-limits.ts'
+import { clientsHeapBytes } from '../../base/io/heap-limits.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -84,7 +84,7 @@ export class MemoryController implements MetricSource {
   #divide(): void {
     const { heldBytesMax, heapBytesMax = Number.POSITIVE_INFINITY } = this.#limits
     const { subscriptions, callerMemory } = this.#parts
-    const whole = { bytes: heldBytesMax, heapBytes: heapBytesMax * CLIENTS_HEAP_SHARE }
+    const whole = { bytes: heldBytesMax, heapBytes: clientsHeapBytes(heapBytesMax) }
     const left = (key: keyof MemorySize): number =>
       Math.max(whole[key] - subscriptions[key] - (callerMemory?.heldBytes ?? 0), whole[key] * CONNECTIONS_SHARE_MIN)
     const heapBytes = Math.min(left('heapBytes'), heapBytesMax * (this.#guard.heapFull ? FULL_HEAP_SHARE : 1))

@@ -158,6 +158,8 @@ test('20 back ends each send a SUBSCRIBE with 20,000 filters at the same time', 
   const clients = await Peer.crowd(node, 20, (i) => ({ clientId: `c${i}` }))
   await whileServingAnother(node, async () => {
     for (const [i, peer] of clients.entries()) peer.subscribe(upTo(20_000).map((n) => `site/${i}/${n}/+`))
-    await untilSum(node, clients, 400_000, ({ granted }) => granted.length)
+    // One such request is as large as the whole budget, so its client may be closed.
+    await until('each has its outcome', () => clients.every((peer) => peer.granted.length === 20_000 || peer.isClosed))
   })
+  expect(clients.filter(({ isClosed }) => isClosed)).toHaveLength(await node.metric('flockmq_mqtt_shed_total'))
 })

@@ -1,6 +1,6 @@
 /**
  * Runs a mixed load in which every client id, topic and filter is new, and checks that the node's memory and disk level
- * off. `SOAK_MINUTES=30` makes it longer than its six minutes, and `SOAK_MIB=512` limits the node's memory.
+ * off. It takes 30 minutes. `SOAK_MIB=512` limits the node's memory.
  */
 import { randomBytes } from 'node:crypto'
 import { readdirSync, readFileSync, statSync } from 'node:fs'
@@ -15,7 +15,8 @@ import type { NodeProcess } from '../../support/node-process.ts'
 import { Peer, subscribeAll, upTo } from './peer.ts'
 import { MIB } from './small-node.ts'
 
-const MINUTES = Number(process.env.SOAK_MINUTES ?? 6)
+/** A third of it is longer than the write-ahead log takes to fill up and be deleted. */
+const MINUTES = 30
 const CLIENTS = 4_000
 /** A round lasts a second, unless the machine is slow. */
 const PER_ROUND = { replaced: 20, publishes: 200, resubscribed: 10, unheard: 2_000 }
@@ -101,10 +102,10 @@ test('memory and disk level off under churn', { tags: 'long', timeout: (3 * MINU
     console.log(`minute ${round / 60}: ${sizes.join(', ')}`)
   }
   expect(clients.filter(({ isClosed }) => isClosed)).toEqual([])
-  // Caches and the write-ahead log fill up to their bounds first, which a short run does not reach.
-  const third = Math.floor(MINUTES / 3)
+  // Caches and the write-ahead log fill up to their bounds in the first third.
+  const third = MINUTES / 3
   const peak = (key: string, from: number) =>
     Math.max(...samples.slice(from + 1, from + 1 + third).map((each) => each[key]))
   for (const key of ['anonymous', 'live', 'disk'])
-    expect(peak(key, 2 * third), key).toBeLessThan(MINUTES < 30 ? peak(key, third) + 64 * MIB : 1.1 * peak(key, third))
+    expect(peak(key, 2 * third), key).toBeLessThan(1.1 * peak(key, third))
 })
