@@ -39,8 +39,15 @@ export function queueCalls(
         qos0,
         tenant,
         insert,
-        (target, later) =>
-          qos0.deliverQos0(tenant, insert, target, later, lowered?.inboxes.has(target.inbox) ? lowered.write : null),
+        (target, later, tag) =>
+          qos0.deliverQos0(
+            tenant,
+            insert,
+            target,
+            later,
+            tag,
+            lowered?.inboxes.has(target.inbox) ? lowered.write : null,
+          ),
         (error, results) => {
           finish(error, results)
           if (write !== null) writes.end(write)

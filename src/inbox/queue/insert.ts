@@ -15,14 +15,14 @@ import type { InsertCommand, InsertedResponse } from './store/types.ts'
 
 export type InsertDone = (error: Error | null, results: InsertResult[] | null) => void
 
+/** Receives the outcome for one target. All targets of a message share the callback, and `tag` tells them apart. */
+export type TargetDone = (error: Error | null, result: InsertResult | null, tag: number) => void
+
 /**
  * Delivers a QoS 0 message to one session without writing it to the Raft log. Returns the outcome if it is known
- * synchronously. Otherwise returns null, and calls `later` with the outcome.
+ * synchronously. Otherwise returns null, and calls `later` with the outcome and `tag`.
  */
-export type DeliverQos0 = (
-  target: InsertTarget,
-  later: (error: Error | null, result: InsertResult | null) => void,
-) => InsertResult | null
+export type DeliverQos0 = (target: InsertTarget, later: TargetDone, tag: number) => InsertResult | null
 
 export type WriteOptions = MutateOptions & Pick<Insert, 'precedesQos0'>
 
@@ -84,13 +84,15 @@ export function insertAll(
     done(error, results)
     if (error !== null) ranges.failed?.(tenant, insert.message, error)
   })
+  let later: TargetDone | undefined
   for (let i = 0; i < targets.length; i++) {
     const target = targets[i]!
     if (target.qos > 0) {
       const command = toCommand(tenant, insert, target)
       ranges.mutateWith(command.key, command, open.onResponse, options, i)
     } else {
-      const result = deliverQos0(target, (error, later) => open.settle(i, error, later))
+      later ??= (error, outcome, at) => open.settle(at, error, outcome)
+      const result = deliverQos0(target, later, i)
       if (result !== null) open.settle(i, null, result)
     }
   }

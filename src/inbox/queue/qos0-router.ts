@@ -14,7 +14,6 @@
  * reader (bench: `persistent`).
  */
 
-import { weigh } from '../../base/collections/capacity.ts'
 import { Fifo } from '../../base/collections/fifo.ts'
 import type { Done } from '../../kv/client/client.ts'
 import { BY_PUBLISHER, orderingKey } from '../../model/group-order.ts'
@@ -36,8 +35,9 @@ import type { InboxRef } from '../store/command.ts'
 import { downgradeInsert, type OpenGates } from '../store/older-releases.ts'
 import { GROUP_MARK, isGroupStart, isOrderedGroup, nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import type { Response } from '../store/tables.ts'
-import { type InsertLog, toCommand, type WriteOptions } from './insert.ts'
+import { type InsertLog, type TargetDone, toCommand, type WriteOptions } from './insert.ts'
 import { Locator, type Lookup } from './locator.ts'
+import { Qos0Budget } from './qos0-budget.ts'
 import type { InsertCommand, Location, Receiver } from './store/types.ts'
 import type { PendingWrite } from './topic-writes.ts'
 
@@ -57,17 +57,6 @@ export interface Qos0RouterOptions extends OpenGates {
 
 /** Maximum number of times that a QoS 0 message is forwarded between nodes on the way to its session. */
 const HOPS_MAX = 2
-/**
- * A QoS 0 message waits while this node looks up where its target session is connected. This limits the bytes of such
- * waiting messages per tenant, and those of all tenants. Further messages are dropped.
- */
-const WAITING_BYTES_MAX = 64 * 1024 * 1024
-const ALL_WAITING_BYTES_MAX = 2 * WAITING_BYTES_MAX
-/** The memory of a waiting message with its callbacks but without its contents, and of its entry for each target session. */
-const MESSAGE_BYTES = 600
-const TARGET_BYTES = 350
-
-type ResultCallback = (error: Error | null, result: InsertResult | null) => void
 
 /**
  * The QoS 0 messages accepted between two calls of {@link Qos0Router.whenSent}. `waiting` counts the unsent ones, and
@@ -78,16 +67,17 @@ interface Generation {
   callbacks: (() => void)[]
 }
 
+/** One target's copy of a message. A burst has very many, so each gets its command only when it is delivered. */
 interface WaitingMessage {
   type: 'message'
   tenant: TenantId
-  command: InsertCommand
-  identity: Identity | null
+  insert: Insert
+  target: InsertTarget
   hops: number
   bytes: number
   generation: Generation
-  sentTo: Insert['sentTo']
-  done: ResultCallback
+  done: TargetDone
+  tag: number
   /** A write that the message's lookup must see. It is null once a lookup can begin. */
   earlier: PendingWrite | null
 }
@@ -133,8 +123,7 @@ export class Qos0Router implements InsertLog {
   readonly #options: Qos0RouterOptions
   readonly #locator: Locator
   readonly #inboxes = new Map<string, WaitingInbox>()
-  readonly #bytes = new Map<TenantId, number>()
-  #allBytes = 0
+  readonly #budget = new Qos0Budget()
   /** The number of writes in flight with {@link Insert.precedesQos0}, by session. Its next lookup waits for them. */
   readonly #writing = new Map<string, { count: number; waiting: WaitingInbox | null }>()
   /**
@@ -154,20 +143,21 @@ export class Qos0Router implements InsertLog {
 
   /**
    * Delivers a QoS 0 message to one persistent session or shared subscription. Returns the result, or null if it will
-   * be passed to `done` later.
+   * be passed to `done` later, with `tag`.
    * @param earlier a write that the message must follow
    */
   deliverQos0(
     tenant: TenantId,
     insert: Insert,
     target: InsertTarget,
-    done: ResultCallback,
+    done: TargetDone,
+    tag: number,
     earlier: PendingWrite | null = null,
   ): InsertResult | null {
     const { observer, scheduler, feedOf } = this.#options
     if (target.isDeclared) {
       const command = toCommand(tenant, insert, target)
-      this.mutateWith(command.key, command, (error, response) => done(error, response as InsertResult | null))
+      this.mutateWith(command.key, command, (error, response) => done(error, response as InsertResult | null, tag))
       return null
     }
     const { identity = null } = insert
@@ -184,10 +174,7 @@ export class Qos0Router implements InsertLog {
         return 'ok'
       }
     }
-    const bytes = weightOf(insert.message, insert.targets.length)
-    const command = toCommand(tenant, insert, target)
-    const waiting = { tenant, command, identity, hops: 0, bytes, sentTo: insert.sentTo, done, earlier }
-    return this.#enqueue(waiting) ? null : 'dropped'
+    return this.#enqueue({ tenant, insert, target, hops: 0, done, tag, earlier }) ? null : 'dropped'
   }
 
   /**
@@ -264,25 +251,24 @@ export class Qos0Router implements InsertLog {
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
     const orderBy = this.#options.observer.groups.get(name)?.[0]?.orderBy
     if (orderBy !== undefined) target.orderBy = orderBy
-    const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
+    const insert: Insert = { message, targets: [target], dedup: null, identity }
+    const command = toCommand(key.tenant, insert, target)
     const mayDeliver = !this.#inboxes.get(name)?.forwarded && !this.#isDeniedHere(name, command)
     if (mayDeliver && this.#deliverLocally(name, command, identity, position)) return
     // Do not forward this QoS 0 message a second time if its client has moved to another node. The client may already
     // have received later messages there. There are two exceptions: shared subscriptions, and messages from a node on
     // an earlier release, which may have been misrouted by a stale cache.
     const follows = position === undefined || key.inbox.startsWith(GROUP_MARK)
-    const done: ResultCallback = (error, result) => {
+    const done: TargetDone = (error, result) => {
       if (error !== null || result !== 'ok') this.#options.dropped(key)
     }
-    const bytes = weightOf(message, 1)
     const waiting = {
       tenant: key.tenant,
-      command,
-      identity,
+      insert,
+      target,
       hops: follows ? hops + 1 : HOPS_MAX,
-      bytes,
-      sentTo: undefined,
       done,
+      tag: 0,
       earlier: null,
     }
     if (!this.#enqueue(waiting)) this.#options.dropped(key)
@@ -316,19 +302,17 @@ export class Qos0Router implements InsertLog {
    * Queues a QoS 0 message until the node to which its target session is connected has been looked up. Returns false if
    * too many messages wait.
    */
-  #enqueue(waiting: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
-    const { tenant, command, identity, hops, bytes, sentTo, done, earlier } = waiting
-    const own = this.#bytes.get(tenant) ?? 0
-    // A tenant's first message may wait, because on a small node it can be larger than the limit.
-    if ((own > 0 && own + bytes > WAITING_BYTES_MAX) || this.#allBytes >= ALL_WAITING_BYTES_MAX) return false
-    this.#bytes.set(tenant, own + bytes)
-    this.#allBytes += bytes
+  #enqueue(waiting: Omit<WaitingMessage, 'type' | 'bytes' | 'generation'>): boolean {
+    const { tenant, insert, target, hops, done, tag, earlier } = waiting
+    const bytes = this.#budget.weightOf(insert)
+    if (!this.#budget.take(tenant, bytes)) return false
     const generation = this.#generation
     generation.waiting++
+    const command = toCommand(tenant, insert, target)
     const name = nameOf(command.key)
     const inbox = this.#inboxes.get(name) ?? this.#addInbox(name, command)
     if (hops > 0) inbox.forwarded++
-    inbox.items.push({ type: 'message', tenant, command, identity, hops, bytes, generation, sentTo, done, earlier })
+    inbox.items.push({ type: 'message', tenant, insert, target, hops, bytes, generation, done, tag, earlier })
     return true
   }
 
@@ -372,13 +356,14 @@ export class Qos0Router implements InsertLog {
         continue
       }
       const message = item
-      const result = this.#deliver(inbox.name, message, location)
+      const command = toCommand(message.tenant, message.insert, message.target)
+      const result = this.#deliver(inbox.name, message, command, location)
       if (result !== 'store') {
         this.#finish(inbox, message, null, result)
         continue
       }
       storing++
-      this.#store(message.command, (error, response) => {
+      this.#store(command, (error, response) => {
         this.#finish(inbox, message, error, response as InsertResult | null)
         stored()
         this.#flush()
@@ -412,14 +397,11 @@ export class Qos0Router implements InsertLog {
   }
 
   #finish(inbox: WaitingInbox, message: WaitingMessage, error: Error | null, result: InsertResult | null): void {
-    const { tenant, hops, bytes, generation, done } = message
+    const { tenant, hops, bytes, generation, done, tag } = message
     if (hops > 0) inbox.forwarded--
-    const left = this.#bytes.get(tenant)! - bytes
-    if (left === 0) this.#bytes.delete(tenant)
-    else this.#bytes.set(tenant, left)
-    this.#allBytes -= bytes
+    this.#budget.release(tenant, bytes)
     generation.waiting--
-    done(error, result)
+    done(error, result, tag)
   }
 
   #flush(): void {
@@ -427,8 +409,13 @@ export class Qos0Router implements InsertLog {
     while (this.#generations.peek()?.waiting === 0) for (const done of this.#generations.shift()!.callbacks) done()
   }
 
-  #deliver(name: string, message: WaitingMessage, location: Location | null): InsertResult | 'store' {
-    const { command, identity, hops, sentTo } = message
+  #deliver(
+    name: string,
+    { insert, hops }: WaitingMessage,
+    command: InsertCommand,
+    location: Location | null,
+  ): InsertResult | 'store' {
+    const { identity = null, sentTo } = insert
     const { forwarder, scheduler, isOpen } = this.#options
     if (location === 'absent') return location
     // The lookup of the session's location timed out. The QoS 0 message can still be delivered if the client is
@@ -438,7 +425,7 @@ export class Qos0Router implements InsertLog {
     const isDenied = this.#isDeniedHere(name, command)
     const receiver = isDenied
       ? this.#nextNode(location.receivers, hops)
-      : this.#choose(name, message, location.receivers)
+      : this.#choose(name, command, identity, hops, location.receivers)
     const position = receiver && { inbox: receiver.inbox, after: receiver.after }
     if (receiver === undefined || receiver.node === scheduler.options.node) {
       return this.#deliverLocally(name, command, identity, position) ? 'ok' : otherwise
@@ -480,7 +467,9 @@ export class Qos0Router implements InsertLog {
    */
   #choose(
     name: string,
-    { command, identity, hops }: WaitingMessage,
+    command: InsertCommand,
+    identity: Identity | null,
+    hops: number,
     receivers: readonly Receiver[],
   ): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
@@ -549,14 +538,9 @@ function accepts(feed: SessionFeed, { incarnation }: Pick<InsertTarget, 'incarna
 }
 
 function incarnationOf(item: WaitingMessage | WaitingTurn): number {
-  return item.type === 'turn' ? item.incarnation : item.command.incarnation
+  return item.type === 'turn' ? item.incarnation : item.target.incarnation
 }
 
 function publisherKey(tenant: TenantId, { publisher }: Message): string {
   return `${tenant}\0${publisher}`
-}
-
-/** Returns what a waiting message counts for one of its target sessions, which all share its contents. */
-function weightOf({ topic, properties, payload }: Message, targets: number): number {
-  return weigh(TARGET_BYTES + (MESSAGE_BYTES + topic.length) / targets, (properties.length + payload.length) / targets)
 }

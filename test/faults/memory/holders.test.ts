@@ -98,7 +98,8 @@ function waitingQos0(count: number, offer: (index: number) => [tenant: string, i
   const options = { defer: () => {}, observer: { isOnlyReplica: false } } as unknown as Qos0RouterOptions
   return repeat(new Qos0Router(options), count, (router, index) => {
     const [tenant, insert] = offer(index) as [TenantId, Insert]
-    const deliver: Parameters<typeof insertAll>[3] = (target, done) => router.deliverQos0(tenant, insert, target, done)
+    const deliver: Parameters<typeof insertAll>[3] = (target, done, tag) =>
+      router.deliverQos0(tenant, insert, target, done, tag)
     insertAll(router, tenant, insert, deliver, () => {})
   })
 }
@@ -149,6 +150,15 @@ const COUNTED: [holder: string, boundBytes: number, fill: () => unknown][] = [
         filter.admit(TENANT, { publisher: 'device', number, floor: 0 }, CLEAN_SESSIONS),
       ),
   ],
+  [
+    'the repeat filter, with many publishers and persistent receivers',
+    2 * MIB,
+    () =>
+      repeat(new RepeatFilter(), 40_000, (filter, index) => {
+        const identity = { publisher: `device-${Math.floor(index / 40)}`, number: 1 + (index % 10), floor: 1 }
+        filter.admit(TENANT, identity, decoded(`session-${Math.floor(index / 10) % 4}`))
+      }),
+  ],
   // The young generation is between empty and full, so the cache has three quarters of its bound on average.
   ["the engine's read cache, with small values", 1.5 * MIB, () => readCache(16)],
   ["the engine's read cache, with large values", 1.5 * MIB, () => readCache(2 * KIB)],
@@ -172,7 +182,7 @@ const COUNTED: [holder: string, boundBytes: number, fill: () => unknown][] = [
     4 * MIB,
     () => {
       const targets = Array.from({ length: 100 }, (_, index) => insertOf(`session-${index}`).targets[0]!)
-      return waitingQos0(300, () => [TENANT, { ...insertOf('a'), targets }])
+      return waitingQos0(600, () => [TENANT, { ...insertOf('a'), targets }])
     },
   ],
   [

@@ -102,13 +102,13 @@ test('the nearest replica is read when the linearizable read fails, but cannot d
   expect(await world.insert('m', [owner!, missing], 0)).toEqual(['ok', 'dropped'])
 })
 
-test('a tenant has at most 64 MiB waiting for lookups', async () => {
+test('a tenant has at most 128 MiB waiting for lookups', async () => {
   const world = new World()
   const [owner] = await offline(world, ['c'])
   watchLookups(world, () => new Promise(() => {}))
   const large = message('', { qos: 0, payload: Buffer.alloc(1024 * 1024) })
   let refused = 0
-  for (let i = 0; i < 70; i++) void world.insert(large, [owner!], 0).then(() => refused++)
+  for (let i = 0; i < 134; i++) void world.insert(large, [owner!], 0).then(() => refused++)
   await world.settle()
   expect(refused).toBe(7)
 })
