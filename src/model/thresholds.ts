@@ -96,7 +96,7 @@ const DEFAULTS = {
    * than persistent ones, because nothing is stored for them.
    */
   broadcastCleanSessionsMax: 10_000,
-  /** A message is a broadcast too if its copies for persistent sessions take more than this. A slice has an eighth. */
+  /** A message is a broadcast too if its copies for persistent sessions take more than this. */
   broadcastBytesMax: 16 * 1024 * 1024,
   /** Maximum receivers in one slice of a broadcast. */
   broadcastSlice: 128,

@@ -26,8 +26,8 @@ import type { Wait } from './wait.ts'
 const WINDOW = 'broadcasts'
 /** A slice has this many times its size in writes at most. With more stored messages, it has fewer sessions. */
 const STORED_PER_SLICE = 4
-/** The least number of slices of a message that is a broadcast because of its size. */
-const SLICES_PER_LARGE = 8
+/** The most that the copies in one slice take, unless they are for a single session. */
+const SLICE_BYTES_MAX = 2 * 1024 * 1024
 
 export interface BroadcastParts {
   clock: Clock
@@ -149,7 +149,7 @@ export class SessionBroadcasts {
     job.inFlight++
     this.#window.add(WINDOW, 1)
     const byCount = this.#slice / Math.max(1, job.stored / STORED_PER_SLICE)
-    job.walk.advance(Math.ceil(Math.min(byCount, thresholds.broadcastBytesMax / SLICES_PER_LARGE / job.bytes)))
+    job.walk.advance(Math.ceil(Math.min(byCount, SLICE_BYTES_MAX / job.bytes)))
     if (!job.walk.isDone) crossed('broadcastSlice')
     let unfinished = job.messages.length
     for (const each of job.messages) {
