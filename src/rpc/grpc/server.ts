@@ -16,7 +16,7 @@ import { CallerMemory } from '../access/caller-memory.ts'
 import { onReceived } from '../access/input-meter.ts'
 import { UnauthenticatedConnections } from '../access/unauthenticated-connections.ts'
 import type { AcceptWire } from '../link/transport.ts'
-import { CONNECTION_BYTES, streamBytesOf } from './call-memory.ts'
+import { CONNECTION_BYTES, SOCKET_BYTES, streamBytesOf } from './call-memory.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import { type PreSharedKey, preSharedKeyOf, type TlsOptions } from './credentials.ts'
 import { mayCall } from './expired-peers.ts'
@@ -104,6 +104,8 @@ export class GrpcServer {
   readonly #memory: CallerMemory
   /** By peer: the functions that end the charges of its connection and of its links, once it has authenticated. */
   readonly #arrivals = new Map<string, Set<() => void>>()
+  /** By peer: the function that sets the charge of its connection, until it has authenticated. */
+  readonly #holds = new Map<string, (bytes: number) => void>()
   /** HTTP/2 sessions by remote `address:port`, the form that `call.getPeer()` returns. */
   readonly #sessions = new Map<string, ServerHttp2Session>()
   /**
@@ -125,6 +127,7 @@ export class GrpcServer {
       const peer = peerOf(socket)
       const hold = this.#memory.unauthenticated(socket.remoteAddress ?? '', socket)
       this.#arrivals.set(peer, new Set([() => hold(0)]))
+      this.#holds.set(peer, hold)
       this.#sockets.add(socket)
       socket.on('close', () => {
         this.#sockets.delete(socket)
@@ -133,7 +136,7 @@ export class GrpcServer {
       })
       socket.on('error', () => {})
       this.#unauthenticated.add(peer, socket)
-      hold(CONNECTION_BYTES)
+      hold(SOCKET_BYTES)
       this.#tls.accept(socket)
     })
     listener.on('error', () => {})
@@ -231,6 +234,7 @@ export class GrpcServer {
         if ((streams.get(session) ?? 0) === 0) session.destroy()
       })
       session.setLocalWindowSize(WINDOW_BYTES)
+      this.#holds.get(peer)?.(CONNECTION_BYTES)
     })
     const handlers = http2.listeners('stream')
     http2.removeAllListeners('stream')
@@ -278,6 +282,7 @@ export class GrpcServer {
     this.#unauthenticated.remove(peer)
     for (const end of this.#arrivals.get(peer) ?? []) end()
     this.#arrivals.delete(peer)
+    this.#holds.delete(peer)
   }
 
   #acceptLink(call: ServerDuplexStream<Buffer, Buffer>, accept: AcceptWire, boundary: FaultBoundary): void {

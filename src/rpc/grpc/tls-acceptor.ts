@@ -45,8 +45,10 @@ export class TlsAcceptor {
     this.#server = options.tls === null ? null : this.#createServer(options.tls)
   }
 
+  /** Plain text is served only from its first byte on, so that a silent socket does not cost an HTTP/2 session. */
   accept(socket: Socket): void {
-    if (this.#accepted.length === 1) return this.#route(socket, this.#accepted[0] !== 'plain')
+    const isMixed = this.#accepted.length > 1
+    if (!isMixed && this.#accepted[0] !== 'plain') return this.#route(socket, true)
     const timer = setTimeout(() => socket.destroy(), HANDSHAKE_MS_MAX).unref()
     socket.once('close', () => clearTimeout(timer))
     socket.once('readable', () => {
@@ -54,7 +56,7 @@ export class TlsAcceptor {
       const first: Buffer | null = socket.read()
       if (first === null || socket.destroyed) return void socket.destroy()
       socket.unshift(first)
-      this.#route(socket, first[0] === HANDSHAKE_RECORD)
+      this.#route(socket, isMixed && first[0] === HANDSHAKE_RECORD)
     })
   }
 

@@ -5,6 +5,8 @@ import { gzipSync } from 'node:zlib'
 import { afterEach, expect, test } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import type { NodeId } from '../../../../src/model/ids.ts'
+import { CallerMemory } from '../../../../src/rpc/access/caller-memory.ts'
+import { CONNECTION_BYTES, SOCKET_BYTES } from '../../../../src/rpc/grpc/call-memory.ts'
 import { CONNECT, WINDOW_BYTES } from '../../../../src/rpc/grpc/connect.ts'
 import { Dialer } from '../../../../src/rpc/grpc/dialer.ts'
 import { REFLECTION, reflectionMethods } from '../../../../src/rpc/grpc/reflection.ts'
@@ -19,7 +21,10 @@ afterEach(() => {
   for (const close of closers.splice(0)) close()
 })
 
-async function listen(connectionsMax = 64): Promise<{ server: GrpcServer; packets: Buffer[]; ends: string[] }> {
+async function listen(
+  connectionsMax = 64,
+  memory = new CallerMemory(),
+): Promise<{ server: GrpcServer; packets: Buffer[]; ends: string[] }> {
   const packets: Buffer[] = []
   const ends: string[] = []
   const events: WireEvents = {
@@ -36,6 +41,7 @@ async function listen(connectionsMax = 64): Promise<{ server: GrpcServer; packet
     methods: new Map([[REFLECTION, reflectionMethods(() => BASE_SERVICES, 3)]]),
     connectionsMax,
     unauthenticatedMax: connectionsMax,
+    memory,
   })
   closers.push(() => server.close())
   return { server, packets, ends }
@@ -181,4 +187,15 @@ test('an abandoned connection to a frozen peer is closed', async () => {
     closed() {},
   })
   await until('the connection is gone', () => resets === 1)
+})
+
+test('a socket is charged for an HTTP/2 session only once it has one', async () => {
+  const memory = new CallerMemory()
+  const { server } = await listen(64, memory)
+  const socket = connect(server.port, '127.0.0.1').on('error', () => {})
+  await until(() => expect(memory.heldBytes).toBe(SOCKET_BYTES))
+  socket.write('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
+  await until(() => expect(memory.heldBytes).toBe(CONNECTION_BYTES))
+  socket.destroy()
+  await until(() => expect(memory.heldBytes).toBe(0))
 })
