@@ -1,4 +1,4 @@
-import type { Server } from 'node:http'
+import type { Server, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { Server as TlsServer } from 'node:tls'
 import { pipelineOf, RequestPipeline } from '../base/net/http-pipelining.ts'
@@ -59,10 +59,20 @@ export class Connections {
     return this.#open.get(socket)?.input
   }
 
-  /** Charges the connection to `holder`, or throws OVERLOADED. */
-  charge(socket: Socket, holder: Holder): void {
+  /**
+   * Charges the connection to `holder`, or throws OVERLOADED. It is not closed for its memory until `response` has ended,
+   * because the request has its own charge, which decides whether it can be evicted.
+   */
+  charge(socket: Socket, holder: Holder, response: ServerResponse): void {
     const connection = this.#open.get(socket)
-    if (connection === undefined || connection.key === holder.key) return
+    if (connection === undefined) return
+    if (connection.key !== holder.key) this.#transfer(socket, connection, holder)
+    const charge = connection.charge!
+    charge.pin()
+    response.once('close', () => charge.unpin())
+  }
+
+  #transfer(socket: Socket, connection: Connection, holder: Holder): void {
     const destroy = (): void => void socket.destroy()
     const share = this.#pool.take(holder, 1, destroy)
     try {

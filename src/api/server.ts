@@ -107,7 +107,7 @@ export function createServer(
     if (guard !== undefined) checkAllowed(caller, guard, request.params as ApiRequest['params'])
     const { tenant } = request.params as ApiRequest['params']
     const holder = holderOf(caller, tenant)
-    connections.charge(request.socket, holder)
+    connections.charge(request.socket, holder, reply.raw)
     let grant = callers.grantOf(authorization, caller)
     if (tenants !== undefined) {
       const changed = tenant !== undefined && guard && changesTenant(guard, request.method) ? tenant : null

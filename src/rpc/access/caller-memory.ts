@@ -15,7 +15,7 @@ const REQUEST_BYTES_LEAST = 64 * MIB
  */
 export class CallerMemory implements MetricSource {
   bytesMax = 0
-  readonly #sizes = { capacity: 0, reserve: 0, limitsOperators: true, refusal: REFUSAL }
+  readonly #sizes = { capacity: 0, reserve: 0, weightMax: 0, limitsOperators: true, refusal: REFUSAL }
   readonly #pool = new FairPool(this.#sizes)
   readonly #limits: ChargeLimits = { countedMax: 0, bytesMax: 0 }
   readonly #unauthenticated = new UnauthenticatedConnections(0)
@@ -32,6 +32,7 @@ export class CallerMemory implements MetricSource {
     const capacity = Math.floor(this.bytesMax * 0.75)
     this.#sizes.capacity = capacity
     this.#sizes.reserve = capacity / 8
+    this.#sizes.weightMax = Math.ceil(capacity / 4)
     this.#limits.countedMax = Math.ceil(capacity / 2)
     this.#limits.bytesMax = Math.max(REQUEST_BYTES_LEAST, 4 * this.bytesMax)
     this.#unauthenticated.max = this.bytesMax - capacity
@@ -92,9 +93,10 @@ export class Charge {
   readonly #pool: FairPool
   readonly #limits: ChargeLimits
   readonly #holder: Holder
-  #evict: Evict | null
+  readonly #evict: Evict | null
   #share: Share | null = null
   #bytes = 0
+  #pins = 0
   #isReleased = false
 
   constructor(pool: FairPool, limits: ChargeLimits, holder: Holder, evict: Evict | null) {
@@ -130,6 +132,7 @@ export class Charge {
     } else if (this.#share === null) {
       this.#share = this.#pool.tryTake(this.#holder, counted, this.#evict)
       if (this.#share === null) return false
+      if (this.#pins > 0) this.#share.pin()
     } else if (!this.#share.tryResize(counted)) return false
     this.#bytes = total
     return true
@@ -137,8 +140,13 @@ export class Charge {
 
   /** Protects the charge from eviction, because its work can no longer be ended. */
   pin(): void {
-    this.#evict = null
+    this.#pins++
     this.#share?.pin()
+  }
+
+  /** Undoes one call of {@link pin}. */
+  unpin(): void {
+    if (--this.#pins === 0) this.#share?.unpin()
   }
 
   /** Returns all bytes. The charge then refuses further ones. */

@@ -93,7 +93,7 @@ export class ServiceGateway implements StreamRouter {
     refusal: `tenants already have ${TENANT_CONNECTIONS_MAX} connections to this node: reuse or close some`,
   })
   /** The connections that are charged to a caller. */
-  readonly #charged = new WeakSet<Http2Session>()
+  readonly #charged = new WeakMap<Http2Session, Charge>()
   /** The operators' calls whose streams are open, by id. */
   readonly #calls = new Map<string, ChargedCall>()
   #nextCallId = 0
@@ -182,7 +182,7 @@ export class ServiceGateway implements StreamRouter {
     let mayStay = false
     try {
       caller = this.#options.callers.identify(stream.session!, headers)
-      if (caller !== null) this.#chargeConnection(stream.session!, caller)
+      if (caller !== null) this.#chargeConnection(stream, caller)
       mayStay = true
       this.#admit(stream, headers, caller)
     } catch (error) {
@@ -203,8 +203,14 @@ export class ServiceGateway implements StreamRouter {
     logBug(this.#options.log, { listener: 'rpc', path: this.#methods.get(path)?.path }, thrown)
   }
 
-  #chargeConnection(session: Http2Session, caller: ApiCaller): void {
-    if (this.#charged.has(session)) return
+  /** A connection is not closed for its memory during a call, whose own charge decides whether it can be evicted. */
+  #chargeConnection(stream: ServerHttp2Stream, caller: ApiCaller): void {
+    const charge = this.#charged.get(stream.session!) ?? this.#admitConnection(stream.session!, caller)
+    charge.pin()
+    stream.once('close', () => charge.unpin())
+  }
+
+  #admitConnection(session: Http2Session, caller: ApiCaller): Charge {
     const destroy = (): void => session.destroy()
     const charge = this.#options.memory.take(holderOf(caller), CONNECTION_BYTES, destroy)
     try {
@@ -215,7 +221,8 @@ export class ServiceGateway implements StreamRouter {
       throw error
     }
     session.once('close', () => charge.release())
-    this.#charged.add(session)
+    this.#charged.set(session, charge)
+    return charge
   }
 
   /** Passes an authenticated call to grpc-js, or throws if it must be refused. */
@@ -349,8 +356,9 @@ export class ServiceGateway implements StreamRouter {
       throw new BrokerError('CANCELLED', 'Call cancelled: the caller has left')
     const codec = (await import('./message-codec.ts')).codecOf(method)
     // A compressed request is larger than what was received.
-    charged?.charge.add(call.request.length - charged.receivedBytes + codec.decodedBytes(call.request))
-    const request = codec.decodeRequest(call.request)
+    const request = codec.decodeRequest(call.request, (decodedBytes) =>
+      charged?.charge.add(call.request.length - charged.receivedBytes + decodedBytes),
+    )
     if (caller !== null && method.tenantField !== undefined) await this.tenants?.catchUp()
     const authorization = call.metadata.get('authorization')[0]?.toString()
     if (caller !== null && !this.#options.callers.stillIdentifies(authorization, caller)) {

@@ -1,6 +1,8 @@
 import { connect } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { ApiOptions, ApiRoute, ApiToken } from '../../../src/api/index.ts'
+import { CallerMemory } from '../../../src/rpc/access/caller-memory.ts'
+import { tenantHolder } from '../../../src/rpc/access/fair-pool.ts'
 import { until } from '../../support/wait.ts'
 import { echo, openTestApi, token } from './helpers.ts'
 
@@ -193,4 +195,27 @@ test.each([
 ])('the depth and the values of a JSON body are limited (%#)', async (body, detail) => {
   const { call } = await start([post({ body: {} })])
   expect(await (await call(acme, body)).json()).toEqual(detail === null ? {} : expect.objectContaining({ detail }))
+})
+
+test('a connection is closed for its memory only while it has no request in progress', async () => {
+  const memory = new CallerMemory(32 * MIB)
+  const [started, done] = [barrier(), barrier()]
+  const route = post({
+    handle: async () => {
+      started.open()
+      await done.passed
+      return {}
+    },
+  })
+  const { head, open } = await start([route], { memory })
+  const client = await open(`${head(acme, 'POST', 2)}{}`)
+  await started.passed
+  memory.take(tenantHolder('t0'), 6 * MIB)
+  // This exceeds the tenants' part by one byte, which the connection could make up for.
+  const takeTooMuch = () => memory.open(tenantHolder('t1')).tryAdd(10.5 * MIB - memory.heldBytes + 1)
+  expect(takeTooMuch()).toBe(false)
+  done.open()
+  await until(() => expect(client.received).toContain(' 200 '))
+  expect(takeTooMuch()).toBe(true)
+  await until(() => expect(client.socket.destroyed).toBe(true))
 })

@@ -32,6 +32,14 @@ test('a gRPC request with too long a list is refused before it is decoded', () =
   expect(codec.decodeRequest(largest)).toMatchObject({ tenant: 'acme' })
 })
 
+test('the lists of all nested messages count towards one limit', () => {
+  const codec = codecOf({ file: MQTT_PROTO.file, service: MQTT_PROTO.name, name: 'PublishBatch' } as Method)
+  const batch = (properties: number) => Buffer.concat(Array(1_000).fill(field(2, list(10, properties))))
+  expect(() => codec.decodeRequest(Buffer.concat([batch(100), MALFORMED]))).toThrow('more than 100000 list entries')
+  expect(codec.decodeRequest(batch(99))).toHaveProperty('messages.999.userProperties.length', 99)
+  expect(() => codec.decodeRequest(Buffer.of((2 << 3) | 5, 0, 0, 0, 0))).toThrow('invalid wire type 5')
+})
+
 test('a backup record with too long a list is refused before it is decoded', () => {
   const stream = Buffer.concat([list(4, 100_001), MALFORMED])
   expect(() => decodeRecords(FORMAT, field(1, field(11, stream)))).toThrow('more than 100000 fields and list entries')

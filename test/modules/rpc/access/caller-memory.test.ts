@@ -36,3 +36,32 @@ test('unauthenticated input closes a connection of the address that holds most',
   hold(0)
   expect(memory.heldBytes).toBe(0)
 })
+
+test.each([5.5, 40])('a request of %d MiB leaves its caller space for small ones', (mib) => {
+  const memory = new CallerMemory(32 * MIB)
+  memory.take(A, mib * MIB)
+  let small = 0
+  while (memory.open(A).tryAdd(MIB / 16)) small++
+  expect(small).toBeGreaterThan(10)
+  memory.take(B, 3 * MIB)
+})
+
+test('nothing is evicted from a caller that cannot make enough space', () => {
+  const memory = new CallerMemory(32 * MIB)
+  const evict = vi.fn()
+  memory.take(A, 1024, evict)
+  memory.take(A, 6 * MIB)
+  expect(memory.open(B).tryAdd(5 * MIB)).toBe(false)
+  expect(evict).not.toHaveBeenCalled()
+})
+
+test('a charge can be evicted again once each pin is undone', () => {
+  const memory = new CallerMemory(32 * MIB)
+  const charge = memory.take(A, 6 * MIB, () => {})
+  charge.pin()
+  charge.pin()
+  charge.unpin()
+  expect(memory.open(B).tryAdd(5 * MIB)).toBe(false)
+  charge.unpin()
+  expect(memory.open(B).tryAdd(5 * MIB)).toBe(true)
+})
