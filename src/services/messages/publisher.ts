@@ -8,7 +8,7 @@ import { decodeForwarded, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import { packetBytes, type Router } from '../../mqtt/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { CallerMemory, type Charge } from '../../rpc/access/caller-memory.ts'
-import { FairPool, type Holder, remoteHolder } from '../../rpc/access/fair-pool.ts'
+import { FairPool, type Holder, remoteHolder, type Share } from '../../rpc/access/fair-pool.ts'
 import type { Message as PublishedMessage } from '../../rpc/generated/message.ts'
 import type { PublishResponse } from '../../rpc/generated/mqtt.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
@@ -20,17 +20,20 @@ const WAITING_BYTES_MAX = 128 * 1024 * 1024
 const MESSAGE_BYTES = 256
 /** The memory of a pending message besides its content, with the promises and storage commands that wait for it. */
 const PENDING_BYTES = 4096
+/** An encoded user property besides its text: an identifier and two lengths. */
+const PROPERTY_BYTES = 5
 const REFUSAL = 'Cannot publish: too many messages are waiting to be persisted on this node; retry later'
+/** How long a batch waits for memory. */
+const BATCH_WAIT_MS = 5_000
+/** The error of every message of a batch that has waited in vain. */
+export const BATCH_TIMED_OUT = 'No message of the batch was published: this node has no memory for it; retry later'
 
 type Caller = 'api' | 'connector'
 
 /** One message or batch. */
 interface PublishCall {
-  tenant: TenantId
-  holder: Holder
+  share: Share
   charge: Charge
-  /** True if no other call was pending. It then needs no memory, which its own large request may have used up. */
-  isAlone: boolean
 }
 
 export interface PublisherParts {
@@ -57,6 +60,10 @@ export class ApiPublisher {
     limitsOperators: true,
     refusal: REFUSAL,
   })
+  /** The number of calls whose messages are being published. */
+  #running = 0
+  /** For each batch that waits for memory, oldest first: the function that tries to start it. */
+  readonly #queued = new Set<() => void>()
 
   constructor(parts: PublisherParts) {
     this.#parts = parts
@@ -67,40 +74,79 @@ export class ApiPublisher {
    * @param byTenantToken whether the caller's token is restricted to the tenant, which excludes it from the reserve
    * @param withdrawEarlyMs see {@link Message.withdrawEarlyMs}
    */
-  publish(
+  async publish(
     tenant: TenantId,
     given: PublishedMessage,
     byTenantToken = false,
     withdrawEarlyMs = 0,
   ): Promise<PublishResponse> {
-    return this.#publish(this.#beginCall(tenant, byTenantToken), given, withdrawEarlyMs)
-  }
-
-  /** Publishes messages in order, as one batch under the tenant's rate quotas. Each has its own outcome. */
-  publishAll(tenant: TenantId, given: readonly PublishedMessage[], byTenantToken: boolean): Promise<PublishResponse>[] {
-    const call = this.#beginCall(tenant, byTenantToken)
-    return this.#parts.router.asBatch(tenant, () => given.map((each) => this.#publish(call, each, 0)))
-  }
-
-  #beginCall(tenant: TenantId, byTenantToken: boolean): PublishCall {
-    const holder = remoteHolder(tenant, byTenantToken)
-    return { tenant, holder, charge: this.#memory.open(holder), isAlone: this.#waiting.used === 0 }
-  }
-
-  async #publish(call: PublishCall, given: PublishedMessage, withdrawEarlyMs: number): Promise<PublishResponse> {
-    const { tenant, holder, charge, isAlone } = call
-    const message = setWithdrawal(this.accept(tenant, given), withdrawEarlyMs)
-    const bytes = message.payload.length + message.properties.length
-    const share = this.#waiting.take(holder, bytes + MESSAGE_BYTES)
-    const isCharged = charge.tryAdd(bytes + PENDING_BYTES)
+    const call = this.#beginCall(remoteHolder(tenant, byTenantToken), [given])
+    this.#running++
     try {
-      if (!isCharged && !isAlone) throw new BrokerError('OVERLOADED', REFUSAL)
-      const matched = await this.#parts.router.publish('api', tenant, message)
-      return matched === 0 ? NO_SUBSCRIBERS : SUCCESS
+      return await this.#publish(tenant, given, withdrawEarlyMs)
     } finally {
-      share.release()
-      if (isCharged) charge.add(-bytes - PENDING_BYTES)
+      this.#finish(call)
     }
+  }
+
+  /**
+   * Publishes messages in order, as one batch under the tenant's rate quotas. Each has its own outcome, but memory is
+   * granted to all or none. Throws OVERLOADED if their content does not fit. The batch then waits for the memory that
+   * publishing needs, and all messages fail with {@link BATCH_TIMED_OUT} if that takes too long.
+   */
+  publishAll(tenant: TenantId, given: readonly PublishedMessage[], byTenantToken: boolean): Promise<PublishResponse>[] {
+    const call = this.#beginCall(remoteHolder(tenant, byTenantToken), given)
+    const tryStart = (): Promise<PublishResponse>[] | null => {
+      if (!this.#tryCharge(call.charge, (given.length - 1) * PENDING_BYTES)) return null
+      const outcomes = this.#parts.router.asBatch(tenant, () => given.map((each) => this.#publish(tenant, each, 0)))
+      this.#running++
+      void Promise.allSettled(outcomes).then(() => this.#finish(call))
+      return outcomes
+    }
+    const outcomes = tryStart()
+    if (outcomes !== null) return outcomes
+    const started = new Promise<Promise<PublishResponse>[]>((resolve, reject) => {
+      const retry = (): void => {
+        const outcomes = tryStart()
+        if (outcomes === null) return
+        this.#queued.delete(retry)
+        cancelTimeout()
+        resolve(outcomes)
+      }
+      const cancelTimeout = this.#parts.clock.after(BATCH_WAIT_MS, () => {
+        this.#queued.delete(retry)
+        release(call)
+        reject(new BrokerError('OVERLOADED', BATCH_TIMED_OUT))
+      })
+      this.#queued.add(retry)
+    })
+    return given.map((_, index) => started.then((each) => each[index]!))
+  }
+
+  /** Charges the messages' content, and the publishing of one of them. Throws OVERLOADED if that does not fit. */
+  #beginCall(holder: Holder, given: readonly PublishedMessage[]): PublishCall {
+    const bytes = given.reduce((sum, each) => sum + MESSAGE_BYTES + contentBytesOf(each), 0)
+    const call = { share: this.#waiting.take(holder, bytes), charge: this.#memory.open(holder) }
+    if (this.#tryCharge(call.charge, bytes + PENDING_BYTES)) return call
+    release(call)
+    throw new BrokerError('OVERLOADED', REFUSAL)
+  }
+
+  /** A call may run alone without memory, which its own large request may have used up. */
+  #tryCharge(charge: Charge, bytes: number): boolean {
+    return charge.tryAdd(bytes) || this.#running === 0
+  }
+
+  #finish(call: PublishCall): void {
+    release(call)
+    this.#running--
+    for (const retry of this.#queued) retry()
+  }
+
+  async #publish(tenant: TenantId, given: PublishedMessage, withdrawEarlyMs: number): Promise<PublishResponse> {
+    const message = setWithdrawal(this.accept(tenant, given), withdrawEarlyMs)
+    const matched = await this.#parts.router.publish('api', tenant, message)
+    return matched === 0 ? NO_SUBSCRIBERS : SUCCESS
   }
 
   /**
@@ -186,6 +232,18 @@ export class ApiPublisher {
       '"payloadFormatIndicator" is 1, but the payload is not valid UTF-8',
     )
   }
+}
+
+function release({ share, charge }: PublishCall): void {
+  share.release()
+  charge.release()
+}
+
+function contentBytesOf(given: PublishedMessage): number {
+  let bytes = given.topic.length + given.payload.length
+  for (const part of [given.contentType, given.responseTopic, given.correlationData]) bytes += part?.length ?? 0
+  for (const { name, value } of given.userProperties) bytes += PROPERTY_BYTES + name.length + value.length
+  return bytes
 }
 
 /** A rejected publish, with the reason code that an MQTT client would get for the same message. */

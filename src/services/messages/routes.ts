@@ -2,8 +2,10 @@ import { Type } from '@sinclair/typebox'
 import { route, streamRoute } from '../../api/define-route.ts'
 import { MESSAGE } from '../../api/message-schemas.ts'
 import { field, list, object, optional } from '../../api/schema.ts'
+import { BrokerError } from '../../base/errors.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
 import { BATCH_MAX } from '../../mqtt/service.ts'
+import { BATCH_TIMED_OUT } from './publisher.ts'
 import type { LiveMessages } from './subscribe-sse.ts'
 import { LIVE_EVENTS } from './subscribe-sse.ts'
 
@@ -49,6 +51,8 @@ export function publishRoutes(
       handle: async (request) => {
         const { messages } = request.body
         const outcomes = await publisher.publishAll(request.params.tenant, messages, !request.holder.isOperator)
+        if (outcomes.some(({ error }) => error === BATCH_TIMED_OUT))
+          throw new BrokerError('OVERLOADED', BATCH_TIMED_OUT)
         return { failed: outcomes.filter(({ error }) => error !== undefined).length, outcomes }
       },
     }),

@@ -16,10 +16,12 @@ import { publishRoutes } from '../../../src/services/messages/routes.ts'
 import type { LiveMessages } from '../../../src/services/messages/subscribe-sse.ts'
 import { userRoutes } from '../../../src/services/users/routes.ts'
 import { until } from '../../support/wait.ts'
+import { ManualClock } from '../plugin/helpers.ts'
 import { InProcessServices } from '../rpc/service-rig.ts'
 
 const MIB = 1024 * 1024
-const MESSAGE = { topic: 'a' }
+/** It is charged 16 MiB. */
+const MESSAGE = { topic: 'a', payload: 'x'.repeat(16 * MIB - 257) }
 
 function barrier(): { passed: Promise<void>; open(): void } {
   let open = () => {}
@@ -43,20 +45,21 @@ async function call(routes: ApiRoute[], path: string, tenant: string, by: 'tenan
   }
 }
 
-/** A node whose storage is stalled, and on which every message is charged 16 MiB. */
-function stalledNode() {
+/** A node whose storage is stalled. */
+function stalledNode(memory = new CallerMemory()) {
+  const clock = new ManualClock()
   const storage = barrier()
-  const publishMessage = () => storage.passed.then(() => 1)
+  const publishMessage = vi.fn(() => storage.passed.then(() => 1))
   const asBatch = (_tenant: string, admit: () => unknown) => admit()
-  const publisher = new ApiPublisher({ router: { publish: publishMessage, asBatch } } as never)
-  publisher.accept = () => ({ payload: { length: 16 * MIB - 256 }, properties: { length: 0 } }) as Message
+  const publisher = new ApiPublisher({ router: { publish: publishMessage, asBatch }, memory, clock } as never)
+  publisher.accept = () => ({}) as Message
   const hub = new InProcessServices(() => [{ id: 'n', state: 'alive', roles: ['mqtt'] }] as unknown as Member[]).hub(
     'n',
   )
   const server = new MqttServiceServer({ publisher } as unknown as MqttServiceParts)
   hub.serve(MQTT_SERVICE, server)
   const routes = publishRoutes(new MqttServiceClient(hub, {} as LegacyControl), {} as LiveMessages, MIB)
-  return { storage, server, routes }
+  return { storage, server, routes, clock, publishMessage }
 }
 
 test.each([
@@ -72,6 +75,29 @@ test.each([
   expect((await Promise.all(pending)).join(' ')).toBe('ok ok ok OVERLOADED ok ok OVERLOADED ok OVERLOADED')
   expect(await Promise.all(operators)).toEqual(['ok', 'ok', 'OVERLOADED'])
   expect(await publish('a', 'tenant')).toBe('ok')
+})
+
+test.each([
+  ['is published once there is some', 0, 'ok', 2_000],
+  ['is refused as a whole if it has waited too long', 5_000, 'OVERLOADED', 1_000],
+])('a batch without memory %s', async (_, waitMs, result, published) => {
+  const memory = new CallerMemory(16 * MIB)
+  const { storage, routes, clock, publishMessage } = stalledNode(memory)
+  const route = routes.find(({ path }) => path.endsWith('/batch')) as Extract<ApiRoute, { handle: unknown }>
+  const request = { params: { tenant: 'a' }, holder: {}, body: { messages: Array(1_000).fill({ topic: 'a' }) } }
+  const publish = () =>
+    Promise.resolve(route.handle(request as never)).then(
+      (response) => ((response as { failed: number }).failed === 0 ? 'ok' : 'partial'),
+      (error: BrokerError) => error.code,
+    )
+  const batches = [publish(), publish()]
+  await until(() => expect(memory.heldBytes).toBeGreaterThan(3 * MIB))
+  expect(publishMessage).toHaveBeenCalledTimes(1_000)
+  clock.advance(waitMs)
+  storage.open()
+  expect(await Promise.all(batches)).toEqual(['ok', result])
+  expect(publishMessage).toHaveBeenCalledTimes(published)
+  await until(() => expect(memory.heldBytes).toBe(0))
 })
 
 test("an operator's pending publishes to one tenant leave half for the others", async () => {
