@@ -121,7 +121,7 @@ test("a tenant's imports leave room for another tenant, and a reserve for the op
   const writes = barrier()
   const write = vi.fn(() => writes.passed.then(() => ({})))
   const routes = userRoutes({
-    users: { import: write },
+    users: { import: write, importCounter: async () => () => {} },
     settings: { of: () => ({}) },
     storesCappedLimits: () => true,
   } as never)
