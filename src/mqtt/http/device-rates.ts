@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import { setBounded } from '../../base/collections/bounded-map.ts'
 import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import { REASON } from '../codec/index.ts'
@@ -37,7 +38,8 @@ export class DeviceRates {
     const nowMs = this.#services.clock.monotonic()
     const anonymous = device.isAssigned ? socket.remoteAddress : clientId
     // The limit is part of the key, so that logins with different limits do not refill each other's bucket.
-    const key = [setting, limit, tenant, identity.user, identity.user === '' ? anonymous : ''].join('\0')
+    const name = [setting, limit, tenant, identity.user, identity.user === '' ? anonymous : ''].join('\0')
+    const key = hash('sha256', name, 'base64') // A long name must not take more memory.
     const rate = this.#rates.get(key) ?? { bucket: new TokenBucket(limit, nowMs), reportedAtMs: -Infinity }
     setBounded(this.#rates, key, rate, RATES_MAX)
     const waitMs = rate.bucket.waitMs(nowMs)

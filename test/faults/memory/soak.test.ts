@@ -50,14 +50,14 @@ function publish(peer: Peer, id: number, serial: number): void {
   )
 }
 
-async function measure(node: NodeProcess) {
+function diskBytes({ data }: NodeProcess): number {
+  const files = readdirSync(data, { recursive: true, encoding: 'utf8' })
+  return files.reduce((sum, file) => sum + (statSync(join(data, file), { throwIfNoEntry: false })?.size ?? 0), 0)
+}
+
+async function measure(node: NodeProcess, disk: number) {
   const metric = await node.scrape()
   const anonymous = Number(/^RssAnon:\s*(\d+)/m.exec(readFileSync(`/proc/${node.pid}/status`, 'utf8'))![1]) * 1024
-  const files = readdirSync(node.data, { recursive: true, encoding: 'utf8' })
-  const disk = files.reduce(
-    (sum, file) => sum + (statSync(join(node.data, file), { throwIfNoEntry: false })?.size ?? 0),
-    0,
-  )
   return { anonymous, reservedHeap: metric('nodejs_heap_size_total_bytes'), live: await liveBytes(node), disk }
 }
 
@@ -67,13 +67,13 @@ test('memory and disk level off under churn', { tags: 'long', timeout: (3 * MINU
   onTestFinished(() => fleet.end().then(() => group?.remove()))
   const [node] = await fleet.star(1)
   await fleet.ready()
-  const samples = [await measure(node)]
+  const samples = [await measure(node, diskBytes(node))]
   const clients: Peer[] = []
   while (clients.length < CLIENTS)
     clients.push(...(await Promise.all(upTo(100).map((i) => arrive(node, clients.length + i)))))
   const backEnd = await Peer.connect(node, { clientId: 'back-end', username: 'tenant-0/app', clean: false, version: 4 })
   await subscribeAll(node, [backEnd], () => '#')
-  let [oldest, serial] = [0, 0]
+  let [oldest, serial, diskPeak] = [0, 0, 0]
   for (let round = 1; round <= MINUTES * 60; round++) {
     const paced = delay(1_000)
     for (const [i, peer] of clients.splice(0, PER_ROUND.replaced).entries()) {
@@ -96,8 +96,11 @@ test('memory and disk level off under churn', { tags: 'long', timeout: (3 * MINU
     clients.at(-1).publish(unheard)
     await node.call('POST', '/tenants/tenant-0/publish', { topic: `api/${serial}`, payload: 'on', qos: 1 })
     await paced
+    // The write-ahead log grows and is deleted within minutes, so one sample a minute would miss its peak.
+    diskPeak = Math.max(diskPeak, diskBytes(node))
     if (round % 60 !== 0) continue
-    samples.push(await measure(node))
+    samples.push(await measure(node, diskPeak))
+    diskPeak = 0
     const sizes = Object.entries(samples.at(-1)).map(([name, bytes]) => `${name} ${Math.round(bytes / MIB)} MiB`)
     console.log(`minute ${round / 60}: ${sizes.join(', ')}`)
   }
