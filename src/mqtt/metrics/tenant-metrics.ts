@@ -203,7 +203,8 @@ function collectConnections(sink: MetricSink, traffic: TrafficCounters, labels: 
     traffic.bytesWritten,
     labels,
   )
-  const held = 'Memory that clients hold, as in flockmq_mqtt_held_bytes. A message counts for each client that waits for it.'
+  const held =
+    'Memory that clients hold, as in flockmq_mqtt_held_bytes. A message counts for each client that waits for it.'
   sink.gauge('flockmq_tenant_held_bytes', held, traffic.heldBytes, labels)
   const inFlight = 'QoS 1 and 2 messages sent to clients and not acknowledged yet.'
   sink.gauge('flockmq_tenant_in_flight_messages', inFlight, traffic.inFlight, labels)
