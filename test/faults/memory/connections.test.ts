@@ -56,7 +56,7 @@ const ROWS: Record<string, Row> = {
   'incomplete packets': {
     clients: 20,
     fill: (peers) => peers.map((peer) => peer.send(wire.publish({ payload: randomBytes(MB) }).subarray(0, 0.9 * MB))),
-    megabytes: 20,
+    megabytes: 18,
   },
   'publishes that wait for a full queue': {
     clients: 20,

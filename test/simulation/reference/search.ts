@@ -31,11 +31,6 @@ export const PLAIN_SHAPE: Shape = { nodes: 1, workers: 0, diskMs: 5, clientMs: 5
 
 export const newReport = (): Report => ({ programs: 0, findings: new Map(), excused: {}, crossings: {} })
 
-/** While memory is short, a subscriber beyond its share gets no QoS 0 messages until it reads. */
-const isBeyondShare = ({ connections }: History, { kind, client }: Difference): boolean =>
-  kind.startsWith('missing message at QoS 0') &&
-  connections.some((each) => each.client === client && each.stalls.some(({ of }) => of === 'reads'))
-
 /** Runs one program, and counts what it crossed. A difference that a crossed limit explains is counted, and left out. */
 export async function judge(
   venue: Venue,
@@ -53,10 +48,8 @@ export async function judge(
   }
   report.programs++
   const isBroadcast = (await target.crossings()).broadcastSessionsMax !== before.broadcastSessionsMax
-  const explains = (name: ThresholdName, difference: Difference) =>
-    LIMITS[name]!.includes(difference.kind) || (name === 'memoryShortBytes' && isBeyondShare(history, difference))
-  const excuseOf = (difference: Difference) =>
-    venue.explain?.(history) ?? limits.find((name) => explains(name, difference))
+  const excuseOf = ({ kind }: Difference) =>
+    venue.explain?.(history) ?? limits.find((name) => LIMITS[name]!.includes(kind))
   for (const excuse of new Set(differences.flatMap((each) => excuseOf(each) ?? [])))
     report.excused[excuse] = (report.excused[excuse] ?? 0) + 1
   const unexplained = differences.filter((each) => excuseOf(each) === undefined)

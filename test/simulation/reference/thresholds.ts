@@ -3,6 +3,7 @@
 import { mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { THRESHOLD_DEFAULTS, THRESHOLD_TABLE, type ThresholdName } from '../../../src/model/thresholds.ts'
+import { MISSED_UNREAD } from './model/missing.ts'
 import { PASSES_UNREAD } from './model/order.ts'
 
 /** Values that a few clients can reach. Any combination of them and the defaults is valid. */
@@ -105,9 +106,15 @@ export const LIMITS: Readonly<Partial<Record<ThresholdName, readonly string[]>>>
   // "An acknowledgement counts when the broker has read it."
   heldPacketsMax: PAUSED_READS,
   heldBytesMax: PAUSED_READS,
-  memoryShortBytes: PAUSED_READS,
   clientRequestsMax: PAUSED_READS,
   surplusWritesMax: PAUSED_READS,
+  // "A publisher beyond its share is paused, so its pings and requests wait too."
+  // "If its tenant is beyond its share too, it gets no QoS 0 messages either."
+  memoryShortBytes: [
+    ...PAUSED_READS,
+    ...['ping', 'subscribe', 'unsubscribe'].map((type) => `late response to a ${type}`),
+    MISSED_UNREAD,
+  ],
 }
 
 const NAMES = Object.keys(THRESHOLD_DEFAULTS) as ThresholdName[]
@@ -117,7 +124,7 @@ const LOWERED_SHARES = [0, 0.5, 0.5, 0.9, 0.9]
 const LIMIT_WEIGHT = 0.15
 
 /** The limits on reading excuse only narrow kinds of difference, so they are drawn like any other threshold. */
-export const isDrawnRarely = (name: ThresholdName): boolean => name in LIMITS && LIMITS[name] !== PAUSED_READS
+export const isDrawnRarely = (name: ThresholdName): boolean => LIMITS[name]?.includes(PASSES_UNREAD) === false
 
 /**
  * Returns a value for every threshold.

@@ -43,13 +43,14 @@ export class SentEntries {
     return inFlight.size < limit || (this.#options.awaitsRetained?.() === true && this.consumer.held < limit)
   }
 
-  /** Whether the client's own limits are exhausted, or it has stalled on the window that was estimated for it. */
+  /** Whether the client's own limits are exhausted, or it has stalled on its estimated window or its share of the memory. */
   isBlockedByClient(nowMs: number): boolean {
     const { inFlight, held, limit, client } = this.consumer
     // While the broker does not read the client, its acknowledgements may have been sent.
     if ((this.#options.pausedSinceMs?.() ?? null) !== null) return false
-    if (held >= this.#options.credit || (inFlight.size > 0 && this.freeBytes <= 0)) return true
-    return held >= limit && client.silenceMs(nowMs) >= STALL_MS
+    const { credit, bytesMax } = this.#options
+    if (held >= credit || (inFlight.size > 0 && this.#bytes - this.#exemptBytes >= bytesMax)) return true
+    return (held >= limit || (inFlight.size > 0 && this.freeBytes <= 0)) && client.silenceMs(nowMs) >= STALL_MS
   }
 
   add(sequence: number, bytes: number, nowMs: number): void {

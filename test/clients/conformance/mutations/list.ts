@@ -229,8 +229,8 @@ const OUTBOUND: readonly Mutation[] = [
   },
   {
     file: 'mqtt/session/topic-alias.ts',
-    before: 'if (this.#aliases.size >= this.#max) return 0',
-    after: 'if (this.#aliases.size > this.#max) return 0',
+    before: 'if (this.#aliases.size >= this.#max || this.#memory.budget.isShort) return 0',
+    after: 'if (this.#aliases.size > this.#max || this.#memory.budget.isShort) return 0',
     caughtBy: 'aliases towards the client stay within its maximum',
   },
 ]

@@ -90,7 +90,7 @@ const CASES: Record<BackpressureReason, Case> = {
     async cause(broker, publisher) {
       const others = [await broker.connect(), await broker.connect(), await broker.connect()]
       for (const other of others) {
-        other.transport.send(encodePacket(other.publishOf('large', Buffer.alloc(280 * 1024)), 5).subarray(0, 20_000))
+        other.transport.send(encodePacket(other.publishOf('large', Buffer.alloc(280 * 1024)), 5).subarray(0, -1))
         await broker.settle()
       }
       const send = publisher.transport.send.bind(publisher.transport)

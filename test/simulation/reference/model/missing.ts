@@ -9,6 +9,9 @@ import { copyFor, isShared, liveCopy, matches, matching, wantsRetained } from '.
 import type { Change, State, Subscriber } from './subscriber.ts'
 import { arrivesByMs } from './waiting.ts'
 
+/** This is a fault unless memory is short. */
+export const MISSED_UNREAD = 'missing QoS 0 copy for a subscriber that did not read'
+
 const certain = (run: Run): Published[] => run.messages.filter(({ happens }) => happens === 'surely')
 
 /** A retransmitted message may have taken effect at its first transmission. */
@@ -47,9 +50,14 @@ export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery
     const detail = `did not get ${nameOf(message)}${later ? `, but got ${nameOf(later)}` : ''}`
     // If the message was discarded later, the fault is that another topic has overtaken it.
     const isOvertaken = mayBeDiscarded && later!.topic !== message.topic
-    const kind = isOvertaken
-      ? disorderOf(message, later!.causes[0]!.message)
-      : missingKindOf(run, message, labelOf(message, message.qos), subscriber.statesMet(spanOf(message)))
+    const wasUnread = subscriber.connections.some(({ stalls }) =>
+      stalls.some(({ of, fromMs, untilMs }) => of === 'reads' && fromMs < dueMs && untilMs > message.sentMs),
+    )
+    const missing =
+      wasUnread && copies.some((copy) => copy!.qos === 0)
+        ? MISSED_UNREAD
+        : missingKindOf(run, message, labelOf(message, message.qos), subscriber.statesMet(spanOf(message)))
+    const kind = isOvertaken ? disorderOf(message, later!.causes[0]!.message) : missing
     run.report(kind, subscriber.client, detail, later === undefined)
   }
 }
