@@ -27,7 +27,7 @@ const PROGRAMS = 20
 /** Each run of a program has another timing. */
 const TRIES = 10
 
-/** Random programs cross `groupQos0HoldMsMax` and `sessionLookupsMax` too rarely for these few seeds. */
+/** Random programs cross `groupQos0HoldMsMax`, `sessionLookupsMax` and `receiptMsMax` too rarely for these few seeds. */
 const RARE_PATHS = [
   parseCase(`
   cluster nodes=3 clientMs=0.3 sessionLookupsMax=1
@@ -44,6 +44,12 @@ const RARE_PATHS = [
   a stop-acks
   b publish topic=t/a qos=1 count=10
   b publish topic=t/a`),
+  parseCase(`
+  cluster nodes=3 workers=2 receiptMsMax=1
+  a connect at=1
+  a subscribe topic=t/a qos=1
+  b connect at=2
+  b publish topic=t/a qos=1 count=200 ms=2`),
 ]
 
 test('random programs take every path, and do not differ from the model', async () => {
