@@ -4,6 +4,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Message, messageBytes, NO_EXPIRY, readMessage, writeMessage } from '../../model/message.ts'
+import { sharedCopy } from './shared-copy.ts'
 
 /**
  * Key layout of the `retain` column family, which stores retained messages sorted by topic. Below, `|` joins the parts
@@ -219,8 +220,9 @@ export function isLive(value: Uint8Array, nowMs: number): boolean {
 
 /** Decodes the message from a copy of the value, because a cursor's buffer is valid only until it moves. */
 export function readSlotMessage(key: Uint8Array, value: Uint8Array): Message {
-  const message = readMessage(Buffer.from(value.subarray(SLOT_HEAD_BYTES)))
-  message.topic = topicOf(key)
+  const topic = topicOf(key)
+  const message = readMessage(sharedCopy(topic, value.subarray(SLOT_HEAD_BYTES)))
+  message.topic = topic
   return message
 }
 
