@@ -9,7 +9,7 @@ import type { Client } from '../connection/client-info.ts'
 import type { ReadControl, RequestLimit } from '../connection/read-control.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { MemoryAccount } from '../memory/account.ts'
-import { PUBLISH_BYTES } from '../memory/input-memory.ts'
+import { PUBLISH_BYTES, pendingContentBytes } from '../memory/input-memory.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { Published } from '../routing/publish-completion.ts'
 import { Wait } from '../routing/wait.ts'
@@ -283,7 +283,7 @@ export class PublishAcks {
     this.#pendingPublishes++
     this.#pendingBytes += bytes
     this.#services.counters.pendingPublishBytes += bytes
-    const contentBytes = topic.length + bytes + propertyBytes
+    const contentBytes = pendingContentBytes(topic.length + bytes + propertyBytes)
     this.#chargedBytes += PUBLISH_BYTES + contentBytes
     this.#link.memory.charge(PUBLISH_BYTES, contentBytes)
     return (error, matched) => {

@@ -1,11 +1,13 @@
 /** Estimates of what a client's input takes once it is decoded. Tests compare them with the heap. */
 
-import { thresholds } from '../../model/thresholds.ts'
+import { THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import { hasWildcard } from '../../model/topic.ts'
 import type { Packet } from '../codec/index.ts'
 
 /** A QoS 1 or 2 publish from its arrival to its outcome, without its content: its closures, and its write or its wait. */
 export const PUBLISH_BYTES = 1_500
+/** A large content exists once while it waits, and three times while it is written. */
+const LARGE_COPIES = 2
 /** A QoS 0 publish or a request in its client's queue, without its content. */
 export const QUEUED_BYTES = 900
 /** One unit of a client's pending requests: a command, or 1 KiB of what it carries. */
@@ -18,6 +20,11 @@ const FILTER_BYTES = 500
 const COMMAND_BYTES = 2_000
 /** A level of a wildcard filter, in the one or two indexes that it is in until its SUBACK. */
 const LEVEL_BYTES = 280
+
+/** The memory of a pending publish's content. {@link PUBLISH_BYTES} covers the copies of a small one. */
+export function pendingContentBytes(bytes: number): number {
+  return bytes < THRESHOLD_DEFAULTS.largePacketBytes ? bytes : LARGE_COPIES * bytes
+}
 
 /** The memory of a decoded packet that had `size` bytes. */
 export function decodedBytes(packet: Packet, size: number): number {
