@@ -114,7 +114,7 @@ const BUGS: Row[] = [
   {
     name: 'an accept',
     ports: ['api', 'rpc'],
-    file: 'rpc/grpc/unauthenticated-connections.ts',
+    file: 'rpc/access/unauthenticated-connections.ts',
     method: 'UnauthenticatedConnections.add',
   },
   {
