@@ -79,7 +79,11 @@ test.each([
   const { readCacheBytes, matchCacheBytes, readBytesMax, pendingBytesMax, deferredBytesMax, shares } = planOf(mebibytes)
   expect(planMemory({ memoryBytes: 24_576 * MIB, cores: 64, heapBytes: heap * MIB })).toEqual({
     ...planOf(24_576),
-    ...{ readCacheBytes, matchCacheBytes, readBytesMax, pendingBytesMax, deferredBytesMax },
+    readCacheBytes,
+    matchCacheBytes,
+    readBytesMax,
+    pendingBytesMax,
+    deferredBytesMax,
     shares: { heap: shares.heap, buffers: 1 },
   })
 })
