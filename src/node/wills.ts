@@ -8,7 +8,7 @@ import { type EventBus, eventFailureReason } from '../events/index.ts'
 import { type Dedup, type InboxKey, ownerNameOf, type WillOwner, type WillPublisher } from '../inbox/index.ts'
 import { isConnectorInbox } from '../model/connector-inbox.ts'
 import type { Message } from '../model/message.ts'
-import { MessageRefused } from '../model/refusals.ts'
+import { MessageRefused, QueueFull } from '../model/refusals.ts'
 import type { Router, SessionRoutes } from '../mqtt/index.ts'
 import type { NodeRouteGc } from './route-gc.ts'
 
@@ -97,6 +97,7 @@ export class Wills implements WillPublisher {
         user: senderName,
         routed,
         followsHold,
+        isWill: true,
         // The client's new connection repeats a will that it waits for, so the will must not wait for that connection.
         queue: routed && `${client}\0repeated`,
       })
@@ -106,6 +107,9 @@ export class Wills implements WillPublisher {
       this.#reportFailed(owner, will, error as Error)
       // A will that was rejected by a tenant quota is not retried, because a retry would exceed the quota again.
       if (isOverQuota(error)) return
+      // The client has returned, and its messages are about to pass. A later retry would show subscribers an outdated state.
+      if (error instanceof QueueFull && will.retain && routed !== undefined)
+        return this.#events.drop('queue-full', tenant, error.owner, will.topic, will.qos)
       this.#senders.set(name, senderName)
       throw error
     } finally {

@@ -5,7 +5,7 @@ import type { MatchedGroup, MatchedPlugin, TopicEntry } from '../../dist/index.t
 import type { WriteWindow } from '../../kv/flow/write-window.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Message, messageBytes } from '../../model/message.ts'
-import { QueueFull } from '../../model/refusals.ts'
+import { isOverQuota, QueueFull } from '../../model/refusals.ts'
 import type { SubBrokerDispatcher } from '../../plugin/index.ts'
 import type { LiveBarrier } from '../outbound/live-barrier.ts'
 import type { CurrentLimits } from './current-limits.ts'
@@ -309,13 +309,21 @@ export class Dispatcher {
     const received = completion.early ? () => void settle(null) : undefined
     const stored = completion.storing(tenant, 1, publication.payloadBytes)
     const isDeletion = publication.payloadBytes === 0
-    void this.#stage.retainer
-      .set(tenant, publication.message(), completion.retainReservation, received, completion.retainAdmitted)
+    const { retainer } = this.#stage
+    const message = publication.message()
+    const failed = async (error: Error): Promise<void> => {
+      // A temporary failure is reported immediately, before the publisher's later messages can be stored.
+      if (!isOverQuota(error)) settle(error)
+      await retainer.deleteOutdated(tenant, message, error, completion.waits)
+      settle(error)
+    }
+    void retainer
+      .set(tenant, message, completion.retainReservation, received, completion.retainAdmitted)
       .then((result) => {
         // A message with a later timestamp has won. A deletion also has this result if there is nothing to delete.
         if (result === 'unchanged' && !isDeletion) completion.isPartial = true
         settle(null)
-      }, settle)
+      }, failed)
       .then(stored)
   }
 }

@@ -84,6 +84,8 @@ export interface PublishContext extends ReadResult {
   routed?: (() => void) | undefined
   /** Names the publisher's queue for `Router.publish`. By default that is the message's publisher, or else its topic. */
   queue?: string | undefined
+  /** A will may exceed `persistentSessionBytesMax`, so that it still precedes the messages of its client's next connection. */
+  isWill?: boolean
   /** True for a will that waits for its connection's publishes. It gets its timestamp after them. */
   followsHold?: boolean
   /** Its number among the queued publishes of this process. Absent if it has not been queued. */
@@ -226,7 +228,7 @@ export class PublishCompletion {
 
   /** Returns the completion of one slice of this publish's broadcast. */
   slice(dedup: DedupKey, fits: boolean, done: Published): PublishCompletion {
-    const context = { dedup, isBatchPart: this.context.isBatchPart === true }
+    const context = { dedup, isBatchPart: this.context.isBatchPart === true, isWill: this.context.isWill === true }
     const slice = new PublishCompletion(this.#backlog, 'quorum-sync', done, context, this.hasPublisher)
     slice.fits = { persistentSessionBytes: fits, isOversized: false }
     return slice

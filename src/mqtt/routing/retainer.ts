@@ -3,8 +3,10 @@ import { retry } from '../../base/scheduling/backoff.ts'
 import { isPromise } from '../../base/scheduling/is-promise.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
+import { refusesGrowth } from '../../kv/client/transport.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { type Message, messageBytes } from '../../model/message.ts'
+import { type Message, messageBytes, NO_BYTES } from '../../model/message.ts'
+import { isOverQuota } from '../../model/refusals.ts'
 import {
   type Retain,
   RetainFull,
@@ -147,6 +149,26 @@ export class Retainer {
     }
   }
 
+  /**
+   * Call this if a message has been delivered, and its {@link set} has failed. Unless the message will be repeated, its
+   * predecessor is deleted, because new subscribers would take that for the current value. Never rejects.
+   * @param isRepeated whether the publisher learns of a temporary failure
+   */
+  async deleteOutdated(tenant: TenantId, message: Message, error: unknown, isRepeated: boolean): Promise<void> {
+    // After any other failure, the deletion would fail too, and add to an overload.
+    const lacksSpace = isOverQuota(error) || (!isRepeated && error instanceof BrokerError && refusesGrowth(error))
+    // A message that is refused for the number of topics has no predecessor.
+    if (!lacksSpace || (error instanceof RetainFull && error.of === 'topics')) return
+    const deletion = { ...message, payload: NO_BYTES }
+    const { retainTopicsMax: topicsMax, retainBytesMax: bytesMax } = this.#parts.settings.of(tenant)
+    const counted = (usage: RetainStats) => this.#admission.note(tenant, usage)
+    const ended = this.#admission.writing(tenant, true)
+    await this.#parts.retain
+      .set(tenant, deletion, { topicsMax, bytesMax, counted })
+      .catch((failure: Error) => this.reportFailed(tenant, deletion, failure))
+    ended()
+  }
+
   /** Like {@link set}, but retries temporary failures. A late attempt cannot replace a newer message. */
   setReliably(tenant: TenantId, message: Message): Promise<RetainResult> {
     return retry(
@@ -156,7 +178,10 @@ export class Retainer {
         const isClosed = error instanceof BrokerError && error.code === 'CLOSED'
         return failures < ATTEMPTS_MAX && !isClosed && isTemporary(error) ? RETRY_MS : null
       },
-    )
+    ).catch(async (error: unknown) => {
+      await this.deleteOutdated(tenant, message, error, false)
+      throw error
+    })
   }
 
   /** Reports that a message could not be retained. */

@@ -122,7 +122,10 @@ export class RulingRouter {
       const reservation = this.#reserveRetained(tenant, together)
       return together.map(({ message: each, output }) =>
         output?.isBuiltIn
-          ? this.#retainer.set(tenant, each).catch((error: Error) => reportFailure(output, 'retain', error))
+          ? this.#retainer.set(tenant, each).catch((error: Error) => {
+              reportFailure(output, 'retain', error)
+              return this.#retainer.deleteOutdated(tenant, each, error, false)
+            })
           : this.#retainer.set(tenant, each, reservation),
       )
     }

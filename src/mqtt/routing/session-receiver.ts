@@ -57,6 +57,9 @@ interface Stage {
   readonly broadcasts: SessionBroadcasts
 }
 
+/** The part of `persistentSessionBytesMax` by which wills may exceed it. It is above the quota's inaccuracy of a tenth. */
+const WILL_RESERVE = 0.25
+
 /** The routes from which the targets of an insert were made. */
 type Routes = Pick<TopicEntry, 'inboxes' | 'groups'> & { isSlice?: true }
 
@@ -328,9 +331,10 @@ export class SessionReceiver implements Receiver {
     const needed =
       fits || total.limit === Infinity ? bytes : this.#storedCopies(tenant, targets) * publication.payloadBytes
     const full = fits === undefined ? queueExcess(use, needed) : fits ? null : queueQuotaError(tenant)
-    if (full !== null) {
-      if (mayRetry(allowance, completion, needed, total.limit))
-        return this.#dropOrRetry(tenant, publication.message(), targets, dedup, full, settle)
+    const mayWait = full !== null && mayRetry(allowance, completion, needed, total.limit)
+    const usesReserve = mayWait && completion.context.isWill && total.hasCapacity(needed - total.limit * WILL_RESERVE)
+    if (full !== null && !usesReserve) {
+      if (mayWait) return this.#dropOrRetry(tenant, publication.message(), targets, dedup, full, settle)
       this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
       settle(full)
       return

@@ -949,6 +949,24 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a publish topic=t/b`,
   },
   {
+    kind: 'will after a later retained message',
+    cause: 'a will that waits for the storage quota is retried after its client has returned',
+    program: `
+      tenant queueDropPolicy=refuse persistentSessionBytesMax=2000
+      backend connect session=600
+      backend subscribe topic=t/# qos=1
+      backend leave
+      device connect will=t/state qos=1 retain bytes=1900
+      meter publish topic=t/a qos=1 bytes=333 count=7
+      device leave how=close
+      device sleep ms=1000
+      device connect
+      device publish topic=t/state retain
+      device sleep ms=7000
+      dashboard subscribe topic=t/state qos=1
+      dashboard sleep ms=35000`,
+  },
+  {
     kind: 'missing delayed message',
     cause: 'one whose copies exceed the whole storage quota is retried without end',
     program: `

@@ -102,7 +102,47 @@ test('a message that no queue stores is accepted at persistentSessionBytesMax', 
   expect([await received(), device.got]).toEqual([['live'], ['live']])
 })
 
+test.each([
+  ['precedes its next message', 100, ['offline', 'online']],
+  ['is dropped beyond the reserve', 900, ['online']],
+])('at persistentSessionBytesMax, the will of a device that returns %s', async (_name, willBytes, expected) => {
+  const { client } = await tenantWith({ persistentSessionBytesMax: 1_000, queueDropPolicy: 'refuse' })
+  const first = await client(2, 'back-end', { ...PERSISTENT_SESSION, filters: ['t/#'] })
+  await it.world.run(1_500)
+  first.leave('disconnect')
+  const will = { topic: 't/state', payload: Buffer.from('offline'.padEnd(willBytes)), qos: 1, retain: true } as const
+  const device = await client(1, 'device', { will })
+  expect((await resolve(device.publish('t/a', 'reading'.padEnd(950)))).code).toBe(0)
+  await it.world.run(1_100)
+  device.leave('cut')
+  await it.world.run(1_000)
+  const returned = await client(1, 'device')
+  await it.world.run(6_000)
+  const drained = await client(2, 'back-end', PERSISTENT_SESSION)
+  await it.world.run(3_000)
+  expect((await resolve(returned.publish('t/state', 'online', RETAIN))).code).toBe(0)
+  const dashboard = await client(1, 'dashboard', { filters: ['t/state'] })
+  await it.world.run(35_000)
+  expect(dashboard.got).toEqual(['online'])
+  expect(drained.got.map((each) => each.trim())).toEqual(['reading', ...expected])
+})
+
 describe('at a quota of retained messages', () => {
+  test.each(['will', 'QoS 0', 'delayed'])('a value that does not fit deletes its predecessor: %s', async (origin) => {
+    const { client, received, usage } = await tenantWith({ retainBytesMax: 500, delayedPublish: true })
+    const message = { topic: 't/state', payload: Buffer.alloc(600, 'x'), retain: true }
+    const device = await client(1, 'device', origin === 'will' ? { will: { ...message, qos: 1 } } : {})
+    expect((await resolve(device.publish('t/state', 'old', RETAIN))).code).toBe(0)
+    // A refused publish reaches no subscriber, so the old value is still the current one.
+    expect((await resolve(device.publish('t/state', String(message.payload), RETAIN))).code).toBe(0x97)
+    expect((await usage()).topics).toBe(1)
+    if (origin === 'will') device.leave('cut')
+    else if (origin === 'QoS 0') device.send({ cmd: 'publish', qos: 0, dup: false, ...message })
+    else await resolve(device.publish('$delayed/1/t/state', String(message.payload), RETAIN))
+    await it.world.run(3_000)
+    expect([await received(), (await usage()).topics]).toEqual([['old', String(message.payload)], 0])
+  })
+
   /** Topic, payload, RETAIN, and whether it is accepted under a quota of two topics. */
   const STEPS = [
     ['t/a', '1', true, true],

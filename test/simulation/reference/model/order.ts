@@ -82,6 +82,9 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause, second: D
   if (a.way === 'live' && b.way === 'live')
     return comesFirst(b.message, a.message) ? disorderOf(b.message, a.message) : null
   if (a.way === 'retained' && b.way === 'live') {
+    const isOutdatedWill =
+      b.message.origin === 'will' && b.message.retain && isOneTopic && comesFirst(b.message, a.message)
+    if (isOutdatedWill) return 'will after a later retained message'
     if (mayWaitForQuota(run, b.message)) return null
     if (isOneMessage) return 'retained message again as a live one'
     const isEarlier = b.message.doneMs < a.change!.sentMs || (isOneTopic && comesFirst(b.message, a.message))
