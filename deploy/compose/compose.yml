@@ -54,7 +54,7 @@ services:
     ports: [ "8883:8883", "127.0.0.1:8091:8091" ]
 
 volumes:
-  # Each node stores a copy of every stream. For one stream of the default 10 GiB, the machine needs 75 GiB of free space.
+  # Each node stores a copy of every stream. For one stream that holds 10 GiB, the machine needs 75 GiB of free space.
   node-1:
   node-2:
   node-3:

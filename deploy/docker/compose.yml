@@ -51,7 +51,7 @@ services:
       nofile: 300000
     ports: [ "1883:1883", "8083:8083" ]
 
-# Each node stores a copy of every stream. For one stream of the default 10 GiB, the machine needs 75 GiB of free space.
+# Each node stores a copy of every stream. For one stream that holds 10 GiB, the machine needs 75 GiB of free space.
 volumes:
   node-1:
   node-2:

@@ -273,5 +273,5 @@ spec:
       spec:
         accessModes: [ ReadWriteOnce ]
         resources:
-          # Enough for one stream of the default 10 GiB. An existing StatefulSet must keep the size that it has.
+          # Enough for one stream that holds 10 GiB. An existing StatefulSet must keep the size that it has.
           requests: { storage: 40Gi }

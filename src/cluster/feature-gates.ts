@@ -11,6 +11,7 @@ export const GATE_RELEASES = [
   '0.6.0',
   '0.7.0',
   '0.8.0',
+  '0.9.0',
 ] as const
 export type GateRelease = (typeof GATE_RELEASES)[number]
 
@@ -129,6 +130,9 @@ export const FEATURE_GATES = {
    * extension of a pending subscription, and the channel `handovers`.
    */
   'publisher-queues': '0.8.0',
+
+  /** Adds `areLimitsChosen` to the records of streams and groups. Those without it lose their former default limits. */
+  'lifted-limits': '0.9.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

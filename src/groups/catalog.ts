@@ -158,7 +158,7 @@ export class GroupCatalog implements GroupAdmin {
     return this.#groupOf(await this.#changes.applyRequested(record))
   }
 
-  #groupOf({ wasConfigured: _, ...group }: GroupRecord): DeclaredGroup {
+  #groupOf({ wasConfigured: _, areLimitsChosen: __, ...group }: GroupRecord): DeclaredGroup {
     return { ...group, declaredBy: this.#copy.declarers(group) }
   }
 

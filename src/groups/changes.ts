@@ -61,8 +61,17 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
       const createdMs = Math.floor(this.#parts.clock.now())
       return { id, version: 1, createdMs, state: 'starting', declaredBy: [], wasConfigured: false, ...definition }
     }
-    const next = { ...stored, ...definition }
-    return isDeepStrictEqual(stored, next) ? stored : { ...next, version: stored.version + 1, state: 'starting' }
+    return changedTo({ ...stored, ...definition }, stored)
+  }
+
+  /** A limit is only ever raised, because the tenant's may have been lowered since the group was created. */
+  protected override withCurrentDefaults(record: GroupRecord, fields: readonly string[]): GroupRecord {
+    const inherited = this.inheritedBy(record)
+    const next = { ...record }
+    for (const limit of ['messagesMax', 'bytesMax'] as const)
+      if (fields.includes(limit)) next[limit] = Math.max(record[limit], inherited[limit])
+    if (fields.includes('dropPolicy')) next.dropPolicy = inherited.dropPolicy
+    return changedTo(next, record)
   }
 
   protected quotaFor(record: GroupRecord): number {
@@ -100,8 +109,9 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
   protected async deleteData(tombstone: GroupRecord): Promise<void> {
     const { inbox, dist, settings } = this.#parts
     const group = groupKeyOf(tombstone)
-    const { messagesMax, bytesMax, dropPolicy } = this.inheritedBy(tombstone)
-    const limits = { messagesMax, bytesMax, dropPolicy, queueQos0: settings.of(group.tenant).queueQos0, filtersMax: 0 }
+    const { messagesMax, bytesMax } = this.inheritedBy(tombstone)
+    const { groupQueueDropPolicy: dropPolicy, queueQos0 } = settings.of(group.tenant)
+    const limits = { messagesMax, bytesMax, dropPolicy, queueQos0, filtersMax: 0 }
     const response = await inbox.declared.undeclare(group, tombstone.version + 1, limits)
     if (response === null) return
     const { incarnation, endedIncarnation } = response
@@ -125,7 +135,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     return {
       messagesMax: settings.groupQueueMessagesMax,
       bytesMax: settings.groupQueueBytesMax,
-      dropPolicy: settings.groupQueueDropPolicy,
+      dropPolicy: 'refuse',
       orderKey: orderKeyOf(orderOf({ group: name, ordered: false }, settings)),
       requireAcks: settings.groupRequireAcks && settings.maximumQos > 0,
     }
@@ -148,6 +158,11 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     }
     return excess
   }
+}
+
+/** Returns `next` as a new version, or `stored` itself if they are equal. */
+function changedTo(next: GroupRecord, stored: GroupRecord): GroupRecord {
+  return isDeepStrictEqual(stored, next) ? stored : { ...next, version: stored.version + 1, state: 'starting' }
 }
 
 /** Returns the feature gates that a group's options need, each with the problem while it is closed. */

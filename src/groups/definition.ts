@@ -46,7 +46,7 @@ export const GROUP_OPTIONS = {
   dropPolicy: {
     type: 'choice',
     default: null,
-    absent: "the tenant's groupQueueDropPolicy when the group is created",
+    absent: 'refuse when the group is created',
     choices: ['oldest', 'newest', 'refuse'],
     sentence: "What the full queue does: drop its 'oldest' or 'newest' message, or 'refuse' QoS 1 and 2 publishes.",
   },
@@ -110,7 +110,7 @@ export const GROUPS_OPTION = {
 
 export type GroupOptions = OptionValues<typeof GROUP_OPTIONS>
 
-/** The settings that a new group takes from its tenant, unless it states them. */
+/** The settings that a new group gets unless it states them. All but the policy come from its tenant. */
 export type InheritedSettings = Pick<
   GroupSettings,
   'messagesMax' | 'bytesMax' | 'dropPolicy' | 'orderKey' | 'requireAcks'

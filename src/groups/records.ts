@@ -5,13 +5,13 @@
  *     groups-deleted   <id>              the same for a deleted group whose queue and route may still exist
  *     groups-retired   <tenant>/<name>   the filter of a deleted group that a configuration file once defined
  */
-import type { CatalogKind } from '../kv/catalog/kind.ts'
+import type { CatalogEntry, CatalogKind } from '../kv/catalog/kind.ts'
 import type { DeclaredGroup, GroupDefinition } from './contract.ts'
 import { GROUP_OPTIONS, parseGroupDefinition } from './definition.ts'
 
 export const RETIRED_SECTION = 'groups-retired'
 
-export interface GroupRecord extends DeclaredGroup {
+export interface GroupRecord extends DeclaredGroup, Pick<CatalogEntry, 'areLimitsChosen'> {
   /** Whether a configuration file has ever defined the group. */
   wasConfigured: boolean
 }
@@ -22,12 +22,13 @@ export const GROUP_KIND: CatalogKind<GroupRecord> = {
   section: 'groups',
   tombstones: 'groups-deleted',
   limit: 'declaredGroupsMax',
+  formerDefaults: { messagesMax: 1_000_000, bytesMax: 1024 ** 3, dropPolicy: 'oldest' },
   encode(record) {
     const { name, id, version, createdMs, state, declaredBy, wasConfigured } = record
     const fields = { name, id, version, createdMs, state, declaredBy, wasConfigured, ...optionsOf(record) }
     // A group that needs neither of the feature gates `job-rules` and `aside-jobs` keeps its earlier format.
     const gated = { requireAcks: record.requireAcks || undefined, deadLetterPause: record.deadLetterPause && undefined }
-    return Buffer.from(JSON.stringify({ ...fields, ...gated }))
+    return Buffer.from(JSON.stringify({ ...fields, ...gated, areLimitsChosen: record.areLimitsChosen }))
   },
   decode(value) {
     try {

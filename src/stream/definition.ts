@@ -6,6 +6,7 @@ import { invalidOptions, type OptionProblem, quoted, readOptions } from '../base
 import { isTenantName, type TenantId } from '../model/ids.ts'
 import { filterProblem } from '../model/topic.ts'
 import type { StreamDefinition } from './contract.ts'
+import { NO_SIZE_LIMIT } from './size-limit.ts'
 
 /** The limits on the streams of one configuration file. */
 export const STREAMS_MAX = 1_000
@@ -34,9 +35,10 @@ export const STREAM_OPTIONS = {
   },
   retentionBytes: {
     type: 'integer',
-    default: 10 * 1024 ** 3,
+    default: null,
+    absent: 'no limit',
     min: 1024,
-    max: 1024 ** 5,
+    max: NO_SIZE_LIMIT,
     unit: 'bytes',
     retains: true,
     sentence:
@@ -106,7 +108,8 @@ export function checkedStreamDefinition(definition: StreamDefinition): StreamDef
 
 /** Builds a definition from valid options. Repeated filters are dropped. */
 export function streamDefinition(name: string, options: StreamOptions): StreamDefinition {
-  const { tenant, filters, retentionMs, retentionBytes, partitions } = options
+  const { tenant, filters, retentionMs, partitions } = options
+  const retentionBytes = options.retentionBytes ?? NO_SIZE_LIMIT
   return { tenant: tenant as TenantId, name, filters: [...new Set(filters)], retentionMs, retentionBytes, partitions }
 }
 

@@ -136,7 +136,7 @@ export const TENANT_SETTINGS = {
   groupQueueDropPolicy: {
     ...CLIENT_SETTINGS.queueDropPolicy,
     gate: 'queue-limits',
-    sentence: "What a shared subscription's full queue does. If only queueDropPolicy is set, that applies.",
+    sentence: "What an undeclared group's full queue does. If only queueDropPolicy is set, that applies.",
   },
   groupSilenceSecondsMax: {
     type: 'integer',
@@ -200,7 +200,7 @@ export const TENANT_SETTINGS = {
   },
   groupRequireAcks: {
     type: 'boolean',
-    default: false,
+    default: true,
     gate: 'job-rules',
     live: true,
     sentence:

@@ -3,7 +3,6 @@ import { readFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { afterAll, describe, expect, test } from 'vitest'
-import { parseStreamDefinition } from '../../src/stream/definition.ts'
 import { runCli } from '../modules/cli/run-cli.ts'
 import {
   configOf,
@@ -386,11 +385,10 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     ).toEqual(podOf(await render()))
   })
 
-  test('a new volume has four times the size of the default stream', async () => {
+  test('a new volume has 40 GiB, which is enough for a stream that holds 10 GiB', async () => {
     const sizeIn = (all: Manifests, name = 'flockmq') =>
       all.get(`StatefulSet/${name}`).spec.volumeClaimTemplates[0].spec.resources.requests.storage
-    const { retentionBytes } = parseStreamDefinition('default', 'history', { filters: ['#'] })
-    const size = `${(4 * retentionBytes) / 2 ** 30}Gi`
+    const size = '40Gi'
     const split = await render({ clientNodes: { replicaCount: 1 } })
     expect([sizeIn(split), sizeIn(split, 'flockmq-clients')]).toEqual([size, '20Gi'])
     const secret = { apiVersion: 'v1', kind: 'Secret', metadata: { name: 'mine' } }

@@ -11,7 +11,7 @@ import type { TenantId } from '../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
 import { backupFormat } from '../../src/services/backup/all-stages.ts'
 import { type BackupRecord, writeBackup, writeBackupFile } from '../../src/services/backup/format/index.ts'
-import { STREAM_OPTIONS } from '../../src/stream/definition.ts'
+import { NO_SIZE_LIMIT } from '../../src/stream/size-limit.ts'
 
 export const MINUTE_MS = 60_000
 export const DAY_MS = 86_400_000
@@ -71,7 +71,7 @@ function* recordsOf(tenant: TenantId, history: History): Generator<BackupRecord>
   const { name, filters, partitions = 1, retentionMs = 30 * DAY_MS } = history
   const nextOffsets = new Array<number>(partitions).fill(0)
   for (const { topic } of history.messages()) nextOffsets[partitionOf(topic, partitions)]!++
-  const retentionBytes = STREAM_OPTIONS.retentionBytes.default
+  const retentionBytes = NO_SIZE_LIMIT
   const id = randomBytes(6).toString('hex')
   yield { type: 'stream', tenant, name, id, filters, retentionMs, retentionBytes, nextOffsets }
   for (let partition = 0; partition < partitions; partition++) {

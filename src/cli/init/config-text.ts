@@ -53,7 +53,7 @@ export function configText(
       },
     },
     api: { port: port('api'), tokenFile: pathOf(FILE_NAMES.token), ...(tls && { host: wildcard, tls: pem() }) },
-    tenants: { default: { overlappingSubscriptions: 'copy-each', queueOrderedGroups: true, groupRequireAcks: true } },
+    tenants: { default: { overlappingSubscriptions: 'copy-each', queueOrderedGroups: true } },
     plugins: {
       auth: 'builtin',
       authBuiltin: { firstUser: { name: literal(user), passwordHash, backendRole: BACKEND_ROLE } },
@@ -74,7 +74,6 @@ export function configText(
     'mqtt.listeners.tls': 'The default listeners without TLS stay open too, on loopback only.',
     'tenants.default.overlappingSubscriptions': 'Sends one copy per subscription identifier, as Node-RED needs.',
     'tenants.default.queueOrderedGroups': 'Keeps an ordered group of clean sessions in order when its members change.',
-    'tenants.default.groupRequireAcks': 'New declared groups keep each job until a worker has acknowledged it.',
     'plugins.authBuiltin.firstUser': 'Created at the first start. Change it here, or with `flockmq users`.',
     'plugins.authBuiltin.firstUser.backendRole': 'A role that allows #, with a queue of a million messages or 1 GiB.',
   }

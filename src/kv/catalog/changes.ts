@@ -6,7 +6,7 @@ import { fileRecord } from '../files/records.ts'
 import type { Setting, SettingChange } from '../meta/index.ts'
 import { clusterLimitOf } from './cluster-limits.ts'
 import type { CatalogCopy } from './copy.ts'
-import { type CatalogEntry, type CatalogKind, keyOf, titleOf } from './kind.ts'
+import { type CatalogEntry, type CatalogKind, formerDefaultsIn, keyOf, titleOf } from './kind.ts'
 
 /** Maximum compare-and-set attempts for one change. Nodes that start together conflict, as each stores its file. */
 const ATTEMPTS_MAX = 16
@@ -43,6 +43,32 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
   /** Returns how many records the tenant of a new record may have. Throws if the record exceeds another quota. */
   protected abstract quotaFor(record: Entry): number
 
+  /** Returns a record in which these fields have today's defaults. A kind with `formerDefaults` overrides it. */
+  protected withCurrentDefaults(record: Entry, _fields: readonly string[]): Entry {
+    return record
+  }
+
+  /** Replaces a record's former defaults, except those that a configuration file states. Returns the changed fields. */
+  async liftLimits(key: string): Promise<string[]> {
+    let changed: string[] = []
+    const record = await this.change<Entry | null>(key, (stored) => {
+      changed = []
+      const fields = stored === null ? [] : formerDefaultsIn(this.#kind, stored)
+      if (stored === null || fields.length === 0) return stored
+      const files = Object.values(fileRecord(this.#settings.state, this.#kind.section, key)?.files ?? {})
+      const unstated = fields.filter((field) => files.every((file) => file[field] === undefined))
+      const next = unstated.length === 0 ? stored : this.withCurrentDefaults(stored, unstated)
+      changed = unstated.filter((field) => next[field] !== stored[field])
+      return this.#withChosenLimits(next)
+    })
+    if (changed.length > 0) await this.apply(record!)
+    return changed
+  }
+
+  #withChosenLimits(record: Entry): Entry {
+    return formerDefaultsIn(this.#kind, record).length > 0 ? { ...record, areLimitsChosen: true } : record
+  }
+
   /** Reads a record from the leader of the metadata range. */
   async read(key: string): Promise<Entry | null> {
     return (await this.#readVersioned(key)).record
@@ -76,7 +102,11 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
   ): Promise<boolean> {
     const { noun, section, tombstones, tombstoneOf, encode } = this.#kind
     if (next === record) return others.length === 0 || this.#settings.write(noun, others)
-    const changes: SettingChange[] = [{ section, name: key, value: next && encode(next), expected: version }, ...others]
+    const isChoice =
+      this.#copy.liftsLimits &&
+      (record === null || record.id !== next?.id || formerDefaultsIn(this.#kind, record).length === 0)
+    const value = next && encode(isChoice ? this.#withChosenLimits(next) : next)
+    const changes: SettingChange[] = [{ section, name: key, value, expected: version }, ...others]
     if (record !== null && record.id !== next?.id)
       changes.push({
         section: tombstones,

@@ -2,7 +2,7 @@ import type { Logger } from '../../base/logging.ts'
 import type { NodeId, TenantId } from '../../model/ids.ts'
 import type { MetaAccess } from '../controller/meta-settings.ts'
 import type { MetaChange } from '../meta/index.ts'
-import type { CatalogEntry, CatalogKind } from './kind.ts'
+import { type CatalogEntry, type CatalogKind, formerDefaultsIn } from './kind.ts'
 
 /** Called for each changed record, before the listeners. A missing or unreadable record is null. */
 type Replaced<Entry> = (key: string, record: Entry | null, before: Entry | null) => void
@@ -17,6 +17,8 @@ export class CatalogCopy<Entry extends CatalogEntry> {
   readonly records = new Map<string, Entry>()
   /** The records that have not been applied yet. */
   readonly starting = new Set<Entry>()
+  /** The keys of the records that have one of their kind's `formerDefaults`. */
+  readonly outdated = new Set<string>()
   /** By id. */
   readonly tombstones = new Map<string, Entry>()
   stop = (): void => {}
@@ -43,6 +45,10 @@ export class CatalogCopy<Entry extends CatalogEntry> {
 
   get isEnabled(): boolean {
     return this.#local.state.isOpen(this.kind.gate)
+  }
+
+  get liftsLimits(): boolean {
+    return this.#local.state.isOpen('lifted-limits')
   }
 
   /** Why no record can be stored yet, or null. */
@@ -75,7 +81,7 @@ export class CatalogCopy<Entry extends CatalogEntry> {
   /** Returns the listeners' argument, or null if the change does not concern this catalog. */
   #apply(change: MetaChange, replaced: Replaced<Entry>): Entry[] | null {
     const { kind } = this
-    if (change.type === 'gate') return change.gate === kind.gate ? [] : null
+    if (change.type === 'gate') return change.gate === kind.gate || this.outdated.size > 0 ? [] : null
     if (change.type !== 'setting' && change.type !== 'setting-removed') return null
     const { section, name } = change.type === 'setting' ? change.setting : change
     if (section !== kind.section && section !== kind.tombstones) return null
@@ -95,6 +101,7 @@ export class CatalogCopy<Entry extends CatalogEntry> {
   #index(key: string, record: Entry | null, before: Entry | null): void {
     if (before !== null) this.starting.delete(before)
     if (record?.state === 'starting') this.starting.add(record)
+    this.outdated[record !== null && formerDefaultsIn(this.kind, record).length > 0 ? 'add' : 'delete'](key)
     if (record !== null && before === null) {
       this.#keysByTenant.set(record.tenant, (this.#keysByTenant.get(record.tenant) ?? new Set<string>()).add(key))
       this.#sortedKeys?.splice(indexAbove(this.#sortedKeys, key), 0, key)

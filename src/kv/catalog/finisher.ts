@@ -18,8 +18,13 @@ interface FinisherParts<Entry extends CatalogEntry> {
 const CHECK_MS = 500
 /** The time that the node which began a change gets to finish it. */
 const GRACE_MS = 2_000
+/** Maximum records whose former defaults are replaced at a time. */
+const LIFTED_MAX = 32
 
-/** Finishes the changes that other nodes left incomplete. No timer runs while nothing is incomplete. */
+/**
+ * Finishes the changes that other nodes left incomplete, and replaces former defaults. No timer runs while nothing is
+ * incomplete.
+ */
 export class ChangeFinisher<Entry extends CatalogEntry> {
   readonly #parts: FinisherParts<Entry>
   readonly #checks: BackgroundTask
@@ -58,7 +63,18 @@ export class ChangeFinisher<Entry extends CatalogEntry> {
       wanted.set(`apply ${keyOf(record)}`, { delayMs: GRACE_MS, run: async () => void (await changes.apply(record)) })
     for (const record of [...copy.tombstones.values()].filter(isResponsible))
       wanted.set(`delete ${keyOf(record)} (${record.id})`, { delayMs: GRACE_MS, run: () => changes.purge(record) })
+    const outdated = copy.liftsLimits ? [...copy.outdated.values().take(LIFTED_MAX)] : []
+    for (const key of outdated.filter((key) => isResponsible(copy.records.get(key)!)))
+      wanted.set(`lift the limits of ${key}`, { delayMs: 0, run: () => this.#liftLimits(key) })
     this.#tasks.reconcile(wanted)
-    return starting.length + copy.tombstones.size > 0 ? CHECK_MS : null
+    return starting.length + copy.tombstones.size + outdated.length > 0 ? CHECK_MS : null
+  }
+
+  async #liftLimits(key: string): Promise<void> {
+    const { copy, changes, log } = this.#parts
+    const options = await changes.liftLimits(key)
+    const [tenant, name] = key.split('/')
+    if (options.length > 0)
+      log.info({ [copy.kind.noun]: name, tenant, options }, 'Former default limits replaced with the current defaults')
   }
 }

@@ -22,6 +22,8 @@ export interface CatalogEntry extends Named {
   state: string
   /** The nodes whose configuration file has the definition. */
   declaredBy: readonly NodeId[]
+  /** Set if a value that equals one of the kind's `formerDefaults` was chosen (feature gate `lifted-limits`). */
+  areLimitsChosen?: true | undefined
 }
 
 export interface CatalogKind<Entry extends CatalogEntry> {
@@ -32,6 +34,11 @@ export interface CatalogKind<Entry extends CatalogEntry> {
   tombstones: string
   /** The cluster's limit on the number of records. The tenant's quota has the same name. */
   limit: ClusterLimitName
+  /**
+   * The limits that releases up to 0.8.0 stored in a record that stated none. Such a record does not show whether they were
+   * chosen, so they are replaced once, with today's defaults. Those delete no message.
+   */
+  formerDefaults?: Partial<Entry>
   /** Returns what to keep of a deleted record. By default, all of it. */
   tombstoneOf?(record: Entry): Entry
   encode(record: Entry): Uint8Array
@@ -41,6 +48,16 @@ export interface CatalogKind<Entry extends CatalogEntry> {
 
 export function keyOf({ tenant, name }: Named): string {
   return `${tenant}/${name}`
+}
+
+/** Returns the fields of a record that have a former default, and are not known to be chosen. */
+export function formerDefaultsIn<Entry extends CatalogEntry>(
+  kind: CatalogKind<Entry>,
+  record: Entry,
+): (keyof Entry & string)[] {
+  if (kind.formerDefaults === undefined || record.areLimitsChosen) return []
+  const fields = Object.keys(kind.formerDefaults) as (keyof Entry & string)[]
+  return fields.filter((field) => record[field] === kind.formerDefaults![field])
 }
 
 /** Returns the noun for the start of a sentence. */

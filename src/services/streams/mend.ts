@@ -5,6 +5,7 @@ import { settingBounds } from '../../kv/meta/schema.ts'
 import { isStreamInbox, parseStreamInbox, streamInbox } from '../../model/stream-inbox.ts'
 import { ROUTE_OPTIONS } from '../../stream/catalog/changes.ts'
 import { type CatalogRecord, decodeRecord, encodeRecord, keyOf, STREAMS_SECTION } from '../../stream/catalog/records.ts'
+import { NO_SIZE_LIMIT } from '../../stream/size-limit.ts'
 import { KEEP_ALL } from '../../stream/store/reconcile.ts'
 import { decodeHead, headKey, partitionName } from '../../stream/store/schema.ts'
 
@@ -34,7 +35,10 @@ function restoreDefinitions(mend: Mend): void {
       state: 'recording',
       filters: [...(streams.get(keyOf(stream))?.filters ?? []), filter],
       ...(head?.version
-        ? { retentionMs: head.retentionMs, retentionBytes: head.retentionBytes * stream.partitions }
+        ? {
+            retentionMs: head.retentionMs,
+            retentionBytes: Math.min(NO_SIZE_LIMIT, head.retentionBytes * stream.partitions),
+          }
         : KEEP_ALL),
       declaredBy: [],
       removedFilters: [],

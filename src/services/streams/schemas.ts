@@ -3,6 +3,7 @@ import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
 import { NEXT as NEXT_PAGE } from '../../api/paging.ts'
 import { choice, field, list, object, optional, orNull, SILENT, TEXT, warned } from '../../api/schema.ts'
 import { FIELDS_MAX } from '../../stream/fields/names.ts'
+import { NO_SIZE_LIMIT } from '../../stream/size-limit.ts'
 
 export const NAME = field('string', 'Up to 64 letters, digits and _ - .')
 
@@ -10,7 +11,10 @@ export const FILTERS = list(TEXT, 'The topic filters to record. A message that m
 
 export const SETTINGS = {
   retentionMs: field('integer', 'The age at which messages are deleted. The default is 7 days.'),
-  retentionBytes: field('integer', 'The size above which the oldest messages are deleted. The default is 10 GiB.'),
+  retentionBytes: field(
+    'integer',
+    `The size above which the oldest messages are deleted. The default, ${NO_SIZE_LIMIT}, means no limit.`,
+  ),
   partitions: field('integer', 'The number of partitions, which cannot be changed later. The default is 1.'),
 }
 

@@ -20,6 +20,7 @@ import { streamInbox } from '../../model/stream-inbox.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import type { StreamDefinition, StreamStore } from '../contract.ts'
 import { invalidStream, STREAM_FILTER_BYTES_MAX } from '../definition.ts'
+import { NO_SIZE_LIMIT } from '../size-limit.ts'
 import type { LocalCopy } from './local-copy.ts'
 import { type CatalogRecord, keyOf } from './records.ts'
 
@@ -85,6 +86,10 @@ export class StreamChanges extends CatalogChanges<CatalogRecord> {
     if (partitions <= partitionsMax) return countQuotaOf(this.#parts.settings, tenant, 'streamsMax')
     const cause = `the quota partitionsPerStreamMax of tenant "${tenant}" is ${partitionsMax}`
     throw new BrokerError('QUOTA_EXCEEDED', `Cannot create stream "${name}" with ${partitions} partitions: ${cause}`)
+  }
+
+  protected override withCurrentDefaults(record: CatalogRecord): CatalogRecord {
+    return redefined(record, { ...record, retentionBytes: NO_SIZE_LIMIT })
   }
 
   protected deleteData(tombstone: CatalogRecord): Promise<void> {

@@ -7,7 +7,7 @@
 
 import { isMapping } from '../../base/options/mapping.ts'
 import { jsonOrNull } from '../../base/text/json.ts'
-import type { CatalogKind } from '../../kv/catalog/kind.ts'
+import type { CatalogEntry, CatalogKind } from '../../kv/catalog/kind.ts'
 import type { Stream } from '../contract.ts'
 
 export { keyOf } from '../../kv/catalog/kind.ts'
@@ -15,7 +15,7 @@ export { keyOf } from '../../kv/catalog/kind.ts'
 export const STREAMS_SECTION = 'streams'
 export const TOMBSTONES_SECTION = 'streams-deleted'
 
-export interface CatalogRecord extends Stream {
+export interface CatalogRecord extends Stream, Pick<CatalogEntry, 'areLimitsChosen'> {
   /** Filters of earlier versions whose routes may still exist. Empty unless the state is `starting`. */
   removedFilters: readonly string[]
 }
@@ -28,16 +28,18 @@ export const STREAM_KIND: CatalogKind<CatalogRecord> = {
   section: STREAMS_SECTION,
   tombstones: TOMBSTONES_SECTION,
   limit: 'streamsMax',
+  formerDefaults: { retentionBytes: 10 * 1024 ** 3 },
   encode: encodeRecord,
   decode: decodeRecord,
 }
 
 export function encodeRecord(record: CatalogRecord): Uint8Array {
   const { tenant, name, id, version, createdMs, state, filters, retentionMs, retentionBytes, partitions } = record
-  const { declaredBy, removedFilters, restoredFrom } = record
+  const { declaredBy, removedFilters, restoredFrom, areLimitsChosen } = record
   const identity = { tenant, name, id, version, createdMs, state }
   const definition = { filters, retentionMs, retentionBytes, partitions }
-  return Buffer.from(JSON.stringify({ ...identity, ...definition, declaredBy, removedFilters, restoredFrom }))
+  const upkeep = { declaredBy, removedFilters, restoredFrom, areLimitsChosen }
+  return Buffer.from(JSON.stringify({ ...identity, ...definition, ...upkeep }))
 }
 
 /** Returns null if this release cannot read the record. */

@@ -4,6 +4,7 @@ import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
 import { demand, type Pass, describeTotals as text, under } from '../../kv/range/reconcile.ts'
 import { readMessage } from '../../model/message.ts'
 import { isValidTopicName } from '../../model/topic.ts'
+import { NO_SIZE_LIMIT } from '../size-limit.ts'
 import { decodeBlock, indexKeysOf } from './block.ts'
 import { Partition } from './partition.ts'
 import {
@@ -35,7 +36,7 @@ import {
 import { Transaction } from './transaction.ts'
 
 /** A retention that deletes nothing, for a stream or partition whose own is lost. */
-export const KEEP_ALL = { retentionMs: 36_500 * 86_400_000, retentionBytes: 2 ** 50 }
+export const KEEP_ALL = { retentionMs: 36_500 * 86_400_000, retentionBytes: NO_SIZE_LIMIT }
 /** Maximum number of spans of absent offsets that are listed for a partition. */
 const GAPS_MAX = 20
 const FOREIGN_KEY = 'The key is not one of the stream store'

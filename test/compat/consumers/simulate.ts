@@ -94,11 +94,11 @@ function topicOf({ isDeclared, badJobs }: Scenario, number: number): string {
 }
 
 /** Returns false for a release without declared groups. */
-async function declareGroup({ world, up }: BrokerWorld, { queue }: Scenario): Promise<boolean> {
+async function declareGroup({ world, up }: BrokerWorld, { queue, policy }: Scenario): Promise<boolean> {
   const groups = up[0]!.node!.services.parts?.groups
   if (groups === undefined) return false
   const orderKey = queue === 'ordered group' ? 'topic' : 'none'
-  await world.resolve(groups.create(TENANT as TenantId, 'g', { filter: DECLARED_FILTER, orderKey }))
+  await world.resolve(groups.create(TENANT as TenantId, 'g', { filter: DECLARED_FILTER, orderKey, dropPolicy: policy }))
   return true
 }
 

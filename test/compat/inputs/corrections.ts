@@ -1,5 +1,5 @@
 /** The only inputs whose meaning may differ from that in a release, because the old result was wrong or unsafe. */
-import type { Release } from '../release.ts'
+import { RELEASES, type Release } from '../release.ts'
 import { type Kind, REFUSED } from './readers.ts'
 
 interface Correction {
@@ -100,5 +100,12 @@ export const CORRECTIONS: readonly Correction[] = [
     kinds: ['offset'],
     input: /^persistent 2030-/,
     isRight: isRefused,
+  },
+  {
+    documented: 'A stream has no size limit',
+    releases: RELEASES.slice(RELEASES.indexOf('fa4c17ad')),
+    kinds: ['config', 'reload'],
+    input: /retentionBytes ~?$/,
+    isRight: (today) => today === null,
   },
 ]

@@ -37,7 +37,6 @@ test('writes a valid cluster configuration with TLS, and private secrets', async
   expect(config.tenants.default).toEqual({
     overlappingSubscriptions: 'copy-each',
     queueOrderedGroups: true,
-    groupRequireAcks: true,
   })
   const { name, passwordHash } = config.plugins.authBuiltin.firstUser
   expect([name, await verifyPassword(parseStoredPassword(passwordHash!)!, Buffer.from(password))]).toEqual([

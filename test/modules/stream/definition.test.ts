@@ -18,7 +18,7 @@ const RECORD: CatalogRecord = {
 }
 
 test('a definition gets defaults, accepts units, and drops repeated filters', () => {
-  const defaults = { tenant, name: 's', retentionMs: 604_800_000, retentionBytes: 10 * 2 ** 30, partitions: 1 }
+  const defaults = { tenant, name: 's', retentionMs: 604_800_000, retentionBytes: 2 ** 50, partitions: 1 }
   expect(parse({ filters: ['a', '$presence/#', 'a'] })).toEqual({ ...defaults, filters: ['a', '$presence/#'] })
   const given = parse({ filters: ['a,b', ' c '], retentionMs: '1h', retentionBytes: '2Mi', partitions: 4 })
   expect(given).toMatchObject({ filters: ['a,b', ' c '], retentionMs: 3_600_000, retentionBytes: 2 ** 21 })

@@ -95,7 +95,7 @@ describe.skipIf(!hasMosquitto && !process.env.CI)('with mosquitto clients', () =
 
   test('a stream is created, replayed into live messages, and exported', async () => {
     expect(await cli('create telemetry --filter sensors/# --retention 7d')).toBe(
-      'created stream telemetry of tenant default: it records sensors/# and keeps 7d or 10.0 GiB\n',
+      'created stream telemetry of tenant default: it records sensors/# and keeps 7d\n',
     )
     await run('pub', '-V mqttv311 -q 1 -i oven -t sensors/kitchen/temperature -m 21.5')
     await run('pub', '-V mqttv5 -q 2 -t sensors/kitchen/humidity -m 60')
@@ -232,9 +232,11 @@ test('commands that delete messages need confirmation', async () => {
   )
   for (const output of refused) expect(output).toMatch(/^exit 2: .*repeat the command with --yes/)
   expect(refused[0]).toMatch(/deletes the oldest messages of stream s: about 2\d messages/)
-  expect(await get('loss', 's')).toMatchObject({ messages: 30, retentionBytes: 10 * 1024 ** 3 })
+  expect(await get('loss', 's')).toMatchObject({ messages: 30, retentionBytes: 2 ** 50 })
   expect(await cli('update s --retention 7 --tenant loss --yes')).toMatch(/^exit 2: .*with a unit/)
-  expect(await cli('update s --retention 1h --tenant loss')).toContain('keeps 1h or 10.0 GiB\n')
+  expect(await cli('update s --retention 1h --tenant loss')).toContain('keeps 1h\n')
+  expect(await cli('update s --max-size 10Gi --tenant loss')).toContain('keeps 1h or 10.0 GiB\n')
+  expect(await cli('update s --max-size 0 --tenant loss')).toContain('keeps 1h\n')
   expect(await cli('purge s --filter t/1 --tenant loss --yes')).toBe('purged 10 messages from stream s\n')
   const [list, shown] = await Promise.all([cli('list --tenant loss'), cli('show s --tenant loss')])
   expect(list).toMatch(/^s +recording +20 /m)

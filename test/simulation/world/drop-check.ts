@@ -105,7 +105,13 @@ async function prepare(it: BrokerWorld, scenario: Scenario): Promise<void> {
     const { declared, orderKey = 'none' } = queue
     it.count(`queues: ${declared ? 'declared' : isStored(queue) ? 'stored' : 'in memory'}`)
     if (declared === undefined) continue
-    const definition = { filter: filterOf(PREFIX), orderKey, ackTimeoutSeconds, ...declared }
+    const definition = {
+      filter: filterOf(PREFIX),
+      orderKey,
+      ackTimeoutSeconds,
+      dropPolicy: queueDropPolicy,
+      ...declared,
+    }
     await it.world.resolve(it.up[0]!.node!.services.parts.groups.create(TENANT, groupOf(queue), definition))
   }
 }

@@ -98,7 +98,7 @@ function Fields({
   changes: Changes
   onChange(changes: Changes): void
 }): VNode {
-  const dropPolicy = changes.dropPolicy ?? group?.dropPolicy ?? ''
+  const dropPolicy = changes.dropPolicy ?? group?.dropPolicy ?? 'refuse'
   const bind = (key: TextKey, unit = '') => ({
     required: group !== null,
     errors: naming(key),
@@ -149,7 +149,7 @@ function Fields({
       />
       <Select<string>
         label="When full"
-        options={Object.entries(group === null ? { '': OF_TENANT, ...DROP_POLICIES } : DROP_POLICIES)}
+        options={Object.entries(DROP_POLICIES)}
         errors={naming('dropPolicy')}
         value={dropPolicy}
         onChange={(value) => onChange({ ...changes, dropPolicy: value as Group['dropPolicy'] })}

@@ -1,6 +1,7 @@
 /** The dialogs that create and change a stream. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
 import { call, useTenant } from '../../api/index.ts'
 import { formatBytes, plural } from '../../format.ts'
 import { confirmAction, FormDialog, naming, Select, Text, TextField, toast } from '../../ui/index.ts'
@@ -11,7 +12,7 @@ type Units = Readonly<Record<string, number>>
 
 const AGE_UNITS: Units = { days: 86_400_000, hours: 3_600_000, minutes: 60_000, seconds: 1000 }
 const SIZE_UNITS: Units = { TiB: 1024 ** 4, GiB: 1024 ** 3, MiB: 1024 ** 2, KiB: 1024 }
-const DEFAULTS = { retentionMs: 7 * AGE_UNITS.days!, retentionBytes: 10 * SIZE_UNITS.GiB! }
+const DEFAULTS = { retentionMs: 7 * AGE_UNITS.days!, retentionBytes: NO_SIZE_LIMIT }
 
 interface Quantity {
   amount: string
@@ -28,7 +29,8 @@ type Options = Pick<Stream, 'filters' | 'retentionMs' | 'retentionBytes'>
 
 function draftOf({ filters, retentionMs, retentionBytes }: Options): Draft {
   const age = quantityOf(retentionMs, AGE_UNITS)
-  return { filters: filters.join('\n'), age, size: quantityOf(retentionBytes, SIZE_UNITS) }
+  const size = retentionBytes < NO_SIZE_LIMIT ? quantityOf(retentionBytes, SIZE_UNITS) : { amount: '', unit: 'GiB' }
+  return { filters: filters.join('\n'), age, size }
 }
 
 /** Expresses a value in the largest unit that divides it, so that saving an unchanged form rounds nothing. */
@@ -46,7 +48,7 @@ function optionsOf({ filters, age, size }: Draft): Options {
   return {
     filters: filters.split('\n').filter((line) => line.trim() !== ''),
     retentionMs: numberOf('retentionMs', age, AGE_UNITS),
-    retentionBytes: numberOf('retentionBytes', size, SIZE_UNITS),
+    retentionBytes: size.amount.trim() === '' ? NO_SIZE_LIMIT : numberOf('retentionBytes', size, SIZE_UNITS),
   }
 }
 
@@ -129,7 +131,14 @@ function Fields({ draft, onChange }: { draft: Draft; onChange(draft: Draft): voi
     const { amount, unit } = draft[key]
     return (
       <div class="fields">
-        <TextField label={label} required errors={errors} value={amount} onChange={(amount) => change({ amount })} />
+        <TextField
+          label={label}
+          required={key === 'age'}
+          placeholder={key === 'size' ? 'No limit' : ''}
+          errors={errors}
+          value={amount}
+          onChange={(amount) => change({ amount })}
+        />
         <Select
           label={`Unit of ${key}`}
           options={Object.keys(units)}

@@ -1,5 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
 import { call, can, useLoad, useTenant } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration } from '../../format.ts'
 import { href, navigate, setQuery, useQueryParam, useRoute } from '../../router.ts'
@@ -55,7 +56,8 @@ function StreamList(): VNode {
     {
       header: 'Retention',
       wide: true,
-      cell: (row) => `${formatDuration(row.retentionMs)}, up to ${formatBytes(row.retentionBytes)}`,
+      cell: ({ retentionMs, retentionBytes }) =>
+        formatDuration(retentionMs) + (retentionBytes < NO_SIZE_LIMIT ? `, up to ${formatBytes(retentionBytes)}` : ''),
     },
   ]
   const actions = (

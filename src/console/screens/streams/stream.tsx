@@ -1,5 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
 import { call, can, type Result, usePoll, useTenant } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration, plural, UNKNOWN } from '../../format.ts'
 import { filterProblem, topicProblem } from '../../name-problems.ts'
@@ -130,7 +131,11 @@ function Overview({ stream }: { stream: Details }): VNode {
           value={formatCount(stream.messages)}
           hint={`in ${plural(stream.partitions, 'partition')}`}
         />
-        <Stat label="Size" value={formatBytes(stream.bytes)} hint={`of ${formatBytes(stream.retentionBytes)}`} />
+        <Stat
+          label="Size"
+          value={formatBytes(stream.bytes)}
+          hint={stream.retentionBytes < NO_SIZE_LIMIT ? `of ${formatBytes(stream.retentionBytes)}` : 'no limit'}
+        />
         <Stat
           label="Oldest message"
           value={<Time at={stream.oldestAt} />}

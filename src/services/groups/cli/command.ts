@@ -55,14 +55,7 @@ export function addGroups(program: Command, finish: Finish) {
     .argument('<filter>', 'topic filter of the messages; cannot be changed later')
     .option(...EXACT)
     .action(async (name, filter, flags) => finish(await create(name, filter, flags)))
-  withSettings(
-    addNamed(
-      'update',
-      "Change a group's settings.",
-      'workers --window 8',
-      'workers --max-size 4Gi --drop-policy refuse',
-    ),
-  )
+  withSettings(addNamed('update', "Change a group's settings.", 'workers --window 8', 'workers --max-size 4Gi'))
     .alias('set')
     .action(async (name, flags) => finish(await update(name, flags)))
   const deleteCommand = addNamed(
@@ -78,7 +71,7 @@ export function addGroups(program: Command, finish: Finish) {
 
 function withSettings(command: TenantCommand<[string]>) {
   const { window, attemptsMax, ackTimeoutSeconds, messagesMax, bytesMax, dropPolicy } = GROUP_OPTIONS
-  const help = (text: string, value: number | null): string =>
+  const help = (text: string, value: number | string | null): string =>
     command.name() === 'create' ? `${text} (default: ${value ?? "the tenant's setting"})` : text
   const integer = <Usage extends string>(
     flags: Usage,
@@ -101,7 +94,10 @@ function withSettings(command: TenantCommand<[string]>) {
         ackTimeoutSeconds,
       ),
     )
-    .option('--require-acks', help('refuse subscriptions at QoS 0, and send every message at QoS 1', null))
+    .option(
+      '--require-acks',
+      help('refuse subscriptions at QoS 0, and send every message at QoS 1', "on, unless the tenant's setting is off"),
+    )
     .option('--no-require-acks', 'allow QoS 0, at which a message is deleted as soon as it is sent')
     .option(
       '--dead-letter-pause',
@@ -110,7 +106,9 @@ function withSettings(command: TenantCommand<[string]>) {
     .option('--no-dead-letter-pause', 'make every job that uses up its attempts a dead letter, even in an outage')
     .addOption(integer('--max-messages <n>', 'maximum queued messages', messagesMax))
     .addOption(integer('--max-size <bytes>', 'maximum size of the queue, such as 1Gi', bytesMax))
-    .addOption(new Option('--drop-policy <policy>', help('what the full queue does', null)).choices(dropPolicy.choices))
+    .addOption(
+      new Option('--drop-policy <policy>', help('what the full queue does', 'refuse')).choices(dropPolicy.choices),
+    )
 }
 
 function settingsOf({

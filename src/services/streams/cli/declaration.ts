@@ -14,6 +14,7 @@ import { withListOptions } from '../../../cli/definitions.ts'
 import { topCommand } from '../../../cli/top-commands.ts'
 import { EXACT } from '../../../cli/typed-names.ts'
 import { parseEvery, parseFields } from '../../../stream/index.ts'
+import { NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
 
 /** The flags of a subcommand. */
 export type Flags<Verb extends keyof ReturnType<typeof declareStreams>> = FlagsOf<typeof declareStreams, Verb>
@@ -46,7 +47,7 @@ export function declareStreams(program: Command) {
   )
     .requiredOption('--filter <filter>', 'topic filter to record; may be repeated', collect)
     .option('--retention <duration>', 'delete messages at this age, such as 12h (default: 7d)', parseRetention)
-    .option('--max-size <bytes>', 'delete the oldest messages above this size (default: 10Gi)', integerFrom(1))
+    .option('--max-size <bytes>', 'delete the oldest messages above this size (default: no limit)', parseSize)
     .option('--partitions <n>', 'number of partitions; cannot be changed later (default: 1)', integerFrom(1))
     .option(...EXACT)
   const update = addNamed(
@@ -57,7 +58,7 @@ export function declareStreams(program: Command) {
   )
     .option('--filter <filter>', 'replace the topic filters; may be repeated', collect)
     .option('--retention <duration>', 'delete messages at this age, such as 12h', parseRetention)
-    .option('--max-size <bytes>', 'delete the oldest messages above this size', integerFrom(1))
+    .option('--max-size <bytes>', 'delete the oldest messages above this size; 0 = no limit', parseSize)
     .option(...YES)
     .option(...EXACT)
   const read = withReadOptions(
@@ -177,4 +178,8 @@ function parseRetention(text: string): number {
   const ms = /[a-z]/i.test(text) ? parseQuantity(text, 'ms') : undefined
   if (ms === undefined) throw new InvalidArgumentError('It must be a duration with a unit, such as 90s, 12h or 7d.')
   return Math.round(ms)
+}
+
+function parseSize(text: string): number {
+  return integerFrom(0)(text) || NO_SIZE_LIMIT
 }

@@ -1,6 +1,7 @@
 import type { Result } from '../../../api-client/client.ts'
 import { formatAge, formatBytes, formatTable } from '../../../cli/table.ts'
 import { formatWarnings } from '../../../cli/typed-names.ts'
+import { NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
 
 export type StreamDetail = Result<'GET /tenants/{tenant}/streams/{name}'>
 export type StreamList = Pick<Result<'GET /streams'>, 'streams'>
@@ -65,7 +66,8 @@ export function formatReaders({ readers, silent, more }: Omit<ReaderPage, 'next'
 }
 
 export function formatRetention({ retentionMs, retentionBytes }: Stream): string {
-  return `${formatAge(retentionMs).replace(/(?<=[a-z])0[hms]$/, '')} or ${formatBytes(retentionBytes)}`
+  const age = formatAge(retentionMs).replace(/(?<=[a-z])0[hms]$/, '')
+  return retentionBytes >= NO_SIZE_LIMIT ? age : `${age} or ${formatBytes(retentionBytes)}`
 }
 
 export function formatContents({ messages, bytes }: Pick<Stream, 'messages' | 'bytes'>): string {

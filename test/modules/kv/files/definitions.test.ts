@@ -289,8 +289,9 @@ describe("a group's options", () => {
 
   test('keep a removed limit while that would drop jobs, and delay no other edit', async () => {
     const { cluster, nodes, reload, start, stored, disputed } = await threeNodes(kind)
-    const omitted = { edition: 2, limit: null as never }
-    for (const name of 'abc') await reload(name, { ...OLD, limit: 2_000_000 })
+    const options = { dropPolicy: 'oldest' }
+    const omitted = { edition: 2, limit: null as never, options }
+    for (const name of 'abc') await reload(name, { ...OLD, limit: 2_000_000, options })
     queuedJobs.set(cluster, 1_500_000)
     for (const name of 'abc') await reload(name, omitted)
     await start('c', omitted)

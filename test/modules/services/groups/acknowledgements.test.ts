@@ -26,7 +26,7 @@ async function connect(cluster: GroupCluster, id: string, clean: boolean) {
 test('jobs that leave at QoS 0 are counted, until the group requires acknowledgements of all its members', async () => {
   const cluster = await GroupCluster.start()
   const { trial } = cluster
-  await cluster.create({ window: 2 })
+  await cluster.create({ window: 2, requireAcks: false })
   await cluster.run(divide(trial.leader.node!, TENANT, JOBS, 0, 0))
   const clean = await connect(cluster, 'clean', true)
   const stored = await connect(cluster, 'stored', false)

@@ -90,7 +90,7 @@ test('a group is declared, and its dead letters are reported, listed and retried
 
 test('status warns of jobs that left at QoS 0, and its remedy refuses such subscriptions with a reason', async () => {
   const filter = '$share/g/jobs/#'
-  await cli('groups create g jobs/# --tenant acks')
+  await cli('groups create g jobs/# --no-require-acks --tenant acks')
   const worker = await connect('acks', { clientId: 'worker' })
   await worker.subscribeAsync(filter)
   await worker.publishAsync('jobs/1', '', { qos: 1 })

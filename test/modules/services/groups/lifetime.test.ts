@@ -51,7 +51,9 @@ test('declaring keeps the backlog and the members, and deleting leaves them an e
   const { trial } = cluster
   await trial.register('old', { filter: JOBS, qos: 2 })
   await trial.publish(50, 4_000, { qos: 2 })
-  await expect(cluster.create({ messagesMax: 10 })).rejects.toThrow('would drop a part of the 50 messages')
+  await expect(cluster.create({ messagesMax: 10, dropPolicy: 'oldest' })).rejects.toThrow(
+    'would drop a part of the 50 messages',
+  )
   const clean = await trial.connect('clean', { ...CLEAN, workMs: 200, window: 1 })
   await cluster.create()
   const old = await trial.connect('old', { filter: JOBS, qos: 2, workMs: 200, window: 1 })
@@ -157,7 +159,7 @@ test("a node's file declares a group, but neither drops its backlog nor brings i
   await trial.publish(20)
   await expect(cluster.delete()).rejects.toThrow("is defined in a node's configuration file")
   expect(await problemsOf({ filter: 'other' })).toContain('filter: cannot be changed')
-  expect(await problemsOf({ messagesMax: 5 })).toContain('would drop a part of the 20 messages')
+  expect(await problemsOf({ messagesMax: 5, dropPolicy: 'oldest' })).toContain('would drop a part of the 20 messages')
   expect(await problemsOf(null)).toBe('')
   await trial.publish(1)
   expect(await cluster.queued()).toBe(21)

@@ -5,7 +5,7 @@ import { type CatalogRecord, decodeRecord, encodeRecord } from '../../../../src/
 import { parseStreamDefinition } from '../../../../src/stream/definition.ts'
 
 const RECORD: CatalogRecord = {
-  ...parseStreamDefinition('acme' as TenantId, 's', { filters: ['a/#'] }),
+  ...parseStreamDefinition('acme' as TenantId, 's', { filters: ['a/#'], retentionBytes: '10Gi' }),
   id: 'abcdef012345',
   version: 2,
   createdMs: 5,

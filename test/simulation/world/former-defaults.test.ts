@@ -1,0 +1,94 @@
+/** The streams and groups of an upgraded cluster lose the limits that nobody had set, and keep all others. */
+import { expect, test } from 'vitest'
+import { readOptions } from '../../../src/base/options/option-mapping.ts'
+import { ALL_GATES, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+import type { Config } from '../../../src/config/index.ts'
+import { GROUP_OPTIONS } from '../../../src/groups/definition.ts'
+import type { TenantId } from '../../../src/model/ids.ts'
+import { parseStreamDefinition, STREAM_OPTIONS } from '../../../src/stream/definition.ts'
+import { NO_SIZE_LIMIT } from '../../../src/stream/size-limit.ts'
+import { BrokerWorld } from './world.ts'
+
+const TENANT = 'default' as TenantId
+const GIB = 1024 ** 3
+const FORMER_GROUP = { filter: 'j', messagesMax: 1_000_000, bytesMax: GIB, dropPolicy: 'oldest' }
+
+/** A node with the gates of 0.8.0. */
+async function oldNode() {
+  const it = new BrokerWorld({ seed: 1, nodes: 1, gates: gatesOfRelease('0.8.0') })
+  const machine = it.machines[0]!
+  it.start(machine)
+  await it.untilReady()
+  const restart = async (): Promise<void> => {
+    await it.stop(machine)
+    it.declare(ALL_GATES)
+    it.start(machine)
+    await it.untilReady()
+    await it.world.run(5_000)
+  }
+  const configure = (sections: Partial<Config>) => machine.node!.reload({ ...machine.config, ...sections })
+  return { configure, world: it.world, parts: () => machine.node!.services.parts, restart }
+}
+
+test('a stream that was given only an age has no size limit, also if it is older than that rule', async () => {
+  const { world, parts, restart, configure } = await oldNode()
+  const definition = (name: string, retentionBytes?: string) =>
+    parseStreamDefinition(TENANT, name, { filters: [name], retentionMs: '30d', retentionBytes })
+  const create = (name: string, size?: string) => world.resolve(parts().streams.catalog.create(definition(name, size)))
+  const limitsInGib = () =>
+    Object.fromEntries(
+      parts()
+        .streams.catalog.list(TENANT)
+        .map(({ name, retentionBytes }) => [name, retentionBytes === NO_SIZE_LIMIT ? null : retentionBytes / GIB]),
+    )
+  await create('former', '10Gi')
+  await create('small', '5Gi')
+  await create('new')
+  configure({
+    streams: { file: readOptions('stream', STREAM_OPTIONS, { filters: ['f'], retentionBytes: '10Gi' }, {}) },
+  })
+  await world.run(5_000)
+  expect(limitsInGib()).toEqual({ former: 10, small: 5, new: null, file: 10 })
+
+  await restart()
+  expect(limitsInGib()).toEqual({ former: null, small: 5, new: null, file: 10 })
+  expect(parts().streams.catalog.get(TENANT, 'former')).toMatchObject({ state: 'recording', version: 2 })
+
+  await create('chosen', '10Gi')
+  for (const name of ['former', 'small']) await world.resolve(parts().streams.catalog.update(definition(name, '10Gi')))
+  configure({ streams: {} })
+  await world.run(5_000)
+  await restart()
+  expect(limitsInGib()).toEqual({ former: 10, small: 10, new: null, file: 10, chosen: 10 })
+})
+
+test('a group of an earlier release gets the current defaults, but keeps what it or its file has chosen', async () => {
+  const { world, parts, restart, configure } = await oldNode()
+  const create = (name: string, options: object) =>
+    world.resolve(parts().groups.create(TENANT, name, { ...FORMER_GROUP, requireAcks: false, ...options }))
+  const groups = () =>
+    Object.fromEntries(
+      parts()
+        .groups.list(TENANT)
+        .map((group) => [group.name, group]),
+    )
+  await create('former', {})
+  await create('small', { bytesMax: 65_536 })
+  await create('newest', { dropPolicy: 'newest', messagesMax: 5 })
+  await create('file', {})
+  configure({ groups: { file: readOptions('group', GROUP_OPTIONS, { filter: 'j', dropPolicy: 'oldest' }, {}) } })
+  await world.run(5_000)
+  expect(groups()).toMatchObject({ former: FORMER_GROUP, file: FORMER_GROUP })
+
+  await restart()
+  const { messagesMax, bytesMax } = await world.resolve(parts().groups.create(TENANT, 'new', { filter: 'j' }))
+  await create('chosen', {})
+  await restart()
+  expect(groups()).toMatchObject({
+    former: { messagesMax, bytesMax, dropPolicy: 'refuse', requireAcks: false, state: 'collecting' },
+    small: { messagesMax, bytesMax: 65_536, dropPolicy: 'refuse' },
+    newest: { messagesMax: 5, bytesMax, dropPolicy: 'newest' },
+    file: { messagesMax, bytesMax, dropPolicy: 'oldest' },
+    chosen: FORMER_GROUP,
+  })
+})
