@@ -149,7 +149,7 @@ export function tenantVerbsOf(
   const add: AddVerb = (verb, description, ...usage) =>
     withTenant(parent.command(verb, { isDefault: verb === defaultVerb }), help.tenant)
       .description(description)
-      .addHelpText('after', examples(...usage.map((line) => `${pathOf(parent)} ${verb} ${line}`)))
+      .addHelpText('after', examples(...usage.map((line) => `${pathOf(parent)} ${verb} ${line}`.trimEnd())))
   return { add, addNamed: (...parts) => add(...parts).argument('<name>', help.name) }
 }
 

@@ -133,6 +133,8 @@ export const FEATURE_GATES = {
 
   /** Adds `areLimitsChosen` to the records of streams and groups. Those without it lose their former default limits. */
   'lifted-limits': '0.9.0',
+  /** Adds an inbox of a new kind with its commands, the extension of a failure record, and options of connectors. */
+  'dead-letter-queues': '0.9.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -48,7 +48,7 @@ export { hasExpired } from './backup/store/restore.ts'
 export type { ExportPosition, RestoredEntry, RestoredSession } from './backup/store/types.ts'
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
-export type { DeadLetterClient } from './dead-letters/dead-letter-client.ts'
+export type { DeadLetter, DeadLetterClient, Edited, Redeliver } from './dead-letters/dead-letter-client.ts'
 export { ClientWindow } from './feed/core/client-window.ts'
 export { Isolation } from './feed/core/isolation.ts'
 export { StorageWindow } from './feed/core/storage-window.ts'
@@ -61,7 +61,12 @@ export { partitionInbox, sequenceBase } from './partitions/store/partitions.ts'
 export { LINGER_MS as PRESENCE_LINGER_MS, PRESENCE_RETRY_MS } from './presence/store/presence.ts'
 export { queueFull } from './queue/full-queues.ts'
 export { RECENT_MS } from './queue/store/dedup.ts'
-export { FAILURE_REASONS, type FailureReason } from './queue/store/failure-record.ts'
+export {
+  FAILURE_REASONS,
+  type FailureReason,
+  finalFailure,
+  GROUP_FAILURE_REASONS,
+} from './queue/store/failure-record.ts'
 export { encodeEntry, RELEASED_VALUE } from './queue/store/queue-entry-codec.ts'
 export type { InboxRanges } from './ranges.ts'
 export { restoreDeclaration, storedDeclaration } from './reconcile/declared.ts'
@@ -161,7 +166,7 @@ export function createInbox(options: InboxOptions): Inbox & {
     exporter: new InboxExporter(ranges),
     restorer: new InboxRestorer(ranges),
     filling: new FillingQueues(ranges, clock, options.isOpen),
-    deadLetters: new DeadLetterClient(ranges),
+    deadLetters: new DeadLetterClient(ranges, options, clock),
     queues: new QueueClient(ranges, options),
     queueMetrics: new QueueMetrics(observer.backlogs, led, clock, { divider, endedGroups }),
     divider,

@@ -1,10 +1,12 @@
 /** Hot path (benchmark: `insert`): a queue that is not among the deepest costs one failed lookup per batch. */
+
 import type { Bounds } from '../../kv/engine/engine.ts'
+import { isDeadLetterInbox } from '../../model/dead-letter-inbox.ts'
 import type { QueueState } from '../queue/store/queue-record.ts'
 import type { QueueChange } from '../store/effects.ts'
 import { GROUP_MARK, nameOf } from '../store/schema.ts'
 import { scoreOf, selectQueues, TrackedQueue } from './tracked-queue.ts'
-import type { QueueKind } from './types.ts'
+import { QUEUE_KINDS, type QueueKind } from './types.ts'
 
 /** A ranking keeps this many of the deepest queues, and grows to twice as many before it evicts the others. */
 export const KEPT_MAX = 1_000
@@ -30,7 +32,11 @@ class Ranking {
 export class BacklogIndex {
   /** The queues of a suspended tenant are expected to stall, so they have no metrics and are no problem of the cluster. */
   isActive: (tenant: string) => boolean = () => true
-  readonly #rankings = { session: new Map<string, Ranking>(), group: new Map<string, Ranking>() }
+  readonly #rankings = {
+    session: new Map<string, Ranking>(),
+    group: new Map<string, Ranking>(),
+    'dead-letters': new Map<string, Ranking>(),
+  }
   /** The time of the latest applied entry. */
   #nowMs = 0
 
@@ -64,7 +70,7 @@ export class BacklogIndex {
   }
 
   deleteWithin(bounds: Bounds): void {
-    for (const { name } of [...this.within(bounds, 'session'), ...this.within(bounds, 'group')]) this.delete(name)
+    for (const { name } of QUEUE_KINDS.flatMap((kind) => this.within(bounds, kind))) this.delete(name)
   }
 
   within(bounds: Bounds, kind: QueueKind, only?: string): TrackedQueue[] {
@@ -107,7 +113,7 @@ export class BacklogIndex {
     if (known?.state.incarnation === state.incarnation) return known
     if (known !== undefined) ranking!.queues.delete(name)
     const score = scoreOf(state)
-    if (score === 0 && kind === 'session') return null
+    if (score === 0 && kind !== 'group') return null
     if (ranking === undefined) this.#rankings[kind].set(tenantOf(name), (ranking = new Ranking()))
     if (ranking.queues.size >= 2 * this.#kept(kind)) this.#evict(ranking, this.#kept(kind))
     if (score <= ranking.floor && this.#nowMs < ranking.floorUntilMs) {
@@ -140,5 +146,7 @@ export function tenantOf(name: string): string {
 }
 
 export function kindOf(name: string): QueueKind {
-  return name[name.indexOf('\0') + 1] === GROUP_MARK ? 'group' : 'session'
+  const at = name.indexOf('\0') + 1
+  if (name[at] !== GROUP_MARK) return 'session'
+  return isDeadLetterInbox(name.slice(at)) ? 'dead-letters' : 'group'
 }

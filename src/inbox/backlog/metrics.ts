@@ -17,7 +17,11 @@ import { QUEUE_KINDS, type WholeQueue } from './types.ts'
  * How many queues a node exports, and from which score. A session needs 100 messages or 1 % of its limit, so that
  * devices do not create new series at every scrape.
  */
-const EXPORTED = { group: { max: 500, scoreMin: 0 }, session: { max: 100, scoreMin: 100 } } as const
+const EXPORTED = {
+  group: { max: 500, scoreMin: 0 },
+  session: { max: 100, scoreMin: 100 },
+  'dead-letters': { max: 500, scoreMin: 0.5 },
+} as const
 /** Maximum further queues of each kind that are exported because they have a problem. */
 const SUSPECTS_MAX = 100
 /** A queue with a longer storage name is not exported. */
@@ -94,12 +98,8 @@ function collectQueue(sink: MetricSink, tenant: string, queue: WholeQueue): void
     Number(queue.stuck),
   )
   gauge('flockmq_queue_refusing', '1 if the queue is full and refuses publishers', Number(queue.refusing))
+  if (queue.kind !== 'session') gauge('flockmq_queue_dead_letters', 'Stored dead letters', queue.deadLetters)
   if (queue.unacknowledged !== null) {
-    gauge(
-      'flockmq_queue_dead_letters',
-      'Stored messages of a declared group that have used up their attempts',
-      queue.deadLetters,
-    )
     gauge(
       'flockmq_queue_unacknowledged_messages',
       "Messages that are assigned to a group's members",

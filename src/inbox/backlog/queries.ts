@@ -70,7 +70,9 @@ class BacklogQueries {
       .flatMap((kind) =>
         backlogs
           .within(boundary, kind, tenant)
-          .filter((each) => kind === 'group' || scoreOf(each.state) > 0 || each.arrivals(nowMs) > 0),
+          .filter(
+            (each) => kind === 'group' || scoreOf(each.state) > 0 || (kind === 'session' && each.arrivals(nowMs) > 0),
+          ),
       )
       .map((each) => {
         const { name, state } = each

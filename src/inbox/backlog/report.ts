@@ -21,7 +21,7 @@ import {
   sequenceOf,
   transientClientOf,
 } from '../store/schema.ts'
-import type { BacklogIndex } from './backlog-index.ts'
+import { type BacklogIndex, kindOf } from './backlog-index.ts'
 import { fillOf, TrackedQueue } from './tracked-queue.ts'
 import { isRecentQos0, type QueueMember, type QueueReport, STUCK_SECONDS } from './types.ts'
 
@@ -36,8 +36,8 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
   if (!tracked.isLive) tracked.state = state
   const group = readGroup(reader, key)
   const isGroup = group !== null
-  const members = isGroup ? groupMembers(group) : [sessionMember(key, reader)]
-  const kind = isGroup ? 'group' : 'session'
+  const kind = kindOf(name)
+  const members = isGroup ? groupMembers(group) : kind === 'session' ? [sessionMember(key, reader)] : []
   const consumers = members.filter(({ node }) => node !== null).length
   const age = oldestAgeSeconds(tracked, state, reader, nowMs)
   // A declared timeout states how long a job may take.

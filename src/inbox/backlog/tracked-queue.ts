@@ -16,9 +16,9 @@ export function fillOf(queue: QueueState): number {
   )
 }
 
-/** Ranks a queue by how far it is behind. An empty one scores 0, or just above that if it has dropped messages. */
+/** Ranks a queue by how far it is behind. An empty one scores 0, or just above that if it has drops or dead letters. */
 export function scoreOf(queue: QueueState): number {
-  return Math.max(queue.messages, fillOf(queue) * FULL_SCORE, queue.dropped > 0 ? 0.5 : 0)
+  return Math.max(queue.messages, fillOf(queue) * FULL_SCORE, queue.dropped > 0 || queue.deadLetters ? 0.5 : 0)
 }
 
 /** The latest state and the recent traffic of one queue in the backlog index. */

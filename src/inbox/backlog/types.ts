@@ -1,7 +1,7 @@
 import { compareUtf16 } from '../../base/collections/top-k.ts'
 import type { TenantId } from '../../model/ids.ts'
 
-export const QUEUE_KINDS = ['session', 'group'] as const
+export const QUEUE_KINDS = ['session', 'group', 'dead-letters'] as const
 export type QueueKind = (typeof QUEUE_KINDS)[number]
 export const QUEUE_SORTS = ['messages', 'fill', 'age', 'dropped'] as const
 export type QueueSort = (typeof QUEUE_SORTS)[number]
@@ -62,7 +62,7 @@ export function isRecentQos0(atMs: number, nowMs: number): boolean {
 
 /** A leader of an earlier release reports no problems. */
 export interface QueueReport extends QueueRates, Partial<QueueProblems> {
-  /** The client id, or the shared subscription as clients write it. */
+  /** The client id, the shared subscription as clients write it, or the name of a dead-letter queue. */
   name: string
   kind: QueueKind
   incarnation: number

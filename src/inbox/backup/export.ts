@@ -1,11 +1,12 @@
 import { compareBytes } from '../../kv/engine/bytes.ts'
 import { isConnectorInbox } from '../../model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
+import { kindOf } from '../backlog/backlog-index.ts'
 import type { FeedEntry, InboxKey } from '../contract.ts'
 import { partitionIn, rootInbox, sequenceBase } from '../partitions/store/partitions.ts'
 import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
 import type { InboxRanges } from '../ranges.ts'
-import { GROUP_MARK, isGroupStart, nameOf, pageBounds, parseStart } from '../store/schema.ts'
+import { isGroupStart, nameOf, pageBounds, parseStart } from '../store/schema.ts'
 import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './store/types.ts'
 
 /**
@@ -13,7 +14,7 @@ import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './stor
  * is only the part that is on one page.
  */
 export interface ExportedInbox extends InboxKey, Pick<InboxPart, 'start' | 'subscriptions'> {
-  owner: 'session' | 'group' | 'connector'
+  owner: 'session' | 'group' | 'connector' | 'dead-letters'
   /**
    * The queued messages. A message that was already sent to a client has a packet id, and the others have 0. In a
    * shared subscription's queue, `member` names the subscriber that it was sent to.
@@ -81,7 +82,7 @@ function decodePart({ key, start, subscriptions, entries }: InboxPart): Exported
   return {
     tenant,
     inbox,
-    owner: isConnectorInbox(inbox) ? 'connector' : inbox.startsWith(GROUP_MARK) ? 'group' : 'session',
+    owner: isConnectorInbox(inbox) ? 'connector' : kindOf(nameOf(key)),
     start,
     subscriptions,
     entries: entries.map(([sequence, packetId, member, value]) => {

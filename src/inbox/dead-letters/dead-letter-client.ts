@@ -1,12 +1,27 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { Clock } from '../../base/time/clock.ts'
+import { gateClosed } from '../../cluster/feature-gates.ts'
+import type { Message } from '../../model/message.ts'
+import { NO_LIMIT } from '../../model/queue-limits.ts'
 import type { QueueReport } from '../backlog/types.ts'
-import type { FeedEntry, GroupKey } from '../contract.ts'
+import type { FeedEntry, InboxKey, InboxLimits } from '../contract.ts'
 import { readPartitions } from '../partitions/reports.ts'
 import { partitionStart, sequenceBase } from '../partitions/store/partitions.ts'
-import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
-import { type InboxRanges, queryAt } from '../ranges.ts'
-import { groupInbox, inboxStart } from '../store/schema.ts'
+import {
+  FAILURE_CLIENT_LENGTH_MAX,
+  type Failure,
+  type FailureReason,
+  finalFailure,
+} from '../queue/store/failure-record.ts'
+import { decodeEntry, encodeEntry } from '../queue/store/queue-entry-codec.ts'
+import { type InboxRanges, inboxKey, propose, queryAt } from '../ranges.ts'
+import type { OpenGates } from '../store/older-releases.ts'
 import type { DeadLettersCommand } from './store/types.ts'
 
+/** The cause and the detail of a dead letter are each cut to this many characters. */
+const TEXT_LENGTH_MAX = 1_000
+/** The dead letters of a dead-letter queue that are being retried at a time. */
+const REDELIVERED_MAX = 256
 /** A page ends at this size, even if it has fewer dead letters than requested. */
 const PAGE_BYTES = 1024 * 1024
 /**
@@ -15,36 +30,134 @@ const PAGE_BYTES = 1024 * 1024
  */
 const RETURNED_MAX = 10_000
 
-interface Edited {
+export type DeadLetter = FeedEntry & { message: Message; failure: Failure }
+
+/** Why a message goes to a dead-letter queue. */
+export interface NewDeadLetter {
+  reason: FailureReason
+  /** It is shown without the payload, so it must not quote that. */
+  cause: string
+  /** Further text, which may quote the payload. */
+  detail?: string | undefined
+  /** What the owner needs for a retry. It is never shown. */
+  context?: string | undefined
+  /** The queue ignores a second dead letter with this id for at least an hour, even if the first was retried or deleted. */
+  id?: string | undefined
+  /** By default, there are none. */
+  limits?: Pick<InboxLimits, 'messagesMax' | 'bytesMax' | 'dropPolicy'>
+}
+
+/** Hands a dead letter back to its owner. INVALID_ARGUMENT concerns only this one, and any other error ends the retry. */
+export type Redeliver = (letter: DeadLetter) => Promise<unknown>
+
+export interface Edited {
   messages: number
-  /** True if a retry has left dead letters, because the queue has no space for them. */
+  /** True if a retry has left dead letters, because a group's queue has no space for them. */
   isFull: boolean
+  /** The first error for which a retry has left a dead letter in a dead-letter queue. */
+  error?: unknown
 }
 
 type Partition = QueueReport & { key: Uint8Array; base: number }
 
-/** Lists and edits a declared group's dead letters, from any node. Sequence numbers include the partition. */
+/**
+ * Lists and edits the dead letters of a declared group or a dead-letter queue, from any node. A group's sequence numbers
+ * include the partition.
+ */
 export class DeadLetterClient {
   readonly #ranges: InboxRanges
+  readonly #gates: OpenGates
+  readonly #clock: Pick<Clock, 'now'>
 
-  constructor(ranges: InboxRanges) {
+  constructor(ranges: InboxRanges, gates: OpenGates, clock: Pick<Clock, 'now'>) {
     this.#ranges = ranges
+    this.#gates = gates
+    this.#clock = clock
+  }
+
+  /** Whether dead-letter queues can be stored. */
+  get isEnabled(): boolean {
+    return this.#gates.isOpen('dead-letter-queues')
+  }
+
+  /** Stores a message in a dead-letter queue, in call order. Returns false if the queue refuses it because of `limits`. */
+  async add(queue: InboxKey, message: Message, letter: NewDeadLetter): Promise<boolean> {
+    if (!this.isEnabled) throw gateClosed('dead-letter-queues', 'Cannot store a dead letter yet')
+    const { reason, cause, detail, context, id } = letter
+    const failure = finalFailure({
+      attempts: 1,
+      reason,
+      client: message.publisher.slice(0, FAILURE_CLIENT_LENGTH_MAX),
+      failedAtMs: Math.floor(this.#clock.now()),
+      extension: { cause: shorten(cause), ...(detail && { detail: shorten(detail) }), ...(context && { context }) },
+    })
+    const { qos, retain } = message
+    const value = encodeEntry(message, { qos, retain, standing: false, subscriptionIds: [], failure })
+    const { messagesMax = NO_LIMIT, bytesMax = NO_LIMIT, dropPolicy } = letter.limits ?? {}
+    const fields = { value, messagesMax, bytesMax, dropsOldest: dropPolicy === 'oldest', ...(id && { id }) }
+    return (await propose(this.#ranges, { type: 'add-dead-letter', key: inboxKey(queue), ...fields })) === 'done'
+  }
+
+  /** Deletes a dead-letter queue with all its dead letters. */
+  async remove(queue: InboxKey): Promise<void> {
+    if (this.isEnabled) await propose(this.#ranges, { type: 'remove-dead-letters', key: inboxKey(queue) })
+  }
+
+  async count(queue: InboxKey): Promise<number> {
+    return totalOf(await this.#partitions(queue))
   }
 
   async list(
-    group: GroupKey,
+    queue: InboxKey,
     page: { after: number; limit: number },
-  ): Promise<{ entries: FeedEntry[]; more: boolean }> {
-    const entries: FeedEntry[] = []
+  ): Promise<{ entries: DeadLetter[]; more: boolean; total: number }> {
+    const partitions = await this.#partitions(queue)
+    return { ...(await this.#read(partitions, page)), total: totalOf(partitions) }
+  }
+
+  /**
+   * Retries one dead letter of a dead-letter queue, or all that it has now if `sequence` is null. Each is deleted after its
+   * redelivery, so an interrupted retry may deliver some twice.
+   */
+  async redeliver(queue: InboxKey, sequence: number | null, redeliver: Redeliver): Promise<Edited> {
+    const edited: Edited = { messages: 0, isFull: false }
+    const [partition] = await this.#partitions(queue)
+    if (partition === undefined) return edited
+    const { key, incarnation, appended } = partition
+    const selected = [{ ...partition, appended: sequence ?? appended }]
+    for (let after = Math.max(0, (sequence ?? 0) - 1), goesOn = true; goesOn;) {
+      const { entries, more } = await this.#read(selected, { after, limit: REDELIVERED_MAX })
+      const outcomes = await Promise.allSettled(entries.map(async (entry) => await redeliver(entry)))
+      const runs: { from: number; to: number }[] = []
+      goesOn = more
+      for (const [i, outcome] of outcomes.entries()) {
+        after = entries[i]!.sequence
+        if (outcome.status === 'rejected') {
+          edited.error ??= outcome.reason
+          goesOn &&= outcome.reason instanceof BrokerError && outcome.reason.code === 'INVALID_ARGUMENT'
+        } else if (outcomes[i - 1]?.status === 'fulfilled') runs.at(-1)!.to = after
+        else runs.push({ from: after, to: after })
+      }
+      const command = { type: 'dead-letters', key, incarnation, action: 'delete' } as const
+      await Promise.all(runs.map((run) => this.#inSteps({ ...command, ...run }, edited)))
+    }
+    return edited
+  }
+
+  async #read(
+    partitions: readonly Partition[],
+    page: { after: number; limit: number },
+  ): Promise<{ entries: DeadLetter[]; more: boolean }> {
+    const entries: DeadLetter[] = []
     let bytesMax = PAGE_BYTES
-    for (const { key, base, incarnation, appended: to } of await this.#partitions(group)) {
+    for (const { key, base, incarnation, appended: to } of partitions) {
       const from = Math.max(0, page.after - base) + 1
       if (from > to) continue
       const limit = page.limit + 1 - entries.length
       const query = { type: 'entries', isDead: true, key, incarnation, from, to, limit, bytesMax } as const
       const result = await queryAt(this.#ranges, query)
       for (const [i, value] of result.values.entries()) {
-        entries.push(decodeEntry(base + result.sequences[i]!, 0, false, value))
+        entries.push(decodeEntry(base + result.sequences[i]!, 0, false, value) as DeadLetter)
         bytesMax -= value.length
       }
       if (entries.length > page.limit || bytesMax <= 0) return { entries: entries.slice(0, page.limit), more: true }
@@ -52,10 +165,10 @@ export class DeadLetterClient {
     return { entries, more: false }
   }
 
-  /** Retries or deletes one dead letter, or all if `sequence` is null. */
-  async edit(group: GroupKey, edit: 'retry' | 'delete', sequence: number | null): Promise<Edited> {
+  /** Deletes one dead letter, or all if `sequence` is null. A declared group can also retry them. */
+  async edit(queue: InboxKey, edit: 'retry' | 'delete', sequence: number | null): Promise<Edited> {
     const edited = { messages: 0, isFull: false }
-    for (const { key, base, incarnation, appended, deadLetters } of await this.#partitions(group)) {
+    for (const { key, base, incarnation, appended, deadLetters } of await this.#partitions(queue)) {
       const [from, to] = sequence === null ? [1, appended] : [sequence - base, sequence - base]
       if (from < 1 || to > appended) continue
       const action = edit === 'delete' ? edit : sequence === null && deadLetters! > RETURNED_MAX ? 'append' : 'return'
@@ -77,12 +190,21 @@ export class DeadLetterClient {
   }
 
   /** Returns the partitions that have dead letters. A parent, whose messages are older, precedes its children. */
-  async #partitions(group: GroupKey): Promise<Partition[]> {
-    const root = inboxStart(group.tenant, groupInbox(group))
+  async #partitions(queue: InboxKey): Promise<Partition[]> {
+    const root = inboxKey(queue)
     const reports = (await readPartitions(this.#ranges, root)).filter(({ deadLetters = 0 }) => deadLetters > 0)
     return reports.map((report) => {
       const partition = report.division?.partition ?? 0
       return { key: partitionStart(root, partition), base: sequenceBase(partition), ...report }
     })
   }
+}
+
+function totalOf(partitions: readonly Partition[]): number {
+  return partitions.reduce((sum, { deadLetters = 0 }) => sum + deadLetters, 0)
+}
+
+/** The cut may split a surrogate pair. */
+function shorten(text: string): string {
+  return text.slice(0, TEXT_LENGTH_MAX).toWellFormed()
 }

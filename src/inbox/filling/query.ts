@@ -3,7 +3,6 @@ import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxId } from '../../model/ids.ts'
 import { type BacklogIndex, tenantOf } from '../backlog/backlog-index.ts'
 import { scoreOf } from '../backlog/tracked-queue.ts'
-import { QUEUE_KINDS } from '../backlog/types.ts'
 import { readGroup } from '../groups/store/group-record.ts'
 import { SESSION_RECORD } from '../sessions/store/session-record.ts'
 import type { InboxCoprocessor } from '../store/coprocessor.ts'
@@ -40,7 +39,8 @@ export function withFillingQuery(coprocessor: InboxCoprocessor, index: BacklogIn
 
 /** A session that is attached counts too, because its node may have failed or its connection may be half-open. */
 function findConsumers(index: BacklogIndex, reader: Reader, { boundary, nowMs }: QueryContext): FillingConsumer[] {
-  const queues = QUEUE_KINDS.flatMap((kind) => index.within(boundary, kind))
+  const queues = (['session', 'group'] as const)
+    .flatMap((kind) => index.within(boundary, kind))
     .filter((queue) => scoreOf(queue.state) + queue.arrivals(nowMs) >= FILLING_MIN)
     .map((queue) => ({
       name: queue.name,

@@ -2,7 +2,7 @@ import type { Pass } from '../../kv/range/reconcile.ts'
 import { readNodes } from '../fencing/store/fencing.ts'
 import type { QueueLimits, QueueState } from '../queue/store/queue-record.ts'
 import { NEVER_SECONDS, type Session, sessionEndMs } from '../sessions/store/session-record.ts'
-import { isConnectorStart, isGroupStart } from '../store/schema.ts'
+import { isConnectorStart, isDeadLetterStart, isGroupStart } from '../store/schema.ts'
 import type { Inbox } from './records.ts'
 import { checkRoutes } from './routes.ts'
 
@@ -16,7 +16,8 @@ const PRESENCE_RETENTION_SECONDS = 86_400
 export function reconcileClient(inbox: Inbox): void {
   const { pass } = inbox
   let session: Session | null = null
-  if (!isGroupStart(inbox.start)) pass.check(inbox.keyOf('session'), () => (session = reconcileSession(inbox)))
+  if (!isGroupStart(inbox.start) && !isDeadLetterStart(inbox.start))
+    pass.check(inbox.keyOf('session'), () => (session = reconcileSession(inbox)))
   pass.check(inbox.keyOf('numbers'), () => reconcileNumbers(inbox, session))
   pass.check(inbox.keyOf('connector'), () => reconcileConnector(inbox, session))
   pass.check(inbox.keyOf('presence'), () => reconcilePresence(inbox, session))

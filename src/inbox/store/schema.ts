@@ -2,6 +2,7 @@ import { Buffer } from 'node:buffer'
 import { asBuffer } from '../../base/bytes/binary.ts'
 import { utf8Length, writeUtf8 } from '../../base/bytes/utf8.ts'
 import { connectorClientId, isConnectorInbox, parseConnectorInbox } from '../../model/connector-inbox.ts'
+import { deadLetterQueueName, isDeadLetterInbox } from '../../model/dead-letter-inbox.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import { isStreamInbox, parseStreamInbox, streamClientId } from '../../model/stream-inbox.ts'
 import type { GroupKey, InboxKey } from '../contract.ts'
@@ -9,8 +10,8 @@ import { rootInbox } from '../partitions/store/partitions.ts'
 import { damaged } from './wire.ts'
 
 /**
- * Key layout of the `inbox` column family. An inbox is the stored state of one persistent session, shared subscription
- * or connector queue. Its incarnation is a number that changes when the inbox is deleted and created again.
+ * Key layout of the `inbox` column family. An inbox is the stored state of one persistent session, shared subscription,
+ * connector queue or dead-letter queue. Its incarnation is a number that changes when the inbox is deleted and created again.
  *
  * Below, `|` joins the parts of a key, and `->` points to the stored value. Strings are UTF-8 and never contain U+0000,
  * so 0x00 terminates a key part:
@@ -178,11 +179,11 @@ export function isEntryKey(key: Uint8Array, start: Uint8Array): boolean {
   return key[start.length] === KIND_PARTS && key[start.length + 9] === PART_ENTRY
 }
 
-/** Whether a key belongs to a client's session, or to a message in the queue of a group or connector. */
+/** Whether a key belongs to a client's session, or to a message in any other inbox. */
 export function isSessionOrMessageKey(key: Uint8Array): boolean {
   const start = startOf(key)
   if (start === null || key[start.length] === KIND_INDEX) return false
-  if (!isGroupStart(start) && !isConnectorStart(start)) return true
+  if (isSessionStart(start)) return true
   return isEntryKey(key, start) || (key[start.length] === KIND_PARTS && key[start.length + 9] === PART_DEAD)
 }
 
@@ -335,9 +336,10 @@ export function groupInbox(group: GroupKey): InboxId {
 
 /**
  * Returns the display name of a stored queue's owner: the client id, the shared subscription as clients write it,
- * `$connector/NAME` or `$stream/NAME`.
+ * `$connector/NAME`, `$stream/NAME`, `$rule/NAME` or `$delayed`.
  */
 export function ownerNameOf(inbox: InboxId): string {
+  if (isDeadLetterInbox(inbox)) return deadLetterQueueName(inbox)
   if (isStreamInbox(inbox)) return streamClientId(parseStreamInbox(inbox).name)
   if (isConnectorInbox(inbox)) return connectorClientId(parseConnectorInbox(inbox).name)
   return inbox.startsWith(GROUP_MARK)
@@ -346,7 +348,7 @@ export function ownerNameOf(inbox: InboxId): string {
 }
 
 export function parseGroupInbox({ tenant, inbox }: InboxKey): GroupKey | null {
-  if (!inbox.startsWith(GROUP_MARK) || isConnectorInbox(inbox)) return null
+  if (!inbox.startsWith(GROUP_MARK) || isConnectorInbox(inbox) || isDeadLetterInbox(inbox)) return null
   const cut = inbox.indexOf('/')
   return { tenant, group: inbox.slice(2, cut), filter: rootInbox(inbox).slice(cut + 1), ordered: inbox[1] === 'o' }
 }
@@ -378,7 +380,18 @@ export function isTransientMember({ inbox }: { inbox: string }): boolean {
  * session.
  */
 export function isGroupStart(start: Uint8Array): boolean {
-  return start[start.indexOf(0) + 1] === 1 && !isConnectorStart(start)
+  return !isSessionStart(start) && !isConnectorStart(start) && !isDeadLetterStart(start)
+}
+
+/** Whether the inbox with the key prefix `start` is a client's session. */
+export function isSessionStart(start: Uint8Array): boolean {
+  return start[start.indexOf(0) + 1] !== 1
+}
+
+/** Whether the inbox with the key prefix `start` is a dead-letter queue. */
+export function isDeadLetterStart(start: Uint8Array): boolean {
+  const at = start.indexOf(0) + 1
+  return start[at] === 1 && start[at + 1] === 0x64 // 0x64 is the letter "d".
 }
 
 /**

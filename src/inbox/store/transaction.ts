@@ -24,7 +24,7 @@ import { type StoredWill, WILL_RECORD } from '../wills/store/will-record.ts'
 import type { Fenced, Keyed } from './command.ts'
 import type { CountEffect, Effect, QueueChange } from './effects.ts'
 import type { RecordKind } from './records.ts'
-import { assignedPrefix, isConnectorStart, nameOf, PART_ENTRY, partStart, withKind } from './schema.ts'
+import { assignedPrefix, isConnectorStart, isGroupStart, nameOf, PART_ENTRY, partStart, withKind } from './schema.ts'
 import { SequenceTable } from './sequence-table.ts'
 import { WrittenKeys } from './written-keys.ts'
 
@@ -155,7 +155,7 @@ export class InboxState {
    * with `GROUP_MARK`.
    */
   get isGroup(): boolean {
-    return this.name.charCodeAt(this.name.indexOf('\0') + 1) === 1 && !this.isConnector
+    return this.name.charCodeAt(this.name.indexOf('\0') + 1) === 1 && isGroupStart(this.key)
   }
 
   /** The number of this partition of a group's queue. It is 0 for the root, and for any other queue. */

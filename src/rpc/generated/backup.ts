@@ -50,6 +50,7 @@ export interface Record {
   stream: Stream | null
   streamMessage: StreamMessage | null
   usage: Usage | null
+  deadLetterQueue: DeadLetterQueue | null
 }
 
 /** What one cluster has counted for a tenant on one day. These records come last. */
@@ -201,7 +202,14 @@ export interface ConnectorQueue {
   partitions: number
 }
 
-/** An entry in the queue of the preceding Session, Group or ConnectorQueue. */
+/** The dead letters of a connector, of a rule, or of a tenant's delayed messages. Its Queued records follow it. */
+export interface DeadLetterQueue {
+  tenant: string
+  /** $connector/NAME, $rule/NAME or $delayed. */
+  name: string
+}
+
+/** An entry in the queue of the preceding Session, Group, ConnectorQueue or DeadLetterQueue. */
 export interface Queued {
   /** The position in the queue, from 1. It increases with every entry and may have gaps. */
   sequence: number
@@ -218,18 +226,30 @@ export interface Queued {
   packetId: number
   /** In a group: the client id of the member to which the QoS 2 delivery under `packet_id` has begun. */
   member: string
-  /** Set if the entry is a dead letter of a declared group. */
+  /** Set if the entry is a dead letter. */
   deadLetter: DeadLetter | null
 }
 
 /** The attempts of a dead letter, and how the last one failed. */
 export interface DeadLetter {
   attempts: number
-  /** connection-lost, ack-timeout, rejected, too-large or not-authorized. */
+  /** connection-lost, ack-timeout, rejected, too-large, not-authorized, unpublishable, rule-failed or overdue. */
   reason: string
   client: string
   /** As Unix time in ms. */
   failedAtMs: number
+  /** Present in a DeadLetterQueue. */
+  extension: DeadLetterExtension | null
+}
+
+/** Why a message is in a DeadLetterQueue. */
+export interface DeadLetterExtension {
+  /** It does not quote the payload. */
+  cause: string
+  /** Further text, which may quote the payload. */
+  detail: string
+  /** What the queue's owner needs for a retry. */
+  context: string
 }
 
 /** The retained message of a topic. */

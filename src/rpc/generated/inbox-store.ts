@@ -119,3 +119,26 @@ export interface AsideJob {
   /** The job is being tried again, because another job has succeeded. */
   isReleased: boolean
 }
+
+/** The fields that follow the failure record of a dead letter in a dead-letter queue (feature gate `dead-letter-queues`). */
+export interface FailureExtension {
+  /** Why the message has failed. It does not quote the payload. */
+  cause: string
+  /** Further text, which may quote the payload. */
+  detail: string
+  /** What the queue's owner needs for a retry. */
+  context: string
+}
+
+/** The command `add-dead-letter` (feature gate `dead-letter-queues`). */
+export interface AddDeadLetter {
+  /** The dead letter, encoded as a queue entry. */
+  value: Uint8Array
+  /** The queue takes one dead letter with this id. */
+  id: string | null
+  /** The limits of the queue. */
+  messagesMax: number
+  bytesMax: number
+  /** At its limits, the queue drops its oldest dead letters. Otherwise it refuses the new one. */
+  dropsOldest: boolean
+}

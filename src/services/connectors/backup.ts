@@ -258,7 +258,7 @@ export async function findConnector(
  * Builds the command that prepares the queue of a shared subscription or a connector to accept messages from a backup.
  * The command itself carries no messages.
  */
-export function admission({ backup }: RestoreOptions): RestorePart {
+export function admission({ backup }: Pick<RestoreOptions, 'backup'>): RestorePart {
   return { backup, replace: false, isFirst: true, isLast: false, session: null, subscriptions: [], entries: [] }
 }
 

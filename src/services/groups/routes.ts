@@ -1,27 +1,16 @@
 import { route } from '../../api/define-route.ts'
-import { PAYLOAD, withPayload } from '../../api/message-schemas.ts'
-import { DEFINITION_PAGE, type DefinitionPage, PAGE, pageOfDefinitions } from '../../api/paging.ts'
-import { field, list, object, optional } from '../../api/schema.ts'
+import { DEFINITION_PAGE, type DefinitionPage, pageOfDefinitions } from '../../api/paging.ts'
+import { field, object, optional } from '../../api/schema.ts'
 import { type GroupAdmin, groupKeyOf } from '../../groups/contract.ts'
-import type { GroupKey } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
-import { parseSequence, sequencePageOf } from '../queues/routes.ts'
+import { type DeadLetterAdmin, groupSource } from '../dead-letters/admin.ts'
+import { deadLetterRoutes } from '../dead-letters/routes.ts'
 import { checkCeilings } from './ceilings.ts'
-import type { DeadLetterAdmin } from './dead-letter-admin.ts'
-import { CHANGES, DEAD_LETTERS, FILTER, GROUP, GROUPS, NAME } from './schemas.ts'
+import { CHANGES, FILTER, GROUP, GROUPS, NAME } from './schemas.ts'
 import type { GroupViews } from './views.ts'
 
 const tag = 'groups'
-const SEQUENCE = { sequence: field('string', "The dead letter's `sequence`, from the list of dead letters.") }
-const RETRIED = object({
-  retried: field('integer', 'The number of messages that are queued again.'),
-  warnings: list(
-    field('string'),
-    'Says that later jobs have overtaken the retried ones, and whether the queue was too full for all.',
-  ),
-})
-const DELETED = object({ deleted: field('integer', 'The number of deleted messages.') })
 
 export interface GroupServices {
   groups: GroupAdmin
@@ -30,8 +19,7 @@ export interface GroupServices {
   deadLetters: DeadLetterAdmin
 }
 
-export function groupRoutes(services: GroupServices) {
-  const { groups, views, settings } = services
+export function groupRoutes({ groups, views, settings, deadLetters }: GroupServices) {
   const listPage = async (tenant: TenantId | null, page: DefinitionPage, checkpoint: () => Promise<void>) => {
     const { entries, next } = pageOfDefinitions(page, (countMax, after) => groups.list(tenant, countMax, after))
     return { ...(await views.list(entries, checkpoint)), next }
@@ -92,52 +80,11 @@ export function groupRoutes(services: GroupServices) {
         return { deleted: await groups.delete(tenant, name) }
       },
     }),
-    ...deadLetterRoutes(services),
-  ]
-}
-
-function deadLetterRoutes({ groups, deadLetters }: GroupServices) {
-  const find = async ({ tenant, name }: { tenant: TenantId; name: string }): Promise<GroupKey> =>
-    groupKeyOf(await groups.get(tenant, name))
-  return [
-    route('GET /tenants/{tenant}/declared-groups/{name}/dead-letters', {
-      role: 'read',
+    ...deadLetterRoutes('/tenants/{tenant}/declared-groups/{name}/dead-letters', {
       tag,
-      summary: 'List the messages that have used up their attempts. Payloads require the role `publish`.',
-      query: { ...PAGE, payload: PAYLOAD },
-      result: DEAD_LETTERS,
-      handle: async (request) =>
-        deadLetters.list(await find(request.params), sequencePageOf(request.query), withPayload(request)),
-    }),
-    route('POST /tenants/{tenant}/declared-groups/{name}/dead-letters/retry', {
-      role: 'operate',
-      tag,
-      summary: 'Return all dead letters to the queue, with new attempts.',
-      result: RETRIED,
-      handle: async ({ params }) => deadLetters.retry(await find(params), null),
-    }),
-    route('POST /tenants/{tenant}/declared-groups/{name}/dead-letters/{sequence}/retry', {
-      role: 'operate',
-      tag,
-      summary: 'Return one dead letter to the queue, with new attempts.',
-      params: SEQUENCE,
-      result: RETRIED,
-      handle: async ({ params }) => deadLetters.retry(await find(params), parseSequence(params.sequence)),
-    }),
-    route('POST /tenants/{tenant}/declared-groups/{name}/dead-letters/purge', {
-      role: 'operate',
-      tag,
-      summary: 'Delete all dead letters.',
-      result: DELETED,
-      handle: async ({ params }) => deadLetters.delete(await find(params), null),
-    }),
-    route('DELETE /tenants/{tenant}/declared-groups/{name}/dead-letters/{sequence}', {
-      role: 'operate',
-      tag,
-      summary: 'Delete one dead letter.',
-      params: SEQUENCE,
-      result: DELETED,
-      handle: async ({ params }) => deadLetters.delete(await find(params), parseSequence(params.sequence)),
+      what: 'the messages that have used up their attempts',
+      admin: deadLetters,
+      find: async ({ tenant, name }) => groupSource(groupKeyOf(await groups.get(tenant, name))),
     }),
   ]
 }

@@ -1,9 +1,7 @@
 import { Type } from '@sinclair/typebox'
-import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
 import { NEXT } from '../../api/paging.ts'
 import { choice, field, list, nullable, object, optional, TEXT, warned } from '../../api/schema.ts'
 import { GROUP_OPTIONS } from '../../groups/definition.ts'
-import { FAILURE_REASONS } from '../../inbox/index.ts'
 import { QUEUE, QUEUE_DETAILS } from '../queues/schemas.ts'
 
 export const NAME = field('string', 'The NAME in `$share/NAME/FILTER`: up to 128 letters, digits and _ . : @ -')
@@ -50,17 +48,3 @@ const DEFINITION = {
 
 export const GROUP = warned({ ...DEFINITION, queue: nullable(QUEUE_DETAILS) })
 export const GROUPS = object({ groups: list(warned({ ...DEFINITION, queue: nullable(QUEUE) })), next: NEXT })
-
-export const DEAD_LETTERS = object({
-  deadLetters: list(
-    object({
-      sequence: field('integer', 'The position that the message had in the queue.'),
-      attempts: field('integer'),
-      reason: choice(FAILURE_REASONS, { type: 'string', description: 'Why the last attempt failed.' }),
-      client: field('string', 'The worker of the last attempt.'),
-      time: Type.String({ format: 'date-time', description: 'When the last attempt failed.' }),
-      message: MESSAGE_OUTPUT,
-    }),
-  ),
-  next: NEXT,
-})

@@ -10,7 +10,7 @@ import { scanInboxes } from '../../inbox/store/scan.ts'
 import {
   isConnectorStart,
   isEntryKey,
-  isGroupStart,
+  isSessionStart,
   KIND_PARTS,
   KIND_QUEUE_STATE,
   ownerNameOf,
@@ -61,5 +61,5 @@ export const INBOX_SALVAGE: KeySpaceSalvage = {
 
 function labelOf(start: Buffer): string {
   const { tenant, inbox } = parseStart(start)
-  return named(isGroupStart(start) || isConnectorStart(start) ? 'queue' : 'session', ownerNameOf(inbox), tenant)
+  return named(isSessionStart(start) ? 'session' : 'queue', ownerNameOf(inbox), tenant)
 }

@@ -15,6 +15,7 @@ import {
   sequenceBase,
   type WholeQueue,
 } from '../../inbox/index.ts'
+import { deadLetterInbox, parseDeadLetterQueueName } from '../../model/dead-letter-inbox.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import { isValidTopicFilter, parseSharedFilter } from '../../model/topic.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
@@ -58,7 +59,7 @@ export class QueueAdmin {
     const { inbox, names } = this.#parts
     const [stored, unstored] = await Promise.all([
       inbox.queues.list(tenant, selection),
-      selection.kind === 'session' ? { groups: [], more: false, silent: [] } : this.#unstored(tenant, ''),
+      (selection.kind ?? 'group') !== 'group' ? { groups: [], more: false, silent: [] } : this.#unstored(tenant, ''),
     ])
     const all = [...stored.queues.map((report) => storedView(report, names, this.#parts.clock)), ...unstored.groups]
     all.sort(furthestBehind(selection.sort))
@@ -85,6 +86,9 @@ export class QueueAdmin {
     const { mqtt, names, clock } = this.#parts
     const report = await this.#report(name)
     if (report === null) {
+      // A client id may look like the name of a dead-letter queue, and takes precedence.
+      if (name.kind === undefined && parseDeadLetterQueueName(name.queue) !== null)
+        return await this.show({ ...name, kind: 'dead-letters' })
       if (kindOf(name) !== 'group') throw notFound(name)
       return await untilKnown(clock, `find queue ${quote(name.queue)}`, async (deadlineMs) => {
         const { groups, silent } = await this.#unstored(name.tenant, name.queue, { deadlineMs, conclusive: true })
@@ -171,6 +175,8 @@ function kindOf({ queue, kind }: QueueName): QueueKind {
 function keyOf(name: QueueName): InboxKey {
   const { tenant, queue } = name
   if (kindOf(name) === 'session' && isSessionName(queue)) return { tenant, inbox: queue as InboxId }
+  const owner = name.kind === 'dead-letters' ? parseDeadLetterQueueName(queue) : null
+  if (owner !== null) return { tenant, inbox: deadLetterInbox(owner) }
   const shared = isValidTopicFilter(queue) ? parseSharedFilter(queue) : null
   if (shared !== null) return { tenant, inbox: groupInbox({ tenant, ...shared }) }
   throw new BrokerError(
@@ -183,7 +189,9 @@ function notFound(name: QueueName): BrokerError {
   const cause =
     kindOf(name) === 'group'
       ? 'that group is not declared, and no persistent session is a member of it'
-      : "no persistent session has that client id (write a group as '$share/GROUP/FILTER')"
+      : name.kind === 'dead-letters'
+        ? 'no dead letter was stored under that name'
+        : "no persistent session has that client id (write a group as '$share/GROUP/FILTER')"
   return new BrokerError(
     'NOT_FOUND',
     `There is no stored queue ${quote(name.queue)} in tenant "${name.tenant}": ${cause}`,

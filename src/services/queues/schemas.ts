@@ -3,7 +3,10 @@ import { choice, field, list, object, orNull } from '../../api/schema.ts'
 import { PROBLEMS_MAX, QUEUE_KINDS, STUCK_SECONDS } from '../../inbox/index.ts'
 
 export const QUEUE = object({
-  name: field('string', 'The client id, or the shared subscription.'),
+  name: field(
+    'string',
+    'The client id, the shared subscription, or the owner of a dead-letter queue: `$connector/NAME`, `$rule/NAME` or `$delayed`.',
+  ),
   kind: choice(QUEUE_KINDS, { type: 'string' }),
   stored: field(
     'boolean',
@@ -25,7 +28,7 @@ export const QUEUE = object({
     `true if messages wait for a group or a connected session, and none was acknowledged for ${STUCK_SECONDS} s.`,
   ),
   refusing: field('boolean', 'true while the queue is full and refuses publishers.'),
-  deadLetters: field('integer', 'Stored messages of a declared group that have used up their attempts.'),
+  deadLetters: field('integer', 'Stored dead letters of a declared group, or of a dead-letter queue.'),
   pausedUntil: orNull(
     'string',
     "When a declared group's pause between dead letters ends, unless a job succeeds first. null without a pause or messages.",

@@ -85,6 +85,11 @@ const commands: EachType<Command> = {
     { type: 'dead-letters', key, incarnation: 300, action: 'return', from: 2, to: 9 },
     '010001 2a 057400633100 01 ac02 02 09',
   ],
+  'add-dead-letter': [
+    { type: 'add-dead-letter', key, value: Buffer.of(1, 2), id: 'a', messagesMax: 3, bytesMax: 300, dropsOldest: true },
+    '010001 45 057400633100 0e 0a020102 120161 1803 20ac02 2801',
+  ],
+  'remove-dead-letters': [{ type: 'remove-dead-letters', key }, '010001 46 057400633100'],
   'begin-pause': [{ type: 'begin-pause', key }, '010001 31 057400633100'],
   'end-pause': [{ type: 'end-pause', key }, '010001 32 057400633100'],
   'member-fail': [

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest'
 import type { GroupSettings } from '../../../src/model/group-settings.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
-import { DeadLetterAdmin } from '../../../src/services/groups/dead-letter-admin.ts'
+import { DeadLetterAdmin, groupSource } from '../../../src/services/dead-letters/admin.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { seeds } from '../simulator/seeds.ts'
 import { ConsumerTrial, type Habits, type TrialConsumer } from './consumer-trial.ts'
@@ -33,7 +33,7 @@ async function setUp(settings: Partial<GroupSettings> = {}) {
     world.resolve(parts().groups.create(GROUP.tenant, name, { filter, attemptsMax: 3, ...settings }))
   await declare('jobs', 'data')
   const admin = () => new DeadLetterAdmin(parts().inbox.deadLetters, world.clock)
-  const list = (after = 0, limit = 1_000) => world.resolve(admin().list(GROUP, { after, limit }, true))
+  const list = (after = 0, limit = 1_000) => world.resolve(admin().list(groupSource(GROUP), { after, limit }, true))
   const dead = async () => (await list()).deadLetters.map(({ message }) => Number(message.payload))
   const untilDead = async (count: number, msMax = 100_000) => {
     for (let polls = 0; polls < msMax / 200 && (await dead()).length < count; polls++) await trial.wait(200)
@@ -335,7 +335,7 @@ describe('dead letters', () => {
         await trial.wait(50)
       }
       expect(await dead()).toEqual([0])
-      expect(await world.resolve(admin().retry(GROUP, null))).toMatchObject({ retried: 1 })
+      expect(await world.resolve(admin().retry(groupSource(GROUP), null))).toMatchObject({ retried: 1 })
       const worker = await trial.connect('repaired', WORKER)
       await trial.msUntil()
       // The jobs that have stepped aside follow those of other keys.
@@ -373,9 +373,11 @@ describe('dead letters', () => {
 
     const last = deadLetters.at(-1)!
     expect(last.sequence).toBeGreaterThan(10 ** 13)
-    expect(await world.resolve(admin().delete(GROUP, 1))).toEqual({ deleted: 1 })
-    await expect(world.resolve(admin().retry(GROUP, 1))).rejects.toThrow('Group "jobs" has no dead letter 1')
-    expect(await world.resolve(admin().retry(GROUP, last.sequence))).toMatchObject({ retried: 1 })
+    expect(await world.resolve(admin().delete(groupSource(GROUP), 1))).toEqual({ deleted: 1 })
+    await expect(world.resolve(admin().retry(groupSource(GROUP), 1))).rejects.toThrow(
+      'Group "jobs" has no dead letter 1',
+    )
+    expect(await world.resolve(admin().retry(groupSource(GROUP), last.sequence))).toMatchObject({ retried: 1 })
     const worker = await trial.connect('next', WORKER)
     await trial.msUntil(1)
     expect(worker.done).toEqual([Number(last.message.payload)])

@@ -1,4 +1,5 @@
 import type { TenantId } from '../../../src/model/ids.ts'
+import { groupSource } from '../../../src/services/dead-letters/admin.ts'
 import { isStored, type QueuePlan } from '../../faults/chaos/consumers/plan.ts'
 import { ConsumerWorkload, filterOf, TENANT as TENANT_NAME } from '../../faults/chaos/consumers/workload.ts'
 import { idOf } from '../../faults/durability/peer.ts'
@@ -130,7 +131,7 @@ function recordMoves(it: BrokerWorld): (clientId: string, atMs: number) => boole
 async function deadLettersOf({ up }: BrokerWorld, queue: QueuePlan): Promise<string[]> {
   const group = { tenant: TENANT, group: groupOf(queue), filter: filterOf(PREFIX), ordered: false }
   const page = await up[0]!
-    .node!.services.parts.inbox.deadLetters.list(group, { after: 0, limit: 1_000 })
+    .node!.services.parts.inbox.deadLetters.list(groupSource(group).key, { after: 0, limit: 1_000 })
     .catch(() => null)
   return page?.entries.map(({ message }) => idOf({ payload: Buffer.from(message!.payload) })) ?? []
 }

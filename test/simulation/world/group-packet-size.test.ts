@@ -2,7 +2,7 @@
 import type { QoS } from 'mqtt-packet'
 import { beforeAll, describe, expect, test } from 'vitest'
 import type { TenantId } from '../../../src/model/ids.ts'
-import { DeadLetterAdmin } from '../../../src/services/groups/dead-letter-admin.ts'
+import { DeadLetterAdmin, groupSource } from '../../../src/services/dead-letters/admin.ts'
 import { ConsumerTrial } from './consumer-trial.ts'
 import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
 
@@ -73,7 +73,7 @@ test.each(['none', 'publisher'])(
     for (const payload of ['x'.repeat(100), 'small']) await world.resolve(publishers[0]!.publish(orderKey, payload))
     await trial.wait(300)
     const admin = new DeadLetterAdmin(parts.inbox.deadLetters, world.clock)
-    const { deadLetters } = await world.resolve(admin.list(group, { after: 0, limit: 10 }, false))
+    const { deadLetters } = await world.resolve(admin.list(groupSource(group), { after: 0, limit: 10 }, false))
     expect([member.got, deadLetters]).toMatchObject([['small'], []])
     const large = await connected(trial.it, trial.follower, { id: `${orderKey}-large` })
     await world.resolve(large.subscribe(`$share/${orderKey}/${orderKey}`))

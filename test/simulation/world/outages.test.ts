@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { groupInbox } from '../../../src/inbox/index.ts'
 import type { GroupSettings } from '../../../src/model/group-settings.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
-import { DeadLetterAdmin } from '../../../src/services/groups/dead-letter-admin.ts'
+import { DeadLetterAdmin, groupSource } from '../../../src/services/dead-letters/admin.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { ConsumerTrial, type Habits, TrialConsumer } from './consumer-trial.ts'
 import { checkDisk } from './disks.ts'
@@ -115,7 +115,7 @@ class Site {
   async dead(): Promise<number[]> {
     const { world, up } = this.trial.it
     const admin = new DeadLetterAdmin(up[0]!.node!.services.parts.inbox.deadLetters, world.clock)
-    const { deadLetters } = await world.resolve(admin.list(GROUP, { after: 0, limit: 1_000 }, true))
+    const { deadLetters } = await world.resolve(admin.list(groupSource(GROUP), { after: 0, limit: 1_000 }, true))
     return deadLetters.map(({ message }) => Number(message.payload))
   }
 
@@ -166,7 +166,10 @@ describe('workers that exit', () => {
     await site.recover(10)
     site.isDown = true
     await site.trial.it.world.resolve(
-      new DeadLetterAdmin(it.up[0]!.node!.services.parts.inbox.deadLetters, it.world.clock).retry(GROUP, null),
+      new DeadLetterAdmin(it.up[0]!.node!.services.parts.inbox.deadLetters, it.world.clock).retry(
+        groupSource(GROUP),
+        null,
+      ),
     )
     await site.pass(8_000)
     expect(await site.dead()).toHaveLength(1)

@@ -16,9 +16,9 @@ import {
   Text,
   Time,
 } from '../../ui/index.ts'
+import { DeadLetters } from '../dead-letters/dead-letters.tsx'
 import { ProblemBadges, ProblemNotices } from '../queues/problems.tsx'
 import { Consumers, Statistics } from '../queues/queue.tsx'
-import { DeadLetters } from './dead-letters.tsx'
 import { DROP_POLICIES, EditDialog, type Group } from './editor.tsx'
 
 export function GroupPage({ name }: { name: string }): VNode {
@@ -47,7 +47,12 @@ export function GroupPage({ name }: { name: string }): VNode {
               <>
                 <ProblemNotices queue={group.queue} />
                 <Statistics queue={group.queue} />
-                <DeadLetters group={group} total={group.queue.deadLetters} />
+                <DeadLetters
+                  path="/tenants/{tenant}/declared-groups/{name}/dead-letters"
+                  tenant={group.tenant}
+                  name={group.name}
+                  description="Messages that have used up their attempts. Later jobs have overtaken them, so a retry runs them out of order. Where order matters most, set the attempts to 0 (--attempts 0)."
+                />
               </>
             )}
             <Settings group={group} />

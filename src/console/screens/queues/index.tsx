@@ -20,7 +20,7 @@ import { Fill, formatOldest, type Queue } from './common.tsx'
 import { ProblemBadges, QueueProblems } from './problems.tsx'
 import { QueuePage } from './queue.tsx'
 
-const KINDS = ['session', 'group'] as const
+const KINDS = ['session', 'group', 'dead-letters'] as const
 const SORTS = [
   ['messages', 'Most messages'],
   ['fill', 'Fullest'],

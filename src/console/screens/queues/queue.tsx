@@ -58,8 +58,8 @@ export function QueuePage({ of }: { of: QueueKey }): VNode {
             <ProblemNotices queue={queue} />
             {queue.deadLetters > 0 && (
               <Notice tone="warn">
-                This group has{' '}
-                <a href={href(['groups', queue.name.split('/')[1]!])}>{plural(queue.deadLetters, 'dead letter')}</a>.
+                This {queue.kind === 'group' ? 'group' : 'queue'} has{' '}
+                <a href={deadLettersHref(queue)}>{plural(queue.deadLetters, 'dead letter')}</a>.
               </Notice>
             )}
             {queue.stored ? (
@@ -77,6 +77,12 @@ export function QueuePage({ of }: { of: QueueKey }): VNode {
       {declaring.dialog}
     </Page>
   )
+}
+
+/** Returns the page that lists a queue's dead letters: that of its group, connector or rule, or of the delayed messages. */
+function deadLettersHref({ kind, name }: { kind: string; name: string }): string {
+  const [owner, ownName] = name.slice(1).split('/') as [string, string?]
+  return href(ownName === undefined ? [owner] : [kind === 'group' ? 'groups' : `${owner}s`, ownName])
 }
 
 export function Consumers({ members }: { members: readonly Member[] }): VNode {

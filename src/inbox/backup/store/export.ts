@@ -18,7 +18,9 @@ import {
   assignedPrefix,
   inboxEnd,
   isConnectorStart,
+  isDeadLetterStart,
   isGroupStart,
+  isSessionStart,
   isTransientMember,
   KIND_QUEUE_STATE,
   KIND_SESSION,
@@ -96,7 +98,7 @@ class PageReader {
       const key = Buffer.from(start)
       const resumed = equalKeys(key, from) ? inside : null
       if (this.#cost >= PAGE_COST_MAX || this.#bytes >= PAGE_BYTES_MAX) return { from: key, inside: null }
-      const isShared = isGroupStart(key) || isConnectorStart(key)
+      const isShared = !isSessionStart(key)
       if (isShared !== (kind === 'shared')) {
         // A backup exports sessions and shared subscriptions in separate passes, so skip this tenant's keys of the kind
         // not being exported. Within a tenant, shared subscriptions sort before sessions.
@@ -145,6 +147,7 @@ class PageReader {
    */
   #begin(part: InboxPart, session: Session | null, queue: QueueState): InboxPosition | null {
     const { key } = part
+    if (isDeadLetterStart(key) && !queue.deadLetters) return null
     const isClient = session !== null && !isConnectorStart(key)
     // Leave expired and clean sessions out of the backup. A clean session is stored only for its will, and ends with
     // its connection.

@@ -9,6 +9,7 @@
 import { within } from '../../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../../kv/range/coprocessor.ts'
 import { isShared } from '../../../model/topic.ts'
+import { appendDeadLetter, openDeadLetterQueue } from '../../dead-letters/store/dead-letter-queue.ts'
 import { putDeadLetter } from '../../dead-letters/store/dead-letters.ts'
 import { assignAll } from '../../groups/store/group-assign.ts'
 import {
@@ -33,7 +34,15 @@ import { countSession, type Session, sessionEndMs } from '../../sessions/store/s
 import { encodeSubscription } from '../../sessions/store/subscription-record.ts'
 import type { InboxRef, Status } from '../../store/command.ts'
 import { readRecord } from '../../store/records.ts'
-import { KIND_SESSION, PART_FILTER, partStart, textKey, withKind } from '../../store/schema.ts'
+import {
+  isDeadLetterStart,
+  isSessionStart,
+  KIND_SESSION,
+  PART_FILTER,
+  partStart,
+  textKey,
+  withKind,
+} from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { numbersOf } from '../../wills/store/will.ts'
 import { RESTORE_RECORD, type RestoreMark } from './restore-mark.ts'
@@ -55,7 +64,8 @@ const PACKET_IDS = SEQUENCES_MAX + 1
 
 export function restore(txn: InboxTxn, command: RestoreCommand): RestoreResponse {
   const inbox = txn.inbox(command.key)
-  if (inbox.isGroup || inbox.isConnector) return respond(restoreShared(txn, inbox, command))
+  if (isDeadLetterStart(inbox.key) && command.isFirst) openDeadLetterQueue(txn, inbox)
+  if (!isSessionStart(inbox.key)) return respond(restoreShared(txn, inbox, command))
   const outcome = openSession(txn, inbox, command)
   if (outcome !== 'restored' && outcome !== 'replaced') return respond(outcome)
   const session = inbox.session.get()!
@@ -243,8 +253,8 @@ function store(
 }
 
 /**
- * Restores messages from a backup into the queue of a shared subscription or a connector. The messages are skipped
- * unless the connector, or a member of the subscription, has been restored from the same backup.
+ * Restores messages from a backup into any queue but a session's. They are skipped unless a first part has admitted the
+ * backup, as the restore of a connector or of a group's member does.
  */
 function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand): RestoreOutcome {
   const queue = inbox.queue.get()
@@ -255,7 +265,8 @@ function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand
   const entries = takeNew(mark, command)
   inbox.restoreMark.set(mark)
   if (inbox.isGroup) appendToGroup(txn, { inbox, queue, group: inbox.group.get()! }, entries, mark)
-  else for (const { value } of entries) append(txn, inbox, value)
+  else if (inbox.isConnector) for (const { value } of entries) append(txn, inbox, value)
+  else for (const { value } of entries) appendDeadLetter(txn, inbox, queue, value)
   return entries.length === 0 && command.entries.length > 0 ? 'present' : 'restored'
 }
 

@@ -1,7 +1,7 @@
 /**
- * The messages that a declared group no longer delivers (feature gate `declared-groups`). A dead letter keeps its
- * sequence number. With the feature gate `job-rules`, the group's limits apply to its jobs and to its dead letters
- * separately. Before that, they apply to both together.
+ * The dead letters of an inbox: the messages that a declared group no longer delivers (feature gate `declared-groups`), or
+ * those of a dead-letter queue. A group's dead letter keeps its sequence number. With the feature gate `job-rules`, the
+ * group's limits apply to its jobs and to its dead letters separately. Before that, they apply to both together.
  */
 
 import { type GroupContext, orderingKeyIn, putReturned } from '../../groups/store/group-entries.ts'
@@ -18,7 +18,7 @@ import {
   sequenceOf,
   transientClientOf,
 } from '../../store/schema.ts'
-import type { InboxTxn } from '../../store/transaction.ts'
+import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import type { DeadLettersCommand, DeadLettersResponse } from './types.ts'
 
 /** One command retries or deletes at most this many dead letters, and about this many bytes. */
@@ -26,6 +26,9 @@ const STEP_ENTRIES_MAX = 1_024
 const STEP_BYTES_MAX = 4 * 1024 * 1024
 /** Dead letters per read. It is small, because their sizes are unknown. */
 const SCAN_ENTRIES = 16
+
+/** An inbox with dead letters. A dead-letter queue has no group, and so never retries them itself. */
+export type DeadLetterContext = GroupContext | { inbox: InboxState; queue: QueueState; group?: undefined }
 
 /** Returns the record of a message whose first attempt has failed just now. */
 export function newFailure(txn: InboxTxn, member: GroupMember, reason: FailureReason): Failure {
@@ -50,7 +53,7 @@ export function moveToDeadLetters(txn: InboxTxn, opened: GroupContext, sequence:
   const { inbox, queue } = opened
   const value = txn.entry(inbox, queue.incarnation, sequence)!
   const deadLetter = withFailure(value, failure)
-  if (queue.hasJobRules && !queue.limits.refuses) dropOldest(txn, opened, deadLetter.length)
+  if (queue.hasJobRules && !queue.limits.refuses) dropOldestDeadLetters(txn, opened, deadLetter.length)
   putDeadLetter(txn, opened, sequence, deadLetter)
   txn.removeEntry(inbox, queue, sequence, value.length)
   inbox.discarded++
@@ -58,18 +61,21 @@ export function moveToDeadLetters(txn: InboxTxn, opened: GroupContext, sequence:
 }
 
 /** Makes space for a dead letter of this size. Above a lowered limit, it frees no more than the new one takes. */
-function dropOldest(txn: InboxTxn, opened: GroupContext, bytes: number): void {
+export function dropOldestDeadLetters(txn: InboxTxn, opened: DeadLetterContext, bytes: number): void {
   const { inbox, queue, group } = opened
-  const limits = group.division ?? queue.limits
+  const limits = group?.division ?? queue.limits
   const messagesMax = Math.max(limits.messagesMax, queue.deadLetters ?? 0)
   const bytesMax = Math.max(limits.bytesMax, queue.deadLetterBytes ?? 0)
   const end = deadLetterKey(opened, queue.tail + 1)
   let count = 0
   while (queue.deadLetters && (queue.deadLetters >= messagesMax || queue.deadLetterBytes! + bytes > bytesMax)) {
-    const [oldest] = txn.scan({ start: deadLetterKey(opened, group.deadLettersFrom ?? 0), end }, 1)
+    const from = group ? (group.deadLettersFrom ?? 0) : queue.head
+    const [oldest] = txn.scan({ start: deadLetterKey(opened, from), end }, 1)
     if (oldest === undefined) break
-    group.deadLettersFrom = sequenceOf(oldest.key)
-    deleteDeadLetter(txn, opened, group.deadLettersFrom)
+    const sequence = sequenceOf(oldest.key)
+    if (group) group.deadLettersFrom = sequence
+    else queue.head = sequence
+    deleteDeadLetter(txn, opened, sequence)
     count++
   }
   if (count === 0) return
@@ -82,14 +88,14 @@ export function hasDeadLetter(txn: InboxTxn, opened: GroupContext, sequence: num
   return Boolean(opened.queue.deadLetters) && txn.get(deadLetterKey(opened, sequence)) !== undefined
 }
 
-export function putDeadLetter(txn: InboxTxn, opened: GroupContext, sequence: number, value: Uint8Array): void {
+export function putDeadLetter(txn: InboxTxn, opened: DeadLetterContext, sequence: number, value: Uint8Array): void {
   txn.put(deadLetterKey(opened, sequence), value)
-  if (sequence < (opened.group.deadLettersFrom ?? 0)) opened.group.deadLettersFrom = sequence
+  if (opened.group && sequence < (opened.group.deadLettersFrom ?? 0)) opened.group.deadLettersFrom = sequence
   countDeadLetters(txn, opened.queue, 1, value.length)
 }
 
 /** Deletes a dead letter, if it exists. */
-export function deleteDeadLetter(txn: InboxTxn, opened: GroupContext, sequence: number): void {
+export function deleteDeadLetter(txn: InboxTxn, opened: DeadLetterContext, sequence: number): void {
   if (!opened.queue.deadLetters) return
   const key = deadLetterKey(opened, sequence)
   const value = txn.get(key)
@@ -99,7 +105,11 @@ export function deleteDeadLetter(txn: InboxTxn, opened: GroupContext, sequence: 
 }
 
 /** Takes one step of an operator's request. The caller assigns the retried entries. */
-export function editDeadLetters(txn: InboxTxn, opened: GroupContext, command: DeadLettersCommand): DeadLettersResponse {
+export function editDeadLetters(
+  txn: InboxTxn,
+  opened: DeadLetterContext,
+  command: DeadLettersCommand,
+): DeadLettersResponse {
   const end = deadLetterKey(opened, command.to + 1)
   let next = command.from
   let messages = 0
@@ -112,8 +122,8 @@ export function editDeadLetters(txn: InboxTxn, opened: GroupContext, command: De
       const sequence = sequenceOf(key)
       txn.delete(key)
       countDeadLetters(txn, opened.queue, -1, -value.length)
-      if (command.action === 'return') requeue(txn, opened, sequence, value)
-      if (command.action === 'append') requeue(txn, opened, ++opened.queue.tail, value)
+      if (opened.group && command.action === 'return') requeue(txn, opened, sequence, value)
+      if (opened.group && command.action === 'append') requeue(txn, opened, ++opened.queue.tail, value)
       next = sequence + 1
       messages++
       bytes += value.length
@@ -148,6 +158,6 @@ function countDeadLetters(txn: InboxTxn, queue: QueueState, messages: number, by
   txn.count.bytes += bytes
 }
 
-function deadLetterKey({ inbox, queue }: GroupContext, sequence: number): Buffer {
+function deadLetterKey({ inbox, queue }: DeadLetterContext, sequence: number): Buffer {
   return sequenceKey(partStart(inbox.key, queue.incarnation, PART_DEAD), sequence)
 }

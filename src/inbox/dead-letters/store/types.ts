@@ -1,6 +1,6 @@
 import type { Member } from '../../groups/store/types.ts'
 import type { FailureReason } from '../../queue/store/failure-record.ts'
-import type { InboxRef, Status } from '../../store/command.ts'
+import type { InboxRef, Keyed, Status } from '../../store/command.ts'
 import type { CommandExtension } from '../../store/extensions.ts'
 
 /** Returns entries that a member has failed to process, or makes them dead letters (feature gate `declared-groups`). */
@@ -25,10 +25,20 @@ export interface FailedDelivery {
   isSingledOut: boolean
 }
 
+/** Appends a dead letter to a dead-letter queue (feature gate `dead-letter-queues`). `AddDeadLetter` describes the fields. */
+export interface AddDeadLetterCommand extends Keyed {
+  type: 'add-dead-letter'
+  value: Uint8Array
+  id?: string
+  messagesMax: number
+  bytesMax: number
+  dropsOldest?: boolean
+}
+
 /** Edits the dead letters with sequence numbers in [from, to] (feature gate `declared-groups`). */
 export interface DeadLettersCommand extends InboxRef {
   type: 'dead-letters'
-  /** `return` retries them at their places in the queue, and `append` at its end. */
+  /** `return` retries them at their places in the queue, and `append` at its end. A dead-letter queue knows only `delete`. */
   action: 'delete' | 'return' | 'append'
   from: number
   to: number

@@ -1,9 +1,18 @@
-/** The history of a declared group's message that a member has failed to process (feature gate `declared-groups`). */
+/** The history of a dead letter, or of a declared group's message that a member has failed to process (feature gate `declared-groups`). */
 import { BOOLEAN, struct, TEXT, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'
+import type { FailureExtension } from '../../store/extensions.ts'
 import { storedOneOf } from '../../store/wire.ts'
 
-/** An index in this list is the stored code. `rejected` is a PUBACK with an error code. */
-export const FAILURE_REASONS = ['connection-lost', 'ack-timeout', 'rejected', 'too-large', 'not-authorized'] as const
+/** `rejected` is a PUBACK with an error code. In a dead-letter queue, it is the verdict on a connector's outbound message. */
+export const GROUP_FAILURE_REASONS = [
+  'connection-lost',
+  'ack-timeout',
+  'rejected',
+  'too-large',
+  'not-authorized',
+] as const
+/** An index in this list is the stored code. `unpublishable` is a connector's inbound message. */
+export const FAILURE_REASONS = [...GROUP_FAILURE_REASONS, 'unpublishable', 'rule-failed', 'overdue'] as const
 export type FailureReason = (typeof FAILURE_REASONS)[number]
 
 /** A longer client id is truncated, because it is stored with every message of a window. */
@@ -14,7 +23,8 @@ export const CHANCE_FAILURES_MAX = 3
 
 export const FAILURE_REASON = storedOneOf('the reason of a failed delivery', FAILURE_REASONS)
 
-export type Failure = ValueOf<typeof FAILURE>
+/** Only a dead-letter queue stores the `extension` (feature gate `dead-letter-queues`). */
+export type Failure = ValueOf<typeof FAILURE> & { extension?: FailureExtension }
 export const FAILURE = struct({
   /** The deliveries that have failed, whatever the cause. */
   deliveries: VARINT,
@@ -32,3 +42,11 @@ export const FAILURE = struct({
   sentAtMs: VARINT,
   failedAtMs: VARINT,
 })
+
+/** Returns the record of a dead letter whose deliveries are not known. */
+export function finalFailure(
+  known: Pick<Failure, 'attempts' | 'reason' | 'client' | 'failedAtMs' | 'extension'>,
+): Failure {
+  const history = { deliveries: known.attempts, stalls: 0, isSingledOut: false, needsNewConnection: false }
+  return { ...history, ...known, sentAtMs: known.failedAtMs }
+}

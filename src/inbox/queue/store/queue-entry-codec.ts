@@ -9,6 +9,7 @@
  * - 16 (released): PUBREC has arrived for this QoS 2 message, and only PUBREL remains to be sent.
  * - 32 (standing): a retained message that is sent because of a new subscription.
  * - 64: the record of `failure-record.ts` follows (feature gate `declared-groups`).
+ * - 128: that record ends with a `FailureExtension` (feature gate `dead-letter-queues`).
  *
  * Hot path: a message for many queues is encoded once per batch, and queues that need the same flags share the bytes
  * (bench: `insert`, 1 message to 10,000 inboxes).
@@ -18,6 +19,7 @@ import { Buffer } from 'node:buffer'
 import { asBuffer, BinaryWriter } from '../../../base/bytes/binary.ts'
 import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../../model/message.ts'
 import type { FeedEntry, InsertTarget } from '../../contract.ts'
+import { readExtension, writeExtension } from '../../store/extensions.ts'
 import { createRecordReader } from '../../store/wire.ts'
 import { FAILURE, type Failure } from './failure-record.ts'
 
@@ -26,6 +28,7 @@ const IDENTIFIERS = 8
 const RELEASED = 16
 const STANDING = 32
 const FAILED = 64
+const EXTENDED = 128
 
 /**
  * The stored value of a queued QoS 2 message after the client's PUBREC. It has no payload, because only PUBREL remains
@@ -83,9 +86,11 @@ export function encodeEntry(message: Message, delivery: Delivery): Buffer {
 
 function encodeExtended(message: Message, flags: number, { subscriptionIds: ids, failure }: Delivery): Buffer {
   const writer = new BinaryWriter(64)
-  writer.u8(flags | (ids.length > 0 ? IDENTIFIERS : 0) | (failure === undefined ? 0 : FAILED))
+  const extension = failure?.extension
+  writer.u8(flags | (ids.length > 0 ? IDENTIFIERS : 0) | (failure ? FAILED : 0) | (extension ? EXTENDED : 0))
   if (ids.length > 0) writer.varints(ids)
   if (failure !== undefined) FAILURE.write(writer, failure)
+  if (extension !== undefined) writeExtension(writer, 'FailureExtension', extension)
   const head = writer.finish()
   const value = Buffer.allocUnsafe(head.length + messageBytes(message))
   value.set(head)
@@ -142,6 +147,7 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
     const reader = createRecordReader(value, 1)
     if ((flags & IDENTIFIERS) !== 0) ids = Array.from({ length: reader.varint() }, () => reader.varint())
     if ((flags & FAILED) !== 0) failure = FAILURE.read(reader)
+    if (failure !== undefined && (flags & EXTENDED) !== 0) failure.extension = readExtension(reader, 'FailureExtension')
     at = value.length - reader.left
   }
   const message = readMessage(asBuffer(value), at, value.length)

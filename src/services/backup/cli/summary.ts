@@ -9,7 +9,7 @@ export const SALVAGE_SOURCE = 'flockmq salvage'
 
 /** The commands list the record types of the services between these two groups of core types. */
 const LISTED_FIRST: readonly string[] = ['session', 'subscription', 'group', 'queued', 'retained']
-const LISTED_LAST: readonly string[] = ['setting', 'row', 'connector', 'connectorQueue']
+const LISTED_LAST: readonly string[] = ['setting', 'row', 'connector', 'connectorQueue', 'deadLetterQueue']
 
 export function listedTypes({ types }: RecordFormat): RecordType[] {
   const rankOf = ({ name }: RecordType) => (LISTED_FIRST.includes(name) ? 0 : LISTED_LAST.includes(name) ? 2 : 1)

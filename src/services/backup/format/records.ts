@@ -9,6 +9,7 @@ export type BackupHeader = Omit<proto.Header, 'cluster' | 'clusterTimeMs'> & {
   clusterTimeMs?: number | undefined
 }
 export type BackupLimits = proto.Limits
+type BackupDeadLetter = Omit<proto.DeadLetter, 'extension'> & { extension?: Partial<proto.DeadLetterExtension> }
 
 /**
  * Builds the TypeScript type of a backup record from its protobuf message type, `Fields`. It adds a `type` tag, and
@@ -32,18 +33,19 @@ export type SubscriptionRecord = Typed<
 >
 export type GroupRecord = Typed<'group', proto.Group>
 export type ConnectorQueueRecord = Typed<'connectorQueue', proto.ConnectorQueue>
+export type DeadLetterQueueRecord = Typed<'deadLetterQueue', proto.DeadLetterQueue>
 export type QueuedRecord = Typed<
   'queued',
   proto.Queued,
-  { message: Message | null; qos: QoS; deadLetter?: proto.DeadLetter }
+  { message: Message | null; qos: QoS; deadLetter?: BackupDeadLetter }
 >
 export type RetainedRecord = Typed<'retained', proto.Retained, { tenant: TenantId; message: Message }>
 
 /**
- * The backup record of a session, a shared subscription or a connector's queue. Its queued messages follow it in the
- * backup.
+ * The backup record of a session, a shared subscription, a connector's queue or a dead-letter queue. Its queued messages
+ * follow it in the backup.
  */
-export type QueueOwner = SessionRecord | GroupRecord | ConnectorQueueRecord
+export type QueueOwner = SessionRecord | GroupRecord | ConnectorQueueRecord | DeadLetterQueueRecord
 
 /** The records by type. A service adds its own with `declare module`, so that `record.type` narrows to them too. */
 export interface BackupRecords {
@@ -54,6 +56,7 @@ export interface BackupRecords {
   subscription: SubscriptionRecord
   group: GroupRecord
   connectorQueue: ConnectorQueueRecord
+  deadLetterQueue: DeadLetterQueueRecord
   queued: QueuedRecord
   retained: RetainedRecord
 }

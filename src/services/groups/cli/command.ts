@@ -18,7 +18,7 @@ import { formatLine } from '../../../cli/table.ts'
 import { topCommand } from '../../../cli/top-commands.ts'
 import { EXACT } from '../../../cli/typed-names.ts'
 import { GROUP_OPTIONS } from '../../../groups/definition.ts'
-import { addDeadLetters } from './dead-letters.ts'
+import { addDeadLetters } from '../../dead-letters/cli/dead-letters.ts'
 import { fetchGroup, HELP } from './requests.ts'
 import { formatContents, formatCreated, formatGroup, formatGroups, formatSettings } from './tables.ts'
 
@@ -65,7 +65,13 @@ export function addGroups(program: Command, finish: Finish) {
     'workers --yes',
   ).option(...YES)
   deleteCommand.action(async (name, flags) => finish(await deleteGroup(name, flags)))
-  addDeadLetters(parent, finish)
+  addDeadLetters(parent, finish, {
+    path: '/tenants/{tenant}/declared-groups/{name}/dead-letters',
+    noun: 'group',
+    what: 'the messages that have used up their attempts',
+    help: HELP,
+    example: 'workers',
+  })
   return { delete: deleteCommand }
 }
 

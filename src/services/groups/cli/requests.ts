@@ -4,7 +4,6 @@ import type { TenantFlags } from '../../../cli/common-options.ts'
 
 export type Group = Result<'GET /tenants/{tenant}/declared-groups/{name}'>
 export type GroupList = Pick<Result<'GET /declared-groups'>, 'groups'>
-export type DeadLetterPage = Result<'GET /tenants/{tenant}/declared-groups/{name}/dead-letters'>
 
 export const HELP = { tenant: 'tenant of the group', name: 'group name: the NAME in $share/NAME/FILTER' }
 

@@ -1,9 +1,9 @@
-import { formatAge, formatBytes, formatLine, formatTable } from '../../../cli/table.ts'
+import { formatBytes, formatLine, formatTable } from '../../../cli/table.ts'
 import { formatWarnings } from '../../../cli/typed-names.ts'
 import { markStray } from '../../../model/stray-characters.ts'
 import { formatDeadLetterCount, formatState } from '../../queues/cli/problems.ts'
-import { formatMessageCount, formatOldest, formatPreview, formatQueue } from '../../queues/cli/tables.ts'
-import type { DeadLetterPage, Group, GroupList } from './requests.ts'
+import { formatMessageCount, formatOldest, formatQueue } from '../../queues/cli/tables.ts'
+import type { Group, GroupList } from './requests.ts'
 
 export function formatGroups({ groups }: GroupList, withTenant: boolean): string {
   if (groups.length === 0) return 'No declared groups. Create one with: flockmq groups create NAME FILTER\n'
@@ -59,25 +59,6 @@ export function formatContents({ queue }: Group): string {
   if (queue === null) return 'an unknown number of messages'
   const messages = formatMessageCount(queue.messages)
   return queue.deadLetters === 0 ? messages : `${messages} and ${formatDeadLetterCount(queue.deadLetters)}`
-}
-
-export function formatDeadLetters({ deadLetters, next }: DeadLetterPage, nowMs: number): string {
-  if (deadLetters.length === 0) return 'No dead letters found.\n'
-  const rows = deadLetters.map(({ sequence, time, attempts, reason, client, message }) => {
-    const failed = `${formatAge(Math.max(0, nowMs - Date.parse(time)))} ago`
-    return [
-      String(sequence),
-      failed,
-      String(attempts),
-      reason,
-      markStray(client),
-      message.topic,
-      formatPreview(message),
-    ]
-  })
-  const header = ['SEQUENCE', 'FAILED', 'ATTEMPTS', 'REASON', 'WORKER', 'TOPIC', 'PAYLOAD']
-  const table = formatTable([header, ...rows], new Set(['SEQUENCE', 'FAILED', 'ATTEMPTS']))
-  return next === null ? table : `${table}More dead letters follow: use --after ${next}\n`
 }
 
 function settingRows(group: Group): string[][] {

@@ -68,8 +68,8 @@ function* recordsOfInbox(exported: ExportedInbox, predatesOwners: true | null): 
       member,
     }
     if (entry.failure !== undefined) {
-      const { attempts, reason, client, failedAtMs } = entry.failure
-      record.deadLetter = { attempts, reason, client, failedAtMs }
+      const { attempts, reason, client, failedAtMs, extension } = entry.failure
+      record.deadLetter = { attempts, reason, client, failedAtMs, ...(extension && { extension }) }
     }
     yield record
   }
@@ -81,6 +81,7 @@ function ownerOf(
   predatesOwners: true | null,
 ): QueueOwner {
   if (owner === 'connector') return { type: 'connectorQueue', tenant, ...parseConnectorInbox(inbox) }
+  if (owner === 'dead-letters') return { type: 'deadLetterQueue', tenant, name: ownerNameOf(inbox) }
   if (session === null)
     return { type: 'group', tenant, filter: ownerNameOf(inbox), limits: { refuses: null, ...limits, filtersMax: 0 } }
   const { user, address, protocol, expirySeconds, filtersMax } = session

@@ -1,6 +1,7 @@
 /** The stages and record types of sessions, and of the queues of shared groups and connectors. */
 
-import { FAILURE_REASONS } from '../../../inbox/index.ts'
+import { FAILURE_REASONS, GROUP_FAILURE_REASONS } from '../../../inbox/index.ts'
+import { parseDeadLetterQueueName } from '../../../model/dead-letter-inbox.ts'
 import type { QoS } from '../../../model/message.ts'
 import { isShared, isValidTopicFilter } from '../../../model/topic.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
@@ -8,6 +9,7 @@ import {
   type BackupLimits,
   backupMessage,
   type ConnectorQueueRecord,
+  type DeadLetterQueueRecord,
   type GroupRecord,
   messageOf,
   named,
@@ -22,7 +24,7 @@ import { isName, isShort, isTime, isWhole, messageProblem } from '../../backup/f
 import type { BackupStage } from '../../backup/stage.ts'
 import { exportQueues, hasQueues } from './export.ts'
 import { SESSION_OWNERS_STAGE } from './owners.ts'
-import { restoreQueues } from './restore.ts'
+import { isQueueOwner, restoreQueues } from './restore.ts'
 
 const SUBSCRIPTION_IDS_MAX = 2 ** 20
 /** The highest value of the tenant setting `filtersPerSessionMax`. A node reads a session's subscriptions all at once. */
@@ -107,6 +109,18 @@ const CONNECTOR_QUEUE: RecordType<ConnectorQueueRecord> = {
   batch: 'shared',
 }
 
+const DEAD_LETTER_QUEUE: RecordType<DeadLetterQueueRecord> = {
+  name: 'deadLetterQueue',
+  field: 16,
+  schema: backupMessage('DeadLetterQueue'),
+  label: 'dead-letter queues',
+  describe: ({ name, tenant }) => named('dead-letter queue', name, tenant),
+  problemOf: ({ name }) => (parseDeadLetterQueueName(name) === null ? 'an invalid name' : null),
+  tenantOf: ownTenant,
+  precheck: 'always',
+  batch: 'shared',
+}
+
 const QUEUED: RecordType<QueuedRecord> = {
   name: 'queued',
   field: 8,
@@ -137,8 +151,9 @@ const SESSION_STAGE: BackupStage = {
 const SHARED_STAGE: BackupStage = {
   name: 'shared',
   order: 71,
-  types: [GROUP, CONNECTOR_QUEUE],
+  types: [GROUP, CONNECTOR_QUEUE, DEAD_LETTER_QUEUE],
   export: { code: 7, read: (step) => exportQueues(step, 'shared') },
+  requiredGates: (records) => (records.some(({ type }) => type === 'deadLetterQueue') ? ['dead-letter-queues'] : []),
   hasTimedData: (parts) => hasQueues(parts, 'shared'),
 }
 
@@ -158,8 +173,10 @@ function queuedOf(fields: proto.Queued): QueuedRecord {
     member,
   }
   if (fields.deadLetter) {
-    const { attempts, reason, client, failedAtMs } = fields.deadLetter
+    const { attempts, reason, client, failedAtMs, extension } = fields.deadLetter
     record.deadLetter = { attempts, reason, client, failedAtMs }
+    if (extension)
+      record.deadLetter.extension = { cause: extension.cause, detail: extension.detail, context: extension.context }
   }
   return record
 }
@@ -181,21 +198,26 @@ function limitsProblem(limits: BackupLimits | null): string | null {
   return [limits.messagesMax, limits.bytesMax, limits.filtersMax].every((each) => each >= 0) ? null : 'invalid limits'
 }
 
-function queuedProblem({ sequence, message, qos, subscriptionIds, packetId, member }: QueuedRecord): string | null {
+function queuedProblem(record: QueuedRecord): string | null {
+  const { sequence, message, qos, subscriptionIds, packetId, member, deadLetter } = record
   if (!isWhole(sequence) || sequence === 0) return 'an invalid sequence number'
   if (qos > 2) return 'an invalid QoS'
   if (packetId > PACKET_ID_MAX) return 'an invalid packet id'
   if (member !== '' && !isName(member)) return 'an invalid member'
   if (subscriptionIds.length > SUBSCRIPTION_IDS_MAX) return `more than ${SUBSCRIPTION_IDS_MAX} subscription identifiers`
   if (subscriptionIds.some((id) => id < 1 || id > SUBSCRIPTION_ID_MAX)) return 'an invalid subscription identifier'
+  // An invalid topic may be the reason why a connector could not publish a message.
+  if (message !== null && deadLetter?.reason === 'unpublishable' && isShort(message.topic))
+    return messageProblem({ ...message, topic: '-' })
   if (message !== null) return messageProblem(message)
   return qos === 2 && packetId !== 0 ? null : 'no message'
 }
 
 function deadLetterProblem({ deadLetter, packetId }: QueuedRecord): string | null {
   if (deadLetter === undefined) return null
-  const { reason, client, failedAtMs } = deadLetter
-  const isValid = FAILURE_REASONS.some((each) => each === reason) && isShort(client) && isTime(failedAtMs)
+  const { reason, client, failedAtMs, extension = {} } = deadLetter
+  const texts = [client, ...Object.values(extension)]
+  const isValid = FAILURE_REASONS.some((each) => each === reason) && texts.every(isShort) && isTime(failedAtMs)
   return isValid && packetId === 0 ? null : 'an invalid dead letter'
 }
 
@@ -203,14 +225,21 @@ function queuedOrderProblem(
   { sequence, packetId, member, deadLetter }: QueuedRecord,
   { parent, sibling }: Preceding,
 ): string | null {
-  if (parent?.type !== 'session' && parent?.type !== 'group' && parent?.type !== 'connectorQueue') {
+  if (parent === null || !isQueueOwner(parent)) {
     return 'a queued message is not preceded by its session, shared subscription or connector queue'
   }
   if (sibling?.type === 'queued' && sequence <= sibling.sequence) return 'the messages of a queue are out of order'
-  if (deadLetter !== undefined && parent.type !== 'group') return 'a dead letter does not belong to a group'
+  if (parent.type === 'deadLetterQueue')
+    return deadLetter?.extension ? null : 'a dead-letter queue has another kind of message'
+  if (deadLetter !== undefined && (parent.type !== 'group' || !isOfGroup(deadLetter)))
+    return 'a dead letter does not belong to a group'
   const fits =
     parent.type === 'group'
       ? (packetId === 0) === (member === '')
       : member === '' && (packetId === 0 || packetId === 1 + (sequence % SESSION_PACKET_IDS))
   return fits ? null : 'a queued message has a packet id or member that does not fit its queue'
+}
+
+function isOfGroup({ reason, extension }: NonNullable<QueuedRecord['deadLetter']>): boolean {
+  return extension === undefined && GROUP_FAILURE_REASONS.some((each) => each === reason)
 }

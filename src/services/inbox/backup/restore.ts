@@ -3,6 +3,7 @@
 import {
   encodeEntry,
   type FailureReason,
+  finalFailure,
   groupInbox,
   hasExpired,
   type InboxKey,
@@ -16,6 +17,7 @@ import {
   storableLimits,
 } from '../../../inbox/index.ts'
 import { connectorInbox } from '../../../model/connector-inbox.ts'
+import { deadLetterInbox, parseDeadLetterQueueName } from '../../../model/dead-letter-inbox.ts'
 import type { InboxId, TenantId } from '../../../model/ids.ts'
 import { parseSharedFilter } from '../../../model/topic.ts'
 import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
@@ -132,6 +134,11 @@ async function restoreShared(
 ): Promise<SharedOutcome> {
   const { tenant } = owner
   if (owner.type === 'group') return await mergeIntoQueue(parts, groupQueueOf(tenant, owner.filter)!, part)
+  if (owner.type === 'deadLetterQueue') {
+    const key = { tenant, inbox: deadLetterInbox(parseDeadLetterQueueName(owner.name)!) }
+    if (part.isFirst) await parts.inbox.restore(key, admission(part))
+    return await mergeIntoQueue(parts, key, part)
+  }
   const connector = await findConnector(parts, tenant, owner.name)
   if (connector === null) return { outcome: 'skipped' }
   return await mergeIntoQueue(
@@ -139,6 +146,11 @@ async function restoreShared(
     { tenant, inbox: connectorInbox(connector, owner.partition, owner.partitions) },
     part,
   )
+}
+
+export function isQueueOwner(record: BackupRecord): record is QueueOwner {
+  const { type } = record
+  return type === 'session' || type === 'group' || type === 'connectorQueue' || type === 'deadLetterQueue'
 }
 
 function keyOf({ owner }: Queue<SessionRecord>): InboxKey {
@@ -166,7 +178,7 @@ function queuesOf(parts: RestoreParts, records: readonly BackupRecord[], options
       const { filter, qos, noLocal, retainAsPublished, subscriptionId, position } = record
       const options = { qos, noLocal, retainAsPublished, subscriptionId }
       queues.at(-1)!.subscriptions.push({ filter, options, pending: true, ...(position && { position }) })
-    } else if (record.type === 'session' || record.type === 'group' || record.type === 'connectorQueue') {
+    } else if (isQueueOwner(record)) {
       const session = record.type === 'session' ? sessionOf(record, parts) : null
       const isFirst = !options.continued || queues.length > 0
       queues.push({ owner: record, backup, replace, isFirst, isLast: true, session, subscriptions: [], entries: [] })
@@ -178,17 +190,9 @@ function queuesOf(parts: RestoreParts, records: readonly BackupRecord[], options
 
 function deliveryOf(record: QueuedRecord): Parameters<typeof encodeEntry>[1] {
   if (record.deadLetter === undefined) return record
-  const { attempts, client } = record.deadLetter
   const reason = record.deadLetter.reason as FailureReason
   const failedAtMs = Math.floor(record.deadLetter.failedAtMs)
-  const history = {
-    deliveries: attempts,
-    stalls: 0,
-    isSingledOut: false,
-    needsNewConnection: false,
-    sentAtMs: failedAtMs,
-  }
-  return { failure: { attempts, reason, client, failedAtMs, ...history }, ...record }
+  return { failure: finalFailure({ ...record.deadLetter, reason, failedAtMs }), ...record }
 }
 
 function sessionOf(record: SessionRecord, parts: RestoreParts): RestoredSession {

@@ -18,7 +18,7 @@ export function addQueues(program: Command, finish: Finish) {
   const command = topCommand(program, 'queues', 'Clients', 20)
     .description('List, show or purge the queues of sessions and shared groups.')
     .addHelpText('after', examples('flockmq queues', `flockmq queues show ${GROUP}`))
-  const kind = (help: string) => new Option('--kind <kind>', help).choices(['session', 'group'])
+  const kind = (help: string) => new Option('--kind <kind>', help).choices(['session', 'group', 'dead-letters'])
   const ofQueue = (name: string) =>
     withTenant(command.command(name), 'tenant of the queue')
       .argument('<queue>', `client id, or a group such as ${GROUP}`)

@@ -81,7 +81,7 @@ test('a group is declared, and its dead letters are reported, listed and retried
   expect(listed).toMatch(/ 1 +rejected +worker +jobs\/2 +secret.*\n.*--after 2\n$/)
   expect(listed).not.toContain('\x1b')
   expect(await cli('groups dead-letters retry g 2 --tenant acme')).toMatch(
-    /^returned 1 dead letter to the queue of group g\nLater jobs have overtaken .*--attempts 0/,
+    /^retried 1 dead letter of group g\nLater jobs have overtaken .*--attempts 0/,
   )
   const queued = await send('GET', `/tenants/acme/queues/${encodeURIComponent('$share/g/jobs/#')}/messages`)
   expect(await queued.json()).toMatchObject({ messages: [{ message: { topic: 'jobs/2' } }] })

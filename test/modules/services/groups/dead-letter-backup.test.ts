@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { type Broker, startBroker } from '../../../../src/index.ts'
 import { createBackup } from '../../../../src/services/backup/cli/create.ts'
 import { restore } from '../../../../src/services/backup/cli/restore.ts'
-import type { DeadLetterView } from '../../../../src/services/groups/dead-letter-admin.ts'
+import type { DeadLetterView } from '../../../../src/services/dead-letters/admin.ts'
 import { until } from '../../../support/wait.ts'
 
 async function deadLettersOf({ addresses }: Broker): Promise<DeadLetterView[]> {

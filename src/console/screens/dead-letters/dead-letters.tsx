@@ -1,6 +1,7 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { call, can, type Result, refreshAll, usePoll } from '../../api/index.ts'
+import type { DeadLetterPage, DeadLetterPath, TypedPath } from '../../../api-client/dead-letters.ts'
+import { call, can, refreshAll, usePoll } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { useRoute } from '../../router.ts'
 import {
@@ -18,19 +19,32 @@ import {
   toast,
 } from '../../ui/index.ts'
 import { MessageView, Preview } from '../topics/payload.tsx'
-import type { Group } from './editor.tsx'
 
-const PATH = '/tenants/{tenant}/declared-groups/{name}/dead-letters'
+type DeadLetter = DeadLetterPage['deadLetters'][number]
 
-type DeadLetter = Result<`GET ${typeof PATH}`>['deadLetters'][number]
-type GroupName = Pick<Group, 'tenant' | 'name'>
+interface Owner {
+  path: TypedPath
+  params: { tenant: string; name: string }
+}
 
-export function DeadLetters({ group: { tenant, name }, total }: { group: GroupName; total: number }): VNode {
+interface Props {
+  path: DeadLetterPath
+  tenant: string
+  /** Omitted if the path has no such parameter. */
+  name?: string
+  /** What the dead letters are, and what a retry does. */
+  description: string
+}
+
+export function DeadLetters({ tenant, name = '', ...props }: Props): VNode {
+  const path = props.path as TypedPath
   const params = { tenant, name }
+  const owner = { path, params }
   const { after } = useRoute().query
   const payload = can('GET /tenants/{tenant}/retained/message')
-  const mayEdit = can(`POST ${PATH}/retry`)
-  const page = usePoll(`GET ${PATH}`, { params, query: { limit: 25, payload, after } }, { keep: true })
+  const mayEdit = can(`POST ${path}/retry`)
+  const page = usePoll(`GET ${path}`, { params, query: { limit: 25, payload, after } }, { keep: true })
+  const total = page.data?.total ?? 0
   const [opened, setOpened] = useState<DeadLetter['message'] | null>(null)
   const columns: (Column<DeadLetter> | false)[] = [
     { header: 'No.', cell: ({ sequence }) => <span class="nowrap">{sequence}</span> },
@@ -48,9 +62,9 @@ export function DeadLetters({ group: { tenant, name }, total }: { group: GroupNa
     {
       header: 'Last failure',
       wide: payload,
-      cell: ({ reason, client, time }) => (
+      cell: ({ reason, error, client, time }) => (
         <>
-          {reason}
+          <Text value={error ?? reason} max={1000} />
           <small>
             <Text mono value={client} />, <Time at={time} />
           </small>
@@ -67,10 +81,10 @@ export function DeadLetters({ group: { tenant, name }, total }: { group: GroupNa
           </Button>
           {mayEdit && (
             <>
-              <Button small label={`Retry dead letter ${sequence}`} onClick={() => retry(params, sequence)}>
+              <Button small label={`Retry dead letter ${sequence}`} onClick={() => retry(owner, sequence)}>
                 Retry
               </Button>
-              <Button small label={`Delete dead letter ${sequence}`} onClick={() => confirmDelete(params, sequence)}>
+              <Button small label={`Delete dead letter ${sequence}`} onClick={() => confirmDelete(owner, sequence)}>
                 Delete
               </Button>
             </>
@@ -81,11 +95,11 @@ export function DeadLetters({ group: { tenant, name }, total }: { group: GroupNa
   ]
   const actions = mayEdit && total > 0 && (
     <>
-      <Button onClick={() => retry(params, null)}>Retry all</Button>
-      <Button onClick={() => confirmPurge(params, total)}>Delete all</Button>
+      <Button onClick={() => retry(owner, null)}>Retry all</Button>
+      <Button onClick={() => confirmPurge(owner, total)}>Delete all</Button>
     </>
   )
-  const description = `Messages that have used up their attempts. Later jobs have overtaken them, so a retry runs them out of order. Where order matters most, set the attempts to 0 (--attempts 0).${payload ? '' : ' Payloads need the role publish.'}`
+  const description = `${props.description}${payload ? '' : ' Payloads need the role publish.'}`
   const empty = <Empty icon="ok" title={after === undefined ? 'No dead letters' : 'No further dead letters'} />
   return (
     <Card flush title="Dead letters" description={description} actions={actions}>
@@ -112,32 +126,32 @@ export function DeadLetters({ group: { tenant, name }, total }: { group: GroupNa
   )
 }
 
-async function retry(params: GroupName, sequence: number | null): Promise<void> {
+async function retry({ path, params }: Owner, sequence: number | null): Promise<void> {
   const { retried, warnings } =
     sequence === null
-      ? await call(`POST ${PATH}/retry`, { params })
-      : await call(`POST ${PATH}/{sequence}/retry`, { params: { ...params, sequence: String(sequence) } })
-  toast([`Returned ${plural(retried, 'dead letter')} to the queue.`, ...warnings].join(' '))
+      ? await call(`POST ${path}/retry`, { params })
+      : await call(`POST ${path}/{sequence}/retry`, { params: { ...params, sequence: String(sequence) } })
+  toast([`Retried ${plural(retried, 'dead letter')}.`, ...warnings].join(' '))
   refreshAll()
 }
 
-function confirmDelete(params: GroupName, sequence: number): void {
+function confirmDelete({ path, params }: Owner, sequence: number): void {
   confirmAction({
     title: `Delete dead letter ${sequence}?`,
-    message: 'No worker will get this message. This cannot be undone.',
+    message: 'This message will never be delivered. This cannot be undone.',
     action: 'Delete dead letter',
-    run: () => call(`DELETE ${PATH}/{sequence}`, { params: { ...params, sequence: String(sequence) } }),
+    run: () => call(`DELETE ${path}/{sequence}`, { params: { ...params, sequence: String(sequence) } }),
     done: 'Dead letter deleted',
   })
 }
 
-function confirmPurge(params: GroupName, total: number): void {
+function confirmPurge({ path, params }: Owner, total: number): void {
   confirmAction({
     title: 'Delete all dead letters?',
     message: `This deletes ${plural(total, 'dead letter')}. It cannot be undone.`,
     action: 'Delete dead letters',
     typed: 'delete',
-    run: () => call(`POST ${PATH}/purge`, { params }),
+    run: () => call(`POST ${path}/purge`, { params }),
     done: 'Dead letters deleted',
   })
 }
