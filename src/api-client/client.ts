@@ -1,7 +1,7 @@
 /** The typed client of the CLI and the console. It only builds requests. The caller's transport sends them. */
 import type { Operation, StreamEvent } from './contract.ts'
 
-export type { Body, Input, Query, Result, StreamEvent } from './contract.ts'
+export type { Body, DeadLetterPage, DeadLetterPath, Input, Query, Result, StreamEvent, TypedPath } from './contract.ts'
 export type { Operation }
 
 export interface HttpCall {

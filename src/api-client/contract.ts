@@ -54,3 +54,13 @@ type Sent<Value> = Value extends Blob | Uint8Array
     : Value extends object
       ? { [Key in keyof Value]: Sent<Value[Key]> | (undefined extends Value[Key] ? undefined : never) }
       : Value
+
+type DeadLetterPathIn<Name> = Name extends `GET ${infer Path}dead-letters` ? `${Path}dead-letters` : never
+
+/** The paths of dead letters. Each has the same operations below it. */
+export type DeadLetterPath = DeadLetterPathIn<Operation>
+
+/** A client casts any of those paths to this one, so that the compiler checks its calls. A path ignores parameters that it lacks. */
+export type TypedPath = '/tenants/{tenant}/declared-groups/{name}/dead-letters'
+
+export type DeadLetterPage = Result<`GET ${TypedPath}`>

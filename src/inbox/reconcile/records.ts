@@ -180,7 +180,9 @@ export class Inbox {
 
 function checkEntry(sequence: number, value: Uint8Array): void {
   const flags = value[0] ?? 0xff
-  demand((flags & 3) < 3 && flags < 0x80, `A queue entry has invalid flags ${flags}`)
-  const { message } = decodeEntry(sequence, 1, false, value)
+  // The extension of a failure record cannot occur without that record.
+  demand((flags & 3) < 3 && (flags & 0xc0) !== 0x80, `A queue entry has invalid flags ${flags}`)
+  const { message, failure } = decodeEntry(sequence, 1, false, value)
+  if (failure?.reason === 'unpublishable') return
   demand(isReleased(value) || isValidTopicName(message!.topic), 'The topic of a queued message is not valid')
 }

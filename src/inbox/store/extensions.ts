@@ -11,8 +11,7 @@ import { damaged, type RecordReader } from './wire.ts'
 
 export type AsideJob = Readonly<Partial<proto.AsideJob> & { sequence: number; keyHash: number }>
 export type CommandExtension = Partial<proto.CommandExtension>
-export type AddDeadLetter = Partial<Omit<proto.AddDeadLetter, 'id'>> & { id?: string }
-export type FailureExtension = Partial<proto.FailureExtension>
+type AddDeadLetter = Partial<Omit<proto.AddDeadLetter, 'id'>> & { id?: string }
 export type GroupExtension = Partial<Omit<proto.GroupExtension, 'aside'>> & { aside?: readonly AsideJob[] }
 export type SubscriptionExtension = RetainedProgress &
   Partial<Record<Exclude<keyof proto.SubscriptionExtension, keyof RetainedProgress>, number>>
@@ -20,7 +19,7 @@ export type SubscriptionExtension = RetainedProgress &
 interface Extensions {
   AddDeadLetter: AddDeadLetter
   CommandExtension: CommandExtension
-  FailureExtension: FailureExtension
+  FailureExtension: Partial<proto.FailureExtension>
   GroupExtension: GroupExtension
   MarkRouted: { numbers?: readonly number[] }
   NoteProgress: { filters?: readonly FilterProgress[] }

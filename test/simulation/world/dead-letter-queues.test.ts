@@ -47,7 +47,11 @@ test('dead letters are listed, reported as a problem, retried in order and delet
   const { add, list, stored, retry, remove, problems, damage } = await setUp()
   expect(await list()).toEqual({ deadLetters: [], total: 0, next: null })
   await add(upTo(600))
-  expect((await list()).deadLetters[0]).toMatchObject({ sequence: 1, reason: 'rule-failed', error: 'It failed: secret' })
+  expect((await list()).deadLetters[0]).toMatchObject({
+    sequence: 1,
+    reason: 'rule-failed',
+    error: 'It failed: secret',
+  })
   expect(JSON.stringify(await list(false))).not.toContain('secret')
   expect(await problems()).toMatchObject([{ kind: 'dead-letters', name: '$rule/split', deadLetters: 600 }])
   expect(await damage()).toEqual([])

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import type { DeadLetterPage, DeadLetterPath, TypedPath } from '../../../api-client/dead-letters.ts'
+import type { DeadLetterPage, DeadLetterPath, TypedPath } from '../../../api-client/client.ts'
 import { call, can, refreshAll, usePoll } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { useRoute } from '../../router.ts'

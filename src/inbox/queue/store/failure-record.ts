@@ -1,6 +1,6 @@
 /** The history of a dead letter, or of a declared group's message that a member has failed to process (feature gate `declared-groups`). */
+import type { FailureExtension } from '../../../rpc/generated/inbox-store.ts'
 import { BOOLEAN, struct, TEXT, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'
-import type { FailureExtension } from '../../store/extensions.ts'
 import { storedOneOf } from '../../store/wire.ts'
 
 /** `rejected` is a PUBACK with an error code. In a dead-letter queue, it is the verdict on a connector's outbound message. */
@@ -24,7 +24,7 @@ export const CHANCE_FAILURES_MAX = 3
 export const FAILURE_REASON = storedOneOf('the reason of a failed delivery', FAILURE_REASONS)
 
 /** Only a dead-letter queue stores the `extension` (feature gate `dead-letter-queues`). */
-export type Failure = ValueOf<typeof FAILURE> & { extension?: FailureExtension }
+export type Failure = ValueOf<typeof FAILURE> & { extension?: Partial<FailureExtension> }
 export const FAILURE = struct({
   /** The deliveries that have failed, whatever the cause. */
   deliveries: VARINT,

@@ -1,4 +1,4 @@
-import type { DeadLetterPage, DeadLetterPath, TypedPath } from '../../../api-client/dead-letters.ts'
+import type { DeadLetterPage, DeadLetterPath, TypedPath } from '../../../api-client/client.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
 import type { AnyCommand, Finish } from '../../../cli/commander.ts'
 import {

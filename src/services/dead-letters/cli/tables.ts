@@ -1,4 +1,4 @@
-import type { DeadLetterPage } from '../../../api-client/dead-letters.ts'
+import type { DeadLetterPage } from '../../../api-client/client.ts'
 import { formatAge, formatTable } from '../../../cli/table.ts'
 import { markStray } from '../../../model/stray-characters.ts'
 import { formatPreview } from '../../queues/cli/tables.ts'
