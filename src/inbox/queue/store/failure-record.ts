@@ -1,6 +1,7 @@
 /** The history of a dead letter, or of a declared group's message that a member has failed to process (feature gate `declared-groups`). */
-import type { FailureExtension } from '../../../rpc/generated/inbox-store.ts'
+
 import { BOOLEAN, struct, TEXT, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'
+import type { FailureExtension } from '../../../rpc/generated/inbox-store.ts'
 import { storedOneOf } from '../../store/wire.ts'
 
 /** `rejected` is a PUBACK with an error code. In a dead-letter queue, it is the verdict on a connector's outbound message. */

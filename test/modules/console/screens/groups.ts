@@ -77,7 +77,7 @@ export function groupsTests(harness: Harness): void {
 
     const button = (name: string) => page.getByRole('button', { name, exact: true })
     await button('Retry dead letter 1').click()
-    await untilToast(page, /Returned 1 dead letter/)
+    await untilToast(page, /Retried 1 dead letter/)
     await button('Delete dead letter 2').click()
     await button('Delete dead letter').click()
     await page.getByText('1 dead letter in total').waitFor()
