@@ -48,6 +48,7 @@ const CHOICES: Partial<Record<keyof Fields, unknown[]>> = {
 const SETTINGS: (keyof Settings)[] = [
   'durability',
   'queueMessagesMax',
+  'queueBytesMax',
   'queueDropPolicy',
   'persistentSessionBytesMax',
   'retainTopicsMax',

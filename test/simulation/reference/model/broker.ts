@@ -3,6 +3,7 @@
  * one begins. Time is an input, and `sendable` returns the output.
  */
 import {
+  allowsGaps,
   type Copy,
   copyFor,
   destinationOf,
@@ -137,6 +138,11 @@ export class Broker {
     return next
   }
 
+  /** True if the caller must disconnect the client, because its clean session cannot go on without a gap. */
+  hasOverflowed(id: string): boolean {
+    return this.#lacksMemory(this.#clients.get(id)!, 0)
+  }
+
   acknowledge(id: string, queued: Queued): void {
     const client = this.#clients.get(id)!
     client.queue = client.queue.filter((each) => each !== queued)
@@ -174,6 +180,7 @@ export class Broker {
       if (queueDropPolicy === 'newest' || oldest === undefined) return
       client.queue = client.queue.filter((each) => each !== oldest)
     }
+    if (copy.qos > 0 && allowsGaps(this.#settings) && this.#lacksMemory(client, message.payload.length)) return
     client.queue.push({ ...copy, message, expiresMs, group, wasSent: false, isInFlight: false })
   }
 
@@ -199,6 +206,12 @@ export class Broker {
 
   #isFull(client: Client): boolean {
     return isPersistent(client) && this.#counted(client).length >= (this.#settings.queueMessagesMax ?? Infinity)
+  }
+
+  #lacksMemory(client: Client, bytes: number): boolean {
+    const waiting = client.queue.filter(({ qos, wasSent }) => qos > 0 && !wasSent)
+    const total = waiting.reduce((sum, { message }) => sum + message.payload.length, bytes)
+    return !isPersistent(client) && total > (this.#settings.queueBytesMax ?? Infinity)
   }
 
   #mayRetain({ topic, payload }: Message): boolean {

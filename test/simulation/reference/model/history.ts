@@ -3,7 +3,7 @@
  * something that has not happened is Infinity.
  */
 import type { ConnectOptions } from './broker.ts'
-import type { Copy, Message, Settings, Subscription } from './session.ts'
+import { allowsGaps, type Copy, type Message, type Settings, type Subscription } from './session.ts'
 
 export interface History {
   settings: Settings
@@ -130,6 +130,30 @@ export function maintenanceMs({ maintenance }: History, node: number, { fromMs, 
   return maintenance.find((each) => each.node === node && overlaps(each))?.fromMs ?? Infinity
 }
 
+/** A message that waits in memory counts with its topic, its properties and its objects. */
+const MEMORY_OVERHEAD_BYTES = 500
+
+/** Returns the earliest time at which the queue of a clean session can have been full. */
+export function fullMs({ settings, connections, batches }: History, connection: Connection): number {
+  const { sessionSeconds, sessionPresent, sentMs, arrivals } = connection
+  if (settings.queueBytesMax === undefined || sessionSeconds > 0 || sessionPresent) return Infinity
+  const publishes = [...connections, ...batches]
+    .flatMap(({ requests }): Request[] => requests)
+    .filter((each): each is Publish => each.type === 'publish' && each.message.qos > 0 && each.respondedMs > sentMs)
+  const bytesAt = (atMs: number) =>
+    publishes
+      .filter(
+        ({ sentMs, message }) =>
+          sentMs <= atMs && !arrivals.some((each) => each.atMs < atMs && each.payload === message.payload),
+      )
+      .reduce((sum, { message }) => sum + message.payload.length + MEMORY_OVERHEAD_BYTES, 0)
+  return Math.min(...publishes.map((each) => each.sentMs).filter((atMs) => bytesAt(atMs) > settings.queueBytesMax!))
+}
+
+/** Returns the earliest time at which the broker can have closed the connection because its queue was full. */
+export const overflowMs = (history: History, connection: Connection): number =>
+  connection.closedMs === Infinity || allowsGaps(history.settings) ? Infinity : fullMs(history, connection)
+
 /** Returns the earliest time at which the broker can have ended the connection. */
 export function endingMs(history: History, connection: Connection): number {
   const { node, sentMs, leftMs, flushedMs, closedMs, requests, leftBy } = connection
@@ -142,5 +166,11 @@ export function endingMs(history: History, connection: Connection): number {
     connection.version === 4 && mayRefuse && Math.min(leftMs, closedMs) < Infinity
       ? (pending?.sentMs ?? Infinity)
       : Infinity
-  return Math.min(leftMs, closedMs, refusedMs, maintenanceMs(history, node, { fromMs: sentMs, untilMs }))
+  return Math.min(
+    leftMs,
+    closedMs,
+    refusedMs,
+    overflowMs(history, connection),
+    maintenanceMs(history, node, { fromMs: sentMs, untilMs }),
+  )
 }

@@ -1,8 +1,8 @@
 /** When a queue policy or a quota may drop or refuse a message. */
 import { type Event, type Published, precedes } from './events.ts'
-import { type Connection, type History, patienceOf } from './history.ts'
+import { type Connection, fullMs, type History, patienceOf } from './history.ts'
 import { isSame, type Run } from './run.ts'
-import { liveCopy, matches } from './session.ts'
+import { allowsGaps, liveCopy, matches } from './session.ts'
 import type { Subscriber } from './subscriber.ts'
 
 /** A queued message counts with its topic, its properties and a header. */
@@ -84,6 +84,8 @@ export function mayBeDropped(
   qos: number,
 ): boolean {
   const { queueMessagesMax = Infinity, queueDropPolicy = 'oldest' } = run.history.settings
+  const mayBeFull = (each: Connection) => fullMs(run.history, each) < event.doneMs
+  if (qos > 0 && allowsGaps(run.history.settings) && subscriber.connections.some(mayBeFull)) return true
   if (!subscriber.connections.some(({ sessionSeconds }) => sessionSeconds > 0)) return false
   if (!event.isRefusable && event.qos !== 0 && mayLackBytes(run, event)) return true
   if (qos === 0 || queueDropPolicy === 'refuse' || queueMessagesMax === Infinity) return false

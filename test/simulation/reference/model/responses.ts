@@ -1,5 +1,5 @@
 /** Every request gets the right response in time, and the broker closes no connection without a reason. */
-import { type Connection, endingMs, maintenanceMs, patienceOf } from './history.ts'
+import { type Connection, endingMs, maintenanceMs, overflowMs, patienceOf } from './history.ts'
 import { mayBeRefused, mayRefuseSession } from './limits.ts'
 import { nameOf, type Run } from './run.ts'
 import type { Subscriber } from './subscriber.ts'
@@ -9,7 +9,7 @@ export function checkConnections(run: Run, { client, connections }: Subscriber):
   for (const [i, connection] of connections.entries()) {
     const { node, sentMs, leftMs, leftBy, closedMs, result } = connection
     const isServed = maintenanceMs(run.history, node, { fromMs: sentMs, untilMs: closedMs }) === Infinity
-    if (closedMs < leftMs && isServed) checkClose(run, connection)
+    if (closedMs < leftMs && isServed && overflowMs(run.history, connection) > closedMs) checkClose(run, connection)
     if (leftBy === 'takeover' && closedMs === Infinity)
       run.report('two connections of one client', client, 'kept its older connection', true)
     if (result === 'accepted') checkSessionPresent(run, connection, connections.slice(0, i))

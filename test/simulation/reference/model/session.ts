@@ -42,6 +42,12 @@ export interface Copy {
 export interface Settings {
   durability?: 'quorum-sync' | 'quorum-mem' | 'none'
   queueMessagesMax?: number
+  /**
+   * The bytes that may wait in memory for a clean session. The broker applies it to stored queues too, which the model
+   * does not, so a program with it has only clean sessions.
+   */
+  queueBytesMax?: number
+  /** If it is absent, a full stored queue drops its oldest message, and a clean session's drops none. */
   queueDropPolicy?: 'oldest' | 'newest' | 'refuse'
   persistentSessionBytesMax?: number
   retainTopicsMax?: number
@@ -50,6 +56,10 @@ export interface Settings {
   /** A rule moves each key to its value. */
   moves?: Record<string, string>
 }
+
+/** Whether a clean session whose queue is full loses messages, instead of its connection. */
+export const allowsGaps = ({ queueDropPolicy }: Settings): boolean =>
+  queueDropPolicy === 'oldest' || queueDropPolicy === 'newest'
 
 const GROUP = /^\$o?share\/[^/]+\//
 

@@ -70,8 +70,10 @@ class Server implements Tenant {
   act(change: () => void): void {
     this.#broker.advance(this.#world.elapsedMs)
     change()
-    for (const line of this.#lines.values())
+    for (const line of this.#lines.values()) {
       for (const queued of this.#broker.sendable(line.client)) this.#deliver(line, queued)
+      if (this.#broker.hasOverflowed(line.client)) line.close()
+    }
   }
 
   async dial(_place: number, events: SocketEvents): Promise<Socket> {
