@@ -17,6 +17,7 @@ export function optionSchema<Fields extends TProperties>(fields: Fields) {
       default: Type.Union([field(['string', 'number', 'boolean', 'null']), list(TEXT)]),
       min: field('integer'),
       max: field('integer', 'The largest value, or for `records` the maximum number of entries.'),
+      allowsZero: field('boolean', '0 is allowed although `min` is higher, and stands for no limit.'),
       unit: TEXT,
       retains: field('boolean', 'A lower value deletes data.'),
       choices: list(field(['string', 'number'])),

@@ -57,7 +57,11 @@ export function withMqttClient(command: Command) {
   return withMqttAccess(addressed)
     .option('--tenant <tenant>', 'tenant to use; the same as --user TENANT/NAME for an MQTT client')
     .option('-i, --id <id>', 'client id (default: random)')
-    .option('--session <seconds>', 'use a persistent session with this expiry interval; requires --id', integerFrom(1))
+    .option(
+      '--session <seconds>',
+      'use a persistent session with this expiry interval, or "never"; requires --id',
+      parseSessionExpiry,
+    )
     .option('--will-topic <topic>', 'topic of the will message')
     .option('--will-message <text>', 'payload of the will message')
     .option('--will-qos <level>', 'QoS of the will message: 0, 1 or 2', parseQos)
@@ -78,6 +82,13 @@ export const YES = ['--yes', 'do not ask for confirmation'] as const
 
 export function collect(value: string, previous: string[] = []): string[] {
   return [...previous, value]
+}
+
+/** The Session Expiry Interval of a session that never expires [MQTT 5.0 3.1.2.11.2]. */
+const NEVER_SECONDS = 0xffff_ffff
+
+function parseSessionExpiry(text: string): number {
+  return text === 'never' ? NEVER_SECONDS : integerFrom(1)(text)
 }
 
 /** Parses an integer that is at least `min`. */

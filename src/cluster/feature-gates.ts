@@ -135,6 +135,8 @@ export const FEATURE_GATES = {
   'lifted-limits': '0.9.0',
   /** Adds an inbox of a new kind with its commands, the extension of a failure record, and options of connectors. */
   'dead-letter-queues': '0.9.0',
+  /** Adds 0 as a queue limit and the policy `auto` to settings, users and roles. */
+  'unlimited-queues': '0.9.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -71,7 +71,9 @@ function ofOption(spec: OptionSpec): object {
     case 'integer': {
       const number = { type: ['integer', 'null'], minimum: spec.min, maximum: spec.max }
       const keywords = spec.keywords === undefined ? [] : [anyCase(spec.keywords)]
-      return { ...common, anyOf: [number, { type: 'string', pattern: unitPattern(spec.unit) }, ...keywords, REFERENCE] }
+      const zero = spec.allowsZero ? [{ enum: [0] }] : []
+      const text = { type: 'string', pattern: unitPattern(spec.unit) }
+      return { ...common, anyOf: [number, ...zero, text, ...keywords, REFERENCE] }
     }
     case 'list':
       return {

@@ -70,7 +70,7 @@ export const PLUGIN_OPTIONS = {
             default: null,
             absent: 'no role is created',
             sentence:
-              "Name of a role for back ends, which is created in the user's tenant. It allows #, and queues a million messages or 1 GiB per session.",
+              "Name of a role for back ends, which is created in the user's tenant. It allows #, and has no limits.",
           },
         },
       },

@@ -18,7 +18,9 @@ import type { CatalogCopy } from '../kv/catalog/copy.ts'
 import { keyOf, type Named } from '../kv/catalog/kind.ts'
 import type { MetaSettings } from '../kv/controller/meta-settings.ts'
 import { orderKeyOf, orderOf } from '../model/group-order.ts'
+import { toDropPolicy } from '../model/queue-limits.ts'
 import type { SettingsSource } from '../tenant/index.ts'
+import { SETTINGS } from '../tenant/index.ts'
 import { type GroupDefinition, groupKeyOf } from './contract.ts'
 import { type InheritedSettings, parseGroupDefinition } from './definition.ts'
 import type { GroupRecord } from './records.ts'
@@ -110,8 +112,8 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     const { inbox, dist, settings } = this.#parts
     const group = groupKeyOf(tombstone)
     const { messagesMax, bytesMax } = this.inheritedBy(tombstone)
-    const { groupQueueDropPolicy: dropPolicy, queueQos0 } = settings.of(group.tenant)
-    const limits = { messagesMax, bytesMax, dropPolicy, queueQos0, filtersMax: 0 }
+    const { groupQueueDropPolicy, queueQos0 } = settings.of(group.tenant)
+    const limits = { messagesMax, bytesMax, dropPolicy: toDropPolicy(groupQueueDropPolicy), queueQos0, filtersMax: 0 }
     const response = await inbox.declared.undeclare(group, tombstone.version + 1, limits)
     if (response === null) return
     const { incarnation, endedIncarnation } = response
@@ -133,8 +135,8 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
   inheritedBy({ tenant, name }: Named): InheritedSettings {
     const settings = this.#parts.settings.of(tenant)
     return {
-      messagesMax: settings.groupQueueMessagesMax,
-      bytesMax: settings.groupQueueBytesMax,
+      messagesMax: settings.groupQueueMessagesMax || SETTINGS.groupQueueMessagesMax.max,
+      bytesMax: settings.groupQueueBytesMax || SETTINGS.groupQueueBytesMax.max,
       dropPolicy: 'refuse',
       orderKey: orderKeyOf(orderOf({ group: name, ordered: false }, settings)),
       requireAcks: settings.groupRequireAcks && settings.maximumQos > 0,

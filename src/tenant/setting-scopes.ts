@@ -2,6 +2,7 @@
  * Classifies every tenant setting. One that decides about stored data has one value in the whole cluster, which the
  * configuration files change. One that affects only a node's own connections follows that node's file.
  */
+import { type DropPolicy, toDropPolicy, toQueueLimit } from '../model/queue-limits.ts'
 import { sameSetting, type TenantSettings } from './settings.ts'
 
 /** Whether changing a setting can delete stored data, or stop storing data that is acknowledged. */
@@ -11,19 +12,21 @@ const DURABILITIES = ['none', 'quorum-mem', 'quorum-sync']
 
 const never = (): boolean => false
 const lowered: Deletes<number> = (from, to) => to < from
+const queueLowered: Deletes<number> = (from, to) => toQueueLimit(to) < toQueueLimit(from)
 const turnedOff: Deletes<boolean> = (from, to) => from && !to
 const turnedOn: Deletes<boolean> = (from, to) => !from && to
 /** `oldest` and `newest` drop different messages, so neither is a safe replacement for the other. */
-const dropsOthers: Deletes<string> = (from, to) => from !== to && to !== 'refuse'
+const dropsOthers: Deletes<DropPolicy | 'auto'> = (from, to) =>
+  toDropPolicy(from) !== toDropPolicy(to) && to !== 'refuse'
 
 const DELETES = {
-  queueMessagesMax: lowered,
-  queueBytesMax: lowered,
+  queueMessagesMax: queueLowered,
+  queueBytesMax: queueLowered,
   queueDropPolicy: dropsOthers,
   queueQos0: turnedOff,
   userLimitsCapped: turnedOn,
-  groupQueueMessagesMax: lowered,
-  groupQueueBytesMax: lowered,
+  groupQueueMessagesMax: queueLowered,
+  groupQueueBytesMax: queueLowered,
   groupQueueDropPolicy: dropsOthers,
   groupMembersMax: (from, to) => to !== 0 && (from === 0 || to < from),
   queueOrderedGroups: turnedOff,

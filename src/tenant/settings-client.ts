@@ -1,8 +1,11 @@
+import type { Gate } from '../cluster/feature-gates.ts'
 import type { SettingTable } from './settings-table.ts'
 
 const KIB = 1024
 const MIB = 1024 * KIB
 const GIB = 1024 * MIB
+
+const UNLIMITED_GATES: Readonly<Record<string, Gate>> = { 0: 'unlimited-queues' }
 
 /** Tenant settings that limit each client: its connection, session and queue. */
 export const CLIENT_SETTINGS = {
@@ -184,14 +187,14 @@ export const CLIENT_SETTINGS = {
   },
   sessionExpirySecondsMax: {
     type: 'integer',
-    default: 7 * 86_400,
+    default: 0xffff_ffff,
     min: 0,
     max: 0xffff_ffff,
     unit: 'seconds',
     retains: true,
     live: true,
     sentence:
-      'Maximum session expiry interval, and the interval of persistent MQTT 3.x sessions. The default is one week; 4294967295 = never expire.',
+      'Maximum session expiry interval, and the interval of persistent MQTT 3.x sessions. With 4294967295, a session lasts as long as its client asks, and an MQTT 3.x session never expires.',
   },
   retainMatchMax: {
     type: 'integer',
@@ -204,34 +207,36 @@ export const CLIENT_SETTINGS = {
   },
   queueMessagesMax: {
     type: 'integer',
-    default: 10_000,
-    min: 1,
+    default: 0,
+    min: 0,
     max: 10_000_000,
     unit: 'count',
     retains: true,
     live: true,
-    sentence:
-      'Maximum messages queued for one session. The default holds almost three hours at one message per second.',
+    choiceGates: UNLIMITED_GATES,
+    sentence: 'Maximum messages queued for one persistent session; 0 = no limit.',
   },
   queueBytesMax: {
     type: 'integer',
-    default: 64 * MIB,
+    default: 0,
     min: 64 * KIB,
     max: 64 * GIB,
+    allowsZero: true,
     unit: 'bytes',
     retains: true,
     live: true,
+    choiceGates: UNLIMITED_GATES,
     sentence:
-      'Maximum bytes queued for one session. The default is enough for a full queue of the default length, at 6 KiB per message.',
+      'Maximum bytes queued for one session; 0 = no limit for a persistent session, and 64 MiB of memory for a clean one.',
   },
   queueDropPolicy: {
     type: 'choice',
-    default: 'oldest',
-    choices: ['oldest', 'newest', 'refuse'],
-    choiceGates: { refuse: 'queue-limits' },
+    default: 'auto',
+    choices: ['auto', 'oldest', 'newest', 'refuse'],
+    choiceGates: { refuse: 'queue-limits', auto: 'unlimited-queues' },
     live: true,
     sentence:
-      "What a session's full queue does: drop its 'oldest' or 'newest' message that is not in flight, or 'refuse' QoS 1 and 2 publishes (0x97) until it has space.",
+      "What a session's full queue does: drop its 'oldest' or 'newest' message that is not in flight, or 'refuse' QoS 1 and 2 publishes (0x97) until it has space. 'auto' is 'oldest' for a persistent session, and disconnects a clean one (0x97).",
   },
   userLimitsCapped: {
     type: 'boolean',

@@ -13,7 +13,7 @@ export interface SettingTable {
      */
     readonly gate?: Gate
     /**
-     * The feature gates of the choices that are newer than the setting itself.
+     * The feature gates of the choices and values that are newer than the setting itself.
      * @internal
      */
     readonly choiceGates?: Readonly<Record<string, Gate>>

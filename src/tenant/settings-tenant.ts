@@ -125,18 +125,21 @@ export const TENANT_SETTINGS = {
     ...CLIENT_SETTINGS.queueMessagesMax,
     default: 1_000_000,
     gate: 'queue-limits',
-    sentence: 'Maximum messages queued for one shared subscription. If only queueMessagesMax is set, that applies.',
+    sentence:
+      'Maximum messages queued for one shared subscription; 0 = no limit. If only queueMessagesMax is set, that applies.',
   },
   groupQueueBytesMax: {
     ...CLIENT_SETTINGS.queueBytesMax,
     default: GIB,
     gate: 'queue-limits',
-    sentence: 'Maximum bytes queued for one shared subscription. If only queueBytesMax is set, that applies.',
+    sentence:
+      'Maximum bytes queued for one shared subscription; 0 = no limit. If only queueBytesMax is set, that applies.',
   },
   groupQueueDropPolicy: {
     ...CLIENT_SETTINGS.queueDropPolicy,
     gate: 'queue-limits',
-    sentence: "What an undeclared group's full queue does. If only queueDropPolicy is set, that applies.",
+    sentence:
+      "What an undeclared group's full queue does. 'auto' is 'oldest'. If only queueDropPolicy is set, that applies.",
   },
   groupSilenceSecondsMax: {
     type: 'integer',

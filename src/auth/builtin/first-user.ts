@@ -29,8 +29,6 @@ export interface FirstUserOptions {
   tenantFromUser?: boolean
   /** The name of a role for back ends, which is created with the user. */
   backendRole?: string | null
-  /** Resolves once limits may be stored. */
-  requireLimitsGate?: () => Promise<void>
   report?: (change: FirstUserChange) => void
 }
 
@@ -55,8 +53,6 @@ export interface FirstUserEdit {
 export { FIRST_USER_MARKER }
 
 const RETRY_MS = 100
-/** At 500 messages a second, this queue holds half an hour. */
-const BACKEND_LIMITS = { queueMessagesMax: 1_000_000, queueBytesMax: 1024 ** 3 }
 /**
  * Interval between warnings that the first user cannot be created yet. The first warning also waits this long, because
  * a cluster needs time to form.
@@ -203,7 +199,6 @@ export async function editFirstUser(
   }
   const create = async (write: RecordWrite, isNamed: boolean): Promise<void> => {
     const isApplied = isNamed && (await isNew(write))
-    if (isApplied && write.table === 'roles') await options.requireLimitsGate?.()
     await add(write, isApplied ? { ...write, expected: 0 } : null)
     changes.push({ key: write, action: 'create', isApplied })
   }
@@ -250,7 +245,5 @@ function userWrite(login: string, { passwordHash, tenantFromUser }: FirstUserOpt
 
 function roleWrites(tenant: string, { backendRole: name = null }: FirstUserOptions): RecordWrite[] {
   if (name === null) return []
-  return [
-    encodeRole({ tenant, name, rules: [{ effect: 'allow', action: 'both', topics: ['#'] }], limits: BACKEND_LIMITS }),
-  ]
+  return [encodeRole({ tenant, name, rules: [{ effect: 'allow', action: 'both', topics: ['#'] }] })]
 }

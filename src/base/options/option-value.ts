@@ -98,6 +98,7 @@ function readChoice({ choices }: ChoiceOption, raw: unknown): string | number | 
 function readInteger(spec: IntegerOption, raw: unknown): number | undefined {
   const value = typeof raw === 'string' ? readQuantity(spec, raw) : raw
   if (typeof value !== 'number' || !Number.isSafeInteger(value)) return undefined
+  if (value === 0 && spec.allowsZero) return 0
   return value >= spec.min && value <= spec.max ? value : undefined
 }
 
@@ -182,7 +183,7 @@ export function describeAllowed(spec: ScalarOption): string {
     case 'boolean':
       return 'true or false'
     case 'integer':
-      return [describeInteger(spec), ...(spec.keywords ?? [])].join(', or ')
+      return [describeInteger(spec), ...(spec.allowsZero ? ['0'] : []), ...(spec.keywords ?? [])].join(', or ')
     case 'choice':
       return `one of ${spec.choices.join(', ')}`
     case 'list':

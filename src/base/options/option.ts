@@ -63,6 +63,8 @@ export interface IntegerOption extends Scalar {
   readonly default: number | null
   readonly min: number
   readonly max: number
+  /** True if 0 is allowed although `min` is higher. It stands for no limit. */
+  readonly allowsZero?: true
   readonly unit?: OptionUnit
   /** True if a lower value deletes data. An ambiguous value then gets its larger reading, and a reload refuses a new one. */
   readonly retains?: true

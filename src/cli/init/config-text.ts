@@ -75,7 +75,7 @@ export function configText(
     'tenants.default.overlappingSubscriptions': 'Sends one copy per subscription identifier, as Node-RED needs.',
     'tenants.default.queueOrderedGroups': 'Keeps an ordered group of clean sessions in order when its members change.',
     'plugins.authBuiltin.firstUser': 'Created at the first start. Change it here, or with `flockmq users`.',
-    'plugins.authBuiltin.firstUser.backendRole': 'A role that allows #, with a queue of a million messages or 1 GiB.',
+    'plugins.authBuiltin.firstUser.backendRole': 'A role that allows #.',
   }
   for (const [key, comment] of Object.entries(comments)) addComment(document, key.split('.'), comment)
   return document.toString({ lineWidth: 0 })

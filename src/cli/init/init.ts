@@ -188,7 +188,7 @@ function formatResult(result: InitResult, isLocal: boolean, tls: boolean): strin
     ...files.map((file) => `created   ${file}`),
     `user      ${user}`,
     ...(password === null ? [] : [`password  ${password}   (shown only now)`]),
-    `role      ${BACKEND_ROLE}   (a large queue for consumers: flockmq users add NAME --role ${BACKEND_ROLE})`,
+    `role      ${BACKEND_ROLE}   (all topics, for consumers: flockmq users add NAME --role ${BACKEND_ROLE})`,
     '',
     ...(tls ? CA_ADVICE : []),
     ...(isLocal

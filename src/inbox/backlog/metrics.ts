@@ -3,6 +3,7 @@ import type { Clock } from '../../base/time/clock.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
+import { hasLimit, limitOrNull } from '../../model/queue-limits.ts'
 import type { GroupDivider } from '../partitions/divider.ts'
 import { wholeQueue } from '../partitions/reports.ts'
 import { partitionIn } from '../partitions/store/partitions.ts'
@@ -84,8 +85,14 @@ function collectQueue(sink: MetricSink, tenant: string, queue: WholeQueue): void
   const gauge = (name: string, help: string, value: number) => sink.gauge(name, help, value, labels)
   gauge('flockmq_queue_messages', 'Messages in the queue, including unacknowledged ones', queue.messages)
   gauge('flockmq_queue_bytes', 'Bytes in the queue', queue.bytes)
-  gauge('flockmq_queue_limit_messages', 'Maximum messages in the queue', queue.messagesMax)
-  gauge('flockmq_queue_fill_ratio', 'Used share of the message or byte limit, whichever is greater', queue.fill)
+  if (limitOrNull(queue.messagesMax) !== null)
+    gauge('flockmq_queue_limit_messages', 'Maximum messages in the queue, if it has such a limit', queue.messagesMax)
+  if (hasLimit(queue))
+    gauge(
+      'flockmq_queue_fill_ratio',
+      'Used share of the message or byte limit, whichever is greater, if the queue has one',
+      queue.fill,
+    )
   gauge(
     'flockmq_queue_oldest_message_age_seconds',
     'Age of the first message, or 0 if the queue is empty',

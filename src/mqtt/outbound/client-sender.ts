@@ -23,6 +23,7 @@ import type { Effect } from '../session/effects.ts'
 import { type DropReason, Outbound, type SentPacket } from '../session/outbound.ts'
 import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { GroupWorker } from './group-worker.ts'
+import { allowsGaps, memoryQueueBytesOf } from './memory-queue.ts'
 import {
   type RetainedServices,
   RetainedStream,
@@ -60,6 +61,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   filtersDeliveries = false
   load: WindowedDeliveries | undefined
   #lostMessages = 0
+  #hasOverflowed = false
   #worker: GroupWorker | null = null
   /** Sends retained messages. It exists only from a SUBSCRIBE until its retained messages are sent. */
   #retained: RetainedStream | null = null
@@ -91,7 +93,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       persistent: client.persistent,
       resumed,
       waitingBytesMax: this.outputBytesMax,
-      queueBytesMax: settings!.queueBytesMax,
+      queueBytesMax: memoryQueueBytesOf(settings!),
       target: output,
       memory: output.memory,
       tenant: client.tenant,
@@ -285,10 +287,16 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.#lostMessages += count
     this.#services.counters.dropped[reason] += count
     this.#services.events.drop(reason, this.#client.tenant, this.clientId, topic, qos as QoS, count)
-    if (reason !== 'queue-full' || this.#client.session.settings!.queueDropPolicy !== 'refuse') return
-    // A clean session's queue is in memory and cannot refuse publishers, so the session ends instead of having a gap.
-    const text = 'The queue of this clean session is full: use a persistent session for backpressure'
+  }
+
+  /** Ends a clean session whose queue is full, unless its policy drops messages. Returns true if it ends. */
+  overflowed(): boolean {
+    if (this.#hasOverflowed) return true
+    if (allowsGaps(this.#client.session.settings!)) return false
+    this.#hasOverflowed = true
+    const text = 'The queue of this clean session is full: read faster, or use a persistent session'
     this.#services.defer(() => void this.#client.disconnect(REASON.QUOTA_EXCEEDED, text))
+    return true
   }
 
   credit(): number {
@@ -346,6 +354,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   /** Called when the connection has closed. Hands unacknowledged shared-subscription messages to other group members. */
   closed(): void {
     this.load?.close()
+    if (this.#hasOverflowed) this.outbound.reportQueuedAsDropped()
     const unfinished = this.outbound.unfinished()
     if (unfinished.length > 0) this.#services.defer(() => this.redeliverShared(unfinished))
   }

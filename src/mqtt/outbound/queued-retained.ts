@@ -1,4 +1,5 @@
 import type { Message } from '../../model/message.ts'
+import { toQueueLimit } from '../../model/queue-limits.ts'
 import { exceeds, reaches } from '../../model/thresholds.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { Place } from './send-order.ts'
@@ -38,7 +39,7 @@ export class QueuedRetained {
   /** @param window the size of the client's storage window */
   accepts(message: Message, window: number, { queueMessagesMax, queueBytesMax }: TenantSettings): boolean {
     if (this.length === 0) return true
-    const [messages, bytes] = [queueMessagesMax * QUEUE_SHARE, queueBytesMax * QUEUE_SHARE]
+    const [messages, bytes] = [toQueueLimit(queueMessagesMax) * QUEUE_SHARE, toQueueLimit(queueBytesMax) * QUEUE_SHARE]
     if (this.#others.messages >= messages || this.#others.bytes >= bytes) return true
     if (reaches('queuedRetainedMessagesMax', this.length)) return false
     if (this.length >= Math.min(Math.max(MESSAGES_MIN, window), messages)) return false

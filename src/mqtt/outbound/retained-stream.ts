@@ -26,6 +26,7 @@ import type { Outbound } from '../session/outbound.ts'
 import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import type { KeptPages } from './kept-pages.ts'
 import { LiveTopics } from './live-topics.ts'
+import { memoryQueueBytesOf } from './memory-queue.ts'
 import { ALL_TOPICS, isUpTo, PendingFilters } from './pending-filters.ts'
 import { QueuedRetained } from './queued-retained.ts'
 import { FIRST_PAGE, RetainedScan } from './retained-scan.ts'
@@ -202,7 +203,7 @@ export class RetainedStream {
     this.#filters = filters
     this.#services = services
     // The held messages are delivered in one turn, so they must fit into the output buffer and into the queue.
-    const bytesMax = Math.min(target.outputBytesMax, client.session.settings!.queueBytesMax) / 2
+    const bytesMax = Math.min(target.outputBytesMax, memoryQueueBytesOf(client.session.settings!)) / 2
     this.order = new SendOrder(services.clock, bytesMax, target.output.memory)
   }
 

@@ -104,8 +104,15 @@ export interface OutboundOptions {
   watch?: { readonly messages: boolean }
   /** Called for each message written to the client, but only while something listens to per-message events. */
   sent?: (packet: SentPacket) => void
-  /** Its window is read for the first message that needs one. */
-  sender?: { readonly window: DeliveryWindow }
+  sender?: {
+    /** It is read for the first message that needs one. */
+    readonly window: DeliveryWindow
+    /**
+     * Called for a message that exceeds `queueBytesMax`. Returns true if the connection is about to end. The message is
+     * then queued anyway, so that the client sees no gap and a group can give it to another member. Otherwise it is dropped.
+     */
+    overflowed(): boolean
+  }
 }
 
 /**
@@ -258,6 +265,15 @@ export class Outbound {
   /** Number of messages that wait for flow control. */
   get queuedMessages(): number {
     return this.#queue.length + this.#held.length
+  }
+
+  /** Reports the waiting messages that no group takes back as dropped. Call it before the last {@link unfinished}. */
+  reportQueuedAsDropped(): void {
+    for (let left = this.#queue.length; left > 0; left--) {
+      const next = this.#queue.shift()!
+      this.#queue.push(next)
+      if (next.group === null) this.#options.dropped(1, 'queue-full', next.message.topic, next.qos)
+    }
   }
 
   /** Number of QoS 1 and 2 messages that may be sent now. */
@@ -770,7 +786,7 @@ export class Outbound {
 
   #enqueue(message: Message, qos: number, retain: boolean, { subscriptionIds, group }: LocalTarget): void {
     const bytes = queuedBytes(message)
-    if (this.#queueBytes + bytes > this.#options.queueBytesMax) {
+    if (this.#queueBytes + bytes > this.#options.queueBytesMax && !this.#options.sender?.overflowed()) {
       return this.#options.dropped(1, 'queue-full', message.topic, qos)
     }
     this.#takePlace(message)

@@ -13,6 +13,7 @@ import {
   type SessionHandle,
 } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { toDropPolicy, toQueueLimit } from '../../model/queue-limits.ts'
 import { parseSharedFilter } from '../../model/topic.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
@@ -230,18 +231,18 @@ export function groupOf(tenant: TenantId, filter: string): GroupKey | null {
 export function groupLimitsOf(settings: TenantSettings): InboxLimits {
   return {
     ...queueLimitsOf(settings),
-    messagesMax: settings.groupQueueMessagesMax,
-    bytesMax: settings.groupQueueBytesMax,
-    dropPolicy: settings.groupQueueDropPolicy,
+    messagesMax: toQueueLimit(settings.groupQueueMessagesMax),
+    bytesMax: toQueueLimit(settings.groupQueueBytesMax),
+    dropPolicy: toDropPolicy(settings.groupQueueDropPolicy),
   }
 }
 
 /** Derives the limits of a session's queue from its client's settings. */
 export function queueLimitsOf(settings: TenantSettings): InboxLimits {
   return {
-    messagesMax: settings.queueMessagesMax,
-    bytesMax: settings.queueBytesMax,
-    dropPolicy: settings.queueDropPolicy,
+    messagesMax: toQueueLimit(settings.queueMessagesMax),
+    bytesMax: toQueueLimit(settings.queueBytesMax),
+    dropPolicy: toDropPolicy(settings.queueDropPolicy),
     queueQos0: settings.queueQos0,
     filtersMax: settings.filtersPerSessionMax,
     groupMembersMax: settings.groupMembersMax,

@@ -6,7 +6,6 @@ import type { Config } from '../../config/index.ts'
 import type { ApiCaller } from '../../rpc/access/api-access.ts'
 import type { AuditedCall } from '../../rpc/access/audit.ts'
 import type { NodeAudit } from '../../services/audit/wiring.ts'
-import { limitsGateOf } from '../../services/users/wiring.ts'
 import { CONFIGURED_MS_MAX } from '../pending-definitions.ts'
 import { FirstUserFile } from '../settings/first-user-file.ts'
 import type { NodeParts } from './parts.ts'
@@ -33,7 +32,6 @@ export async function startFirstUser({
   const optionsOf = ({ plugins }: Config): FirstUserOptions => ({
     ...plugins.authBuiltin.firstUser,
     tenantFromUser: plugins.tenantFromUser,
-    requireLimitsGate: limitsGateOf({ ranges }),
     report(change) {
       logChange(change, log)
       audit.record(auditedCall(change))

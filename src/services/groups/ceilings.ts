@@ -2,6 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { parseOption } from '../../base/options/option-value.ts'
 import { GROUP_OPTIONS } from '../../groups/definition.ts'
 import type { GroupSettings } from '../../model/group-settings.ts'
+import { toQueueLimit } from '../../model/queue-limits.ts'
 import type { TenantSettings } from '../../tenant/settings.ts'
 
 const CEILINGS = [
@@ -21,7 +22,7 @@ export function checkCeilings(
   for (const [key, setting] of CEILINGS) {
     if (input[key] === undefined) continue
     const parsed = parseOption(GROUP_OPTIONS[key], input[key])
-    if (!parsed.ok || Number(parsed.value) <= Math.max(settings[setting], current?.[key] ?? 0)) continue
+    if (!parsed.ok || Number(parsed.value) <= Math.max(toQueueLimit(settings[setting]), current?.[key] ?? 0)) continue
     throw new BrokerError(
       'NOT_AUTHORIZED',
       `Cannot raise "${key}" above the tenant's ${setting} (${settings[setting]}): this requires a cluster-wide token`,

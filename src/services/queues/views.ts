@@ -2,6 +2,7 @@ import { formatEventTime } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
 import type { QueueProblems, QueueReport, WholeQueue } from '../../inbox/index.ts'
+import { hasLimit, limitOrNull } from '../../model/queue-limits.ts'
 import type { LocalGroup } from '../../rpc/generated/topics.ts'
 
 /** What only a stored queue has. */
@@ -45,6 +46,9 @@ export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>, clo
   return {
     ...shown,
     stored: true,
+    messagesMax: limitOrNull(report.messagesMax),
+    bytesMax: limitOrNull(report.bytesMax),
+    fill: hasLimit(report) ? report.fill : null,
     sentAtQos0: report.sentAtQos0 ?? null,
     ackTimeoutSeconds: report.ackTimeoutSeconds ?? null,
     pausedUntil: pausedUntilMs && report.messages > 0 ? formatEventTime(clock, pausedUntilMs) : null,

@@ -26,7 +26,9 @@ const SETTING = optionSchema({
   name: TEXT,
   group: choice(Object.keys(SETTING_GROUPS) as (keyof typeof SETTING_GROUPS)[]),
   value: Type.Union([field(['string', 'number', 'boolean']), list(TEXT)], { description: 'The effective value.' }),
-  choiceGates: Type.Optional(record(field('string'), { description: 'The feature gates that single choices need.' })),
+  choiceGates: Type.Optional(
+    record(field('string'), { description: 'The feature gates that single choices or values need.' }),
+  ),
   gate: Type.Optional(field('string', 'The feature gate that must be open before the setting can be changed.')),
   source: choice(SETTING_SOURCES, { description: 'Where the effective value comes from.' }),
   origin: Type.Optional(field('string', 'The node whose configuration file supplied the value for the whole cluster.')),

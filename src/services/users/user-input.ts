@@ -1,8 +1,11 @@
 import type { Static } from '@sinclair/typebox'
 import { encodeUser, USER_LIMITS } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { parseOption } from '../../base/options/option-value.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import { DEFAULT_TENANT } from '../../model/ids.ts'
+import { gateOfSetting } from '../../tenant/index.ts'
+import { USER_LIMIT_OPTIONS } from '../../tenant/user-limits.ts'
 import type { BATCH_USER } from './schemas.ts'
 
 /**
@@ -40,7 +43,16 @@ export function gatesOfLimits(inputs: readonly Pick<UserInput, 'limits'>[]): Gat
   const gates: Gate[] = ['queue-limits']
   if (inputs.some(({ limits }) => (limits?.sendWindow ?? null) !== null)) gates.push('send-window')
   if (inputs.some(hasNetworks)) gates.push('user-networks')
+  if (inputs.some(({ limits }) => newerQueueLimits(limits).length > 0)) gates.push('unlimited-queues')
   return gates
+}
+
+/** Returns the names of the limits whose value needs the feature gate `unlimited-queues`. Invalid values need none. */
+export function newerQueueLimits(limits: UserInput['limits']): string[] {
+  return (['queueMessagesMax', 'queueBytesMax', 'queueDropPolicy'] as const).filter((name) => {
+    const parsed = parseOption(USER_LIMIT_OPTIONS[name], limits?.[name])
+    return parsed.ok && gateOfSetting(name, parsed.value) === 'unlimited-queues'
+  })
 }
 
 export function hasNetworks({ limits }: Pick<UserInput, 'limits'>): boolean {

@@ -53,7 +53,7 @@ export function wireUsers({ config, cluster, plugins, bans, ...parts }: ServingP
   })
 }
 
-export function limitsGateOf({ ranges }: Pick<NodeParts, 'ranges'>): LimitsGate {
+function limitsGateOf({ ranges }: Pick<NodeParts, 'ranges'>): LimitsGate {
   return async (inputs = []) => {
     for (const gate of gatesOfLimits(inputs))
       await ranges.metaSettings.requireGate(gate, 'Cannot set these limits of a user or role yet')

@@ -8,7 +8,7 @@ import { until } from '../../support/wait.ts'
 const DIFFERENCES = [
   '.auth (or plugins.auth) is builtin on n1, n2, n3; none on n4',
   'retain.replicas is 3 on n1, n2, n3; 1 on n4',
-  'tenants.default.queueMessagesMax is 10000 on n1, n2, n3; 5 on n4',
+  'tenants.default.queueMessagesMax is 0 on n1, n2, n3; 5 on n4',
 ]
 const QUEUE_LIMIT = ['tenants', 'default', 'queueMessagesMax']
 const METRIC = 'flockmq_cluster_settings_differing'
@@ -50,7 +50,7 @@ test("a fourth node's weaker file costs no replica, and every node names the dif
     const metric = await fourth.scrape()
     expect(['leader', 'voters'].map((name) => metric(`flockmq_range_${name}`, '"retain-1"'))).toEqual([1, 3])
     expect(await fourth.get('/api/v1/tenants/default/settings')).toMatchObject({
-      settings: expect.arrayContaining([expect.objectContaining({ name: 'queueMessagesMax', value: 10_000 })]),
+      settings: expect.arrayContaining([expect.objectContaining({ name: 'queueMessagesMax', value: 0 })]),
     })
 
     weaker.deleteIn(QUEUE_LIMIT)

@@ -32,7 +32,7 @@ test(
     using(
       async (fleet) => {
         const files = [1, 2, 3].map((n) => join(fleet.directory, `n${n}.yml`))
-        for (const file of files) writeFileSync(file, 'log: { level: info }')
+        for (const file of files) writeFileSync(file, 'tenants: { default: { queueMessagesMax: 10000 } }')
         const nodes = await fleet.addPeers(3, (i) => ({ args: ['-c', files[i]!], ...(i === 1 && { workers: 2 }) }))
         const [edited, second, third] = nodes as [NodeProcess, NodeProcess, NodeProcess]
         await fleet.startAll()
@@ -50,7 +50,6 @@ test(
         await publish(second, 15_000, 15_100)
         const { stdout } = await third.run('status')
         expect(stdout).toContain('disputed   tenants.default.queueMessagesMax is 20000, from the file of n1')
-        expect(stdout).toMatch(/waiting +tenants.default.groupQueueMessagesMax is 1000000.* waits for n2, n3/)
         expect((await third.run('settings', 'default')).stdout).toMatch(/queueMessagesMax .* configured for all on n1/)
         const backup = join(fleet.directory, 'cluster.backup')
         await third.runUntilOk('backup', backup)

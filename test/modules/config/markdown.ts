@@ -22,7 +22,7 @@ export function markdownValues(name: string, spec: ScalarOption): string {
   if (isSecret(spec)) return spec.type === 'list' ? 'list of secrets' : 'secret'
   switch (spec.type) {
     case 'integer': {
-      const range = `${formatInteger(spec, spec.min)} to ${formatInteger(spec, spec.max)}`
+      const range = `${spec.allowsZero ? '0, or ' : ''}${formatInteger(spec, spec.min)} to ${formatInteger(spec, spec.max)}`
       const { unit = 'count' } = spec
       return unit === 'count' || name.toLowerCase().includes(unit.replaceAll(' ', '')) ? range : `${range} ${unit}`
     }

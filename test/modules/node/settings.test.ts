@@ -30,7 +30,7 @@ describe('comparison', () => {
       [
         'mqtt.listeners.tcp.auth (or plugins.auth) is builtin on n1, n2, n3; none on n4',
         'retain.replicas is 3 on n1, n2, n3; 1 on n4',
-        'tenants.default.queueMessagesMax is 10000 on n1, n2, n3; 5 on n4',
+        'tenants.default.queueMessagesMax is 0 on n1, n2, n3; 5 on n4',
       ].map((text) => `  differs    ${text}: configure the same value on every node`),
     )
   })
@@ -58,7 +58,7 @@ describe('comparison', () => {
     ['plugins.auth=builtin tenants.default.maximumQos=1', 'node.roles=dist,inbox,retain'],
     ['retain.replicas=5', 'node.roles=mqtt,inbox'],
     ['plugins.authJwt.issuer=unused', ''],
-    ['tenants.acme.queueMessagesMax=10k', ''],
+    ['tenants.acme.queueMessagesMax=0', ''],
     ['tenants.acme.orderedGroups=a,b', 'tenants.acme.orderedGroups=b,a'],
   ])('"%s" and "%s" do not differ, even on unequal machines', (a, b) => {
     expect(keysOf(report(a), reportOf(load(b, { hostName: 'b', memoryBytes: 2 ** 31, cores: 1 })))).toEqual([])
@@ -129,10 +129,10 @@ describe("a peer's tenant settings", () => {
   }
 
   test.each([
-    ['default.queueMessagesMax=5', '', { queueMessagesMax: 10_000, groupQueueMessagesMax: 1_000_000 }],
+    ['default.queueMessagesMax=5', '', { queueMessagesMax: 0, groupQueueMessagesMax: 1_000_000 }],
     ['default.queueMessagesMax=5', 'acme.queueMessagesMax=5', { queueMessagesMax: 5, groupQueueMessagesMax: 5 }],
-    ['', 'acme.queueBytesMax=2Gi acme.maximumQos=0', { queueBytesMax: 2 ** 31, maximumQos: 2 }],
-    ['', 'default.groupQueueDropPolicy=refuse', { groupQueueDropPolicy: 'refuse', queueDropPolicy: 'oldest' }],
+    ['acme.queueBytesMax=1Gi', 'acme.queueBytesMax=2Gi acme.maximumQos=0', { queueBytesMax: 2 ** 31, maximumQos: 2 }],
+    ['', 'default.groupQueueDropPolicy=refuse', { groupQueueDropPolicy: 'refuse', queueDropPolicy: 'auto' }],
     ['acme.groupMembersMax=2', 'acme.groupMembersMax=0', { groupMembersMax: 0 }],
     ['acme.presenceClientIds=a', 'acme.presence=true acme.presenceClientIds=b', { presenceClientIds: ['a', 'b'] }],
     ['acme.presenceClientIds=a', 'acme.presence=true', { presenceClientIds: [] }],

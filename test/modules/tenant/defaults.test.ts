@@ -1,7 +1,11 @@
 /** The default limits fit each other: what one of them allows, another does not refuse. */
+
 import { expect, test } from 'vitest'
 import { LIMIT_OPTIONS } from '../../../src/config/schema-limits.ts'
+import { NO_LIMIT } from '../../../src/model/queue-limits.ts'
+import { memoryQueueBytesOf } from '../../../src/mqtt/outbound/memory-queue.ts'
 import { CLIENT_ID_BYTES_MAX } from '../../../src/mqtt/session/negotiate.ts'
+import { queueLimitsOf } from '../../../src/mqtt/subscriptions/session-routes.ts'
 import { defaultSettings, SETTINGS } from '../../../src/tenant/settings.ts'
 
 const tenant = defaultSettings()
@@ -37,15 +41,18 @@ test.each([
     2 * tenant.packetBytesMax,
     node('outputBytesPerConnectionMax'),
   ],
-  ["the largest publish fits in half of a session's queue", 2 * tenant.packetBytesMax, tenant.queueBytesMax],
+  [
+    "the largest publish fits in half of a clean session's queue",
+    2 * tenant.packetBytesMax,
+    memoryQueueBytesOf(tenant),
+  ],
   ['the largest publish can be retained', tenant.packetBytesMax, tenant.retainBytesMax],
   ['the largest publish can be delayed', tenant.packetBytesMax, tenant.delayedBytesMax],
-  ["a session's queue can be full at 6 KiB a message", 6 * 1024 * tenant.queueMessagesMax, tenant.queueBytesMax],
-  ["a session's queue holds an MQTT 5 publisher's window", tenant.receiveMaximum, tenant.queueMessagesMax],
-  ["a session's queue holds an MQTT 3 publisher's window", node('inFlight3Max'), tenant.queueMessagesMax],
-  ["a group's queue is as long as a session's", tenant.queueMessagesMax, tenant.groupQueueMessagesMax],
-  ["a group's queue is as large as a session's", tenant.queueBytesMax, tenant.groupQueueBytesMax],
   ["one tenant can use all of a node's connections", node('connectionsMax'), tenant.connectionsMax],
   ['a rule can remember every retained topic', tenant.retainTopicsMax, tenant.changedTopicsMax],
-  ['presence outlasts a session', tenant.sessionExpirySecondsMax, tenant.presenceRetentionSeconds],
 ])('%s', (_, needed, allowed) => expect(needed).toBeLessThanOrEqual(allowed))
+
+test('a persistent session has no limit and no expiry of its own', () => {
+  expect(queueLimitsOf(tenant)).toMatchObject({ messagesMax: NO_LIMIT, bytesMax: NO_LIMIT })
+  expect(tenant.sessionExpirySecondsMax).toBe(0xffff_ffff)
+})

@@ -27,22 +27,35 @@ test('limits replace those of the tenant, but no quota, and equal ones share the
 })
 
 test('with userLimitsCapped, a user can only lower a limit', () => {
-  const tenant = { ...defaultSettings(), userLimitsCapped: true, publishesPerSecondMax: 10 }
+  const tenant = { ...defaultSettings(), userLimitsCapped: true, publishesPerSecondMax: 10, queueBytesMax: 70_000 }
   const limits = { queueBytesMax: GIB, queueMessagesMax: 3, publishesPerSecondMax: 0 }
   expect(withUserLimits(tenant, limits)).toEqual({ ...tenant, queueMessagesMax: 3 })
+  expect(withUserLimits(tenant, { queueBytesMax: 0 })).toEqual(tenant)
 })
 
-test('only the new drop policy needs a feature gate', () => {
-  expect(['newest', 'refuse'].map((value) => gateOfSetting('queueDropPolicy', value))).toEqual([null, 'queue-limits'])
+test.each([
+  ['queueDropPolicy', 'newest', null],
+  ['queueDropPolicy', 'refuse', 'queue-limits'],
+  ['queueDropPolicy', 'auto', 'unlimited-queues'],
+  ['queueMessagesMax', 1, null],
+  ['queueMessagesMax', 0, 'unlimited-queues'],
+  ['groupQueueBytesMax', 0, 'unlimited-queues'],
+] as const)('%s=%s needs the feature gate %s', (name, value, gate) => {
+  expect(gateOfSetting(name, value)).toBe(gate)
+})
+
+test('a byte limit is 0 or at least 64 KiB', () => {
+  expect(parse({ queueBytesMax: '0' })).toEqual({ queueBytesMax: 0 })
+  expect(() => parse({ queueBytesMax: 1 })).toThrow('from 64KiB to 64GiB, or 0')
 })
 
 describe("a group's limits", () => {
   test.each<[ConfiguredSettings, unknown[]]>([
-    [{}, [1_000_000, GIB, 'oldest']],
-    [{ acme: { queueMessagesMax: 10_000 } }, [10_000, GIB, 'oldest']],
+    [{}, [1_000_000, GIB, 'auto']],
+    [{ acme: { queueMessagesMax: 10_000 } }, [10_000, GIB, 'auto']],
     [{ default: { queueBytesMax: 70_000 }, acme: { queueDropPolicy: 'refuse' } }, [1_000_000, 70_000, 'refuse']],
-    [{ default: { queueMessagesMax: 5 }, acme: { queueMessagesMax: 6 } }, [6, GIB, 'oldest']],
-    [{ default: { groupQueueMessagesMax: 7 }, acme: { queueMessagesMax: 6 } }, [7, GIB, 'oldest']],
+    [{ default: { queueMessagesMax: 5 }, acme: { queueMessagesMax: 6 } }, [6, GIB, 'auto']],
+    [{ default: { groupQueueMessagesMax: 7 }, acme: { queueMessagesMax: 6 } }, [7, GIB, 'auto']],
   ])('with %j are %j', (configured, expected) => {
     const settings = new SettingsSource({ configured, plugin: null, logger: silentLogger }).of('acme' as TenantId)
     expect([settings.groupQueueMessagesMax, settings.groupQueueBytesMax, settings.groupQueueDropPolicy]).toEqual(

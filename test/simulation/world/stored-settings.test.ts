@@ -101,7 +101,8 @@ test.each(fewerInCi(['120', '210', '012', '021', '102', '201']))(
 )
 
 test('an edit applies, an unchanged file undoes nothing, and a lower limit waits for all files', async () => {
-  const { it, machines, reload, restart, expectInForce, status } = await cluster([[]])
+  const usual = forAll('queueMessagesMax=10000')
+  const { it, machines, reload, restart, expectInForce, status } = await cluster([usual])
   const [a, b, c] = machines
   const raised = forAll('queueMessagesMax=20000', 'orderedGroups=x,y')
   await reload(a, [
@@ -111,8 +112,8 @@ test('an edit applies, an unchanged file undoes nothing, and a lower limit waits
     ...forAll('maximumQos=1'),
   ])
   await restart(c)
-  expectInForce({ queueMessagesMax: 20_000, groupQueueMessagesMax: 1_000_000, orderedGroups: ['x', 'y'] })
-  expectInForce({ queueQos0: true, queueBytesMax: 64 * 2 ** 20 }, 'acme')
+  expectInForce({ queueMessagesMax: 20_000, groupQueueMessagesMax: 20_000, orderedGroups: ['x', 'y'] })
+  expectInForce({ queueQos0: true, queueBytesMax: 0 }, 'acme')
   expect(machines.map(({ node }) => node!.settings.of('acme' as TenantId).maximumQos)).toEqual([1, 2, 2])
   expect(status('tenants.default.queueMessagesMax')).toContain('is 20000, from the file of a. The file differs on b, c')
   expect(status('tenants.acme.queueBytesMax')).toMatch(/waits for b, c: .*settings set acme queueBytesMax=1000000`/)
@@ -120,14 +121,17 @@ test('an edit applies, an unchanged file undoes nothing, and a lower limit waits
   for (const machine of machines) await reload(machine, raised)
   expectInForce({ groupQueueMessagesMax: 20_000, queueQos0: false }, 'acme')
   await it.world.resolve(it.stop(c))
-  for (const machine of [a, b]) await reload(machine, [])
+  for (const machine of [a, b]) await reload(machine, usual)
   expectInForce({ queueMessagesMax: 20_000, orderedGroups: [] })
   expect(status('tenants.default.queueMessagesMax')).toMatch(/waits for c: .*--all-tenants queueMessagesMax=10000`/)
-  writeFile(c, [])
+  writeFile(c, usual)
   it.start(c)
   await it.world.run(8_000)
-  expectInForce({ queueMessagesMax: 10_000, groupQueueMessagesMax: 1_000_000 })
-  expect(status('tenants.default.queueMessagesMax')).toBeUndefined()
+  expectInForce({ queueMessagesMax: 10_000, groupQueueMessagesMax: 10_000 })
+  expect(status('tenants.default.queueMessagesMax')).not.toMatch(/waits|differs/)
+  // No limit is the highest one, so one file is enough to remove it.
+  await reload(a, [])
+  expectInForce({ queueMessagesMax: 0 })
 })
 
 test("a new node's first file undoes nothing, and replicas are reduced only when all files agree", async () => {
@@ -175,13 +179,13 @@ test('settings that do not fit follow the file, are reported, and are stored onc
   Object.assign(RAISED_META_LIMITS, { settingsMax: 1 })
   const file = [
     ...Array.from({ length: 600 }, (_, i) => `tenants.t${i}.queueQos0=true`),
-    ...['queueMessagesMax=2000000', 'orderedGroups=x', 'queueBytesMax=1M'].map((each) => `tenants.t599.${each}`),
+    ...['queueMessagesMax=0', 'orderedGroups=x', 'queueBytesMax=1M'].map((each) => `tenants.t599.${each}`),
     'tenants.local.maximumQos=1',
     ...forAll('presence=true'),
   ]
   for (const machine of machines) await reload(machine, file)
-  const stated = { queueMessagesMax: 2e6, groupQueueMessagesMax: 2e6, orderedGroups: ['x'], presence: true }
-  expectInForce({ ...stated, queueBytesMax: 64 * 2 ** 20 }, 't599')
+  const stated = { queueMessagesMax: 0, groupQueueMessagesMax: 0, orderedGroups: ['x'], presence: true }
+  expectInForce({ ...stated, queueBytesMax: 0 }, 't599')
   const [warning] = storedSettings.warnings()
   expect(warning).toMatch(/not stored for 601 of them.*the limit is 1 settings/)
   expect(ranges.clusterSettings.comparison().differences).toMatchObject([{ message: warning }])

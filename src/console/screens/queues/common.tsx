@@ -12,9 +12,14 @@ export interface QueueKey {
 }
 
 /** Shows how full a queue is, and names the limit that it will reach first. */
-export function Fill({ queue: { fill, messages, deadLetters, messagesMax, bytesMax } }: { queue: Queue }): VNode {
-  if (fill === null) return <span class="muted">Not stored</span>
-  const limit = fill > (messages + deadLetters) / messagesMax! ? formatBytes(bytesMax) : formatCount(messagesMax)
+export function Fill({
+  queue: { stored, fill, messages, deadLetters, messagesMax, bytesMax },
+}: {
+  queue: Queue
+}): VNode {
+  if (fill === null) return <span class="muted">{stored ? 'No limit' : 'Not stored'}</span>
+  const isByBytes = messagesMax === null || (bytesMax !== null && fill > (messages + deadLetters) / messagesMax)
+  const limit = isByBytes ? formatBytes(bytesMax) : formatCount(messagesMax)
   return (
     <>
       <span class="nowrap">{`${Math.round(fill * 100)}% of ${limit}`}</span>

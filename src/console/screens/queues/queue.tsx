@@ -103,7 +103,11 @@ export function Statistics({ queue }: { queue: Queue }): VNode {
   return (
     <div class="stats">
       <Stat label="Messages" value={formatCount(queue.messages)} hint={<Fill queue={queue} />} />
-      <Stat label="Size" value={formatBytes(queue.bytes)} hint={`of ${formatBytes(queue.bytesMax)}`} />
+      <Stat
+        label="Size"
+        value={formatBytes(queue.bytes)}
+        hint={queue.stored && queue.bytesMax === null ? 'No limit' : `of ${formatBytes(queue.bytesMax)}`}
+      />
       <Stat label="Oldest message" value={formatOldest(queue)} />
       <Stat label="In" value={formatRate(queue.inPerSecond)} />
       <Stat label="Out" value={formatRate(queue.outPerSecond)} />

@@ -17,8 +17,8 @@ const LABELS: Record<Name, string> = {
   networks: 'Source networks',
 }
 const HINTS = {
-  queueMessagesMax: 'Per session.',
-  queueBytesMax: 'Per session, such as 1GiB.',
+  queueMessagesMax: 'Per session; 0 is no limit.',
+  queueBytesMax: 'Per session, such as 1GiB; 0 is no limit.',
   sendWindow: 'Unacknowledged messages, from the next connection; 0 is automatic.',
   publishesPerSecondMax: 'Per connection; 0 is no limit.',
   connectionsMax: 'Per user, on all nodes.',
@@ -31,7 +31,7 @@ export function limitTexts(limits: Limits = {}): LimitTexts {
   if (networks !== undefined) texts.networks = networks.join(', ')
   for (const [at, unit] of ['KiB', 'MiB', 'GiB'].entries()) {
     const factor = 1024 ** (at + 1)
-    if (bytes !== undefined && bytes % factor === 0) texts.queueBytesMax = `${bytes / factor}${unit}`
+    if (bytes && bytes % factor === 0) texts.queueBytesMax = `${bytes / factor}${unit}`
   }
   return texts
 }
@@ -67,6 +67,7 @@ export function LimitFields({ value, onChange }: { value: LimitTexts; onChange(l
         onChange={change('queueDropPolicy')}
         options={[
           ['', 'Inherited'],
+          ['auto', 'Drop the oldest, but disconnect a clean session'],
           ['oldest', 'Drop the oldest'],
           ['newest', 'Drop the newest'],
           ['refuse', 'Refuse publishers'],

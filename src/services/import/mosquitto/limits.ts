@@ -15,15 +15,16 @@ const UNIT_SECONDS: Readonly<Record<string, number>> = { h: 3600, d: 86_400, w: 
 const LIMITS: readonly (readonly [directive: string, key: string, range: readonly [number, number]])[] = [
   ['max_inflight_messages', `${TENANT}.sendMaximum`, [1, 65_535]],
   ['max_inflight_messages', `${TENANT}.receiveMaximum`, [1, 65_535]],
+  ['global_max_connections', 'mqtt.limits.connectionsMax', [1, 10_000_000]],
+]
+
+const QUEUE_LIMITS: typeof LIMITS = [
   ['max_queued_messages', `${TENANT}.queueMessagesMax`, [1, 10_000_000]],
   ['max_queued_bytes', `${TENANT}.queueBytesMax`, [64 * 1024, 64 * 1024 ** 3]],
-  ['global_max_connections', 'mqtt.limits.connectionsMax', [1, 10_000_000]],
 ]
 
 /** The tenant settings whose FlockMQ default would refuse, drop or merge something that mosquitto does not. */
 const MOSQUITTO_DEFAULTS = {
-  queueBytesMax: 64 * 1024 ** 3,
-  queueDropPolicy: 'newest',
   topicLevelsMax: 201,
   payloadFormatValidation: false,
   overlappingSubscriptions: 'copy-each',
@@ -41,9 +42,15 @@ export function convertLimits(global: Section, listeners: readonly Listener[], c
     const value = integerOf(directive)
     conversion.set(key, value > 0 ? conversion.clamp(directive, value, range) : range[1])
   }
+  for (const [name, key, range] of QUEUE_LIMITS) {
+    const directive = global.take(name)
+    if (directive === undefined || integerOf(directive) <= 0) continue
+    conversion.set(key, conversion.clamp(directive, integerOf(directive), range))
+    conversion.set(`${TENANT}.queueDropPolicy`, 'newest')
+  }
   convertPacketSize(global, conversion)
   const expiry = global.take('persistent_client_expiration')
-  conversion.set(`${TENANT}.sessionExpirySecondsMax`, expiry ? secondsOf(expiry) : NEVER_EXPIRES)
+  if (expiry) conversion.set(`${TENANT}.sessionExpirySecondsMax`, secondsOf(expiry))
   if (global.flag('queue_qos0_messages')) conversion.set(`${TENANT}.queueQos0`, true)
   if (global.flag('retain_available') === false) conversion.set(`${TENANT}.retainEnabled`, false)
   const ofListeners = (name: string) => listeners.map(({ section }) => section.take(name))

@@ -49,7 +49,7 @@ export function declareSub(program: Command) {
         "flockmq sub -t 'sensors/#' -v",
         "flockmq sub -t 'sensors/#' -t 'alarms/#' --json",
         'flockmq sub -t jobs/1/status -C 1 -W 10',
-        "flockmq sub -t 'orders/#' -q 1 --id worker-1 --session 3600",
+        "flockmq sub -t 'orders/#' -q 1 --id worker-1 --session never",
         "flockmq sub --api --tenant acme -t '#' -v",
       ),
     )

@@ -21,7 +21,7 @@ export function formatQueues({ queues, more, indexing, silent }: QueueList, tena
   const numeric = ['CONSUMERS', 'MESSAGES', 'LIMIT', 'FULL', 'OLDEST', 'IN/S', 'OUT/S', 'DROPPED']
   const rows = queues.map((queue) => [
     ...[markStray(queue.name), queue.kind, String(queue.consumers), String(queue.messages)],
-    ...[formatNumber(queue.messagesMax), formatFill(queue), formatOldest(queue)],
+    ...[formatLimit(queue), formatFill(queue), formatOldest(queue)],
     ...[formatRate(queue.inPerSecond), formatRate(queue.outPerSecond), formatNumber(queue.dropped)],
     formatState(queue),
   ])
@@ -44,8 +44,8 @@ export function formatQueue(
   const { messages, messagesMax, bytes, bytesMax, inPerSecond, outPerSecond, droppedPerSecond } = queue
   const contents = queue.stored
     ? [
-        ['messages', `${messages} of ${messagesMax}`],
-        ['size', `${formatNumber(bytes, formatBytes)} of ${formatNumber(bytesMax, formatBytes)}`],
+        ['messages', `${messages}${formatOf(messagesMax, String)}`],
+        ['size', `${formatNumber(bytes, formatBytes)}${formatOf(bytesMax, formatBytes)}`],
         ['full', formatFill(queue)],
         ['oldest', formatOldest(queue)],
         [
@@ -97,6 +97,16 @@ export function formatPreview({ payload, payloadBase64 }: { payload?: string; pa
 
 export function formatMessageCount(count: number): string {
   return `${count} ${count === 1 ? 'message' : 'messages'}`
+}
+
+/** Shows the message limit, or the byte limit if the queue has only that. */
+function formatLimit({ stored, messagesMax, bytesMax }: Queue): string {
+  if (messagesMax !== null || !stored) return formatNumber(messagesMax)
+  return bytesMax === null ? 'none' : formatBytes(bytesMax)
+}
+
+function formatOf(limit: number | null, format: (limit: number) => string): string {
+  return limit === null ? ' (no limit)' : ` of ${format(limit)}`
 }
 
 function formatFill({ fill }: Queue): string {

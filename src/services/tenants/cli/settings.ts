@@ -50,12 +50,12 @@ export function addSettings(program: Command, finish: Finish) {
       .addHelpText('after', examples(...shown))
   const set = add(
     ...['set', 'Change tenant settings atomically, for the whole cluster.', '<key=value...>'],
-    ...['flockmq settings set acme maximumQos=1', 'flockmq settings set --all-tenants sessionExpirySecondsMax=1d'],
+    ...['flockmq settings set acme maximumQos=1', 'flockmq settings set --all-tenants keepAliveSecondsMax=10m'],
   )
   set.action(async (words, flags) => finish(await change(words, flags, valuesIn)))
   add(
     ...['unset', 'Reset tenant settings to their inherited values.', '<key...>'],
-    ...['flockmq settings unset acme maximumQos', 'flockmq settings unset --all-tenants sessionExpirySecondsMax'],
+    ...['flockmq settings unset acme maximumQos', 'flockmq settings unset --all-tenants keepAliveSecondsMax'],
   ).action(async (words, flags) => finish(await change(words, flags, nullsIn)))
   return { list: command, set }
 }

@@ -8,9 +8,11 @@ import {
   encodeToken,
   encodeUser,
 } from '../../../auth/builtin/records.ts'
+import type { Gate } from '../../../cluster/feature-gates.ts'
 import type { RowRecord } from '../../backup/format/index.ts'
 import { ofType, type RestoreStep } from '../../backup/stage.ts'
 import { rowOf, type TableBackup } from '../../backup/stages/tables.ts'
+import { newerQueueLimits } from '../user-input.ts'
 import { FIRST_USER_STAGE, supersedesFirstUser } from './first-user.ts'
 import { isNetworkLimited, limitedTable, toBackupRow } from './networks.ts'
 import { passwordFields, restoredMark } from './passwords.ts'
@@ -47,16 +49,17 @@ export const USERS_BACKUP = { tables: [ROLES, USERS, TOKENS], stages: [FIRST_USE
 
 /** Returns the value of a user or role without those limits that this cluster cannot store. */
 function withStorableLimits({ parts, report }: RestoreStep, row: RowRecord, value: Uint8Array): Uint8Array {
-  const closed = (['queue-limits', 'send-window'] as const).find((gate) => !parts.meta.state.isOpen(gate))
-  if (closed === undefined) return value
   const { limits, initial, ...rest } = JSON.parse(Buffer.from(value).toString())
   if (limits === undefined) return value
-  const without = (skipped: string, kept: object): Uint8Array => {
-    report.warn(`Skipped the ${skipped} of ${parts.format.describe(row)}: the feature gate "${closed}" is closed`)
-    return Buffer.from(JSON.stringify(kept))
+  const isSkipped = (gate: Gate, what: string): boolean => {
+    if (parts.meta.state.isOpen(gate)) return false
+    report.warn(`Skipped the ${what} of ${parts.format.describe(row)}: the feature gate "${gate}" is closed`)
+    return true
   }
-  if (closed === 'queue-limits') return without('limits', rest)
-  const { sendWindow, ...others } = limits
-  if (sendWindow === undefined) return value
-  return without('sendWindow', { ...rest, limits: Object.keys(others).length > 0 ? others : undefined, initial })
+  if (isSkipped('queue-limits', 'limits')) return Buffer.from(JSON.stringify(rest))
+  const skipped = newerQueueLimits(limits).filter((name) => isSkipped('unlimited-queues', name))
+  if (limits.sendWindow !== undefined && isSkipped('send-window', 'sendWindow')) skipped.push('sendWindow')
+  if (skipped.length === 0) return value
+  for (const name of skipped) delete limits[name]
+  return Buffer.from(JSON.stringify({ ...rest, limits: Object.keys(limits).length > 0 ? limits : undefined, initial }))
 }

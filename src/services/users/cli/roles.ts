@@ -40,7 +40,7 @@ export function addRoles(program: Command, finish: Finish) {
       examples(
         "flockmq roles set sensor 'allow publish sensors/%u/#' 'allow subscribe commands/%c'",
         "flockmq roles set default 'deny both secret/#' 'allow both #'",
-        'flockmq roles set backend --limits queueMessagesMax=1000000,queueBytesMax=1GiB',
+        'flockmq roles set device --limits queueMessagesMax=1000,queueBytesMax=1MiB',
         'flockmq roles set backend --limits networks=10.0.0.0/8,fd00::/8',
       ),
     )

@@ -45,10 +45,10 @@ describe('a client that stops reading', () => {
     for (const client of stuck) expect(client.payloads()).toEqual(['fresh'])
   })
 
-  test('has QoS 1 and 2 queued up to the limit, and then dropped with a reason', async () => {
+  test('has QoS 1 and 2 queued up to the limit, and then dropped with a reason if a policy says so', async () => {
     const harness = await new Harness({
       options: { outputBytesPerConnectionMax: 64 * KIB },
-      settings: { queueBytesMax: 64 * KIB },
+      settings: { queueBytesMax: 64 * KIB, queueDropPolicy: 'newest' },
     }).start()
     const slow = await harness.subscriber('t', 2)
     const publisher = await harness.connect({ version: 4 })
@@ -67,6 +67,27 @@ describe('a client that stops reading', () => {
     expect(got).toEqual(upTo(300 - lost))
     expect(got.length).toBeGreaterThan(100)
     expect(harness.eventsOf('message.dropped').every(({ detail }) => detail.reason === 'queue-full')).toBe(true)
+  })
+
+  test('is disconnected without a gap when its queue is full, and what it loses is counted', async () => {
+    const harness = await new Harness({
+      options: { outputBytesPerConnectionMax: 64 * KIB },
+      settings: { queueBytesMax: 64 * KIB },
+    }).start()
+    const slow = await harness.subscriber('t', 1)
+    const publisher = await harness.connect()
+    slow.transport.stuck = true
+    let sent = 0
+    for (; sent < 300 && harness.eventsOf('message.dropped').length === 0; sent++) {
+      publisher.publish('t', numbered(sent, KIB), { qos: 1 })
+      await harness.settle()
+    }
+    slow.transport.drain()
+    await harness.settle()
+    const lost = harness.metric('flockmq_mqtt_dropped_total', { reason: 'queue-full' })
+    expect(lost).toBeGreaterThan(50)
+    expect(numbers(slow.payloads())).toEqual(upTo(sent - lost))
+    expect(harness.eventsOf('client.disconnected')).toMatchObject([{ reasonCode: 0x97 }])
   })
 
   test('is served again when it resumes, even without a drain event', async () => {

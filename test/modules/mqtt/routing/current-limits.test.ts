@@ -16,9 +16,10 @@ function provider(name: string, limitsOf?: UserDirectory['limitsOf'], hasCertifi
   )
 }
 
-/** Reviews a queue with 20,000 of 50,000 messages and the policy `refuse`, in a tenant with the default settings. */
+/** Reviews a queue with 20,000 of 50,000 messages and the policy `refuse`, in a tenant with a limit of 10,000. */
 function review(offlineLimits: OfflineLimits, limitsSource: string | null, plugin: SettingsPlugin | null = null) {
-  const settings = new SettingsSource({ configured: {}, plugin, logger: silentLogger })
+  const configured = { default: { queueMessagesMax: 10_000 } }
+  const settings = new SettingsSource({ configured, plugin, logger: silentLogger })
   const current = new CurrentLimits({ inbox: {} as Inbox, settings, clock: systemClock, auth: { offlineLimits } })
   const limits = { messagesMax: 50_000, bytesMax: 1_000, dropPolicy: 'refuse' }
   const found = current.limitsOf(DEFAULT_TENANT, {

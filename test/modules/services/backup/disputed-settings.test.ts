@@ -14,6 +14,7 @@ const RAISED = { queueMessagesMax: 20_000, sessionExpirySecondsMax: 9_000_000, p
 
 test.each([null, ACME])('a restore keeps the values that only one file had, for the tenant %s', async (tenant) => {
   const [source, target] = [metadataCluster(), metadataCluster()]
+  target.settings.configure({ default: { queueMessagesMax: 10_000, sessionExpirySecondsMax: 600 } })
   const value = encodeFileRecord({ value: RAISED, origins: {}, files: { n1: toFields(RAISED), n2: {} }, waiting: {} })
   source.meta.one({ type: 'set', changes: [{ section: sectionOf(TENANTS_KIND), name: 'default', value, expected: 0 }] })
   const set = { ...recordOf(tenant), value: encodeSettings({ maximumQos: 1 }), expected: 0 }

@@ -18,7 +18,9 @@ const rate = (publishesPerSecondMax: number) => ({ limits: { publishesPerSecondM
 
 function setUp(publishesPerSecondMax: number) {
   const records = new MemoryRecords()
-  const tenant = { settings: { ...defaultSettings(), publishesPerSecondMax } }
+  const tenant = {
+    settings: { ...defaultSettings(), publishesPerSecondMax, queueMessagesMax: 10_000, queueBytesMax: 2 ** 26 },
+  }
   const users = new UserAdmin({ records, clock: new ManualClock(), active: true })
   const settings = { of: () => tenant.settings }
   const services = { records, users, roles: new RoleAdmin(records), settings, storesCappedLimits: () => true }
@@ -49,7 +51,9 @@ test.each([
   { publishesPerSecondMax: 0 },
   { publishesPerSecondMax: 6 },
   { queueMessagesMax: 10_001 },
+  { queueMessagesMax: 0 },
   { queueBytesMax: '1GiB' },
+  { queueBytesMax: 0 },
 ])("only an operator may exceed the tenant's settings with %o", async (limits) => {
   const { admin, operator, records } = setUp(5)
   await admin('POST users', { name: 'old' })
@@ -66,6 +70,16 @@ test.each([
   expect([records.count('users', 't'), records.count('roles', 't')]).toEqual([1, 0])
   for (const [operation, body] of changes) await operator(operation, body)
   expect([records.count('users', 't'), records.count('roles', 't')]).toEqual([5, 1])
+})
+
+test('a tenant without queue limits may set any, and a later setting caps them', async () => {
+  const { admin, tenant, users } = setUp(0)
+  tenant.settings = defaultSettings()
+  const limits = { queueMessagesMax: 0, queueBytesMax: 2 ** 30 }
+  await admin('POST users', { name: 'own', limits })
+  expect(users.show('t', 'own', tenant.settings).effectiveLimits).toEqual(limits)
+  const lowered = { queueMessagesMax: 5, queueBytesMax: 2 ** 20 }
+  expect(users.show('t', 'own', { ...tenant.settings, ...lowered }).effectiveLimits).toEqual(lowered)
 })
 
 test("a setting that is lowered later caps the tenant's own limits, and not the operator's", async () => {
