@@ -45,6 +45,7 @@ const SHARED_WITH_CONSOLE = [
   'src/stream/size-limit.ts',
   ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/model/payload/${name}.ts`),
   'src/services/users/secrets-csv.ts',
+  'src/model/connector-health.ts',
   'src/model/stray-characters.ts',
   'src/events/describe.ts',
   'src/model/rule-effects.ts',

@@ -177,6 +177,16 @@ tests:
       - expr: count by (queue) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples: [{ labels: '{queue="hung"}', value: 1 }, { labels: '{queue="slow"}', value: 1 }]
+  - name: a growing backlog alerts through a change of leader, but not during a restart of its client
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_queue_growing{instance="a", tenant="t", kind="session", queue="forgotten"}', values: 1 1 1 stale }
+      - { series: 'flockmq_queue_growing{instance="b", tenant="t", kind="session", queue="forgotten"}', values: _ _ _ 1 1 1 }
+      - { series: 'flockmq_queue_growing{instance="a", tenant="t", kind="session", queue="restarted"}', values: 0 0 1 1 1 1 }
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{queue="forgotten"}', value: 1 }]
   - name: a group that ends with a backlog is named from its first sample, with the messages of all partitions
     interval: 1m
     input_series:
@@ -276,6 +286,8 @@ tests:
       - { series: 'flockmq_queue_refusing{instance="a", tenant="t", kind="group", queue="g"}', values: 1x120 }
       - { series: 'flockmq_queue_stuck{instance="a", tenant="t", kind="group", queue="g"}', values: 1x120 }
       - { series: 'flockmq_queue_oldest_message_age_seconds{instance="a", tenant="t", kind="group", queue="g"}', values: 0+60x120 }
+      - { series: 'flockmq_queue_growing{instance="a", tenant="t", kind="session", queue="q"}', values: 1x120 }
+      - { series: 'flockmq_queue_expiring_messages{instance="a", tenant="t", queue="q"}', values: 5x120 }
       - { series: 'flockmq_queue_abandoned_messages{instance="a", tenant="t", queue="g"}', values: 5x120 }
       - { series: 'flockmq_queue_dead_letters{instance="a", tenant="t", kind="group", queue="g"}', values: 1x120 }
       - { series: 'flockmq_mqtt_connections_refused_total{instance="a", reason="bad-credentials"}', values: 0+600x120 }
@@ -330,6 +342,8 @@ tests:
           - { labels: '{alertname="FlockmqQueueRefusing"}', value: 1 }
           - { labels: '{alertname="FlockmqQueueStuck"}', value: 1 }
           - { labels: '{alertname="FlockmqQueueLagging"}', value: 1 }
+          - { labels: '{alertname="FlockmqBacklogGrowing"}', value: 1 }
+          - { labels: '{alertname="FlockmqBacklogExpiring"}', value: 1 }
           - { labels: '{alertname="FlockmqGroupEnded"}', value: 1 }
           - { labels: '{alertname="FlockmqGroupDeadLetters"}', value: 1 }
           - { labels: '{alertname="FlockmqLoginsRefused"}', value: 1 }

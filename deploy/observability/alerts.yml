@@ -235,6 +235,20 @@ groups:
         annotations:
           summary: The oldest message in queue {{ $labels.queue }} of tenant {{ $labels.tenant }} has waited {{ $value | humanizeDuration }}
           do: Run `flockmq queues show`. Add consumers, or restart one that holds messages without acknowledging them.
+      - alert: FlockmqBacklogGrowing
+        # The wait covers the restart of a busy back end.
+        expr: max by (tenant, queue) (flockmq_queue_growing) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Session {{ $labels.queue }} of tenant {{ $labels.tenant }} is offline, and its large backlog grows
+          do: Start its client. If nobody needs the messages, run `flockmq sessions end`, before they fill the disk.
+      - alert: FlockmqBacklogExpiring
+        expr: max by (tenant, queue) (flockmq_queue_expiring_messages) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Session {{ $labels.queue }} of tenant {{ $labels.tenant }} will soon expire, with {{ $value }} queued messages
+          do: Start its client. `flockmq queues show` has the time that is left.
       - alert: FlockmqGroupEnded
         expr: sum by (tenant, queue) (flockmq_queue_abandoned_messages) > 0
         labels: { severity: critical }

@@ -8,5 +8,6 @@ export {
   eventFailureReason,
 } from './catalogue.ts'
 export { DropCounters, OTHER_TENANTS } from './drop-counters.ts'
+export { type EndedSession, EndedSessionLog } from './ended-sessions.ts'
 export { EventBus, type EventBusOptions } from './event-bus.ts'
 export { ReservedTopics } from './reserved-topics.ts'

@@ -1,4 +1,5 @@
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
+import { EndedSessionLog } from '../events/index.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { WatchReplicas } from '../kv/store/replica-observer.ts'
 import { QueueClient } from './backlog/client.ts'
@@ -32,6 +33,7 @@ import { withPacedTimers } from './wills/timer-pacing.ts'
 export type { QueueClient } from './backlog/client.ts'
 export {
   furthestBehind,
+  LARGEST_MAX,
   PROBLEMS_MAX,
   QUEUE_KINDS,
   QUEUE_SORTS,
@@ -158,6 +160,8 @@ export function createInbox(options: InboxOptions): Inbox & {
   observer.groupChanged = (name) => divider.watch(name)
   const endedGroups = new EndedGroups(clock, log, options.isActive)
   observer.groupAbandoned = (key, count) => endedGroups.record(key, count)
+  const endedSessions = new EndedSessionLog(clock, log)
+  observer.backlogEnded = (session) => endedSessions.record(session)
   const mayDivide = () => policy.copysets() > 1
   const client: InboxStoreClient = createStoreClient({ ...options, ranges, observer, leases, mayDivide })
   const close = client.close.bind(client)

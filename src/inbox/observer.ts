@@ -1,8 +1,10 @@
 import type { Logger } from '../base/logging.ts'
 import type { Clock } from '../base/time/clock.ts'
+import type { EndedSession } from '../events/index.ts'
 import { equalKeys, subtract, within } from '../kv/engine/bytes.ts'
 import type { Bounds } from '../kv/engine/engine.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
+import { isConnectorInbox } from '../model/connector-inbox.ts'
 import { parseSharedFilter } from '../model/topic.ts'
 import { BacklogIndex, kindOf } from './backlog/backlog-index.ts'
 import type { GroupKey, InboxKey, InboxStats, InboxSubscription, SessionHandle, WillPublisher } from './contract.ts'
@@ -79,6 +81,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   groupChanged: (name: string) => void = () => {}
   /** Called on the leader when an undeclared group has ended with `count` messages in a partition. */
   groupAbandoned: (key: Uint8Array, count: number) => void = () => {}
+  /** Called on the leader when a session has ended with a backlog. */
+  backlogEnded: (session: EndedSession) => void = () => {}
   nodeChanged: (range: string, effect: NodeEffect) => void = () => {}
   contended: (range: string, effect: ContendedEffect) => void = () => {}
   presenceChanged: (effect: Extract<Effect, { type: 'presence' }>) => void = () => {}
@@ -354,6 +358,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
         return this.#endEdited(effect.name, effect.connection)
       case 'abandoned':
         return leader ? this.groupAbandoned(effect.key, effect.count) : undefined
+      case 'deleted-with-tenant':
+        return leader ? this.#reportBacklog(effect.key, 'tenant-deleted', effect.count) : undefined
       case 'dead-letter':
         return leader ? this.#logDeadLetter(effect) : undefined
       case 'divided':
@@ -385,9 +391,16 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       }
       default:
         if (effect.type === 'ended') this.#end(effect)
+        if (effect.type === 'ended' && leader && effect.messages > 0)
+          this.#reportBacklog(effect.key, effect.reason, effect.messages)
         if (leader) this.#onLeader(effect)
         else if (effect.type === 'will') this.wills.takenOver(effect)
     }
+  }
+
+  #reportBacklog(key: Uint8Array, reason: EndedSession['reason'], count: number): void {
+    const { tenant, inbox: clientId } = parseStart(key)
+    if (!isConnectorInbox(clientId)) this.backlogEnded({ tenant, clientId, reason, count })
   }
 
   #logDeadLetter({ key, sequence, failure }: Extract<Effect, { type: 'dead-letter' }>): void {

@@ -3,7 +3,12 @@ import type { Result } from '../../api-client/client.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Health } from '../../cluster/health.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
-import { formatProblems, type Problems } from '../../services/queues/cli/problems.ts'
+import {
+  type ConnectorProblem,
+  connectorProblems,
+  formatConnectorProblems,
+} from '../../services/connectors/cli/problems.ts'
+import { formatLargest, formatProblems, type Problems } from '../../services/queues/cli/problems.ts'
 import { formatQuotaProblems, type QuotaProblems } from '../../services/tenants/cli/quotas.ts'
 import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
 import type { Command, Finish, FlagsOf } from '../commander.ts'
@@ -74,6 +79,8 @@ interface Status {
   detailsError?: string
   /** The cluster's queues that need an operator. They do not affect readiness. Absent if the node did not report them. */
   queueProblems?: Problems | undefined
+  /** Likewise, the connectors that are down. */
+  connectorProblems?: ConnectorProblem[] | undefined
   /** Likewise, the tenants that are at a quota on stored messages. */
   quotaProblems?: QuotaProblems | undefined
 }
@@ -114,12 +121,15 @@ async function fetchDetails(target: Target): Promise<Pick<Status, 'details' | 'd
 }
 
 /** Leaves out a list whose request fails, as it does on a node of an earlier release. */
-async function fetchProblems(target: Target): Promise<Pick<Status, 'queueProblems' | 'quotaProblems'>> {
-  const [queueProblems, quotaProblems] = await Promise.all([
+async function fetchProblems(
+  target: Target,
+): Promise<Pick<Status, 'queueProblems' | 'connectorProblems' | 'quotaProblems'>> {
+  const [queueProblems, connectors, quotaProblems] = await Promise.all([
     apiRequestTo(target, 'GET /queue-problems', { to: 'list queues', msMax: HTTP_MS_MAX }).catch(() => undefined),
+    apiRequestTo(target, 'GET /connectors', { to: 'list connectors', msMax: HTTP_MS_MAX }).catch(() => undefined),
     apiRequestTo(target, 'GET /quota-problems', { to: 'list quotas', msMax: HTTP_MS_MAX }).catch(() => undefined),
   ])
-  return { queueProblems, quotaProblems }
+  return { queueProblems, connectorProblems: connectors && connectorProblems(connectors), quotaProblems }
 }
 
 function formatStatus(found: Status): string {
@@ -128,8 +138,10 @@ function formatStatus(found: Status): string {
   const state = degraded ? 'ready (degraded)' : ready ? 'ready' : 'not ready'
   const missing = detailsError === undefined ? '' : `  ${formatLine(detailsError)}`
   const queues = queueProblems === undefined ? '' : formatProblems(queueProblems, '  queue      ')
+  const largest = formatLargest(queueProblems?.largest ?? [], '  largest    ')
+  const connectors = formatConnectorProblems(found.connectorProblems ?? [], '  connector  ')
   const quotas = quotaProblems === undefined ? '' : formatQuotaProblems(quotaProblems, '  quota      ')
-  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${queues}${quotas}${missing}`
+  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${queues}${connectors}${largest}${quotas}${missing}`
 }
 
 /** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */

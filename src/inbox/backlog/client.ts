@@ -12,6 +12,7 @@ import { hasProblem, worstFirst } from './problems.ts'
 import {
   type BacklogResult,
   furthestBehind,
+  LARGEST_MAX,
   PROBLEMS_MAX,
   type ProblemsResult,
   type QueueReport,
@@ -63,29 +64,38 @@ export class QueueClient {
   }
 
   /**
-   * Lists the queues that need an operator, of one tenant or of all. It is used while a cluster is unhealthy, so a range
-   * that does not respond only makes the list `incomplete`.
+   * Lists the queues that need an operator and the largest ones, of one tenant or of all. It is used while a cluster is
+   * unhealthy, so a range that does not respond only makes the list `incomplete`.
    */
-  async problems(only: TenantId | null): Promise<{ queues: TenantQueue[]; more: boolean; incomplete: boolean }> {
-    if (!this.#gates.isOpen('queue-upkeep')) return { queues: [], more: false, incomplete: true }
+  async problems(
+    only: TenantId | null,
+  ): Promise<{ queues: TenantQueue[]; largest: TenantQueue[]; more: boolean; incomplete: boolean }> {
+    if (!this.#gates.isOpen('queue-upkeep')) return { queues: [], largest: [], more: false, incomplete: true }
     const ranges: Pick<InboxRanges, 'query'> = {
       query: (key, query) => this.#ranges.query(key, query, { deadlineMs: PROBLEMS_DEADLINE_MS }),
     }
     const found = new Map<string, TenantQueue>()
+    const largest = new Map<string, TenantQueue>()
+    const collect = async (reports: ProblemsResult['queues'], into: Map<string, TenantQueue>): Promise<void> => {
+      for (const { tenant, report } of reports) {
+        const queue = await this.#whole(tenant, report, ranges)
+        if (queue !== null) into.set(`${tenant} ${queue.kind} ${queue.name}`, { tenant, queue })
+      }
+    }
     let more = false
     const outcomes = await Promise.allSettled(
       rangeStarts(this.#ranges, only).map(async (start) => {
         const page = (await ranges.query(start, { type: 'problems', tenant: only })) as ProblemsResult
         more ||= page.more
-        for (const { tenant, report } of page.queues) {
-          const queue = await this.#whole(tenant, report, ranges)
-          if (queue !== null && hasProblem(queue)) found.set(`${tenant} ${queue.kind} ${queue.name}`, { tenant, queue })
-        }
+        await collect(page.queues, found)
+        await collect(page.largest ?? [], largest)
       }),
     )
+    const troubled = [...found.values()].filter(({ queue }) => hasProblem(queue))
     return {
-      queues: [...found.values()].sort((a, b) => worstFirst(a.queue, b.queue)).slice(0, PROBLEMS_MAX),
-      more: more || found.size > PROBLEMS_MAX,
+      queues: troubled.sort((a, b) => worstFirst(a.queue, b.queue)).slice(0, PROBLEMS_MAX),
+      largest: [...largest.values()].sort((a, b) => furthestBehind('bytes')(a.queue, b.queue)).slice(0, LARGEST_MAX),
+      more: more || troubled.length > PROBLEMS_MAX,
       incomplete: outcomes.some(({ status }) => status === 'rejected'),
     }
   }

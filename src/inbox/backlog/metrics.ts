@@ -9,22 +9,25 @@ import { wholeQueue } from '../partitions/reports.ts'
 import { partitionIn } from '../partitions/store/partitions.ts'
 import { keyOf } from '../store/schema.ts'
 import { type BacklogIndex, tenantOf } from './backlog-index.ts'
+import { isExpiring, loadOfflinePeriods } from './offline-sessions.ts'
 import { suspectsAmong } from './problems.ts'
 import { readReport } from './report.ts'
-import { scoreOf, selectQueues } from './tracked-queue.ts'
+import { NOTABLE_SCORE, scoreOf, selectQueues } from './tracked-queue.ts'
 import { QUEUE_KINDS, type WholeQueue } from './types.ts'
 
 /**
- * How many queues a node exports, and from which score. A session needs 100 messages or 1 % of its limit, so that
- * devices do not create new series at every scrape.
+ * How many queues a node exports, and from which score. A session needs 100 messages, 100 KiB or 1 % of its limit,
+ * so that devices do not create new series at every scrape.
  */
 const EXPORTED = {
   group: { max: 500, scoreMin: 0 },
-  session: { max: 100, scoreMin: 100 },
+  session: { max: 100, scoreMin: NOTABLE_SCORE },
   'dead-letters': { max: 500, scoreMin: 0.5 },
 } as const
 /** Maximum further queues of each kind that are exported because they have a problem. */
 const SUSPECTS_MAX = 100
+/** Maximum sessions of any size that are exported because their backlog will soon expire. Each has one series. */
+const EXPIRING_MAX = 20
 /** A queue with a longer storage name is not exported. */
 const NAME_BYTES_MAX = 512
 
@@ -67,7 +70,26 @@ export class QueueMetrics {
         ...chosen.map(({ name }) => ({ collect: (sink: MetricSink) => this.#collect(sink, name) })),
       ]
     })
-    return [...queues, this.#endedGroups]
+    return [...queues, { collect: (sink) => this.#collectExpiring(sink) }, this.#endedGroups]
+  }
+
+  #collectExpiring(sink: MetricSink): void {
+    const nowMs = this.#clock.now()
+    const expiring = this.#led().flatMap(({ bounds, reader }) => {
+      const sessions = this.#index
+        .within(bounds, 'session')
+        .filter(({ name }) => name.length <= NAME_BYTES_MAX && this.#index.isActive(tenantOf(name)))
+      loadOfflinePeriods(sessions, reader)
+      return sessions.filter((queue) => isExpiring(queue, nowMs)).map(({ name, state }) => ({ name, state, reader }))
+    })
+    expiring.sort((a, b) => b.state.messages - a.state.messages)
+    for (const { name, reader } of expiring.slice(0, EXPIRING_MAX)) {
+      const report = readReport(this.#index, name, reader, nowMs)
+      if (!report?.expiring) continue
+      const help = 'Messages of an offline session that will soon expire. Other sessions have no series'
+      const labels = { tenant: tenantOf(name), queue: report.name }
+      sink.gauge('flockmq_queue_expiring_messages', help, report.messages, labels)
+    }
   }
 
   #collect(sink: MetricSink, name: string): void {
@@ -105,7 +127,10 @@ function collectQueue(sink: MetricSink, tenant: string, queue: WholeQueue): void
     Number(queue.stuck),
   )
   gauge('flockmq_queue_refusing', '1 if the queue is full and refuses publishers', Number(queue.refusing))
-  if (queue.kind !== 'session') gauge('flockmq_queue_dead_letters', 'Stored dead letters', queue.deadLetters)
+  if (queue.kind === 'session') {
+    const help = '1 if an offline session has at least 10,000 messages or 64 MiB, and got more in the last hour'
+    gauge('flockmq_queue_growing', help, Number(queue.growing))
+  } else gauge('flockmq_queue_dead_letters', 'Stored dead letters', queue.deadLetters)
   if (queue.unacknowledged !== null) {
     gauge(
       'flockmq_queue_unacknowledged_messages',

@@ -2,7 +2,7 @@ import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { InboxObserver } from '../observer.ts'
-import { QUEUE_RECORD } from '../queue/store/queue-record.ts'
+import { QUEUE_RECORD, storedBytes } from '../queue/store/queue-record.ts'
 import type { InboxCoprocessor } from '../store/coprocessor.ts'
 import { readRecord } from '../store/records.ts'
 import { scanInboxes } from '../store/scan.ts'
@@ -77,7 +77,8 @@ class BacklogQueries {
       .map((each) => {
         const { name, state } = each
         const age = sort === 'age' ? oldestAgeSeconds(each, state, reader, nowMs) : null
-        return { name, messages: state.messages, fill: fillOf(state), dropped: state.dropped, oldestAgeSeconds: age }
+        const { messages, dropped } = state
+        return { name, messages, bytes: storedBytes(state), fill: fillOf(state), dropped, oldestAgeSeconds: age }
       })
       .sort(furthestBehind(sort))
     const queues: QueueReport[] = []

@@ -7,7 +7,7 @@ import { childrenOf, partitionIn } from '../partitions/store/partitions.ts'
 import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
 import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
 import { refusesMessages } from '../queue/store/refusal.ts'
-import { SESSION_RECORD } from '../sessions/store/session-record.ts'
+import { SESSION_RECORD, type Session } from '../sessions/store/session-record.ts'
 import { readRecord } from '../store/records.ts'
 import {
   after,
@@ -22,8 +22,9 @@ import {
   transientClientOf,
 } from '../store/schema.ts'
 import { type BacklogIndex, kindOf } from './backlog-index.ts'
-import { fillOf, TrackedQueue } from './tracked-queue.ts'
-import { isRecentQos0, type QueueMember, type QueueReport, STUCK_SECONDS } from './types.ts'
+import { isExpiring, offlinePeriodOf } from './offline-sessions.ts'
+import { fillOf, type OfflinePeriod, TrackedQueue } from './tracked-queue.ts'
+import { isRecentLoss, type QueueMember, type QueueReport, STUCK_SECONDS } from './types.ts'
 
 /** Reads the current state of a queue, or returns null if it does not exist. It corrects what a scan put in the index. */
 export function readReport(index: BacklogIndex, name: string, reader: Reader, nowMs: number): QueueReport | null {
@@ -37,7 +38,9 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
   const group = readGroup(reader, key)
   const isGroup = group !== null
   const kind = kindOf(name)
-  const members = isGroup ? groupMembers(group) : kind === 'session' ? [sessionMember(key, reader)] : []
+  const session = kind === 'session' ? readRecord(reader, key, SESSION_RECORD) : null
+  const members = isGroup ? groupMembers(group) : session === null ? [] : [sessionMember(key, session)]
+  tracked.offline = offlinePeriodOf(session)
   const consumers = members.filter(({ node }) => node !== null).length
   const age = oldestAgeSeconds(tracked, state, reader, nowMs)
   // A declared timeout states how long a job may take.
@@ -64,7 +67,11 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
     refusing: refusesMessages(state, null, nowMs),
     deadLetters: state.deadLetters ?? 0,
     deadLetterBytes: state.deadLetterBytes ?? 0,
-    usesQos0: isRecentQos0(qos0AtMsOf(group), nowMs),
+    usesQos0: isRecentLoss(qos0AtMsOf(group), nowMs),
+    overflowed: tracked.hasOverflowed(nowMs),
+    growing: tracked.isGrowing(kind, nowMs),
+    expiring: isExpiring(tracked, nowMs),
+    ...(tracked.offline && describeOffline(tracked.offline, nowMs)),
     ...(group && { sentAtQos0: group.extension?.sentAtQos0 ?? 0 }),
     ...(group?.declared && { ackTimeoutSeconds: group.declared.ackTimeoutSeconds }),
     ...(pausedUntilMs && { pausedUntilMs }),
@@ -74,6 +81,17 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
     unacknowledged: isGroup ? members.reduce((sum, member) => sum + member.unacknowledged!, 0) : null,
     members,
     ...(group?.division && { division: describeDivision(partitionIn(name), group.division) }),
+  }
+}
+
+function describeOffline(
+  { sinceMs, endMs }: OfflinePeriod,
+  nowMs: number,
+): Pick<QueueReport, 'offlineSeconds' | 'expiresInSeconds'> {
+  const seconds = (ms: number): number => Math.max(0, Math.round(ms / 1_000))
+  return {
+    offlineSeconds: seconds(nowMs - sinceMs),
+    ...(Number.isFinite(endMs) && { expiresInSeconds: seconds(endMs - nowMs) }),
   }
 }
 
@@ -104,8 +122,7 @@ function readOldest(tracked: TrackedQueue, { incarnation, head }: QueueState, re
   return null
 }
 
-function sessionMember(key: Uint8Array, reader: Reader): QueueMember {
-  const { attached, node, expirySeconds, resumed } = readRecord(reader, key, SESSION_RECORD)!
+function sessionMember(key: Uint8Array, { attached, node, expirySeconds, resumed }: Session): QueueMember {
   const persistent = expirySeconds > 0 || resumed
   return { client: parseStart(key).inbox, persistent, node: attached ? node : null, unacknowledged: null }
 }

@@ -1,11 +1,25 @@
-import { limitedBytes, limitedMessages, type QueueState } from '../queue/store/queue-record.ts'
+import {
+  limitedBytes,
+  limitedMessages,
+  type QueueState,
+  storedBytes,
+  storedMessages,
+} from '../queue/store/queue-record.ts'
 import type { QueueChange } from '../store/effects.ts'
-import { type QueueKind, type QueueRates, STUCK_SECONDS } from './types.ts'
+import { isRecentLoss, type QueueKind, type QueueRates, STUCK_SECONDS } from './types.ts'
 
 /** Rates cover the current period and the one before it. */
 const PERIOD_MS = 5_000
 /** A full queue ranks at least as high as one with this many messages. */
 const FULL_SCORE = 10_000
+/** This many bytes rank as high as one message, so that a few large messages are found in a queue without a limit. */
+const BYTES_PER_POINT = 1_024
+/** From this size on, a backlog is more than the commands of a sleeping device. */
+export const NOTABLE_SCORE = 100
+/** An offline session's backlog is large from either size on. It counts as growing for `GROWING_MS` after it has grown. */
+const LARGE_MESSAGES = 10_000
+const LARGE_BYTES = 64 * 1024 * 1024
+const GROWING_MS = 3_600_000
 
 /** Returns the used share of the message limit or the byte limit, whichever is greater. */
 export function fillOf(queue: QueueState): number {
@@ -16,9 +30,20 @@ export function fillOf(queue: QueueState): number {
   )
 }
 
-/** Ranks a queue by how far it is behind. An empty one scores 0, or just above that if it has drops or dead letters. */
+/** Ranks a queue by its messages or its bytes, whatever its limits. */
+export function sizeScoreOf(queue: QueueState): number {
+  return Math.max(storedMessages(queue), storedBytes(queue) / BYTES_PER_POINT)
+}
+
+/** Ranks a queue by how far it is behind. An empty one scores 0, or just above that if it has dropped messages. */
 export function scoreOf(queue: QueueState): number {
-  return Math.max(queue.messages, fillOf(queue) * FULL_SCORE, queue.dropped > 0 || queue.deadLetters ? 0.5 : 0)
+  return Math.max(sizeScoreOf(queue), fillOf(queue) * FULL_SCORE, queue.dropped > 0 ? 0.5 : 0)
+}
+
+export interface OfflinePeriod {
+  sinceMs: number
+  /** Infinity if the session never expires. */
+  endMs: number
 }
 
 /** The latest state and the recent traffic of one queue in the backlog index. */
@@ -33,6 +58,11 @@ export class TrackedQueue {
   oldestTimestamp: number | null = null
   /** As in {@link QueueChange}, or 0. Null until a change is recorded or the group's record is read. */
   qos0AtMs: number | null = null
+  /** The cached times of an offline session, or null if its record must be read. */
+  offline: OfflinePeriod | null = null
+  /** When the queue last dropped a message, or 0. That time is not stored, so earlier drops count from when they are found. */
+  #droppedAtMs = 0
+  #grownAtMs = Number.NEGATIVE_INFINITY
   /** When a message was last consumed, the first one arrived, or the session connected. Null until a change is recorded. */
   #waitingSinceMs: number | null = null
   #period = 0
@@ -54,10 +84,15 @@ export class TrackedQueue {
     nowMs: number,
   ): void {
     const appended = Math.max(0, state.tail - this.state.tail)
+    // The change that puts a queue into the index has no earlier state to compare with.
+    const isFirst = state === this.state
     const removed = this.state.messages + appended - state.messages
     const consumed = Math.max(0, removed - evicted - discarded)
     if (consumed > 0 || !this.isLive || this.state.messages === 0 || state.attached !== this.state.attached)
       this.#waitingSinceMs = nowMs
+    if (evicted + rejected > 0) this.#droppedAtMs = nowMs
+    if (appended > removed || (isFirst && state.messages > 0)) this.#grownAtMs = nowMs
+    if (appended === 0 || state.attached !== this.state.attached) this.offline = null
     this.#advance(nowMs)
     this.#in += appended + rejected
     this.#out += consumed
@@ -78,6 +113,17 @@ export class TrackedQueue {
   lacksProgress(kind: QueueKind, nowMs: number, seconds: number = STUCK_SECONDS): boolean {
     if (this.state.messages === 0 || (kind === 'session' && !this.state.attached)) return false
     return this.#waitingSinceMs === null || nowMs - this.#waitingSinceMs >= seconds * 1_000
+  }
+
+  hasOverflowed(nowMs: number): boolean {
+    return this.state.dropped > 0 && isRecentLoss((this.#droppedAtMs ||= nowMs), nowMs)
+  }
+
+  /** True for an offline session whose large backlog has grown recently. */
+  isGrowing(kind: QueueKind, nowMs: number): boolean {
+    const { attached, messages, bytes } = this.state
+    if (kind !== 'session' || attached || (messages < LARGE_MESSAGES && bytes < LARGE_BYTES)) return false
+    return nowMs - this.#grownAtMs < GROWING_MS
   }
 
   /** Returns the number of messages that have arrived in the last two periods. */

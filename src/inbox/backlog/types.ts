@@ -3,13 +3,15 @@ import type { TenantId } from '../../model/ids.ts'
 
 export const QUEUE_KINDS = ['session', 'group', 'dead-letters'] as const
 export type QueueKind = (typeof QUEUE_KINDS)[number]
-export const QUEUE_SORTS = ['messages', 'fill', 'age', 'dropped'] as const
+export const QUEUE_SORTS = ['messages', 'bytes', 'fill', 'age', 'dropped'] as const
 export type QueueSort = (typeof QUEUE_SORTS)[number]
 
 /** A group or a connected session is stuck once its messages have waited this long without any acknowledgement. */
 export const STUCK_SECONDS = 60
-/** A group is listed as a problem for this long after it has sent a queued message at QoS 0. */
-const QOS0_WARNING_MS = 24 * 3_600_000
+/** A queue is listed as a problem for this long after it has dropped a message, or has sent one at QoS 0. */
+const LOSS_WARNING_MS = 24 * 3_600_000
+/** Maximum queues in a list of the largest. */
+export const LARGEST_MAX = 3
 /** Maximum queues in a list of problems. */
 export const PROBLEMS_MAX = 20
 
@@ -25,6 +27,8 @@ export type QueuesQuery = QueueSelection & { tenant: string }
 export interface ProblemsResult {
   type: 'problems'
   queues: { tenant: TenantId; report: QueueReport }[]
+  /** The queues that store the most bytes. A leader of release 0.8.0 reports none. */
+  largest?: ProblemsResult['queues']
   more: boolean
 }
 
@@ -54,10 +58,16 @@ export interface QueueProblems {
   deadLetters: number
   /** True if a group has recently sent a queued message at QoS 0, and still does not require acknowledgements. */
   usesQos0: boolean
+  /** True if the queue was full and has recently dropped a message. */
+  overflowed: boolean
+  /** True if an offline session has a large backlog that still grows. */
+  growing: boolean
+  /** True if an offline session has a backlog, and will soon expire. */
+  expiring: boolean
 }
 
-export function isRecentQos0(atMs: number, nowMs: number): boolean {
-  return atMs > 0 && nowMs - atMs < QOS0_WARNING_MS
+export function isRecentLoss(atMs: number, nowMs: number): boolean {
+  return atMs > 0 && nowMs - atMs < LOSS_WARNING_MS
 }
 
 /** A leader of an earlier release reports no problems. */
@@ -89,6 +99,10 @@ export interface QueueReport extends QueueRates, Partial<QueueProblems> {
   ackTimeoutSeconds?: number
   /** The end of a declared group's pause between dead letters, while one is running. */
   pausedUntilMs?: number
+  /** Set only for an offline session. */
+  offlineSeconds?: number
+  /** Set only for an offline session that has an expiry. */
+  expiresInSeconds?: number
   /** The number of connected consumers. */
   consumers: number
   /** The messages that are assigned to a group's members. Null for a session, whose node alone knows what it has sent. */
@@ -116,11 +130,22 @@ export function liveFirst(a: QueueMember, b: QueueMember): number {
   return Number(a.node === null) - Number(b.node === null) || (b.unacknowledged ?? 0) - (a.unacknowledged ?? 0)
 }
 
-const SORT_FIELDS = { messages: 'messages', fill: 'fill', age: 'oldestAgeSeconds', dropped: 'dropped' } as const
-type Sortable = { name: string; messages: number } & Record<(typeof SORT_FIELDS)[QueueSort], number | null>
+const SORT_FIELDS = {
+  messages: 'messages',
+  bytes: 'bytes',
+  fill: 'fill',
+  age: 'oldestAgeSeconds',
+  dropped: 'dropped',
+} as const
+type Sortable = { name: string; messages: number; deadLetterBytes?: number | null } & Record<
+  (typeof SORT_FIELDS)[QueueSort],
+  number | null
+>
 
 /** Returns a comparator that puts the queue that is furthest behind first. */
 export function furthestBehind(sort: QueueSort): (a: Sortable, b: Sortable) => number {
   const field = SORT_FIELDS[sort]
-  return (a, b) => (b[field] ?? 0) - (a[field] ?? 0) || b.messages - a.messages || compareUtf16(a.name, b.name)
+  const measure = (queue: Sortable): number =>
+    (queue[field] ?? 0) + (sort === 'bytes' ? (queue.deadLetterBytes ?? 0) : 0)
+  return (a, b) => measure(b) - measure(a) || b.messages - a.messages || compareUtf16(a.name, b.name)
 }

@@ -51,6 +51,8 @@ export type Effect =
     }
   /** The last member has left an undeclared group, whose queue had `count` messages. */
   | { type: 'abandoned'; key: Uint8Array; count: number }
+  /** A session with `count` messages was deleted with its tenant. */
+  | { type: 'deleted-with-tenant'; key: Uint8Array; count: number }
   /** The changes that a batch of commands made to a tenant's usage counters. */
   | CountEffect
 

@@ -51,6 +51,7 @@ export function diagnose(nodes: readonly ExaminedNode[], shared: readonly Notice
       ({ name, facts }) =>
         facts?.ports.map(({ id: _id, seedName: _seedName, ...check }) => ({ from: name, ...check })) ?? [],
     ),
+    largestQueues: [],
   }
 }
 

@@ -1,6 +1,7 @@
 /** Response schemas of the routes for the report and the support bundle. */
 import { Type } from '@sinclair/typebox'
 import { choice, field, list, object, orNull, record, TEXT } from '../../api/schema.ts'
+import { LARGEST } from '../queues/schemas.ts'
 
 export const REPORT = object({
   findings: list(
@@ -38,6 +39,7 @@ export const REPORT = object({
     }),
     'The result of each probe.',
   ),
+  largestQueues: LARGEST,
 })
 
 const PART = record(Type.Unknown(), { description: 'For people to read. Its fields may change in any release.' })

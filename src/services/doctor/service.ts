@@ -6,6 +6,7 @@ import type { ServiceClient, ServiceDefinition } from '../../rpc/index.ts'
 import { LegacyNodeError } from '../../rpc/services/transport.ts'
 import { type Bundle, type BundlePart, bundleOf, encodePart, partBytesMax } from './bundle.ts'
 import { diagnose } from './diagnose.ts'
+import { overflowNotices, type QueueFacts } from './queues.ts'
 import type { DoctorReport, ExaminedNode } from './report.ts'
 
 /** Time limit of each node's response. It exceeds that of the node's probes. */
@@ -25,6 +26,7 @@ export interface DoctorParts {
   facts(): Promise<rpc.NodeFacts>
   /** Returns the notices about the whole cluster, which every node has alike. `checked` names the nodes that responded. */
   sharedNotices(checked: Promise<readonly string[]>): Promise<rpc.Notice[]>
+  queues(): Promise<QueueFacts>
   bundlePart(): Promise<BundlePart>
   /** Returns the cluster's ranges, stores and feature gates. */
   clusterPart(): Promise<BundlePart>
@@ -61,8 +63,13 @@ export class Doctor implements rpc.DoctorRpc {
       (all) => all.flatMap(({ name, state }) => (state === 'checked' ? name : [])),
       () => [],
     )
-    const [nodes, shared] = await Promise.all([examined, this.#parts.sharedNotices(checked)])
-    return diagnose(nodes, shared, this.#parts.wall.now())
+    const [nodes, shared, queues] = await Promise.all([
+      examined,
+      this.#parts.sharedNotices(checked),
+      this.#parts.queues(),
+    ])
+    const report = diagnose(nodes, [...shared, ...overflowNotices(queues)], this.#parts.wall.now())
+    return { ...report, largestQueues: queues.largest }
   }
 
   async bundle(): Promise<Bundle> {

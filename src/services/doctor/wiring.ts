@@ -1,5 +1,5 @@
 import type { Api } from '../../api/index.ts'
-import { errorMessage } from '../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
 import { wallClock } from '../../base/time/clock.ts'
@@ -23,6 +23,7 @@ import type { Notice } from '../../rpc/generated/doctor.ts'
 import type { NodeStatus } from '../cluster/node-service/status.ts'
 import { diagnosticsClient } from '../diagnostics/service/client.ts'
 import { EventHistory } from '../events/history.ts'
+import { problemViews } from '../queues/views.ts'
 import { PAGE_MAX } from '../ranges/range-collector.ts'
 import type { RangeAdminServices } from '../ranges/routes.ts'
 import { clientNotices } from './clients.ts'
@@ -68,6 +69,14 @@ export function startDoctor(parts: NodeParts, sources: Sources): Doctor {
       const messages = await addressRuleWarnings(hidden, parts.config, parts.ranges.records, civilNow(clock))
       const addresses = messages.map((message) => warning('addresses', message))
       return [...sharedNotices(status()), ...addresses, ...(await clientNotices(history, clock.now(), checked))]
+    },
+    queues: async () => {
+      // A node that does not know the ranges yet has a finding for that.
+      const found = await parts.services.parts.inbox.queues.problems(null).catch((error: unknown) => {
+        if (error instanceof BrokerError) return { queues: [], largest: [] }
+        throw error
+      })
+      return problemViews(found, cluster.names, clock)
     },
     facts: async () => {
       await sources.certificates?.catchUp()

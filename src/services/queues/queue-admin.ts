@@ -1,3 +1,4 @@
+import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
@@ -23,7 +24,8 @@ import type { BroadcastOptions, UnreachableNode } from '../../rpc/index.ts'
 import { NoResponse, untilKnown } from '../../rpc/no-response.ts'
 import { type MessageOutput, quote, showMessage } from '../messages/dto.ts'
 import { GROUP_PAGE_MAX, type TopicsClient } from '../topics/service.ts'
-import { type QueueDetails, type QueueView, storedView, unstoredViews } from './views.ts'
+import type { PROBLEMS } from './schemas.ts'
+import { problemViews, type QueueDetails, type QueueView, storedView, unstoredViews } from './views.ts'
 
 /** A page of messages ends at this size, even if it has fewer than requested. */
 const PAGE_BYTES = 1024 * 1024
@@ -71,15 +73,9 @@ export class QueueAdmin {
     }
   }
 
-  async problems(
-    only: TenantId | null,
-  ): Promise<{ queues: (QueueView & { tenant: TenantId })[]; more: boolean; incomplete: boolean }> {
+  async problems(only: TenantId | null): Promise<Static<typeof PROBLEMS>> {
     const found = await this.#parts.inbox.queues.problems(only)
-    const queues = found.queues.map(({ tenant, queue }) => {
-      const { members: _, ...view } = storedView(queue, this.#parts.names, this.#parts.clock)
-      return { tenant, ...view }
-    })
-    return { ...found, queues }
+    return { ...found, ...problemViews(found, this.#parts.names, this.#parts.clock) }
   }
 
   async show(name: QueueName): Promise<QueueDetails> {

@@ -28,14 +28,14 @@ export function queueRoutes(queues: QueueAdmin) {
     route('GET /queue-problems', {
       role: 'read',
       tag,
-      summary: 'List the queues of all tenants that are stuck, refuse publishers, have dead letters or use QoS 0.',
+      summary: 'List the queues of all tenants that need attention, and the largest ones.',
       result: PROBLEMS,
       handle: () => queues.problems(null),
     }),
     route('GET /tenants/{tenant}/queue-problems', {
       role: 'read',
       tag,
-      summary: "List a tenant's queues that are stuck, refuse publishers, have dead letters or use QoS 0.",
+      summary: "List a tenant's queues that need attention, and its largest ones.",
       result: PROBLEMS,
       handle: ({ params }) => queues.problems(params.tenant),
     }),

@@ -1,6 +1,6 @@
 /** Response schemas of the queue routes. */
 import { choice, field, list, object, orNull } from '../../api/schema.ts'
-import { PROBLEMS_MAX, QUEUE_KINDS, STUCK_SECONDS } from '../../inbox/index.ts'
+import { LARGEST_MAX, PROBLEMS_MAX, QUEUE_KINDS, STUCK_SECONDS } from '../../inbox/index.ts'
 
 export const QUEUE = object({
   name: field(
@@ -31,7 +31,22 @@ export const QUEUE = object({
     `true if messages wait for a group or a connected session, and none was acknowledged for ${STUCK_SECONDS} s.`,
   ),
   refusing: field('boolean', 'true while the queue is full and refuses publishers.'),
+  overflowed: field('boolean', 'true if `dropped` rose in the last 24 hours.'),
+  growing: field(
+    'boolean',
+    'true if an offline session has at least 10,000 messages or 64 MiB, and got more in the last hour.',
+  ),
+  expiring: field(
+    'boolean',
+    'true if an offline session has messages, and at most half of its expiry interval and at most 3 days are left.',
+  ),
+  offlineSeconds: orNull('integer', 'Time since an offline session was disconnected. null for any other queue.'),
+  expiresInSeconds: orNull(
+    'integer',
+    'Time until an offline session ends, with its messages. null if it never does, and for any other queue.',
+  ),
   deadLetters: field('integer', 'Stored dead letters of a declared group, or of a dead-letter queue.'),
+  deadLetterBytes: orNull('integer', 'Their size, which is not part of `bytes`.'),
   pausedUntil: orNull(
     'string',
     "When a declared group's pause between dead letters ends, unless a job succeeds first. null without a pause or messages.",
@@ -64,11 +79,19 @@ export const QUEUE_DETAILS = object({
   members: list(MEMBER, 'Connected members come first, ordered by their unacknowledged messages.'),
 })
 
+const TENANT_QUEUE = object({ tenant: field('string'), ...QUEUE.properties })
+
+export const LARGEST = list(
+  TENANT_QUEUE,
+  `The ${LARGEST_MAX} queues with the most bytes, among those with at least 100 messages or 100 KiB.`,
+)
+
 export const PROBLEMS = object({
   queues: list(
-    object({ tenant: field('string'), ...QUEUE.properties }),
-    `Up to ${PROBLEMS_MAX}: those that refuse publishers, then groups, then sessions.`,
+    TENANT_QUEUE,
+    `Up to ${PROBLEMS_MAX}: those that refuse publishers, then groups and growing sessions, then other sessions.`,
   ),
+  largest: LARGEST,
   more: field('boolean', 'true if further queues may have a problem.'),
   incomplete: field('boolean', 'true if a range did not respond, or the cluster is being upgraded.'),
 })

@@ -19,6 +19,9 @@ const NOT_STORED = {
   partitions: null,
   sentAtQos0: null,
   ackTimeoutSeconds: null,
+  deadLetterBytes: null,
+  offlineSeconds: null,
+  expiresInSeconds: null,
 }
 
 export interface QueueView
@@ -36,7 +39,6 @@ export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>, clo
     incarnation: _incarnation,
     appended: _appended,
     firstSequence: _first,
-    deadLetterBytes: _bytes,
     hasJobRules: _rules,
     refuses: _refuses,
     pausedUntilMs,
@@ -51,10 +53,25 @@ export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>, clo
     fill: hasLimit(report) ? report.fill : null,
     sentAtQos0: report.sentAtQos0 ?? null,
     ackTimeoutSeconds: report.ackTimeoutSeconds ?? null,
+    deadLetterBytes: report.deadLetterBytes ?? 0,
+    offlineSeconds: report.offlineSeconds ?? null,
+    expiresInSeconds: report.expiresInSeconds ?? null,
     pausedUntil: pausedUntilMs && report.messages > 0 ? formatEventTime(clock, pausedUntilMs) : null,
     partitions: report.partitions.length,
     members: members.map((each) => ({ ...each, node: each.node && names.of(each.node) })),
   }
+}
+
+export function problemViews(
+  { queues, largest }: Record<'queues' | 'largest', readonly { tenant: string; queue: WholeQueue }[]>,
+  names: Pick<NodeNames, 'of'>,
+  clock: Clock,
+): Record<'queues' | 'largest', (QueueView & { tenant: string })[]> {
+  const viewOf = ({ tenant, queue }: (typeof queues)[number]): QueueView & { tenant: string } => {
+    const { members: _, ...view } = storedView(queue, names, clock)
+    return { tenant, ...view }
+  }
+  return { queues: queues.map(viewOf), largest: largest.map(viewOf) }
 }
 
 /** Merges the nodes' reports of groups without a stored queue, whose messages wait in their members' connections. */
@@ -73,6 +90,9 @@ export function unstoredViews(reports: readonly (LocalGroup & { node: string })[
       refusing: false,
       deadLetters: 0,
       usesQos0: false,
+      overflowed: false,
+      growing: false,
+      expiring: false,
       pausedUntil: null,
       ...NOT_STORED,
     }

@@ -17,8 +17,6 @@ const FULL_PART = 0.9
 const SHARE_PART_MIN = 0.01
 const SHARES_MAX = 1_000
 const LISTED_MAX = 20
-/** Queues are ranked by length and by fill level, not by size. The largest is sought among this many of each ranking. */
-const RANKED_MAX = 100
 
 export type FullQuota = Static<typeof FULL_QUOTAS>['quotas'][number] & { tenant: TenantId }
 
@@ -73,9 +71,7 @@ export async function listFullQuotas({ nodes, queues }: FullQuotaParts): Promise
 
 async function largestQueueOf(queues: FullQuotaParts['queues'], tenant: TenantId): Promise<FullQuota['largestQueue']> {
   try {
-    const rank = (sort: 'messages' | 'fill') => queues.list(tenant, { kind: null, sort, limit: RANKED_MAX })
-    const ranked = (await Promise.all([rank('messages'), rank('fill')])).flatMap((list) => list.queues)
-    const [largest] = ranked.sort((a, b) => b.bytes - a.bytes)
+    const [largest] = (await queues.list(tenant, { kind: null, sort: 'bytes', limit: 1 })).queues
     return largest === undefined ? null : { name: largest.name, bytes: largest.bytes }
   } catch (error) {
     if (error instanceof BrokerError) return null

@@ -1,5 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { MetricLabels } from '../../../src/base/metrics.ts'
+import { EndedSessionLog } from '../../../src/events/index.ts'
 import { KEPT_MAX } from '../../../src/inbox/backlog/backlog-index.ts'
 import { EndedGroups } from '../../../src/inbox/backlog/ended-groups.ts'
 import { STEP_ENTRIES_MAX } from '../../../src/inbox/backlog/store/discard.ts'
@@ -15,7 +16,8 @@ import {
 } from '../../../src/inbox/index.ts'
 import { wholeQueue } from '../../../src/inbox/partitions/reports.ts'
 import { reconcileInboxes } from '../../../src/inbox/reconcile/inbox.ts'
-import { nameOf } from '../../../src/inbox/store/schema.ts'
+import { NEVER_SECONDS } from '../../../src/inbox/sessions/store/session-record.ts'
+import { nameOf, pageBounds } from '../../../src/inbox/store/schema.ts'
 import type { Command } from '../../../src/inbox/store/tables.ts'
 import { BoundedReader, engineReader } from '../../../src/kv/range/boundary.ts'
 import { dryRun } from '../../../src/kv/range/reconcile.ts'
@@ -25,6 +27,8 @@ import { Client, code, LIMITS, lastingEngine, message, TENANT, World } from './h
 
 type Queue = InboxKey & { incarnation: number }
 const LARGE = { ...LIMITS, messagesMax: 100_000, bytesMax: 100_000_000 }
+const UNLIMITED = { ...LIMITS, messagesMax: 2 ** 50, bytesMax: 2 ** 50 }
+const HOUR_MS = 3_600_000
 
 function setUp(world = new World(lastingEngine())) {
   const { queues, queueMetrics } = world.start().inbox as ReturnType<typeof createInbox>
@@ -33,8 +37,8 @@ function setUp(world = new World(lastingEngine())) {
     await Promise.all([...payloads].map((each) => world.insert(message(each, { qos, publisher: each }), [target])))
     await world.settle()
   }
-  const offline = async (name: string, limits = LIMITS) => {
-    const owner = await world.owner(name, { limits })
+  const offline = async (name: string, limits = LIMITS, expirySeconds?: number) => {
+    const owner = await world.owner(name, { limits, ...(expirySeconds && { expirySeconds }) })
     await world.detach(owner)
     return owner
   }
@@ -316,7 +320,12 @@ describe('problems', () => {
     expect(gauges('flockmq_queue_stuck')).toEqual({ [GROUP]: 0 })
     await world.advance(1_000)
     expect(gauges('flockmq_queue_stuck')).toEqual({ [GROUP]: 1 })
-    expect(await queues.problems('other' as TenantId)).toEqual({ queues: [], more: false, incomplete: false })
+    expect(await queues.problems('other' as TenantId)).toEqual({
+      queues: [],
+      largest: [],
+      more: false,
+      incomplete: false,
+    })
     const client = world.openGroup(group, owner)
     await world.settle()
     expect(await troubled()).toEqual([GROUP])
@@ -373,7 +382,7 @@ describe('problems', () => {
     expect((await troubled()).slice(0, 2)).toEqual(['z', GROUP])
     expect(await queues.problems(TENANT)).toMatchObject({ queues: { length: 20 }, more: true })
     world.openGates.delete('queue-upkeep')
-    expect(await queues.problems(null)).toEqual({ queues: [], more: false, incomplete: true })
+    expect(await queues.problems(null)).toEqual({ queues: [], largest: [], more: false, incomplete: true })
   })
 
   test("a suspended tenant's queue has no metrics, and is a problem only within its tenant", async () => {
@@ -384,6 +393,86 @@ describe('problems', () => {
     world.observer.backlogs.isActive = () => false
     expect([await troubled(), gauges('flockmq_queue_stuck')]).toEqual([[], {}])
     expect((await queues.problems(TENANT)).queues).toHaveLength(1)
+  })
+
+  test('a queue that has dropped a message is named for a day, also once it is empty and after a restart', async () => {
+    const { world, queues, put, offline, troubled } = setUp()
+    const owner = await offline('a', { ...LIMITS, messagesMax: 2 }, NEVER_SECONDS)
+    await put(owner, 'xy')
+    expect(await troubled()).toEqual([])
+    await put(owner, 'z')
+    await queues.discard(owner, null)
+    expect((await queues.problems(null)).queues).toMatchObject([{ queue: { overflowed: true, dropped: 1 } }])
+    const tracked = world.observer.backlogs.within({}, 'session')[0]!
+    expect([23, 24].map((hours) => tracked.hasOverflowed(world.clock.now() + hours * HOUR_MS))).toEqual([true, false])
+    expect(await setUp(await world.restart()).troubled()).toEqual(['a'])
+  })
+
+  test('an offline session is named while its large backlog grows', async () => {
+    const { world, put, offline, gauges, troubled } = setUp()
+    const owner = await offline('a', UNLIMITED, NEVER_SECONDS)
+    await put(owner, 'x'.repeat(9_999))
+    expect(await troubled()).toEqual([])
+    await put(owner, 'x')
+    expect([await troubled(), gauges('flockmq_queue_growing')]).toEqual([['a'], { a: 1 }])
+    const [tracked] = world.observer.backlogs.within({}, 'session')
+    expect(tracked!.isGrowing('session', world.clock.now() + HOUR_MS)).toBe(false)
+    await world.owner('a', { limits: UNLIMITED })
+    expect([await troubled(), gauges('flockmq_queue_growing')]).toEqual([[], { a: 0 }])
+  })
+
+  test('a backlog of any size is named in the second half of its expiry interval, until its client returns', async () => {
+    const { world, queues, put, offline, gauges, troubled } = setUp()
+    const expiring = () => gauges('flockmq_queue_expiring_messages')
+    const owner = await offline('a', LIMITS, 100)
+    await offline('empty', LIMITS, 100)
+    const lasting = await offline('lasting', LIMITS, NEVER_SECONDS)
+    for (const each of [owner, lasting]) await put(each, 'xyz')
+    await world.advance(49_000)
+    expect([await troubled(), expiring()]).toEqual([[], {}])
+    await world.advance(2_000)
+    expect([await troubled(), expiring()]).toEqual([['a'], { a: 3 }])
+    expect(await queues.report(owner)).toMatchObject({ expiring: true, offlineSeconds: 51, expiresInSeconds: 49 })
+    expect(await queues.report(lasting)).not.toHaveProperty('expiresInSeconds')
+    await offline('a', LIMITS, 20)
+    expect([await troubled(), expiring()]).toEqual([[], {}])
+    await world.advance(11_000)
+    expect(await troubled()).toEqual(['a'])
+    expect(await setUp(await world.restart()).troubled()).toEqual(['a'])
+  })
+
+  test('a few large messages in a queue without a limit rank first by size, and have series', async () => {
+    const { world, queues, put, offline, names, depths } = setUp()
+    await put(await offline('device', UNLIMITED), 'xyz')
+    await put(await offline('long', UNLIMITED), 'x'.repeat(200))
+    await world.insert('x'.repeat(200_000), [await offline('z-large', UNLIMITED)])
+    expect(await names({ sort: 'bytes' })).toEqual(['z-large', 'long', 'device'])
+    expect((await queues.problems(null)).largest.map(({ queue }) => queue.name)).toEqual(['z-large', 'long'])
+    expect(depths()).toEqual({ 'z-large': 1, long: 200 })
+  })
+
+  test('a session that ends with a backlog is reported, however it ends', async () => {
+    const { world, put, offline } = setUp()
+    const ended: string[] = []
+    world.observer.backlogEnded = ({ clientId, reason, count }) => ended.push(`${clientId} ${reason} ${count}`)
+    await world.inbox.remove(await offline('empty'))
+    for (const name of ['a', 'b', 'c', 'd']) await put(await offline(name, LIMITS, name === 'a' ? 1 : 3_600), 'xyz')
+    await world.advance(2_000)
+    await world.owner('b', { cleanStart: true })
+    await world.inbox.remove({ tenant: TENANT, inbox: 'c' as InboxId })
+    const { start: key } = pageBounds(TENANT, '', null)
+    await world.ranges.mutate(key, { type: 'remove-tenant', key })
+    expect(ended).toEqual(['a expired 3', 'b replaced 3', 'c removed 3', 'd tenant-deleted 3'])
+  })
+
+  test('the log lines of ended sessions are bounded, and a fleet does not hide a back end', () => {
+    const warn = vi.fn()
+    const log = new EndedSessionLog({ monotonic: () => 0 }, { warn })
+    for (let i = 0; i < 300; i++) log.record({ tenant: TENANT, clientId: `d${i}`, reason: 'expired', count: 2 })
+    const backEnd = { tenant: TENANT, clientId: 'billing', reason: 'expired', count: 5_000 } as const
+    log.record(backEnd)
+    expect(warn.mock.calls).toHaveLength(101)
+    expect(warn).toHaveBeenLastCalledWith(backEnd, expect.stringContaining('Session ended with a backlog'))
   })
 
   test('an idle connected member is listed before offline ones', async () => {

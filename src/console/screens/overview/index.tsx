@@ -5,7 +5,8 @@ import { href, useQueryParam } from '../../router.ts'
 import { Chart } from '../../ui/chart.tsx'
 import { Card, Loaded, Page, Segmented, SilentNodes, Stat, TenantPicker, Text } from '../../ui/index.ts'
 import { HealthBanner, type Overview } from '../cluster/health.tsx'
-import { QueueProblems } from '../queues/problems.tsx'
+import { ConnectorProblems } from '../connectors/problems.tsx'
+import { LargestQueues, QueueProblems, useQueueProblems } from '../queues/problems.tsx'
 import { Fleets, largestFirst } from './fleets.tsx'
 import { type History, HOUR_SECONDS, lastSeconds, useHistory } from './history.ts'
 
@@ -34,6 +35,7 @@ export function OverviewScreen(): VNode {
     everyMs: 30_000,
   })
   const history = useHistory(tenant)
+  const queues = useQueueProblems(tenant)
   const fleets = tenant === null ? tenants.data && largestFirst(tenants.data) : [tenant]
   const actions = (
     <>
@@ -54,11 +56,13 @@ export function OverviewScreen(): VNode {
           {(data) => <HealthBanner overview={data} isStale={overview.error !== null} withNodes />}
         </Loaded>
       )}
-      <QueueProblems tenant={tenant} />
+      <QueueProblems data={queues} withTenant={tenant === null} />
+      <ConnectorProblems tenant={tenant} />
       {fleets && <Fleets key={tenant} tenants={fleets} />}
       <Loaded resource={overview.error !== null && history.data ? { ...history, error: null } : history}>
         {(data) => <Traffic history={lastSeconds(data, SPANS[span] ?? HOUR_SECONDS)} tenant={tenant} />}
       </Loaded>
+      <LargestQueues data={queues} withTenant={tenant === null} />
       {overview.data && history.data && (
         <LateStarts overview={overview.data} history={lastSeconds(history.data, SPANS[span] ?? HOUR_SECONDS)} />
       )}

@@ -28,6 +28,15 @@ export function Fill({
   )
 }
 
+export function formatSize({ bytes, deadLetterBytes }: Queue): string {
+  return formatBytes(bytes === null ? null : bytes + deadLetterBytes!)
+}
+
 export function formatOldest({ messages, oldestAgeSeconds }: Queue): string {
   return messages === 0 || oldestAgeSeconds === null ? UNKNOWN : formatDuration(oldestAgeSeconds * 1_000)
+}
+
+export function formatExpiry({ offlineSeconds, expiresInSeconds }: Queue): string {
+  if (offlineSeconds === null) return UNKNOWN
+  return expiresInSeconds === null ? 'Never' : `in ${formatDuration(expiresInSeconds * 1_000)}`
 }

@@ -15,14 +15,16 @@ import {
   Table,
   Text,
 } from '../../ui/index.ts'
+import { ConnectorProblems } from '../connectors/problems.tsx'
 import { useDeclaring } from '../groups/declaring.tsx'
-import { Fill, formatOldest, type Queue } from './common.tsx'
-import { ProblemBadges, QueueProblems } from './problems.tsx'
+import { Fill, formatExpiry, formatOldest, formatSize, type Queue } from './common.tsx'
+import { ProblemBadges, QueueProblems, useQueueProblems } from './problems.tsx'
 import { QueuePage } from './queue.tsx'
 
 const KINDS = ['session', 'group', 'dead-letters'] as const
 const SORTS = [
   ['messages', 'Most messages'],
+  ['bytes', 'Largest'],
   ['fill', 'Fullest'],
   ['age', 'Oldest message'],
   ['dropped', 'Most dropped'],
@@ -47,8 +49,10 @@ const COLUMNS: Column<Queue>[] = [
       consumers === 0 ? <Badge>Offline</Badge> : <Badge tone="ok">{`${formatCount(consumers)} online`}</Badge>,
   },
   { header: 'Messages', kind: 'number', cell: ({ messages }) => formatCount(messages) },
+  { header: 'Size', kind: 'number', wide: true, cell: formatSize },
   { header: 'Limit', wide: true, cell: (queue) => <Fill queue={queue} /> },
   { header: 'Oldest', kind: 'number', wide: true, cell: formatOldest },
+  { header: 'Expires', kind: 'number', wide: true, cell: formatExpiry },
   { header: 'In', kind: 'number', wide: true, cell: ({ inPerSecond }) => formatRate(inPerSecond) },
   { header: 'Out', kind: 'number', wide: true, cell: ({ outPerSecond }) => formatRate(outPerSecond) },
   {
@@ -73,6 +77,7 @@ function QueueList({ kind }: { kind: Queue['kind'] | undefined }): VNode {
   const declaring = useDeclaring()
   const [sort] = SORTS.find(([each]) => each === query.sort) ?? SORTS[0]
   const list = usePoll('GET /tenants/{tenant}/queues', { params: { tenant }, query: { kind, sort } }, { keep: true })
+  const problems = useQueueProblems(tenant)
   const empty = (
     <Empty icon="ok" title="No queue is behind">
       Shared groups appear here, and so do persistent sessions while messages wait for them.
@@ -81,7 +86,8 @@ function QueueList({ kind }: { kind: Queue['kind'] | undefined }): VNode {
   return (
     <Page title="Queues" description="The sessions and shared groups that are furthest behind.">
       {list.data?.indexing && <Notice>A node is still indexing its queues, so some may be missing.</Notice>}
-      <QueueProblems tenant={tenant} />
+      <QueueProblems data={problems} withTenant={false} />
+      <ConnectorProblems tenant={tenant} />
       <Card flush>
         <div class="toolbar">
           <Select

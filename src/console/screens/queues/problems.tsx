@@ -1,16 +1,16 @@
 /** Shows the queues that need an operator. */
 import type { VNode } from 'preact'
-import { call, useLoad } from '../../api/index.ts'
-import { plural } from '../../format.ts'
+import { call, type Result, useLoad } from '../../api/index.ts'
+import { formatCount, formatDuration, plural } from '../../format.ts'
 import { href } from '../../router.ts'
-import { Badge, Notice, Text, Time } from '../../ui/index.ts'
-import type { Queue } from './common.tsx'
+import { Badge, Card, type Column, Notice, Table, Text, Time } from '../../ui/index.ts'
+import { formatSize, type Queue } from './common.tsx'
 
 const EVERY_MS = 10_000
 const LISTED_MAX = 5
 
 export function ProblemBadges({
-  queue: { stuck, refusing, deadLetters, usesQos0, pausedUntil },
+  queue: { stuck, refusing, deadLetters, usesQos0, pausedUntil, overflowed, growing, expiring },
 }: {
   queue: Queue
 }): VNode {
@@ -18,6 +18,8 @@ export function ProblemBadges({
     <>
       {stuck && <Badge tone="bad">Stuck</Badge>} {refusing && <Badge tone="bad">Refusing</Badge>}{' '}
       {pausedUntil && <Badge tone="warn">Paused</Badge>} {usesQos0 && <Badge tone="warn">QoS 0</Badge>}{' '}
+      {overflowed && <Badge tone="bad">Dropped messages</Badge>} {growing && <Badge tone="warn">Growing</Badge>}{' '}
+      {expiring && <Badge tone="warn">Expiring</Badge>}{' '}
       {deadLetters > 0 && <Badge tone="warn">{plural(deadLetters, 'dead letter')}</Badge>}
     </>
   )
@@ -50,6 +52,21 @@ export function ProblemNotices({ queue }: { queue: Queue }): VNode {
           {ackTimeoutSeconds === null ? 'declare' : 'edit'} the group to require acknowledgements.
         </Notice>
       )}
+      {queue.overflowed && (
+        <Notice tone="bad" title={`This queue has dropped ${plural(queue.dropped!, 'message')}.`}>
+          It was full. Start or add consumers, or raise its limit.
+        </Notice>
+      )}
+      {queue.growing && (
+        <Notice tone="warn" title="This session is offline, and its large backlog grows.">
+          Start its client. If the messages are not needed, end the session before they fill the disk.
+        </Notice>
+      )}
+      {queue.expiring && (
+        <Notice tone="warn" title={`This session expires in ${formatDuration(queue.expiresInSeconds! * 1_000)}.`}>
+          Its messages are then discarded. Start its client.
+        </Notice>
+      )}
       {refusing && (
         <Notice tone="bad" title="This queue is full and refuses publishers.">
           Other subscribers of its topics are affected too. Add consumers, raise the limit, or purge it.
@@ -59,22 +76,72 @@ export function ProblemNotices({ queue }: { queue: Queue }): VNode {
   )
 }
 
-/** Lists the problems of one tenant's queues, or of all if `tenant` is null. */
-export function QueueProblems({ tenant }: { tenant: string | null }): VNode | null {
+type Problems = Result<'GET /queue-problems'>
+type TenantQueue = Problems['queues'][number]
+
+/** Loads the problems of one tenant's queues, or of all if `tenant` is null. */
+export function useQueueProblems(tenant: string | null): Problems | undefined {
   const load = (signal: AbortSignal) => call('GET /queue-problems', { scope: tenant }, signal)
-  const { data } = useLoad(JSON.stringify(['queue-problems', tenant]), load, { everyMs: EVERY_MS })
+  return useLoad(JSON.stringify(['queue-problems', tenant]), load, { everyMs: EVERY_MS }).data ?? undefined
+}
+
+function QueueLink({ queue, withTenant }: { queue: TenantQueue; withTenant: boolean }): VNode {
+  return (
+    <>
+      <a href={href(['queues', queue.name], { kind: queue.kind, tenant: queue.tenant })}>
+        <Text mono value={queue.name} />
+      </a>{' '}
+      {withTenant && <Text value={`of ${queue.tenant}`} />}
+    </>
+  )
+}
+
+interface ProblemsProps {
+  data: Problems | undefined
+  withTenant: boolean
+}
+
+export function QueueProblems({ data, withTenant }: ProblemsProps): VNode | null {
   if (!data?.queues.length) return null
   return (
     <Notice tone="warn" title="Queues need attention.">
       {data.queues.slice(0, LISTED_MAX).map((queue) => (
         <p key={`${queue.tenant} ${queue.kind} ${queue.name}`}>
-          <a href={href(['queues', queue.name], { kind: queue.kind, tenant: queue.tenant })}>
-            <Text mono value={queue.name} />
-          </a>{' '}
-          {tenant === null && <Text value={`of ${queue.tenant}`} />} <ProblemBadges queue={queue} />
+          <QueueLink queue={queue} withTenant={withTenant} /> <ProblemBadges queue={queue} />
         </p>
       ))}
       {(data.more || data.queues.length > LISTED_MAX) && <p>Further queues are not shown.</p>}
     </Notice>
+  )
+}
+
+export function LargestQueues({ data, withTenant }: ProblemsProps): VNode | null {
+  if (!data?.largest.length) return null
+  const columns: Column<TenantQueue>[] = [
+    { header: 'Queue', cell: (queue) => <QueueLink queue={queue} withTenant={withTenant} /> },
+    { header: 'Size', kind: 'number', cell: formatSize },
+    {
+      header: 'Messages',
+      kind: 'number',
+      wide: true,
+      cell: ({ messages, deadLetters }) => formatCount(messages + deadLetters),
+    },
+    {
+      header: 'Offline for',
+      kind: 'number',
+      wide: true,
+      cell: ({ offlineSeconds }) => formatDuration(offlineSeconds === null ? null : offlineSeconds * 1_000),
+    },
+  ]
+  return (
+    <Card flush title="Largest queues">
+      <Table
+        label="Largest queues"
+        rows={data.largest}
+        rowKey={(row) => `${row.tenant} ${row.kind} ${row.name}`}
+        columns={columns}
+        empty={null}
+      />
+    </Card>
   )
 }

@@ -19,7 +19,7 @@ import {
 } from '../../ui/index.ts'
 import { useDeclaring } from '../groups/declaring.tsx'
 import { ClientLink } from '../topics/receivers.tsx'
-import { Fill, formatOldest, type Queue, type QueueKey } from './common.tsx'
+import { Fill, formatExpiry, formatOldest, type Queue, type QueueKey } from './common.tsx'
 import { QueuedMessages } from './messages.tsx'
 import { ProblemNotices } from './problems.tsx'
 
@@ -109,6 +109,7 @@ export function Statistics({ queue }: { queue: Queue }): VNode {
         hint={queue.stored && queue.bytesMax === null ? 'No limit' : `of ${formatBytes(queue.bytesMax)}`}
       />
       <Stat label="Oldest message" value={formatOldest(queue)} />
+      {queue.offlineSeconds !== null && <Stat label="Session expires" value={formatExpiry(queue)} />}
       <Stat label="In" value={formatRate(queue.inPerSecond)} />
       <Stat label="Out" value={formatRate(queue.outPerSecond)} />
       <Stat

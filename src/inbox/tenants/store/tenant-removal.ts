@@ -64,6 +64,7 @@ function endInbox(txn: InboxTxn, key: Buffer): void {
     countSession(txn.count, session, -1)
     txn.count.subscriptions -= session.filters
     inbox.session.set(null)
+    if (queue?.messages) txn.effects.push({ type: 'deleted-with-tenant', key: inbox.key, count: queue.messages })
   }
   if (group !== null) {
     if (inbox.partition === 0) txn.count.members -= group.members.filter((member) => !isTransientMember(member)).length

@@ -167,6 +167,18 @@ export const ALERT_RULES: Record<string, AlertRule> = {
     message:
       'The oldest message in queue {queue} of tenant {tenant} has waited {value} s: add consumers, or restart one that hangs',
   },
+  FlockmqBacklogGrowing: {
+    part: 'queues',
+    when: gauge('queue_growing'),
+    message:
+      'Session {queue} of tenant {tenant} is offline, and its large backlog grows: start its client, or end the session with `flockmq sessions end`',
+  },
+  FlockmqBacklogExpiring: {
+    part: 'queues',
+    when: gauge('queue_expiring_messages'),
+    message:
+      'Session {queue} of tenant {tenant} is offline and will soon expire, with {value} queued messages: start its client. `flockmq queues show` has the time that is left',
+  },
   FlockmqGroupEnded: {
     part: 'queues',
     isCritical: true,

@@ -1,10 +1,11 @@
 import { counted } from '../../../base/text/phrases.ts'
 import { formatLine } from '../../../cli/table.ts'
+import { formatLargest } from '../../queues/cli/problems.ts'
 import { type DoctorReport, type Finding, groupsOf, listed } from '../report.ts'
 
 const RELATED_MAX = 4
 
-export function formatReport({ findings, nodes, ports }: DoctorReport): string {
+export function formatReport({ findings, nodes, ports, largestQueues = [] }: DoctorReport): string {
   const unchecked = nodes.filter(({ state }) => state !== 'checked')
   const errors = findings.filter(({ severity }) => severity === 'error').length
   const found =
@@ -19,7 +20,7 @@ export function formatReport({ findings, nodes, ports }: DoctorReport): string {
       (same) => `Not checked: ${listed(same.map(({ name }) => name))} (${same[0].state.replace('-', ' ')}).`,
     ),
   ]
-  return lines.map((line) => formatLine(line)).join('')
+  return lines.map((line) => formatLine(line)).join('') + formatLargest(largestQueues, 'Large queue: ')
 }
 
 function linesOf({ severity, check, message, related }: Finding): string[] {

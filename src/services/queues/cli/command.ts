@@ -5,6 +5,7 @@ import { show } from '../../../cli/output.ts'
 import { confirmLoss } from '../../../cli/prompt.ts'
 import { formatLine } from '../../../cli/table.ts'
 import { topCommand } from '../../../cli/top-commands.ts'
+import { connectorProblems, formatConnectorProblems } from '../../connectors/cli/problems.ts'
 import { formatProblems } from './problems.ts'
 import { formatMessageCount, formatMessages, formatQueue, formatQueues, type MessagePage } from './tables.ts'
 
@@ -28,7 +29,7 @@ export function addQueues(program: Command, finish: Finish) {
     .addOption(kind('list only this kind'))
     .addOption(
       new Option('--sort <field>', 'list the highest first')
-        .choices(['messages', 'fill', 'age', 'dropped'])
+        .choices(['messages', 'bytes', 'fill', 'age', 'dropped'])
         .default('messages'),
     )
     .option('--limit <n>', 'maximum number of queues, up to 500', integerBetween(1, 500), 20)
@@ -62,15 +63,20 @@ async function list(flags: Flags<'list'>): Promise<number> {
   const { tenant, kind, sort, limit } = flags
   const request = { to: 'list queues', params: { tenant }, query: { kind, sort, limit } }
   const result = await apiRequest(flags, 'GET /tenants/{tenant}/queues', request)
-  // Deeper queues can keep one with a problem out of the table. A node of an earlier release lacks this route.
-  const problems = flags.json
-    ? null
-    : await apiRequest(flags, 'GET /queue-problems', { to: request.to, scope: tenant }).catch(() => null)
-  return show(
-    flags,
-    result,
-    () => formatQueues(result, tenant) + (problems ? formatProblems(problems, 'warning: ') : ''),
-  )
+  const warnings = flags.json ? '' : await fetchWarnings(flags)
+  return show(flags, result, () => formatQueues(result, tenant) + warnings)
+}
+
+/** Deeper queues can keep one with a problem out of the table, and connectors are not in it. A failed request is left out. */
+async function fetchWarnings(flags: Flags<'list'>): Promise<string> {
+  const request = { to: 'list queues', scope: flags.tenant }
+  const lists = await Promise.allSettled([
+    apiRequest(flags, 'GET /queue-problems', request).then((found) => formatProblems(found, 'warning: ')),
+    apiRequest(flags, 'GET /connectors', request).then((found) =>
+      formatConnectorProblems(connectorProblems(found), 'warning: connector '),
+    ),
+  ])
+  return lists.map((each) => (each.status === 'fulfilled' ? each.value : '')).join('')
 }
 
 function requestFor(to: string, queue: string, { tenant, kind }: QueueFlags) {

@@ -1,18 +1,23 @@
 /** Shows the queues that need an operator, for `flockmq status`, `queues` and `groups`. */
 import type { Result } from '../../../api-client/client.ts'
-import { formatAge, formatLine } from '../../../cli/table.ts'
+import { counted } from '../../../base/text/phrases.ts'
+import { formatAge, formatBytes, formatLine } from '../../../cli/table.ts'
 import { markStray } from '../../../model/stray-characters.ts'
 
 export type Problems = Result<'GET /queue-problems'>
 type Queue = Omit<Problems['queues'][number], 'tenant'>
 
 /** Returns a queue's state as one word, for a table. */
-export function formatState({ stuck, refusing, deadLetters, usesQos0, pausedUntil }: Queue): string {
+export function formatState(queue: Queue): string {
+  const { stuck, refusing, overflowed, growing, expiring, deadLetters, usesQos0, pausedUntil } = queue
   return (
     [
       stuck && 'stuck',
       pausedUntil && 'paused',
       refusing && 'refusing',
+      overflowed && 'overflowed',
+      growing && 'growing',
+      expiring && 'expiring',
       deadLetters > 0 && 'dead-letters',
       usesQos0 && 'qos0',
     ]
@@ -30,6 +35,9 @@ export function describeProblems(queue: Queue, tenant: string): string {
   const cause = pausedUntil ? 'no job has succeeded since the last dead letter' : idleCause
   return [
     refusing && 'full, refusing publishers',
+    queue.overflowed && `has dropped ${counted(queue.dropped!, 'message')}, because it was full`,
+    queue.growing && describeGrowth(queue),
+    queue.expiring && describeExpiry(queue),
     stuck && `stuck, ${cause} (${messages} queued, oldest ${formatAge(oldestAgeSeconds! * 1_000)})`,
     stuck && consumers > 0 && describeTimeout(queue, tenant),
     deadLetters > 0 && formatDeadLetterCount(deadLetters),
@@ -38,6 +46,19 @@ export function describeProblems(queue: Queue, tenant: string): string {
   ]
     .filter(Boolean)
     .join('; ')
+}
+
+function describeGrowth(queue: Queue): string {
+  return `growing, with ${describeSize(queue)}: start its client, or end the session with \`flockmq sessions end\``
+}
+
+function describeExpiry({ expiresInSeconds, messages }: Queue): string {
+  return `its session expires in ${formatAge(expiresInSeconds! * 1_000)}, which discards ${counted(messages, 'message')}: start its client`
+}
+
+function describeSize({ bytes, messages, deadLetters, deadLetterBytes, offlineSeconds }: Queue): string {
+  const size = `${formatBytes(bytes! + deadLetterBytes!)} in ${counted(messages + deadLetters, 'message')}`
+  return offlineSeconds === null ? size : `${size}, offline for ${formatAge(offlineSeconds * 1_000)}`
 }
 
 /** Names the setting that takes messages back from a group's consumers, unless the group is known to have it. */
@@ -69,6 +90,13 @@ function updateCommand({ name }: Queue, tenant: string, flag: string): string {
 
 export function formatDeadLetterCount(count: number): string {
   return `${count} dead ${count === 1 ? 'letter' : 'letters'}`
+}
+
+/** Returns one line for each of the largest queues, which starts with `prefix`. */
+export function formatLargest(largest: Problems['largest'], prefix: string): string {
+  return largest
+    .map((queue) => prefix + formatLine(`${markStray(queue.name)} of tenant ${queue.tenant}: ${describeSize(queue)}`))
+    .join('')
 }
 
 /** Returns one line for each queue, which starts with `prefix`. */

@@ -18,11 +18,13 @@ export type MessagePage = Result<'GET /tenants/{tenant}/queues/{queue}/messages'
 const PREVIEW_CHARACTERS = 80
 
 export function formatQueues({ queues, more, indexing, silent }: QueueList, tenant: string): string {
-  const numeric = ['CONSUMERS', 'MESSAGES', 'LIMIT', 'FULL', 'OLDEST', 'IN/S', 'OUT/S', 'DROPPED']
+  const numeric = ['CONSUMERS', 'MESSAGES', 'SIZE', 'LIMIT', 'FULL', 'OLDEST', 'IN/S', 'OUT/S', 'DROPPED', 'EXPIRES']
   const rows = queues.map((queue) => [
     ...[markStray(queue.name), queue.kind, String(queue.consumers), String(queue.messages)],
+    formatNumber(queue.bytes, (bytes) => formatBytes(bytes + (queue.deadLetterBytes ?? 0))),
     ...[formatLimit(queue), formatFill(queue), formatOldest(queue)],
     ...[formatRate(queue.inPerSecond), formatRate(queue.outPerSecond), formatNumber(queue.dropped)],
+    formatExpiry(queue),
     formatState(queue),
   ])
   return [
@@ -53,6 +55,7 @@ export function formatQueue(
           `${formatRate(inPerSecond)} in, ${formatRate(outPerSecond)} out, ${formatRate(droppedPerSecond)} dropped`,
         ],
         ['dropped', formatNumber(queue.dropped)],
+        ...offlineRows(queue),
         ...(queue.sentAtQos0 ? [['sent at QoS 0', String(queue.sentAtQos0)]] : []),
         ...((queue.partitions ?? 1) > 1 ? [['partitions', String(queue.partitions)]] : []),
       ]
@@ -115,6 +118,19 @@ function formatFill({ fill }: Queue): string {
 
 export function formatOldest({ messages, oldestAgeSeconds }: Queue): string {
   return formatNumber(messages === 0 ? null : oldestAgeSeconds, (seconds) => formatAge(seconds * 1_000))
+}
+
+function formatExpiry({ offlineSeconds, expiresInSeconds }: Queue): string {
+  if (typeof offlineSeconds !== 'number') return '-'
+  return expiresInSeconds === null ? 'never' : `in ${formatAge(expiresInSeconds * 1_000)}`
+}
+
+function offlineRows(queue: Queue): string[][] {
+  if (typeof queue.offlineSeconds !== 'number') return []
+  return [
+    ['offline', `for ${formatAge(queue.offlineSeconds * 1_000)}`],
+    ['expires', formatExpiry(queue)],
+  ]
 }
 
 function formatRate(perSecond: number | null): string {

@@ -55,7 +55,9 @@ export function queuesTests(harness: Harness): void {
     // Only n2 knows the group of the clean session, and a listing waits for a node for just 1.5 s.
     const printed = async (line: string) => (await cli(line)).stdout
     await until(async () =>
-      expect(await printed('list')).toMatch(/^billing +session +0 +3 +none +- .*\n\$share\/live\/x +group +1 +0 +- /m),
+      expect(await printed('list')).toMatch(
+        /^billing +session +0 +3 +\d+ B +none +- .*\n\$share\/live\/x +group +1 +0 +- /m,
+      ),
     )
     await until(async () => expect(await printed('show $share/live/x')).toMatch(/^clean +clean +n2 +0$/m))
     const { stdout } = await cli('peek billing --limit 2')

@@ -1,0 +1,45 @@
+/** What the commands tell an operator about backlogs, on a real node. */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { expect, onTestFinished, test } from 'vitest'
+import { using } from '../../../support/fleet.ts'
+import type { NodeProcess } from '../../../support/node-process.ts'
+import { until } from '../../../support/wait.ts'
+import { runCli } from '../../cli/run-cli.ts'
+
+async function startFailingEndpoint(): Promise<string> {
+  const server = createServer((_, response) => response.writeHead(503).end())
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => void server.close().closeAllConnections())
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
+}
+
+test('status, queues and doctor name drops, a connector that is down and the largest queue', async () => {
+  await using(async (fleet) => {
+    const [node] = (await fleet.star(1)) as [NodeProcess]
+    await fleet.gatesOpen()
+    await node.call('PUT', '/tenants/default/settings', { settings: { queueMessagesMax: 150 } })
+    const definition = { type: 'http', url: await startFailingEndpoint(), out: [{ filter: 'orders/#' }] }
+    await node.call('POST', '/tenants/default/connectors', { name: 'hook', definition })
+    const mqtt = ['--url', node.mqttUrl, '-t', 'orders/new', '-q', '1']
+    await runCli(['sub', ...mqtt, '--id', 'billing', '--session', '86400', '--timeout', '1'])
+    await runCli(['pub', ...mqtt, '--lines'], { input: 'order\n'.repeat(200) })
+    await until(async () =>
+      expect(await node.call('GET', '/connectors')).toMatchObject({ connectors: [{ state: 'retrying' }] }),
+    )
+
+    const printed = async (command: string): Promise<string> => (await node.run(command)).stdout
+    const [status, queues, doctor] = await Promise.all(['status', 'queues', 'doctor'].map(printed))
+    for (const text of [status, queues, doctor]) {
+      expect(text).toMatch(/billing of tenant default:? has dropped 50 messages/)
+      expect(text).toMatch(/connector +hook of tenant default(: down .*200 messages queued.*503| is not connected)/i)
+    }
+    for (const text of [status, doctor])
+      expect(text).toMatch(/billing of tenant default: [\d.]+ KiB in 150 messages, offline for /)
+    expect(queues).toMatch(/^billing .* KiB .* in 23h\d+m +overflowed$/m)
+
+    await node.run('sessions', 'end', 'billing')
+    await node.logged(/Session ended with a backlog.*billing.*removed.*150/)
+  })
+})
