@@ -135,7 +135,7 @@ export const FEATURE_GATES = {
   'lifted-limits': '0.9.0',
   /** Adds an inbox of a new kind with its commands, the extension of a failure record, and options of connectors. */
   'dead-letter-queues': '0.9.0',
-  /** Adds 0 as a queue limit and the policy `auto` to settings, users and roles. */
+  /** Adds 0 as a queue limit and the policy `auto` to settings, users and roles, and the command `lift-expiry`. */
   'unlimited-queues': '0.9.0',
 } as const satisfies Record<string, GateRelease>
 

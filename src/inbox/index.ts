@@ -1,3 +1,4 @@
+import { ExpiryLifter } from './sessions/expiry-lifter.ts'
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import { EndedSessionLog } from '../events/index.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
@@ -44,6 +45,7 @@ export {
   STUCK_SECONDS,
   type WholeQueue,
 } from './backlog/types.ts'
+export type { ExpiryLifter } from './sessions/expiry-lifter.ts'
 export type { ExportedInbox, InboxExporter } from './backup/export.ts'
 export type { InboxRestorer, RestorePart } from './backup/restore.ts'
 export { hasExpired } from './backup/store/restore.ts'
@@ -118,6 +120,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   readonly declared: DeclaredQueues
   readonly exporter: InboxExporter
   readonly restorer: InboxRestorer
+  readonly expiryLifter: ExpiryLifter
   readonly filling: FillingQueues
   readonly queues: QueueClient
   readonly deadLetters: DeadLetterClient
@@ -168,6 +171,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   leases.holder.renew = (incarnation) => client.renewed(incarnation)
   return Object.assign(client, {
     exporter: new InboxExporter(ranges),
+    expiryLifter: new ExpiryLifter(ranges),
     restorer: new InboxRestorer(ranges),
     filling: new FillingQueues(ranges, clock, options.isOpen),
     deadLetters: new DeadLetterClient(ranges, options, clock),

@@ -15,6 +15,7 @@ import {
   createInbox,
   type DeadLetterClient,
   type GroupDivider,
+  type ExpiryLifter,
   type InboxExporter,
   type InboxRestorer,
   type InboxUsage,
@@ -147,6 +148,7 @@ export interface Services extends MetricSource {
       dist: DistService
       inbox: {
         readonly exporter: InboxExporter
+        readonly expiryLifter: ExpiryLifter
         readonly restorer: InboxRestorer
         readonly queues: QueueClient
         readonly deadLetters: DeadLetterClient

@@ -19,7 +19,7 @@ import {
   markOfPassword,
   markWrite,
 } from './first-user-marks.ts'
-import { decodeUser, encodeRole, encodeUser } from './records.ts'
+import { decodeUser, encodeRole, encodeUser, type Role } from './records.ts'
 
 export interface FirstUserOptions {
   /** The name of the user to create in a new cluster, as `NAME` or `TENANT/NAME`. If null, no user is created. */
@@ -51,6 +51,8 @@ export interface FirstUserEdit {
 }
 
 export { FIRST_USER_MARKER }
+
+export const BACKEND_RULES: Role['rules'] = [{ effect: 'allow', action: 'both', topics: ['#'] }]
 
 const RETRY_MS = 100
 /**
@@ -245,5 +247,5 @@ function userWrite(login: string, { passwordHash, tenantFromUser }: FirstUserOpt
 
 function roleWrites(tenant: string, { backendRole: name = null }: FirstUserOptions): RecordWrite[] {
   if (name === null) return []
-  return [encodeRole({ tenant, name, rules: [{ effect: 'allow', action: 'both', topics: ['#'] }] })]
+  return [encodeRole({ tenant, name, rules: BACKEND_RULES })]
 }

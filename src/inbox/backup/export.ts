@@ -6,7 +6,7 @@ import type { FeedEntry, InboxKey } from '../contract.ts'
 import { partitionIn, rootInbox, sequenceBase } from '../partitions/store/partitions.ts'
 import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
 import type { InboxRanges } from '../ranges.ts'
-import { isGroupStart, nameOf, pageBounds, parseStart } from '../store/schema.ts'
+import { isGroupStart, nameOf, pageBounds, parseStart , ALL_TENANTS } from '../store/schema.ts'
 import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './store/types.ts'
 
 /**
@@ -21,13 +21,6 @@ export interface ExportedInbox extends InboxKey, Pick<InboxPart, 'start' | 'subs
    */
   entries: { entry: FeedEntry; member: string }[]
 }
-
-/**
- * The key interval that covers the stored sessions of all tenants. Their keys start with the tenant name. The interval
- * begins at 0x01, because keys that start with 0x00 hold range metadata instead. It ends at 0xff, a byte that never
- * occurs in a UTF-8 name.
- */
-const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
 
 /** Reads stored sessions and queues in bulk. Use it only while the feature gate `backup` is open. */
 export class InboxExporter {

@@ -21,6 +21,7 @@ interface Extensions {
   CommandExtension: CommandExtension
   FailureExtension: Partial<proto.FailureExtension>
   GroupExtension: GroupExtension
+  LiftExpiry: Partial<proto.LiftExpiry>
   MarkRouted: { numbers?: readonly number[] }
   NoteProgress: { filters?: readonly FilterProgress[] }
   SubscriptionExtension: SubscriptionExtension

@@ -423,3 +423,10 @@ export function writeU64(target: Buffer, value: number, at: number): void {
 export function readU64(source: Buffer, at: number): number {
   return source.readUInt32BE(at) * 0x1_0000_0000 + source.readUInt32BE(at + 4)
 }
+
+/**
+ * The key interval that covers the stored sessions of all tenants. Their keys start with the tenant name. The interval
+ * begins at 0x01, because keys that start with 0x00 hold range metadata instead. It ends at 0xff, a byte that never
+ * occurs in a UTF-8 name.
+ */
+export const ALL_TENANTS: { start: Buffer; end: Buffer } = { start: Buffer.of(1), end: Buffer.of(0xff) }

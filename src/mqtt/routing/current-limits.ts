@@ -1,3 +1,5 @@
+import { NO_LIMIT } from '../../model/queue-limits.ts'
+import { FORMER_QUEUE_LIMITS } from '../../tenant/former-defaults.ts'
 import type { ClientAuth } from '../../auth/index.ts'
 import { heapCapacity } from '../../base/collections/capacity.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -58,7 +60,8 @@ export class CurrentLimits implements LimitsProvider {
     const settings = this.#settingsOf(tenant)
     const own = this.#parts.auth?.offlineLimits?.lookUp(tenant, queue.user, queue.limitsSource)
     if (settings === null || own === 'unavailable') return null
-    return own === 'unknown' ? queue.limits : keepingBacklog(queueLimitsOf(withUserLimits(settings, own)), queue)
+    if (own === 'unknown') return withoutFormerDefaults(queue.limits, settings)
+    return keepingBacklog(queueLimitsOf(withUserLimits(settings, own)), queue)
   }
 
   updateGroup({ tenant, inbox }: InboxKey, incarnation: number): void {
@@ -70,6 +73,14 @@ export class CurrentLimits implements LimitsProvider {
     const settings = this.#parts.settings.of(tenant)
     return this.#parts.isCaughtUp?.() === false || this.#parts.settings.isIncomplete(tenant) ? null : settings
   }
+}
+
+/** A stored limit of unknown origin counts as not set if it equals the former default, and its tenant has none. */
+function withoutFormerDefaults(stored: InboxLimits, settings: TenantSettings): InboxLimits {
+  const limits = { ...stored }
+  if (stored.messagesMax === FORMER_QUEUE_LIMITS.messagesMax && settings.queueMessagesMax === 0) limits.messagesMax = NO_LIMIT
+  if (stored.bytesMax === FORMER_QUEUE_LIMITS.bytesMax && settings.queueBytesMax === 0) limits.bytesMax = NO_LIMIT
+  return limits
 }
 
 /**

@@ -1,7 +1,7 @@
 import type { LoadedConfig } from '../../config/index.ts'
 import type { NodeAudit } from '../../services/audit/wiring.ts'
 import type { ServiceConfiguration } from '../../services/descriptor.ts'
-import { startPrefixCheck } from '../../services/tenants/wiring.ts'
+import { startDefaultLifting, startPrefixCheck } from '../../services/tenants/wiring.ts'
 import { CONFIGURED_MS_MAX, PendingDefinitions } from '../pending-definitions.ts'
 import { reportOf } from '../settings/report.ts'
 import type { StoredSettings } from '../settings/stored-settings.ts'
@@ -40,6 +40,7 @@ export async function applyConfiguration(
     startFirstUser(node),
     ...configurations.map((each) => each.applied(CONFIGURED_MS_MAX)),
     startPrefixCheck(node, CONFIGURED_MS_MAX),
+    startDefaultLifting(node, CONFIGURED_MS_MAX),
   ])
   pending.enforce()
   return { configurations, pending, settings, firstUser }

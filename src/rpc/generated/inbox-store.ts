@@ -33,6 +33,12 @@ export interface CommandExtension {
   overtakenAfter: number | null
 }
 
+/** The command `lift-expiry` (feature gate `unlimited-queues`). */
+export interface LiftExpiry {
+  /** The session changes only if it has this expiry interval. */
+  expirySeconds: number
+}
+
 /** The command `mark-routed` (feature gate `publisher-queues`). */
 export interface MarkRouted {
   /** The publish numbers of the QoS 2 publishes that were routed completely. */

@@ -8,6 +8,7 @@
  * sees the open gate without it. A new cluster, and one whose gate opened under an earlier release, has no such record.
  *
  * The gate `session-owners` needs no check. Its record only shows that the cluster is older than that gate.
+ * The check of `unlimited-queues` replaces stored defaults: see `default-lifting.ts`.
  */
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -37,7 +38,7 @@ export function isOpening(state: MetaState, gate: string): boolean {
 
 /** Returns the closed gates whose check is not yet recorded as pending. */
 export function unrecordedChecks(state: MetaState): Gate[] {
-  const gates: Gate[] = [...DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!), 'session-owners']
+  const gates: Gate[] = [...DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!), 'session-owners', 'unlimited-queues']
   return gates.filter((gate) => isKeptClosed(state, gate) && state.setting(GATE_CHECKS_SECTION, gate) === null)
 }
 
@@ -56,7 +57,7 @@ export async function finishCheck(meta: MetaSettings, gate: Gate): Promise<void>
   await meta.write('the check of gate', [changeOf(gate, DONE, null)])
 }
 
-function isCheckPending(state: MetaState, gate: string): boolean {
+export function isCheckPending(state: MetaState, gate: string): boolean {
   return state.setting(GATE_CHECKS_SECTION, gate)?.value[0] === PENDING
 }
 

@@ -1,10 +1,12 @@
+import { DefaultLifting } from './default-lifting.ts'
+import { firstUserKeys } from '../../auth/builtin/first-user.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { hasMatchingRole } from '../../cluster/roles.ts'
 import { CONNECTOR_KIND } from '../../connectors/manager/records.ts'
 import { GROUP_KIND } from '../../groups/records.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { RecordTable } from '../../kv/records/index.ts'
-import type { TenantId } from '../../model/ids.ts'
+import { DEFAULT_TENANT, type TenantId } from '../../model/ids.ts'
 import { storedTenantValues } from '../../node/settings/in-force.ts'
 import type { NodeParts, ServingParts } from '../../node/wiring/parts.ts'
 import { inForceParts } from '../../node/wiring/settings.ts'
@@ -69,6 +71,32 @@ export async function startPrefixCheck(
   stops.push(async () => check.stop())
   check.start()
   await check.settled(cluster.underlay.self.id, msMax)
+}
+
+/** Starts replacing the former defaults after an upgrade. If this start opens their gate, it waits for at most `msMax`. */
+export async function startDefaultLifting(
+  { config, cluster, ranges, services, plugins, clock, log, stops }: NodeParts,
+  msMax: number,
+): Promise<void> {
+  if (!config.node.roles.includes('mqtt')) return
+  const self = cluster.underlay.self.id
+  const { authBuiltin, tenantFromUser } = config.plugins
+  const configured = firstUserKeys({ ...authBuiltin.firstUser, tenantFromUser }).filter(({ table }) => table === 'roles')
+  const lifting = new DefaultLifting({
+    meta: ranges.metaRanges,
+    local: ranges.meta,
+    sessions: services.parts.inbox.expiryLifter,
+    records: ranges.records,
+    settings: plugins.settings,
+    // The file may no longer have the block that `flockmq init` wrote.
+    backendRoles: [...configured, { table: 'roles', tenant: DEFAULT_TENANT, name: 'backend' }],
+    rank: () => Math.max(0, ranges.clusterSettings.withRole('mqtt').indexOf(self)),
+    clock,
+    log,
+  })
+  stops.push(async () => lifting.stop())
+  lifting.start()
+  await lifting.settled(self, msMax)
 }
 
 function createLimitsAdmin(meta: MetaSettings, { parts }: NodeParts['services']): LimitsAdmin {

@@ -155,6 +155,7 @@ const commands: EachType<Command> = {
     { type: 'receive-digest', ...owner, packetId: 400, digest: 0, dup: true, extension: { soundDigest: 0xdeadbeef } },
     '010001 7f05 25efbeadde 3e057400633100ac020278319003 00 01',
   ],
+  'lift-expiry': [{ type: 'lift-expiry', key, expirySeconds: 604_800 }, '010001 41057400633100 04 0880f524'],
   'mark-routed': [
     { type: 'mark-routed', key, numbers: [400, 2 ** 50] },
     '010001 3f057400633100 0c 0a0a 9003 8080808080808002',

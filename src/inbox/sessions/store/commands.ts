@@ -9,7 +9,7 @@ import { defineCommand, readMessageAt } from '../../store/definition.ts'
 import { readExtension, writeExtension } from '../../store/extensions.ts'
 import type { RecordReader } from '../../store/wire.ts'
 import { type MarkRoutedCommand, markRouted, receive, receiveAgain, receiveDigest, refuse, release } from './qos2.ts'
-import { attach, detach, expire, remove } from './session.ts'
+import { attach, detach, expire, type LiftExpiryCommand, liftExpiry, remove } from './session.ts'
 import { POSITION, SUBSCRIPTIONS } from './subscription-record.ts'
 import { advance, confirm, type NoteProgressCommand, noteProgress, subscribe, unsubscribe } from './subscriptions.ts'
 import type { AttachCommand, DetachCommand } from './types.ts'
@@ -19,6 +19,8 @@ export const SESSION_COMMANDS = {
   detach: defineCommand(6, detach, { write: writeDetach, read: readDetach }),
   remove: defineCommand(7, remove, { incarnation: NULLABLE }),
   expire: defineCommand(25, expire, { incarnation: VARINT, sinceMs: VARINT }),
+  /** Needs the feature gate `unlimited-queues`. */
+  'lift-expiry': defineCommand(65, liftExpiry, { write: writeLiftExpiry, read: readLiftExpiry }),
 
   subscribe: defineCommand(8, subscribe, { ...FENCED, subscriptions: SUBSCRIPTIONS }, { changesRoutes: true }),
   confirm: defineCommand(9, confirm, { ...FENCED, filters: listOf(TEXT) }),
@@ -56,6 +58,14 @@ function writeProgress(writer: BinaryWriter, command: NoteProgressCommand): void
 function readProgress(reader: RecordReader, key: Uint8Array): NoteProgressCommand {
   const fence = FENCE.read(reader)
   return { type: 'note-progress', key, ...fence, filters: readExtension(reader, 'NoteProgress').filters ?? [] }
+}
+
+function writeLiftExpiry(writer: BinaryWriter, { expirySeconds }: LiftExpiryCommand): void {
+  writeExtension(writer, 'LiftExpiry', { expirySeconds })
+}
+
+function readLiftExpiry(reader: RecordReader, key: Uint8Array): LiftExpiryCommand {
+  return { type: 'lift-expiry', key, expirySeconds: readExtension(reader, 'LiftExpiry').expirySeconds ?? 0 }
 }
 
 function writeMarkRouted(writer: BinaryWriter, { numbers }: MarkRoutedCommand): void {

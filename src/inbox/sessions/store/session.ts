@@ -13,7 +13,7 @@ import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { arm, type DueCommand, disarm, nextIncarnation } from '../../timers/store/timers.ts'
 import { hurryWills, numbersOf, settleWill, type WillMoment } from '../../wills/store/will.ts'
 import { recordOrigin } from './limit-review.ts'
-import { countSession, type Session, sessionEndMs } from './session-record.ts'
+import { countSession, NEVER_SECONDS, type Session, sessionEndMs } from './session-record.ts'
 import { decodeSubscription } from './subscription-record.ts'
 import type { AttachCommand, AttachResponse, DetachCommand } from './types.ts'
 
@@ -299,6 +299,19 @@ export function expire(txn: InboxTxn, command: InboxRef & { sinceMs: number }): 
   if (session === null || inbox.isConnector || session.incarnation !== command.incarnation) return 'none'
   if (session.attached || session.detachedAtMs > command.sinceMs) return 'none'
   endWithWill(txn, inbox, session, 'expired')
+  return 'done'
+}
+
+export type LiftExpiryCommand = Keyed & { type: 'lift-expiry'; expirySeconds: number }
+
+/** Lets a persistent session with exactly this expiry interval last until its client states another one. */
+export function liftExpiry(txn: InboxTxn, { key, expirySeconds }: LiftExpiryCommand): Status {
+  const inbox = txn.inbox(key)
+  const session = inbox.session.get()
+  if (expirySeconds === 0 || inbox.isConnector || session?.expirySeconds !== expirySeconds) return 'none'
+  disarmExpiry(txn, inbox, session)
+  session.expirySeconds = NEVER_SECONDS
+  inbox.session.set(session)
   return 'done'
 }
 

@@ -1,5 +1,6 @@
 /** Restores sessions with their routes, and the queues of shared groups and connectors. */
 
+import { FORMER_SESSION_EXPIRY_SECONDS } from '../../../tenant/former-defaults.ts'
 import {
   encodeEntry,
   type FailureReason,
@@ -198,11 +199,14 @@ function deliveryOf(record: QueuedRecord): Parameters<typeof encodeEntry>[1] {
 function sessionOf(record: SessionRecord, parts: RestoreParts): RestoredSession {
   const { user, address, protocol, expirySeconds, disconnectedAtMs, receivedPacketIds } = record
   const limits = record.limits === null ? queueLimitsOf(parts.settings.of(record.tenant)) : limitsOf(record.limits)
+  // An MQTT 3 client requests no interval, so a week was its tenant's setting or the former default.
+  const hasFormerDefault =
+    protocol !== 5 && expirySeconds === FORMER_SESSION_EXPIRY_SECONDS && parts.settings.of(record.tenant).sessionExpirySecondsMax > expirySeconds
   const session: RestoredSession = {
     user,
     address,
     protocol,
-    expirySeconds,
+    expirySeconds: hasFormerDefault ? parts.settings.of(record.tenant).sessionExpirySecondsMax : expirySeconds,
     disconnectedAtMs,
     limits: storableLimits(limits, parts.meta.state),
     receivedPacketIds,

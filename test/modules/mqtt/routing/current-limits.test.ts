@@ -1,3 +1,4 @@
+import { NO_LIMIT } from '../../../../src/model/queue-limits.ts'
 import { expect, test } from 'vitest'
 import { OfflineLimits, type UserDirectory } from '../../../../src/auth/offline-limits.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
@@ -69,4 +70,14 @@ test('a node whose settings plugin has failed decides nothing', () => {
     throw new Error('down')
   }
   expect(review(jwt, '', { name: 'broken', provide })).toBeNull()
+})
+
+test('without a source, only a limit that equals the former default is removed', () => {
+  const settings = new SettingsSource({ configured: {}, plugin: null, logger: silentLogger })
+  const auth = { offlineLimits: jwt }
+  const current = new CurrentLimits({ inbox: {} as Inbox, settings, clock: systemClock, auth })
+  const limitsOf = (messagesMax: number, bytesMax: number) =>
+    current.limitsOf(DEFAULT_TENANT, { limitsSource: null, limits: { messagesMax, bytesMax } } as OfflineQueue)
+  expect(limitsOf(10_000, 2 ** 20)).toEqual({ messagesMax: NO_LIMIT, bytesMax: 2 ** 20 })
+  expect(limitsOf(500, 2 ** 26)).toEqual({ messagesMax: 500, bytesMax: NO_LIMIT })
 })
