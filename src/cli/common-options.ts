@@ -58,8 +58,8 @@ export function withMqttClient(command: Command) {
     .option('--tenant <tenant>', 'tenant to use; the same as --user TENANT/NAME for an MQTT client')
     .option('-i, --id <id>', 'client id (default: random)')
     .option(
-      '--session <seconds>',
-      'use a persistent session with this expiry interval, or "never"; requires --id',
+      '--session <seconds|never>',
+      'use a persistent session with this expiry interval; requires --id',
       parseSessionExpiry,
     )
     .option('--will-topic <topic>', 'topic of the will message')

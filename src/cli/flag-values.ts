@@ -23,7 +23,7 @@ export function normalizeFlagValues(command: AnyCommand): void {
     // Do not expand `~` in the `--data` flag here. The flag sets the option `node.data`, which the configuration loader
     // already expands.
     if (option.long === '--data') continue
-    normalize(option, option.long === '--seconds' ? 'seconds' : (/<(\w+)>/.exec(option.flags)?.[1] ?? ''))
+    normalize(option, option.long === '--seconds' ? 'seconds' : (/<([\w|]+)>/.exec(option.flags)?.[1] ?? ''))
   }
   for (const argument of command.registeredArguments) normalize(argument, argument.name())
   for (const subcommand of command.commands) normalizeFlagValues(subcommand)
@@ -39,8 +39,10 @@ function normalize(target: Option | Argument, placeholder: string): void {
 function converterFor(placeholder: string, choices: string[] | undefined): ((text: string) => string) | null {
   if (choices !== undefined) return (text) => findChoice(choices, text) ?? text
   if (PATH_PLACEHOLDERS.has(placeholder)) return toPath
-  const unit = UNITS.get(placeholder)
-  return unit === undefined ? null : (text) => toNumberText(text, unit)
+  // A placeholder such as `seconds|never` also allows its words.
+  const [name, ...words] = placeholder.split('|')
+  const unit = UNITS.get(name!)
+  return unit === undefined ? null : (text) => findChoice(words, text) ?? toNumberText(text, unit)
 }
 
 function toPath(text: string): string {

@@ -14,8 +14,8 @@ import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
   createInbox,
   type DeadLetterClient,
-  type GroupDivider,
   type ExpiryLifter,
+  type GroupDivider,
   type InboxExporter,
   type InboxRestorer,
   type InboxUsage,

@@ -16,6 +16,7 @@ export const GUARANTEES: Tests = {
     'faults/durability/kill: rounds of kill -9',
     'faults/chaos/chaos: loses no acknowledged message',
     'simulation/world/repeats: retransmits after its node was killed',
+    'simulation/world/session-defaults: an offline session gets all',
   ],
   'One bad disk loses nothing': [
     'simulation/world/damage/damage: damage on a minority',

@@ -6,7 +6,7 @@ import type { FeedEntry, InboxKey } from '../contract.ts'
 import { partitionIn, rootInbox, sequenceBase } from '../partitions/store/partitions.ts'
 import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
 import type { InboxRanges } from '../ranges.ts'
-import { isGroupStart, nameOf, pageBounds, parseStart , ALL_TENANTS } from '../store/schema.ts'
+import { ALL_TENANTS, isGroupStart, nameOf, pageBounds, parseStart } from '../store/schema.ts'
 import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './store/types.ts'
 
 /**

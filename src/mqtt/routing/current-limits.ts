@@ -1,11 +1,11 @@
-import { NO_LIMIT } from '../../model/queue-limits.ts'
-import { FORMER_QUEUE_LIMITS } from '../../tenant/former-defaults.ts'
 import type { ClientAuth } from '../../auth/index.ts'
 import { heapCapacity } from '../../base/collections/capacity.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Inbox, InboxKey, InboxLimits, LimitsProvider, OfflineQueue } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { NO_LIMIT } from '../../model/queue-limits.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
+import { FORMER_QUEUE_LIMITS } from '../../tenant/former-defaults.ts'
 import { type SettingsSource, withUserLimits } from '../../tenant/index.ts'
 import { queueLimitsOf } from '../subscriptions/session-routes.ts'
 import { GroupLimitUpdates } from './group-limit-updates.ts'
@@ -78,7 +78,8 @@ export class CurrentLimits implements LimitsProvider {
 /** A stored limit of unknown origin counts as not set if it equals the former default, and its tenant has none. */
 function withoutFormerDefaults(stored: InboxLimits, settings: TenantSettings): InboxLimits {
   const limits = { ...stored }
-  if (stored.messagesMax === FORMER_QUEUE_LIMITS.messagesMax && settings.queueMessagesMax === 0) limits.messagesMax = NO_LIMIT
+  if (stored.messagesMax === FORMER_QUEUE_LIMITS.messagesMax && settings.queueMessagesMax === 0)
+    limits.messagesMax = NO_LIMIT
   if (stored.bytesMax === FORMER_QUEUE_LIMITS.bytesMax && settings.queueBytesMax === 0) limits.bytesMax = NO_LIMIT
   return limits
 }

@@ -116,7 +116,10 @@ export class DefaultLifting {
     if (!isDeepStrictEqual(content, { rules: BACKEND_RULES, limits: FORMER_BACKEND_LIMITS })) return
     // The role's limits have replaced the tenant's. Where the tenant has one, 0 keeps it from applying now.
     const { queueMessagesMax, queueBytesMax } = settings.of(tenant as TenantId)
-    const limits = { ...(queueMessagesMax > 0 && { queueMessagesMax: 0 }), ...(queueBytesMax > 0 && { queueBytesMax: 0 }) }
+    const limits = {
+      ...(queueMessagesMax > 0 && { queueMessagesMax: 0 }),
+      ...(queueBytesMax > 0 && { queueBytesMax: 0 }),
+    }
     const write = { ...encodeRole({ tenant, name, rules: content.rules, limits }), expected: stored.version }
     // After a conflict, another node has done the same, or a command has changed the role.
     if ((await records.write([write])).conflicts.length === 0)

@@ -1,4 +1,3 @@
-import { DefaultLifting } from './default-lifting.ts'
 import { firstUserKeys } from '../../auth/builtin/first-user.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { hasMatchingRole } from '../../cluster/roles.ts'
@@ -12,6 +11,7 @@ import type { NodeParts, ServingParts } from '../../node/wiring/parts.ts'
 import { inForceParts } from '../../node/wiring/settings.ts'
 import { STREAMS_SECTION } from '../../stream/index.ts'
 import { COUNTED, type CountedName } from '../../tenant/count-quotas.ts'
+import { DefaultLifting } from './default-lifting.ts'
 import { listFullQuotas } from './full-quotas.ts'
 import { limitRoutes } from './limit-routes.ts'
 import { LimitsAdmin } from './limits-admin.ts'
@@ -81,7 +81,9 @@ export async function startDefaultLifting(
   if (!config.node.roles.includes('mqtt')) return
   const self = cluster.underlay.self.id
   const { authBuiltin, tenantFromUser } = config.plugins
-  const configured = firstUserKeys({ ...authBuiltin.firstUser, tenantFromUser }).filter(({ table }) => table === 'roles')
+  const configured = firstUserKeys({ ...authBuiltin.firstUser, tenantFromUser }).filter(
+    ({ table }) => table === 'roles',
+  )
   const lifting = new DefaultLifting({
     meta: ranges.metaRanges,
     local: ranges.meta,

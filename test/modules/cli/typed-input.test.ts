@@ -137,3 +137,11 @@ test('users add warns while a user without a role has full access', async () => 
   await api('PUT', 'roles/default', { rules: [{ effect: 'allow', action: 'both', topics: ['a/#'] }] })
   expect(await add('limited')).toMatchObject({ code: 0, stderr: '' })
 })
+
+test.each([
+  ['never', 0xffff_ffff],
+  ['30d', 30 * 86_400],
+])('--session %s is the interval that the broker stores', async (text, expirySeconds) => {
+  expect(await pub('-t', 'a', '--id', `lasts-${text}`, '--session', text)).toMatchObject({ code: 0 })
+  expect(await api('GET', `sessions/lasts-${text}`)).toMatchObject({ expirySeconds })
+})

@@ -58,7 +58,8 @@ async function restart(it: BrokerWorld, offSeconds = 0): Promise<void> {
   await it.world.run(5_000)
 }
 
-test.each(fewerInCi([10_500, 30_000]))('an offline session gets all of %i messages', async (count) => {
+test('an offline session gets all of 30,000 messages', async () => {
+  const count = 30_000
   const it = await started()
   await goOffline(it, 'billing', lasting(NEVER))
   await publish(it, numbers(count))
@@ -68,7 +69,10 @@ test.each(fewerInCi([10_500, 30_000]))('an offline session gets all of %i messag
 test('after a pause of 900 messages of 100 KB, a persistent subscriber has all, and a clean one has no gap', async () => {
   const it = await started()
   const subscribers = []
-  for (const [id, sessionExpiryInterval] of [['persistent', NEVER], ['clean', 0]] as const) {
+  for (const [id, sessionExpiryInterval] of [
+    ['persistent', NEVER],
+    ['clean', 0],
+  ] as const) {
     const properties = { sessionExpiryInterval, receiveMaximum: 10 }
     const client = await connected(it, it.machines[0]!, { id, filters: ['t'], keepalive: 0, properties })
     const unacknowledged: number[] = []
@@ -76,7 +80,10 @@ test('after a pause of 900 messages of 100 KB, a persistent subscriber has all, 
     client.onPublish = ({ messageId }) => void (client.acknowledges || unacknowledged.push(messageId!))
     subscribers.push({ client, unacknowledged })
   }
-  await publish(it, numbers(900).map((number) => number.padEnd(100_000)))
+  await publish(
+    it,
+    numbers(900).map((number) => number.padEnd(100_000)),
+  )
   for (const { client, unacknowledged } of subscribers.filter(({ client }) => !client.closed)) {
     client.acknowledges = true
     for (const messageId of unacknowledged) client.send({ cmd: 'puback', messageId })
@@ -89,11 +96,18 @@ test('after a pause of 900 messages of 100 KB, a persistent subscriber has all, 
 
 test('a clean subscriber that exceeds its memory learns the reason', async () => {
   const it = await started(1, ALL_GATES, ['tenants.default.queueBytesMax=64KiB'])
-  const client = await connected(it, it.machines[0]!, { id: 'clean', filters: ['t'], properties: { receiveMaximum: 1 } })
+  const client = await connected(it, it.machines[0]!, {
+    id: 'clean',
+    filters: ['t'],
+    properties: { receiveMaximum: 1 },
+  })
   const codes: unknown[] = []
   client.acknowledges = false
   client.onPacket = (packet) => void (packet.cmd === 'disconnect' && codes.push(packet.reasonCode))
-  await publish(it, numbers(3).map((number) => number.padEnd(40_000)))
+  await publish(
+    it,
+    numbers(3).map((number) => number.padEnd(40_000)),
+  )
   await it.world.run(1_000)
   expect(codes).toEqual([REASON.QUOTA_EXCEEDED])
 })
@@ -145,7 +159,11 @@ test.each(fewerInCi([1, 3]))('the sessions of an earlier release lose its defaul
     const key = { tenant: tenant as TenantId, inbox: id as InboxId }
     return (await it.world.resolve(it.machines[0]!.node!.services.parts.inbox.head(key)))!.expirySeconds
   }
-  expect([await expiryOf('days'), await expiryOf('week'), await expiryOf('capped', 'capped')]).toEqual([3 * DAY, 7 * DAY, 7 * DAY])
+  expect([await expiryOf('days'), await expiryOf('week'), await expiryOf('capped', 'capped')]).toEqual([
+    3 * DAY,
+    7 * DAY,
+    7 * DAY,
+  ])
   await restart(it, 20 * DAY)
   expect(await backlogOf(it, 'month', lasting(30 * DAY))).toEqual(numbers(300))
   expect(await backlogOf(it, 'older', MQTT_3)).toEqual(numbers(300))
@@ -159,7 +177,12 @@ test.each([
 ])('the role backend of an earlier release %s', async (_, settings, changes, expected) => {
   const { it, upgrade } = await formerCluster(1, settings)
   const records = () => it.machines[0]!.node!.ranges.records
-  const role = encodeRole({ tenant: 'default', name: 'backend', rules: BACKEND_RULES, limits: { ...FORMER_BACKEND_LIMITS, ...changes } })
+  const role = encodeRole({
+    tenant: 'default',
+    name: 'backend',
+    rules: BACKEND_RULES,
+    limits: { ...FORMER_BACKEND_LIMITS, ...changes },
+  })
   await it.world.resolve(records().write([role]))
   await upgrade()
   expect(decodeRole(records().get(role)!).limits).toEqual(expected)

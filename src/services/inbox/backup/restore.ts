@@ -1,6 +1,5 @@
 /** Restores sessions with their routes, and the queues of shared groups and connectors. */
 
-import { FORMER_SESSION_EXPIRY_SECONDS } from '../../../tenant/former-defaults.ts'
 import {
   encodeEntry,
   type FailureReason,
@@ -22,6 +21,7 @@ import { deadLetterInbox, parseDeadLetterQueueName } from '../../../model/dead-l
 import type { InboxId, TenantId } from '../../../model/ids.ts'
 import { parseSharedFilter } from '../../../model/topic.ts'
 import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
+import { FORMER_SESSION_EXPIRY_SECONDS } from '../../../tenant/former-defaults.ts'
 import type { BackupRecord, QueuedRecord, QueueOwner, SessionRecord } from '../../backup/format/index.ts'
 import { mergeIntoQueue, type SharedOutcome } from '../../backup/restore/older-releases.ts'
 import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from '../../backup/restore/report.ts'
@@ -201,7 +201,9 @@ function sessionOf(record: SessionRecord, parts: RestoreParts): RestoredSession 
   const limits = record.limits === null ? queueLimitsOf(parts.settings.of(record.tenant)) : limitsOf(record.limits)
   // An MQTT 3 client requests no interval, so a week was its tenant's setting or the former default.
   const hasFormerDefault =
-    protocol !== 5 && expirySeconds === FORMER_SESSION_EXPIRY_SECONDS && parts.settings.of(record.tenant).sessionExpirySecondsMax > expirySeconds
+    protocol !== 5 &&
+    expirySeconds === FORMER_SESSION_EXPIRY_SECONDS &&
+    parts.settings.of(record.tenant).sessionExpirySecondsMax > expirySeconds
   const session: RestoredSession = {
     user,
     address,
