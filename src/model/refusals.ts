@@ -22,8 +22,6 @@ export class QueueFull extends BrokerError {
   readonly isUndelivered: boolean
   /** The client id of the session, or the filter of the shared subscription. */
   readonly owner: string
-  /** What a publisher that waits is held for. */
-  reason: 'queue-full' | 'queue-congested' = 'queue-full'
   /** Set if the publisher should wait instead of failing. It calls `retry` once, and returns a function that cancels that. */
   wait: ((retry: () => void) => () => void) | null = null
 

@@ -121,16 +121,14 @@ export interface FeedOptions {
   isClient?: boolean
   /** True if the client or its user has stated `credit`, which is otherwise only a ceiling. */
   isWindowStated?: boolean
-  /** The client's keep-alive, or 0 for none. It bounds how far a filling queue opens an estimated window. */
-  keepAliveSeconds?: number
   /** Whether every entry that was pushed has left this node. Their bytes then cannot block a silent client's feed. */
   isDrained?: () => boolean
   /** How many pushed entries of a session wait behind a SUBSCRIBE. */
   heldEntries?: () => number
   /** Whether they wait for retained messages, which may follow them in the queue. The feed then reads past its window. */
   awaitsRetained?: () => boolean
-  /** Since when the node has not been reading the client's acknowledgements, or null if it is reading them. */
-  pausedSinceMs?: () => number | null
+  /** Whether the node has paused reading the client, and so its acknowledgements. */
+  isPaused?: () => boolean
   /** Called when a session's delivery cannot continue, because the client has omitted the acknowledgement of this id. */
   blocked?: (packetId: number) => void
   /** For an unordered group: after how many ms an unacknowledged QoS 1 message returns to the queue. 0 means never. */

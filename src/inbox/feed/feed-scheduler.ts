@@ -47,8 +47,6 @@ export interface FeedSchedulerOptions {
   covers: (key: Uint8Array) => boolean
   /** Fetches queue updates from other nodes, for sessions whose range has no replica on this node. */
   watches: FeedWatchClient
-  /** The total time in ms for which the event loop has been busy. */
-  busyMs: () => number
   /** Whether a feature gate is open. */
   isOpen: (gate: Gate) => boolean
 }

@@ -69,7 +69,6 @@ export class LocalFeeds implements FeedCalls {
     this.scheduler = new FeedScheduler({
       ...options,
       watches,
-      busyMs: () => others.peers.busyMs?.() ?? 0,
       lease: leases.holder,
       nodeIncarnation: () => leases.holder.incarnation,
       covers: (key) => observer.covers(key),

@@ -116,7 +116,6 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
 
   override run(): void {
     const { machine, scheduler } = this
-    if (machine.checkLag()) machine.sampleLag(scheduler.nowMs(), scheduler.options.busyMs())
     super.run()
     if (this.remote) machine.allowPushes(scheduler.nowMs())
     this.flush()

@@ -142,7 +142,7 @@ export type InsertCopy = Pick<InsertTarget, 'qos' | 'retain' | 'subscriptionIds'
  * - `dropped`: the queue is full, and its drop policy discarded this message.
  * - `full`: the queue is full and refused the message. The publish must not be acknowledged.
  * - `overfull`: the queue is full, and stored the message only because of the allowance `any`.
- * - `congested`: the message is stored, but the broker is far behind with this queue. The publisher should slow down.
+ * - `congested`: the same as `ok`. Only a queue that an earlier release has marked responds so.
  */
 export type InsertResult = 'congested' | 'ok' | 'absent' | 'dropped' | 'repeated' | 'full' | 'overfull'
 

@@ -7,7 +7,6 @@ import type { InboxKey, LimitsProvider, QueueBackpressure, QueueSpace, WhenFull 
 import { throughPartitions } from '../partitions/tree.ts'
 import type { InboxRanges } from '../ranges.ts'
 import { GROUP_MARK, inboxStart, ownerNameOf } from '../store/schema.ts'
-import { CongestedQueues } from './congested-queues.ts'
 import type { LimitReviews } from './limit-reviews.ts'
 import { QueueCredit } from './queue-credit.ts'
 import type { BacklogState } from './store/types.ts'
@@ -60,7 +59,6 @@ interface Parts {
  * subscriber gets the message. A full queue gets no inserts, so its probes also renew its limits and expire its entries.
  */
 export class FullQueues implements QueueBackpressure {
-  readonly congested: CongestedQueues
   readonly #parts: Parts
   readonly #queues = new Map<TenantId, Map<InboxId, WatchedQueue>>()
   readonly #due = new Set<WatchedQueue>()
@@ -69,15 +67,14 @@ export class FullQueues implements QueueBackpressure {
 
   constructor(parts: Parts) {
     this.#parts = parts
-    this.congested = new CongestedQueues(parts.clock)
   }
 
   watches(tenant: TenantId): boolean {
-    return (this.#queues.size > 0 && this.#queues.has(tenant)) || this.congested.watches(tenant)
+    return this.#queues.size > 0 && this.#queues.has(tenant)
   }
 
   watched(tenant: TenantId): InboxId[] {
-    return [...(this.#queues.get(tenant)?.keys() ?? []), ...this.congested.watched(tenant)]
+    return [...(this.#queues.get(tenant)?.keys() ?? [])]
   }
 
   has(key: InboxKey): boolean {
@@ -90,7 +87,7 @@ export class FullQueues implements QueueBackpressure {
 
   refusal(key: InboxKey, whenFull: WhenFull = 'refuse'): QueueFull | null {
     const queue = this.#use(key)
-    if (queue === undefined || !queue.credit.isSpent) return whenFull === 'wait' ? this.congested.obstacle(key) : null
+    if (queue === undefined || !queue.credit.isSpent) return null
     this.#schedule(queue)
     const isRefused = whenFull === 'refuse' ? queue.credit.isFull : queue.credit.isStuck(queue.usedAtMs)
     if (!isRefused && whenFull !== 'wait') return null

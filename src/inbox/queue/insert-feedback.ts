@@ -1,7 +1,6 @@
 import type { TenantId } from '../../model/ids.ts'
 import { messageBytes } from '../../model/message.ts'
 import type { Insert, InsertResult } from '../contract.ts'
-import type { CongestionWindow } from './congested-queues.ts'
 import type { FullQueues } from './full-queues.ts'
 import type { InsertDone, InsertResponse } from './insert.ts'
 import type { LimitReviews } from './limit-reviews.ts'
@@ -10,13 +9,6 @@ import type { QueueCredit } from './queue-credit.ts'
 /** Maximum full queues that one message makes this node watch. One stops its topic, and a broadcast may find a million. */
 const WATCHED_MAX = 16
 const NO_CREDITS: readonly QueueCredit[] = []
-const NO_WINDOWS: readonly TargetWindow[] = []
-
-/** The window of a congested queue, and the position of that queue among an insert's targets. */
-interface TargetWindow {
-  window: CongestionWindow
-  at: number
-}
 
 /** Charges admitted messages to their queues' credit, and acts on what the queues report. Hot path (bench: `insert`). */
 export class InsertFeedback {
@@ -33,21 +25,10 @@ export class InsertFeedback {
     const credits = this.#fullQueues.watches(tenant) ? this.#creditsOf(tenant, insert) : NO_CREDITS
     const bytes = credits.length === 0 ? 0 : messageBytes(insert.message)
     for (const credit of credits) credit.sent(bytes)
-    const windows = this.#fullQueues.congested.watches(tenant) ? this.#windowsOf(tenant, insert) : NO_WINDOWS
-    for (const { window } of windows) window.sent()
     return (error, responses) => {
       for (const credit of credits) credit.settled(bytes)
-      const results = responses && this.#resultsOf(tenant, insert, responses)
-      done(error, results)
-      for (const { window, at } of windows) window.settled(results !== null && results[at] !== 'congested')
+      done(error, responses && this.#resultsOf(tenant, insert, responses))
     }
-  }
-
-  #windowsOf(tenant: TenantId, { targets }: Insert): TargetWindow[] {
-    return targets.flatMap(({ inbox, qos }, at) => {
-      const window = qos > 0 ? this.#fullQueues.congested.windowOf({ tenant, inbox }) : undefined
-      return window === undefined ? [] : { window, at }
-    })
   }
 
   #creditsOf(tenant: TenantId, { targets }: Insert): QueueCredit[] {
@@ -58,8 +39,6 @@ export class InsertFeedback {
     let full = isSlice ? this.#fullQueues.watched(tenant).length : 0
     for (let i = 0; i < responses.length; i++) {
       const response = responses[i]!
-      if ((typeof response === 'string' ? response : response.result) === 'congested')
-        this.#fullQueues.congested.report({ tenant, inbox: targets[i]!.inbox })
       if (typeof response === 'string') continue
       const { result, space, offline } = response
       const key = { tenant, inbox: targets[i]!.inbox }

@@ -161,7 +161,6 @@ function attachCommand(request: AttachRequest): Omit<AttachCommand, 'nodeIncarna
     will: request.will && copyWill(request.will, client.user),
     ...client,
     limits,
-    ...(expirySeconds > 0 && { reportsLag: true }),
     ...(presenceRetentionSeconds !== undefined && { presenceRetentionSeconds }),
     ...(request.ownsClientId && { ownsClientId: true }),
   }

@@ -27,7 +27,6 @@ export function downgrade(command: Command | (Keyed & Omit<AttachCommand, 'nodeI
       if (!gates.isOpen('will-listener')) delete command.will?.listener
       if (!gates.isOpen('will-sender')) delete command.will?.sender
       if (!gates.isOpen('session-owners')) delete command.ownsClientId
-      if (!gates.isOpen('delivery-windows')) delete command.reportsLag
       return
     case 'detach':
       if (!gates.isOpen('publisher-queues')) delete command.extension

@@ -9,7 +9,6 @@ import type { ReadControl } from './read-control.ts'
 /** If several reasons hold a client, the first is reported, so causes stand before their effects. */
 const DESCRIPTIONS = {
   'queue-full': 'A queue that drops no messages is full.',
-  'queue-congested': 'The broker fills a queue faster than it delivers it.',
   'tenant-rate': 'The tenant is over a rate quota.',
   'client-rate': 'The client is over its own rate limit.',
   authorization: 'A publish waits for the auth plugin.',

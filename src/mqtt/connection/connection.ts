@@ -125,8 +125,6 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   readonly memory: MemoryAccount
   /** Allocated by a hold, and dropped by the periodic check after the last release. */
   backpressure: Backpressure | null = null
-  /** When reads were paused, or null while they are not. */
-  pausedSinceMs: number | null = null
   /** True while the session is open, and after that until the publishes that were read have left the queue. */
   takesPublishes = false
   readonly #transport: Transport
@@ -510,7 +508,6 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   stopInput(): void {
     if (this.#pauses++ > 0 || this.#client.session.state === 'closed') return
-    this.pausedSinceMs = this.#services.clock.monotonic()
     if (!this.#watchesForClose && !(this.#wantsMoreAhead && this.#readsAhead)) this.#transport.pause()
     this.output.endIdle()
   }
@@ -545,7 +542,6 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (--this.#pauses > 0) return
     if (this.#client.session.state !== 'closed') {
       this.noteActivity()
-      this.pausedSinceMs = null
       if (!this.#transportClosed) this.#transport.resume()
     } else if (this.#open) return
     try {

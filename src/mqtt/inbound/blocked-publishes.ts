@@ -48,7 +48,7 @@ export class BlockedPublishes {
   /** Returns the wait for a full receiver. */
   await(full: QueueFull): Wait {
     this.full = full
-    return new Wait(full.reason, full.wait!, full.owner)
+    return new Wait('queue-full', full.wait!, full.owner)
   }
 
   /** Called when the client may have reached its in-flight limits. */

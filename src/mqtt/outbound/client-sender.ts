@@ -41,7 +41,7 @@ const REDELIVERY_RETRY_MS = 1_000
 
 export type SenderServices = RetainedServices & Services<'counters' | 'limits' | 'nowMs' | 'stopping' | 'table'>
 
-type SenderLink = Pick<Connection, 'writeAck' | 'pausedSinceMs'>
+type SenderLink = Pick<Connection, 'writeAck' | 'paused'>
 
 export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget {
   lastBroadcast = 0
@@ -116,9 +116,9 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     return this.outbound.inFlight
   }
 
-  /** Since when the client's acknowledgements have not been read, or null. */
-  get pausedSinceMs(): number | null {
-    return this.#link.pausedSinceMs
+  /** Whether the client's acknowledgements are not being read. */
+  get isReadingPaused(): boolean {
+    return this.#link.paused
   }
 
   get window(): WindowedDeliveries {

@@ -16,14 +16,12 @@ export class ClientFeedOptions implements FeedOptions {
   readonly memory: FeedOptions['memory']
   readonly isClient = true
   readonly isWindowStated: boolean
-  readonly keepAliveSeconds: number
   readonly #client: Client
   readonly #sender: ClientSender
 
   constructor(client: Client, sender: ClientSender) {
     this.credit = Math.min(client.session.agreement!.clientReceiveMaximum, FEED_CREDIT_MAX)
     this.isWindowStated = client.session.agreement!.isWindowStated
-    this.keepAliveSeconds = client.session.agreement!.keepAliveSeconds
     this.bytesMax = sender.outputBytesMax
     this.memory = sender.output.memory
     this.#client = client
@@ -42,8 +40,8 @@ export class ClientFeedOptions implements FeedOptions {
     return this.#sender.retained?.hasFound === true
   }
 
-  pausedSinceMs(): number | null {
-    return this.#sender.pausedSinceMs
+  isPaused(): boolean {
+    return this.#sender.isReadingPaused
   }
 
   /** MQTT allows a retransmission only after a reconnect [MQTT-4.4.0-1]. */

@@ -167,7 +167,6 @@ export class QueueMembership {
       credit: Math.min(session.agreement!.clientReceiveMaximum, FEED_CREDIT_MAX),
       isClient: true,
       isWindowStated: session.agreement!.isWindowStated,
-      keepAliveSeconds: session.agreement!.keepAliveSeconds,
       bytesMax: outputBytesMax,
       memory: this.#sender.output.memory,
       packetIds: outbound.groupIds,

@@ -4,7 +4,7 @@ import { canPropose, downgrade, downgradeInsert } from '../../../src/inbox/store
 import type { Command } from '../../../src/inbox/store/tables.ts'
 
 const limits = { dropPolicy: 'refuse' }
-const attach = { type: 'attach', limits, will: { listener: 'l', sender: 'u' }, ownsClientId: true, reportsLag: true }
+const attach = { type: 'attach', limits, will: { listener: 'l', sender: 'u' }, ownsClientId: true }
 const insert = { type: 'insert', dedup: { keepsRecent: true }, countsDrops: true, allowance: 'reserve' }
 const join = { type: 'join', limits, evicts: true, isConnected: true }
 
@@ -21,7 +21,6 @@ test.each<[Gate, object, object]>([
   ['will-listener', attach, { will: { sender: 'u' } }],
   ['will-sender', attach, { will: { listener: 'l' } }],
   ['session-owners', attach, { ownsClientId: undefined }],
-  ['delivery-windows', attach, { reportsLag: undefined }],
   ['delivery-windows', { type: 'trim', lag: { keepsUp: true } }, { lag: undefined }],
   ['queue-limits', join, { limits: { dropPolicy: 'newest' } }],
   ['queue-upkeep', join, { evicts: undefined, isConnected: undefined }],

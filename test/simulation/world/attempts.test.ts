@@ -136,9 +136,9 @@ test.each(fewerInCi(ORDERS))('a bad job is found among batches that have a time 
   expect(await dead()).toEqual([BAD])
 })
 
-describe('a queue under pressure', () => {
-  test.each(fewerInCi([2, 3]))('drops nothing after a window of jobs has lost %i connections', async (losses) => {
-    const { trial } = await setUp({ orderKey: 'none', messagesMax: 200, dropPolicy: 'oldest' })
+describe('a queue that keeps receiving jobs', () => {
+  test.each(fewerInCi([2, 3]))('catches up after a window of jobs has lost %i connections', async (losses) => {
+    const { trial } = await setUp({ orderKey: 'none' })
     const habits = { ...WORKER, workMs: 1_000, parallel: 32 }
     await trial.publish(32)
     for (const n of upTo(losses)) {
@@ -153,7 +153,7 @@ describe('a queue under pressure', () => {
     expect(trial.done.size).toBe(282)
   })
 
-  test.each(fewerInCi([1, 3]))('still sets aside a job that crashes its %i workers', async (workers) => {
+  test.each(fewerInCi([1, 3]))('sets aside a job that crashes its %i workers', async (workers) => {
     const { trial, dead } = await setUp({ orderKey: 'none', messagesMax: 100, dropPolicy: 'newest' })
     await trial.publish(100)
     const habits = { ...WORKER, workMs: 600, lateMs: 50, parallel: 32, crashesOn: isBad }

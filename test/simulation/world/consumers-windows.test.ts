@@ -1,6 +1,5 @@
-/** A stated window is used as it is, and an estimated one neither overflows a queue nor takes a group's backlog. */
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { ClientWindow } from '../../../src/inbox/feed/core/client-window.ts'
+/** A stated window is used as it is, and an estimated one follows its consumer without taking a group's backlog. */
+import { describe, expect, test } from 'vitest'
 import type { TenantId } from '../../../src/model/ids.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
 import { fewerInCi } from '../../suite/long.ts'
@@ -116,8 +115,8 @@ describe('a stated window', () => {
 })
 
 describe('parallel jobs of 1 to 10 s, whose rate rises from 2 to 200 a second,', () => {
-  async function surge(habits: Habits, count: number, settings: Partial<TenantSettings> = {}): Promise<void> {
-    const trial = await ConsumerTrial.start(1, settings)
+  async function surge(habits: Habits, count: number): Promise<void> {
+    const trial = await ConsumerTrial.start()
     const consumer = await trial.connect('c', { ...PARALLEL, ...habits })
     await trial.publish(30, 2)
     await publishBursts(trial, count, 200)
@@ -126,52 +125,13 @@ describe('parallel jobs of 1 to 10 s, whose rate rises from 2 to 200 a second,',
     expect(consumer.done).toHaveLength(30 + count)
   }
 
-  test('all fit a small queue', () => surge({}, 3_000, { queueMessagesMax: 2_000 }))
+  test('all arrive after a short surge', () => surge({}, 3_000))
 
   test.each<Habits>([{ version: 4 }, { version: 5 }, { window: 1_000 }, { filter: GROUP }])(
     'all arrive with %o',
     { tags: 'long' },
     (habits) => surge(habits, 20_000),
   )
-})
-
-describe('an estimate that is stuck at 4', () => {
-  function startStuck(settings: Partial<TenantSettings>): Promise<ConsumerTrial> {
-    const limit = vi.spyOn(ClientWindow.prototype, 'limit', 'get').mockReturnValue(4)
-    onTestFinished(() => limit.mockRestore())
-    return ConsumerTrial.start(1, settings)
-  }
-
-  test.each(
-    fewerInCi<[string, Partial<TenantSettings>, number]>(
-      [
-        ['data', { queueBytesMax: 6_000_000 }, 20_000],
-        [GROUP, { queueMessagesMax: 300 }, 0],
-        ['data', { queueMessagesMax: 300 }, 0],
-        ['data', { queueMessagesMax: 300, queueDropPolicy: 'refuse' }, 0],
-        [GROUP, { queueBytesMax: 6_000_000 }, 20_000],
-        ['$oshare/g/data', { queueMessagesMax: 300 }, 0],
-      ],
-      2,
-    ),
-  )('does not overflow the queue of %s with %o', async (filter, settings, bytes) => {
-    const trial = await startStuck(settings)
-    await trial.connect('c', { filter, workMs: [400, 600], parallel: Infinity })
-    await publishBursts(trial, 600, 48, bytes)
-    await trial.msUntil()
-    expect(trial.done.size).toBe(600)
-  })
-
-  test.each(['data', GROUP])('does not keep the queue of %s full', { tags: 'long' }, async (filter) => {
-    const trial = await startStuck({ queueMessagesMax: 300 })
-    await trial.register('c', { filter })
-    await trial.publish(300)
-    await trial.connect('c', { filter, lateMs: 1_000 })
-    await publishBursts(trial, 600, 48)
-    await trial.wait(55_000)
-    // The window doubles with each round of acknowledgements, and the queue drops its oldest messages until then.
-    expect([...trial.done].filter((payload) => payload >= 450)).toHaveLength(450)
-  })
 })
 
 test('a slow client that returns to a full queue is not sent all of it', async () => {
@@ -232,27 +192,28 @@ test.each(fewerInCi([2_000, 1_000_000]))(
   },
 )
 
-test('a member that states no window gets its batches before a small queue overflows', async () => {
-  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 500 })
+test('a member that states no window gets its batches, also from a shallow backlog', async () => {
+  const trial = await ConsumerTrial.start()
   await trial.connect('c', { filter: GROUP, batch: 250 })
   await trial.publish(250)
   await publishBursts(trial, 500, 100)
-  expect(await trial.msUntil()).toBeLessThan(3_500)
+  // The window doubles every 10 s, and holds a batch after 30 s.
+  expect(await trial.msUntil()).toBeLessThan(27_000)
   expect(trial.done.size).toBe(750)
 })
 
 test.each(fewerInCi([GROUP, 'data']))('a surge on %s fills batches that a timer has ended so far', async (filter) => {
-  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 500 })
+  const trial = await ConsumerTrial.start()
   await trial.connect('c', { filter, batch: 100, batchMs: 5_000 })
   await trial.publish(10)
   await trial.msUntil()
   await publishBursts(trial, 700, 200)
-  await trial.wait(6_000)
+  expect(await trial.msUntil()).toBeLessThan(filter === GROUP ? 35_000 : 15_000)
   expect(trial.done.size).toBe(710)
 })
 
 test.each(['data', GROUP])('batches of 1,000 keep up with 4,000 a second on %s', { tags: 'long' }, async (filter) => {
-  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 10_000 })
+  const trial = await ConsumerTrial.start()
   await trial.connect('c', { filter, batch: 1_000 })
   await publishBursts(trial, 16_000, 4_000)
   expect(await trial.msUntil()).toBeLessThan(500)

@@ -1,4 +1,4 @@
-/** A fleet replies to one command at the same time, and a back end that acknowledges promptly must get every reply. */
+/** A fleet replies to one command at the same time, and a back end gets the replies as fast as the broker accepts them. */
 import { expect, test } from 'vitest'
 import type { InboxId, TenantId } from '../../../src/model/ids.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
@@ -27,6 +27,8 @@ interface Trial {
 }
 
 const LIMIT = 2_000
+/** The broker takes over 5 s to accept the replies. A prompt back end has the last one at most this much later. */
+const LATE_MS_MAX = 1_000
 const SLOWDOWN = 4
 /** The CPU time to parse and route one reply. A node's input then waits for seconds, as that of 12,000 real devices does. */
 const ROUTE_MS = 2
@@ -46,7 +48,7 @@ async function start(trial: Trial) {
   const it = await settle(new BrokerWorld({ seed: 1, nodes: at === 'no replica' ? 4 : 3, costs: slowedBy(0) }))
   const { world } = it
   Object.assign(world.network.options, { delayMsMin: 0.1, delayMsMax: 0.1 })
-  for (const { node } of it.up) node!.settings.set(TENANT as TenantId, { queueMessagesMax: LIMIT, ...trial.settings })
+  for (const { node } of it.up) node!.settings.set(TENANT as TenantId, trial.settings ?? {})
   const voters = votersFor(it, 'inbox')
   const roleOf = (machine: Machine) =>
     voters.includes(machine) ? (machine.node!.ranges.led('inbox').length > 0 ? 'leader' : 'follower') : 'no replica'
@@ -108,8 +110,10 @@ async function start(trial: Trial) {
     expect(counts.refused).toBe(0)
   }
   const expectAllReplies = async (others = 0) => {
+    const acceptedMs = world.elapsedMs
     await until(it, () => backEnd.got.length + counts.dropped >= commands * devices * replies + others)
     expect([new Set(backEnd.got).size, counts.dropped]).toEqual([commands * devices * replies + others, 0])
+    return world.elapsedMs - acceptedMs
   }
   return { it, command, queued, expectAllReplies, hasHeld: () => hasHeld }
 }
@@ -123,17 +127,14 @@ const PROMPT: [string, Trial][] = [
   ['has a Receive Maximum of 20', { version: 5, receiveMaximum: 20 }],
   ['is 20 ms away', { ackMs: () => 20 }],
   ['takes 0.4 ms for a message, on an idle node', { at: 'no replica', ackMs: serial(0.4) }],
-  ['is a shared group', { filter: '$share/all/reply/#', settings: { groupQueueMessagesMax: 1_000_000 } }],
-  [
-    'gets more bytes than its queue holds',
-    { devices: 6_000, replies: 1, receiveMaximum: 2, version: 5, settings: { queueBytesMax: 200_000 } },
-  ],
+  ['is a shared group', { filter: '$share/all/reply/#' }],
+  ['has a Receive Maximum of 2, and 6,000 devices', { devices: 6_000, replies: 1, receiveMaximum: 2, version: 5 }],
 ]
 
-test.each(fewerInCi(PROMPT))('a prompt back end that %s gets every reply', async (_name, trial) => {
+test.each(fewerInCi(PROMPT))('a prompt back end that %s gets every reply in time', async (_name, trial) => {
   const { command, expectAllReplies } = await start(trial)
   await command()
-  await expectAllReplies()
+  expect(await expectAllReplies()).toBeLessThanOrEqual(LATE_MS_MAX)
 })
 
 test('so does one that was slow once, and has been idle since', { tags: 'long' }, async () => {
@@ -145,19 +146,31 @@ test('so does one that was slow once, and has been idle since', { tags: 'long' }
   expect(await queued()).toBe(0)
   ackMs = () => 0
   await command()
-  await expectAllReplies(1_000)
+  expect(await expectAllReplies(1_000)).toBeLessThanOrEqual(LATE_MS_MAX)
 })
 
-const SLOW: [string, Trial, queuedMax: number][] = [
-  ['stuck', { ackMs: () => null }, LIMIT],
-  // A busy node needs about a second to see that a client never runs out of work.
-  ['slow', { ackMs: serial(20) }, LIMIT + 1_500],
+test('a slow back end gets every reply later, and holds no device', { tags: 'long' }, async () => {
+  const { command, expectAllReplies, hasHeld } = await start({ ackMs: serial(5) })
+  await command()
+  await expectAllReplies()
+  expect(hasHeld()).toBe(false)
+})
+
+const LIMITED: [string, Trial][] = [
+  ['stuck', { ackMs: () => null }],
+  ['slow', { ackMs: serial(20) }],
+  ['prompt', { pings: true }],
 ]
 
-test.each(SLOW)('a back end that is %s is limited, and holds no device', { tags: 'long' }, async (_, trial, max) => {
-  const { command, queued, hasHeld } = await start({ ...trial, settings: { queueBytesMax: 500_000 } })
-  await command()
-  await command()
-  expect(hasHeld()).toBe(false)
-  expect(await queued()).toBeLessThanOrEqual(max)
-})
+test.each(LIMITED)(
+  'a limit is exact for a back end that is %s, and holds no device',
+  { tags: 'long' },
+  async (_, trial) => {
+    const { command, queued, hasHeld } = await start({ ...trial, settings: { queueMessagesMax: LIMIT } })
+    for (let i = 0; i < 2; i++) {
+      await command()
+      expect(await queued()).toBeLessThanOrEqual(LIMIT)
+    }
+    expect(hasHeld()).toBe(false)
+  },
+)

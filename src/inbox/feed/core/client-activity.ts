@@ -2,8 +2,6 @@
 export const STALL_MS = 600
 /** A client that acknowledges this many messages together after a stall works in batches. */
 const BATCH_MIN = 32
-/** Fewer messages that are acknowledged together are probably parallel jobs, and not an incomplete batch. */
-const FLUSH_MIN = 8
 /** Acknowledgements arrive together if each takes at most this many ms, apart from one delay as by Nagle's algorithm. */
 const TOGETHER_MS = 2
 const DELAY_MS = 60
@@ -24,11 +22,6 @@ export class ClientActivity {
 
   get isBatching(): boolean {
     return this.#together >= BATCH_MIN
-  }
-
-  /** Whether the client ended its latest stall by acknowledging all that it held, as the timer of a batch does. */
-  get hasFlushed(): boolean {
-    return this.#together >= FLUSH_MIN && this.#together === this.#held
   }
 
   /** The number of messages that the client may need before it acknowledges any. */

@@ -7,8 +7,6 @@ export const FIRST_LIMIT = THRESHOLD_DEFAULTS.firstWindowLimit
 const LIMIT_MIN = 4
 /** The largest factor by which one measurement raises the limit. */
 const GROWTH_MAX = 16
-/** The factor by which a filling queue raises the limit of a client that runs its whole window in parallel. */
-const PRESSED_GROWTH = 8
 export const BATCH_LIMIT = THRESHOLD_DEFAULTS.batchWindowLimit
 /** The longest silence that counts as the time for a job. It bounds the wait for a probe. */
 const JOB_MS_MAX = 30_000
@@ -24,8 +22,6 @@ const JOB_MS_MAX = 30_000
 export const OPENING = {
   /** No other client could take the messages. */
   alone: { batchMs: STALL_MS, stepMs: 0, step: BATCH_LIMIT, probeMs: 4_000, growth: 2 },
-  /** A group's queue is filling, and could overflow during a longer wait. */
-  filling: { batchMs: 1_500, stepMs: 0, step: BATCH_LIMIT, probeMs: 4_000, growth: 2 },
   /** A group has so many messages that a whole batch leaves enough for other members. */
   deep: { batchMs: 2_100, stepMs: 250, step: 2, probeMs: 4_000, growth: 2 },
   /** A group has few messages, and members that join later should get some. */
@@ -50,8 +46,6 @@ interface Timed {
 export class ClientWindow {
   readonly activity = new ClientActivity()
   opening: (typeof OPENING)['alone']
-  /** While the queue is filling: the ms of work that the client may hold. Otherwise 0. */
-  pressedMs = 0
   #limit = thresholds.firstWindowLimit
   /** The raised limit during a probe, or 0. */
   #probed = 0
@@ -106,9 +100,8 @@ export class ClientWindow {
     const { batchMs, stepMs, step, probeMs } = this.opening
     const silenceMs = this.activity.silenceMs(nowMs)
     const usualMs = Math.max(probeMs, 2 * Math.min(Math.max(this.activity.stallMs, this.#jobMs ?? 0), JOB_MS_MAX))
-    const isBatchUnknown = this.#jobMs === null || (this.pressedMs > 0 && this.activity.hasFlushed)
-    const mayBatch = isBatchUnknown && silenceMs >= batchMs
-    const mayDouble = silenceMs >= usualMs || (mayBatch && this.#jobMs === null)
+    const mayBatch = this.#jobMs === null && silenceMs >= batchMs
+    const mayDouble = silenceMs >= usualMs || mayBatch
     const isOpening = mayBatch && !reaches('batchWindowLimit', this.limit)
     if (!(isOpening || mayDouble) || nowMs - this.#probedMs < (isOpening ? stepMs : silenceMs / 2)) return
     this.#probed = isOpening ? Math.min(step * this.limit, thresholds.batchWindowLimit) : 2 * this.limit
@@ -124,10 +117,6 @@ export class ClientWindow {
     const factorMax = latencyMs < WAIT_MS / 2 && !hasOvertaken ? GROWTH_MAX : growth
     // If the message has hardly waited, the client works on its whole window at a time, and its capacity is unknown.
     const hasWaited = jobMs < 0.9 * latencyMs
-    const factor = hasWaited ? Math.min(factorMax, targetMs / latencyMs) : factorMax
-    if (this.pressedMs === 0) return factor
-    if (hasOvertaken) return PRESSED_GROWTH
-    // Acknowledgements in order may also be the batch of a serial client, whose latency would grow with its window.
-    return hasWaited ? factor : Math.max(factor, Math.min(PRESSED_GROWTH, this.pressedMs / latencyMs))
+    return hasWaited ? Math.min(factorMax, targetMs / latencyMs) : factorMax
   }
 }

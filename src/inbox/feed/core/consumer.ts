@@ -2,7 +2,6 @@ import type { FeedOptions } from '../../contract.ts'
 import type { QueueLoad } from '../../queue/store/queue-record.ts'
 import type { ClientActivity } from './client-activity.ts'
 import { BATCH_LIMIT, ClientWindow, OPENING } from './client-window.ts'
-import { QueuePressure } from './queue-pressure.ts'
 import { StorageWindow } from './storage-window.ts'
 
 /** The client window of a group's member, which the feeds of all partitions share. */
@@ -20,13 +19,11 @@ export class Consumer {
   readonly storage = new StorageWindow()
   /** The unacknowledged entries by sequence number, in the order in which they were sent. The feed chooses the values. */
   readonly inFlight = new Map<number, number>()
-  acknowledgedCount = 0
+  /** The latest report of a group's queue, or null before the first. */
+  load: QueueLoad | null = null
   /** The number of entries in flight between {@link postpone} and {@link resume}. */
   #postponedCount = 0
-  /** Those of the acknowledged entries that the broker dropped instead of sending them. */
-  #skippedCount = 0
   readonly #estimate: ClientWindow
-  readonly #pressure: QueuePressure
   readonly #options: FeedOptions
   readonly #sharers: readonly Consumer[] | undefined
   readonly #base: number
@@ -36,7 +33,6 @@ export class Consumer {
     this.#estimate = shared?.window.client ?? new ClientWindow()
     this.client = this.#estimate.activity
     this.#options = options
-    this.#pressure = new QueuePressure(options.keepAliveSeconds)
     this.#sharers = shared?.window.consumers
     this.#base = shared?.base ?? 0
   }
@@ -55,12 +51,11 @@ export class Consumer {
 
   /** Maximum entries in flight at the moment. */
   get limit(): number {
-    return Math.min(this.#options.credit, this.#stated ?? Math.max(this.#estimate.limit, this.#pressedWindow))
+    return Math.min(this.#options.credit, this.#stated ?? this.#estimate.limit)
   }
 
-  /** The limit without what a filling queue adds to it. */
-  get usualLimit(): number {
-    return Math.min(this.#options.credit, this.#stated ?? this.#estimate.limit)
+  get isStated(): boolean {
+    return this.#stated !== null
   }
 
   /** Whether a stated window has free places. */
@@ -68,24 +63,9 @@ export class Consumer {
     return this.#stated !== null && this.held < this.limit
   }
 
-  /** The queue's latest report, or null before the first. */
-  get load(): QueueLoad | null {
-    return this.#pressure.load
-  }
-
-  /** Whether only the estimate keeps the client from getting more. The feed must then follow its queue's load. */
+  /** Whether only the estimate keeps the client from getting more. A member must then follow its queue's load. */
   get isHeldBack(): boolean {
     return this.#stated === null && this.held >= this.limit && this.held < this.#options.credit
-  }
-
-  /** Whether the client must get its whole window, because it is stated or the queue is under pressure. */
-  get needsWholeWindow(): boolean {
-    return this.#stated !== null || this.#pressure.isFilling
-  }
-
-  /** Whether the queue is growing towards its limits. */
-  get isPressed(): boolean {
-    return this.#pressure.isFilling
   }
 
   get #stated(): number | null {
@@ -93,21 +73,11 @@ export class Consumer {
     return declared?.window ?? (isClient && !isWindowStated ? null : credit)
   }
 
-  get #pressedWindow(): number {
-    if (this.#sharers === undefined) return this.#pressure.window
-    let window = 0
-    for (const sharer of this.#sharers) window += sharer.#pressure.window
-    return window
-  }
-
-  loadReported(load: QueueLoad, nowMs: number): void {
-    this.#pressure.report(load, this.acknowledgedCount - this.#skippedCount, nowMs)
-    const isFilling = this.#sharers?.some((sharer) => sharer.#pressure.isFilling) ?? this.#pressure.isFilling
-    this.#estimate.pressedMs = isFilling ? this.#pressure.periodMs : 0
+  loadReported(load: QueueLoad): void {
+    this.load = load
     if (this.#sharers === undefined) return
     const messages = this.#sharers.reduce((sum, sharer) => sum + (sharer.load?.messages ?? 0), 0)
-    const isDeep = messages >= 2 * BATCH_LIMIT
-    this.#estimate.opening = isFilling ? OPENING.filling : isDeep ? OPENING.deep : OPENING.shallow
+    this.#estimate.opening = messages >= 2 * BATCH_LIMIT ? OPENING.deep : OPENING.shallow
   }
 
   probe(nowMs: number): void {
@@ -138,8 +108,6 @@ export class Consumer {
     if (isSkipped) this.#estimate.skipped(this.#base + sequence)
     else this.#estimate.acknowledged(this.#base + sequence, this.held, nowMs)
     this.inFlight.delete(sequence)
-    this.acknowledgedCount++
-    if (isSkipped) this.#skippedCount++
     this.storage.acknowledged(nowMs)
     return value
   }

@@ -616,8 +616,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const surplus = mayReturn ? demand.window.takeSurplus(nowMs, isOrdered) : []
     if (isOrdered && surplus.length > 0 && this.#state === 'open') this.#become('parked')
     const hasChanged = demand.hasChanged(this.#wantedCredit(nowMs), isOrdered, nowMs)
-    if (surplus.length > 0 || hasChanged || demand.needsLoad(attempts?.withholds === true, nowMs))
-      this.#trim(nowMs, surplus)
+    if (surplus.length > 0 || hasChanged || demand.needsLoad(nowMs)) this.#trim(nowMs, surplus)
   }
 
   #trim(nowMs: number, returned: readonly number[] = [], credit?: number): void {
@@ -646,7 +645,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (sequences.length === 0) this.#emptyTrims--
     this.#consumer.storage.committed(tookMs)
     if (typeof response === 'object' && response?.type === 'member-trimmed') {
-      this.#consumer.loadReported(response.load, nowMs)
+      this.#consumer.loadReported(response.load)
       this.#reports.trimmed(response.hasPause === true, nowMs)
     }
     if (error !== null && !this.isClosed) {

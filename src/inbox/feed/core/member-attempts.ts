@@ -10,7 +10,7 @@
  */
 import type { FeedEntry } from '../../contract.ts'
 import type { FailedDelivery } from '../../dead-letters/store/types.ts'
-import { CHANCE_FAILURES_MAX, type Failure } from '../../queue/store/failure-record.ts'
+import type { Failure } from '../../queue/store/failure-record.ts'
 import { NO_TIMEOUT } from './ack-timeout.ts'
 import type { Consumer } from './consumer.ts'
 import type { Isolation, Participant } from './isolation.ts'
@@ -68,10 +68,6 @@ export class Attempts implements Participant {
     return this.timeoutMs > 0 && this.#skippedMs.size > 0
   }
 
-  get withholds(): boolean {
-    return this.#isolation.withholds
-  }
-
   /** False while the client has a QoS 2 delivery from before the declaration, which cannot time out here. */
   get handlesSilence(): boolean {
     return this.#movable().length === this.inFlight.size
@@ -109,10 +105,10 @@ export class Attempts implements Participant {
     return this.#isolation.stamp(nowMs)
   }
 
-  /** One lost connection is usually a killed worker. Isolation makes workers serial, which a filling queue can least afford. */
+  /** One lost connection is usually a killed worker. */
   #isSuspect(failure: Failure | undefined): failure is Failure {
     if (failure === undefined) return false
-    return failure.stalls > 0 || failure.deliveries > (this.#consumer.isPressed ? CHANCE_FAILURES_MAX : 1)
+    return failure.stalls > 0 || failure.deliveries > 1
   }
 
   /**

@@ -99,9 +99,8 @@ export class Demand {
     return silenceMs >= STALL_MS && nowMs - this.#reportedMs >= Math.min(REPEAT_MS_MAX, silenceMs / 2)
   }
 
-  /** @param isIsolating true if entries wait because of a suspect */
-  needsLoad(isIsolating: boolean, nowMs: number): boolean {
-    return (isIsolating || this.#consumer.isHeldBack) && nowMs - this.#reportedMs >= LOAD_MS
+  needsLoad(nowMs: number): boolean {
+    return this.#consumer.isHeldBack && nowMs - this.#reportedMs >= LOAD_MS
   }
 
   /** Whether `count` acknowledged entries are deleted without waiting for the tick, so that the group assigns more. */

@@ -47,7 +47,7 @@ export class SentEntries {
   isBlockedByClient(nowMs: number): boolean {
     const { inFlight, held, limit, client } = this.consumer
     // While the broker does not read the client, its acknowledgements may have been sent.
-    if ((this.#options.pausedSinceMs?.() ?? null) !== null) return false
+    if (this.#options.isPaused?.()) return false
     const { credit, bytesMax } = this.#options
     if (held >= credit || (inFlight.size > 0 && this.#bytes - this.#exemptBytes >= bytesMax)) return true
     return (held >= limit || (inFlight.size > 0 && this.freeBytes <= 0)) && client.silenceMs(nowMs) >= STALL_MS
@@ -84,9 +84,9 @@ export class SentEntries {
     this.#idHolders = null
   }
 
-  /** Whether `bytesMax` keeps a client from a window that it must get. */
+  /** Whether `bytesMax` keeps a client from its stated window. */
   get needsExemption(): boolean {
-    return this.freeBytes <= 0 && this.#options.isDrained !== undefined && this.consumer.needsWholeWindow
+    return this.freeBytes <= 0 && this.#options.isDrained !== undefined && this.consumer.isStated
   }
 
   /** `bytesMax` protects this node's memory, so the bytes in flight are exempt while none of them waits here. */

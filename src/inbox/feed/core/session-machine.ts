@@ -19,7 +19,7 @@ import { unpoolMessage } from '../../../model/message.ts'
 import { crossed, thresholds } from '../../../model/thresholds.ts'
 import type { FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
-import type { TrimCommand } from '../../queue/store/types.ts'
+import { NO_LAG, type TrimCommand } from '../../queue/store/types.ts'
 import { FIRST_WINDOW, reservableOf } from '../../sessions/store/session.ts'
 import type { Fenced } from '../../store/command.ts'
 import { keyOf } from '../../store/schema.ts'
@@ -27,7 +27,6 @@ import type { InboxQueryResult } from '../../store/tables.ts'
 import { STALL_MS } from './client-activity.ts'
 import { type LossReason, Outbox, type Proposal, type Timer } from './effects.ts'
 import { HeldQos0 } from './held-qos0.ts'
-import { LagAccount } from './lag-account.ts'
 import {
   type FeedEnvironment,
   type FeedMachine,
@@ -95,14 +94,6 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   #allowed = 0
   /** Created for the first entry. */
   #lazySent: SentEntries | null = null
-  /** Null while the backlog is small. */
-  #lag: LagAccount | null = null
-  /** Whether the latest trim reported that the client does not keep up. */
-  #isReportedSlow = false
-  /** The tail when the backlog was last small, or when the feed opened. */
-  #settledTail = 0
-  /** The tail when the latest trim was proposed. */
-  #trimTail = 0
   #batch: FeedEntry[] = []
   /** QoS 0 messages that wait until earlier queued messages have been sent, or null if there are none. */
   #held: HeldQos0 | null = null
@@ -161,9 +152,9 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     this.#lazySent?.assertInvariants()
   }
 
-  completed(proposal: Proposal, outcome: Outcome, nowMs: number): void {
+  completed(proposal: Proposal, outcome: Outcome): void {
     const { command } = proposal
-    if (command.type === 'trim') this.#trimCompleted(command, outcome, nowMs)
+    if (command.type === 'trim') this.#trimCompleted(command, outcome)
     else if (command.type === 'received') this.#receiptCompleted(proposal, command.sequence, outcome)
   }
 
@@ -199,7 +190,6 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     if (this.#state !== 'open') {
       this.#become('open')
       this.#cursor.start(response, this.#owner.tailAtAttach ?? 0)
-      this.#settledTail = this.#cursor.tail
       this.#floor = response.head
       this.#width = response.window - response.head + 1
       this.#queuesQos0 = response.queueQos0
@@ -242,16 +232,14 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     const { consumer, trims } = this.#sent
     const size = this.#windowSize(nowMs)
     const lowWater = (cursor.tail > cursor.window ? size : Math.min(this.#width, size)) / 2
-    const isTrimDue = cursor.reserved < lowWater || trims.waiting >= thresholds.trimEntries || this.#hasLagChanged
+    const isTrimDue = cursor.reserved < lowWater || trims.waiting >= thresholds.trimEntries
     if (isTrimDue && trims.state === 'idle') {
       if (trims.waiting >= thresholds.trimEntries) crossed('trimEntries')
       this.#trim(nowMs)
     }
-    if (consumer.inFlight.size === 0) this.#lag?.starved()
     if (!this.hasUnsent) return
     // A silent client's exemption is left to the slower timer.
-    const needsExemption = this.#sent.needsExemption && consumer.client.silenceMs(nowMs) < STALL_MS
-    if (needsExemption || this.#needsLoad) this.outbox.wantsTick = true
+    if (this.#sent.needsExemption && consumer.client.silenceMs(nowMs) < STALL_MS) this.outbox.wantsTick = true
     if (!cursor.isReading && this.#nextPage(nowMs) !== null) {
       cursor.isReading = true
       this.outbox.push({ type: 'read-page' })
@@ -405,27 +393,6 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     return this.#cursor.tail - this.#cursor.next + 1 + this.#sent.consumer.inFlight.size
   }
 
-  get #hasLagChanged(): boolean {
-    return (this.#lag?.keepsUp === false) !== this.#isReportedSlow
-  }
-
-  /** Begins a run. Returns true if the backlog is so large that the driver must call {@link sampleLag}. */
-  checkLag(): boolean {
-    if (this.#state !== 'open' || this.#isIdle || !this.#options.isClient) return false
-    if (this.#backlog >= FIRST_WINDOW) return true
-    this.#lag = null
-    this.#settledTail = this.#cursor.tail
-    return false
-  }
-
-  sampleLag(nowMs: number, busyMs: number): void {
-    const { inFlight, acknowledgedCount: acknowledged } = this.#sent.consumer
-    const pausedSinceMs = this.#options.pausedSinceMs?.() ?? Number.POSITIVE_INFINITY
-    const sample = { nowMs, busyMs, pausedSinceMs, tail: this.#cursor.tail, backlog: this.#backlog, acknowledged }
-    if (this.#lag === null) this.#lag = new LagAccount({ ...sample, tail: this.#settledTail })
-    else this.#lag.sample(sample, inFlight.size === 0, this.#messagesMax)
-  }
-
   /** The timer runs while entries wait behind unacknowledged ones. For a silent client, it lifts the feed's own limits. */
   timeout(timer: Timer, nowMs: number): void {
     this.outbox.timerEnded(timer)
@@ -474,20 +441,15 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     if (this.#state === 'awaiting-attach') this.resync(false)
     const trims = this.#lazySent?.trims
     if (trims?.state === 'failed') this.outbox.propose(trims.repeat())
-    else if (trims?.state === 'idle' && (trims.waiting > 0 || this.#needsLoad)) this.#trim(nowMs)
+    else if (trims?.state === 'idle' && trims.waiting > 0) this.#trim(nowMs)
     if (this.#state !== 'open' || !this.#lazySent?.needsExemption) return
     this.#sent.renewExemption()
     this.outbox.wantsRun = true
   }
 
-  /** Whether the queue has grown behind an estimated window. The response to a trim reports how full it is. */
-  get #needsLoad(): boolean {
-    return this.#state === 'open' && this.#cursor.tail > this.#trimTail && this.#sent.consumer.isHeldBack
-  }
-
   #windowSize(nowMs: number): number {
-    const { storage, usualLimit } = this.#sent.consumer
-    const wanted = Math.max(FIRST_WINDOW, 2 * usualLimit, storage.size(nowMs))
+    const { storage, limit } = this.#sent.consumer
+    const wanted = Math.max(FIRST_WINDOW, 2 * limit, storage.size(nowMs))
     if (wanted > thresholds.storageWindowMax && this.#backlog > thresholds.storageWindowMax) crossed('storageWindowMax')
     return Math.min(wanted, thresholds.storageWindowMax, reservableOf(this.#messagesMax))
   }
@@ -495,18 +457,16 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   #trim(nowMs: number): void {
     const { consumer, trims } = this.#sent
     let { window } = this.#cursor
-    this.#trimTail = this.#cursor.tail
     if (this.#state === 'open') {
       this.#width = this.#windowSize(nowMs)
       window += Math.max(0, this.#width - this.#cursor.reserved)
     }
     const command = trims.begin(this.fence, consumer.inFlight.keys().next().value ?? this.#cursor.next, window)
-    command.lag = this.#lag?.report() ?? { keepsUp: this.#options.isClient === true, excused: 0 }
-    this.#isReportedSlow = this.#lag?.keepsUp === false
+    command.lag = NO_LAG
     this.outbox.propose(command)
   }
 
-  #trimCompleted(command: TrimCommand, { error, response, tookMs }: Outcome, nowMs: number): void {
+  #trimCompleted(command: TrimCommand, { error, response, tookMs }: Outcome): void {
     const { consumer, trims } = this.#sent
     consumer.storage.committed(tookMs)
     if (trims.pending !== command) return
@@ -522,7 +482,6 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
       this.#cursor.extend(response.window ?? command.window, response.droppedTo)
       this.#messagesMax = response.messagesMax ?? this.#messagesMax
       this.#floor = command.floor
-      if (response.load !== undefined) consumer.loadReported(response.load, nowMs)
     }
     if (trims.waiting > 0) this.outbox.wantsTick = true
     this.outbox.push({ type: 'run' })

@@ -4,9 +4,9 @@ import type { InboxLimits } from '../../contract.ts'
 import { setGroupLimits } from '../../groups/store/group.ts'
 import { dropOldest } from '../../queue/store/queue.ts'
 import { beginUpkeep, isPassRunning } from '../../queue/store/queue-expiry.ts'
-import { endGrace, messagesMaxOf } from '../../queue/store/queue-grace.ts'
 import type { QueueState } from '../../queue/store/queue-record.ts'
 import { applyLimits, isFull } from '../../queue/store/refusal.ts'
+import { endGrace, messagesMaxOf } from '../../queue/store/released-grace.ts'
 import type { ReviewLimitsCommand } from '../../queue/store/types.ts'
 import { recordLimitsTime, recordOrigin } from '../../sessions/store/limit-review.ts'
 import type { Fenced, HasChildren, Status } from '../../store/command.ts'
@@ -29,7 +29,7 @@ export function setLimits(
   if (inbox.session.get()!.connection !== command.connection) return 'conflict'
   applyLimits(queue, command.limits)
   recordOrigin(txn, inbox, inbox.session.get()!, command.limits)
-  endGrace(queue, false) // The feed learns the new limit with its next trim.
+  endGrace(queue, false)
   inbox.queue.set(queue)
   return 'done'
 }

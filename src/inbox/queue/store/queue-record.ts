@@ -48,7 +48,7 @@ export interface QueueState {
   refusingUntilMs?: number
   /** The number of messages dropped because the queue was full. It is stored up to 2^32 - 1. */
   dropped: number
-  /** True while the connected client keeps up. See `queue-grace.ts`. */
+  /** True while the connected client keeps up. See `released-grace.ts`. */
   keepsUp?: boolean
   /** The number of queued messages that the broker was too slow to deliver. */
   excused?: number

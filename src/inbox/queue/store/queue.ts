@@ -11,8 +11,8 @@ import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { packetIdOf } from './queue-entry-codec.ts'
 import { trackExpiry } from './queue-expiry.ts'
 import { countGaps, skipGap } from './queue-gaps.ts'
-import { recordLag } from './queue-grace.ts'
 import { isFeedRevoked, loadOf, type QueueState } from './queue-record.ts'
+import { recordLag } from './released-grace.ts'
 import type { InsertCommand, TrimCommand, TrimmedResponse } from './types.ts'
 
 /**

@@ -84,12 +84,15 @@ export interface TrimCommand extends Fenced {
   lag?: LagReport
 }
 
-/** Whether a session's backlog is due to its client or to the broker. */
+/** Only earlier releases report a lag: see `released-grace.ts`. */
 export interface LagReport {
   keepsUp: boolean
   /** By how many messages the broker's part has grown since the last report. */
   excused: number
 }
+
+/** What every trim reports today. The field must be present, because it also selects how the window is extended. */
+export const NO_LAG: Readonly<LagReport> = { keepsUp: false, excused: 0 }
 
 export interface TrimmedResponse {
   type: 'trimmed'

@@ -23,7 +23,7 @@ export interface AttachCommand {
   limits: InboxLimits
   /** Set if the connection's presence is recorded. */
   presenceRetentionSeconds?: number
-  /** Set if the connection's trims will report its lag (feature gate `delivery-windows`). */
+  /** Set only by earlier releases: see `released-grace.ts`. */
   reportsLag?: true
 }
 

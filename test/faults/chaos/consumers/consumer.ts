@@ -2,7 +2,7 @@ import type { Packet } from 'mqtt-packet'
 import { idOf } from '../../durability/peer.ts'
 import { Subscriber, type SubscriberOptions } from '../../durability/subscriber.ts'
 import { CAPACITY_MS, type Capacity, type ConsumerRecord } from './checker.ts'
-import type { Action, ConsumerPlan } from './plan.ts'
+import { type Action, type ConsumerPlan, UNSTATED } from './plan.ts'
 import { type Attempt, NEVER, Worker, type WorkHabits } from './worker.ts'
 
 export interface ConsumerOptions extends Omit<SubscriberOptions, 'ackMsMax' | keyof ConsumerPlan> {
@@ -30,6 +30,7 @@ export interface Shift {
 }
 
 const BATCH_MS = 1_000
+const FIRST_ESTIMATE = 32
 
 /**
  * A subscriber that runs a {@link Worker} on each connection. It records how many messages it could have taken, however
@@ -172,7 +173,10 @@ export class Consumer extends Subscriber implements ConsumerRecord {
     const atMs = this.around.now()
     const { workMs = 0, parallel = 1, batch = 1, forgets } = this.#habits
     const jobMs = typeof workMs === 'number' ? workMs : (workMs[0] + workMs[1]) / 2
-    const window = this.#shift.window - (forgets === undefined ? 0 : 1)
+    // A consumer that runs more jobs in parallel than the first estimate, and states no window, waits for that to grow.
+    const isEstimated = this.#shift.window === UNSTATED && parallel > FIRST_ESTIMATE
+    const granted = isEstimated ? Math.max(FIRST_ESTIMATE, this.#worker!.heldMax) : this.#shift.window
+    const window = granted - (forgets === undefined ? 0 : 1)
     const [oldestPubrecMs = atMs] = this.#pubrecsMs.values()
     const exchangeMs = atMs - this.#pingMs + jobMs + Math.max(this.#releaseMs, atMs - oldestPubrecMs)
     const windowMs = batch > window ? (exchangeMs + BATCH_MS) / window : exchangeMs / (window - (batch - 1))

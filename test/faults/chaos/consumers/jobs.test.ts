@@ -47,7 +47,6 @@ function violationsOf(
     attempts,
     shifts,
     deadLetters,
-    queueMessagesMax: 100,
     badJob: null,
     timeoutMs: 10_000,
     failed: () => false,

@@ -9,8 +9,8 @@ import { type Attempt, NEVER, releasedMs } from './worker.ts'
 
 /** No job waits in its queue for this long while a worker that could take it has none. */
 const IDLE_MS_MAX = 5_000
-/** A new member that states no window gets a few dozen jobs at first, unless its group's queue is filling up. */
-const FIRST = { jobsMax: 100, ms: 5_000, fillMax: 0.1 }
+/** A new member that states no window gets a few dozen jobs at first, unless its group may have a deep backlog. */
+const FIRST = { jobsMax: 100, ms: 5_000, backlogMax: 1_024 }
 /** Unless a job succeeds, the pause between two dead letters doubles from the first of these to the second. */
 const PAUSE = { firstMs: 60_000, msMax: 3_600_000 }
 /** A healthy cluster has stored a success or a failure within this time. */
@@ -21,7 +21,6 @@ export interface JobHistory {
   publishes: readonly Publish[]
   attempts: readonly Attempt<string>[]
   shifts: readonly Shift[]
-  queueMessagesMax: number
   badJob: string | null
   deadLetters: readonly string[]
   /** The configured time after which unacknowledged jobs move to another member. Infinite if there is none. */
@@ -64,8 +63,8 @@ class JobChecker {
   }
 
   *windows(): Iterable<Finding> {
-    const { plan, shifts, attempts, publishes, queueMessagesMax } = this.#history
-    const opensGradually = isGroup(plan) && isStored(plan) && publishes.length < FIRST.fillMax * queueMessagesMax
+    const { plan, shifts, attempts, publishes } = this.#history
+    const opensGradually = isGroup(plan) && isStored(plan) && publishes.length < FIRST.backlogMax
     for (const shift of shifts) {
       const { worker, window, subscribedMs } = shift
       if (worker.heldMax > window) {

@@ -195,7 +195,7 @@ export class ConsumerWorkload {
     return this.#queues.flatMap(({ consumers, ...queue }) => {
       const timeoutMs = this.#timeoutMsOf(queue.plan)
       const shifts = consumers.flatMap((consumer) => consumer.shifts)
-      return checkJobs({ ...queue, queueMessagesMax: limits.queueMessagesMax, shifts, publishes, timeoutMs, failed })
+      return checkJobs({ ...queue, shifts, publishes, timeoutMs, failed })
     })
   }
 

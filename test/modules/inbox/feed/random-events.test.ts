@@ -73,7 +73,6 @@ class Trial implements FeedSink {
       isMember: () => false,
       covers: () => true,
       watches: { remove: () => {} },
-      busyMs: () => 0,
       isOpen: () => true,
     } as unknown as FeedSchedulerOptions)
   }

@@ -33,10 +33,9 @@ function shut(gate: Gate): () => void {
 
 const stallStorage = ({ inbox }: Harness) => shut(inbox.inserts)
 
-function fillQueue({ inbox }: Harness, reason: QueueFull['reason'] = 'queue-full'): () => void {
+function fillQueue({ inbox }: Harness): () => void {
   const space = new Gate()
   const full = new QueueFull('s0', true)
-  full.reason = reason
   full.wait = (retry) => {
     space.enter(retry)
     return () => {}
@@ -47,8 +46,7 @@ function fillQueue({ inbox }: Harness, reason: QueueFull['reason'] = 'queue-full
 
 const CASES: Record<BackpressureReason, Case> = {
   // The client also reaches its in-flight limit, which is only an effect.
-  'queue-full': { count: 20, options: { inFlight3Max: 8 }, queue: 's0', cause: (broker: Harness) => fillQueue(broker) },
-  'queue-congested': { count: 5, queue: 's0', cause: (broker) => fillQueue(broker, 'queue-congested') },
+  'queue-full': { count: 20, options: { inFlight3Max: 8 }, queue: 's0', cause: fillQueue },
   'tenant-rate': { count: 30, settings: { inboundMessagesPerSecondMax: 10 } },
   'client-rate': { count: 30, settings: { publishesPerSecondMax: 10 } },
   authorization: {

@@ -1,9 +1,8 @@
 /**
- * Keeps a session's queue from dropping messages that the broker, and not the client, was too slow for (feature gate
- * `delivery-windows`). The message limit does not apply while the connected client keeps up, and never counts the
- * backlog that the broker caused. The byte limit always applies.
+ * Applies the lag reports of releases 0.4.0 to 0.8.0, which let a session exceed its message limit while the broker was
+ * behind. Raft logs and stored queues still have them, so these rules must not change.
  *
- * An attach presumes that the client keeps up, because under overload its node's first report can be seconds late.
+ * Today's attach never sets `keepsUp`, and today's trim excuses nothing. A queue's old excuse ends as it drains.
  */
 
 import type { QueueState } from './queue-record.ts'
@@ -11,7 +10,7 @@ import type { LagReport } from './types.ts'
 
 /** A message limit up to this one has no grace, because it was chosen to keep only the latest messages. */
 const EXACT_LIMIT_MAX = 1_000
-/** Publishers get backpressure when such a queue is this many messages above its limit, or at half of its bytes. */
+/** An insert reports congestion when such a queue is this many messages above its limit, or at half of its bytes. */
 const CONGESTED_MESSAGES = 50_000
 
 export function messagesMaxOf({ limits, keepsUp, excused = 0 }: QueueState): number {
