@@ -18,12 +18,11 @@ import type { CatalogCopy } from '../kv/catalog/copy.ts'
 import { keyOf, type Named } from '../kv/catalog/kind.ts'
 import type { MetaSettings } from '../kv/controller/meta-settings.ts'
 import { orderKeyOf, orderOf } from '../model/group-order.ts'
-import { toDropPolicy } from '../model/queue-limits.ts'
+import { toDropPolicy, toQueueLimit } from '../model/queue-limits.ts'
 import type { SettingsSource } from '../tenant/index.ts'
-import { SETTINGS } from '../tenant/index.ts'
 import { type GroupDefinition, groupKeyOf } from './contract.ts'
 import { type InheritedSettings, parseGroupDefinition } from './definition.ts'
-import type { GroupRecord } from './records.ts'
+import { FORMER_DEFAULTS, type GroupRecord } from './records.ts'
 
 export interface ChangeParts {
   inbox: { declared: DeclaredQueues; queues: Pick<QueueClient, 'report'> }
@@ -71,7 +70,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     const inherited = this.inheritedBy(record)
     const next = { ...record }
     for (const limit of ['messagesMax', 'bytesMax'] as const)
-      if (fields.includes(limit)) next[limit] = Math.max(record[limit], inherited[limit])
+      if (fields.includes(limit) && toQueueLimit(inherited[limit]) > record[limit]) next[limit] = inherited[limit]
     if (fields.includes('dropPolicy')) next.dropPolicy = inherited.dropPolicy
     return changedTo(next, record)
   }
@@ -111,9 +110,14 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
   protected async deleteData(tombstone: GroupRecord): Promise<void> {
     const { inbox, dist, settings } = this.#parts
     const group = groupKeyOf(tombstone)
-    const { messagesMax, bytesMax } = this.inheritedBy(tombstone)
-    const { groupQueueDropPolicy, queueQos0 } = settings.of(group.tenant)
-    const limits = { messagesMax, bytesMax, dropPolicy: toDropPolicy(groupQueueDropPolicy), queueQos0, filtersMax: 0 }
+    const { groupQueueMessagesMax, groupQueueBytesMax, groupQueueDropPolicy, queueQos0 } = settings.of(group.tenant)
+    const limits = {
+      messagesMax: toQueueLimit(groupQueueMessagesMax),
+      bytesMax: toQueueLimit(groupQueueBytesMax),
+      dropPolicy: toDropPolicy(groupQueueDropPolicy),
+      queueQos0,
+      filtersMax: 0,
+    }
     const response = await inbox.declared.undeclare(group, tombstone.version + 1, limits)
     if (response === null) return
     const { incarnation, endedIncarnation } = response
@@ -134,9 +138,11 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
 
   inheritedBy({ tenant, name }: Named): InheritedSettings {
     const settings = this.#parts.settings.of(tenant)
+    // Until a record can say "no limit", it gets the former defaults, which the gate then lifts.
+    const unset = this.#copy.liftsLimits ? { messagesMax: 0, bytesMax: 0 } : FORMER_DEFAULTS
     return {
-      messagesMax: settings.groupQueueMessagesMax || SETTINGS.groupQueueMessagesMax.max,
-      bytesMax: settings.groupQueueBytesMax || SETTINGS.groupQueueBytesMax.max,
+      messagesMax: settings.groupQueueMessagesMax || unset.messagesMax,
+      bytesMax: settings.groupQueueBytesMax || unset.bytesMax,
       dropPolicy: 'refuse',
       orderKey: orderKeyOf(orderOf({ group: name, ordered: false }, settings)),
       requireAcks: settings.groupRequireAcks && settings.maximumQos > 0,
@@ -149,7 +155,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     if (next.dropPolicy !== 'oldest') return excess
     for (const unit of ['messages', 'bytes'] as const) {
       const key = `${unit}Max` as const
-      if (before.dropPolicy === 'oldest' && next[key] >= before[key]) continue
+      if (next[key] === 0 || (before.dropPolicy === 'oldest' && next[key] >= toQueueLimit(before[key]))) continue
       const queue = await this.#parts.inbox.queues.report({ tenant: next.tenant, inbox: groupInbox(groupKeyOf(next)) })
       if (queue === null) break
       const dead = unit === 'messages' ? queue.deadLetters : (queue.deadLetterBytes ?? 0)
@@ -168,10 +174,14 @@ function changedTo(next: GroupRecord, stored: GroupRecord): GroupRecord {
 }
 
 /** Returns the feature gates that a group's options need, each with the problem while it is closed. */
-export function gatesOfSettings(settings: Pick<GroupDefinition, 'requireAcks' | 'deadLetterPause'>) {
+export function gatesOfSettings(
+  settings: Pick<GroupDefinition, 'requireAcks' | 'deadLetterPause' | 'messagesMax' | 'bytesMax'>,
+) {
   const needs: { gate: Gate; problem: string }[] = []
   if (settings.requireAcks) needs.push({ gate: 'job-rules', problem: 'A group cannot require acknowledgements yet' })
   if (!settings.deadLetterPause) needs.push({ gate: 'aside-jobs', problem: 'A group cannot turn its pause off yet' })
+  if (settings.messagesMax === 0 || settings.bytesMax === 0)
+    needs.push({ gate: 'lifted-limits', problem: 'A group cannot be without a limit yet' })
   return needs
 }
 

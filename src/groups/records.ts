@@ -16,13 +16,15 @@ export interface GroupRecord extends DeclaredGroup, Pick<CatalogEntry, 'areLimit
   wasConfigured: boolean
 }
 
+export const FORMER_DEFAULTS = { messagesMax: 1_000_000, bytesMax: 1024 ** 3, dropPolicy: 'oldest' } as const
+
 export const GROUP_KIND: CatalogKind<GroupRecord> = {
   noun: 'group',
   gate: 'declared-groups',
   section: 'groups',
   tombstones: 'groups-deleted',
   limit: 'declaredGroupsMax',
-  formerDefaults: { messagesMax: 1_000_000, bytesMax: 1024 ** 3, dropPolicy: 'oldest' },
+  formerDefaults: FORMER_DEFAULTS,
   encode(record) {
     const { name, id, version, createdMs, state, declaredBy, wasConfigured } = record
     const fields = { name, id, version, createdMs, state, declaredBy, wasConfigured, ...optionsOf(record) }

@@ -2,6 +2,7 @@ import type { OrderKey } from './group-order.ts'
 
 /** The settings of a declared group. They take the place of the tenant's settings. */
 export interface GroupSettings {
+  /** For these two, 0 means no limit (feature gate `lifted-limits`). */
   messagesMax: number
   bytesMax: number
   dropPolicy: 'oldest' | 'newest' | 'refuse'

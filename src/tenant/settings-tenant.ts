@@ -123,14 +123,12 @@ export const TENANT_SETTINGS = {
   },
   groupQueueMessagesMax: {
     ...CLIENT_SETTINGS.queueMessagesMax,
-    default: 1_000_000,
     gate: 'queue-limits',
     sentence:
       'Maximum messages queued for one shared subscription; 0 = no limit. If only queueMessagesMax is set, that applies.',
   },
   groupQueueBytesMax: {
     ...CLIENT_SETTINGS.queueBytesMax,
-    default: GIB,
     gate: 'queue-limits',
     sentence:
       'Maximum bytes queued for one shared subscription; 0 = no limit. If only queueBytesMax is set, that applies.',

@@ -1,6 +1,7 @@
 import { orderByOf } from '../../model/group-order.ts'
 import type { GroupSettings } from '../../model/group-settings.ts'
 import type { TenantId } from '../../model/ids.ts'
+import { toQueueLimit } from '../../model/queue-limits.ts'
 import type { SharedFilter } from '../../model/topic.ts'
 import type { DeclaredGroups, GroupKey, InboxLimits } from '../contract.ts'
 import { throughPartitions } from '../partitions/tree.ts'
@@ -76,7 +77,13 @@ export function declareCommand(key: Uint8Array, settings: GroupSettings, version
     type: 'declare',
     key,
     declared: { version, window, ackTimeoutSeconds, attemptsMax },
-    limits: { messagesMax, bytesMax, dropPolicy, queueQos0: true, filtersMax: 0 },
+    limits: {
+      messagesMax: toQueueLimit(messagesMax),
+      bytesMax: toQueueLimit(bytesMax),
+      dropPolicy,
+      queueQos0: true,
+      filtersMax: 0,
+    },
     orderBy: orderByOf(orderKey) ?? null,
     ...((requireAcks || !settings.deadLetterPause) && { extension: extensionOf(settings) }),
   }

@@ -8,6 +8,7 @@ import type { Reader } from '../../kv/range/coprocessor.ts'
 import { under } from '../../kv/range/reconcile.ts'
 import { orderKeyOf } from '../../model/group-order.ts'
 import type { GroupSettings } from '../../model/group-settings.ts'
+import { limitOrNull } from '../../model/queue-limits.ts'
 import type { GroupKey } from '../contract.ts'
 import { declareCommand, rootOf } from '../groups/declared-queues.ts'
 import { declare } from '../groups/store/group-declaration.ts'
@@ -43,8 +44,8 @@ export function storedDeclaration(reader: Reader, key: GroupKey): (GroupSettings
   const { messagesMax, bytesMax, dropPolicy } = wholeLimitsOf(queue, group)
   const orderKey = orderKeyOf(declaredOrderOf(group) ?? undefined)
   return {
-    messagesMax,
-    bytesMax,
+    messagesMax: limitOrNull(messagesMax) ?? 0,
+    bytesMax: limitOrNull(bytesMax) ?? 0,
     dropPolicy,
     orderKey,
     requireAcks: group.extension?.requireAcks === true,

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../base/errors.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { NodeId } from '../../model/ids.ts'
+import { toQueueLimit } from '../../model/queue-limits.ts'
 import { defined, type Field, type Fields } from '../files/decide.ts'
 import { FileFollower, type FollowerParts, type Liveness } from '../files/follower.ts'
 import { heldRemovalText } from '../files/records.ts'
@@ -230,7 +231,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
     log.info({ ...fields, version: record.version }, `${titleOf(copy.kind)} updated from this node's configuration`)
     for (const limit of this.#rules.limits) {
       const [stored, configured] = [before, record].map((each) => Number(this.#rules.fieldsOf(each)[limit]))
-      if (configured! < stored!)
+      if (keepsLess(stored, configured))
         log.warn({ ...fields, option: limit.split('.').at(-1), stored, configured }, this.#rules.lowered)
     }
   }
@@ -241,7 +242,9 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
   }
 }
 
-/** A file that omits a limit needs the stored one. */
+/** A file that omits a limit needs the stored one. A limit of 0 is none. */
 function keepsLess(from: Field, to: Field): boolean {
-  return typeof from === 'number' ? Number(to) < from : from === undefined || LOSSLESS_POLICIES.includes(from)
+  return typeof from === 'number'
+    ? toQueueLimit(Number(to)) < toQueueLimit(from)
+    : from === undefined || LOSSLESS_POLICIES.includes(from)
 }

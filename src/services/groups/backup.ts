@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { BrokerError, nullIfNotFound } from '../../base/errors.ts'
 import type { GroupCatalog } from '../../groups/catalog.ts'
+import { gatesOfSettings } from '../../groups/changes.ts'
 import { type DeclaredGroup, groupKeyOf } from '../../groups/contract.ts'
 import { GROUP_KIND, optionsOf } from '../../groups/records.ts'
 import { groupInbox } from '../../inbox/index.ts'
@@ -57,9 +58,8 @@ export const GROUP_BACKUP: BackupStage<{ groups: GroupCatalog }> = {
   },
   requiredGates(records) {
     const groups = ofType(records, 'declaredGroup')
-    if (groups.some(({ value }) => decode(value)?.deadLetterPause === false)) return [gate, 'job-rules', 'aside-jobs']
-    if (groups.some(({ value }) => decode(value)?.requireAcks)) return [gate, 'job-rules']
-    return groups.length > 0 ? [gate] : []
+    const needs = groups.flatMap(({ value }) => decode(value) ?? []).flatMap(gatesOfSettings)
+    return groups.length > 0 ? [gate, ...new Set(needs.map((need) => need.gate))] : []
   },
   async restore(step, { groups }) {
     for (const record of ofType(step.records, 'declaredGroup')) await restoreGroup(step, groups, record)

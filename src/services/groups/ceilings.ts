@@ -22,7 +22,8 @@ export function checkCeilings(
   for (const [key, setting] of CEILINGS) {
     if (input[key] === undefined) continue
     const parsed = parseOption(GROUP_OPTIONS[key], input[key])
-    if (!parsed.ok || Number(parsed.value) <= Math.max(toQueueLimit(settings[setting]), current?.[key] ?? 0)) continue
+    const ceiling = Math.max(toQueueLimit(settings[setting]), current === null ? 0 : toQueueLimit(current[key]))
+    if (!parsed.ok || toQueueLimit(Number(parsed.value)) <= ceiling) continue
     throw new BrokerError(
       'NOT_AUTHORIZED',
       `Cannot raise "${key}" above the tenant's ${setting} (${settings[setting]}): this requires a cluster-wide token`,

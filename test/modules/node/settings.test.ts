@@ -129,7 +129,7 @@ describe("a peer's tenant settings", () => {
   }
 
   test.each([
-    ['default.queueMessagesMax=5', '', { queueMessagesMax: 0, groupQueueMessagesMax: 1_000_000 }],
+    ['default.queueMessagesMax=5', '', { queueMessagesMax: 0, groupQueueMessagesMax: 0 }],
     ['default.queueMessagesMax=5', 'acme.queueMessagesMax=5', { queueMessagesMax: 5, groupQueueMessagesMax: 5 }],
     ['acme.queueBytesMax=1Gi', 'acme.queueBytesMax=2Gi acme.maximumQos=0', { queueBytesMax: 2 ** 31, maximumQos: 2 }],
     ['', 'default.groupQueueDropPolicy=refuse', { groupQueueDropPolicy: 'refuse', queueDropPolicy: 'auto' }],

@@ -51,11 +51,11 @@ test('a byte limit is 0 or at least 64 KiB', () => {
 
 describe("a group's limits", () => {
   test.each<[ConfiguredSettings, unknown[]]>([
-    [{}, [1_000_000, GIB, 'auto']],
-    [{ acme: { queueMessagesMax: 10_000 } }, [10_000, GIB, 'auto']],
-    [{ default: { queueBytesMax: 70_000 }, acme: { queueDropPolicy: 'refuse' } }, [1_000_000, 70_000, 'refuse']],
-    [{ default: { queueMessagesMax: 5 }, acme: { queueMessagesMax: 6 } }, [6, GIB, 'auto']],
-    [{ default: { groupQueueMessagesMax: 7 }, acme: { queueMessagesMax: 6 } }, [7, GIB, 'auto']],
+    [{}, [0, 0, 'auto']],
+    [{ acme: { queueMessagesMax: 10_000 } }, [10_000, 0, 'auto']],
+    [{ default: { queueBytesMax: 70_000 }, acme: { queueDropPolicy: 'refuse' } }, [0, 70_000, 'refuse']],
+    [{ default: { queueMessagesMax: 5 }, acme: { queueMessagesMax: 6 } }, [6, 0, 'auto']],
+    [{ default: { groupQueueMessagesMax: 7 }, acme: { queueMessagesMax: 6 } }, [7, 0, 'auto']],
   ])('with %j are %j', (configured, expected) => {
     const settings = new SettingsSource({ configured, plugin: null, logger: silentLogger }).of('acme' as TenantId)
     expect([settings.groupQueueMessagesMax, settings.groupQueueBytesMax, settings.groupQueueDropPolicy]).toEqual(

@@ -3,8 +3,11 @@ import { expect, test } from 'vitest'
 import { readOptions } from '../../../src/base/options/option-mapping.ts'
 import { ALL_GATES, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import type { Config } from '../../../src/config/index.ts'
+import { groupKeyOf } from '../../../src/groups/contract.ts'
 import { GROUP_OPTIONS } from '../../../src/groups/definition.ts'
+import { groupInbox } from '../../../src/inbox/index.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
+import { NO_LIMIT } from '../../../src/model/queue-limits.ts'
 import { parseStreamDefinition, STREAM_OPTIONS } from '../../../src/stream/definition.ts'
 import { NO_SIZE_LIMIT } from '../../../src/stream/size-limit.ts'
 import { BrokerWorld } from './world.ts'
@@ -78,17 +81,24 @@ test('a group of an earlier release gets the current defaults, but keeps what it
   await create('file', {})
   configure({ groups: { file: readOptions('group', GROUP_OPTIONS, { filter: 'j', dropPolicy: 'oldest' }, {}) } })
   await world.run(5_000)
-  expect(groups()).toMatchObject({ former: FORMER_GROUP, file: FORMER_GROUP })
+  await world.resolve(parts().groups.create(TENANT, 'held', { filter: 'j' }))
+  await expect(create('early', { bytesMax: 0 })).rejects.toThrow('the feature gate "lifted-limits"')
+  const held = { ...FORMER_GROUP, dropPolicy: 'refuse' }
+  expect(groups()).toMatchObject({ former: FORMER_GROUP, file: FORMER_GROUP, held })
 
   await restart()
-  const { messagesMax, bytesMax } = await world.resolve(parts().groups.create(TENANT, 'new', { filter: 'j' }))
+  await world.resolve(parts().groups.create(TENANT, 'new', { filter: 'j' }))
   await create('chosen', {})
   await restart()
   expect(groups()).toMatchObject({
-    former: { messagesMax, bytesMax, dropPolicy: 'refuse', requireAcks: false, state: 'collecting' },
-    small: { messagesMax, bytesMax: 65_536, dropPolicy: 'refuse' },
-    newest: { messagesMax: 5, bytesMax, dropPolicy: 'newest' },
-    file: { messagesMax, bytesMax, dropPolicy: 'oldest' },
+    former: { messagesMax: 0, bytesMax: 0, dropPolicy: 'refuse', requireAcks: false, state: 'collecting' },
+    small: { messagesMax: 0, bytesMax: 65_536, dropPolicy: 'refuse' },
+    newest: { messagesMax: 5, bytesMax: 0, dropPolicy: 'newest' },
+    file: { messagesMax: 0, bytesMax: 0, dropPolicy: 'oldest' },
+    held: { messagesMax: 0, bytesMax: 0, dropPolicy: 'refuse', requireAcks: true },
+    new: { messagesMax: 0, bytesMax: 0, dropPolicy: 'refuse', requireAcks: true },
     chosen: FORMER_GROUP,
   })
+  const queue = parts().inbox.queues.report({ tenant: TENANT, inbox: groupInbox(groupKeyOf(groups().former!)) })
+  expect(await world.resolve(queue)).toMatchObject({ messagesMax: NO_LIMIT, bytesMax: NO_LIMIT, refuses: true })
 })

@@ -132,8 +132,13 @@ function Fields({
         />
       </div>
       <div class="fields">
-        <TextField label="Maximum messages" placeholder={OF_TENANT} {...bind('messagesMax')} />
-        <TextField label="Maximum size" placeholder={OF_TENANT} hint="Such as 512MiB." {...bind('bytesMax', 'bytes')} />
+        <TextField label="Maximum messages" placeholder={OF_TENANT} hint="0 is no limit." {...bind('messagesMax')} />
+        <TextField
+          label="Maximum size"
+          placeholder={OF_TENANT}
+          hint="Such as 512MiB. 0 is no limit."
+          {...bind('bytesMax', 'bytes')}
+        />
       </div>
       <Checkbox
         label="Require acknowledgements"

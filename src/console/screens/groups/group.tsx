@@ -113,7 +113,7 @@ function Settings({ group }: { group: Group }): VNode {
           ['Acknowledgement timeout', ackTimeoutSeconds === 0 ? 'None' : formatDuration(ackTimeoutSeconds * 1_000)],
           ['Acknowledgements', group.requireAcks ? 'Required' : 'Optional'],
           ['Pause between dead letters', group.deadLetterPause ? 'On' : 'Off'],
-          ['Limit', `${plural(group.messagesMax, 'message')} or ${formatBytes(group.bytesMax)}`],
+          ['Limit', formatLimits(group)],
           ['When full', DROP_POLICIES[group.dropPolicy]],
           ['Created', <Time at={group.createdAt} />],
         ]}
@@ -137,4 +137,9 @@ function confirmDelete({ tenant, name, queue }: Group): void {
     },
     done: 'Group deleted',
   })
+}
+
+function formatLimits({ messagesMax, bytesMax }: { messagesMax: number; bytesMax: number }): string {
+  const limits = [messagesMax > 0 && plural(messagesMax, 'message'), bytesMax > 0 && formatBytes(bytesMax)]
+  return limits.filter(Boolean).join(' or ') || 'None'
 }

@@ -110,8 +110,10 @@ function withSettings(command: TenantCommand<[string]>) {
       'after a dead letter, wait for a success or a pause before the next (a new group does)',
     )
     .option('--no-dead-letter-pause', 'make every job that uses up its attempts a dead letter, even in an outage')
-    .addOption(integer('--max-messages <n>', 'maximum queued messages', messagesMax))
-    .addOption(integer('--max-size <bytes>', 'maximum size of the queue, such as 1Gi', bytesMax))
+    .addOption(integer('--max-messages <n>', 'maximum queued messages; 0 is no limit', messagesMax))
+    .addOption(
+      integer('--max-size <bytes>', 'maximum size of the queue, such as 1Gi; 0 is no limit', { ...bytesMax, min: 0 }),
+    )
     .addOption(
       new Option('--drop-policy <policy>', help('what the full queue does', 'refuse')).choices(dropPolicy.choices),
     )

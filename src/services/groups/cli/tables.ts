@@ -70,9 +70,14 @@ function settingRows(group: Group): string[][] {
     ...(group.deadLetterPause === false ? [['dead-letter pause', 'off']] : []),
     ['ack timeout', group.ackTimeoutSeconds === 0 ? defaultTimeout : `${group.ackTimeoutSeconds}s`],
     ['acks', group.requireAcks ? 'required' : 'optional'],
-    ['limit', `${formatMessageCount(group.messagesMax)} or ${formatBytes(group.bytesMax)}`],
+    ['limit', formatLimits(group)],
     ['drop policy', group.dropPolicy],
   ]
+}
+
+function formatLimits({ messagesMax, bytesMax }: Pick<Group, 'messagesMax' | 'bytesMax'>): string {
+  const limits = [messagesMax > 0 && formatMessageCount(messagesMax), bytesMax > 0 && formatBytes(bytesMax)]
+  return limits.filter(Boolean).join(' or ') || 'none'
 }
 
 function warningsOf({ error, warnings = [] }: Pick<Group, 'error' | 'warnings'>): string[] {

@@ -254,6 +254,17 @@ test("an option that is removed from a group returns to the tenant's setting", a
   expect([stored('limit'), disputed()]).toEqual([1_000_000, []])
 })
 
+test("a group's limit of 0 applies at once, and a lower one only when all files have it", async () => {
+  const { reload, stored } = await threeNodes(KINDS.find(({ section }) => section === 'groups')!)
+  await reload('a', { ...OLD, limit: 0 })
+  expect(stored('limit')).toBe(0)
+  for (const name of 'bc') await reload(name, { ...OLD, limit: 0 })
+  for (const name of 'ab') await reload(name, { ...OLD, limit: 500 })
+  expect(stored('limit')).toBe(0)
+  await reload('c', { ...OLD, limit: 500 })
+  expect(stored('limit')).toBe(500)
+})
+
 describe("a group's options", () => {
   const kind = KINDS.find(({ section }) => section === 'groups')!
   const recordIn = ({ state }: FakeCluster) => Buffer.from(state.setting('groups', 'default/one')!.value).toString()

@@ -73,7 +73,8 @@ export const KINDS: Kind[] = [
     start(cluster, node, file) {
       const report = async () => ({ messages: queuedJobs.get(cluster) ?? 0, bytes: 0, hasJobRules: true })
       const inbox = { declared: { set() {}, declare: done }, queues: { report } }
-      const it = new GroupCatalog({ ...partsOf(cluster, node), inbox, settings: { of: defaultSettings } } as never)
+      const settings = { of: () => ({ ...defaultSettings(), groupQueueMessagesMax: 1_000_000 }) }
+      const it = new GroupCatalog({ ...partsOf(cluster, node), inbox, settings } as never)
       const reload = ({ edition, limit, options }: File) =>
         it.configure({
           one: { tenant: 'default', filter: 'jobs', window: edition, messagesMax: limit, ...options } as never,

@@ -28,7 +28,7 @@ test.each([null, ACME])('a restore keeps the values that only one file had, for 
   expect((await restore(false)).warnings.join()).toContain(
     `settings unset ${tenant ?? '--all-tenants'} queueMessagesMax`,
   )
-  expect(target.settings.of(ACME)).toMatchObject({ ...RAISED, groupQueueMessagesMax: 1_000_000 })
+  expect(target.settings.of(ACME)).toMatchObject({ ...RAISED, groupQueueMessagesMax: 0 })
   expect(target.settings.of('other' as TenantId).queueMessagesMax).toBe(tenant === null ? 20_000 : 10_000)
   const { revision } = target.meta.observer.state
   for (const replace of [false, true])

@@ -15,7 +15,8 @@ beforeAll(async () => {
   const tokens = ROLES.flatMap((role) =>
     [`token=${tokenOf(role)}`, `role=${role}`, 'tenant=roles'].map((each) => `api.tokens.${role}.${each}`),
   )
-  broker = await startBroker({ set: [TEST_AUTH, `api.token=${ROOT}`, ...tokens] })
+  const limits = ['groupQueueMessagesMax=1000000', 'groupQueueBytesMax=1GiB'].map((each) => `tenants.roles.${each}`)
+  broker = await startBroker({ set: [TEST_AUTH, `api.token=${ROOT}`, ...tokens, ...limits] })
 })
 afterAll(() => broker.stop())
 
@@ -135,6 +136,7 @@ test("a tenant's tokens stay within their role, tenant and limits, and are audit
   expect(await statuses('POST', base, { bytesMax: '60GiB', ...definition })).toEqual([403, 403, 403, 403])
   expect(await statuses('POST', base, definition)).toEqual([403, 403, 403, 200])
   expect(await statuses('PUT', `${base}/g`, { messagesMax: 5_000_000 })).toEqual([403, 403, 403, 403])
+  expect(await statuses('PUT', `${base}/g`, { messagesMax: 0 })).toEqual([403, 403, 403, 403])
   expect((await send('PUT', `${base}/g`, { messagesMax: 5_000_000 })).status).toBe(200)
   expect(await statuses('PUT', `${base}/g`, { messagesMax: 5_000_000, window: 4 })).toEqual([403, 403, 403, 200])
   for (const path of ['/declared-groups', '/tenants/acme/declared-groups', '/queue-problems'])

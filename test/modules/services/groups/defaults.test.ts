@@ -1,7 +1,10 @@
 /** A declared group loses no job under its default settings. */
 import { expect, test } from 'vitest'
+import { groupInbox } from '../../../../src/inbox/index.ts'
+import { NO_LIMIT } from '../../../../src/model/queue-limits.ts'
+import { divide } from '../../../simulation/world/partitions.ts'
 import { connected } from '../../../simulation/world/scripted-client.ts'
-import { GroupCluster, JOBS } from './cluster.ts'
+import { GROUP, GroupCluster, JOBS, TENANT } from './cluster.ts'
 
 test('a group at its size limit refuses jobs, and delivers each one that it has acknowledged', async () => {
   const cluster = await GroupCluster.start()
@@ -41,4 +44,26 @@ test("the tenant's policy is that of undeclared groups only", async () => {
   const cluster = await GroupCluster.start({ groupQueueDropPolicy: 'newest', groupRequireAcks: false })
   expect(await cluster.create()).toMatchObject({ dropPolicy: 'refuse', requireAcks: false })
   expect(await cluster.update({ dropPolicy: 'oldest' })).toMatchObject({ dropPolicy: 'oldest' })
+})
+
+test("a group's queue has no limit, whether it is undeclared, declared or divided, and 0 removes one", async () => {
+  const cluster = await GroupCluster.start()
+  const { trial } = cluster
+  const limits = async (): Promise<number[]> => {
+    const queue = await cluster.run(cluster.parts.inbox.queues.report({ tenant: TENANT, inbox: groupInbox(GROUP) }))
+    return [queue!.messagesMax, queue!.bytesMax]
+  }
+  await trial.register('worker', { filter: JOBS })
+  expect(await limits()).toEqual([NO_LIMIT, NO_LIMIT])
+  expect(await cluster.create()).toMatchObject({ messagesMax: 0, bytesMax: 0 })
+  await cluster.run(divide(trial.leader.node!, TENANT, JOBS, 0, 0))
+  await trial.publish(50)
+  expect(await limits()).toEqual([NO_LIMIT, NO_LIMIT])
+  await expect(cluster.update({ messagesMax: 10, dropPolicy: 'oldest' })).rejects.toThrow('would drop a part')
+  await cluster.update({ messagesMax: 500, dropPolicy: 'oldest' })
+  expect(await limits()).toEqual([500, NO_LIMIT])
+  await cluster.update({ messagesMax: 0 })
+  expect(await limits()).toEqual([NO_LIMIT, NO_LIMIT])
+  await cluster.delete()
+  expect(await limits()).toEqual([NO_LIMIT, NO_LIMIT])
 })
